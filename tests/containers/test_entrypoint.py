@@ -233,14 +233,24 @@ def test_containers_share_a_standalone_store(world, mode, user, reader):
     assert start(world, *IDLE, env={NAME: "shop/dev"}, **options).until("started").exec(*READ, user=reader) == "2 local"
 
 
-def test_a_long_job_keeps_its_lock_through_a_crash_of_the_agent(world):
-    member, volume = shop(world), folder(world)
-    holder = start(world, *PHP, "-r", f"{HOLD} sleep(3600);", env=member.settings, volume=volume).until("held")
-    eventually(lambda: "token" in next(volume.glob("*/held-locks")).read_text())
-    holder.exec("sh", "-c", f"kill -KILL {agent_of(holder)}")
-    eventually(lambda: "locks_held 1" in holder.exec("cfgctl", "metrics"))
+@pytest.mark.parametrize("is_standalone", [False, True])
+def test_a_long_job_keeps_its_lock_through_a_crash_of_the_agent(world, is_standalone):
+    options = {"env": {} if is_standalone else shop(world).settings, "volume": folder(world), "user": WWW_DATA}
+    work = f"""{HOLD} while (!file_exists('go')) usleep(10_000);
+        (new Cfgstore\\Client)->put('/shop/n', 1); echo $lock->isHeld() ? 'kept' : 'lost', '!'; sleep(3600);"""
+    holder = start(world, *PHP, "-dcfgstore.timeout=100", "-r", work, **options).until("held")
+
+    def crash():
+        eventually(lambda: "token" in next(options["volume"].rglob("held-locks")).read_text())
+        holder.exec("sh", "-c", f"kill -KILL {agent_of(holder)}")
+        eventually(lambda: "locks_held 1" in holder.exec("cfgctl", "metrics"))
+
+    crash()
+    app_file(world, "go", "")
+    assert "kept" in holder.until("!").log()
+    crash()
     holder.stop()
-    member.ctl("lock", "/shop/job", "--wait=0", "--", "true")
+    job(world, "cfgctl", "lock", "/shop/job", "--wait=0", "--", "true", **options)
 
 
 def test_a_removed_container_does_not_spoil_its_volume(world):
@@ -249,6 +259,16 @@ def test_a_removed_container_does_not_spoil_its_volume(world):
     member.ctl("cluster", "remove", json.loads(next(volume.glob("*/cluster/node.json")).read_text())["name"])
     member.ctl("put", "/shop/n", "8")
     assert job(world, *READ, env=member.settings, volume=volume).endswith("8 swordfish")
+    node = json.loads(next(volume.glob("*/cluster/node.json")).read_text())
+    member.ctl("token", "revoke", node["environment_token"])
+    member.ctl("cluster", "remove", node["name"])
+    assert "cannot join" in start(world, *IDLE, env=member.settings, volume=volume).until("revoked").log()
+
+
+def test_a_full_volume_stops_no_container(world, member):
+    script = 'mount -t tmpfs -o size=4k full /var/lib/cfgstore && exec "$@"'
+    container = Container(world, "sh", "-c", script, "-", *ENTRYPOINT, *READ, env=member.settings)
+    assert "No space" in container.until("7 swordfish").log()
 
 
 def test_no_process_silently_gets_another_store_or_environment(world, member):

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use cfgstore_client::{Client, Error, ErrorKind, Message, Options, Result, TlsOptions, cause};
 use cfgstore_tls::{PrivateKey, PublicKey};
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::{BoxFuture, join_all, ready};
+use futures_util::stream::{FuturesUnordered, StreamExt};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpListener;
 
@@ -17,6 +18,7 @@ const MAX_SKEW_SECS: u64 = 120;
 const MAX_PROOF_AGE_SECS: u64 = cfgstore_tls::CLOCK_TOLERANCE.as_secs();
 /// Enough for an election.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+const HEAD_START: Duration = Duration::from_millis(500);
 const QUICK_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Takes the place of a token's id in the proof of [`leave`].
@@ -135,7 +137,7 @@ pub struct Cluster {
 
 /// Fetches the CA that a token names. It sends nothing of the token.
 pub fn discover(token: &Token) -> BoxFuture<'_, Result<Cluster>> {
-    Box::pin(ask_any(&token.endpoints, move |endpoint, own_ip| async move {
+    let ask = move |endpoint: String, own_ip| async move {
         let mismatch = || {
             let message = format!(
                 "the server at {endpoint} does not match the token, which may be for another cluster; get one from \
@@ -164,7 +166,20 @@ pub fn discover(token: &Token) -> BoxFuture<'_, Result<Cluster>> {
             authority,
             own_ip,
         })
-    }))
+    };
+    // A frozen member accepts connections, and would delay each new container by a whole timeout.
+    let others = async move {
+        tokio::time::sleep(HEAD_START).await;
+        let asked =
+            FuturesUnordered::from_iter(token.endpoints.chunks(1).skip(1).map(|one| ask_any(one, ask)));
+        asked.filter_map(|it| ready(it.ok())).next().await
+    };
+    Box::pin(async move {
+        tokio::select! {
+            found = ask_any(&token.endpoints, ask) => found,
+            Some(found) = others => Ok(found),
+        }
+    })
 }
 
 /// Returns the CA certificates of a member that the identity in `folder` trusts.

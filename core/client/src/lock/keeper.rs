@@ -23,6 +23,7 @@ use tonic::{Status, Streaming};
 use super::mark::Mark;
 use crate::client::Client;
 use crate::error::ErrorKind;
+use crate::settings::container;
 use crate::settings::options::LONGEST_WAIT;
 use crate::transport::call::on;
 use crate::transport::connection::Connection;
@@ -196,6 +197,12 @@ impl Keeper {
         now
     }
 
+    fn detach(&self, valid_until: Instant) {
+        self.knowledge.send_modify(|known| {
+            (known.valid_until, known.link, known.waiting_since) = (valid_until, None, Some(Instant::now()));
+        });
+    }
+
     fn learn(&self, valid_until: Instant) {
         self.knowledge
             .send_modify(|known| (known.valid_until, known.waiting_since) = (valid_until, None));
@@ -215,7 +222,14 @@ impl Keeper {
                 }
             };
             // An agent that ends the stream in any other way than by detaching may have revoked the lease.
-            let message = message.map_err(|status| End::Lost(Failure::of(&status).text))?;
+            let message = match message.map_err(|status| Failure::of(&status)) {
+                // An entrypoint restarts a crashed agent, which can tell. Until then, the lock does not count as valid.
+                Err(failure) if failure.broken && container::file(container::SETTINGS).is_some() => {
+                    self.detach(Instant::now());
+                    return Ok(());
+                }
+                message => message.map_err(|failure| End::Lost(failure.text))?,
+            };
             let message =
                 message.ok_or_else(|| End::Lost("the agent closed the lock's stream".to_owned()))?;
             match message.response {
@@ -225,10 +239,7 @@ impl Keeper {
                     ask_at = self.next_question();
                 }
                 Some(Response::Detached(validity)) => {
-                    self.knowledge.send_modify(|known| {
-                        known.valid_until = stream.valid_until(validity.valid_ms);
-                        (known.link, known.waiting_since) = (None, Some(Instant::now()));
-                    });
+                    self.detach(stream.valid_until(validity.valid_ms));
                     return Ok(());
                 }
                 Some(Response::Released(_)) => return Err(End::Released),

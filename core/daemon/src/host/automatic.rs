@@ -190,7 +190,7 @@ pub(super) fn is_denied<T>(result: &Result<T>) -> bool {
 }
 
 /// Keeps an agent's certificate current. Returns when the agent must restart with other members or another identity.
-pub(super) async fn renew(host: &Host, agent: &Agent) {
+pub(super) async fn renew(host: &Host, agent: &Agent) -> Outcome<()> {
     let (folder, mut logged, mut delay) = (host.folder(), String::new(), TICK);
     let mut refused_token = String::new();
     loop {
@@ -199,9 +199,9 @@ pub(super) async fn renew(host: &Host, agent: &Agent) {
         {
             let _turn = host.turn.lock().await;
             match join_by_itself(host, &token).await {
-                Ok(()) => return,
+                Ok(()) => return Ok(()),
                 Err(error) if enroll::is_transient(&error) => {}
-                Err(_) if is_foreign(host, &node, &token).await => return,
+                Err(_) if is_foreign(host, &node, &token).await => return Ok(()),
                 Err(error) => {
                     tracing::warn!(target: LOG, reason = error.message, "cannot use {TOKEN_VARIABLE}, so this host stays as it is");
                     refused_token = token.id();
@@ -217,7 +217,7 @@ pub(super) async fn renew(host: &Host, agent: &Agent) {
         let is_unregistered = renewed.as_ref().is_err_and(enroll::is_unregistered);
         let result = match (renewed, token_of_environment()) {
             // After a restore, the cluster may be at an address that the agent never used.
-            (Ok(node), _) if !agent.is_following() && !node.urls().split(',').any(is_known) => return,
+            (Ok(node), _) if !agent.is_following() && !node.urls().split(',').any(is_known) => return Ok(()),
             (Err(error), Ok(Some(token @ Token { kind: Kind::Host, .. })))
                 if folder.node().is_ok_and(|it| host.may_return(&it, error.kind)) =>
             {
@@ -234,7 +234,15 @@ pub(super) async fn renew(host: &Host, agent: &Agent) {
             agent.withdraw(error.message.clone());
         }
         if data_dir::is_pending(&host.data_dir) {
-            return;
+            return Ok(());
+        }
+        // A copy in a volume is for an outage, and must not start a container that the cluster refuses.
+        if is_unregistered
+            && logged.is_empty()
+            && host.is_new_container.get()
+            && let Some(error) = result.as_ref().err().filter(|it| !enroll::is_transient(it))
+        {
+            return Err(format!("cannot join with {TOKEN_VARIABLE}: {}", error.message).into());
         }
         delay = if result.is_ok() && agent.is_following() {
             TICK

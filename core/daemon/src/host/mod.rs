@@ -224,7 +224,7 @@ impl Host {
             Running::Member(server) => server,
             Running::Agent(agent) => tokio::select! {
                 reason = agent.gave_up() => return Err(reason.into()),
-                () = automatic::renew(self, agent), if node.is_some() => return Ok(End::Restart),
+                renewed = automatic::renew(self, agent), if node.is_some() => return renewed.map(|()| End::Restart),
                 joined = automatic::keep_joining(self, true), if node.is_none() && !self.flags.has_endpoints() => {
                     return joined.map(|()| End::Restart);
                 }

@@ -12,7 +12,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-use cfgstore_client::container::STARTED_BY_ENTRYPOINT;
+use cfgstore_client::container::RUN_VARIABLE;
 use cfgstore_common::IgnorePoison;
 use cfgstore_os::data_dir::{HELD_LOCKS, LOCK_HOLDERS};
 use serde::{Deserialize, Serialize};
@@ -104,7 +104,7 @@ impl Handover {
     /// Lists a long lock until the future is dropped, where an entrypoint restarts a crashed server at once.
     pub async fn keep_listed(&self, lease: i64, lock: &HeldLock) -> std::convert::Infallible {
         let listed;
-        if std::env::var_os(STARTED_BY_ENTRYPOINT).is_some() {
+        if std::env::var_os(RUN_VARIABLE).is_some() {
             tokio::time::sleep(LONG_HOLD).await;
             while !self.is_marked(lease) {
                 tokio::time::sleep(LONG_HOLD).await;

@@ -52,6 +52,11 @@ impl Processes {
     pub fn supervise(&mut self, application: u32) -> Result<ExitStatus, Failure> {
         let result = self.wait_for(application);
         self.end(|all| remaining(&Vec::from_iter(all.0.iter().filter_map(|it| it.process))));
+        // The application may have ended because its agent crashed.
+        let deadline = Instant::now() + GRACE / 2;
+        while result.is_ok() && self.0[0].is_down() && Instant::now() < deadline {
+            let _ = self.poll(Duration::ZERO);
+        }
         result
     }
 

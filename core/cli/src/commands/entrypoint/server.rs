@@ -1,6 +1,7 @@
 //! Starts a container's `cfgstored`, and starts it again after a crash.
 
 use std::fs::File;
+use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
@@ -67,6 +68,13 @@ impl Server {
         matches!(self.agent, Some((Upstream::Token(_), _))) && !self.paths.has_joined()
     }
 
+    /// Returns whether this is an agent that cannot sign off yet.
+    pub fn is_down(&self) -> bool {
+        self.agent
+            .as_ref()
+            .is_some_and(|it| UnixStream::connect(it.1.socket()).is_err())
+    }
+
     pub fn start_if_due(&mut self) -> Result<(), Failure> {
         if self.process.is_some() || self.started.elapsed() < self.pause || !self.try_claim().unwrap_or(false)
         {
@@ -87,8 +95,8 @@ impl Server {
             std::env::var_os("ETCD_LOG_LEVEL").unwrap_or("warn".into()),
         );
         command.envs(self.is_open.then_some((STARTED_BY_ENTRYPOINT, "1")));
+        command.env(RUN_VARIABLE, self.run.to_string());
         if let Some((upstream, place)) = &self.agent {
-            command.env(RUN_VARIABLE, self.run.to_string());
             command
                 .arg("--socket")
                 .arg(place.socket())

@@ -1,7 +1,7 @@
 //! Chooses the data directory of a container's server, in a volume that other containers may use too.
 
 use std::fs::{self, File, Permissions};
-use std::io;
+use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 
@@ -20,6 +20,8 @@ use crate::views::local::failed;
 
 /// Of the unused folders of other tokens, the newest stay for a rollback and for other services.
 const MAX_UNUSED: usize = 16;
+/// The room that a join needs.
+const IDENTITY_BYTES: usize = 64 << 10;
 
 pub struct Volume {
     pub path: PathBuf,
@@ -47,7 +49,11 @@ impl Volume {
                 "warning: no copy is kept for an outage, because {problem}; {remedy}"
             ));
         }
-        Volume::at(format!("/tmp/cfgstore-{user}").into())
+        Volume::temporary(last_resort)
+    }
+
+    pub fn temporary(last_resort: &Path) -> Result<Volume, Failure> {
+        Volume::at(format!("/tmp/cfgstore-{}", effective_user_id()).into())
             .or_else(|_| Volume::at(last_resort.to_owned()))
             .map_err(failed(last_resort))
     }
@@ -122,6 +128,9 @@ impl Volume {
                         stderr::say(&format!(
                             "warning: cannot take the newest copy in the volume: {error}"
                         ));
+                    }
+                    if !role(&folder).has_joined {
+                        tempfile::tempfile_in(&folder)?.write_all(&[0; IDENTITY_BYTES])?;
                     }
                     return Ok((folder, claim));
                 }
