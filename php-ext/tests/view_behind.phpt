@@ -8,7 +8,8 @@ cfgstore.data_dir=${CFGSTORE_TEST_DIR}/view_behind
 require __DIR__ . '/setup.inc';
 
 $client = new Cfgstore\Client();
-$client->transaction()->put('shop/a', ['n' => 1])->put('shop/b', [2])->put('flags/on', true)->commit();
+$flag = ['state' => 'ENABLED', 'variants' => ['on' => true], 'defaultVariant' => 'on'];
+$client->transaction()->put('shop/a', ['n' => 1])->put('shop/b', [2])->put('flags/on', $flag)->commit();
 echo php('
     $c = new Cfgstore\Client();
     for ($n = 0; $n < 20; $n++) {
@@ -38,7 +39,6 @@ for ($n = 0; $n < 300; $n++) {
     }
 }
 echo "$wrong wrong\n";
-?>
 --EXPECT--
 [1,{"a":{"n":1},"b":[2]},true]
 3 values were decoded

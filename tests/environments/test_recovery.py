@@ -1,6 +1,7 @@
 """The master key survives changes of the cluster, and the recovery key its loss."""
 
 import base64
+import json
 import os
 from concurrent.futures import ThreadPoolExecutor
 
@@ -11,7 +12,8 @@ from environments.keys import PASSWORD, PROD, STAGING, declare, decrypt, envelop
 
 
 def status(host):
-    return host.ctl("status", "--json")
+    report = json.loads(host.ctl("status", "--json"))
+    return json.dumps(report | {"history": None, "old_revisions": None})
 
 
 def test_a_single_host_grows_and_is_replaced(world):

@@ -28,6 +28,10 @@ foreach ($extension->getClasses() as $class) {
             continue;
         }
         $name = "{$class->getShortName()}::$method->name";
+        // The stub marks it as internal to the Composer package.
+        if ($name === 'Client::tryIncrement') {
+            continue;
+        }
         $wanted[] = [$name, $by_syntax[$name] ?? sprintf($of[$class->getShortName()] ?? throw new Exception("how is $class->name used?"), $method->name)];
     }
 }

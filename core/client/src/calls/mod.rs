@@ -1,7 +1,6 @@
 //! The typed calls. Each module adds the methods for one subject to `Client`.
 
 // Keys, leases and watches.
-pub(crate) mod expiring;
 pub(crate) mod keys;
 pub(crate) mod leases;
 pub(crate) mod watch;
@@ -11,6 +10,7 @@ pub(crate) mod apply;
 pub mod browse;
 pub(crate) mod by_path;
 pub(crate) mod cluster;
+pub(crate) mod expiring;
 pub(crate) mod join;
 pub(crate) mod json_call;
 pub(crate) mod maintenance;

@@ -68,7 +68,7 @@ const QUERIES = {
   "docs/choosing": ["alternatives", "vs etcd"],
   "docs/cluster": ["add server", "high availability"],
   "docs/console": ["admin UI"],
-  "docs/containers": ["docker compose"],
+  "docs/images": ["docker compose"],
   "docs/documents": ["dot notation"],
   "docs/environments": ["environment variables", "rotate database password"],
   "docs/expiring-keys": ["TTL"],
