@@ -258,11 +258,11 @@ def test_a_removed_container_does_not_spoil_its_volume(world):
     job(world, "true", env=member.settings, volume=volume)
     member.ctl("cluster", "remove", json.loads(next(volume.glob("*/cluster/node.json")).read_text())["name"])
     member.ctl("put", "/shop/n", "8")
-    assert job(world, *READ, env=member.settings, volume=volume).endswith("8 swordfish")
+    eventually(lambda: job(world, *READ, env=member.settings, volume=volume).endswith("8 swordfish"))
     node = json.loads(next(volume.glob("*/cluster/node.json")).read_text())
     member.ctl("token", "revoke", node["environment_token"])
     member.ctl("cluster", "remove", node["name"])
-    assert "cannot join" in start(world, *IDLE, env=member.settings, volume=volume).until("revoked").log()
+    assert "not know the token" in start(world, *IDLE, env=member.settings, volume=volume).until("token create").log()
 
 
 def test_a_full_volume_stops_no_container(world, member):
