@@ -55,7 +55,9 @@ impl<'a> Processes<'a> {
                 _ => (&*report.name, Some((&*report.data_dir, user))),
             };
             // Another identity replaces only a process that has signed off, so that no user can hide a dead host.
-            let has_restarted = machines.contains(&(report.machine, (!report.stopped).then_some(key)));
+            // Containers that follow each other get the same device and inode numbers, but are different hosts.
+            let own = (!report.stopped || report.container != 0).then_some(key);
+            let has_restarted = machines.contains(&(report.machine, own));
             machines.extend([(report.machine, None), (report.machine, Some(key))]);
             let younger = by_host.entry(key).or_default();
             let has_ended = !is_reporting(entry) && younger.first().is_some_and(|it| !overlap(entry, it));
