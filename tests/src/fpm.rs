@@ -3,7 +3,7 @@
 use crate::free_port;
 use crate::host::Host;
 use crate::http::{HttpConnection, HttpResponse};
-use crate::{Process, children, is_root, wait_until};
+use crate::{Process, TIMEOUT, children, is_root, wait_until};
 use std::fmt::Write as _;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -96,6 +96,8 @@ impl Fpm {
             .arg(directory.join("fpm.conf"));
         command
             .args(host.php_settings())
+            // A busy disk can take longer than the default. The pool's own settings come later, and win.
+            .arg(format!("-dcfgstore.timeout={}", TIMEOUT.as_secs() / 2))
             .envs(options.environment.clone());
         for setting in &options.settings {
             command.arg("-d").arg(setting);

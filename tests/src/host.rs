@@ -28,9 +28,13 @@ impl Host {
             .expect("temporary directory");
         std::fs::set_permissions(directory.path(), std::fs::Permissions::from_mode(0o755)).expect("chmod");
         let host = Host { directory, build };
-        // Workers may have no access to the checkout, so they run copies of the programs.
+        // Workers may have no access to the checkout, so they run links to the programs. Writing copies back to
+        // the disk would delay the syncs of every test.
         for program in ["cfgstored", "cfgctl"] {
-            std::fs::copy(host.build.join(program), host.path(program)).expect("copy of a built program");
+            let built = host.build.join(program).canonicalize().expect("a built program");
+            if std::fs::hard_link(&built, host.path(program)).is_err() {
+                std::fs::copy(built, host.path(program)).expect("copy of a built program");
+            }
         }
         host
     }
@@ -198,9 +202,16 @@ impl Drop for Host {
         self.signal_servers(libc::SIGKILL);
         self.remove_mirrors();
         if std::thread::panicking() {
-            let log = std::fs::read_to_string(self.path("cfgstored.err")).unwrap_or_default();
-            let started = std::fs::read_to_string(self.data_dir().join("cfgstored.log")).unwrap_or_default();
-            eprintln!("cfgstored's log:\n{log}{started}");
+            for name in [
+                "cfgstored.err",
+                "store/cfgstored.log",
+                "member.err",
+                "fpm/nginx.log",
+            ] {
+                if let Ok(log) = std::fs::read_to_string(self.path(name)) {
+                    eprintln!("{name}:\n{log}");
+                }
+            }
         }
     }
 }
