@@ -153,11 +153,13 @@ fn take_newest_copy(folder: &Path, all: &[PathBuf]) -> io::Result<()> {
         return Ok(());
     };
     // Their agent may be running. It saves a key before the secrets that need it.
-    for name in [LAST_CHANGES, LAST_COPY, LAST_KEYS, LAST_RIGHTS]
+    let files = [LAST_CHANGES, LAST_COPY, LAST_KEYS, LAST_RIGHTS]
         .into_iter()
         .filter(|it| newest.join(it).exists())
-    {
-        replace_file(&folder.join(name), &fs::read(newest.join(name))?, 0o600)?;
+        .map(|name| Ok((name, fs::read(newest.join(name))?)));
+    // Writing in the agent's order leaves a usable copy if the volume fills up halfway.
+    for (name, bytes) in files.collect::<io::Result<Vec<_>>>()?.iter().rev() {
+        replace_file(&folder.join(name), bytes, 0o600)?;
     }
     Ok(())
 }
