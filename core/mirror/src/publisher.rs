@@ -22,8 +22,8 @@ use crate::{
 use write::{Rebase, Written};
 
 /// A small mirror gets empty deltas after this many heartbeats and publishes without a change. Until then it gets bases,
-/// which tell readers of the last changes, and spare them a second file.
-const QUIET_AFTER: u32 = 4;
+/// which tell readers of the last changes, and spare them a second file. Two publishes are a lock and its release.
+const QUIET_AFTER: u32 = 2;
 
 /// The single writer of a mirror. It holds the directory's lock until it is dropped.
 ///

@@ -1,0 +1,18 @@
+"""A lock changes no mirrored key, so it adds only a header to the mirror of each access rule."""
+
+EMPTY_DELTA_BYTES = 192
+
+
+def test_locks_write_no_values_into_the_mirror_of_a_rule(world):
+    store = world.store("--local-access=user:61000=site")
+    store.ctl("role", "add", "site")
+    store.ctl("role", "grant-permission", "site", "read", "--prefix", "/site/")
+    store.ctl("put", "/site/key", f'"{"x" * 5000}"')
+    (mirror,) = store.dir.glob("mirror-for-*-61000")
+    code = "$c = new Cfgstore\\Client; $c->lock('/site/job')->release(); $c->sync(); echo $c->revision();"
+    store.php(code)
+    revision = int(store.php(code))
+    newest = max(mirror.glob("*.snap"), key=lambda file: int(file.stem)).read_bytes()
+    assert len(newest) == EMPTY_DELTA_BYTES
+    # A watch begins at the mirror's revision, so that must not fall behind a compaction.
+    assert int.from_bytes(newest[64:72], "little") == revision
