@@ -171,7 +171,7 @@ impl State {
     }
 
     /// Returns the number of live keys in a range. A single key counts as 1 even if it does not exist.
-    pub(crate) fn keys_covered(&self, keys: KeyRange<'_>) -> usize {
+    pub fn keys_covered(&self, keys: KeyRange<'_>) -> usize {
         match keys {
             KeyRange::Single(_) => 1,
             keys => self.live.records(keys).len(),

@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use cfgstore_common::IgnorePoison;
-use cfgstore_store::{Command, Outcome, Relocation, State, Store};
+use cfgstore_store::{Command, FeatureLevel, MAX_CHANGE_LOG_BYTES, Outcome, Relocation, State, Store};
 use openraft::EntryPayload;
 use tokio::sync::{mpsc, oneshot};
 
@@ -28,6 +28,7 @@ use crate::proposal::MANY_COMMANDS;
 use crate::proposal::pending::Pending;
 use crate::raft::codec;
 use crate::raft::state_machine::Published;
+use crate::raft::summary::is_light;
 use crate::raft::types::{
     Batch, BatchReply, Entry, LogId, StoredMembership, batches, from_wal_id, payload_bytes, to_wal_id,
 };
@@ -36,6 +37,8 @@ use crate::stats::Counters;
 
 /// Size limit of a chunk that Raft's thread applies itself.
 const INLINE_BYTES: usize = 8 << 10;
+/// The room that such a chunk needs in the change log. Filling that log starts a pass over all of it.
+const INLINE_LOGGED_BYTES: u64 = 256 << 10;
 
 /// Records are relocated when the state has lost half of its peak size, and at least this much. The work is
 /// therefore smaller than that of writing the discarded records.
@@ -187,10 +190,19 @@ impl Applying {
     fn is_quick(&self, entries: &[Entry]) -> bool {
         entries.iter().map(payload_bytes).sum::<usize>() <= INLINE_BYTES
             && entries.iter().all(|entry| self.leader == Some(leader_of(entry)))
-            && entries
-                .iter()
-                .flat_map(batches)
-                .all(|batch| !batch.0.summary.is_heavy)
+            && self.observers.published.inspect(|state| {
+                let has_room = state.feature_level() < FeatureLevel::FairHistory
+                    || state.change_log_bytes() + INLINE_LOGGED_BYTES <= MAX_CHANGE_LOG_BYTES;
+                let mut is_quick = has_room;
+                for batch in entries
+                    .iter()
+                    .flat_map(batches)
+                    .filter(|it| it.0.summary.is_heavy)
+                {
+                    codec::for_each_command(batch, |_, command| is_quick &= is_light(command, Some(state)));
+                }
+                is_quick
+            })
     }
 
     /// Applies entries. A panic is fatal, because it means that an invariant of the state machine is broken:
