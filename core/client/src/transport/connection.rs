@@ -123,9 +123,10 @@ impl Connection {
             }
             Endpoint::Unix(_) => (Box::new(socket), None),
         };
-        let (socket, windows): (Box<dyn Transport>, _) = match setup.forwards {
-            true => (Box::new(Gathering::new(socket)), Windows::FORWARDED),
-            false => (socket, Windows::OWN),
+        let windows = if setup.forwards {
+            Windows::FORWARDED
+        } else {
+            Windows::OWN
         };
         let mut builder = http2::Builder::new(TokioExecutor::new());
         builder
@@ -140,7 +141,7 @@ impl Connection {
                 .keep_alive_timeout(PING_TIMEOUT);
         }
         let (requests, driver) = builder
-            .handshake(TokioIo::new(socket))
+            .handshake(TokioIo::new(Gathering::new(socket)))
             .await
             .map_err(std::io::Error::other)?;
         // Errors are reported through the calls on the connection.
