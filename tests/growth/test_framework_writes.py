@@ -51,10 +51,33 @@ def count_together(world, laravel, hosts, times):
 ])
 def test_syncs(store, laravel, call, syncs):
     store.php(laravel + "$cache->lock('held', 3600)->get();")
+    check_syncs(store, laravel, call, syncs)
+
+
+@pytest.mark.parametrize("kind", ["LockStore", "ExpiringLockStore"])
+@pytest.mark.parametrize(("call", "syncs"), [
+    ("!$locks->createLock('held')->acquire()", 0),
+    ("$locks->createLock('free')->acquire()", 2),
+    # This is what a rate limiter does.
+    ("$lock->acquire(true) && $pool->save($pool->getItem('n')->set($i)->expiresAfter(600)) && !$lock->release()", 3),
+])
+def test_syncs_in_symfony(store, kind, call, syncs):
+    framework = harness.fetch("scripts/fetch/get-framework.sh", "symfony", "forky").stdout.strip()
+    setup = rf"""require '{harness.ROOT}/bindings/php/autoload.php'; require '{framework}/autoload.php';
+        require 'Symfony/Component/Lock/autoload.php'; require 'Symfony/Component/Cache/autoload.php';
+        require_once '/usr/share/php/Psr/SimpleCache/autoload.php';
+        $client = new Cfgstore\Client(prefix: '/symfony/');
+        $pool = new Symfony\Component\Cache\Adapter\Psr16Adapter(new Cfgstore\Cache\SimpleCache($client));
+        $locks = new Symfony\Component\Lock\LockFactory(new ('Cfgstore\Symfony\Lock\\' . '{kind}')($client));
+        [$lock, $held] = [$locks->createLock('limiter'), $locks->createLock('held')]; $held->acquire();"""
+    check_syncs(store, setup, call, syncs, of_setup=2)
+
+
+def check_syncs(store, setup, call, syncs, of_setup=0):
     series = "etcd_disk_wal_fsync_duration_seconds_count"
     began, before = time.monotonic(), total(store, series)
-    store.php(laravel + f"for ($i = 0; $i < 30; $i++) {call} or exit(1);")
-    further = total(store, series) - before - 30 * syncs
+    store.php(setup + f"for ($i = 0; $i < 30; $i++) {call} or exit(1);")
+    further = total(store, series) - before - 30 * syncs - of_setup
     # Unused leases are revoked once a second, which may take two entries.
     assert 0 <= further <= 2 * (time.monotonic() - began + 1)
 

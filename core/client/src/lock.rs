@@ -128,33 +128,36 @@ impl Lock {
 
     /// Returns a lock that only keeps a lease alive. The caller attaches keys to the lease and then calls
     /// [`Lock::set_fence`]. An agent needs a lock to hold, so `unique` must be a name that nobody else uses.
+    /// Returns `None` if the agent has not granted it.
     pub(crate) async fn for_lease(
         client: &Client,
         name: String,
         unique: Bytes,
         ttl: Duration,
-    ) -> Result<Lock> {
+    ) -> Result<Option<Lock>> {
         let wait = client.options().call_timeout;
         let taken = match Lock::ask_agent(client, &name, &unique, &LockOptions { ttl, wait }).await {
-            Some(taken) => taken?.ok_or_else(|| no_response(&name))?,
+            Some(taken) => taken?,
             None => {
                 lease::check_renewable(client, &name)?;
-                Taken {
+                Some(Taken {
                     hold: Hold::Lease(LeaseHold::begin(client, ttl).await?),
                     key: unique,
                     token: 0,
                     granted_at: None,
-                }
+                })
             }
         };
         // The recipe is granted later than its lease.
-        Ok(Lock::new(
-            name,
-            Taken {
-                granted_at: None,
-                ..taken
-            },
-        ))
+        Ok(taken.map(|taken| {
+            Lock::new(
+                name,
+                Taken {
+                    granted_at: None,
+                    ..taken
+                },
+            )
+        }))
     }
 
     /// Returns `None` if the options are valid but no agent serves the client's address.
@@ -352,7 +355,7 @@ pub(crate) fn inherited(name: &str) -> Error {
     Error::new(ErrorKind::LockLost, message)
 }
 
-fn no_response(name: &str) -> Error {
+pub(crate) fn no_response(name: &str) -> Error {
     let message = format!("lock {name}: the server did not respond in time; try again");
     Error::new(ErrorKind::Unavailable, message)
 }

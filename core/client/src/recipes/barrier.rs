@@ -43,7 +43,7 @@ impl Client {
         let entered = admitted(lock, Box::pin(enter(self, &me, parties, options.wait))).await?;
         match entered {
             Some((lock, ())) => Ok((lock, DoubleBarrier(me))),
-            None => Err(me.timed_out(
+            None => Err(me.keys.timed_out(
                 &format!("fewer than {parties} parties have arrived"),
                 options.wait,
             )),
@@ -90,7 +90,7 @@ impl Client {
             // The last party may die instead of leaving. The oldest leaver watches for that on behalf of all.
             oldest.kvs.retain(|oldest| oldest.key != own.key);
             if !waiter.changed_in_turn(&oldest, UNFINISHED).await? {
-                return Err(me.timed_out("other parties are still at work", wait));
+                return Err(me.keys.timed_out("other parties are still at work", wait));
             }
         }
     }

@@ -14,6 +14,8 @@
 //! - `state/parts/<part>-<lease>-<revision>`: a place in a part's queue. The oldest key is the owner, and its create
 //!   revision is the token. A value asks for the role of an older key.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use cfgstore_proto::etcdserverpb::RangeRequest;
 use cfgstore_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
@@ -21,11 +23,15 @@ use cfgstore_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use crate::client::Client;
 use crate::data::keyspace::{end_of_prefix, printable};
 use crate::error::{Error, ErrorKind, Result};
-use crate::lock::SEPARATOR;
+use crate::lock::{SEPARATOR, waited};
 use crate::sys::random;
 
 /// The set of all participants.
 pub(super) const PARTICIPANTS: &str = "participants/";
+/// The set of a reader-writer lock's writers.
+pub(super) const WRITERS: &str = "writers/";
+/// The set of the uncontended locks through which agents keep the participants' leases alive.
+pub(super) const HOLDS: &str = "holds/";
 /// The set of participants that have not been admitted yet.
 pub(super) const WAITING: &str = "waiting/";
 
@@ -71,6 +77,12 @@ impl Keys {
     /// Returns the name for messages about the recipe's lock.
     pub fn label(&self) -> String {
         format!("{} ({})", printable(&self.name), self.kind)
+    }
+
+    /// Returns the error for a wait that ended because of `obstacle`.
+    pub fn timed_out(&self, obstacle: &str, wait: Duration) -> Error {
+        let message = format!("{}: {obstacle}; {}", self.label(), waited(wait));
+        Error::new(ErrorKind::Timeout, message).contended()
     }
 
     pub fn entry(&self, set: &str, entry: impl AsRef<[u8]>) -> Bytes {

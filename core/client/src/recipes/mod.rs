@@ -8,8 +8,9 @@
 //! No recipe needs to clean up. However a participant ends, its lease ends and removes it from all sets in one
 //! revision. The recipes use only etcd's API.
 //!
-//! With its release, a reader, writer or candidate costs 3 writes, a permit 4, and taking and completing a job 5. Each
-//! costs one more through an agent. Putting a job is one write. A waiter watches the caller ahead of it, so a release
+//! With its release, a reader or writer costs 2 writes through an agent (see [`hold`]) and otherwise 3. A candidate costs 3,
+//! a permit 4, and taking and completing a job 5.
+//! Putting a job is one write. A waiter watches the caller ahead of it, so a release
 //! or a new job does not wake all waiters.
 //!
 //! A caller uses one connection to its agent for the lock and another one while it waits. The agent's metrics count it
@@ -19,6 +20,7 @@
 //! permits and parties have distinct tokens in order of arrival, and several of them are valid at once.
 
 mod barrier;
+mod hold;
 mod keys;
 mod latch;
 mod participant;
@@ -30,6 +32,7 @@ mod share;
 mod waiter;
 
 pub use barrier::DoubleBarrier;
+pub use hold::{ReadWriteClaim, locks_contend};
 pub use latch::LeaderLatch;
 pub use queue::Job;
 pub use share::{Assignment, Share};

@@ -7,15 +7,13 @@ use cfgstore_proto::etcdserverpb::RangeRequest;
 use cfgstore_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use futures_util::future::BoxFuture;
 
-use super::keys::{Keys, PARTICIPANTS, random_name};
+use super::keys::{HOLDS, Keys, PARTICIPANTS, random_name};
 use super::requests::{Found, Step, put, single, written_at};
 use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result, lock_lost};
 use crate::fork::Identity;
 use crate::lock::{self, Lock};
 
-/// The set of the uncontended locks through which agents keep the participants' leases alive.
-const HOLDS: &str = "holds/";
 /// Maximum number of times that a step with an unknown outcome is sent.
 const MAX_SENDS: usize = 3;
 pub(super) const GONE: &str = "its key is gone";
@@ -43,10 +41,27 @@ impl Participant {
         sets: &[&str],
         value: &[u8],
     ) -> Result<(Lock, Participant)> {
-        let hold = keys.entry(HOLDS, random_name()?);
+        let no_response = lock::no_response(&keys.label()).without_effect();
+        Participant::join_tagged(client, keys, ttl, sets, value, "")
+            .await?
+            .ok_or(no_response)
+    }
+
+    /// Like [`Participant::join`], with a [tag](super::hold) for the server. Returns `None` if that has refused the hold.
+    pub async fn join_tagged(
+        client: &Client,
+        keys: Keys,
+        ttl: Duration,
+        sets: &[&str],
+        value: &[u8],
+        tag: &str,
+    ) -> Result<Option<(Lock, Participant)>> {
+        let hold = keys.entry(HOLDS, [tag, &random_name()?].concat());
         // The box keeps the futures of all recipes small.
         let lock = Box::pin(Lock::for_lease(client, keys.label(), hold, ttl)).await;
-        let mut lock = lock.map_err(Error::without_effect)?;
+        let Some(mut lock) = lock.map_err(Error::without_effect)? else {
+            return Ok(None);
+        };
         let mut me = Participant {
             keys,
             lease: lock.lease(),
@@ -63,11 +78,21 @@ impl Participant {
             writes,
             reads: vec![single(key.clone())],
         };
-        let found = me.send(client, step).await.map_err(Error::without_effect)?;
+        let joined = async {
+            // Only the lock of an agent has a token yet.
+            if !tag.is_empty() && lock.token() != 0 {
+                let found = Step::reading(step.reads.clone()).send(client, &me.keys).await?;
+                if found.first(0).is_some() {
+                    return Ok(found);
+                }
+            }
+            me.send(client, step).await
+        };
+        let found = joined.await.map_err(Error::without_effect)?;
         me.ticket = found.first(0).ok_or_else(|| me.gone())?.create_revision;
         me.cluster_id = found.cluster_id;
         lock.set_fence(key, me.ticket);
-        Ok((lock, me))
+        Ok(Some((lock, me)))
     }
 
     /// Returns this participant's key in a set. Members index keys of this form by their create revision.
@@ -128,12 +153,6 @@ impl Participant {
 
     pub fn gone(&self) -> Error {
         lock_lost(&self.keys.label(), GONE)
-    }
-
-    /// Returns the error for a wait that ended because of `obstacle`.
-    pub fn timed_out(&self, obstacle: &str, wait: Duration) -> Error {
-        let message = format!("{}: {obstacle}; {}", self.keys.label(), lock::waited(wait));
-        Error::new(ErrorKind::Timeout, message).contended()
     }
 }
 

@@ -6,43 +6,49 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use super::keys::{Keys, PARTICIPANTS};
+use super::hold::ReadWriteClaim;
+use super::keys::{Keys, PARTICIPANTS, WRITERS};
 use super::participant::{Participant, admitted};
 use super::requests::{Step, delete, put, single, written_at};
 use super::waiter::Waiter;
 use crate::client::Client;
 use crate::error::{Error, Result};
-use crate::lock::{Lock, LockOptions};
-
-const WRITERS: &str = "writers/";
+use crate::lock::{Lock, LockOptions, no_response};
 
 impl Client {
     /// Acquires the reader-writer lock `name` together with other readers. It waits for the writers that
     /// arrived earlier, and fails with [`Timeout`](crate::ErrorKind::Timeout) after [`LockOptions::wait`].
     pub async fn read_lock(&self, name: &[u8], options: &LockOptions) -> Result<Lock> {
-        acquire(self, name, options, &[], WRITERS).await
+        acquire(self, name, options, false).await
     }
 
     /// Like [`Client::read_lock`], but waits for all earlier readers and writers, and excludes later ones.
     pub async fn write_lock(&self, name: &[u8], options: &LockOptions) -> Result<Lock> {
-        acquire(self, name, options, &[WRITERS], PARTICIPANTS).await
+        acquire(self, name, options, true).await
     }
 }
 
-async fn acquire(
-    client: &Client,
-    name: &[u8],
-    options: &LockOptions,
-    joins: &[&str],
-    waits_for: &str,
-) -> Result<Lock> {
+async fn acquire(client: &Client, name: &[u8], options: &LockOptions, is_writer: bool) -> Result<Lock> {
     let keys = Keys::new(client, "rwlock", name)?;
-    let (lock, me) = Participant::join(client, keys, options.ttl, joins, b"").await?;
-    let turn = Waiter::new(client, &me, options.wait).none_ahead(waits_for);
+    let claim = ReadWriteClaim {
+        writes: is_writer,
+        waits: !options.wait.is_zero(),
+    };
+    let busy = || {
+        keys.timed_out("another client holds it or is ahead", options.wait)
+            .busy()
+    };
+    let (sets, tag) = (&claim.joins()[1..], claim.tag());
+    let (lock, me) =
+        match Participant::join_tagged(client, keys.clone(), options.ttl, sets, b"", &tag).await? {
+            Some(joined) => joined,
+            None if claim.waits => return Err(no_response(&keys.label()).without_effect()),
+            None => return Err(busy()),
+        };
+    let turn = Waiter::new(client, &me, options.wait).none_ahead(claim.waits_for());
     match admitted(lock, Box::pin(turn)).await? {
         Some((mut lock, ())) => {
             let client = client.clone();
-            let is_writer = !joins.is_empty();
             lock.read_write = Some(Box::new(ReadWrite {
                 client,
                 me,
@@ -50,9 +56,7 @@ async fn acquire(
             }));
             Ok(lock)
         }
-        None => Err(me
-            .timed_out("another client holds it or is ahead", options.wait)
-            .busy()),
+        None => Err(busy()),
     }
 }
 
@@ -154,10 +158,10 @@ impl ReadWrite {
             if is_behind_writer || has_rival {
                 let obstacle =
                     "another reader waits for this one, so release the lock and acquire a write lock";
-                return Err(me.timed_out(obstacle, Duration::ZERO).busy());
+                return Err(me.keys.timed_out(obstacle, Duration::ZERO).busy());
             }
             if !waiter.changed(single(last_reader.key.clone())).await? {
-                return Err(me.timed_out("other readers hold it", wait).busy());
+                return Err(me.keys.timed_out("other readers hold it", wait).busy());
             }
         }
     }

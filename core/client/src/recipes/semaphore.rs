@@ -23,7 +23,7 @@ impl Client {
         let (lock, me) = Participant::join(self, keys, options.ttl, &[WAITING], b"").await?;
         match admitted(lock, Box::pin(take_permit(self, &me, permits, options.wait))).await? {
             Some((lock, ())) => Ok(lock),
-            None => Err(me.timed_out("no permit is free", options.wait).busy()),
+            None => Err(me.keys.timed_out("no permit is free", options.wait).busy()),
         }
     }
 }

@@ -13,6 +13,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use cfgstore_client::container::RUN_VARIABLE;
+use cfgstore_client::locks_contend;
 use cfgstore_common::IgnorePoison;
 use cfgstore_os::data_dir::{HELD_LOCKS, LOCK_HOLDERS};
 use serde::{Deserialize, Serialize};
@@ -122,7 +123,8 @@ impl Handover {
 
     /// Waits for the release of an adopted lock that its holder has given up.
     pub async fn released(&self, name: &[u8]) {
-        let is_ending = |(&lease, lock): (&i64, &HeldLock)| lock.name == name && !self.is_marked(lease);
+        let is_ending =
+            |(&lease, lock): (&i64, &HeldLock)| locks_contend(&lock.name, name) && !self.is_marked(lease);
         let mut locks = self.locks.subscribe();
         let _ = locks.wait_for(|locks| !locks.iter().any(is_ending)).await;
     }

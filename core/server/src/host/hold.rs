@@ -10,6 +10,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
+use cfgstore_client::{ReadWriteClaim, locks_contend};
 use cfgstore_proto::cfgstore::v1 as pb;
 use futures_util::{FutureExt, StreamExt};
 use pb::hold_request::Request as HoldRequest;
@@ -103,8 +104,16 @@ impl Abandoned {
         // The connection of the previous holder may have closed in the same round of events.
         tokio::task::yield_now().await;
         let mut names = self.0.subscribe();
+        let ending = Vec::from_iter(
+            names
+                .borrow()
+                .iter()
+                .filter(|it| locks_contend(it, name))
+                .cloned(),
+        );
+        let have_ended = |names: &Vec<Bytes>| !ending.iter().any(|it| names.contains(it));
         // After the timeout, the lock counts as held.
-        let _ = timeout(ABANDONED_TIMEOUT, names.wait_for(|names| !names.contains(name))).await;
+        let _ = timeout(ABANDONED_TIMEOUT, names.wait_for(have_ended)).await;
     }
 }
 
@@ -308,7 +317,13 @@ impl HoldStream {
             return Err(HoldEnd::Disconnected);
         };
         let (name, claim) = match first.request {
-            Some(HoldRequest::Acquire(acquire)) => (acquire.name.clone(), Claim::Acquire(acquire)),
+            Some(HoldRequest::Acquire(mut acquire)) => {
+                // The client leaves this to us, because an older agent would not wait for abandoned holders.
+                if ReadWriteClaim::parse(&acquire.name).is_some_and(|(claim, _)| !claim.waits) {
+                    acquire.wait_ms = 0;
+                }
+                (acquire.name.clone(), Claim::Acquire(acquire))
+            }
             Some(HoldRequest::Resume(resume)) => (resume.name.clone(), Claim::Resume(resume)),
             _ => {
                 let reason = "cfgstore: the first request of Hold must be acquire or resume";

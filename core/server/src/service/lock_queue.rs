@@ -12,6 +12,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use cfgstore_client::ReadWriteClaim;
 use cfgstore_proto::etcdserverpb::ResponseHeader;
 use cfgstore_store::{
     Caller, Command, Compare, CompareTarget, DeleteRange, KeyRange, LeaseGrant, Outcome, Put, Record, State,
@@ -138,7 +139,15 @@ pub(crate) async fn take(
     grant: LeaseGrant,
     waits: bool,
 ) -> Result<Option<QueueEntry>, Status> {
-    let is_held = || ctx.member.state().first_in_queue(name).is_some();
+    let claim = ReadWriteClaim::parse(name);
+    let queue = |base: &[u8], set: &str| [base, set.trim_end_matches('/').as_bytes()].concat();
+    let obstacles = claim.map(|(claim, base)| queue(base, claim.waits_for()));
+    let is_held = || {
+        ctx.member
+            .state()
+            .first_in_queue(obstacles.as_deref().unwrap_or(name))
+            .is_some()
+    };
     if !waits && is_held() {
         // This member may not have applied the release yet.
         ctx.linearizable().await?;
@@ -147,9 +156,21 @@ pub(crate) async fn take(
         }
     }
     let (lease, key) = (grant.id, key_of(name, grant.id));
-    ctx.check_quota(session::LEASE_COST_BYTES + PUT_COST_BYTES + key.len())
+    let mut keys = vec![key.clone()];
+    if let Some((claim, base)) = claim {
+        keys.extend(claim.joins().iter().map(|set| key_of(&queue(base, set), lease)));
+    }
+    ctx.check_quota(session::LEASE_COST_BYTES + keys.len() * (PUT_COST_BYTES + key.len()))
         .await?;
     let mut txn = joining(&key, lease, None);
+    let put = |key| {
+        TxnOp::Put(Put {
+            key,
+            lease,
+            ..Put::default()
+        })
+    };
+    txn.success.extend(keys[1..].iter().cloned().map(put));
     if !waits {
         // The loser of a race writes no entry, which would make the lock look held after the winner's release.
         (txn.compare[0].key, txn.compare[0].range_end) = range_of(name);
@@ -158,7 +179,9 @@ pub(crate) async fn take(
     let proposed = ctx.propose_with_leases(caller, &[grant], Command::Txn(txn)).await;
     let (is_new, done) = proposed.inspect_err(|status| {
         if errors::is_timed_out(status) {
-            undo_later(ctx.clone(), caller.clone(), key.clone());
+            for key in keys {
+                undo_later(ctx.clone(), caller.clone(), key);
+            }
         }
     })?;
     let taken = async {
