@@ -59,12 +59,31 @@ $variants = [
     'store' => [$setting, ['Cfgstore\Laravel\CfgstoreServiceProvider']],
     'maint' => ["$setting\nCFGSTORE_MAINTENANCE=true", ['Cfgstore\Laravel\CfgstoreServiceProvider']],
 ];
+$timed = $variants;
+
+// These applications have more settings in the section that they read, or a throttled route.
+$run([PHP_BINARY, "-dextension=$build/cfgstore.so", '-r', '$client = new Cfgstore\\Client();
+    $client->put("/shop/keys/shop", $shop = ["theme" => ["colour" => "red"]]);
+    $client->put("/shop/large/shop", $shop + ["items" => array_fill(0, 3200, ["title" => "Product", "price" => 99])]);
+    for ($i = 0; $i < 3000; $i++) $client->put("/shop/keys/shop/key$i", $i);']);
+$throttled = "\nCACHE_STORE=cfgstore";
+foreach (['keys' => 'keys/', 'large' => 'large/', 'writes' => "prod/$throttled", 'both' => "large/$throttled"] as $name => $rest) {
+    $variants[$name] = ["CFGSTORE_PREFIX=/shop/$rest", $variants['store'][1]];
+}
 $env = [];
 foreach ($variants as $name => [$settings, $providers]) {
     $run(['cp', '-a', $template, $path = "$folder/$name"]);
     file_put_contents("$path/.env", $settings);
     file_put_contents("$path/app/EmptyProvider.php", '<?php namespace App;
         class EmptyProvider extends \Illuminate\Support\ServiceProvider {}');
+    if (str_contains($settings, $throttled)) {
+        $providers[] = 'App\Throttling';
+        file_put_contents("$path/app/Throttling.php", '<?php namespace App;
+            class Throttling extends \Illuminate\Support\ServiceProvider { function boot() {
+                $throttle = \Illuminate\Routing\Middleware\ThrottleRequests::class . ":1000,60";
+                $this->app["router"]->matched(fn ($event) => $event->route->middleware($throttle));
+            } }');
+    }
     $packages = var_export($providers ? ['package' => ['providers' => $providers]] : [], true);
     file_put_contents("$path/bootstrap/cache/packages.php", "<?php return $packages;");
     $run([PHP_BINARY, 'artisan', 'config:cache'], $path);
@@ -77,7 +96,7 @@ $request = function (Fpm $pool, string $name) use ($folder, $variants): void {
     $colour = $pool->request("$folder/$name/public/index.php")->json()['colour'] ?? null;
     $colour === ($variants[$name][0] === '' ? 'blue' : 'red') || fail("the application '$name' gave a wrong page");
 };
-$pools = array_map(fn (array $env): Fpm => new Fpm($env, $ini), $env);
+$pools = array_map(fn (array $env): Fpm => new Fpm($env, $ini), array_intersect_key($env, $timed));
 
 $reads = [];
 for ($round = 0; $round < $rounds * 5; $round++) {
@@ -139,3 +158,7 @@ foreach ($titles as $name => $title) {
     $figure($line, $instructions[$name] / $instructions['alone'], $name === 'store' ? 'goal 1.01' : '');
 }
 target('a minimal request with the package / floor', $instructions['store'] / $instructions['floor'], 1.03);
+target('a request with 3,000 keys in a section / one document', $instructions['keys'] / $instructions['store'], 1.2);
+$throttle = $instructions['writes'] - $instructions['store'];
+$line = "a throttled request with 100 KB, less the throttle's $throttle instructions / unthrottled";
+target($line, ($instructions['both'] - $throttle) / $instructions['large'], 1.1);
