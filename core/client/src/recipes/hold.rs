@@ -21,7 +21,7 @@ fn split(name: &[u8]) -> Option<(&[u8], &[u8])> {
     base.ends_with(b"##rwlock/").then_some((base, own))
 }
 
-/// Returns whether the holder of one lock can keep out a caller of the other.
+/// Returns whether the holder of one lock can keep out a caller of the other. Any reader may have become a writer.
 pub fn locks_contend(name: &[u8], other: &[u8]) -> bool {
     name == other || split(name).zip(split(other)).is_some_and(|(a, b)| a.0 == b.0)
 }

@@ -8,13 +8,13 @@
 //! No recipe needs to clean up. However a participant ends, its lease ends and removes it from all sets in one
 //! revision. The recipes use only etcd's API.
 //!
-//! With its release, a reader or writer costs 2 writes through an agent (see [`hold`]) and otherwise 3. A candidate costs 3,
-//! a permit 4, and taking and completing a job 5.
+//! With its release, a reader or writer costs 2 writes if the server understands its [`hold`]. Otherwise it costs 3, like a
+//! candidate, a permit 4, and taking and completing a job 5.
 //! Putting a job is one write. A waiter watches the caller ahead of it, so a release
 //! or a new job does not wake all waiters.
 //!
 //! A caller uses one connection to its agent for the lock and another one while it waits. The agent's metrics count it
-//! as a held lock from its arrival.
+//! as a held lock from its arrival, unless it is refused at once.
 //!
 //! The token of a writer, a leader or an attempt at a job is greater than those of all its predecessors. Readers,
 //! permits and parties have distinct tokens in order of arrival, and several of them are valid at once.

@@ -38,11 +38,15 @@ async fn acquire(client: &Client, name: &[u8], options: &LockOptions, is_writer:
         keys.timed_out("another client holds it or is ahead", options.wait)
             .busy()
     };
+    // An older agent gives up at this time if the store does not respond.
+    let deadline = client.deadline();
     let (sets, tag) = (&claim.joins()[1..], claim.tag());
     let (lock, me) =
         match Participant::join_tagged(client, keys.clone(), options.ttl, sets, b"", &tag).await? {
             Some(joined) => joined,
-            None if claim.waits => return Err(no_response(&keys.label()).without_effect()),
+            None if claim.waits || tokio::time::Instant::now() >= deadline => {
+                return Err(no_response(&keys.label()).without_effect());
+            }
             None => return Err(busy()),
         };
     let turn = Waiter::new(client, &me, options.wait).none_ahead(claim.waits_for());

@@ -37,6 +37,8 @@ use crate::stats::Counters;
 
 /// Size limit of a chunk that Raft's thread applies itself.
 const INLINE_BYTES: usize = 8 << 10;
+/// Limit on its commands whose work depends on the state. Each is judged without the effects of the others.
+const INLINE_DEPENDENT_COMMANDS: usize = 16;
 /// The room that such a chunk needs in the change log. Filling that log starts a pass over all of it.
 const INLINE_LOGGED_BYTES: u64 = 256 << 10;
 
@@ -193,15 +195,16 @@ impl Applying {
             && self.observers.published.inspect(|state| {
                 let has_room = state.feature_level() < FeatureLevel::FairHistory
                     || state.change_log_bytes() + INLINE_LOGGED_BYTES <= MAX_CHANGE_LOG_BYTES;
-                let mut is_quick = has_room;
+                let (mut is_quick, mut commands) = (has_room, 0);
                 for batch in entries
                     .iter()
                     .flat_map(batches)
                     .filter(|it| it.0.summary.is_heavy)
                 {
+                    commands += batch.0.summary.commands;
                     codec::for_each_command(batch, |_, command| is_quick &= is_light(command, Some(state)));
                 }
-                is_quick
+                is_quick && commands <= INLINE_DEPENDENT_COMMANDS
             })
     }
 

@@ -49,6 +49,20 @@ pub(crate) fn key_of(name: &[u8], lease: i64) -> Bytes {
     [name, b"/", format!("{lease:x}").as_bytes()].concat().into()
 }
 
+/// Returns the key of an entry, and after it those with which the entry joins the sets of a reader-writer lock.
+fn keys_of_entry(name: &[u8], key: &Bytes) -> Vec<Bytes> {
+    let (mut keys, lease) = (vec![key.clone()], &key[name.len() + 1..]);
+    if let Some((claim, base)) = ReadWriteClaim::parse(name) {
+        keys.extend(
+            claim
+                .joins()
+                .iter()
+                .map(|set| Bytes::from([base, set.as_bytes(), lease].concat())),
+        );
+    }
+    keys
+}
+
 /// Returns the start and the end of the key range that holds the queue of lock `name`.
 pub(crate) fn range_of(name: &[u8]) -> (Bytes, Bytes) {
     let prefix = [name, b"/"].concat();
@@ -129,7 +143,7 @@ fn entry_of(name: &[u8], key: Bytes, done: &Done) -> Result<Option<QueueEntry>, 
 }
 
 /// Grants a lease and joins the queue of lock `name` in one commit. Unless the caller `waits`, it gets an entry only
-/// if that holds the lock.
+/// if that holds the lock. A [reader or writer](ReadWriteClaim) that loses a race gets one, and leaves by itself.
 ///
 /// Without an entry, nothing is left to clean up, except after an error whose outcome is unknown.
 pub(crate) async fn take(
@@ -139,9 +153,8 @@ pub(crate) async fn take(
     grant: LeaseGrant,
     waits: bool,
 ) -> Result<Option<QueueEntry>, Status> {
-    let claim = ReadWriteClaim::parse(name);
-    let queue = |base: &[u8], set: &str| [base, set.trim_end_matches('/').as_bytes()].concat();
-    let obstacles = claim.map(|(claim, base)| queue(base, claim.waits_for()));
+    let obstacles = ReadWriteClaim::parse(name)
+        .map(|(claim, base)| [base, claim.waits_for().trim_end_matches('/').as_bytes()].concat());
     let is_held = || {
         ctx.member
             .state()
@@ -156,10 +169,7 @@ pub(crate) async fn take(
         }
     }
     let (lease, key) = (grant.id, key_of(name, grant.id));
-    let mut keys = vec![key.clone()];
-    if let Some((claim, base)) = claim {
-        keys.extend(claim.joins().iter().map(|set| key_of(&queue(base, set), lease)));
-    }
+    let keys = keys_of_entry(name, &key);
     ctx.check_quota(session::LEASE_COST_BYTES + keys.len() * (PUT_COST_BYTES + key.len()))
         .await?;
     let mut txn = joining(&key, lease, None);
@@ -353,9 +363,11 @@ pub(crate) async fn withdraw(ctx: &Context, caller: Caller, entry: &QueueEntry) 
             entry.key.clone(),
             CompareTarget::Mod(entry.mod_revision),
         )],
-        success: vec![TxnOp::DeleteRange(cfgstore_store::DeleteRange::single(
-            entry.key.clone(),
-        ))],
+        success: Vec::from_iter(
+            keys_of_entry(&entry.name, &entry.key)
+                .into_iter()
+                .map(|key| TxnOp::DeleteRange(DeleteRange::single(key))),
+        ),
         failure: Vec::new(),
     };
     let is_taken = |record: &Record| record.mod_revision() == entry.mod_revision;
@@ -427,6 +439,30 @@ mod tests {
         assert!(exists(&ctx.member.state(), &second));
         withdraw(&ctx, caller.clone(), &second).await.unwrap();
         assert!(!exists(&ctx.member.state(), &second));
+        ctx.member.shutdown().await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_withdrawn_writer_leaves_all_its_sets() {
+        let dir = tempfile::tempdir().unwrap();
+        let (ctx, caller) = (open(&dir).await, Caller::default());
+        let write = async |id| {
+            let name = format!("l##rwlock/holds/try-write-{id}");
+            take(
+                &ctx,
+                &caller,
+                name.as_bytes(),
+                LeaseGrant { id, ttl_secs: 600 },
+                false,
+            )
+            .await
+            .unwrap()
+        };
+        let first = write(1).await.unwrap();
+        assert!(write(2).await.is_none());
+        withdraw(&ctx, caller.clone(), &first).await.unwrap();
+        assert_eq!(ctx.member.state().lease(1).unwrap().key_count(), 0);
+        assert!(write(3).await.is_some());
         ctx.member.shutdown().await.unwrap();
     }
 
