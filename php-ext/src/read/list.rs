@@ -9,6 +9,7 @@ use cfgstore_client::paths::tree::Tree;
 use cfgstore_common::prefix_range_end;
 use cfgstore_local::environment::is_variable;
 use cfgstore_local::from_mirror;
+use cfgstore_local::releases::Group;
 use cfgstore_mirror::Entry;
 use ext_php_rs::types::{ZendHashTable, Zval};
 use foldhash::fast::FixedState;
@@ -23,8 +24,9 @@ use crate::engine::zval::{self, Shared};
 use crate::engine::{protect, sys};
 use crate::failure::Result;
 
-/// A scope forgets its oldest listing beyond this number.
+/// Beyond this number, a scope forgets its oldest short listing, or else its oldest.
 const MAX_LISTINGS: usize = 64;
+const SHORT_LISTING_KEYS: usize = 8;
 
 #[derive(Clone, Copy, PartialEq)]
 enum Shape {
@@ -37,6 +39,8 @@ enum Shape {
 pub struct Listing {
     prefix: Box<[u8]>,
     shape: Shape,
+    /// See [`Reader::groups`].
+    groups: Vec<(i64, Group)>,
     /// The last view in which it was current.
     view: u64,
     digest: Option<u64>,
@@ -78,7 +82,8 @@ impl Reader {
 
     fn list(&self, prefix: &[u8], shape: Shape) -> Result<Zval> {
         let (listings, stats) = (&self.scope.listings, &self.scope.store.stats);
-        let is_wanted = |listing: &Listing| listing.shape == shape && *listing.prefix == *prefix;
+        let groups = self.groups(prefix)?;
+        let is_wanted = |it: &Listing| it.shape == shape && *it.prefix == *prefix && it.groups == groups;
         if let Some(listing) = listings
             .borrow_mut()
             .iter_mut()
@@ -114,17 +119,21 @@ impl Reader {
         };
         let digest = array.as_ref().and_then(|_| self.digest(prefix));
         // During a release, the next request may be in the other group.
-        if !is_released {
+        if !is_released || !groups.is_empty() {
             array.iter().for_each(|array| self.scope.note(array));
             let mut listings = listings.borrow_mut();
             // Code that ran while the array was made may have listed the same prefix.
             listings.retain(|other| !is_wanted(other));
             if listings.len() == MAX_LISTINGS {
-                listings.remove(0);
+                let short = listings
+                    .iter()
+                    .position(|it| it.values.len() <= SHORT_LISTING_KEYS);
+                listings.remove(short.unwrap_or(0));
             }
             listings.push(Listing {
                 prefix: prefix.into(),
                 shape,
+                groups,
                 view: self.view,
                 digest,
                 array,
@@ -132,6 +141,21 @@ impl Reader {
             });
         }
         Ok(result.shallow_clone())
+    }
+
+    /// Returns the release and the request's group for each released key of a listing, so that each group has its own.
+    /// It returns none with layers, where a hidden key must draw no lot, and once a release has ended under the request.
+    fn groups(&self, prefix: &[u8]) -> Result<Vec<(i64, Group)>> {
+        let choice = self.choice().filter(|it| !it.steps.has_ended());
+        let (Some(choice), [layer]) = (choice, self.scope.layers.prefixes()) else {
+            return Ok(Vec::new());
+        };
+        let (snapshot, start) = (self.snapshot()?, [layer, prefix].concat());
+        let mut candidates = choice.candidates(&snapshot, &start)?;
+        candidates.retain(|it| snapshot.covers_prefix(&start) && !is_variable(&snapshot, it.key));
+        Ok(Vec::from_iter(
+            candidates.iter().map(|it| (it.step.id, choice.group(it.step))),
+        ))
     }
 
     /// Lets a view that was left behind use the listings that outlive its request, while its keys are unchanged.
