@@ -25,6 +25,8 @@ const LARGE_CHANGE_BYTES: u64 = 8 << 10;
 const MAX_DEPTH: usize = 32;
 const MAX_SKIPPED_BYTES: usize = 64;
 
+const PREFETCH_DISTANCE: usize = 16;
+
 #[derive(Default)]
 struct Candidate<'a> {
     key: &'a [u8],
@@ -37,7 +39,8 @@ struct Candidate<'a> {
 
 /// Returns for each change whether to evict it. No change is evicted without the older ones of its key.
 pub(super) fn select(changes: &Map<Position, LoggedChange>, mut size_bytes: u64) -> Vec<bool> {
-    let mut all = candidates(changes);
+    let mut keys = Vec::new();
+    let mut all = candidates(changes, &mut keys);
     let mut evicted = vec![false; all.len()];
     let is_excess = |it: &Candidate<'_>| it.newer == LAST_CHANGES && it.newer_bytes + it.bytes > KEY_BYTES;
     let mut excess = Vec::from_iter((0..all.len()).filter(|&at| is_excess(&all[at])));
@@ -71,13 +74,22 @@ pub(super) fn select(changes: &Map<Position, LoggedChange>, mut size_bytes: u64)
     evicted
 }
 
-fn candidates(changes: &Map<Position, LoggedChange>) -> Vec<Candidate<'_>> {
+/// The keys are copied to `keys`, because each visit to a record misses the processor's caches.
+fn candidates<'a>(changes: &Map<Position, LoggedChange>, keys: &'a mut Vec<u8>) -> Vec<Candidate<'a>> {
     // Unlike pairs, numbers are searched without branches.
     let number = |(revision, sub): Position| i128::from(revision) << 32 | i128::from(sub);
     let positions = Vec::from_iter(changes.iter().map(|(position, _)| number(*position)));
-    let mut all = Vec::from_iter(changes.iter().map(|(_, change)| Candidate {
-        key: change.record.key(),
-        bytes: change.cost_bytes(),
+    let mut ahead = changes.iter().skip(PREFETCH_DISTANCE);
+    let sizes = Vec::from_iter(changes.iter().map(|(_, change)| {
+        ahead.next().inspect(|(_, later)| later.record.prefetch());
+        let start = keys.len();
+        keys.extend_from_slice(change.record.key());
+        (start..keys.len(), change.cost_bytes())
+    }));
+    let keys = &keys[..];
+    let mut all = Vec::from_iter(sizes.into_iter().map(|(key, bytes)| Candidate {
+        key: &keys[key],
+        bytes,
         ..Candidate::default()
     }));
     let mut recent_bytes = 0;
@@ -106,8 +118,10 @@ fn spare_small_prefixes(
     let first = &all[group[0]].key[offset..];
     let mut common = &first[..first.len().min(MAX_SKIPPED_BYTES)];
     for &at in group {
-        while !common.is_empty() && !all[at].key[offset..].starts_with(common) {
-            common = &common[..common.len() - 1];
+        let pairs = common.iter().zip(&all[at].key[offset..]);
+        common = &common[..pairs.take_while(|(a, b)| a == b).count()];
+        if common.is_empty() {
+            break;
         }
     }
     let offset = offset + common.len();
