@@ -1,7 +1,7 @@
 import type { ComponentChildren } from "preact";
 import { useEffect } from "preact/hooks";
 
-export type Tone = "neutral" | "info" | "good" | "warn" | "bad";
+export type Tone = "neutral" | "info" | "good" | "warn" | "bad" | "protected";
 
 interface PageHeaderProps {
   title: string;

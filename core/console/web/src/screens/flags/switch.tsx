@@ -61,7 +61,7 @@ export function FlagSwitch({ name, flag }: { name: string; flag: StoredFlag }) {
         <button
           type="button"
           role="switch"
-          class="flag-switch"
+          class="switch"
           aria-checked={!!enabled}
           aria-label={showKey(key)}
           disabled={!mayWrite(key)}
