@@ -66,7 +66,8 @@ impl Host {
         self.reported_ago > 2 * REPORT_INTERVAL
     }
 
-    fn from_wire(known: pb::KnownHost, cluster_id: u64) -> Host {
+    /// Reads an entry of a member's list.
+    pub fn from_wire(known: pb::KnownHost, cluster_id: u64) -> Host {
         let report = known.report.unwrap_or_default();
         let of_this_store = |revision| {
             if report.cluster_id == cluster_id {

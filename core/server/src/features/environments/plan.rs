@@ -81,6 +81,15 @@ impl Plan {
         for variable in &request.variables {
             let key = Bytes::from(environment.key(&variable.name));
             let may_read = auth::check(state, writer.caller, |it| Ok(it.may_read(KeyRange::Single(&key))))?;
+            if let Some(base) = variable.base_revision {
+                auth::check(state, writer.caller, |it| it.check_read(KeyRange::Single(&key)))?;
+                if base != revision_of(state, &key) {
+                    let message = cause!("{} has changed in {environment} meanwhile", variable.name)
+                        .hint("look at its present value, and try again");
+                    let refusal = errors::refusal(Code::FailedPrecondition, message);
+                    return Err(ErrorCode::KeyChanged.attach(refusal));
+                }
+            }
             let result = plan.decide(&writer, variable, may_read, request)?;
             if matches!(result.kind(), Kind::Added | Kind::Changed | Kind::Deleted) {
                 plan.writes
