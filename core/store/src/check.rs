@@ -72,6 +72,7 @@ pub fn check(command: &Command, limits: &CheckLimits) -> Result<(), CommandError
         | Command::Auth(_)
         | Command::SetRetention(_)
         | Command::EnableFairHistory
+        | Command::EnableTeams
         | Command::NotificationProgress(_) => Ok(()),
     }
 }

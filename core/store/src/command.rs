@@ -59,6 +59,8 @@ pub enum Command {
     Redact(Redaction),
     /// Only raises the store to [`FeatureLevel::FairHistory`](crate::FeatureLevel::FairHistory).
     EnableFairHistory,
+    /// Only raises the store to [`FeatureLevel::Teams`](crate::FeatureLevel::Teams).
+    EnableTeams,
 }
 
 /// Replaces the old values of keys with [placeholders](cfgstore_common::redacted).
@@ -256,6 +258,7 @@ impl Command {
             Command::DeleteRange(_)
             | Command::Redact(_)
             | Command::EnableFairHistory
+            | Command::EnableTeams
             | Command::Compact(_)
             | Command::LeaseRevoke(_)
             | Command::Alarm(_)
@@ -278,6 +281,7 @@ impl Command {
             Command::DeleteRange(_)
             | Command::Redact(_)
             | Command::EnableFairHistory
+            | Command::EnableTeams
             | Command::Compact(_)
             | Command::LeaseGrant(_)
             | Command::LeaseRevoke(_)

@@ -27,6 +27,7 @@
 //! 12. The first environment or redaction.
 //! 13. A write while the history is more than half full. The write succeeds even if the level cannot rise: while a
 //!     member is older or down, or while clients have keys that the rise would delete.
+//! 14. The first invitation, and the first protection rule with a kill switch.
 //!
 //! Restoring a backup raises the level to that of the features which its store has had.
 //!
@@ -95,11 +96,13 @@ pub enum FeatureLevel {
     Environments = 12,
     /// History that is evicted from the keys which use most of it. An older member would evict other changes.
     FairHistory = 13,
+    /// Invitations, and rules with a kill switch, which an older member would not read as rules at all.
+    Teams = 14,
 }
 
 impl FeatureLevel {
     /// All levels, each at the index of its number.
-    pub(crate) const ALL: [FeatureLevel; 14] = [
+    pub(crate) const ALL: [FeatureLevel; 15] = [
         FeatureLevel::Keys,
         FeatureLevel::Users,
         FeatureLevel::Tree,
@@ -114,6 +117,7 @@ impl FeatureLevel {
         FeatureLevel::Amendments,
         FeatureLevel::Environments,
         FeatureLevel::FairHistory,
+        FeatureLevel::Teams,
     ];
 
     /// The highest level that this program supports.
@@ -190,6 +194,7 @@ fn of_command(command: &Command) -> FeatureLevel {
         Command::Rollback(_) => FeatureLevel::Users,
         Command::Redact(_) => FeatureLevel::Environments,
         Command::EnableFairHistory => FeatureLevel::FairHistory,
+        Command::EnableTeams => FeatureLevel::Teams,
         Command::Txn(txn) => of_txn(txn),
         Command::Publish(publication) | Command::Release(publication) if publication.manages_environments => {
             FeatureLevel::Environments

@@ -108,7 +108,7 @@ impl Store {
                 Ok(Outcome::Auth)
             }
             Command::SetSchema(set) => self.set_schema(set),
-            Command::EnableFairHistory => Ok(Outcome::Rules),
+            Command::EnableFairHistory | Command::EnableTeams => Ok(Outcome::Rules),
             Command::SetRetention(set) => self.set_retention(set),
             Command::SetNotification(set) => {
                 let revision = self.state.revision;

@@ -90,6 +90,7 @@ impl<'a> Checker<'a> {
             | Command::NotificationProgress(_)
             | Command::Redact(_)
             | Command::EnableFairHistory
+            | Command::EnableTeams
             | Command::Compact(_)
             | Command::Alarm(_)
             | Command::Auth(_) => self.access.check_root(),

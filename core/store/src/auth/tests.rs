@@ -197,6 +197,7 @@ fn rules_rollbacks_and_wrapped_commands_are_checked() {
         Command::SetSchema(SetSchema::default()),
         Command::Redact(crate::Redaction::default()),
         Command::EnableFairHistory,
+        Command::EnableTeams,
         Command::SetRetention(SetRetention::default()),
         Command::SetNotification(SetNotification::default()),
         Command::NotificationProgress(NotificationProgress::default()),

@@ -373,6 +373,7 @@ fn rule_command() -> impl Strategy<Value = Command> {
             generate::command(),
             generate::txn().prop_map(Command::ServerTxn),
             Just(Command::EnableFairHistory),
+            Just(Command::EnableTeams),
             release()
         ],
     );
@@ -391,6 +392,7 @@ fn rule_command() -> impl Strategy<Value = Command> {
         generate::auth_command().prop_map(Command::Auth),
         generate::txn().prop_map(Command::ServerTxn),
         Just(Command::EnableFairHistory),
+        Just(Command::EnableTeams),
         (generate::txn(), proptest::collection::vec(bytes(), 0..3))
             .prop_map(|(txn, keys)| Command::Redact(Redaction { txn, keys })),
         generate::txn().prop_map(publication).prop_map(Command::Publish),
