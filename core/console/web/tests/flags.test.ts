@@ -35,19 +35,19 @@ test("a flag is created, tried before it is saved, and listed", async ({ world, 
   const page = await open(`/flags?prefix=${prefix}`, { user: "author" });
   await sees(page, "No flags here");
   await perform(page, "New flag", { Name: " checkout " });
-  await sees(result(page), "DISABLED");
+  await sees(result(page), "turned off");
   await field(page, "Turned on").check();
   await fill(page, { Users: MARKUP, Percentage: "ten" });
   await isRefused(page, "a percentage is from 0% to 100%");
   await button(page, "Add a condition").click();
   await field(page, "Operator").selectOption("in");
   // This user is in bucket 72.
-  await fill(page, { Attribute: "user.country", Operand: "DE,AT", Percentage: "72", "User ID": "user-1" });
+  await fill(page, { Attribute: "user.country", Value: "DE,AT", Percentage: "72", "User ID": "user-1" });
   await fill(page, { Attributes: "user.country=AT" });
   await sees(page, `for the user ${MARKUP}, and for 72% of those with user.country in DE,AT`);
-  await sees(result(page), "false (variant off)");
+  await sees(result(page), "Off for this user");
   await fill(page, { Percentage: "73" });
-  await sees(result(page), "true (variant on)");
+  await sees(result(page), "On for this user");
   await inspect(page, "flag");
   await save(page);
   assert.match(
@@ -199,10 +199,10 @@ test("the editor warns of a lost audience and of a list", SLOW, async ({ world, 
   await fill(page, { Users: "bob" });
   await sees(page, "Before: on for everybody. After: on for the user bob.");
   await button(page, "Add a condition").click();
-  await fill(page, { Attribute: "roles", Operand: "'staff'", Attributes: 'roles=["user","staff"]' });
+  await fill(page, { Attribute: "roles", Value: "'staff'", Attributes: 'roles=["user","staff"]' });
   await sees(result(page), '"roles" is a list');
   await field(page, "Operator").selectOption("contains");
-  await sees(result(page), "true (variant on)");
+  await sees(result(page), "On for this user");
 });
 
 test("a rule of its own stays as written, and an invalid one is refused", SLOW, async (task) => {
@@ -218,7 +218,7 @@ test("a rule of its own stays as written, and an invalid one is refused", SLOW, 
   await fill(page, { Attributes: "vip=true" });
   await sees(result(page), "2.50 (variant b)");
   await field(page, "Turned on").uncheck();
-  await sees(result(page), "DISABLED");
+  await sees(result(page), "turned off");
   await save(page);
   assert.equal(await world.get(key), own.replace("ENABLED", "DISABLED"));
   await button(page, "Show JSON").click();
@@ -271,7 +271,7 @@ test("a flag can be read only, frozen or protected", { ...SLOW, only: "cluster" 
   const key = `${prefix}flags/beta`;
   await world.put(key, PLAIN);
   const viewer = await open(address(prefix, "beta"), { user: "viewer" });
-  await sees(result(viewer), "true (variant on)");
+  await sees(result(viewer), "On for this user");
   assert.ok(await field(viewer, "Turned on").isDisabled());
   assert.equal(await button(viewer, "Save").count(), 0);
   await link(viewer, `${prefix}flags/`).click();
@@ -340,7 +340,7 @@ test("10,000 flags have pages, also if some are large", { ...SLOW, only: "embedd
   });
   await link(page, "/shop/flags/").click();
   await card(page, "10,000 flags").waitFor();
-  await sees(row(page, "f0024"), "Revision");
+  await sees(row(page, "f0024"), "for everybody");
   assert.equal(await reads.evaluate(({ open }) => open), 2);
   await link(page, "Next").click();
   await sees(row(page, "f0025"), "a flag has at most 65536 bytes");

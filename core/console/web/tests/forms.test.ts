@@ -15,8 +15,10 @@ import {
   retype,
   shownText,
 } from "../src/screens/key/form/json";
+import { valueOfKind } from "../src/screens/key/form/kinds";
 import { readNumber } from "../src/screens/key/form/numbers";
 import { Shape } from "../src/screens/key/form/shape";
+import { NEW_PLAN, planOf } from "../src/screens/release/plan";
 import {
   answer,
   button,
@@ -24,6 +26,7 @@ import {
   editor,
   entry,
   field,
+  fill,
   gone,
   link,
   MARKUP,
@@ -163,7 +166,7 @@ for (const [seed, rounds, slow] of [
       await world.put(key, print(tree));
       await openKey(page, key);
       const { pointer, tree: leaf, parent, index } = random.pick(places);
-      const control = row(page, pointer).locator("input, textarea");
+      const control = row(page, pointer).locator("input, textarea, [role=switch]");
       assert.ok("raw" in leaf);
       if (parent.list && random.below(2)) {
         await row(page, pointer).getByRole("button", { name: "Remove" }).click();
@@ -260,7 +263,7 @@ test("a fee is found, changed and drafted with the keyboard, without JSON", { on
   await sees(page, /^1 match$/);
   await tabTo(entry(page, `${key} Shipping fee`));
   await keyboard.press("Enter");
-  await sees(page.locator("h1"), new RegExp(`^${key}$`));
+  await sees(page.locator("h1"), /^Shipping$/);
 
   await tabTo(field(page, "Shipping fee"));
   await sees(row(page, "/fee"), "At least 0, at most 500.");
@@ -278,7 +281,7 @@ test("a fee is found, changed and drafted with the keyboard, without JSON", { on
   await keyboard.press("Enter");
   await hasFocus(field(page, "Comment"));
   await keyboard.type("New rates\n");
-  await sees(page, /Saved as/);
+  await sees(page, /^Saved/);
   assert.equal(await world.get(key), STORED.replace("4.90", "5.90"));
 
   await go(page, "/keys");
@@ -530,4 +533,85 @@ test("a secret is edited and merged in the form, and gives no schema", SLOW, asy
   await button(page, "Save").click();
   await sees(page, "would replace an encrypted value");
   assert.match((await world.get(late)) ?? "", /^\{"\$sealed"/);
+});
+
+const discount = (name: string, title: string) => ({
+  required: ["kind", name],
+  properties: { kind: { const: name }, [name]: { type: "number", title, default: 5 }, code: { type: "string" } },
+});
+const DISCOUNT = { oneOf: [discount("percent", "Share of the price"), discount("fixed", "Euros off")] };
+
+test("alternatives are offered if a value tells them apart", ONCE, async () => {
+  const kinds = (schema: object) => fieldsOf("1", JSON.stringify(schema))?.kinds?.map((kind) => valueOfKind(kind));
+  assert.deepEqual(kinds(DISCOUNT), ['{"kind":"percent","percent":5}', '{"kind":"fixed","fixed":5}']);
+  assert.deepEqual(kinds({ anyOf: [{ const: "auto" }, { type: "integer" }, { type: "null" }] }), ['"auto"', "0"]);
+  assert.deepEqual(kinds({ oneOf: [{ type: "string" }, { properties: { not: { $ref: "#" } } }] }), ['""', '{"not":null}']);
+  assert.deepEqual(kinds({ anyOf: [{ required: ["mail"] }, { required: ["phone"] }] }), []);
+  assert.deepEqual(kinds({ oneOf: [{ type: "integer", maximum: 5 }, { type: "integer", minimum: 9 }] }), []);
+});
+
+test("a decimal comma is understood outside the form", ONCE, async () => {
+  const plan = planOf({ ...NEW_PLAN, steps: "0,5%,users:2,5 %, label:rack=1,10%,100%", slow: "1,5s", maxErrors: "2,5%" });
+  assert.deepEqual(plan.steps, ["0.5%", "users:2.5%", "label:rack=1", "10%", "100%"]);
+  assert.deepEqual([plan.slow_ms, plan.max_errors], [1500n, 0.025]);
+  assert.throws(() => planOf({ ...NEW_PLAN, slow: "1,500ms" }), /is not/);
+});
+
+test("the form has alternatives, patterns, defaults and null, and keeps pasted lines", ONCE, async (task) => {
+  const key = `${task.prefix}offer`;
+  const rest = { id: "a1", countries: ["DE", "AT"] };
+  const before = { ca: "", limit: 50, days: 7, discount: { kind: "percent", percent: 9, code: "X" }, rates: { DE: 19 } };
+  await task.world.put(key, JSON.stringify({ ...before, ...rest }));
+  const rates = { patternProperties: { "^[A-Z]{2}$": { title: "Rate", type: "number" } }, additionalProperties: false };
+  const limit = { type: ["integer", "null"] };
+  await bind(task, key, { properties: { id: { readOnly: true }, limit, days: { default: 14 }, discount: DISCOUNT, rates } });
+  const page = await task.open(`/keys?prefix=${task.prefix}`, FORMS);
+  await entry(page, "Id: a1 · Limit: 50").click();
+  assert.ok(await field(page, "Id").isDisabled());
+  await field(page, "Ca").focus();
+  await page.keyboard.insertText("BEGIN\nEND\n");
+  await button(page, "Clear: Limit").click();
+  await button(page, "Use default: Days").click();
+  await field(page, "Type: Discount").selectOption("Fixed");
+  await field(page, "Euros off").fill("2,5");
+  await field(page, "New name: Rates").fill("Austria");
+  await sees(page, "does not allow this name");
+  await field(page, "New name: Rates").fill("AT");
+  await button(page, "Add: Rates").click();
+  await field(page, "Rate (AT)").fill("20");
+  await button(page, "Remove: Rate (DE)").click();
+  await task.inspect(page, "form-alternatives");
+  await save(page);
+  const after = { ca: "BEGIN\nEND\n", limit: null, days: 14, discount: { kind: "fixed", fixed: 2.5, code: "X" } };
+  assert.equal(await task.world.get(key), JSON.stringify({ ...after, rates: { AT: 20 }, ...rest }));
+});
+
+test("a first value needs no JSON", ONCE, async ({ world, prefix, open }) => {
+  const page = await open(`/key?key=${prefix}name`, FORMS);
+  for (const [typed, note] of Object.entries({ "0,07": "the number 0.07", "01234": "saved as text", "{a": "not JSON" })) {
+    await editor(page).fill(typed);
+    await sees(page, note);
+  }
+  await field(page, "Keep it as text").check();
+  await sees(page, "saved as text");
+  await save(page, "Discard");
+  await editor(page).fill("My shop");
+  await save(page);
+  assert.equal(await world.get(`${prefix}name`), '"My shop"');
+  assert.equal(await field(page, "Name").inputValue(), "My shop");
+});
+
+test("a flag has a description, and takes decimal commas", SLOW, async ({ world, prefix, open }) => {
+  const key = `${prefix}flags/pay`;
+  await world.cfgctl("flag", "init", key, "--percentage=10%", "--when=total > 5");
+  const page = await open(`/flags?prefix=${prefix}&name=pay`);
+  await fill(page, { "What it does": MARKUP, Percentage: "2,5", Value: "49,5" });
+  await sees(page, "2.5% of those with total > 49.5");
+  await save(page);
+  assert.deepEqual(JSON.parse((await world.get(key)) ?? "").metadata, { description: MARKUP });
+  await page.reload();
+  assert.equal(await field(page, "What it does").inputValue(), MARKUP);
+  await fill(page, { "What it does": "" });
+  await save(page);
+  assert.doesNotMatch((await world.get(key)) ?? "", /metadata/);
 });

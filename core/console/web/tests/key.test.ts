@@ -32,7 +32,7 @@ test("create, check, compare, blame, delete and restore", async ({ world, prefix
   await world.put(key, first.replace("5432", "6000"), { comment: "Move the port" });
   await world.put(key, first.replace("5432", '6000,"tls":true'), { comment: "Encrypt" });
   await sees(editor(page), "tls");
-  await link(page, "Blame").click();
+  await link(page, "Who changed what").click();
   await sees(page.locator(".blame-line", { hasText: "6000" }), "Move the port");
   await sees(page.locator(".blame-line").first(), `${MARKUP} é`);
   await inspect(page, "key-blame");
@@ -168,6 +168,6 @@ test("a document of 1 MB is edited, compared and blamed", { slow: true }, async 
   assert.ok((await world.get(key)) === `[1.10,${value.slice(1)}`);
   await link(page, "History").click();
   await sees(page.locator("ins"), "1.10");
-  await link(page, "Blame").click();
+  await link(page, "Who changed what").click();
   await sees(page.locator(".blame-line", { hasText: "1.10" }), "Add a number");
 });

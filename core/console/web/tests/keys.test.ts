@@ -48,7 +48,7 @@ test("browse, search, layers and a long list", async ({ world, prefix, open, ins
   await page.keyboard.press("End");
   await sees(page.locator("a:focus"), "k1699");
   await page.keyboard.press("Enter");
-  await sees(page.locator("h1"), "many/k1699");
+  await sees(page.locator("h1"), "K1699");
 });
 
 test("a prefix is rolled back as its preview shows", async ({ world, prefix, open, inspect }) => {

@@ -4,15 +4,16 @@ import { toText } from "../../lib/bytes";
 import { compact, pretty, visible } from "../../lib/values";
 import { useLoad } from "../../state/load";
 import { mayWrite } from "../../state/session";
-import { Badge, Button, Checkbox, ErrorNotice, Loading } from "../../ui";
+import { Badge, Button, ErrorNotice, Field, Loading, Switch } from "../../ui";
 import { type EditFormProps, EditView } from "../key/edit-form";
 import { useEdit } from "../key/use-edit";
+import { descriptionOf, withDescription } from "./description";
 import { Audience, type Fields, fieldsOf, formOf, Warnings } from "./fields";
 import { audienceOf } from "./switch";
 import { Trial } from "./trial";
 
 /** What the user has entered in the form, and the definition to which that applies. */
-type Input = { definition?: string; enabled?: boolean; fields?: Fields };
+type Input = { definition?: string; enabled?: boolean; fields?: Fields; description?: string };
 
 /** The key's edit is the only thing that is saved. The form rewrites its text, and follows it otherwise. */
 export function FlagEditor({ name, onHide, ...source }: EditFormProps & { name: string }) {
@@ -37,7 +38,8 @@ export function FlagEditor({ name, onHide, ...source }: EditFormProps & { name: 
       baseRevision,
     });
   const apply = async (signal: AbortSignal) => {
-    const { fields, ...rest } = input ?? {};
+    const { fields, description, ...rest } = input ?? {};
+    if (rest.definition && description !== undefined) rest.definition = withDescription(rest.definition, description.trim());
     return input && ask({ name, ...rest, form: fields && formOf(fields) }, signal);
   };
   const applied = useLoad(apply, [input], { live: false });
@@ -78,7 +80,18 @@ export function FlagEditor({ name, onHide, ...source }: EditFormProps & { name: 
       <Loading />
     ) : (
       <fieldset class="stack document-form" disabled={!mayWrite(key) || editing.finish.busy}>
-        <Checkbox label="Turned on" checked={input?.enabled ?? !!shown.enabled} onChange={(enabled) => enter({ enabled })} />
+        <div>
+          <Switch aria-label="Turned on" checked={input?.enabled ?? !!shown.enabled} onChange={(enabled) => enter({ enabled })} />
+        </div>
+        <Field label="What it does">
+          <textarea
+            rows={2}
+            spellcheck={false}
+            placeholder="A description for your colleagues"
+            value={input?.description ?? descriptionOf(shown.definition)}
+            onInput={(event) => enter({ description: event.currentTarget.value })}
+          />
+        </Field>
         {fields ? (
           <Audience fields={fields} onChange={(fields) => enter({ fields })} />
         ) : (
@@ -89,12 +102,12 @@ export function FlagEditor({ name, onHide, ...source }: EditFormProps & { name: 
     );
   return (
     <div class="flag">
+      <p role="status">
+        {shown.definition && <Badge tone={shown.enabled ? "good" : "neutral"}>{shown.enabled ? "On" : "Off"}</Badge>}{" "}
+        <strong>{audienceOf(shown)}</strong>
+        {overrides.unsaved && <small> · Not in effect until you save it.</small>}
+      </p>
       <div class="stack">
-        <p role="status">
-          {shown.definition && <Badge tone={shown.enabled ? "good" : "neutral"}>{shown.enabled ? "On" : "Off"}</Badge>}{" "}
-          <strong>{audienceOf(shown)}</strong>
-          {overrides.unsaved && <small> · Not in effect until you save it.</small>}
-        </p>
         <div class="stack flag-warnings">
           <Warnings warnings={applied.data?.warnings} />
         </div>
@@ -103,7 +116,7 @@ export function FlagEditor({ name, onHide, ...source }: EditFormProps & { name: 
           onHide={onHide}
           editing={{ ...editing, ...overrides }}
           refused={refused}
-          form={asJson ? undefined : { title: "Who gets it", render }}
+          form={asJson ? undefined : { title: "Settings", render }}
           viewSwitch={viewSwitch}
         />
       </div>

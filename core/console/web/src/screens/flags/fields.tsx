@@ -1,15 +1,23 @@
 import type { Condition, FlagForm } from "../../api/flags";
 import { visible } from "../../lib/values";
 import { Button, Field, Notice, Select, TextField } from "../../ui";
+import { withDecimalPoint } from "../key/form/numbers";
 
-const COMPARISONS = ["=", "!=", "<", "<=", ">", ">="];
-const LIST_OPERATORS = ["in", "not in", "contains", "not contains"];
-const OPERATORS = [
+const COMPARISONS = Object.entries({
+  "=": "is",
+  "!=": "is not",
+  "<": "is less than",
+  "<=": "is at most",
+  ">": "is more than",
+  ">=": "is at least",
+});
+const LIST_OPERATORS = { in: "is one of", "not in": "is none of", contains: "contains", "not contains": "does not contain" };
+const OPERATORS: [string, string][] = [
   ...COMPARISONS,
-  ...LIST_OPERATORS,
-  "starts_with",
-  "ends_with",
-  ...[...COMPARISONS, "^", "~"].map((sign) => `version${sign}`),
+  ...Object.entries({ ...LIST_OPERATORS, starts_with: "starts with", ends_with: "ends with" }),
+  ...COMPARISONS.map(([sign, words]): [string, string] => [`version${sign}`, `${words} version`]),
+  ["version^", "has the major version of"],
+  ["version~", "has the minor version of"],
 ];
 
 export type Fields = { users: string; share: string; conditions: Condition[] };
@@ -25,8 +33,10 @@ export function fieldsOf(form: FlagForm | null | undefined): Fields | undefined 
 
 export function formOf({ users, share, conditions }: Fields): FlagForm {
   // NaN would be sent as null, which means everybody. The server refuses -1, and says what a share is.
-  const number = Number(/^\s*(\d{1,3}\.?\d*|\.\d+)\s*%?\s*$/.exec(share)?.[1] ?? -1);
-  return { users: idsOf(users), conditions, share: share.trim() ? number : null };
+  const number = Number(/^\s*(\d{1,3}\.?\d*|\.\d+)\s*%?\s*$/.exec(share.replace(",", "."))?.[1] ?? -1);
+  // Only these operators always take one number. With the others, a comma may separate items.
+  const read = (it: Condition) => (/^[<>]/.test(it.operator) ? { ...it, value: withDecimalPoint(it.value) } : it);
+  return { users: idsOf(users), conditions: conditions.map(read), share: share.trim() ? number : null };
 }
 
 export function Warnings({ warnings = [] }: { warnings?: string[] }) {
@@ -50,7 +60,7 @@ export function Audience({ fields, onChange }: { fields: Fields; onChange: (fiel
       <Field label="Users" hint="These users always get the flag. Separate their IDs with commas or line breaks.">
         <textarea
           class="mono"
-          rows={3}
+          rows={2}
           spellcheck={false}
           value={users}
           onInput={(event) => onChange({ ...fields, users: event.currentTarget.value })}
@@ -64,11 +74,11 @@ export function Audience({ fields, onChange }: { fields: Fields; onChange: (fiel
         return (
           <fieldset key={at} class="toolbar" aria-label={`Condition ${at + 1}`}>
             <TextField mono label="Attribute" placeholder="country" {...field("attribute")} />
-            <Select label="Operator" options={OPERATORS.map((name) => [name, name])} {...field("operator")} />
+            <Select label="Operator" options={OPERATORS} {...field("operator")} />
             <TextField
               mono
-              label="Operand"
-              placeholder={LIST_OPERATORS.includes(condition.operator) ? "DE,AT" : "DE"}
+              label="Value"
+              placeholder={condition.operator in LIST_OPERATORS ? "DE,AT" : "DE"}
               {...field("value")}
             />
             <Button kind="quiet" onClick={() => replace(at)}>

@@ -11,7 +11,8 @@ import { Badge, Button, Card, type Column, Dialog, Empty, Loaded, PageHeader, Ta
 import { Pager, pageOf } from "../cluster/parts";
 import { textOf } from "../key/text";
 import { collect } from "../keys/pages";
-import { FlagSwitch, LastChange, type StoredFlag } from "./switch";
+import { FlagSwitch, type StoredFlag } from "./switch";
+import { LastChange } from "../key/last-change";
 
 const MAX_FLAGS = 50_000;
 /** One transaction reads a page of 25 flags in each, and may have 128 operations. */

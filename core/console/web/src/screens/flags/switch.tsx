@@ -1,17 +1,15 @@
-import { useRef, useState } from "preact/hooks";
-import type { Change, KeyValue } from "../../api";
+import { useState } from "preact/hooks";
+import type { KeyValue } from "../../api";
 import { checkWrites, type Warning } from "../../api/check";
 import { type Answer, ask } from "../../api/flags";
-import { readChanges } from "../../api/history";
 import { toStored } from "../../api/keyring";
 import { showKey, toBytes } from "../../lib/bytes";
 import { isSealed, visible } from "../../lib/values";
 import { type DraftEntry, propose } from "../../state/draft";
-import { useAction, useLoad } from "../../state/load";
+import { useAction } from "../../state/load";
 import { href, navigate } from "../../state/router";
 import { mayWrite } from "../../state/session";
 import { Badge, CommentField, Dialog, Diff, ErrorNotice, toast } from "../../ui";
-import { Origin } from "../activity/feed";
 import { loadRules, write } from "../key/subject";
 import { WarningList } from "../key/warnings";
 
@@ -98,25 +96,4 @@ function Confirmation({ entry, verb, warnings, isProposal, submit, name, onClose
       <Diff name={entry.key} before={entry.base} after={entry.value} />
     </Dialog>
   );
-}
-
-/** A page has up to 125 cells. Their reads take turns, so that a switch finds one of the browser's six connections free. */
-const turns: Promise<unknown>[] = [Promise.resolve(), Promise.resolve()];
-
-function inTurn<T>(read: () => Promise<T>): Promise<T> {
-  const result = Promise.resolve(turns.shift()).then(read);
-  turns.push(result.catch(() => {}));
-  return result;
-}
-
-/** Give it a new `key` for each revision: it reads the history only once. */
-export function LastChange({ stored: { key, mod_revision } }: { stored: KeyValue }) {
-  const known = useRef<Change[] | undefined>(undefined);
-  async function read(signal: AbortSignal) {
-    const request = { key, from_revision: mod_revision, to_revision: mod_revision, keys_only: true };
-    known.current ??= await inTurn(() => readChanges(request, signal));
-    return known.current;
-  }
-  const change = useLoad(read, [], { live: false }).data?.[0];
-  return <small class="flag-origin">{change ? <Origin change={change} /> : `Revision ${mod_revision}`}</small>;
 }

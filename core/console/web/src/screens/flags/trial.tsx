@@ -5,6 +5,15 @@ import { useLoad } from "../../state/load";
 import { Card, ErrorNotice, Field, TextField } from "../../ui";
 import { linesOf, Warnings } from "./fields";
 
+const REASONS: Record<string, string> = {
+  STATIC: "Everybody gets this.",
+  TARGETING_MATCH: "The flag's rules decide this.",
+  DEFAULT: "No rule applies to this user.",
+  DISABLED: "The flag is turned off.",
+  ERROR: "The flag cannot be evaluated.",
+};
+const OUTCOMES: Record<string, string> = { true: "On for this user", false: "Off for this user" };
+
 /** The leaves are JSON text, so that numbers keep their digits. */
 type Tree = string | Map<string, Tree>;
 
@@ -39,6 +48,7 @@ export function Trial({ name, definition }: { name: string; definition: string }
   const last = useRef<Answer | undefined>(undefined);
   last.current = error ? undefined : (data ?? last.current);
   const { value, variant, reason, message, steps } = last.current?.trial ?? {};
+  const outcome = value ? (OUTCOMES[value] ?? `${value} (variant ${variant})`) : "The default in your code";
   return (
     <Card title="Try a user">
       <TextField mono label="User ID" hint="The result includes your unsaved edits." value={id} onChange={setId} />
@@ -52,8 +62,14 @@ export function Trial({ name, definition }: { name: string; definition: string }
         />
       </Field>
       <output class="flag-result" aria-label="Result">
-        {reason && <strong>{visible(value ? `${value} (variant ${variant})` : "The default in your code")}</strong>}
-        {reason && <code>{visible([`Reason: ${reason}`, message ?? [], steps ?? []].flat().join("\n"))}</code>}
+        {reason && <strong>{visible(outcome)}</strong>}
+        {reason && <span>{visible([REASONS[reason], message ?? []].flat().join("\n"))}</span>}
+        {!!steps?.length && (
+          <details>
+            <summary>Show the steps</summary>
+            <code>{visible(steps.join("\n"))}</code>
+          </details>
+        )}
         <Warnings warnings={last.current?.warnings} />
         <ErrorNotice error={error} />
       </output>

@@ -95,7 +95,7 @@ function Origin({ change }: { change: Change | undefined }) {
   return (
     <small class="blame-origin">
       <a class="ellipsis grow" title={comment} href={keyHref(key, { tab: "history", revision })}>
-        {comment || `Revision ${revision}`}
+        {comment || "No comment"}
       </a>
       <span class="ellipsis" title={authorName(author)}>
         {authorName(author)}

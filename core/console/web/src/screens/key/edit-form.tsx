@@ -59,8 +59,8 @@ export function EditView({ subject, onHide, editing, refused, form, viewSwitch }
           Indent
         </Button>
       )}
-      {writable && !secret && (
-        <Button small disabled={!pending} onClick={() => setComparing(!comparing)}>
+      {writable && !secret && pending && (
+        <Button small onClick={() => setComparing(!comparing)}>
           {comparing ? "Hide changes" : "Show changes"}
         </Button>
       )}
@@ -110,7 +110,7 @@ export function EditView({ subject, onHide, editing, refused, form, viewSwitch }
         )}
         {!conflict && !writable && <ErrorNotice error={error} />}
         {writable ? (
-          <Form class="toolbar save-bar" onSubmit={() => finish.run("store")}>
+          <Form class={`toolbar save-bar ${pending || unsaved ? "pending" : ""}`} onSubmit={() => finish.run("store")}>
             <div class="save-status">
               <WarningList data={editing.warnings.data.filter(isBesideSave)} error={editing.warnings.error} />
               {!conflict && <ErrorNotice error={error} />}

@@ -2,10 +2,12 @@ import { useState } from "preact/hooks";
 import type { Change } from "../../api";
 import { readChanges } from "../../api/history";
 import type { Bytes } from "../../lib/bytes";
+import { authorName } from "../../lib/format";
 import { useLoad } from "../../state/load";
 import { href, keyHref, parseInteger, route, setQuery } from "../../state/router";
 import { mayWrite } from "../../state/session";
 import { Button, Card, Empty, FlagWords, Loaded, Notice, Select, Time, Value } from "../../ui";
+import { showWithZone } from "../../ui/time";
 import { TemporaryValues } from "../changes/scheduled";
 import { Revisions } from "../keys/revisions";
 import { versionsOf } from "../keys/rollback-plan";
@@ -42,7 +44,7 @@ export function History({ subject }: { subject: Subject }) {
     );
     return (
       <div class="with-revisions">
-        <Card flush title="Revisions" actions={older}>
+        <Card flush title="Versions" actions={older}>
           <Revisions changes={changes} current={revision} href={address} />
         </Card>
         <Comparison subject={subject} revision={revision} changes={changes} onRestore={setRestoring} />
@@ -83,9 +85,12 @@ function Comparison({ subject: { key, stored }, revision, changes, onRestore }: 
       Restore…
     </Button>
   );
-  const others = changes.map((each): [string, string] => [String(each.revision), `Revision ${each.revision}`]);
+  const others = changes.map((each): [string, string] => [
+    String(each.revision),
+    `${showWithZone(each.time_unix_ms)} · ${each.comment.slice(0, 60) || authorName(each.author)}`,
+  ]);
   return (
-    <Card title={`Revision ${revision}`} actions={restore}>
+    <Card title={shown ? `Change by ${authorName(shown.author)}` : "Change"} actions={restore}>
       {restore && <TemporaryValues keys={{ key }} revision={revision} />}
       <Select
         label="Compare with"
@@ -109,7 +114,7 @@ function Comparison({ subject: { key, stored }, revision, changes, onRestore }: 
               )}
               <small>
                 <Time exact unixMs={change.time_unix_ms} /> ·{" "}
-                <a href={href("activity", { revision })}>All changes of this revision</a>
+                <a href={href("activity", { revision })}>All changes of revision {revision}</a>
               </small>
             </>
           );

@@ -1,6 +1,5 @@
 import { useState } from "preact/hooks";
-import { type Bytes, parseKey, showKey } from "../../lib/bytes";
-import { formatSize } from "../../lib/format";
+import { type Bytes, parseKey } from "../../lib/bytes";
 import { isSealed } from "../../lib/values";
 import { href, keyHref, route } from "../../state/router";
 import { mayRead, mayWrite } from "../../state/session";
@@ -9,8 +8,11 @@ import { Breadcrumbs } from "../keys/path";
 import { ProtectionBadges } from "../keys/protection";
 import { Blame } from "./blame";
 import { ChangeDialog } from "./change-dialog";
+import { titleOf } from "./form/fields";
+import { Shape } from "./form/shape";
 import { FrozenNotice } from "./frozen";
 import { History } from "./history";
+import { LastChange } from "./last-change";
 import { KeyLayers } from "./layers";
 import { type Subject, useSubject } from "./subject";
 import { ValueTab } from "./value";
@@ -19,7 +21,7 @@ import "./key.css";
 const TABS = [
   { name: undefined, label: "Value", View: ValueTab },
   { name: "history", label: "History", View: History },
-  { name: "blame", label: "Blame", View: Blame },
+  { name: "blame", label: "Who changed what", View: Blame },
   { name: "layers", label: "Layers", View: KeyLayers },
 ] as const;
 
@@ -28,7 +30,7 @@ export default function Key() {
   if (key && mayRead(key)) return <ReadableKey key={key} name={key} />;
   return (
     <>
-      <PageHeader title={showKey(key) || "Key"} above={<Breadcrumbs name={key} />} />
+      <PageHeader title={key ? titleOf(key) : "Key"} above={<Breadcrumbs name={key} />} />
       <Card>
         {key ? (
           <Empty icon="lock" title="You may not read this key">
@@ -53,17 +55,20 @@ function ReadableKey({ name }: { name: Bytes }) {
     current: each === chosen,
   }));
   const actions = load.data?.stored && mayWrite(name) && (
-    <Button kind="danger" disabled={!!load.data.frozenBy} onClick={() => setDeleting(true)}>
+    <Button small kind="danger" disabled={!!load.data.frozenBy} onClick={() => setDeleting(true)}>
       Delete…
     </Button>
   );
   return (
     <>
-      <PageHeader title={showKey(name)} above={<Breadcrumbs name={name} />} actions={actions}>
+      <PageHeader title={titleOf(name, Shape.of(load.data?.schemas ?? []))} above={<Breadcrumbs name={name} />}>
         {load.data ? <Facts subject={load.data} /> : "\u00a0"}
       </PageHeader>
       {load.data?.frozenBy !== undefined && <FrozenNotice id={load.data.frozenBy} />}
-      <Tabs label="Views of the key" tabs={tabs} />
+      <div class="key-tabs">
+        <Tabs label="Views of the key" tabs={tabs} />
+        {actions}
+      </div>
       <Loaded load={load}>{(subject) => <chosen.View subject={subject} />}</Loaded>
       {deleting && load.data && <ChangeDialog subject={load.data} onClose={() => setDeleting(false)} />}
     </>
@@ -73,15 +78,15 @@ function ReadableKey({ name }: { name: Bytes }) {
 export function Facts({ subject: { key, stored, rules, schemas } }: { subject: Subject }) {
   return (
     <>
-      <span>
-        {stored
-          ? `Revision ${stored.mod_revision} · ${formatSize(stored.value.length)}`
-          : `This key does not exist.${mayWrite(key) ? " Enter a value to create it." : ""}`}
-      </span>
+      {stored ? (
+        <LastChange stored={stored} lead="Changed by" />
+      ) : (
+        <span>This key does not exist.{mayWrite(key) && " Enter a value to create it."}</span>
+      )}
       <ProtectionBadges rules={rules} />
       {schemas.map(({ pattern }) => (
-        <a key={pattern} class="badge tone-info" href={href("rules", { tab: "schemas", pattern })}>
-          Schema {pattern}
+        <a key={pattern} class="badge tone-info" title={pattern} href={href("rules", { tab: "schemas", pattern })}>
+          Schema <span class={schemas.length > 1 ? undefined : "sr-only"}>{pattern}</span>
         </a>
       ))}
       {isSealed(stored?.value) && <Badge tone="good">Encrypted</Badge>}

@@ -4,8 +4,9 @@ import { mayWrite } from "../../state/session";
 import { Empty } from "../../ui";
 import { type EditFormProps, EditView, focusOn } from "./edit-form";
 import { DocumentForm } from "./form";
-import { flagOf, readFields } from "./form/fields";
-import { Shape } from "./form/shape";
+import { flagOf, isGroup, readFields } from "./form/fields";
+import { FirstValue } from "./form/first-value";
+import { useShape } from "./form/use-shape";
 import { preferredView, type View, ViewSwitch } from "./form/view";
 import { InferSchema } from "./infer";
 import type { FieldProblem } from "./problems";
@@ -18,22 +19,32 @@ export function KeyEditor(props: EditFormProps) {
   const editing = useEdit(props);
   const { edit, originalText } = editing;
   const json = isJsonFormat(edit.format);
-  // The schemas are polled, so only their content shows a change.
-  const shape = useMemo(() => Shape.of(schemas), [schemas.map(({ schema }) => schema).join()]);
+  const shape = useShape(schemas);
   const root = useMemo(() => (json ? readFields(key, edit.text, shape) : undefined), [key, json, edit.text, shape]);
   const original = useMemo(() => readFields(key, originalText, shape), [key, originalText, shape]);
   const flag = flagOf(key, root);
 
   // The editor must not turn into a form at the moment when the text that is being typed becomes valid.
   const [view, setView] = useState(preferredView.peek());
-  useLayoutEffect(() => (root ? undefined : setView("json")), [root]);
-  const shown = root ? view : "json";
+  const [hasFields, setHasFields] = useState(isGroup(root?.json));
+  const isFirst = json && props.start === undefined && shape.blank() === undefined && !hasFields;
+  const hasForm = !!root || isFirst;
+  useLayoutEffect(() => {
+    if (!edit.text && hasFields) setHasFields(false);
+    else if (!hasForm) setView("json");
+  }, [hasForm, hasFields]);
+  const shown = hasForm ? view : "json";
   function choose(view: View) {
+    setHasFields(isGroup(root?.json));
     preferredView.value = view;
     setView(view);
   }
 
   function render(problems: FieldProblem[]) {
+    if (isFirst) {
+      const busy = editing.finish.busy;
+      return <FirstValue text={edit.text} problems={problems} busy={busy} onChange={(text) => editing.change({ text })} />;
+    }
     if (flag) {
       const link = (
         <a class="button primary" href={href("flags", flag)}>
@@ -60,8 +71,8 @@ export function KeyEditor(props: EditFormProps) {
       <EditView
         {...props}
         editing={editing}
-        form={root && shown === "form" ? { title: root.label, render } : undefined}
-        viewSwitch={json && <ViewSwitch view={shown} hasForm={!!root} onChange={choose} />}
+        form={shown === "form" ? { title: isFirst ? "New setting" : "Settings", render } : undefined}
+        viewSwitch={json && <ViewSwitch view={shown} hasForm={hasForm} onChange={choose} />}
       />
       {original?.json && json && !flag && <InferSchema subject={props.subject} />}
     </>

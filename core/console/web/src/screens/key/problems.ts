@@ -23,7 +23,7 @@ const general = (message: string, from = 0, to = 0): FieldProblem => ({
 function syntaxProblem({ text, format }: Edit): FieldProblem {
   const errors: ParseError[] = [];
   if (format !== "hex") parseTree(text, errors, { disallowComments: true });
-  if (!errors[0]) return general(formatAdvice(format));
+  if (!errors[0] || !/^\s*[{["]/.test(text)) return general(formatAdvice(format));
   const { error, offset, length } = errors[0];
   const cause = printParseErrorCode(error)
     .replace(/\B[A-Z]/g, " $&")

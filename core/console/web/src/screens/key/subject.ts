@@ -80,7 +80,7 @@ export function useSubject(key: Bytes): Load<Subject> {
     if (rules.length) return navigate(href("changes", { id: await propose([entry], comment) }));
     const result = await write(entry, !!stored?.lease, comment);
     setWritten(result);
-    toast(`${result.stored ? "Saved as" : "Deleted in"} revision ${result.revision}`);
+    toast(result.stored ? "Saved" : "Deleted");
   }
   return { error, data: { key, stored, rules, schemas, frozenBy, secret: secret || isSealed(stored?.value), submit } };
 }

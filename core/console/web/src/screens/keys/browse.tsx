@@ -1,12 +1,18 @@
 import { useCallback, useRef, useState } from "preact/hooks";
 import { call, type KeyEntry, type ProtectionRule } from "../../api";
+import { askAll, mayBeFlag, sentText } from "../../api/flags";
+import { listSchemas } from "../../api/schemas";
 import { type Bytes, showKey, toBytes } from "../../lib/bytes";
-import { count, formatSize } from "../../lib/format";
-import { isSealed, plainText, visible } from "../../lib/values";
+import { count } from "../../lib/format";
+import { visible } from "../../lib/values";
 import { useLoad, useSettled } from "../../state/load";
 import { keyHref, prefixHref } from "../../state/router";
 import { identity } from "../../state/session";
 import { Badge, Empty, Icon, Loaded } from "../../ui";
+import { audienceOf } from "../flags/switch";
+import { Shape } from "../key/form/shape";
+import { LastChange } from "../key/last-change";
+import { summarise } from "../key/summary";
 import { Total, usePages } from "./pages";
 import { VirtualList } from "./virtual-list";
 
@@ -15,26 +21,37 @@ const MAX_PREVIEW_BYTES = 4096;
 /** The default limit of a transaction. */
 const MAX_PREVIEWS = 128;
 
+type Previews = Map<Bytes, { title?: string; summary?: string }>;
+
 /** Loads the small values among the rows. The list is complete without them, so an error is not shown. */
-function usePreviews(rows: KeyEntry[]): Map<Bytes, string> {
-  const latest = useRef(new Map<Bytes, string>());
+function usePreviews(rows: KeyEntry[]): Previews {
+  const latest = useRef<Previews>(new Map());
+  const schemas = useLoad(listSchemas, [], { live: false }).data;
   const { data } = useLoad(
     async (signal) => {
       const small = rows.filter((row) => !row.key_count && row.size_bytes <= MAX_PREVIEW_BYTES);
       const success = small.slice(0, MAX_PREVIEWS).map(({ name }) => ({ request_range: { key: name } }));
       const responses = success.length ? (await call("kv/txn", { success }, { signal })).responses : [];
       const found = responses.flatMap(({ response_range }) => response_range?.kvs ?? []);
-      return new Map(found.map(({ key, value }) => [key, visible(preview(value))]));
+      const flags = found.filter(({ key, value }) => mayBeFlag(key, [value, undefined]));
+      const questions = flags.map(({ value }) => ({ name: "", definition: sentText(value) }));
+      const answers = flags.length ? await askAll(questions, signal) : [];
+      const previews = rows.flatMap(({ name, key_count }) => {
+        if (key_count) return [];
+        const [shape, stored] = [Shape.ofKey(schemas ?? [], name), found.find(({ key }) => key === name)];
+        const flag = stored && answers[flags.indexOf(stored)];
+        const summary = flag?.definition
+          ? `${flag.enabled ? "On" : "Off"} ${audienceOf(flag)}`
+          : stored && summarise(name, stored.value, shape);
+        return [[name, { title: shape.text("title"), summary }] as const];
+      });
+      return new Map(previews);
     },
-    [rows],
+    [rows, schemas],
     { live: false },
   );
   latest.current = data ?? latest.current;
   return latest.current;
-}
-
-function preview(value: Bytes): string {
-  return isSealed(value) ? "<sealed>" : (plainText(value)?.replace(/\s+/g, " ").slice(0, 120) ?? "<binary>");
 }
 
 export function Browse({ prefix, rules }: { prefix: Bytes; rules: ProtectionRule[] }) {
@@ -55,17 +72,27 @@ export function Browse({ prefix, rules }: { prefix: Bytes; rules: ProtectionRule
     [loadMore],
   );
   const address = ({ name, key_count }: KeyEntry) => (key_count ? prefixHref(name) : keyHref(name));
-  const row = ({ name, key_count, size_bytes }: KeyEntry) => (
-    <>
-      <Icon name={key_count ? "folder" : "key"} />
-      <span class="entry">
-        <span class="ellipsis">{showKey((name.slice(prefix.lastIndexOf("/") + 1) || name) as Bytes)}</span>
-        <span class="ellipsis muted">{previews.get(name)}</span>
-      </span>
-      {rules.some((rule) => rule.prefix === name) && <Badge tone="warn">Protected</Badge>}
-      <small>{key_count ? count(key_count, "key") : formatSize(size_bytes)}</small>
-    </>
-  );
+  function row({ name, key_count, mod_revision }: KeyEntry) {
+    const own = showKey((name.slice(prefix.lastIndexOf("/") + 1) || name) as Bytes);
+    const { title = own, summary } = (!key_count && previews.get(name)) || {};
+    return (
+      <>
+        <Icon name={key_count ? "folder" : "key"} />
+        <span class="entry">
+          <span class="ellipsis">
+            {visible(title)} {title.toLowerCase() !== own.toLowerCase() && <small>{own}</small>}
+          </span>
+          <span class="ellipsis muted">{summary}</span>
+        </span>
+        {rules.some((rule) => rule.prefix === name) && <Badge tone="protected">Protected</Badge>}
+        {key_count ? (
+          <small>{count(key_count, "key")}</small>
+        ) : (
+          previews.has(name) && <LastChange stored={{ key: name, mod_revision }} />
+        )}
+      </>
+    );
+  }
   return (
     <Loaded load={load}>
       {(page) =>

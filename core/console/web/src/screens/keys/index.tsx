@@ -7,7 +7,7 @@ import { identity, mayWrite } from "../../state/session";
 import { Button, Card, Dialog, Icon, KeyLink, Notice, PageHeader, TextField } from "../../ui";
 import { Browse } from "./browse";
 import { Layers } from "./layers";
-import { Breadcrumbs } from "./path";
+import { Breadcrumbs, lastName } from "./path";
 import { covering, loadProtection, ProtectionBadges, RULES_POLL_MS } from "./protection";
 import { Rollback } from "./rollback";
 import { Matches, SearchBar } from "./search";
@@ -48,7 +48,7 @@ function Folder({ prefix }: { prefix: Bytes }) {
   );
   return (
     <>
-      <PageHeader title={showKey(prefix) || "Keys"} above={prefix && <Breadcrumbs name={prefix} />} actions={actions}>
+      <PageHeader title={lastName(prefix) || "Keys"} above={prefix && <Breadcrumbs name={prefix} />} actions={actions}>
         {prefix ? own.length > 0 && <ProtectionBadges rules={own} /> : "Browse the configuration, or search it."}
       </PageHeader>
       {editedKeys().length > 0 && (

@@ -3,6 +3,9 @@ import { prefixHref } from "../../state/router";
 
 const FOLDER = /\/*[^/]+\/(?!$)/g;
 
+/** Returns the last part of a key or a prefix. */
+export const lastName = (name: Bytes): string => showKey(name).replace(/^(?:.*\/)?([^/]+)\/?$/, "$1");
+
 /** Links to the folders above a key or a prefix. */
 export function Breadcrumbs({ name }: { name: Bytes }) {
   return (
@@ -13,6 +16,7 @@ export function Breadcrumbs({ name }: { name: Bytes }) {
           {showKey(part.replace(/^\/|\/$/g, "") as Bytes)}
         </a>
       ))}
+      <span title={showKey(name)}>{lastName(name)}</span>
     </nav>
   );
 }

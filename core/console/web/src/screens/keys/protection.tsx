@@ -27,7 +27,7 @@ export const covering = (rules: ProtectionRule[], key: Bytes): ProtectionRule[] 
 
 export function ProtectionBadges({ rules }: { rules: ProtectionRule[] }) {
   return rules.map(({ prefix, approvals, role, require_release }) => (
-    <Badge key={prefix} tone="warn">
+    <Badge key={prefix} tone="protected">
       Protected{approvals > 0 && `: ${count(approvals, "approval")} by the role ${role}`}
       {require_release && (approvals ? ", and a canary release" : ": a canary release")}
     </Badge>

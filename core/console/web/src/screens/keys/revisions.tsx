@@ -19,10 +19,9 @@ export function Revisions({ changes, current, href }: RevisionsProps) {
           <li key={String(revision)}>
             <a href={href(revision)} aria-current={revision === current}>
               <span class="row">
-                <strong>Revision {revision}</strong>
+                <strong>{comment || "No comment"}</strong>
                 {!puts.has(revision) && <Badge tone="bad">Deleted</Badge>}
               </span>
-              <span>{comment}</span>
               <small>
                 {authorName(author)} · <Time unixMs={time_unix_ms} />
               </small>

@@ -1,7 +1,7 @@
 import { useState } from "preact/hooks";
 import { checkAll } from "../../api/check";
 import { readChanges } from "../../api/history";
-import { type Bytes, prefixRange, showKey } from "../../lib/bytes";
+import { type Bytes, prefixRange } from "../../lib/bytes";
 import { count } from "../../lib/format";
 import { useLoad } from "../../state/load";
 import { href, navigate, parseInteger, prefixHref, route } from "../../state/router";
@@ -26,7 +26,7 @@ import {
 import { TemporaryValues } from "../changes/scheduled";
 import { FieldChanges } from "../key/form/changes";
 import { WarningList, WriteWarnings } from "../key/warnings";
-import { Breadcrumbs } from "./path";
+import { Breadcrumbs, lastName } from "./path";
 import { Revisions } from "./revisions";
 import { type Plan, planRollback, proposeRollback, rollBack, versionsOf } from "./rollback-plan";
 
@@ -40,8 +40,8 @@ export function Rollback({ prefix }: { prefix: Bytes }) {
   const address = (revision: bigint | string) => prefixHref(prefix, { view: "rollback", revision });
   return (
     <>
-      <PageHeader title={`Roll back ${showKey(prefix)}`} above={<Breadcrumbs name={prefix} />}>
-        Restores all keys with this prefix in one new revision, which can itself be rolled back.
+      <PageHeader title={`Roll back ${lastName(prefix)}`} above={<Breadcrumbs name={prefix} />}>
+        Restores all keys with this prefix at once. You can undo that in the same way.
       </PageHeader>
       <div class="with-revisions">
         <Card flush title="Go back to">
@@ -87,7 +87,7 @@ function Preview({ prefix, revision }: { prefix: Bytes; revision: bigint }) {
     return (
       <>
         <Notice actions={start}>
-          Going back to revision {revision} changes {count(changes.length, "key")}.
+          Going back to this point changes {count(changes.length, "key")}.
         </Notice>
         <TemporaryValues keys={prefixRange(prefix)} revision={revision} />
         {secret !== undefined && (

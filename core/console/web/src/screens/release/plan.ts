@@ -1,5 +1,6 @@
 // The plan of a release, as people write and read it. The server checks the steps and the ranges of the limits.
 import type { Init, ReleasePlan } from "../../api";
+import { withDecimalPoint } from "../key/form/numbers";
 
 export const NEW_PLAN = {
   steps: "1%, 10%, 50%, 100%",
@@ -29,7 +30,7 @@ function refuse(label: string, text: string, expected: string): never {
 }
 
 function durationMs(label: string, text: string): bigint {
-  const [, number, unit = ""] = QUANTITY.exec(text) ?? [];
+  const [, number, unit = ""] = QUANTITY.exec(withDecimalPoint(text)) ?? [];
   const size = UNIT_MS.get(unit) ?? (Number(number) === 0 && !unit ? 0 : undefined);
   if (size === undefined) refuse(label, text, "a time such as 500ms, 30s, 5m, 2h or 1d");
   return BigInt(Math.round(Number(number) * size));
@@ -38,10 +39,12 @@ function durationMs(label: string, text: string): bigint {
 /** Throws an error that names the first field that cannot be read. */
 export function planOf(form: PlanForm): Init<ReleasePlan> {
   const { steps, wait, manual, minRequests, slow, maxErrors, compareResponses, expectedDifference } = form;
-  const [, percent, sign] = QUANTITY.exec(maxErrors) ?? [];
+  const [, percent, sign] = QUANTITY.exec(maxErrors.replace(",", ".")) ?? [];
+  // A comma within a percentage marks decimals, and any other separates two steps.
+  const list = steps.replace(/\s+%/g, "%").replace(/((?:^|[\s,])(?:users:|hosts:)?\d+),(?!100%)(\d+%)/g, "$1.$2");
   return {
     // Without steps, the server would choose its own.
-    steps: steps.replace(/\s+%/g, "%").match(/[^\s,]+/g) ?? refuse("Steps", steps, "a list such as 1%, 10%, 100%"),
+    steps: list.match(/[^\s,]+/g) ?? refuse("Steps", steps, "a list such as 1%, 10%, 100%"),
     wait_ms: durationMs("Time for each step", wait),
     manual,
     min_requests: /^\s*\d{1,15}\s*$/.test(minRequests)

@@ -1,5 +1,5 @@
 // The controls for single values. Each reports JSON text.
-import { useMemo, useRef, useState } from "preact/hooks";
+import { useMemo, useState } from "preact/hooks";
 import { compact, visible } from "../../../lib/values";
 import { describe } from "./fields";
 import { type Json, retype, same, shownText } from "./json";
@@ -14,23 +14,6 @@ interface ControlProps {
   json: Json;
   attributes: { id: string; disabled: boolean; "aria-invalid": boolean; "aria-describedby": string };
   onChange: (raw: string) => void;
-}
-
-export function Switch({ json, attributes, onChange }: ControlProps) {
-  const on = json.raw === "true";
-  return (
-    <span class="form-switch">
-      <input
-        type="checkbox"
-        role="switch"
-        checked={on}
-        aria-checked={on}
-        onChange={() => onChange(String(!on))}
-        {...attributes}
-      />
-      <span aria-hidden="true">{describe(json)}</span>
-    </span>
-  );
 }
 
 export function Choices({ json, attributes, onChange, choices }: ControlProps & { choices: Choice[] }) {
@@ -58,19 +41,27 @@ export function Choices({ json, attributes, onChange, choices }: ControlProps & 
 
 export function Text({ json, attributes, onChange }: ControlProps) {
   const value = shownText(json);
-  // An input drops line ends. It must not become a text area while the user types, because it would lose the focus.
-  const isLong = useRef(value.length > MAX_LINE_LENGTH);
-  isLong.current ||= value.includes("\n");
-  const onInput = (event: { currentTarget: { value: string } }) => onChange(retype(json, event.currentTarget.value));
-  const common = { value, onInput, ...PRIVATE, ...attributes };
+  const lines = value.split("\n").length;
+  const isLong = lines > 1 || value.length > MAX_LINE_LENGTH;
+  // An input would drop pasted line ends, so a short text has a text area that behaves like one.
   return (
     <>
-      {isLong.current ? (
-        <textarea rows={Math.min(12, value.split("\n").length + 1)} {...common} />
-      ) : (
-        <input {...common} />
+      <textarea
+        rows={isLong ? Math.min(12, lines + 1) : 1}
+        cols={Math.min(MAX_LINE_LENGTH, value.length + 2)}
+        value={value}
+        onInput={(event) => onChange(retype(json, event.currentTarget.value))}
+        onKeyDown={(event) => {
+          if (event.key !== "Enter" || lines > 1 || event.shiftKey || event.isComposing) return;
+          event.preventDefault();
+          event.currentTarget.form?.requestSubmit();
+        }}
+        {...PRIVATE}
+        {...attributes}
+      />
+      {value !== value.trim() && !value.trim().includes("\n") && (
+        <small>Begins or ends with a {lines > 1 ? "line break" : "space"}.</small>
       )}
-      {!isLong.current && value !== value.trim() && <small>Begins or ends with a space.</small>}
       {visible(value) !== value && <small>Contains invisible characters: {visible(value).slice(0, 200)}</small>}
     </>
   );

@@ -3,6 +3,7 @@ import { type Bytes, showKey } from "../../../lib/bytes";
 import { compareLines } from "../../../lib/lines";
 import { compact, visible } from "../../../lib/values";
 import { type Json, parseJson, pointerTo, same } from "./json";
+import { type Kind, kindOf } from "./kinds";
 import type { Shape } from "./shape";
 
 /** Each keystroke reads the whole text again. */
@@ -14,6 +15,9 @@ export interface Field {
   name: string;
   label: string;
   shape: Shape;
+  /** The alternatives that the schema offers, and the one that the value has. */
+  kinds?: Kind[];
+  kind?: Kind;
   /** Undefined if the document lacks the field. */
   json?: Json;
   parent?: Field;
@@ -30,15 +34,21 @@ function wordsOf(name: string): string {
   return capitalised(name.replace(/[_-]|(?=[A-Z])/g, " ").toLowerCase());
 }
 
+export const titleOf = (key: Bytes, shape?: Shape): string =>
+  visible(shape?.text("title") ?? wordsOf(showKey(key).replace(/^.*\/(?=.)/, "")));
+
 function fieldsIn(parent: Field): Field[] {
   const { json, shape, pointer } = parent;
   if (!json || !isGroup(json)) return [];
   const isList = json.type === "array";
   const known = isList ? [] : shape.names.filter((name) => json.parts.has(name) || !shape.member(name).isForbidden);
+  const named = new Set(known);
   const uses = new Map<string, number>();
   const fields = [...new Set([...known, ...json.parts.keys()])].map((name, at) => {
     const own = isList ? shape.item(at) : shape.member(name);
-    const label = visible(isList ? `${own.text("title") ?? "Item"} ${at + 1}` : (own.text("title") ?? wordsOf(name)));
+    const title = own.text("title");
+    const ofMember = !title ? wordsOf(name) : named.has(name) ? title : `${title} (${name})`;
+    const label = visible(isList ? `${title ?? "Item"} ${at + 1}` : ofMember);
     uses.set(label, (uses.get(label) ?? 0) + 1);
     return {
       pointer: pointerTo(pointer, name),
@@ -59,9 +69,11 @@ function fieldsIn(parent: Field): Field[] {
 export function readFields(key: Bytes, text: string, shape: Shape): Field | undefined {
   const json = text.length <= MAX_TEXT_LENGTH ? parseJson(text) : undefined;
   if (text ? !json : shape.blank() === undefined) return undefined;
-  const label = visible(shape.text("title") ?? wordsOf(showKey(key).replace(/^.*\/(?=.)/, "")));
-  const all: Field[] = [{ pointer: "", name: "", label, shape, json, fields: [] }];
+  const all: Field[] = [{ pointer: "", name: "", label: titleOf(key, shape), shape, json, fields: [] }];
   for (const field of all) {
+    field.kinds = field.shape.kinds;
+    field.kind = kindOf(field.kinds, field.json);
+    field.shape = field.kind?.whole ?? field.shape;
     field.fields = fieldsIn(field);
     if (all.length + field.fields.length > MAX_FIELDS) return undefined;
     all.push(...field.fields);

@@ -59,7 +59,7 @@ export function DocumentForm({ root, original, problems, onChange, onDone, ...st
     const row = [...(rows ?? [])].find((each) => each.dataset.pointer === focus.current);
     const target = row?.querySelector<HTMLElement>(".form-control :is(input, textarea, select, button)") ?? row;
     target?.focus();
-    if (target instanceof HTMLInputElement) target.select();
+    if (target instanceof HTMLInputElement || target instanceof HTMLTextAreaElement) target.select();
     focus.current = undefined;
   }, [root]);
   const change: FormState["onChange"] = ({ text, invalid }, pointer) => {

@@ -8,6 +8,10 @@ const NUMBER = /^([+-]?)(\d*)(?:([.,])(\d*))?(e[+-]?\d+)?$/i;
 const AMBIGUOUS = /^[+-]?[1-9]\d{0,2}[.,]\d{3}$/;
 const INTEGER = /^-?\d+$/;
 
+/** Turns "2,5 s" into "2.5 s". A comma that may mark thousands stays, so that the text is refused. */
+export const withDecimalPoint = (text: string): string =>
+  text.replace(/^\s*-?\d+,\d+/, (number) => (AMBIGUOUS.test(number.trim()) ? number : number.replace(",", ".")));
+
 export interface NumberField {
   /** The JSON with which the edit began. */
   stored?: string;

@@ -1,12 +1,14 @@
 import { useId } from "preact/hooks";
 import { visible } from "../../../lib/values";
 import type { Edit } from "../../../state/edits";
-import { Button } from "../../../ui";
-import { Choices, Numeric, Switch, Text } from "./controls";
+import { Button, Switch } from "../../../ui";
+import { actionsOf, forget, isReadOnly } from "./actions";
+import { Choices, Numeric, Text } from "./controls";
 import { capitalised, describe, describeField, type Field, isGroup } from "./fields";
-import { append, type Json, partsOf, pointerTo, remove, replace } from "./json";
+import { type Json, replace, same } from "./json";
+import { isTag } from "./kinds";
 
-type Invalid = Record<string, string>;
+const MAX_COLUMNS = 4;
 
 /** What all rows of a form share. The maps are by pointer. */
 export interface FormState {
@@ -22,68 +24,22 @@ export interface FormState {
   onJson: () => void;
 }
 
-/** Forgets what was typed in a field and its parts. If it leaves a list, the later items move up. */
-function forget(invalid: Invalid = {}, { pointer, name, parent }: Field, leavesList = false): Invalid {
-  const list = `${parent?.pointer}/`;
-  const moved = (index: string) => String(Number(index) - Number(Number(index) > Number(name)));
-  const kept = Object.entries(invalid).filter(([each]) => !`${each}/`.startsWith(`${pointer}/`));
-  const shift = (each: string) =>
-    each.startsWith(list) ? list + each.slice(list.length).replace(/^\d+/, moved) : each;
-  return Object.fromEntries(kept.map(([each, typed]) => [leavesList ? shift(each) : each, typed]));
-}
-
-/** The buttons that give a field a value, remove it, or extend a list. */
-function actionsOf(field: Field, { edit: { text, invalid }, busy, writable, onChange }: FormState) {
-  const { json, parent, shape, label, name, pointer } = field;
-  const around = parent?.json;
-  if (!writable) return {};
-  function adders(verb: string, object: string, blank: string | undefined, add: (raw: string) => void) {
-    const kinds = blank === undefined ? { " text": '""', " number": "0" } : { "": blank };
-    return Object.entries(kinds).map(([kind, raw]) => (
-      <Button small key={kind} icon="plus" label={`${verb}${kind}: ${object}`} disabled={busy} onClick={() => add(raw)}>
-        {verb + kind}
-      </Button>
-    ));
-  }
-  const quiet = (verb: string, onClick: () => void) => (
-    <Button small kind="quiet" label={`${verb}: ${label}`} disabled={busy} onClick={onClick}>
-      {verb}
-    </Button>
-  );
-  const set = (raw: string) => {
-    const next = json ? replace(text, json, raw) : around ? append(text, around, name, raw) : raw;
-    onChange({ text: next, invalid: forget(invalid, field) }, pointer);
-  };
-  const isItem = around?.type === "array";
-  const drop = (around: Json, json: Json) =>
-    onChange(
-      { text: remove(text, around, json), invalid: forget(invalid, field, isItem) },
-      isItem ? parent?.pointer : pointer,
-    );
-  // Without a schema that names a field, the form could not add it again.
-  const isOptional = isItem || (parent?.shape.names.includes(name) && !parent.shape.required.has(name));
-  const isEmpty = !json || json.type === "null";
-  const size = json?.parts.size ?? 0;
-  return {
-    fill: isEmpty && adders(parent ? "Set" : "Create", label, shape.blank(), set),
-    clear:
-      json && around && isOptional
-        ? quiet(isItem && isGroup(json) ? "Remove item" : "Remove", () => drop(around, json))
-        : !isEmpty && shape.isNullable && quiet("Clear", () => set("null")),
-    extend:
-      json?.type === "array" &&
-      !shape.item(size).isForbidden &&
-      adders("Add", label, shape.item(size).blank(partsOf(json).at(-1)), (raw) =>
-        onChange({ text: append(text, json, "", raw), invalid }, pointerTo(pointer, String(size))),
-      ),
-  };
+/** Only the style differs, so a control keeps the focus when its list changes the layout. */
+function layoutOf({ json, fields }: Field): "chips" | "table" | "block" {
+  const [first] = fields;
+  const isSimple = (field: Field) => !isGroup(field.json) && !field.kinds?.length;
+  const columns = (item?: Field) => item?.fields.map(({ name }) => name).join();
+  if (json?.type !== "array" || fields.some(({ shape }) => shape !== first?.shape)) return "block";
+  if (fields.every(isSimple)) return "chips";
+  const isRow = (item: Field) => item.fields.length <= MAX_COLUMNS && item.fields.every(isSimple);
+  return fields.every((item) => isRow(item) && columns(item) === columns(first)) ? "table" : "block";
 }
 
 export function Row({ field, form }: { field: Field; form: FormState }) {
   const id = useId();
-  const { json, shape, label, pointer, parent } = field;
+  const { json, shape, label, pointer, parent, kind } = field;
   const { text, invalid } = form.edit;
-  const { fill, clear, extend } = actionsOf(field, form);
+  const { choose, fill, reset, clear, extend } = actionsOf(field, form);
   const errors = form.errors.get(pointer);
   const description = shape.text("description");
   const about = description && <small id={`${id}-about`}>{visible(description)}</small>;
@@ -93,16 +49,20 @@ export function Row({ field, form }: { field: Field; form: FormState }) {
     </small>
   );
   if (json && isGroup(json)) {
-    const rows = field.fields.filter((each) => form.shown.has(each));
+    const repeatsKind = ({ name, json }: Field) =>
+      kind && isTag(kind, name) && same(kind.own.member(name).choices[0]?.json, json);
+    const rows = field.fields.filter((each) => form.shown.has(each) && !repeatsKind(each));
     return (
-      <fieldset class={`form-group form-${json.type}`} aria-label={label} data-pointer={pointer} tabIndex={-1}>
-        {(parent || about || problem) && (
+      <fieldset class={`form-group form-${layoutOf(field)}`} aria-label={label} data-pointer={pointer} tabIndex={-1}>
+        {(parent || about || problem || choose) && (
           <div class="form-heading">
             <div class="form-label">
               {parent && <strong>{label}</strong>}
               {about}
               {problem}
+              {parent && <div class="form-notes">{reset}</div>}
             </div>
+            {choose && <div class="form-control">{choose}</div>}
             {clear}
           </div>
         )}
@@ -127,14 +87,17 @@ export function Row({ field, form }: { field: Field; form: FormState }) {
       json,
       attributes: {
         id,
-        disabled: !form.writable || form.busy,
+        disabled: !form.writable || form.busy || isReadOnly(field),
         "aria-invalid": !!errors,
         "aria-describedby": described,
       },
       onChange: (raw: string) => form.onChange({ text: replace(text, json, raw), invalid: forget(invalid, field) }),
     };
-    if (shape.choices.length) return <Choices {...common} choices={shape.choices} />;
-    if (json.type === "boolean") return <Switch {...common} />;
+    // A text must not turn into a choice of another alternative while somebody types it.
+    const isTyping = kind && document.activeElement?.id === id && document.activeElement.tagName !== "SELECT";
+    if (shape.choices.length && !isTyping) return <Choices {...common} choices={shape.choices} />;
+    if (json.type === "boolean")
+      return <Switch {...common.attributes} checked={json.raw === "true"} onChange={(on) => common.onChange(String(on))} />;
     if (json.type === "string") return <Text {...common} />;
     const onInvalid = (typed: string) => form.onChange({ text, invalid: { ...invalid, [pointer]: typed } });
     const unsigned = /(at least|more than) \d/.test(shape.bounds);
@@ -150,6 +113,7 @@ export function Row({ field, form }: { field: Field; form: FormState }) {
         {about}
       </div>
       <div class="form-control">
+        {choose}
         {hasControl ? (
           control(json)
         ) : json?.type === "other" ? (
@@ -167,11 +131,16 @@ export function Row({ field, form }: { field: Field; form: FormState }) {
         )}
         <div id={`${id}-notes`} class="form-notes">
           {problem}
-          {json?.type === "number" && shape.bounds && !errors && <small>{capitalised(shape.bounds)}.</small>}
+          {json?.type === "number" && shape.bounds && !errors && <small class="form-hint">{capitalised(shape.bounds)}.</small>}
+          {shape.default && !isGroup(shape.default) && (
+            <small class="form-hint ellipsis">Default: {describeField({ ...field, json: shape.default })}</small>
+          )}
+          {shape.isReadOnly && <small>Read only</small>}
           {stored && <small class="ellipsis">Was {describeField(stored)}</small>}
+          {reset}
         </div>
       </div>
-      <div class="form-action">{clear}</div>
+      {clear}
     </div>
   );
 }

@@ -1,8 +1,13 @@
 // What the schemas say about one place in a document. It only chooses labels and controls: the store validates.
 import type { Schema } from "../../../api";
-import { toText } from "../../../lib/bytes";
+import { type Bytes, toText } from "../../../lib/bytes";
+import { matchesPattern } from "../../../lib/paths";
 import { compact } from "../../../lib/values";
 import { find, type Json, parseJson, partsOf } from "./json";
+import { type Kind, kindOf, valueOfKind } from "./kinds";
+
+/** Returns whether a name matches a regular expression, or undefined while that is unknown. */
+export type Matcher = (pattern: string, name: string) => boolean | undefined;
 
 /** A subschema, with the schema in which its references are resolved. */
 interface Source {
@@ -23,6 +28,7 @@ const BOUNDS = {
   exclusiveMaximum: "less than",
 };
 const MAX_CHOICES = 1000;
+const MAX_KINDS = 50;
 
 /** A longer list in a schema is ignored, so its field gets the control of its type. */
 const listed = (list: Json | undefined) => (list && list.parts.size <= MAX_CHOICES ? partsOf(list) : []);
@@ -42,21 +48,29 @@ function included({ json, root }: Source): Json[] {
 export class Shape {
   private readonly sources: Source[];
   private readonly below = new Map<string, Shape>();
+  private knownKinds?: Kind[];
   /** The names of the members that the schemas describe or require. */
   readonly names: string[];
   readonly required: Set<string>;
   readonly choices: Choice[];
 
   /** The schema with the narrowest pattern gives the labels. */
-  static of(schemas: Schema[]): Shape {
+  static of(schemas: Schema[], matches?: Matcher): Shape {
     const width = ({ pattern }: Schema) => (pattern.endsWith("*") ? 1 / pattern.length : 0);
     const roots = [...schemas]
       .sort((a, b) => width(a) - width(b))
       .flatMap(({ schema }) => parseJson(toText(schema) ?? "") ?? []);
-    return new Shape(roots.map((root) => ({ json: root, root })));
+    return new Shape(roots.map((root) => ({ json: root, root })), matches);
   }
 
-  private constructor(sources: Source[]) {
+  static ofKey(all: Schema[], key: Bytes): Shape {
+    return Shape.of(all.filter(({ pattern }) => matchesPattern(pattern, key)));
+  }
+
+  private constructor(
+    sources: Source[],
+    private readonly matches?: Matcher,
+  ) {
     // A map also visits the entries that are added meanwhile, and each only once.
     const all = new Map(sources.map((source) => [source.json, source]));
     for (const source of all.values()) for (const json of included(source)) all.set(json, { ...source, json });
@@ -90,21 +104,62 @@ export class Shape {
       .slice(0, 1);
   }
 
+  /** Is empty unless a value shows which of the alternatives it is. */
+  get kinds(): Kind[] {
+    if (this.knownKinds) return this.knownKinds;
+    const lists = this.sources.map(({ json, root }) =>
+      alternativesOf(json).flatMap((json) => (isNull(json) ? [] : { json, root })),
+    );
+    const list = this.choices.length ? [] : (lists.find(({ length }) => length > 1 && length <= MAX_KINDS) ?? []);
+    const kinds = list.map((source) => ({
+      own: new Shape([source], this.matches),
+      whole: new Shape([...this.sources, source], this.matches),
+    }));
+    const isDistinct = (kind: Kind) => kindOf(kinds, parseJson(valueOfKind(kind) ?? "")) === kind;
+    // "At least one of these members" is no choice between them.
+    const onlyRequires = ({ json }: Source) => json.parts.size === 1 && json.parts.has("required");
+    this.knownKinds = !list.some(onlyRequires) && kinds.every(isDistinct) ? kinds : [];
+    return this.knownKinds;
+  }
+
   /** Fields with the same subschemas share one shape, so a thousand of them cost no more than one. */
-  private step(choose: (keywords: Map<string, Json>) => Json | undefined): Shape {
-    const chosen = this.sources.map(({ json, root }) => ({ json: choose(json.parts), root }));
-    const id = chosen.map(({ json }) => json?.from).join();
-    const shape = this.below.get(id) ?? new Shape(chosen.flatMap(({ json, root }) => (json ? { json, root } : [])));
+  private step(choose: (keywords: Map<string, Json>) => Json[] | Json | undefined): Shape {
+    const chosen = this.sources.map(({ json, root }) => [choose(json.parts) ?? []].flat().map((json) => ({ json, root })));
+    const id = chosen.map((each) => each.map(({ json }) => json.from)).join(";");
+    const shape = this.below.get(id) ?? new Shape(chosen.flat(), this.matches);
     this.below.set(id, shape);
     return shape;
   }
 
-  /** A schema's regular expressions could hang the browser, so `patternProperties` gives no labels. */
   member(name: string): Shape {
     return this.step((keywords) => {
-      const other = keywords.has("patternProperties") ? undefined : keywords.get("additionalProperties");
-      return keywords.get("properties")?.parts.get(name) ?? other;
+      const patterned = [...(keywords.get("patternProperties")?.parts ?? [])];
+      const results = patterned.map(([pattern]) => this.matches?.(pattern, name));
+      const matching = patterned.flatMap(([, json], at) => (results[at] ? json : []));
+      const found = [keywords.get("properties")?.parts.get(name) ?? [], matching].flat();
+      return found.length || results.includes(undefined) ? found : keywords.get("additionalProperties");
     });
+  }
+
+  get patterns(): string[] {
+    return this.all("patternProperties").flatMap(({ parts }) => [...parts.keys()]);
+  }
+
+  knows(name: string): boolean {
+    return this.patterns.every((pattern) => this.matches?.(pattern, name) !== undefined);
+  }
+
+  /** The user chooses the names of the members, as with a rate for each country. */
+  get isMap(): boolean {
+    return [...this.all("patternProperties"), ...this.all("additionalProperties")].some(({ parts }) => parts.size);
+  }
+
+  get isReadOnly(): boolean {
+    return this.all("readOnly").some(({ raw }) => raw === "true");
+  }
+
+  get default(): Json | undefined {
+    return this.all("default")[0];
   }
 
   item(at: number): Shape {
@@ -154,8 +209,10 @@ export class Shape {
   blank(like?: Json, withRequired = true): string | undefined {
     const given = [...this.all("default"), ...this.choices.map(({ json }) => json)].find(({ type }) => type !== "null");
     if (given) return compact(given.raw);
+    const kind = withRequired && (kindOf(this.kinds, like) ?? this.kinds[0]);
+    if (kind) return valueOfKind(kind);
     const known = like && like.type !== "null" ? like.type : this.types.find((type) => type !== "null");
-    const type = known ?? (this.names.length ? "object" : "");
+    const type = known ?? (this.names.length || this.isMap ? "object" : "");
     if (type === "number" || type === "integer")
       return this.all("minimum").find(({ raw }) => Number(raw) > 0)?.raw ?? "0";
     if (type !== "object") return BLANKS.get(type);
