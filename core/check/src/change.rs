@@ -3,6 +3,8 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
+use cfgstore_client::environment::Name;
+use cfgstore_client::environments::{ResultKind, VariableResult};
 use cfgstore_client::seal::{Keyring, is_envelope};
 use cfgstore_client::variables::DOTENV_KEY;
 use cfgstore_documents::{Value, join_path};
@@ -41,6 +43,25 @@ impl Write {
             ..Write::default()
         }
     }
+
+    /// Returns the writes that a dry run has planned for an environment.
+    pub fn of_variables(environment: &Name, results: &[VariableResult]) -> Vec<Write> {
+        let writes = results.iter().filter(|it| is_written(it)).map(|it| Write {
+            key: environment.key(&it.name).into(),
+            value: (it.kind() != ResultKind::Deleted).then(|| it.stored.clone()),
+            is_variable: true,
+            ..Write::default()
+        });
+        writes.collect()
+    }
+}
+
+/// Returns whether a variable is added, changed or deleted.
+pub fn is_written(result: &VariableResult) -> bool {
+    matches!(
+        result.kind(),
+        ResultKind::Added | ResultKind::Changed | ResultKind::Deleted
+    )
 }
 
 pub(crate) struct Change<'a> {

@@ -11,10 +11,12 @@ mod facts;
 mod flags;
 mod hidden_paths;
 mod likely_secrets;
+mod older_readers;
 mod scheduled;
 mod secret_variables;
 mod secrets;
 mod timeline;
+mod typed;
 mod types;
 mod undone;
 mod variables;
@@ -26,11 +28,13 @@ use cfgstore_client::environment::Name;
 use cfgstore_client::seal::Keyring;
 
 use change::Change;
-pub use change::Write;
+pub use change::{Write, is_written};
 pub use facts::{Facts, Store, documents};
-pub use likely_secrets::without_likely_secrets;
+pub use likely_secrets::{is_likely as is_likely_secret, without_likely_secrets};
+pub use older_readers::{is_recent, older_readers};
 pub use secret_variables::is_secret_variable;
 pub use timeline::{over_time, utc};
+pub use typed::Typed;
 pub use undone::Edit;
 pub use warning::{Kind, Warning};
 
@@ -39,11 +43,14 @@ const MAX_WARNINGS_PER_KIND: usize = 50;
 
 /// Returns the warnings about writes that are made together.
 pub fn check(writes: &[Write], facts: &Facts, keyring: Option<&Keyring>) -> Vec<Warning> {
-    // The server checks an environment's variables, and refuses what would be a warning here.
+    // The server checks an environment's variables, and refuses most of what would be a warning here.
     let is_variable =
         |it: &Write| it.is_variable || Name::of_key(&it.key).is_some_and(|it| facts.is_declared(&it.0));
-    let writes = &Vec::from_iter(writes.iter().filter(|it| !is_variable(it)).cloned());
-    let mut warnings = Vec::new();
+    let (declared, writes): &(Vec<_>, Vec<_>) = &writes.iter().cloned().partition(is_variable);
+    let declared = declared
+        .iter()
+        .map(|it| Change::new(it, facts.value(&it.key), None));
+    let mut warnings = Vec::from_iter(declared.filter_map(|it| types::declared_variable(&it)));
     for write in writes {
         let change = &Change::new(write, facts.value(&write.key), keyring);
         warnings.extend(secrets::check(change, keyring));

@@ -37,7 +37,7 @@ const STARTS: &[&str] = &[
 ];
 
 /// Returns whether a value that is no list or object looks like a secret.
-pub(crate) fn is_likely(name: &str, value: &Value) -> bool {
+pub fn is_likely(name: &str, value: &Value) -> bool {
     match value {
         Value::String(text) => {
             // The name of a key or of a path includes its parent's.

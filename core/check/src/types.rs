@@ -22,9 +22,14 @@ pub(crate) fn check(change: &Change<'_>) -> Vec<Warning> {
         _ if warnings.len() > MAX_WARNINGS_PER_KEY || !field.path.starts_with(&scope) => {}
         // A variable arrives as text, whatever its type here.
         Some(old) if field.depth == 1 && change.has_variables() && is_text(old) && is_text(field.new) => {
-            warnings.extend(changed_variable(change, field, old))
+            warnings.extend(changed_variable(change, &field.path, old, field.new))
         }
         Some(old) if !is_compatible(old, field.new) => warnings.push(changed_type(change, field, old)),
+        Some(Value::String(old)) => {
+            if let Value::String(new) = field.new {
+                warnings.extend(decimal_comma(change, &field.path, old, new));
+            }
+        }
         _ if is_infinite(field.new) => {
             let cause = format!(
                 "{} is too large for a number, so programs read infinity",
@@ -47,12 +52,36 @@ pub(crate) fn check(change: &Change<'_>) -> Vec<Warning> {
     warnings
 }
 
+pub(crate) fn declared_variable(change: &Change<'_>) -> Option<Warning> {
+    let (Some(old @ Value::String(_)), Some(new @ Value::String(_))) = (&change.old, &change.new) else {
+        return None;
+    };
+    changed_variable(change, change.name.rsplit('/').next()?, old, new)
+}
+
+/// PHP casts `0,07` to 0. Numbers are also text in documents from INI and properties files.
+fn decimal_comma(change: &Change<'_>, path: &str, old: &str, new: &str) -> Option<Warning> {
+    let is_number = |text: &str| text.trim().parse::<f64>().is_ok();
+    if !is_number(old) || !new.contains(',') || !is_number(&new.replacen(',', "", 1)) {
+        return None;
+    }
+    let cause = format!(
+        "{} changes from a number to text with a comma, at which PHP cuts a number off",
+        change.place(path)
+    );
+    let hint = "write it with a decimal point and without separators, like 1234.5";
+    Some(change.warning(Kind::MisreadVariable, cause).with_hint(hint))
+}
+
 /// Frameworks take `flase` and `off` for true, and PHP casts `3O` to 3.
-fn changed_variable(change: &Change<'_>, field: &Field<'_>, old: &Value) -> Option<Warning> {
-    let [old, new] = [old, field.new].map(|value| match value {
+fn changed_variable(change: &Change<'_>, path: &str, old: &Value, new: &Value) -> Option<Warning> {
+    let [old, new] = [old, new].map(|value| match value {
         Value::String(text) => text.to_lowercase(),
         other => other.to_json(),
     });
+    if let Some(warning) = decimal_comma(change, path, &old, &new) {
+        return Some(warning);
+    }
     let is_boolean = |text: &str| ["true", "false", "1", "0", ""].contains(&text);
     // A longer one is rather an id or a commit hash.
     let is_number = |text: &str| text.len() < 7 && text.parse::<f64>().is_ok();
@@ -62,7 +91,7 @@ fn changed_variable(change: &Change<'_>, field: &Field<'_>, old: &Value) -> Opti
         _ if is_number(&old) && new.parse::<f64>().is_err() => ("a number", "it like 1.5"),
         _ => return None,
     };
-    let cause = format!("{} changes from {was} to other text", change.place(&field.path));
+    let cause = format!("{} changes from {was} to other text", change.place(path));
     Some(
         change
             .warning(Kind::MisreadVariable, cause)

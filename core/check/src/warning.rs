@@ -26,7 +26,7 @@ pub enum Kind {
     FlagRule,
     /// PHP does not get a variable.
     RefusedVariable,
-    /// A variable no longer spells a boolean or a number.
+    /// A variable or other text no longer spells a boolean or a number.
     MisreadVariable,
     /// A document of variables is deleted.
     DeletedVariables,

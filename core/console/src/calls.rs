@@ -2,15 +2,52 @@
 
 use std::time::Duration;
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
+use cfgstore_gateway::response;
 use futures_util::future::BoxFuture;
 use http_body_util::{BodyExt, Limited};
+use hyper::{Response, StatusCode};
+use serde::de::DeserializeOwned;
 use serde_json::Value;
+use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tonic::Status;
 use tonic::body::Body;
 
 pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(30);
+/// Holds three versions of a value of the usual maximum size.
+const MAX_QUESTION_BYTES: usize = 8 << 20;
+
+/// Serves a call that needs only its request.
+pub(crate) async fn answer_json<Q: DeserializeOwned + Send + 'static>(
+    body: &mut Body,
+    answer: fn(Q) -> Result<Value, Status>,
+) -> Result<Response<Body>, Status> {
+    /// Further requests wait, with their bodies unread.
+    static RUNNING: Semaphore = Semaphore::const_new(4);
+    let permit = RUNNING.acquire().await;
+    let question = read_question(body).await?;
+    let text = off_thread(move || {
+        // The work goes on if the browser disconnects.
+        let _permit = permit;
+        answer(question).map(|answer| answer.to_string())
+    });
+    Ok(response::json(StatusCode::OK, text.await??))
+}
+
+pub(crate) async fn read_question<Q: DeserializeOwned>(body: &mut Body) -> Result<Q, Status> {
+    serde_json::from_value(read_json(body, MAX_QUESTION_BYTES).await?).map_err(invalid)
+}
+
+pub(crate) fn from_base64(text: String) -> Result<Bytes, Status> {
+    let bytes = BASE64_STANDARD.decode(text).map(Bytes::from);
+    bytes.map_err(|_| invalid("keys and values must be in base64"))
+}
+
+pub(crate) fn invalid(why: impl ToString) -> Status {
+    Status::invalid_argument(why.to_string())
+}
 
 /// Reads the body of a call, within limits on its size and time.
 pub async fn read_json(body: &mut Body, max_bytes: usize) -> Result<Value, Status> {

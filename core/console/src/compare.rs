@@ -102,8 +102,10 @@ struct Row {
     skipped: Option<&'static str>,
 }
 
-/// Serves `/console/compare`. The caller must have checked the token, because the call is costly and uses the keyring.
-pub async fn compare(body: &mut Body, keyring: Option<Arc<LiveKeyring>>) -> Result<Response<Body>, Status> {
+pub(crate) async fn compare(
+    body: &mut Body,
+    keyring: Option<Arc<LiveKeyring>>,
+) -> Result<Response<Body>, Status> {
     let permit = RUNNING.acquire().await;
     let request = read_bytes(body, MAX_BODY_BYTES).await;
     let request = request.ok_or_else(|| Status::invalid_argument(TOO_LARGE))?;

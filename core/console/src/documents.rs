@@ -1,32 +1,31 @@
 //! `/console/documents` applies rules of `cfgctl` to the values and schemas in its request, which the page has read
 //! with its user's rights. It reaches no store, and keeps nothing between requests.
 
+use cfgstore_check::is_likely_secret;
 use cfgstore_client::documents::{Format, Value as Document};
-use cfgstore_gateway::response;
 use cfgstore_promotion::{merge, mixes_flags};
-use cfgstore_schema::{find_label, infer};
-use hyper::{Response, StatusCode};
+use cfgstore_schema::{MAX_SCHEMA_BYTES, Schema, Steps, find_label, infer};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use tokio::sync::Semaphore;
 use tonic::Status;
-use tonic::body::Body;
 
-use crate::calls::{off_thread, read_json};
-
-/// Holds three versions of a value of the usual maximum size.
-const MAX_BODY_BYTES: usize = 8 << 20;
-
-/// Further requests wait, with their bodies unread.
-static RUNNING: Semaphore = Semaphore::const_new(2);
+const MAX_PATTERNS: usize = 32;
+const MAX_NAMES: usize = 10_000;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "snake_case")]
-enum Question {
+pub(crate) enum Question {
     /// As `cfgctl edit`. The versions are the base, the user's and the stored one.
     Merge { key: String, versions: [String; 3] },
     /// As `cfgctl schema infer`.
     Infer { value: String },
+    /// As `patternProperties`. The answer has the indexes of the names that each pattern matches.
+    Match {
+        patterns: Vec<String>,
+        names: Vec<Value>,
+    },
+    /// As the warning about secrets in plaintext. A field is a name and a text.
+    LikelySecrets { fields: Vec<(String, String)> },
     /// As `cfgctl search --schemas`.
     Search {
         schemas: Vec<String>,
@@ -35,20 +34,7 @@ enum Question {
     },
 }
 
-/// Serves `/console/documents`. The caller must have checked the token, because the call is costly.
-pub async fn documents(body: &mut Body) -> Result<Response<Body>, Status> {
-    let permit = RUNNING.acquire().await;
-    let question = serde_json::from_value(read_json(body, MAX_BODY_BYTES).await?)
-        .map_err(|error| Status::invalid_argument(error.to_string()))?;
-    let text = off_thread(move || {
-        // The work goes on if the browser disconnects.
-        let _permit = permit;
-        answer(question).map(|answer| answer.to_string())
-    });
-    Ok(response::json(StatusCode::OK, text.await??))
-}
-
-fn answer(question: Question) -> Result<Value, Status> {
+pub(crate) fn answer(question: Question) -> Result<Value, Status> {
     match question {
         Question::Merge { key, versions } => Ok(merged(&key, &versions).unwrap_or_default()),
         Question::Infer { value } => match infer(value.as_bytes()) {
@@ -56,6 +42,11 @@ fn answer(question: Question) -> Result<Value, Status> {
             Ok(schema) => Ok(schema.to_string().into()),
             Err(error) => Err(Status::invalid_argument(error.to_string())),
         },
+        Question::Match { patterns, names } => matching(&patterns, &names),
+        Question::LikelySecrets { fields } => {
+            let judge = |(name, text): (String, _)| is_likely_secret(&name, &Document::String(text));
+            Ok(fields.into_iter().map(judge).collect())
+        }
         Question::Search {
             schemas,
             text,
@@ -71,6 +62,26 @@ fn answer(question: Question) -> Result<Value, Status> {
             Ok(labels.collect())
         }
     }
+}
+
+fn matching(patterns: &[String], names: &[Value]) -> Result<Value, Status> {
+    if patterns.len() > MAX_PATTERNS || patterns.concat().len() > MAX_SCHEMA_BYTES || names.len() > MAX_NAMES
+    {
+        return Err(Status::invalid_argument(
+            "there are too many patterns or names for a form",
+        ));
+    }
+    let mut steps = Steps::new(Steps::PER_WRITE);
+    let all = patterns.iter().map(|pattern| {
+        let schema = Schema::compile(json!({ "pattern": pattern }).to_string().as_bytes());
+        let mut fits = |name| {
+            schema
+                .as_ref()
+                .is_ok_and(|it| it.validate(name, &mut steps).is_empty())
+        };
+        Value::from_iter((0..names.len()).filter(|&at| fits(&names[at])))
+    });
+    Ok(all.collect())
 }
 
 /// Returns both changes in one document, with the user's where they overlap. Only objects have parts to combine.

@@ -2,9 +2,11 @@
 
 use std::convert::Infallible;
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
-use cfgstore_gateway::{discard, refusal, response};
+use cfgstore_client::LiveKeyring;
+use cfgstore_gateway::{Gateway, discard, refusal, response};
 use futures_util::future::BoxFuture;
 use hyper::body::Incoming;
 use hyper::http::request::Parts;
@@ -17,10 +19,11 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tonic::Status;
 use tonic::body::Body;
 
-use crate::calls::{off_thread, read_json};
-use crate::flags;
+use crate::calls::{answer_json, off_thread, read_json};
 use crate::guard::{self, Transport};
 use crate::page::Page;
+use crate::store::UserStore;
+use crate::{check, compare, documents, flags, import, variables};
 
 /// A browser also sends the cookies of other servers on the same host.
 const MAX_HEAD_BYTES: usize = 64 << 10;
@@ -47,6 +50,24 @@ pub trait Entrance: Sync {
 
     /// Handles a POST request whose `Host` and `Origin` have been checked.
     fn call<'a>(&'a self, head: Parts, body: &'a mut Body) -> BoxFuture<'a, Result<Response<Body>, Status>>;
+}
+
+/// Serves the calls that all entrances have. The caller must have checked the token, because they are costly.
+pub fn respond_to_user<'a>(
+    gateway: &'a Gateway,
+    head: &'a Parts,
+    body: &'a mut Body,
+    keyring: Option<Arc<LiveKeyring>>,
+) -> BoxFuture<'a, Result<Response<Body>, Status>> {
+    let store = UserStore { gateway, head };
+    match head.uri.path() {
+        "/console/check" => Box::pin(check::check(store, body, keyring)),
+        "/console/compare" => Box::pin(compare::compare(body, keyring)),
+        "/console/documents" => Box::pin(answer_json(body, documents::answer)),
+        "/console/import" => Box::pin(import::import(store, body)),
+        "/console/variables" => Box::pin(answer_json(body, variables::answer)),
+        _ => Box::pin(async move { Ok(gateway.respond(head, body).await) }),
+    }
 }
 
 /// The bytes of a connection. The trait object keeps HTTP from being compiled for each kind of socket.

@@ -7,7 +7,7 @@ mod variables;
 
 use clap::Subcommand;
 
-pub use files::{ExportVariables, FilesCommand, ImportVariables, Reader};
+pub use files::{ExportVariables, FilesCommand, ImportVariables};
 pub use keys::{Grants, SecretsCommand};
 pub use links::{LinksCommand, NewLink};
 pub use variables::{SetVariables, VariablesCommand, Writing};

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use cfgstore_check::is_recent;
 use cfgstore_client::blocking::Mode;
 use cfgstore_client::environment::Name;
 use cfgstore_client::{Address, Error, ErrorKind, Options, Result, cause};
@@ -16,14 +17,6 @@ pub struct Verdict {
     pub working: Vec<String>,
     pub failing: Vec<String>,
     pub warnings: Vec<String>,
-}
-
-/// Returns whether an extension or agent of this version knows environments.
-pub fn is_recent(version: &str) -> bool {
-    version
-        .split('.')
-        .map_while(|it| it.parse::<u32>().ok())
-        .ge([0, 4])
 }
 
 /// Reads an environment as PHP does. It also demands the encryption key, which the first secret will need.

@@ -25,7 +25,7 @@ use tonic::Status;
 use tonic::body::Body;
 
 use crate::calls::{READ_TIMEOUT, read_json};
-use crate::{Console, Entrance, Login, Page, Transport, compare};
+use crate::{Console, Entrance, Login, Page, Transport, respond_to_user};
 use sessions::Sessions;
 
 /// Further connections wait until one ends.
@@ -143,12 +143,7 @@ impl Entrance for Local {
             let (operation, keyring): (sealing::Operation, _) = match (head.uri.path(), &self.keyring) {
                 ("/console/open", Some(keyring)) => (LiveKeyring::open, keyring),
                 ("/console/seal", Some(keyring)) => (LiveKeyring::seal, keyring),
-                ("/console/check", keyring) => {
-                    return crate::check(&self.gateway, &head, body, keyring.clone()).await;
-                }
-                ("/console/compare", keyring) => return compare(body, keyring.clone()).await,
-                ("/console/documents", _) => return crate::documents(body).await,
-                _ => return Ok(self.gateway.respond(&head, body).await),
+                (_, keyring) => return respond_to_user(&self.gateway, &head, body, keyring.clone()).await,
             };
             let request = read_json(body, MAX_BODY_BYTES).await?;
             sealing::apply(operation, keyring.clone(), &request).await.map(ok)

@@ -174,18 +174,7 @@ impl Entrance for Visitor {
                 (Some(sso), "/console/sso/finish") => sso.finish(ctx, &self.channel, body).boxed().await?,
                 _ => {
                     self.channel.admit_user(ctx, &mut head).await?;
-                    if head.uri.path() == "/console/check" {
-                        return cfgstore_console::check(&self.site.gateway, &head, body, None)
-                            .boxed()
-                            .await;
-                    }
-                    if head.uri.path() == "/console/compare" {
-                        return cfgstore_console::compare(body, None).boxed().await;
-                    }
-                    if head.uri.path() == "/console/documents" {
-                        return cfgstore_console::documents(body).boxed().await;
-                    }
-                    return Ok(self.site.gateway.respond(&head, body).await);
+                    return cfgstore_console::respond_to_user(&self.site.gateway, &head, body, None).await;
                 }
             };
             Ok(response::json(StatusCode::OK, answer.to_string()))

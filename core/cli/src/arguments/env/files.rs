@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use cfgstore_client::environment::Name;
-use cfgstore_documents::Dialect;
-use clap::{Args, Subcommand, ValueEnum};
+use cfgstore_import::Reader;
+use clap::{Args, Subcommand};
 
 use super::variables::Writing;
 use crate::arguments::Running;
@@ -85,25 +85,4 @@ pub struct ExportVariables {
     /// Write for this library alone
     #[arg(long)]
     pub reader: Option<Reader>,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub enum Reader {
-    /// vlucas/phpdotenv, as in Laravel
-    #[value(alias = "laravel")]
-    Phpdotenv,
-    /// Symfony Dotenv, which resolves references after it has read all files
-    Symfony,
-    /// Its earlier versions, such as 5.4, which resolve them line by line
-    SymfonyLegacy,
-}
-
-impl Reader {
-    pub fn dialect(reader: Option<Reader>) -> Dialect {
-        match reader {
-            None => Dialect::Common,
-            Some(Reader::Phpdotenv) => Dialect::Phpdotenv,
-            Some(Reader::Symfony | Reader::SymfonyLegacy) => Dialect::Symfony,
-        }
-    }
 }

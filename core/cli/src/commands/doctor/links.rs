@@ -5,6 +5,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::Duration;
 
+use cfgstore_check::is_recent;
 use cfgstore_client::{Address, Error, ErrorKind, Options, Result};
 use cfgstore_common::listed;
 use cfgstore_local::links::{self, DEFAULT_FILE, Link};
@@ -17,7 +18,7 @@ use super::program::{HIDDEN_PASSWORD, Program, Trial};
 use super::{START_TIME, fpm, php, run_probe, service};
 use crate::server_process::Process;
 use crate::sys::host::Account;
-use crate::views::links::{Verdict, fixed_part, is_recent, not_following, read};
+use crate::views::links::{Verdict, fixed_part, not_following, read};
 
 impl Server {
     /// Says why it would ignore links. The file that it has loaded decides, not the one that php.ini names now.

@@ -9,9 +9,10 @@ use cfgstore_client::environment::{Part, Stored, Text, resolve};
 use cfgstore_client::{Client, Error, cause};
 use cfgstore_common::listed;
 use cfgstore_documents::{Dialect, IfEmpty, Piece, env_line, is_symfony_name};
+use cfgstore_import::Reader;
 use serde_json::json;
 
-use crate::arguments::env::{ExportVariables, Reader};
+use crate::arguments::env::ExportVariables;
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::views::check;

@@ -1,36 +1,28 @@
-//! `cfgctl env import`. The server merges the result with the edits in the store.
-
-mod values;
-
-mod files;
+//! `cfgctl env import` finds the files and documents, and gives them to `cfgstore_import`.
 
 mod documents;
+mod files;
+
 mod surprises;
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
 
-use cfgstore_client::environment::{Name, check_name};
-use cfgstore_client::environments::{Secrecy, VariableWrite, Variables, WriteVariablesRequest};
-use cfgstore_client::variables::php::is_reserved;
-use cfgstore_client::{Client, ErrorKind, cause};
+use cfgstore_client::environments::Variables;
+use cfgstore_client::{ErrorKind, cause};
 use cfgstore_common::listed;
+use cfgstore_import::{Choices, Plan, Reader, Reading, Seen, Tool};
 use serde_json::json;
 
 use super::write::write;
 use crate::arguments::Connection;
-use crate::arguments::env::{ImportVariables, Reader};
+use crate::arguments::env::ImportVariables;
 use crate::clients::connect;
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::stderr;
 use crate::value::quoted;
 use crate::views::check;
-use files::{ABOVE_FILES, APP_ENV};
-use values::{Import, Reading, Seen, Values};
-
-/// Symfony's notes about its own work. With the first, it would let the files override the store.
-const BOOKKEEPING: [&str; 2] = ["SYMFONY_DOTENV_VARS", "SYMFONY_DOTENV_PATH"];
 
 pub async fn run(
     connection: &Connection,
@@ -44,57 +36,43 @@ pub async fn run(
     };
     let path = arguments.path.as_deref().unwrap_or(Path::new("."));
     let dir = path.is_dir().then_some(path);
-    let mut reading = Reading {
-        secret: &arguments.secret,
-        except: &arguments.except,
+    let choices = Choices {
+        tool: Tool::Cfgctl,
         reader: arguments.reader,
-        lines: Vec::new(),
-        given: Values::new(),
-        stored: &stored,
+        app_env: arguments.app_env.clone(),
+        secret: arguments.secret.clone(),
+        plain: arguments.plain.clone(),
+        except: arguments.except.clone(),
+        overwrite: arguments.overwrite,
     };
+    let (mut reading, mut converts) = (Reading::new(&choices, &stored), false);
     let may_convert =
         dir.is_some() && stored.is_empty() || arguments.path.is_none() && !files::has(path, ".env");
     if may_convert && !arguments.no_documents || !arguments.documents.is_empty() {
-        reading.given = documents::read(client, connection, arguments).await?;
+        for (name, seen) in documents::read(client, connection, arguments).await? {
+            reading.given.entry(name).or_insert(seen);
+            converts = true;
+        }
     }
-    let converts = !reading.given.is_empty();
-    reading.given.extend(
-        arguments
-            .app_env
-            .iter()
-            .map(|it| Seen::literal(APP_ENV, it, "--app-env", ABOVE_FILES)),
-    );
     let files = load(&mut reading, path)?;
-    let mut values = reading.values()?;
-    values.retain(|name, _| !BOOKKEEPING.contains(&name.as_str()));
     if files.is_empty() && !converts {
         return Err(Failure::invalid(
             cause!("{} has no .env file", path.display())
                 .hint("name the application's directory, or one file"),
         ));
     }
-    check_names(arguments, &values, &stored)?;
-    let mut warnings = surprises::check(arguments, &reading, &values, dir, &files)?;
-    let is_wanted = |name: &String| {
-        check_name(name.as_bytes()).is_ok()
-            && !is_reserved(name, &declared.allowed)
-            && !arguments.except.contains(name)
-    };
-    let mut imports = reading.imports(&values, is_wanted);
-    if !arguments.overwrite {
-        keep_unresolved(
-            client,
-            environment,
-            &reading,
-            declared.may_reveal,
-            &mut imports,
-            is_wanted,
-        )
-        .await?;
-    }
-    warnings.extend(remarks(arguments, &values, &imports, &declared.allowed));
+    let plan = Plan::new(&reading, declared)?;
+    let mut warnings = surprises::check(arguments, &reading, &plan.values, dir, &files)?;
+    let sources = HashMap::from_iter(
+        plan.values
+            .iter()
+            .map(|(name, it)| (name.clone(), it.line.source.clone())),
+    );
+    let revealed = client.reveal(environment, plan.to_reveal.clone()).await?;
+    let (request, remarks) = plan.finish(&choices, revealed);
+    warnings.extend(remarks);
     check::refuse_if(arguments.writing.intent.strict, &warnings)?;
-    if imports.is_empty() {
+    if request.variables.is_empty() {
         check::print(&warnings);
         return match stored.is_empty() {
             true => Err(Failure::invalid(cause!(
@@ -104,16 +82,7 @@ pub async fn run(
             false => output.print("nothing to change".to_owned(), json!({ "variables": [] })),
         };
     }
-    let sources = HashMap::from_iter(values.into_iter().map(|(name, it)| (name, it.line.source)));
-    let results = write(
-        client,
-        environment,
-        request(arguments, imports),
-        &arguments.writing,
-        &sources,
-        output,
-    )
-    .await?;
+    let results = write(client, environment, request, &arguments.writing, &sources, output).await?;
     check::print(&warnings);
     if stored.is_empty() && !arguments.writing.dry_run && !output.is_json() {
         let dir = dir
@@ -141,18 +110,14 @@ pub async fn run(
 pub fn own_values(path: &Path, app_env: Option<&String>) -> Option<BTreeMap<String, String>> {
     let dir = path.parent().filter(|_| !path.is_dir()).unwrap_or(path);
     let reader = files::readers(dir).first().copied().unwrap_or(Reader::Phpdotenv);
-    let given = app_env
-        .map(|it| Seen::literal(APP_ENV, it, "the store", ABOVE_FILES))
-        .into_iter()
-        .collect();
-    let mut reading = Reading {
-        secret: &[],
-        except: &[],
+    let choices = Choices {
+        tool: Tool::Cfgctl,
         reader: Some(reader),
-        lines: Vec::new(),
-        given,
-        stored: &Variables::new(),
+        app_env: app_env.cloned(),
+        ..Choices::default()
     };
+    let stored = Variables::new();
+    let mut reading = Reading::new(&choices, &stored);
     load(&mut reading, path).ok()?.first()?;
     Some(
         reading
@@ -170,18 +135,13 @@ fn load(reading: &mut Reading<'_>, path: &Path) -> Result<Vec<String>, Failure> 
     let readers = reading.reader.map_or_else(|| files::readers(dir), |it| vec![it]);
     reading.reader = readers.first().copied();
     let files = match path.is_dir() {
-        true => reading.load_directory(path)?,
-        false => vec![reading.load(path)?],
+        true => files::load_directory(reading, path)?,
+        false => vec![files::load(reading, path)?],
     };
     if let [_, other] = readers[..] {
-        let (ours, theirs) = (
-            reading.values()?,
-            Reading {
-                reader: Some(other),
-                ..reading.clone()
-            }
-            .values()?,
-        );
+        let mut alternative = reading.clone();
+        alternative.reader = Some(other);
+        let (ours, theirs) = (reading.values()?, alternative.values()?);
         let differing = theirs
             .into_iter()
             .filter(|(name, it)| ours.get(name).map(Seen::value) != Some(it.value()));
@@ -195,133 +155,4 @@ fn load(reading: &mut Reading<'_>, path: &Path) -> Result<Vec<String>, Failure> 
         }
     }
     Ok(files)
-}
-
-/// A misspelt --secret would leave a password in plaintext.
-fn check_names(arguments: &ImportVariables, values: &Values, stored: &Variables) -> Result<(), Failure> {
-    for name in arguments.secret.iter().chain(&arguments.plain) {
-        check_name(name.as_bytes()).map_err(cfgstore_client::Error::from)?;
-        if !values.contains_key(name) && !stored.contains_key(name) {
-            return Err(Failure::invalid(
-                cause!("the files have no variable {name}").hint("correct --secret or --plain"),
-            ));
-        } else if arguments.secret.contains(name) && arguments.plain.contains(name) {
-            return Err(Failure::invalid(cause!(
-                "{name} cannot be both --secret and --plain"
-            )));
-        }
-    }
-    Ok(())
-}
-
-/// A reference to a later line found nothing. It must not start to find a secret when that line is deleted.
-async fn keep_unresolved(
-    client: &Client,
-    environment: &Name,
-    reading: &Reading<'_>,
-    may_reveal: bool,
-    imports: &mut BTreeMap<String, Import>,
-    is_wanted: impl Fn(&String) -> bool,
-) -> Result<(), Failure> {
-    let alone = Reading {
-        stored: &Variables::new(),
-        ..reading.clone()
-    };
-    let mut unresolved = alone.imports(&alone.values().unwrap_or_default(), is_wanted);
-    let mut suspects = reading.stored.clone();
-    suspects.retain(|name, stored| {
-        let fits = |all: &BTreeMap<String, Import>| Some(all.get(name)?.text.uses().eq(stored.uses()));
-        (fits(&unresolved), fits(imports)) == (Some(true), Some(false)) && (may_reveal || !stored.is_secret())
-    });
-    for (name, text) in client.reveal(environment, suspects).await? {
-        imports.extend(unresolved.remove_entry(&name).filter(|it| it.1.text == text));
-    }
-    Ok(())
-}
-
-/// Names the variables that are left out, or that may not be stored as their author meant them.
-fn remarks(
-    arguments: &ImportVariables,
-    values: &Values,
-    imports: &BTreeMap<String, Import>,
-    allowed: &[String],
-) -> Vec<String> {
-    let mut groups = BTreeMap::<_, Vec<&str>>::new();
-    for (name, seen) in values.iter().filter(|it| !arguments.except.contains(it.0)) {
-        let remark = match imports.get(name) {
-            None if check_name(name.as_bytes()).is_err() => (
-                "these names are not valid, and stay in the file",
-                "keep their lines",
-            ),
-            None if is_reserved(name, allowed) => (
-                "these names are reserved, and stay in the file",
-                "keep their lines, or run `cfgctl env allow` and import again",
-            ),
-            None => (
-                "only the application can resolve the $(command) or reference in these variables, so they stay in the file",
-                "keep their lines, or use `cfgctl env set`",
-            ),
-            Some(_)
-                if std::env::var_os(name).is_some_and(|it| it != *seen.value())
-                    && seen.line.precedence < ABOVE_FILES =>
-            {
-                (
-                    "this shell has other values for these variables",
-                    "if the application gets those too, store them with `cfgctl env set`",
-                )
-            }
-            Some(it) if it.is_detached => (
-                "these variables keep today's text, because they refer to a later, overridden or reserved one",
-                "`cfgctl env set` can store a reference",
-            ),
-            Some(_) if seen.lacks_target => (
-                "these variables refer to one that the files do not define, and are stored as if it were unset",
-                "if the web server sets it, correct them with `cfgctl env set`",
-            ),
-            Some(it)
-                if [":?", ":-"].iter().any(|form| {
-                    it.text
-                        .template()
-                        .split("${$}{")
-                        .skip(1)
-                        .any(|it| it.contains(form))
-                }) =>
-            {
-                (
-                    "${NAME:-text} or ${NAME:?text} stays text in these variables",
-                    "if Docker Compose reads the file, --reader symfony-legacy resolves both",
-                )
-            }
-            Some(_) => continue,
-        };
-        groups.entry(remark).or_default().push(name);
-    }
-    groups
-        .iter()
-        .map(|((what, hint), names)| format!("{what}: {}; {hint}", names.join(", ")))
-        .collect()
-}
-
-fn request(arguments: &ImportVariables, imports: BTreeMap<String, Import>) -> WriteVariablesRequest {
-    let variables = imports.into_iter().map(|(name, it)| {
-        let secrecy = match it.is_secret || arguments.secret.contains(&name) {
-            _ if arguments.plain.contains(&name) => Secrecy::Plain,
-            true => Secrecy::Secret,
-            false => Secrecy::Automatic,
-        };
-        VariableWrite {
-            name,
-            template: Some(it.text.template()),
-            secrecy: secrecy.into(),
-            precedence: it.precedence,
-            ..Default::default()
-        }
-    });
-    WriteVariablesRequest {
-        variables: variables.collect(),
-        create: true,
-        import: true,
-        overwrite: arguments.overwrite,
-        ..Default::default()
-    }
 }

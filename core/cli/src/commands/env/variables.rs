@@ -4,7 +4,8 @@ use std::collections::HashMap;
 use std::io::{self, IsTerminal};
 use std::path::Path;
 
-use cfgstore_client::environment::{Name, Stored, Text, check_name, resolve};
+use cfgstore_check::Typed;
+use cfgstore_client::environment::{Name, Text, check_name, resolve};
 use cfgstore_client::environments::{
     DeclareEnvironmentRequest, ResultKind, Secrecy, VariableWrite, Variables, WriteVariablesRequest,
     needed_for,
@@ -162,37 +163,30 @@ async fn set(client: &Client, arguments: SetVariables, output: &mut Output) -> R
         _ => Secrecy::Automatic,
     };
     let stored = unless_refused(client.variables(environment, 0).await)?.unwrap_or_default();
-    let mut request = WriteVariablesRequest::default();
+    let (mut request, mut typos) = (WriteVariablesRequest::default(), Vec::new());
     for argument in &arguments.variables {
         let (name, value) = match argument.split_once('=') {
             Some((name, value)) => (name, value.to_owned()),
             None => (argument.as_str(), read_value(argument)?),
         };
-        if value.is_empty()
-            && secrecy == Secrecy::Automatic
-            && stored
-                .get(name)
-                .is_some_and(|it| it.is_secret() && !it.is_empty())
-        {
+        let typed = Typed {
+            name,
+            text: &value,
+            stored: &stored,
+        };
+        if let Some(cause) = typed.emptied_secret().filter(|_| secrecy == Secrecy::Automatic) {
             return Err(Failure::invalid(
-                cause!("this would empty the secret {name}, as an undefined variable of the shell does")
+                cause!("{cause}, as an undefined variable of the shell does")
                     .hint("if that is meant, add --secret"),
             ));
         }
-        if let Some(url) =
-            url_with_password(name, &stored).filter(|_| value.contains(['#', '/', '?']) && !literal)
-        {
+        if let Some(cause) = typed.broken_url().filter(|_| !literal) {
             return Err(Failure::invalid(
-                cause!("{url} has {name} in a URL, which a #, / or ? would break")
-                    .hint("choose another value, percent-encode it, or add --literal"),
+                cause.hint("choose another value, percent-encode it, or add --literal"),
             ));
         }
-        // A generated password may contain ${ by chance.
-        let is_meant = |target: &str| {
-            stored.contains_key(target) || target.len() > 3 && !target.contains(char::is_lowercase)
-        };
-        let is_literal =
-            *literal || name == argument && !Text::parse(&value).is_ok_and(|it| it.uses().any(is_meant));
+        typos.extend(typed.misspelt_name());
+        let is_literal = *literal || name == argument && !typed.has_references();
         request.variables.push(VariableWrite {
             name: name.to_owned(),
             template: Some(if is_literal {
@@ -204,10 +198,6 @@ async fn set(client: &Client, arguments: SetVariables, output: &mut Output) -> R
             ..Default::default()
         });
     }
-    let typos = Vec::from_iter(request.variables.iter().filter_map(|VariableWrite { name, .. }| {
-        let meant = closest(name, stored.keys().map(String::as_str)).filter(|it| it != name)?;
-        Some(format!("this adds the variable {name}; did you mean {meant}?"))
-    }));
     check::refuse_if(writing.intent.strict, &typos)?;
     let results = write(client, environment, request, writing, &HashMap::new(), output).await?;
     check::print(&typos);
@@ -223,17 +213,6 @@ async fn set(client: &Client, arguments: SetVariables, output: &mut Output) -> R
         ));
     }
     Ok(())
-}
-
-/// Returns a variable with a URL whose password is a reference to `name`.
-fn url_with_password<'a>(name: &str, stored: &'a Variables) -> Option<&'a String> {
-    let is_url = |template: String| template.contains("://") && template.contains(&format!(":${{{name}}}@"));
-    Some(
-        stored
-            .iter()
-            .find(|it| matches!(it.1, Stored::Plain(text) if is_url(text.template())))?
-            .0,
-    )
 }
 
 fn read_value(name: &str) -> Result<String, Failure> {

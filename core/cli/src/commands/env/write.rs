@@ -2,12 +2,12 @@
 
 use std::collections::HashMap;
 
-use cfgstore_check::Write;
+use cfgstore_check::{Write, is_written};
 use cfgstore_client::environment::Name;
 use cfgstore_client::environments::{
     ResultKind, VariableResult, VariableWrite, WriteVariablesRequest, WriteVariablesResponse,
 };
-use cfgstore_client::{Client, Range, cause};
+use cfgstore_client::{Client, Range};
 use cfgstore_common::listed;
 use serde_json::json;
 
@@ -17,7 +17,6 @@ use crate::output::Output;
 use crate::views::change_set::text::warn_of_timelines;
 use crate::views::check::{self, Check};
 use crate::views::hosts::discover;
-use crate::views::links::is_recent;
 use crate::views::wait::Waiter;
 
 /// Writes the variables of `request`, whose other fields the arguments supply. `sources` names each variable's file.
@@ -75,20 +74,10 @@ pub async fn write(
     if request.create {
         check::print(&older_readers(client, environment).await?);
     }
-    let writes = planned
-        .results
-        .iter()
-        .filter(|it| is_written(it))
-        .map(|it| Write {
-            is_variable: true,
-            ..Write::new(
-                environment.key(&it.name).as_bytes(),
-                (it.kind() != ResultKind::Deleted).then(|| it.stored.clone()),
-            )
-        });
+    let writes = Write::of_variables(environment, &planned.results);
     let check = Check {
         is_change_set: intent.proposes,
-        ..Check::new(client, writes.collect(), intent.strict)
+        ..Check::new(client, writes, intent.strict)
     };
     let waiter = Waiter::prepare(client, &Range::prefix(environment.folder()), wait).await?;
     let done = match dry_run {
@@ -110,38 +99,16 @@ pub async fn write(
     printed.map(|()| done.results)
 }
 
-/// Versions before 0.4 take variables for ordinary keys, so a read of their whole prefix can fail on a secret. Refuses a
-/// new environment beside such a host, and otherwise warns, because hosts do not report their extensions.
+/// Checks a new environment whose prefix has keys already.
 pub async fn older_readers(client: &Client, environment: &Name) -> Result<Vec<String>, Failure> {
-    let (prefix, range) = (environment.prefix(), Range::prefix(environment.prefix()));
+    let range = Range::prefix(environment.prefix());
     let others = check::unless_refused(client.range(&range.clone().keys_only().limit(1)).await)?;
     if others.is_none_or(|it| it.count == 0) || client.environment(environment).await.is_ok() {
         return Ok(Vec::new());
     }
-    let risk =
-        format!("programs that read all of {prefix} with a version before 0.4 may fail on its variables");
     let hosts = discover(client, &range).await?.list().await.hosts;
-    match listed(
-        hosts
-            .into_iter()
-            .filter(|it| !it.is_stopped && !it.is_silent() && !is_recent(&it.version))
-            .map(|it| it.name),
-    ) {
-        old if old.is_empty() => Ok(vec![format!(
-            "{risk}; restart any that have run since before the upgrade"
-        )]),
-        old => Err(Failure::invalid(
-            cause!("{environment} is not created, because {risk}")
-                .hint(format!("choose an unused name, or upgrade {old}")),
-        )),
-    }
-}
-
-fn is_written(result: &VariableResult) -> bool {
-    matches!(
-        result.kind(),
-        ResultKind::Added | ResultKind::Changed | ResultKind::Deleted
-    )
+    let warning = cfgstore_check::older_readers(environment, hosts);
+    Ok(vec![warning.map_err(Failure::invalid)?])
 }
 
 fn report(

@@ -4,9 +4,8 @@ use cfgstore_client::Client;
 use cfgstore_client::Range;
 use cfgstore_client::seal::is_envelope;
 use cfgstore_client::variables::{Variables, php};
+use cfgstore_import::{ABOVE_FILES, Seen, Values};
 
-use super::files::ABOVE_FILES;
-use super::values::{Seen, Values};
 use crate::arguments::Connection;
 use crate::arguments::env::ImportVariables;
 use crate::clients::connect_with_keyring;

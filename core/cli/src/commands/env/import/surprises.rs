@@ -1,19 +1,16 @@
-//! Signs that the application does not run with the values in its files.
+//! Signs in a directory that the application does not run with the values in its files.
 
 use std::path::Path;
 
 use cfgstore_client::cause;
 use cfgstore_common::listed;
 use cfgstore_documents::Dialect;
+use cfgstore_import::{APP_ENV, DUMP, Reader, Reading, Seen, Values};
 use cfgstore_local::links;
 
-use super::files::{APP_ENV, DUMP, has, mentions, precedence};
-use super::values::{Reading, Seen, Values};
-use crate::arguments::env::{ImportVariables, Reader};
+use super::files::{has, mentions};
+use crate::arguments::env::ImportVariables;
 use crate::failure::Failure;
-
-const PRODUCTION: [&str; 3] = ["prod", "production", "live"];
-const DEVELOPMENT: [&str; 5] = ["dev", "development", "local", "test", "testing"];
 
 /// Returns warnings, or fails if the files are probably the wrong ones. `dir` is `None` for a named file.
 pub fn check(
@@ -23,56 +20,15 @@ pub fn check(
     dir: Option<&Path>,
     files: &[String],
 ) -> Result<Vec<String>, Failure> {
-    let (environment, mut warnings) = (&arguments.environment, Vec::new());
-    let value = |name| values.get(name).map(Seen::value).unwrap_or_default();
-    let (app_env, is_symfony) = (
-        value(APP_ENV),
-        Reader::dialect(reading.reader) == Dialect::Symfony,
-    );
-    let is_named = |names: &[&str]| {
-        environment
-            .as_str()
-            .split(['/', '-', '_', '.'])
-            .any(|it| names.contains(&it))
-    };
-    let is_settled = reading
-        .given
-        .get(APP_ENV)
-        .is_some_and(|it| it.line.source != DUMP)
-        || reading.stored_app_env().as_ref() == Some(&app_env);
-    if !is_settled && DEVELOPMENT.contains(&&*app_env) && !is_named(&DEVELOPMENT) {
-        let cause =
-            cause!("the files give {environment} APP_ENV={app_env}, but the web server may set another one")
-                .hint("name the one that the application runs with, as in --app-env prod");
-        // Symfony's committed .env says dev on every server.
-        let is_default = is_symfony && values[APP_ENV].line.precedence <= precedence(".env");
-        if is_named(&PRODUCTION)
-            && (is_default
-                || reading.stored.contains_key(APP_ENV)
-                || dir.is_some_and(|it| has(it, ".env.production")))
-        {
-            return Err(Failure::invalid(cause));
-        }
-        warnings.push(cause.to_string());
-    }
-    if let Some(stored) = reading
-        .stored_app_env()
-        .filter(|_| !is_settled && !app_env.is_empty() && !arguments.overwrite)
-    {
-        let cause = cause!(
-            "the files have APP_ENV={app_env} and {environment} has {stored}, so they may not be meant for it"
-        );
-        return Err(Failure::invalid(
-            cause.hint("if they are, add --app-env with the value to store"),
-        ));
-    }
-    if is_named(&PRODUCTION)
-        && !reading.stored.contains_key("APP_DEBUG")
-        && ["1", "true", "(true)", "on", "yes"].contains(&&*value("APP_DEBUG").to_lowercase())
-    {
-        warnings.push(format!("APP_DEBUG is on, so error pages may show secrets; turn it off with `cfgctl env set {environment} APP_DEBUG=0`"));
-    }
+    let environment = &arguments.environment;
+    let mut warnings = reading.surprises(
+        environment,
+        values,
+        dir.is_some_and(|it| has(it, ".env.production")),
+    )?;
     let Some(dir) = dir else { return Ok(warnings) };
+    let app_env = values.get(APP_ENV).map(Seen::value).unwrap_or_default();
+    let is_symfony = Reader::dialect(reading.reader) == Dialect::Symfony;
     let all = links::parse(&links::read(&links::file()).unwrap_or_default());
     if let Some((link, _)) = links::find(&all, dir).filter(|it| it.0.environment() != environment.as_str())
         && !(reading.stored.is_empty() || arguments.overwrite)
@@ -117,7 +73,7 @@ pub fn check(
         warnings.push(format!(
             "{own} is not imported, but Laravel reads it instead of .env once a link or the web server sets APP_ENV; import it with --app-env {app_env}, or remove it"
         ));
-    } else if !is_settled {
+    } else if !reading.is_settled(&app_env) {
         let unread = listed(
             [".env.local", ".env.production"]
                 .map(str::to_owned)

@@ -3,14 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cfgstore_check::is_secret_variable;
-use cfgstore_client::cause;
 use cfgstore_client::environment::{MAX_VARIABLE_BYTES, Part, Problem, Text};
 use cfgstore_client::environments::Variables;
 use cfgstore_client::variables::php::is_reserved;
+use cfgstore_client::{Error, cause};
 use cfgstore_documents::{IfEmpty, Piece};
 
-use crate::arguments::env::Reader;
-use crate::failure::Failure;
+use crate::{ABOVE_FILES, APP_ENV, Choices, MAX_FILE_BYTES, Reader, invalid};
 
 /// Stands for text that only the running application knows. No file contains it.
 const UNKNOWN: &str = "\0";
@@ -18,25 +17,31 @@ const UNKNOWN: &str = "\0";
 /// One assignment.
 #[derive(Clone, Default)]
 pub struct Line {
+    /// The variable.
     pub name: String,
-    pub pieces: Option<Vec<Piece>>,
+    pub(crate) pieces: Option<Vec<Piece>>,
+    /// The name of its file, or of another origin.
     pub source: String,
-    pub precedence: u32,
+    pub(crate) precedence: u32,
 }
 
 /// What the application sees of a variable.
 #[derive(Clone, Default)]
 pub struct Seen {
+    /// The assignment that counts.
     pub line: Line,
     /// What each piece gave, and whether that is a secret.
     results: Vec<(String, bool)>,
+    /// Whether its origin was encrypted.
     pub is_secret: bool,
-    pub lacks_target: bool,
+    pub(crate) lacks_target: bool,
 }
 
+/// The variables by name.
 pub type Values = BTreeMap<String, Seen>;
 
 impl Seen {
+    /// Returns an entry of [`Values`] without references.
     pub fn literal(name: &str, value: &str, source: &str, precedence: u32) -> (String, Seen) {
         let pieces = Some(Vec::from_iter(
             (!value.is_empty()).then(|| Piece::Text(value.to_owned())),
@@ -57,6 +62,7 @@ impl Seen {
         )
     }
 
+    /// Returns the resolved text.
     pub fn value(&self) -> String {
         self.results.iter().map(|it| it.0.as_str()).collect()
     }
@@ -67,6 +73,7 @@ impl Line {
         self.pieces.as_deref().unwrap_or_default()
     }
 
+    /// Returns the target and the form of each reference.
     pub fn references(&self) -> impl Iterator<Item = (&String, &IfEmpty)> {
         self.pieces().iter().filter_map(|piece| match piece {
             Piece::Reference(name, if_empty) => Some((name, if_empty)),
@@ -75,23 +82,45 @@ impl Line {
     }
 }
 
+/// The files of one import.
 #[derive(Clone)]
 pub struct Reading<'a> {
-    /// The names after --secret and --except.
-    pub secret: &'a [String],
-    pub except: &'a [String],
+    pub(crate) choices: &'a Choices,
+    /// The chosen library, or the one that was found beside the files.
     pub reader: Option<Reader>,
+    /// The lines of all files, in the order in which the application loads them.
     pub lines: Vec<Line>,
     /// The variables that exist before the files are read, and so outrank them.
     pub given: Values,
+    /// What the environment has now.
     pub stored: &'a Variables,
 }
 
-impl Reading<'_> {
-    pub fn values(&self) -> Result<Values, Failure> {
-        let mut values = self.given.clone();
+impl<'a> Reading<'a> {
+    /// Begins without files.
+    pub fn new(choices: &'a Choices, stored: &'a Variables) -> Reading<'a> {
+        let app_env = choices.app_env.iter();
+        let given = app_env
+            .map(|it| Seen::literal(APP_ENV, it, "--app-env", ABOVE_FILES))
+            .collect();
+        Reading {
+            choices,
+            reader: choices.reader,
+            lines: Vec::new(),
+            given,
+            stored,
+        }
+    }
+
+    /// Returns what the application sees.
+    pub fn values(&self) -> Result<Values, Error> {
+        let (mut values, mut size_bytes) = (self.given.clone(), 0);
         for line in self.order()? {
             let seen = self.resolve(line, &mut values)?;
+            size_bytes += seen.value().len();
+            if size_bytes > MAX_FILE_BYTES {
+                return Err(refusal(Problem::Full, "the environment"));
+            }
             let name = line.name.clone();
             match self.given.get(&name) {
                 // The line says the same, and may have references.
@@ -111,7 +140,7 @@ impl Reading<'_> {
     }
 
     /// Symfony resolves only the last line of each name, whose targets may come later.
-    fn order(&self) -> Result<Vec<&Line>, Failure> {
+    fn order(&self) -> Result<Vec<&Line>, Error> {
         if self.reader != Some(Reader::Symfony) {
             return Ok(self.lines.iter().collect());
         }
@@ -134,7 +163,7 @@ impl Reading<'_> {
         Ok(order)
     }
 
-    fn resolve(&self, line: &Line, values: &mut Values) -> Result<Seen, Failure> {
+    fn resolve(&self, line: &Line, values: &mut Values) -> Result<Seen, Error> {
         let (mut seen, mut size_bytes) = (
             Seen {
                 line: line.clone(),
@@ -161,7 +190,7 @@ impl Reading<'_> {
                     let is_secret = values.get(name).is_some_and(|it| {
                         it.is_secret
                             || it.results.iter().any(|it| it.1)
-                            || self.secret.contains(name)
+                            || self.choices.secret.contains(name)
                             || is_secret_variable(name, &Text::literal(&text))
                     });
                     (text, is_secret)
@@ -180,7 +209,7 @@ impl Reading<'_> {
     fn target(&self, line: &Line, name: &String, if_empty: &IfEmpty, values: &Values) -> Option<String> {
         let (found, unknown) = (values.get(name), Some(UNKNOWN.to_owned()));
         let mut definitions = self.lines.iter().filter(|it| it.name == *name);
-        if self.except.contains(name) {
+        if self.choices.except.contains(name) {
             return unknown;
         } else if self.reader == Some(Reader::Symfony) && !self.given.contains_key(name) {
             // Symfony substitutes unresolved text in several passes. Where that matters, the line is left to it.
@@ -204,8 +233,9 @@ impl Reading<'_> {
                 };
             }
         }
-        let is_elsewhere =
-            self.stored.contains_key(name) || is_reserved(name, &[]) || std::env::var_os(name).is_some();
+        let is_elsewhere = self.stored.contains_key(name)
+            || is_reserved(name, &[])
+            || self.choices.tool.shell_variable(name).is_some();
         found
             .map(Seen::value)
             .or_else(|| unknown.filter(|_| is_elsewhere && definitions.next().is_none()))
@@ -218,10 +248,10 @@ impl Reading<'_> {
         if_empty: &IfEmpty,
         found: Option<String>,
         values: &mut Values,
-    ) -> Result<String, Failure> {
+    ) -> Result<String, Error> {
         // The target is not named, because it may be the end of a password.
         let refuse = |what: &str, hint: &str| {
-            Err(Failure::invalid(
+            Err(invalid(
                 cause!("{}: {} {what}", line.source, line.name).hint(hint),
             ))
         };
@@ -232,7 +262,7 @@ impl Reading<'_> {
             (None, None, _) => {
                 return refuse(
                     "refers to a variable that no earlier line defines",
-                    "define it, or name the application's library with --reader",
+                    &format!("define it, or {}", self.choices.tool.reader_hint()),
                 );
             }
             (None, Some(Reader::Phpdotenv), _) => format!("${{{name}}}"),
@@ -245,7 +275,11 @@ impl Reading<'_> {
     }
 
     /// Returns what to store for the names that `is_wanted`, unless only the application can compute a value.
-    pub fn imports(&self, values: &Values, is_wanted: impl Fn(&String) -> bool) -> BTreeMap<String, Import> {
+    pub(crate) fn imports(
+        &self,
+        values: &Values,
+        is_wanted: impl Fn(&String) -> bool,
+    ) -> BTreeMap<String, Import> {
         let mut names = BTreeSet::from_iter(values.keys().filter(|it| is_wanted(it)));
         loop {
             let mut imports = BTreeMap::new();
@@ -267,7 +301,7 @@ impl Reading<'_> {
 
 /// A variable as it will be stored.
 #[derive(Default)]
-pub struct Import {
+pub(crate) struct Import {
     pub text: Text,
     pub precedence: u32,
     pub is_secret: bool,
@@ -323,6 +357,6 @@ fn reaches(imports: &BTreeMap<String, Import>, from: &str, to: &str) -> bool {
     visited.contains(to)
 }
 
-fn refusal(problem: Problem, name: &str) -> Failure {
-    cfgstore_client::Error::from(problem.of(name)).into()
+fn refusal(problem: Problem, name: &str) -> Error {
+    problem.of(name).into()
 }

@@ -1,0 +1,60 @@
+//! The mistakes in a variable that show only before the server encrypts it.
+
+use cfgstore_client::environment::{Stored, Text};
+use cfgstore_client::environments::Variables;
+use cfgstore_client::{Message, cause};
+use cfgstore_common::closest;
+
+/// A value that somebody has typed or pasted. No message quotes it.
+pub struct Typed<'a> {
+    /// The variable.
+    pub name: &'a str,
+    /// Its new value.
+    pub text: &'a str,
+    /// What the environment has now.
+    pub stored: &'a Variables,
+}
+
+impl Typed<'_> {
+    /// Returns whether the text is meant as a template. A generated password may contain `${` by chance.
+    pub fn has_references(&self) -> bool {
+        let is_meant = |target: &str| {
+            self.stored.contains_key(target) || target.len() > 3 && !target.contains(char::is_lowercase)
+        };
+        Text::parse(self.text).is_ok_and(|it| it.uses().any(is_meant))
+    }
+
+    /// Reports that a secret loses its value.
+    pub fn emptied_secret(&self) -> Option<Message> {
+        let old = self.stored.get(self.name).filter(|_| self.text.is_empty())?;
+        (old.is_secret() && !old.is_empty()).then(|| cause!("this would empty the secret {}", self.name))
+    }
+
+    /// Reports a password that does not fit into a URL which refers to it.
+    pub fn broken_url(&self) -> Option<Message> {
+        let name = self.text.contains(['#', '/', '?']).then_some(self.name)?;
+        let is_url =
+            |template: String| template.contains("://") && template.contains(&format!(":${{{name}}}@"));
+        let mut all = self.stored.iter();
+        let (url, _) = all.find(|it| matches!(it.1, Stored::Plain(text) if is_url(text.template())))?;
+        Some(cause!("{url} has {name} in a URL, which a #, / or ? would break"))
+    }
+
+    /// Reports a new name that resembles an existing one.
+    pub fn misspelt_name(&self) -> Option<Message> {
+        let meant =
+            closest(self.name, self.stored.keys().map(String::as_str)).filter(|it| *it != self.name)?;
+        Some(cause!("this adds the variable {}", self.name).hint(format!("did you mean {meant}?")))
+    }
+
+    /// Reports white space around one line, which pasting adds and a form does not show.
+    pub fn stray_space(&self) -> Option<Message> {
+        let cause = cause!(
+            "the value of {} begins or ends with a space or a line break",
+            self.name
+        );
+        let trimmed = self.text.trim();
+        (trimmed != self.text && !trimmed.contains('\n'))
+            .then(|| cause.hint("if that is not meant, remove it"))
+    }
+}

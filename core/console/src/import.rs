@@ -1,0 +1,146 @@
+//! `/console/import` is `cfgctl env import` for one file, with the rights of the page's user. It returns no secret.
+
+use cfgstore_check::Write;
+use cfgstore_client::environment::{MAX_ENVIRONMENT_BYTES, Name, Stored};
+use cfgstore_client::environments::{Environment, Variables};
+use cfgstore_client::fleet::Host;
+use cfgstore_gateway::response;
+use cfgstore_import::{Choices, Line, Plan, Reading};
+use cfgstore_proto::ErrorCode;
+use cfgstore_proto::cfgstore::v1 as pb;
+use hyper::{Response, StatusCode};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tokio::sync::Semaphore;
+use tonic::Status;
+use tonic::body::Body;
+
+use crate::calls::{from_base64, invalid, off_thread, read_question};
+use crate::store::UserStore;
+use crate::variables::describe;
+
+/// A chain of references takes cubic time, which a member must not spend on a page.
+const MAX_REFERENCES: usize = 256;
+const MAX_CHOSEN_NAMES: usize = 1_000;
+const TOO_LARGE: &str =
+    "the file is too large for the console, or has too many references; use `cfgctl env import`";
+
+/// Further requests wait, with their bodies unread.
+static RUNNING: Semaphore = Semaphore::const_new(2);
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Question {
+    environment: String,
+    file_name: String,
+    /// The file's bytes in base64. Without variables, it only creates the environment.
+    content: String,
+    choices: Choices,
+    dry_run: bool,
+    /// The description of a change set, or nothing.
+    proposal: String,
+}
+
+pub(crate) async fn import(store: UserStore<'_>, body: &mut Body) -> Result<Response<Body>, Status> {
+    let permit = RUNNING.acquire().await;
+    let question: Question = read_question(body).await?;
+    let environment: Name = question.environment.parse().map_err(invalid)?;
+    let all: pb::ListEnvironmentsResponse = store.call("/cfgstore.v1.Environments/List", ()).await?;
+    let declared = all
+        .environments
+        .into_iter()
+        .find(|it| it.name == environment.as_str());
+    let is_new = declared.is_none();
+    let stored = match is_new {
+        true => Variables::new(),
+        false => store.variables(&environment).await?,
+    };
+    let (planned, question, environment, _permit) = off_thread(move || {
+        let planned = plan(&question, &environment, declared.unwrap_or_default(), &stored);
+        // The work goes on if the browser disconnects, so it holds the permit.
+        (planned, question, environment, permit)
+    })
+    .await?;
+    let (plan, mut warnings) = planned?;
+    let revealed = store.reveal(&environment, plan.to_reveal.clone()).await?;
+    let (mut request, remarks) = plan.finish(&question.choices, revealed);
+    warnings.extend(remarks);
+    if is_new && !store.below(environment.prefix(), 1).await?.is_empty() {
+        let list: pb::HostsResponse = store.call("/cfgstore.v1.Hosts/List", ()).await?;
+        let hosts = list
+            .hosts
+            .into_iter()
+            .map(|it| Host::from_wire(it, list.cluster_id));
+        warnings.push(cfgstore_check::older_readers(&environment, hosts.collect()).map_err(invalid)?);
+    }
+    request.environment = environment.to_string();
+    (request.dry_run, request.proposal) = (question.dry_run, question.proposal);
+    let done = write(&store, request).await?;
+    if question.dry_run && !is_new {
+        let writes = Write::of_variables(&environment, &done.results);
+        let facts = store.facts(&writes, false).await?;
+        let found = off_thread(move || cfgstore_check::check(&writes, &facts, None)).await?;
+        warnings.extend(found.iter().map(ToString::to_string));
+    }
+    let variables = Value::from_iter(done.results.iter().map(|it| {
+        let value = Stored::parse(&it.stored).ok().map(describe);
+        json!({ "name": it.name, "kind": it.kind().as_str_name(), "secret": it.secret, "value": value })
+    }));
+    let answer = json!({
+        "environment": environment.as_str(),
+        "is_new": is_new,
+        "variables": variables,
+        "warnings": warnings,
+        "change_set": done.change_set,
+    });
+    Ok(response::json(StatusCode::OK, answer.to_string()))
+}
+
+fn plan(
+    question: &Question,
+    environment: &Name,
+    declared: Environment,
+    stored: &Variables,
+) -> Result<(Plan, Vec<String>), Status> {
+    let (bytes, choices) = (from_base64(question.content.clone())?, &question.choices);
+    let chosen = choices.secret.len() + choices.plain.len() + choices.except.len();
+    if bytes.len() > MAX_ENVIRONMENT_BYTES || chosen > MAX_CHOSEN_NAMES {
+        return Err(invalid(TOO_LARGE));
+    }
+    // Every line keeps a copy of the name.
+    let (mut reading, source) = (
+        Reading::new(choices, stored),
+        format!("{:.255}", question.file_name),
+    );
+    reading.add_file(&source, &bytes).map_err(invalid)?;
+    if reading.lines.iter().flat_map(Line::references).count() > MAX_REFERENCES {
+        return Err(invalid(TOO_LARGE));
+    }
+    let plan = Plan::new(&reading, declared).map_err(invalid)?;
+    let warnings = reading.surprises(environment, &plan.values, false);
+    Ok((plan, warnings.map_err(invalid)?))
+}
+
+async fn write(
+    store: &UserStore<'_>,
+    request: pb::WriteVariablesRequest,
+) -> Result<pb::WriteVariablesResponse, Status> {
+    if request.variables.is_empty() && !request.dry_run {
+        let request = pb::DeclareEnvironmentRequest {
+            environment: request.environment,
+            ..Default::default()
+        };
+        let declared = store.call("/cfgstore.v1.Environments/Declare", request).await;
+        return declared.map(|()| Default::default());
+    }
+    let done = store.call("/cfgstore.v1.Environments/Write", request).await;
+    done.map_err(|status| match status.message().rsplit_once("; ") {
+        // The server's hint names flags of cfgctl.
+        Some((cause, _)) if ErrorCode::from_metadata(status.metadata()) == Some(ErrorCode::KeyChanged) => {
+            Status::failed_precondition(format!(
+                "{cause}; remove their lines, or let the file replace such values"
+            ))
+        }
+        _ => status,
+    })
+}

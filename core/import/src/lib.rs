@@ -1,0 +1,24 @@
+//! Turns `.env` files into a write of variables, for `cfgctl env import` and the console. It reads no file and no store.
+//!
+//! A [`Reading`] collects the files' lines and resolves them as the application does. A [`Plan`] says what to store. The
+//! server merges that with the edits in the store.
+
+#![forbid(unsafe_code)]
+
+mod choices;
+mod file;
+mod plan;
+mod surprises;
+mod values;
+
+pub use choices::{Choices, Reader, Tool};
+pub use file::{ABOVE_FILES, DUMP, MAX_FILE_BYTES, precedence};
+pub use plan::Plan;
+pub use surprises::APP_ENV;
+pub use values::{Line, Reading, Seen, Values};
+
+use cfgstore_client::{Error, ErrorKind, Message};
+
+fn invalid(message: Message) -> Error {
+    Error::new(ErrorKind::InvalidArgument, message)
+}

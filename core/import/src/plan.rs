@@ -1,0 +1,183 @@
+//! Decides what an import stores, and says what it leaves out.
+
+use std::collections::BTreeMap;
+
+use cfgstore_client::environment::{Text, check_name};
+use cfgstore_client::environments::{Environment, Secrecy, VariableWrite, Variables, WriteVariablesRequest};
+use cfgstore_client::variables::php::is_reserved;
+use cfgstore_client::{Error, cause};
+
+use crate::values::Import;
+use crate::{ABOVE_FILES, Choices, Reading, Values, invalid};
+
+/// Symfony's notes about its own work. With the first, it would let the files override the store.
+const BOOKKEEPING: [&str; 2] = ["SYMFONY_DOTENV_VARS", "SYMFONY_DOTENV_PATH"];
+
+/// The variables of an import.
+pub struct Plan {
+    /// What the application sees.
+    pub values: Values,
+    /// The stored variables whose texts [`Plan::finish`] needs. The user may reveal them.
+    pub to_reveal: Variables,
+    imports: BTreeMap<String, Import>,
+    /// What the files would give without the stored variables.
+    unresolved: BTreeMap<String, Import>,
+    allowed: Vec<String>,
+}
+
+impl Plan {
+    /// For a new environment, `declared` is the default.
+    pub fn new(reading: &Reading<'_>, declared: Environment) -> Result<Plan, Error> {
+        let (choices, allowed, mut values) = (reading.choices, declared.allowed, reading.values()?);
+        values.retain(|name, _| !BOOKKEEPING.contains(&name.as_str()));
+        check_names(choices, &values, reading.stored)?;
+        let is_wanted = |name: &String| {
+            check_name(name.as_bytes()).is_ok()
+                && !is_reserved(name, &allowed)
+                && !choices.except.contains(name)
+        };
+        let imports = reading.imports(&values, is_wanted);
+        let alone = Reading {
+            stored: &Variables::new(),
+            ..reading.clone()
+        };
+        let unresolved = alone.imports(&alone.values().unwrap_or_default(), is_wanted);
+        let mut to_reveal = reading.stored.clone();
+        to_reveal.retain(|name, stored| {
+            let fits = |all: &BTreeMap<String, Import>| Some(all.get(name)?.text.uses().eq(stored.uses()));
+            (fits(&unresolved), fits(&imports)) == (Some(true), Some(false))
+                && !choices.overwrite
+                && (declared.may_reveal || !stored.is_secret())
+        });
+        Ok(Plan {
+            values,
+            to_reveal,
+            imports,
+            unresolved,
+            allowed,
+        })
+    }
+
+    /// Returns the write, which lacks the environment's name, and the warnings about the files.
+    pub fn finish(
+        mut self,
+        choices: &Choices,
+        revealed: BTreeMap<String, Text>,
+    ) -> (WriteVariablesRequest, Vec<String>) {
+        // A reference to a later line found nothing. It must not start to find a secret when that line is deleted.
+        for (name, text) in revealed {
+            self.imports
+                .extend(self.unresolved.remove_entry(&name).filter(|it| it.1.text == text));
+        }
+        let warnings = remarks(choices, &self.values, &self.imports, &self.allowed);
+        (request(choices, self.imports), warnings)
+    }
+}
+
+/// A misspelt --secret would leave a password in plaintext.
+fn check_names(choices: &Choices, values: &Values, stored: &Variables) -> Result<(), Error> {
+    for name in choices.secret.iter().chain(&choices.plain) {
+        check_name(name.as_bytes())?;
+        if !values.contains_key(name) && !stored.contains_key(name) {
+            return Err(invalid(
+                cause!("the files have no variable {name}").hint("correct --secret or --plain"),
+            ));
+        } else if choices.secret.contains(name) && choices.plain.contains(name) {
+            return Err(invalid(cause!("{name} cannot be both --secret and --plain")));
+        }
+    }
+    Ok(())
+}
+
+/// Names the variables that are left out, or that may not be stored as their author meant them.
+fn remarks(
+    choices: &Choices,
+    values: &Values,
+    imports: &BTreeMap<String, Import>,
+    allowed: &[String],
+) -> Vec<String> {
+    let mut groups = BTreeMap::<_, Vec<&str>>::new();
+    for (name, seen) in values.iter().filter(|it| !choices.except.contains(it.0)) {
+        let remark = match imports.get(name) {
+            None if check_name(name.as_bytes()).is_err() => (
+                "these names are not valid, and stay in the file",
+                "keep their lines",
+            ),
+            None if is_reserved(name, allowed) => (
+                "these names are reserved, and stay in the file",
+                "keep their lines, or run `cfgctl env allow` and import again",
+            ),
+            None => (
+                "only the application can resolve the $(command) or reference in these variables, so they stay in the file",
+                "keep their lines, or use `cfgctl env set`",
+            ),
+            Some(_)
+                if choices
+                    .tool
+                    .shell_variable(name)
+                    .is_some_and(|it| it != *seen.value())
+                    && seen.line.precedence < ABOVE_FILES =>
+            {
+                (
+                    "this shell has other values for these variables",
+                    "if the application gets those too, store them with `cfgctl env set`",
+                )
+            }
+            Some(it) if it.is_detached => (
+                "these variables keep today's text, because they refer to a later, overridden or reserved one",
+                "`cfgctl env set` can store a reference",
+            ),
+            Some(_) if seen.lacks_target => (
+                "these variables refer to one that the files do not define, and are stored as if it were unset",
+                "if the web server sets it, correct them with `cfgctl env set`",
+            ),
+            Some(it)
+                if [":?", ":-"].iter().any(|form| {
+                    it.text
+                        .template()
+                        .split("${$}{")
+                        .skip(1)
+                        .any(|it| it.contains(form))
+                }) =>
+            {
+                (
+                    "${NAME:-text} or ${NAME:?text} stays text in these variables",
+                    choices.tool.hint(
+                        "if Docker Compose reads the file, --reader symfony-legacy resolves both",
+                        "if Docker Compose reads the file, choose it as the framework",
+                    ),
+                )
+            }
+            Some(_) => continue,
+        };
+        groups.entry(remark).or_default().push(name);
+    }
+    groups
+        .iter()
+        .map(|((what, hint), names)| format!("{what}: {}; {hint}", names.join(", ")))
+        .collect()
+}
+
+fn request(choices: &Choices, imports: BTreeMap<String, Import>) -> WriteVariablesRequest {
+    let variables = imports.into_iter().map(|(name, it)| {
+        let secrecy = match it.is_secret || choices.secret.contains(&name) {
+            _ if choices.plain.contains(&name) => Secrecy::Plain,
+            true => Secrecy::Secret,
+            false => Secrecy::Automatic,
+        };
+        VariableWrite {
+            name,
+            template: Some(it.text.template()),
+            secrecy: secrecy.into(),
+            precedence: it.precedence,
+            ..Default::default()
+        }
+    });
+    WriteVariablesRequest {
+        variables: variables.collect(),
+        create: true,
+        import: true,
+        overwrite: choices.overwrite,
+        ..Default::default()
+    }
+}
