@@ -2,6 +2,7 @@ import type { ComponentType } from "preact";
 import { useErrorBoundary, useLayoutEffect, useRef } from "preact/hooks";
 import Access from "../screens/access";
 import Activity from "../screens/activity";
+import Application from "../screens/applications";
 import Changes from "../screens/changes";
 import Cluster from "../screens/cluster";
 import Compare from "../screens/compare";
@@ -22,6 +23,7 @@ import "./shell.css";
 
 const SCREENS = new Map<string, ComponentType>([
   ["overview", Overview],
+  ["application", Application],
   ["keys", Keys],
   ["key", Key],
   ["flags", Flags],

@@ -5,8 +5,11 @@ import { type Bytes, showKey } from "../lib/bytes";
 export type Query = Record<string, string | number | bigint | undefined>;
 
 function parse(): { screen: string; query: Record<string, string | undefined> } {
-  const [, screen, query] = /^#\/([^?]*)\??(.*)/.exec(location.hash) ?? [];
-  return { screen: screen || "overview", query: Object.fromEntries(new URLSearchParams(query)) };
+  const [, screen, search] = /^#\/([^?]*)\??(.*)/.exec(location.hash) ?? [];
+  const query = Object.fromEntries(new URLSearchParams(search));
+  // These addresses of earlier releases lead to the screens that have replaced theirs.
+  if (screen === "flags" && !query.name) return { screen: /[^/]/.test(query.prefix ?? "") ? "application" : "overview", query };
+  return { screen: !screen || (screen === "compare" && !search) ? "overview" : screen, query };
 }
 
 export const route = signal(parse());

@@ -7,10 +7,10 @@ import { ErrorNotice } from "./states";
 
 interface DialogProps {
   title: string;
-  /** The label of the button that submits. */
-  action: string;
+  /** The label of the button that submits. Without one, the dialog only informs. */
+  action?: string;
   /** The dialog closes if this succeeds, and shows the error otherwise. */
-  onSubmit: () => unknown;
+  onSubmit?: () => unknown;
   onClose: () => void;
   danger?: boolean;
   disabled?: boolean;
@@ -26,7 +26,7 @@ export function Dialog({ title, action, onSubmit, onClose, danger, disabled, wid
   const id = useId();
   const shown = loggedIn.value;
   const submit = useAction(async () => {
-    await onSubmit();
+    await onSubmit?.();
     onClose();
   });
   useLayoutEffect(() => {
@@ -57,12 +57,14 @@ export function Dialog({ title, action, onSubmit, onClose, danger, disabled, wid
           <ErrorNotice error={submit.error} />
           <div class="row end">
             <Button disabled={submit.busy} onClick={onClose}>
-              Cancel
+              {action ? "Cancel" : "Close"}
             </Button>
             {!submit.busy && extra}
-            <Button submit kind={danger ? "danger" : "primary"} disabled={disabled || submit.busy}>
-              {action}
-            </Button>
+            {action && (
+              <Button submit kind={danger ? "danger" : "primary"} disabled={disabled || submit.busy}>
+                {action}
+              </Button>
+            )}
           </div>
         </div>
       </Form>

@@ -20,6 +20,7 @@ import {
   Table,
   Value,
 } from "../../ui";
+import { applicationHref, placeOf, titleOf, useDeclared } from "../applications/environments";
 import { EffectBadge } from "../changes/difference";
 import { description } from "../changes/draft";
 import { TemporaryValues } from "../changes/scheduled";
@@ -33,7 +34,7 @@ const SKIPPED = {
   sealed: "Encrypted: use cfgctl promote --secrets",
   sealed_part: "Contains an encrypted secret",
   unnamed: "Has an empty name in its path",
-  variable: "A variable: use cfgctl promote --only",
+  variable: "A variable: copy it in the application's table",
   own_variable: "A variable of the target only",
   undeclared: "The target is no environment",
 };
@@ -46,9 +47,17 @@ export default function Compare() {
     value: typed[name],
     onChange: (value: string) => setTyped((other) => ({ ...other, [name]: value })),
   });
+  const { application } = placeOf(parseKey(`${source || target}/`), useDeclared());
+  const back = (
+    <div>
+      <a href={applicationHref(application)}>{titleOf(application)}</a>
+    </div>
+  );
   return (
     <>
-      <PageHeader title="Compare">See how two environments differ, and select the changes to promote.</PageHeader>
+      <PageHeader title="Compare" above={back}>
+        See how two environments differ, and select the changes to promote.
+      </PageHeader>
       <Form class="toolbar" onSubmit={() => navigate(href("compare", typed))}>
         <PrefixField label="Source" placeholder="For example, /shop/staging/" {...field("source")} />
         <PrefixField label="Target" placeholder="For example, /shop/prod/" {...field("target")} />
@@ -66,8 +75,10 @@ function Result({ source, target }: Record<"source" | "target", Bytes>) {
   return <Loaded load={load}>{(data) => !load.error && <Differences {...data} />}</Loaded>;
 }
 
-function Differences({ source, target, revision, differences, frozen, merge, warnings }: Comparison) {
-  const [ids, setIds] = useState(new Set<string>());
+function Differences({ source, target, revision, differences: all, frozen, merge, warnings }: Comparison) {
+  const { only } = route.value.query;
+  const differences = only ? all.filter(({ key }) => key === target + parseKey(only)) : all;
+  const [ids, setIds] = useState(new Set(only ? differences.map(({ id }) => id) : []));
   const drafted = new Set(draft.value.map(({ key }) => key));
   function obstacle({ skipped, key }: Difference): string | undefined {
     if (skipped) return SKIPPED[skipped];

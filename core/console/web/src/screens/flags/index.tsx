@@ -1,26 +1,28 @@
 import { type Bytes, parseKey, showKey, toText } from "../../lib/bytes";
-import { href, keyHref, route } from "../../state/router";
-import { Loaded, PageHeader } from "../../ui";
+import { keyHref, route } from "../../state/router";
+import { EnvironmentBadge, Loaded, PageHeader } from "../../ui";
+import { applicationHref, placeOf, titleOf, useDeclared } from "../applications/environments";
 import { Facts } from "../key";
 import { FrozenNotice } from "../key/frozen";
 import { useSubject } from "../key/subject";
 import { ValueTab } from "../key/value";
 import { FlagEditor } from "./editor";
-import { folderOf, List } from "./list";
+import { folderOf } from "./folder";
 import "./flags.css";
 
 export default function Flags() {
-  const { prefix = "", name } = route.value.query;
-  if (!name) return <List />;
+  const { prefix = "", name = "" } = route.value.query;
   const key = parseKey(folderOf(prefix) + name);
-  return <Flag key={key} flagKey={key} name={parseKey(name)} folder={folderOf(prefix)} />;
+  return <Flag key={key} flagKey={key} name={parseKey(name)} />;
 }
 
-function Flag({ flagKey, name, folder }: { flagKey: Bytes; name: Bytes; folder: string }) {
+function Flag({ flagKey, name }: { flagKey: Bytes; name: Bytes }) {
   const load = useSubject(flagKey);
+  const { application, environment } = placeOf(flagKey, useDeclared());
   const back = (
-    <div>
-      <a href={href("flags", { prefix: folder })}>{folder}</a>
+    <div class="row">
+      <a href={applicationHref(application)}>{titleOf(application)}</a>
+      {environment && <EnvironmentBadge name={environment} isProtected={!!load.data?.rules.length} />}
     </div>
   );
   const history = (

@@ -1,40 +1,32 @@
-import { call } from "../../api";
 import { EMPTY } from "../../lib/bytes";
 import { count } from "../../lib/format";
-import { rangesBelow } from "../../lib/ranges";
 import { draft } from "../../state/draft";
-import { useLoad } from "../../state/load";
 import { href } from "../../state/router";
 import { identity, mayReadKeys } from "../../state/session";
-import { Card, Empty, Loaded, Notice, PageHeader } from "../../ui";
+import { Card, Empty, Icon, Loaded, Notice, PageHeader } from "../../ui";
 import { Feed } from "../activity/feed";
 import { useRevisions } from "../activity/revisions";
+import { Applications } from "../applications/list";
 import { Alarms } from "../cluster/alarms";
 import { HostsCard } from "./hosts";
 import { Proposals } from "./proposals";
 import { Releases } from "./releases";
-import { Start } from "./start";
 import "./overview.css";
 
 const RECENT_REVISIONS = 6;
 
-async function countKeys(signal: AbortSignal) {
-  const ranges = rangesBelow(EMPTY, identity.value.readable);
-  const parts = await Promise.all(ranges.map((range) => call("kv/range", { ...range, count_only: true }, { signal })));
-  return { keys: parts.reduce((sum, part) => sum + part.count, 0n), revision: parts[0]?.header?.revision };
-}
-
 export default function Overview() {
   const { root } = identity.value;
-  const size = useLoad(countKeys, [identity.value]).data;
+  const create = root && (
+    <a class="button" href={href("start")}>
+      <Icon name="plus" />
+      New application
+    </a>
+  );
   const drafted = draft.value.length;
   return (
     <>
-      <PageHeader title="Overview">
-        {size?.revision
-          ? `${root ? "The store has" : "You may read"} ${count(size.keys, "key")} at revision ${size.revision}.`
-          : "What needs your attention."}
-      </PageHeader>
+      <PageHeader title="Applications" actions={create} />
       <Alarms />
       {drafted > 0 && (
         <Notice
@@ -47,7 +39,7 @@ export default function Overview() {
           Your draft has {count(drafted, "change")} that you have not proposed yet.
         </Notice>
       )}
-      {size?.keys === 0n && <Start />}
+      <Applications />
       <Releases />
       {mayReadKeys() && (
         <div class="overview">

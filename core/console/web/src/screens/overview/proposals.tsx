@@ -1,4 +1,4 @@
-import { type ChangeSet, call } from "../../api";
+import { type ChangeSet, call, type Init, type ListChangeSetsRequest } from "../../api";
 import { useLoad } from "../../state/load";
 import { href } from "../../state/router";
 import { identity } from "../../state/session";
@@ -6,18 +6,19 @@ import { Card, Loaded, Paged } from "../../ui";
 import { ChangeSetRows, isMet, POLLED } from "../changes/summary";
 
 /** A store has at most 1,000 open change sets. Without a limit, the scheduled ones would not show their conflicts. */
-async function readAll(scheduled: boolean, signal: AbortSignal): Promise<ChangeSet[]> {
+export async function listAll(request: Init<ListChangeSetsRequest>, signal: AbortSignal): Promise<ChangeSet[]> {
   const sets: ChangeSet[] = [];
   for (;;) {
     const before_id = sets.at(-1)?.id;
-    const page = await call("changesets/list", { states: ["OPEN"], scheduled, limit: 100, before_id }, { signal });
+    const page = await call("changesets/list", { ...request, limit: 100, before_id }, { signal });
     sets.push(...page.change_sets);
     if (!page.more) return sets;
   }
 }
 
 async function read(signal: AbortSignal) {
-  const [open, scheduled] = await Promise.all([readAll(false, signal), readAll(true, signal)]);
+  const list = (scheduled: boolean) => listAll({ states: ["OPEN"], scheduled }, signal);
+  const [open, scheduled] = await Promise.all([list(false), list(true)]);
   const timeOf = (set: ChangeSet) => Number((set.awaits_end ? set.period?.end_unix_ms : set.schedule?.at_unix_ms) ?? 0);
   return { open, due: scheduled.filter(timeOf).sort((a, b) => timeOf(a) - timeOf(b)) };
 }

@@ -1,0 +1,66 @@
+// The console's server converts between the stored form of a variable and what people read and type.
+import { call, type VariableWriteSecrecy } from ".";
+import { type Bytes, prefixRange, toBytes } from "../lib/bytes";
+import { mayRead } from "../state/session";
+import { checkWrites, type Warning } from "./check";
+import { Code, hasCode, postJson } from "./http";
+
+const PATH = "/console/variables";
+const MAX_VARIABLES = 1000;
+const MAX_SENT_BYTES = 1 << 20;
+
+/** A secret has no text or template until it is revealed. */
+export interface Variable {
+  secret: boolean;
+  empty: boolean;
+  uses: string[];
+  /** What people read and edit. */
+  text?: string;
+  /** What a write takes. */
+  template?: string;
+}
+
+type Answer = Pick<Variable, "secret" | "empty" | "uses"> & Record<"template" | "literal", string | null>;
+
+async function describe(question: object): Promise<(Variable | null)[]> {
+  const answers = await postJson<(Answer | null)[]>(PATH, question);
+  return answers.map((it) => it && { ...it, text: it.literal ?? it.template ?? undefined, template: it.template ?? undefined });
+}
+
+/** A value that is no variable gives null. */
+export async function readVariables(stored: Bytes[]): Promise<(Variable | null)[]> {
+  const half = stored.length >> 1;
+  if (stored.length > MAX_VARIABLES || (half && stored.join("").length > MAX_SENT_BYTES)) {
+    return [...(await readVariables(stored.slice(0, half))), ...(await readVariables(stored.slice(half)))];
+  }
+  return stored.length ? describe({ read: stored.map((value) => btoa(value)) }) : [];
+}
+
+/** The store audits each call. */
+export async function revealVariable(environment: string, name: string, stored: Bytes): Promise<Variable> {
+  const [variable] = await describe(await call("environments/reveal", { environment, variables: [{ name, stored }] }));
+  if (!variable) throw new Error(`${name} cannot be read.`);
+  return variable;
+}
+
+interface Choices {
+  secrecy: VariableWriteSecrecy;
+  /** The text has no references. */
+  literal: boolean;
+  proposes: boolean;
+}
+
+/** Returns the write for a typed value, with its warnings. It fails if the store would refuse that. */
+export async function prepareVariable(environment: string, name: string, text: string, { secrecy, literal, proposes }: Choices) {
+  const folder = toBytes(`/${environment}/env/`);
+  const key = toBytes(folder + name);
+  const range = mayRead(folder) ? call("kv/range", prefixRange(folder)) : undefined;
+  const others = await range?.catch((error) => (hasCode(error, Code.PermissionDenied) ? undefined : Promise.reject(error)));
+  const stored = Object.fromEntries(others?.kvs.map((it) => [it.key.slice(folder.length), btoa(it.value)]) ?? []);
+  const typed = await postJson<{ template: string; warnings: string[] }>(PATH, { typed: { name, text, literal, stored } });
+  const write = { name, secrecy, template: typed.template };
+  const [result] = (await call("environments/write", { environment, variables: [write], dry_run: true })).results;
+  const warnings = typed.warnings.map((cause): Warning => ({ kind: cause, key, cause, hint: null }));
+  if (result?.stored) warnings.push(...(await checkWrites([{ key, value: result.stored }], proposes)));
+  return { write, warnings };
+}

@@ -1,0 +1,79 @@
+// Arranges the keys of an application in rows, with a key for each environment.
+import type { ChangeSet, Environment } from "../../api";
+import { type Bytes, showKey } from "../../lib/bytes";
+import { compact, isSealed } from "../../lib/values";
+import { mayRead } from "../../state/session";
+import { isMet } from "../changes/summary";
+import { type Json, parseJson } from "../key/form/json";
+import type { Contents } from "./contents";
+import { environmentOf, variableKey } from "./environments";
+
+export const KINDS = { flags: "Flags", settings: "Settings", variables: "Variables" };
+export const STATES = { missing: "Missing", differs: "Different", review: "Awaiting review", scheduled: "Scheduled" };
+
+export type Kind = keyof typeof KINDS;
+export type State = keyof typeof STATES;
+
+export interface Row extends Record<State, boolean> {
+  id: string;
+  kind: Kind;
+  name: string;
+  /** The key without its environment's prefix. */
+  path: Bytes;
+  /** It is outside all environments, and so has only one key. */
+  isShared: boolean;
+  keys: Bytes[];
+}
+
+/** The order of an object's members makes no difference to a program. */
+export function isEqual(a: Json | undefined, b: Json | undefined): boolean {
+  if (!a || !b || a.type !== b.type || a.parts.size !== b.parts.size) return a === b;
+  if (!a.parts.size) return a.type === "string" ? a.text === b.text : compact(a.raw) === compact(b.raw);
+  return [...a.parts].every(([name, part]) => isEqual(part, b.parts.get(name)));
+}
+
+/** Secrets cannot be compared without reading them. */
+function differ(values: Bytes[]): boolean {
+  const distinct = [...new Set(values.filter((value) => !isSealed(value)))];
+  if (distinct.length < 2) return false;
+  const [first, ...others] = distinct.map(parseJson);
+  return !first || others.some((other) => !isEqual(first, other));
+}
+
+const awaitsReview = (set: ChangeSet) => set.state === "OPEN" && !(set.schedule && set.requirements.every(isMet));
+
+function kindOf(key: Bytes, path: Bytes, declared: Environment[]): Kind {
+  if (environmentOf(key, declared)) return "variables";
+  return /(^|\/)flags\/./s.test(path) ? "flags" : "settings";
+}
+
+export function readRows(contents: Contents, columns: Bytes[], pending: Map<Bytes, ChangeSet[]>): Row[] {
+  const { prefix, entries, environments, applications, declared, listedUpTo } = contents;
+  const folders = new Set([...environments, ...applications]);
+  const declarations = new Set(declared.map((each) => variableKey(each, "")));
+  const rows = new Map<string, Row>();
+  for (const key of [...entries.keys(), ...pending.keys()]) {
+    const first = key.slice(0, key.indexOf("/", prefix.length) + 1) as Bytes;
+    const folder = folders.has(first) ? first : prefix;
+    const path = key.slice(folder.length) as Bytes;
+    const isShared = !columns.includes(folder);
+    const id = `${isShared} ${path}`;
+    if (!path || rows.has(id) || declarations.has(key) || (isShared && folders.has(folder))) continue;
+    const keys = isShared ? [key] : columns.map((column) => (column + path) as Bytes);
+    const kind = kindOf(keys.find((each) => environmentOf(each, declared)) ?? key, path, declared);
+    const sets = keys.flatMap((each) => pending.get(each) ?? []);
+    rows.set(id, {
+      id,
+      kind,
+      path,
+      keys,
+      isShared,
+      name: kind === "settings" ? showKey(path) : showKey(path).replace(/^(env|flags)\//, ""),
+      missing: keys.some((each) => !entries.has(each) && mayRead(each) && !(listedUpTo && each > listedUpTo)),
+      differs: differ(keys.flatMap((each) => entries.get(each)?.stored?.value ?? [])),
+      review: sets.some(awaitsReview),
+      scheduled: sets.some((set) => set.schedule || set.awaits_end),
+    });
+  }
+  return [...rows.values()].sort((a, b) => (a.id < b.id ? -1 : 1));
+}

@@ -1,0 +1,92 @@
+// A setting in the table: a few of its fields, first those that differ between the environments.
+import { useMemo } from "preact/hooks";
+import type { KeyValue, Schema } from "../../api";
+import type { Bytes } from "../../lib/bytes";
+import { count } from "../../lib/format";
+import { isSealed, plainText, visible } from "../../lib/values";
+import { keyHref } from "../../state/router";
+import { mayWrite } from "../../state/session";
+import { Icon, Masked } from "../../ui";
+import { describe, type Field, isGroup, readFields, trailOf } from "../key/form/fields";
+import { Shape } from "../key/form/shape";
+import { isEqual } from "./rows";
+
+const FIELDS_SHOWN = 4;
+const MAX_LENGTH = 200;
+
+interface Setting {
+  stored: KeyValue;
+  root?: Field;
+  /** By their pointers. A list counts as one. */
+  leaves: Map<string, Field>;
+}
+
+const isSecret = (field?: Field) => isSealed(field?.json?.raw as Bytes | undefined);
+
+function leavesOf(field: Field): Field[] {
+  if (field.json?.type === "object" && field.json.parts.size && !isSecret(field)) return field.fields.flatMap(leavesOf);
+  return field.json ? [field] : [];
+}
+
+export function useSettings(values: (KeyValue | undefined)[], schemas: Schema[] | undefined): (Setting | undefined)[] {
+  function read(stored: KeyValue): Setting {
+    const root = readFields(stored.key, plainText(stored.value) ?? "", Shape.ofKey(schemas ?? [], stored.key));
+    return { stored, root, leaves: new Map((root ? leavesOf(root) : []).map((field) => [field.pointer, field])) };
+  }
+  return useMemo(() => values.map((stored) => stored && read(stored)), [schemas, values.length, ...values]);
+}
+
+function wordsFor({ json, shape, fields }: Field): string {
+  if (!json) return "";
+  if (json.parts.size) return fields.some((each) => isGroup(each.json)) ? count(fields.length, "item") : fields.map(wordsFor).join(", ");
+  const title = shape.choices.find((choice) => isEqual(choice.json, json))?.title;
+  return title ? visible(title) : describe(json);
+}
+
+interface SettingProps {
+  place: string;
+  setting: Setting;
+  /** The setting in each environment. */
+  all: (Setting | undefined)[];
+  harmless?: Set<string>;
+}
+
+export function SettingValue({ place, setting, all, harmless }: SettingProps) {
+  const { stored, leaves } = setting;
+  const present = all.flatMap((each) => each?.leaves ?? []);
+  // The plain text opposite a secret may be that secret.
+  const isHidden = (field?: Field): boolean =>
+    present.some((each) => isSecret(each.get(field?.pointer ?? ""))) || (!!field?.parent && isHidden(field.parent));
+  const differs = (field: Field) => !isHidden(field) && present.some((each) => !isEqual(each.get(field.pointer)?.json, field.json));
+  const fields = [...new Map(present.flatMap((each) => [...each])).values()].filter(({ parent }) => parent);
+  const shown = [...new Set([...fields.filter(differs), ...fields])].slice(0, FIELDS_SHOWN);
+  function show(field?: Field) {
+    if (isSecret(field)) return <Masked />;
+    const text = field ? wordsFor(field) : plainText(stored.value);
+    if (text === undefined) return "Binary data";
+    const texts = field ? [field, ...field.fields].flatMap(({ json }) => (json?.type === "string" ? json.text : [])) : [text];
+    if (isHidden(field) || field?.json?.type === "other" || !texts.every((each) => harmless?.has(each))) return <em>Open to see</em>;
+    return visible(text.slice(0, MAX_LENGTH)) || "Empty";
+  }
+  return (
+    <a class="matrix-value" href={keyHref(stored.key)}>
+      <span class="sr-only">{place}: </span>
+      {leaves.has("") || !leaves.size ? (
+        <span class="matrix-text">{show(leaves.get(""))}</span>
+      ) : (
+        <span>
+          {shown.map((field) => {
+            const value = leaves.has(field.pointer) ? show(leaves.get(field.pointer)) : "Not set";
+            return (
+              <span key={field.pointer} class="matrix-text">
+                <span class="muted">{trailOf(field).map(({ label }) => label).join(" › ")}</span> {differs(field) ? <mark>{value}</mark> : value}
+              </span>
+            );
+          })}
+          {fields.length > shown.length && <small>and {count(fields.length - shown.length, "more field")}</small>}
+        </span>
+      )}
+      <Icon name={mayWrite(stored.key) ? "edit" : "eye"} />
+    </a>
+  );
+}

@@ -1,0 +1,199 @@
+import assert from "node:assert/strict";
+import type { Page } from "playwright-core";
+import { propose } from "./change-sets";
+import { answer, button, field, fill, gone, link, MARKUP, perform, row, sees, storage } from "./controls";
+import { base64, go, hold, passwordOf, type Task, test } from "./harness";
+
+const SLOW = { slow: true };
+const FLAG = '{"state":"ENABLED","variants":{"on":true,"off":false},"defaultVariant":"on"}';
+
+const cell = (page: Page, name: string, environment: string) => page.getByRole("button", { name: `${name} in ${environment}:` });
+const dialog = (page: Page) => page.getByRole("dialog");
+const names = (page: Page) => page.locator("th[scope=row] strong").allInnerTexts();
+
+async function choose(page: Page, name: string, environment: string, ...buttons: string[]) {
+  await cell(page, name, environment).click();
+  for (const each of buttons) await button(dialog(page), each).first().click();
+}
+
+/** Declares staging and prod. */
+async function prepare({ world, prefix }: Task) {
+  const full = (environment: string) => prefix.slice(1) + environment;
+  function set(environment: string, values: Record<string, string>) {
+    const variables = Object.entries(values).map(([name, template]) => ({ name, template }));
+    return world.call("environments/write", { environment: full(environment), variables, create: true });
+  }
+  await set("staging", { APP_NAME: MARKUP, VAT: "0.19", DB_PASSWORD: "hunter-staging", SEARCH: "sql" });
+  await set("prod", { APP_NAME: "Shop", VAT: "0.19", DB_PASSWORD: "hunter-prod" });
+  const get = async (environment: string, name: string) => JSON.parse(await world.cfgctl("--json", "env", "get", full(environment), name)).value;
+  return { set, get, address: `/application?prefix=${prefix}` };
+}
+
+test("a variable is added, copied, changed by two editors, deleted and brought back", async (task) => {
+  const { set, get, address } = await prepare(task);
+  const page = await task.open(address);
+  await sees(cell(page, "APP_NAME", "staging"), MARKUP);
+  await task.inspect(page, "application");
+  await button(page, "Different 1").click();
+  assert.deepEqual(await names(page), ["APP_NAME"]);
+  await button(page, "Different 1").click();
+
+  const text = "line one\n  pa${ss ü";
+  await perform(page, "New variable", { Name: "BANNER", Value: text });
+  await sees(cell(page, "BANNER", "prod"), "Missing");
+  await choose(page, "BANNER", "prod", "Copy from another environment");
+  await answer(page, "Copy the value");
+  assert.equal(await get("prod", "BANNER"), text);
+
+  await cell(page, "VAT", "prod").press("Enter");
+  await fill(dialog(page), { Value: "0.07" });
+  await set("prod", { VAT: "0.16" });
+  await sees(dialog(page), "0.16");
+  assert.ok(await button(page, "Save").isDisabled());
+  await task.inspect(page, "variable-conflict");
+  await button(page, "Replace their change").click();
+  await answer(page);
+  await sees(page.locator(".matrix-value:focus"), "0.07");
+
+  await choose(page, "VAT", "prod", "Delete");
+  await sees(page, "Afterwards");
+  await answer(page);
+  await sees(cell(page, "VAT", "prod"), "Missing");
+  await choose(page, "VAT", "prod", "History", "Undo");
+  await answer(page);
+  assert.equal(await get("prod", "VAT"), "0.07");
+});
+
+test("a protected secret is replaced unread, through a proposal", { only: "cluster" }, async (task) => {
+  const { world, prefix, open, inspect, defer } = task;
+  const { get, address } = await prepare(task);
+  await world.cfgctl("protect", "set", "--approvals=1", "--role=leads", `${prefix}prod/`);
+  defer(() => world.call("protection/remove", { prefix: base64(`${prefix}prod/`) }));
+  const page = await open(address, { user: "author" });
+  await sees(page.getByRole("columnheader").last(), "Protected");
+  await choose(page, "DB_PASSWORD", "prod");
+  await sees(page, "You may not reveal this secret");
+  assert.deepEqual(await dialog(page).locator("button:enabled").allInnerTexts(), ["History", "Delete", "Cancel"]);
+  await fill(page, { "New value": "hunter-new" });
+  await inspect(page, "variable-secret");
+  assert.doesNotMatch(await storage(page), /hunter/);
+  await answer(page, "Propose");
+  await sees(row(page, "DB_PASSWORD"), "Needs approval");
+  assert.doesNotMatch(await page.content(), /hunter/);
+  const id = (await row(page, "DB_PASSWORD").getByRole("link").getAttribute("href"))?.replace(/\D+/, "");
+  await world.call("changesets/review", { id, verdict: "APPROVE" }, { user: "lead" });
+  await world.call("changesets/publish", { id });
+  assert.equal(await get("prod", "DB_PASSWORD"), "hunter-new");
+});
+
+test("a secret is revealed on request, copied, and restored unread", { ...SLOW, only: "cluster" }, async (task) => {
+  const { get, address } = await prepare(task);
+  const page = await task.open(address);
+  await page.context().grantPermissions(["clipboard-read", "clipboard-write"]);
+  await choose(page, "DB_PASSWORD", "staging", "Copy");
+  await button(page, "Copied").waitFor();
+  assert.equal(await page.evaluate(() => navigator.clipboard.readText()), "hunter-staging");
+  assert.doesNotMatch(await page.content(), /hunter/);
+  await button(page, "Reveal").click();
+  await sees(page, "hunter-staging");
+  await button(page, "Copy to another environment").click();
+  await sees(page, "the same secret");
+  await task.inspect(page, "variable-copy");
+  await answer(page);
+  assert.equal(await get("prod", "DB_PASSWORD"), "hunter-staging");
+  assert.doesNotMatch((await page.content()) + (await storage(page)), /hunter/);
+
+  const author = await task.open(address, { user: "author" });
+  await choose(author, "DB_PASSWORD", "prod", "History");
+  await sees(dialog(author), "Added");
+  await task.inspect(author, "variable-history");
+  await button(author, "Restore").click();
+  await answer(author);
+  assert.equal(await get("prod", "DB_PASSWORD"), "hunter-prod");
+});
+
+test("a mistake is refused or warned of, and a late save overwrites nothing", SLOW, async (task) => {
+  const { set, get, address } = await prepare(task);
+  task.allow(/status of 4\d\d.*(environments\/write|console\/variables)/);
+  const page = await task.open(address);
+  await button(page, "New variable").click();
+  for (const Name of ["größe €", "LD_PRELOAD"]) {
+    await fill(dialog(page), { Name, Value: "1" });
+    await button(page, "Save").click();
+    await sees(page.getByRole("alert"), Name);
+  }
+  await answer(page, "Cancel");
+  await choose(page, "VAT", "prod");
+  await fill(page, { Value: "0,07" });
+  await button(page, "Save").click();
+  await button(page, "Save anyway").waitFor();
+  await task.inspect(page, "variable-warning");
+  await fill(page, { Value: "0.07" });
+  const send = await hold(page, "environments/write", () => button(page, "Save").click());
+  await set("prod", { VAT: "0.16" });
+  await send();
+  await page.getByRole("alert").waitFor();
+  await sees(page, "Somebody has changed VAT");
+  assert.equal(await get("prod", "VAT"), "0.16");
+  assert.equal(await field(page, "Value").inputValue(), "0.07");
+});
+
+test("a viewer of one environment sees only that", { ...SLOW, only: "cluster" }, async (task) => {
+  const { world, prefix, open } = task;
+  await prepare(task);
+  const name = "prod-viewer";
+  await world.call("auth/user/add", { name, password: passwordOf(name) });
+  await world.call("auth/role/add", { name });
+  await world.call("auth/role/grant", { name, perm: { key: base64(`${prefix}prod/`), range_end: base64(`${prefix}prod0`) } });
+  await world.call("auth/user/grant", { user: name, role: name });
+  const page = await open("/overview", { user: name });
+  await link(page.locator(".application-cards"), prefix.slice(1, -1)).click();
+  await choose(page, "DB_PASSWORD", "prod");
+  await sees(page, "You may not change");
+  assert.deepEqual(await dialog(page).getByRole("button").allInnerTexts(), ["History", "Close"]);
+  assert.deepEqual(await page.locator("thead th").allInnerTexts(), ["Name", "prod"]);
+});
+
+test("prefixes stand for environments, and the home page finds a flag", async ({ world, prefix, open, inspect, defer }) => {
+  await world.put(`${prefix}staging/flags/gift-wrap`, FLAG);
+  await world.put(`${prefix}staging/shipping`, '{"fee":5.90,"password":"hunter2-Xk29"}');
+  await world.put(`${prefix}prod/shipping`, '{"password":"hunter2-Xk29", "fee":4.90}');
+  await world.put(`${prefix}currency`, '"EUR"');
+  const id = await propose(world, "Sale", { [`${prefix}prod/banner`]: "1", [`${prefix}currency`]: '"USD"' });
+  await world.call("changesets/schedule", { id, schedule: { at_unix_ms: Date.now() + 86_400_000 } });
+  defer(() => world.call("changesets/discard", { id }));
+  const page = await open("/flags");
+  await fill(page, { Filter: "GIFT-" });
+  await link(page, "gift-wrap").click();
+  await sees(row(page, "gift-wrap"), "Missing");
+  await go(page, `/flags?prefix=${prefix}prod/flags/`);
+  await sees(row(page, "banner"), "Scheduled");
+  await sees(row(page, "currency"), "EUR");
+  assert.deepEqual(await page.locator("mark").allInnerTexts(), ["5.90", "4.90"]);
+  assert.doesNotMatch(await page.content(), /hunter/);
+  await inspect(page, "application-prefixes");
+  await link(page, "Copy from staging").click();
+  await button(page, "Add 1 row to the draft").waitFor();
+});
+
+test("500 variables in five environments are filtered and edited", { ...SLOW, only: "embedded", fresh: true }, async (task) => {
+  const { set, address } = await prepare(task);
+  const values = Object.fromEntries(Array.from({ length: 496 }, (_, at) => [`OPTION_${at}`, `value ${at}`]));
+  for (const each of ["dev", "qa", "staging", "demo", "prod"]) await set(each, { ...values, OPTION_495: each });
+  const page = await task.open(address);
+  await sees(cell(page, "OPTION_0", "prod"), "value 0");
+  await task.inspect(page, "application-large");
+  await button(page, "Show more variables (475 left)").click();
+  await button(page, "Different 2").click();
+  await fill(page, { Filter: "option" });
+  await gone(row(page, "APP_NAME"));
+  await choose(page, "OPTION_495", "qa");
+  let reads = 0;
+  page.on("request", (request) => {
+    if (request.url().endsWith("kv/txn")) reads += request.postDataJSON().success.length;
+  });
+  await fill(page, { Value: "edited" });
+  await answer(page);
+  await sees(cell(page, "OPTION_495", "qa"), "edited");
+  assert.equal(reads, 1);
+});
