@@ -12,7 +12,7 @@ test("an empty store helps to start, and its changes are found", { fresh: true, 
   inspect,
 }) => {
   const page = await open("/overview");
-  await sees(page, "Start in three steps");
+  await sees(page, "Add your first application");
   await sees(page, "none is behind");
   await sees(page, "No changes yet");
   await inspect(page, "overview-empty");
@@ -22,7 +22,7 @@ test("an empty store helps to start, and its changes are found", { fresh: true, 
   await world.call("history/apply", { entries }, { comment: "Import" });
   await world.put("/shop/100", MARKUP, { comment: MARKUP });
   await lists(page, [MARKUP, "Import", "Name the blog"]);
-  await sees(page, "The store has 251 keys");
+  await link(page.locator(".application-cards"), "blog").waitFor();
   // Without a user, the author is the name that the client gives itself.
   const origin = await field(page, "Revisions").getByRole("listitem").last().innerText();
   assert.equal(origin.split("(unverified)").length - 1, world.name === "embedded" ? 1 : 0);
@@ -89,7 +89,7 @@ test("a user with a few ranges sees only those, on every screen", { only: "clust
 
   // A forbidden call would appear in the browser's log.
   for (const [route, text] of Object.entries({
-    "/overview": "You may read 2 keys",
+    "/overview": "No environments",
     "/rules?tab=schemas": "No schemas",
     "/rules?tab=protection": "No protected prefixes",
     "/rules?tab=retention": "All other keys",

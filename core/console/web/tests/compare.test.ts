@@ -23,8 +23,8 @@ test("the selected rows become a change set", { world: "cluster" }, async ({ wor
     "prod/": keeping("database.host", "databse.user"),
   });
   await world.cfgctl("put", `${prefix}staging/worker`, "1", "--ttl=3600");
-  const page = await open("/overview", { user: "author" });
-  await link(page, "Compare").click();
+  const page = await open(`/application?prefix=${prefix}`, { user: "author" });
+  await link(page, "Compare and promote").click();
   await fill(page, { Source: `${prefix}staging`, Target: `${prefix}prod/` });
   await page.locator(`datalist option[value="${prefix}staging/"]`).waitFor({ state: "attached" });
   await button(page, "Compare").click();

@@ -33,7 +33,7 @@ async function isRefused(page: Page, cause: string | RegExp): Promise<void> {
 
 test("a flag is created, tried before it is saved, and listed", async ({ world, prefix, open, inspect }) => {
   const page = await open(`/flags?prefix=${prefix}`, { user: "author" });
-  await sees(page, "No flags here");
+  await sees(page, "Nothing here yet");
   await perform(page, "New flag", { Name: " checkout " });
   await sees(result(page), "turned off");
   await field(page, "Turned on").check();
@@ -56,7 +56,7 @@ test("a flag is created, tried before it is saved, and listed", async ({ world, 
   );
 
   await world.put(`${prefix}flags/${MARKUP}`, "{}");
-  await link(page, `${prefix}flags/`).click();
+  await link(page, prefix.slice(1, -1)).click();
   await sees(row(page, "checkout"), "73% of those");
   await sees(row(page, "Invalid"), MARKUP);
   await inspect(page, "flags");
@@ -86,8 +86,8 @@ test("environments stand side by side, and a switch loses no other change", asyn
   await world.put(`${prefix}staging/flags/search`, PLAIN);
   const page = await open(`/flags?prefix=${prefix}`);
   await sees(row(page, "search").getByRole("cell").last(), "Missing");
-  const titles = await table(page, "Flags").getByRole("columnheader").allInnerTexts();
-  assert.deepEqual(titles, ["Flag", `${prefix}staging/`, `${prefix}prod/`]);
+  const titles = await table(page, "Configuration").locator("thead th").allInnerTexts();
+  assert.deepEqual(titles, ["Name", "staging", "prod"]);
   await sees(row(page, "pay").getByRole("cell").last(), /\S · just now/);
   await inspect(page, "flag-environments");
 
@@ -274,7 +274,7 @@ test("a flag can be read only, frozen or protected", { ...SLOW, only: "cluster" 
   await sees(result(viewer), "On for this user");
   assert.ok(await field(viewer, "Turned on").isDisabled());
   assert.equal(await button(viewer, "Save").count(), 0);
-  await link(viewer, `${prefix}flags/`).click();
+  await link(viewer, prefix.slice(1, -1)).click();
   assert.ok(await switchOf(viewer, key).isDisabled());
 
   const id = await propose(world, "Turn it off", { [key]: PLAIN.replace("ENABLED", "DISABLED") });
@@ -303,7 +303,7 @@ test("a sealed flag stays sealed", SLOW, async ({ world, prefix, open, defer }) 
   await world.cfgctl(keyring, "keys", "new", "--pattern", key);
   await world.cfgctl(keyring, "put", key, PLAIN);
   const without = await open(`/flags?prefix=${prefix}`);
-  await link(row(without, "Encrypted"), "beta").click();
+  await row(without, "Encrypted").getByRole("link").click();
   await sees(without, "This console has no keyring");
   assert.equal(await editor(without).count(), 0);
 
@@ -330,7 +330,7 @@ test("10,000 flags have pages, also if some are large", { ...SLOW, only: "embedd
   await world.put("/wiki/flags/search", PLAIN);
   await world.put("/wiki/redflags/other", PLAIN);
   const page = await open("/flags");
-  await card(page, "2 folders of flags").waitFor();
+  await sees(page, "10,000 flags");
   await inspect(page, "flag-folders");
   // No read of the history ends, so they are all open at once.
   const reads = await page.evaluateHandle(() => {
@@ -338,15 +338,15 @@ test("10,000 flags have pages, also if some are large", { ...SLOW, only: "embedd
     window.fetch = (url, options) => (url === "/v3/history/changes" ? new Promise(() => reads.open++) : original(url, options));
     return reads;
   });
-  await link(page, "/shop/flags/").click();
-  await card(page, "10,000 flags").waitFor();
+  await link(page.locator(".application-cards"), "shop").click();
+  await link(page, "Flags (10,000)").waitFor();
   await sees(row(page, "f0024"), "for everybody");
   assert.equal(await reads.evaluate(({ open }) => open), 2);
-  await link(page, "Next").click();
+  await button(page, "Show more flags (9,975 left)").click();
   await sees(row(page, "f0025"), "a flag has at most 65536 bytes");
   await sees(row(page, "f0048"), "for everybody");
   await fill(page, { Filter: "F9999" });
-  await link(card(page, "1 flag"), "f9999").waitFor();
+  await sees(row(page, "f9999"), "for everybody");
 });
 
 test("a proposal that breaks a flag fails a check", async ({ world, prefix, open }) => {
