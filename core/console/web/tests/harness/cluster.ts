@@ -1,3 +1,4 @@
+import { randomBytes } from "node:crypto";
 import { readFileSync, writeFileSync } from "node:fs";
 import { built, freePort, Process, temporaryDirectory } from "./processes";
 import { until } from "./wait";
@@ -41,6 +42,7 @@ export class Cluster extends World {
     const [tls, names, consoleUrl] = [temporaryDirectory(), ["a", "b", "c"], url(await freePort())];
     const subjects = names.map((name) => `--member=${name}=127.0.0.1`);
     await new Process(built("cfgctl"), ["tls", "init", `--dir=${tls}`, ...subjects]).output();
+    writeFileSync(`${tls}/master.key`, base64(randomBytes(32)), { mode: 0o600 });
     const plans = await Promise.all(
       names.map(async (name) => ({ name, port: await freePort(), peer: url(await freePort()) })),
     );
@@ -56,6 +58,7 @@ export class Cluster extends World {
         `--peer-cert-file=${tls}/peer/${name}.crt`,
         `--peer-key-file=${tls}/peer/${name}.key`,
         `--peer-trusted-ca-file=${tls}/peer/ca.crt`,
+        `--master-key-file=${tls}/master.key`,
         "--bcrypt-cost=4",
         // A busy machine must not cause elections.
         "--heartbeat-interval=500",
