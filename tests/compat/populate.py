@@ -5,7 +5,7 @@ import tarfile
 import time
 from pathlib import Path
 
-from compat import environments
+from compat import environments, kill_switches
 from compat.discovery import Discovery
 from compat.stored import (
     FIXTURES,
@@ -373,6 +373,13 @@ def create(workspace, target):
         original = read_evicted(server)
         server.kill()
         pack("evicted", root, ["store"], {"kind": "evicted"}, original)
+
+    if workspace.knows("--kill-switch", "cfgctl", "protect", "set"):
+        root = workspace.directory / "kill-switches"
+        root.mkdir(mode=0o700)
+        original = kill_switches.create(workspace, root)
+        for name, files in kill_switches.FILES.items():
+            pack(f"kill-switches-{name}", root, files, {"kind": "kill-switches"}, original)
 
     root = workspace.directory / "flags"
     root.mkdir(mode=0o700)

@@ -25,7 +25,7 @@ class Writes:
         *("keys", "leases", "locks", "recipes", "compaction", "alarms", "schemas", "retention", "notifications"),
         *("membership", "rollback", "expiring", "services"),
         *("users", "logins", "queues", "zookeeper", "drafts", "change_sets", "releases", "sticky"),
-        *("set_times", "periods", "amendments", "environments", "redaction"),
+        *("set_times", "periods", "amendments", "environments", "redaction", "kill_switches"),
     )
 
     def __init__(self, member, clients, members, expected):
@@ -262,6 +262,13 @@ class Writes:
         variables = [{"name": "DB_PASSWORD", "template": "example"}]
         self.v3("environments/write", environment=self.name, create=True, variables=variables)
         self.every_member_refuses(f"/{self.name}/env/DB_PASSWORD", '"plain"', b"is a secret")
+
+    def kill_switches(self):
+        prefix, flag = f"{self.prefix}guarded/", '{"state":"ENABLED","variants":{"on":true}}'
+        self.put("guarded/flags/a", flag)
+        self.v3("protection/set", rule={"prefix": b64(prefix), "kill_switch_role": "root"})
+        self.v3("changesets/killflag", key=b64(f"{prefix}flags/a"))
+        self.expected[f"{prefix}flags/a"] = flag.replace("ENABLED", "DISABLED")
 
     def redaction(self):
         for value in "12":

@@ -8,9 +8,10 @@ use cfgstore_paths::edit;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
+use crate::FOLDER;
 use crate::condition::Condition;
 use crate::context::TARGETING_KEY;
-use crate::flag::{parse, targeting};
+use crate::flag::{Flag, parse, targeting};
 use crate::outcome::Invalid;
 use crate::value::quoted;
 
@@ -177,4 +178,12 @@ pub fn switch(definition: &[u8], is_on: bool) -> Result<Vec<u8>, Invalid> {
         "state",
         &json!(if is_on { "ENABLED" } else { "DISABLED" }),
     )
+}
+
+/// Returns the value of a key with only its state changed to off, or `None` unless readers take it for a flag.
+pub fn turned_off(key: &[u8], value: &[u8]) -> Option<Vec<u8>> {
+    let mut folders = key.split_inclusive(|byte| *byte == b'/');
+    folders.find(|it| *it == FOLDER.as_bytes())?;
+    Flag::compile(folders.next()?, value).ok()?;
+    switch(value, false).ok()
 }

@@ -27,7 +27,7 @@ pub use change::FlagChange;
 pub use condition::{Condition, Conditions};
 pub use context::{Context, MAX_CONTEXT_BYTES, Shape, parse_context};
 pub use flag::{Flag, Kind, MAX_DEFINITION_BYTES, Variant};
-pub use form::{Form, switch};
+pub use form::{Form, switch, turned_off};
 pub use outcome::{Code, Fault, Invalid, Outcome, Reason};
 
 /// The flags of a reader are the keys below its prefix and this.

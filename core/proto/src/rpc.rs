@@ -120,6 +120,7 @@ pub static RPCS: &[Rpc] = &[
     rpc("/cfgstore.v1.ChangeSets/Unschedule", Keys),
     rpc("/cfgstore.v1.ChangeSets/Revert", Keys).waits_for_mirror(),
     rpc("/cfgstore.v1.ChangeSets/Amend", Keys).waits_for_mirror(),
+    rpc("/cfgstore.v1.ChangeSets/KillFlag", Keys).waits_for_mirror(),
     rpc("/cfgstore.v1.ChangeSets/Timelines", Keys).retryable(),
     rpc("/cfgstore.v1.ChangeSets/Discard", Keys),
     rpc("/cfgstore.v1.ChangeSets/Erase", Root),

@@ -91,6 +91,10 @@ pub struct Publication {
     pub amends: bool,
     /// Whether it creates or deletes an environment, or stores encryption keys. The checks of variables do not apply.
     pub manages_environments: bool,
+    /// Whether it only turns a flag off, and withdraws the release that has frozen it. The proposing member checks
+    /// that, because versions could disagree about flags. Such an emergency needs
+    /// [`State::may_kill_flags`](crate::State::may_kill_flags) in place of root, and passes in a full store.
+    pub is_kill_switch: bool,
 }
 
 impl Publication {
@@ -116,7 +120,7 @@ pub struct Consent {
     pub author: String,
     /// The users who approved them.
     pub approvers: Vec<String>,
-    /// Whether no approval is needed. The caller must be root.
+    /// Whether no approval is needed. The caller must be root, or use a kill switch.
     pub emergency: bool,
 }
 
@@ -249,6 +253,7 @@ impl Command {
             Command::SetNotification(set) => set.rule.is_some(),
             Command::Tree(command) => command.grows(),
             Command::Validated(validated) => validated.command.grows(),
+            Command::Release(publication) if publication.is_kill_switch => false,
             Command::Release(Publication { txn, .. }) => self.has_puts() && !txn.is_withdrawal(),
             Command::Put(_)
             | Command::Txn(_)

@@ -196,6 +196,9 @@ fn of_command(command: &Command) -> FeatureLevel {
         Command::EnableFairHistory => FeatureLevel::FairHistory,
         Command::EnableTeams => FeatureLevel::Teams,
         Command::Txn(txn) => of_txn(txn),
+        Command::Publish(publication) | Command::Release(publication) if publication.is_kill_switch => {
+            FeatureLevel::Teams
+        }
         Command::Publish(publication) | Command::Release(publication) if publication.manages_environments => {
             FeatureLevel::Environments
         }

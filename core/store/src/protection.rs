@@ -11,7 +11,7 @@ use bytes::Bytes;
 use cfgstore_common::namespace::{RESERVED_PREFIX, is_reserved};
 use thiserror::Error;
 
-use crate::auth::Auth;
+use crate::auth::{Access, Auth};
 use crate::command::{Consent, Txn, TxnOp};
 use crate::error::CommandError;
 use crate::feature::FeatureLevel;
@@ -37,6 +37,8 @@ pub struct Protection {
     pub requires_release: bool,
     /// Whether that release must compare responses. Such a rule needs [`FeatureLevel::Responses`].
     pub compares_responses: bool,
+    /// The role that may turn flags off at once, or empty. Such a rule needs [`FeatureLevel::Teams`].
+    pub kill_switch_role: String,
 }
 
 /// The reason why protection refuses a write.
@@ -90,8 +92,13 @@ impl Protection {
     pub fn value(&self) -> Bytes {
         let release = if self.requires_release { " release" } else { "" };
         let responses = if self.compares_responses { " responses" } else { "" };
+        // The name of a role may contain anything, including the next separator.
+        let kill_switch = match self.kill_switch_role.as_str() {
+            "" => String::new(),
+            role => format!(" kill-switch={}", role.replace('%', "%25").replace(' ', "%20")),
+        };
         format!(
-            "approvals={}{release}{responses} role={}",
+            "approvals={}{release}{responses}{kill_switch} role={}",
             self.approvals, self.role
         )
         .into()
@@ -101,6 +108,7 @@ impl Protection {
         let prefix = key.strip_prefix(PROTECT_PREFIX)?;
         let text = str::from_utf8(value).ok()?;
         let (approvals, role) = text.strip_prefix("approvals=")?.split_once(" role=")?;
+        let (approvals, kill_switch) = approvals.split_once(" kill-switch=").unwrap_or((approvals, ""));
         let with_responses = approvals.strip_suffix(" responses");
         let approvals = with_responses.unwrap_or(approvals);
         let with_release = approvals.strip_suffix(" release");
@@ -110,7 +118,23 @@ impl Protection {
             requires_release: with_release.is_some(),
             compares_responses: with_responses.is_some(),
             role: role.to_owned(),
+            kill_switch_role: kill_switch.replace("%20", " ").replace("%25", "%"),
         })
+    }
+
+    /// Returns whether it demands approvals or a release.
+    pub fn needs_more_than_change_set(&self) -> bool {
+        self.approvals > 0 || self.requires_release
+    }
+
+    fn grants_kill_switch(&self, access: &Access<'_>) -> bool {
+        !self.kill_switch_role.is_empty() && (access.is_root() || access.has_role(&self.kill_switch_role))
+    }
+
+    /// Returns whether this rule stands in the way of a caller's kill switch. That leaves a change set, and so
+    /// satisfies a rule that asks for nothing else.
+    pub fn blocks_kill_switch(&self, access: &Access<'_>) -> bool {
+        self.needs_more_than_change_set() && !self.grants_kill_switch(access)
     }
 
     /// Returns the users whose approvals count for this rule now.
@@ -193,6 +217,15 @@ impl State {
     pub fn protections_of<'a>(&'a self, key: &'a [u8]) -> impl Iterator<Item = &'a Protection> {
         let all = self.protections.iter().filter(|_| !is_reserved(key));
         all.flat_map(|all| all.covering(all.after(key), key).map(|index| &all.rules[index]))
+    }
+
+    /// Returns whether a rule of `key` gives the caller a kill switch, and no other one blocks it.
+    pub fn may_kill_flags(&self, access: &Access<'_>, key: &[u8]) -> bool {
+        self.protections_of(key)
+            .any(|rule| rule.grants_kill_switch(access))
+            && !self
+                .protections_of(key)
+                .any(|rule| rule.blocks_kill_switch(access))
     }
 
     /// Checks that a range has no frozen key, and overlaps no protected prefix. It does not matter which keys exist, so

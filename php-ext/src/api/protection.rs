@@ -33,6 +33,7 @@ pub fn set(
         approvals: u32::try_from(approvals)
             .map_err(|_| invalid(format!("approvals is {approvals}; expected 0 to 5")))?,
         role: String::from_utf8(role.to_vec()).map_err(|_| invalid("the role is not UTF-8"))?,
+        ..ProtectionRule::default()
     };
     session.run(async |client| client.protect(&rule).await)
 }

@@ -275,6 +275,14 @@ pub enum ProtectCommand {
         /// It implies --require-release, and needs feature level 9.
         #[arg(long)]
         compare_responses: bool,
+        /// Let this role turn flags off at once, with `cfgctl flag kill` or in the console
+        ///
+        /// The role stays when you replace the rule without this option. It needs feature level 14.
+        #[arg(long, value_name = "ROLE", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+        kill_switch: Option<String>,
+        /// Remove the kill switch from the rule
+        #[arg(long, conflicts_with = "kill_switch")]
+        no_kill_switch: bool,
     },
     /// List the protection rules
     List,

@@ -15,6 +15,18 @@ pub enum FlagCommand {
     Enable(FlagSwitch),
     /// Turn a flag off, so that `flag()` returns the default in your code; the rule is kept
     Disable(FlagSwitch),
+    /// Turn a flag off at once, even if it is protected
+    ///
+    /// A protected flag needs the role that its rules name with `cfgctl protect set --kill-switch`. The command rolls
+    /// back a running release of the flag, and keeps earlier proposals and scheduled changes from turning it on again.
+    /// The notification rules of the flag report it. For an unprotected flag, it is the same as `disable`.
+    Kill {
+        /// The flag, such as /shop/prod/flags/checkout
+        key: String,
+        /// The reason, for the history and the notifications
+        #[arg(long, default_value = "", hide_default_value = true, value_name = "TEXT")]
+        comment: String,
+    },
     /// Change who gets a flag, or turn it on or off
     ///
     /// Listed users always get the flag. Other users must meet all conditions, and fall within the percentage. A flag

@@ -2,11 +2,12 @@
 
 mod edit;
 mod file;
+mod kill;
 
 use std::fmt::Display;
 use std::process::ExitCode;
 
-use cfgstore_client::{Client, KeyValue, Range, cause};
+use cfgstore_client::{Client, KeyValue, ProtectionRule, Range, cause};
 use cfgstore_common::printable;
 use cfgstore_flags::{FOLDER, Flag, Invalid, Reason, parse_context, summary};
 use serde_json::{Value, json};
@@ -17,7 +18,7 @@ use crate::failure::Failure;
 use crate::output::Output;
 use crate::prefixes::is_promotion_list;
 use crate::stderr;
-use crate::views::hints;
+use crate::views::{check, hints};
 
 pub async fn run(client: &Client, command: FlagCommand, output: &mut Output) -> Result<ExitCode, Failure> {
     match command {
@@ -25,6 +26,7 @@ pub async fn run(client: &Client, command: FlagCommand, output: &mut Output) -> 
         FlagCommand::Set(edit) => return edit::run(client, edit, false, output).await,
         FlagCommand::Enable(flag) => return edit::run(client, flag.into_edit(true), false, output).await,
         FlagCommand::Disable(flag) => return edit::run(client, flag.into_edit(false), false, output).await,
+        FlagCommand::Kill { key, comment } => return kill::run(client, key, comment, output).await,
         FlagCommand::Import { file, prefix, intent } => {
             return file::import(client, &file, &folder(&prefix), intent, output).await;
         }
@@ -152,6 +154,14 @@ async fn existing(client: &Client, key: &str) -> Result<KeyValue, Failure> {
     let otherwise = "create it with `cfgctl flag init`, or see `cfgctl flag list PREFIX`";
     let question = hints::did_you_mean(client, key).await;
     Err(Failure::not_found(key).with_hint(question.as_deref().unwrap_or(otherwise)))
+}
+
+/// Returns the protection rule with the longest prefix of a key. etcd has none.
+async fn nearest_rule(client: &Client, key: &str) -> Result<Option<ProtectionRule>, Failure> {
+    let rules = check::unless_refused(client.protection().await)?.unwrap_or_default();
+    Ok(rules
+        .into_iter()
+        .rfind(|rule| key.as_bytes().starts_with(&rule.prefix)))
 }
 
 /// A flag in the store.

@@ -20,17 +20,26 @@ pub async fn run(client: &Client, command: ProtectCommand, output: &mut Output) 
             role,
             require_release,
             compare_responses,
+            kill_switch,
+            no_kill_switch,
         } => {
-            let rule = ProtectionRule {
+            let mut rule = ProtectionRule {
                 prefix: prefix.clone().into(),
                 approvals,
                 role,
                 require_release: require_release || compare_responses,
                 compare_responses,
+                kill_switch_role: kill_switch.or(no_kill_switch.then(String::new)),
+                ..ProtectionRule::default()
             };
             // Setting the rule reports whatever hinders this read.
             let running = client.change_sets(&[ChangeSetState::Releasing], 0).await;
             client.protect(&rule).await?;
+            let all = client.protection().await.unwrap_or_default();
+            if let Some(stored) = all.iter().find(|it| it.prefix == rule.prefix) {
+                rule.kill_switch_role.clone_from(&stored.kill_switch_role);
+            }
+            warn_of_blocked_kill_switches(&all, &rule, output);
             if is_open_ended(&prefix) {
                 output.warn(&format!(
                     "warning: the prefix {prefix:?} does not end with /, so it also protects the keys beside that \
@@ -58,6 +67,15 @@ pub async fn run(client: &Client, command: ProtectCommand, output: &mut Output) 
                 warn_if_field(Some(client), &rule.prefix, output).await;
             }
             Ok(())
+        }
+    }
+}
+
+/// Nobody should learn during an incident that nested rules disagree.
+fn warn_of_blocked_kill_switches(all: &[ProtectionRule], new: &ProtectionRule, output: &mut Output) {
+    for rule in all.iter().filter(|it| it.prefix.starts_with(&new.prefix)) {
+        if !rule.kill_switch_warning.is_empty() {
+            output.warn(&format!("warning: {}", rule.kill_switch_warning));
         }
     }
 }

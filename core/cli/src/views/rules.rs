@@ -16,21 +16,29 @@ pub fn rule_line(rule: &ProtectionRule) -> String {
         true => ("a release", ", and a release"),
         false => ("a change set", ""),
     };
-    match rule.approvals {
+    let demand = match rule.approvals {
         0 => format!("{prefix} needs {least}, but no approval"),
         1 => format!("{prefix} needs 1 approval by the role {role:?}{release}"),
         count => format!("{prefix} needs {count} approvals by the role {role:?}{release}"),
+    };
+    match &rule.kill_switch_role {
+        Some(role) => format!("{demand}; the role {role:?} may turn flags off at once"),
+        None => demand,
     }
 }
 
 pub fn rule_json(rule: &ProtectionRule) -> Value {
-    json!({
+    let mut json = json!({
         "prefix": String::from_utf8_lossy(&rule.prefix),
         "approvals": rule.approvals,
         "role": rule.role,
         "require_release": rule.require_release,
         "compare_responses": rule.compare_responses,
-    })
+    });
+    if let Some(role) = &rule.kill_switch_role {
+        json["kill_switch_role"] = role.as_str().into();
+    }
+    json
 }
 
 pub fn violation_line(violation: &Violation) -> String {

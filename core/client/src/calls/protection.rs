@@ -18,6 +18,13 @@ impl Client {
         if rule.compare_responses {
             self.check_can_compare().await?;
         }
+        let names_kill_switch = rule
+            .kill_switch_role
+            .as_ref()
+            .is_some_and(|role| !role.is_empty());
+        if names_kill_switch && !self.list_protection().await?.has_kill_switches {
+            return Err(no_kill_switch("nothing was changed"));
+        }
         // An older server would ignore the field. No release has the id 0, so any other error means nothing.
         if rule.require_release
             && let Err(error) = self.release_status(0).await
@@ -40,6 +47,11 @@ impl Client {
         let lacks_comparison = |stored: &ProtectionRule| stored.prefix == prefix && !stored.compare_responses;
         if rule.compare_responses && self.protection().await?.iter().any(lacks_comparison) {
             return Err(cannot_compare("the rule was stored without the comparison"));
+        }
+        let lacks_kill_switch =
+            |stored: &ProtectionRule| stored.prefix == prefix && stored.kill_switch_role.is_none();
+        if names_kill_switch && self.protection().await?.iter().any(lacks_kill_switch) {
+            return Err(no_kill_switch("only the rest of the rule was stored"));
         }
         let is_weakened = |stored: &ProtectionRule| stored.prefix == prefix && !stored.require_release;
         if rule.require_release && self.protection().await?.iter().any(is_weakened) {
@@ -80,6 +92,11 @@ impl Client {
         let call = Call::read("listing the protected prefixes", b"");
         send!(self, call, ProtectionClient, list, request).await
     }
+}
+
+fn no_kill_switch(effect: &str) -> Error {
+    let message = format!("{effect}, because a member is too old for a kill switch; upgrade all members");
+    Error::new(ErrorKind::Unsupported, message)
 }
 
 pub(crate) fn cannot_compare(effect: &str) -> Error {

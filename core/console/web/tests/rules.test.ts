@@ -114,7 +114,7 @@ test("a notification rule takes each target, and keeps a hidden URL intact", { s
   const page = await open("/rules?tab=notifications");
   await button(page, "Add a rule").click();
   await fill(page, { Name: "site", URL: `http://${hook.host}/hook?token=private`, Prefix: prefix });
-  await field(page, "delete").uncheck();
+  await field(page, "deleted").uncheck();
   await field(page, "published").check();
   await field(page, "withdrawn").check();
   assert.doesNotMatch(await storage(page), /private/);
@@ -141,12 +141,12 @@ test("a notification rule takes each target, and keeps a hidden URL intact", { s
   await button(page, "Edit site").click();
   await field(page, "Target").selectOption("DogStatsD");
   await answer(page);
-  await sees(row(page, "put, published, withdrawn"), "DogStatsD");
+  await sees(row(page, "changed, published, withdrawn"), "DogStatsD");
   await perform(page, "Remove the rule site");
   await sees(page, "No notification rules");
 });
 
-test("dead letters are sent again or forgotten", { slow: true }, async (task) => {
+test("undelivered messages are sent again or forgotten", { slow: true }, async (task) => {
   const { world, prefix, open, inspect, defer } = task;
   const hook = await receiver(task, 400);
   const notification = { name: "refused", key: base64(prefix), webhook: { url: `http://${hook.host}/` } };
@@ -154,16 +154,16 @@ test("dead letters are sent again or forgotten", { slow: true }, async (task) =>
   defer(() => world.call("notifications/remove", { name: "refused" }));
   const [first, second] = [await world.put(prefix, "1"), await world.put(prefix, "2")];
   const page = await open("/rules?tab=notifications");
-  await sees(page, "2 dead letters");
+  await sees(page, "2 undelivered messages");
   await inspect(page, "notifications");
-  await link(page, "2 dead letters").click();
-  await button(page, "Resend all dead letters").click();
+  await link(page, "2 undelivered messages").click();
+  await button(page, "Resend all undelivered messages").click();
   await sees(page, "Delivered 0 of 2");
   await inspect(page, "dead-letters");
   hook.status = 200;
   await button(page, `Resend the message for revision ${first}`).click();
   await gone(link(page, `revision ${first}`));
   await perform(page, `Discard the message for revision ${second}`);
-  await sees(page, "No dead letters");
+  await sees(page, "No undelivered messages");
   assert.equal(hook.accepted.length, 1);
 });

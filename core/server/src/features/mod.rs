@@ -10,6 +10,7 @@ mod history;
 pub(crate) mod hosts;
 pub(crate) mod join;
 mod keys;
+mod kill_switch;
 mod monitoring;
 mod notifications;
 mod protection;
@@ -35,6 +36,7 @@ pub(crate) struct Features {
     pub hosts: Arc<hosts::Hosts>,
     pub join: Arc<join::Join>,
     pub keys: keys::KeysService,
+    pub kill_switch: kill_switch::KillSwitch,
     pub notifications: Arc<notifications::Notifier>,
     pub protection: protection::ProtectionService,
     pub redaction: redaction::Redactions,
@@ -52,6 +54,7 @@ pub(crate) fn start(ctx: &Arc<Context>, mirror: &Mirror, tasks: &mut Tasks) -> A
     Arc::new(Features {
         schedules: schedules::start(ctx, (&change_sets, &releases), tasks),
         releases,
+        kill_switch: kill_switch::start(ctx, mirror, (&change_sets, &hosts)),
         environments: environments::start(ctx, mirror, &change_sets),
         change_sets,
         history: history::start(ctx, mirror, tasks),

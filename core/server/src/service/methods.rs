@@ -196,6 +196,7 @@ pub(super) fn of(rpc: &Rpc) -> Method {
         "/cfgstore.v1.ChangeSets/SetPeriod" => method!(features.schedules.set_period, single => single),
         "/cfgstore.v1.ChangeSets/Revert" => method!(features.change_sets.revert, single => single),
         "/cfgstore.v1.ChangeSets/Amend" => method!(features.change_sets.amend, single => single),
+        "/cfgstore.v1.ChangeSets/KillFlag" => method!(features.kill_switch.kill_flag, single => single),
         "/cfgstore.v1.ChangeSets/Timelines" => method!(features.change_sets.timelines, single => single),
         "/cfgstore.v1.ChangeSets/Discard" => method!(features.change_sets.discard, single => single),
         "/cfgstore.v1.ChangeSets/Erase" => method!(features.change_sets.erase, single => single),

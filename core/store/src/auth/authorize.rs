@@ -41,6 +41,8 @@ struct Checker<'a> {
     by_server: bool,
     /// The command is a step of a release, so a candidate needs the permission for its key.
     by_release: bool,
+    /// The command turns a flag off, so the rules decide in place of the permission to write.
+    by_kill_switch: bool,
 }
 
 impl<'a> Checker<'a> {
@@ -53,6 +55,7 @@ impl<'a> Checker<'a> {
             leases: BTreeSet::new(),
             by_server: false,
             by_release: false,
+            by_kill_switch: false,
         }))
     }
 
@@ -63,6 +66,10 @@ impl<'a> Checker<'a> {
             Command::Txn(txn) | Command::ServerTxn(txn) => {
                 self.by_server = matches!(command, Command::ServerTxn(_));
                 self.txn(txn)
+            }
+            Command::Release(publication) if publication.is_kill_switch => {
+                (self.by_server, self.by_kill_switch) = (true, true);
+                self.txn(&publication.txn)
             }
             Command::Publish(publication) | Command::Release(publication)
                 if publication.consent.emergency =>
@@ -144,6 +151,14 @@ impl<'a> Checker<'a> {
                 self.access.check_root()
             } else {
                 Ok(())
+            };
+        }
+        if self.by_kill_switch {
+            return match keys {
+                KeyRange::Single(key) if self.state.may_kill_flags(&self.access, key) => {
+                    self.access.check_read(keys)
+                }
+                _ => Err(AuthError::PermissionDenied),
             };
         }
         if also_reads {

@@ -86,6 +86,7 @@ fn encode_body(command: &Command, out: &mut Vec<u8>) {
                 sets_period,
                 amends,
                 manages_environments,
+                is_kill_switch,
             } = publication;
             let is_release = matches!(command, Command::Release(_));
             encode_txn(if is_release { KIND_RELEASE } else { KIND_PUBLISH }, txn, out);
@@ -102,6 +103,7 @@ fn encode_body(command: &Command, out: &mut Vec<u8>) {
                 *sets_period,
                 *amends,
                 *manages_environments,
+                *is_kill_switch,
             ]));
         }
         Command::Redact(Redaction { txn, keys }) => {
@@ -339,6 +341,7 @@ impl Decoder<'_> {
             sets_period,
             amends,
             manages_environments,
+            is_kill_switch,
         ] = self.input.flags()?;
         let consent = Box::new(Consent {
             author,
@@ -354,6 +357,7 @@ impl Decoder<'_> {
             sets_period,
             amends,
             manages_environments,
+            is_kill_switch,
         })
     }
 

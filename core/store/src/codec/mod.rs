@@ -43,7 +43,8 @@
 //! [`FeatureLevel::Responses`](crate::FeatureLevel::Responses); bit 4 period, which needs
 //! [`FeatureLevel::Periods`](crate::FeatureLevel::Periods); bit 5 amendment, which needs
 //! [`FeatureLevel::Amendments`](crate::FeatureLevel::Amendments); bit 6 environments, which needs
-//! [`FeatureLevel::Environments`](crate::FeatureLevel::Environments)).
+//! [`FeatureLevel::Environments`](crate::FeatureLevel::Environments); bit 7 kill switch, which needs
+//! [`FeatureLevel::Teams`](crate::FeatureLevel::Teams)).
 //!
 //! Redact: a transaction, a `u32` count and as many `bytes` keys. It needs
 //! [`FeatureLevel::Environments`](crate::FeatureLevel::Environments).

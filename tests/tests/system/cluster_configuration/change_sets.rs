@@ -134,6 +134,7 @@ fn each_step_happens_once_and_is_notified() {
         prefix: "shop/".into(),
         approvals: 1,
         role: "leads".into(),
+        ..Default::default()
     });
     send(
         url,

@@ -9,7 +9,7 @@ use cfgstore_common::printable;
 use cfgstore_flags::{Flag, Form, Invalid, audience, summary, switch};
 use serde_json::json;
 
-use super::{assignment, existing, masked, name_of, refusal, warn};
+use super::{assignment, existing, masked, name_of, nearest_rule, refusal, warn};
 use crate::arguments::FlagEdit;
 use crate::clients::seals;
 use crate::failure::Failure;
@@ -109,6 +109,14 @@ pub async fn run(
     let revision = match check.write_at_once(write).await {
         Err(error) if is_new && error.kind == ErrorKind::Conflict => {
             return Err(Failure::from(error).with_hint("to change an existing flag, use `cfgctl flag set`"));
+        }
+        Err(error) if edit.off && matches!(error.kind, ErrorKind::Protected | ErrorKind::Denied) => {
+            return Err(match nearest_rule(client, key).await {
+                Ok(Some(rule)) if rule.may_kill_flags => {
+                    Failure::from(error).with_hint("to turn it off without a review, use `cfgctl flag kill`")
+                }
+                _ => error.into(),
+            });
         }
         written => written?,
     };

@@ -326,6 +326,16 @@ impl Client {
         self.change_set_of(send!(self, call, ChangeSetsClient, amend, request).await)
     }
 
+    /// Turns a protected flag off without a review, if its rules give the caller a kill switch.
+    pub async fn kill_flag(&self, key: &[u8], reason: &str) -> Result<pb::KillFlagResponse> {
+        let request = pb::KillFlagRequest {
+            key: self.keyspace().joined(key)?,
+            reason: checked_comment(reason.as_bytes())?.to_owned(),
+        };
+        let call = Call::write("kill switch", key);
+        send!(self, call, ChangeSetsClient, kill_flag, request).await
+    }
+
     /// Removes the schedule of an open change set, if it has one.
     pub async fn unschedule(&self, id: i64, comment: &str) -> Result<ChangeSet> {
         self.send_unschedule(id, comment, false).await

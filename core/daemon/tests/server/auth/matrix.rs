@@ -43,6 +43,7 @@ const OWN_CHANGE_SET: &str = "PermissionDenied: cfgstore: the author of a change
 const NOT_RUNNING: &str = "FailedPrecondition: cfgstore: change set 1 is not a running temporary change, so it cannot be amended; propose the values, and schedule them with an end";
 const PUBLISHED: &str =
     "FailedPrecondition: cfgstore: change set 1 was published; for a further change, propose a new one";
+const UNPROTECTED: &str = "FailedPrecondition: cfgstore: the key is not protected, so it has no kill switch; turn the flag off with an ordinary write";
 const NO_RELEASE: &str = "FailedPrecondition: cfgstore: change set 1 has no release; start one first";
 const NO_TREE: &str = "FailedPrecondition: cfgstore: the ZooKeeper tree is not enabled; start a member with \
                        --listen-zookeeper-urls";
@@ -135,6 +136,7 @@ const ROWS: &[(&str, &str, Refusals, &str)] = &[
     ("ChangeSets/SetPeriod", "'id':1", change_set(HIDDEN_1, None), PUBLISHED),
     ("ChangeSets/Revert", "'id':1,'dry_run':true", change_set(HIDDEN_1, None), OK),
     ("ChangeSets/Amend", "'id':1", change_set(HIDDEN_1, None), NOT_RUNNING),
+    ("ChangeSets/KillFlag", "'key':<a/k>", OWNER, UNPROTECTED),
     ("ChangeSets/Timelines", "'writes':[{'key':<a/c>}]", ANY_USER, OK),
     ("ChangeSets/Discard", "'id':3", change_set(HIDDEN_3, None), OK),
     ("ChangeSets/Erase", "'id':3", ROOT, OK),

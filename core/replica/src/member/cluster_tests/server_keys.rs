@@ -55,6 +55,7 @@ async fn no_release_starts_while_a_member_of_a_lower_level_remains() {
         (FeatureLevel::Responses, FeatureLevel::Periods),
         (FeatureLevel::Periods, FeatureLevel::Amendments),
         (FeatureLevel::Amendments, FeatureLevel::Environments),
+        (FeatureLevel::FairHistory, FeatureLevel::Teams),
     ] {
         let member_id = add_older_member(member, older).await;
         let release = Command::Release(Publication {
@@ -64,6 +65,7 @@ async fn no_release_starts_while_a_member_of_a_lower_level_remains() {
             sets_period: level == FeatureLevel::Periods,
             amends: level == FeatureLevel::Amendments,
             manages_environments: level == FeatureLevel::Environments,
+            is_kill_switch: level == FeatureLevel::Teams,
             ..Publication::default()
         });
         let refused = member.propose(Caller::internal(), release.clone()).await;

@@ -259,7 +259,10 @@ impl<'a> Forecast<'a> {
                     current,
                     replay(&key, [&wanted, expected], current, false).value,
                 );
-                (merged.conflicts.is_empty() && !loses_edit(&key, change, expected))
+                let undoes_kill_switch = is_off(&key, current)
+                    && !is_off(&key, &merged.value)
+                    && self.is_killed_since(&key, set.id);
+                (merged.conflicts.is_empty() && !undoes_kill_switch && !loses_edit(&key, change, expected))
                     .then_some((base, merged.value))
             };
             for (other, theirs) in changes.iter().filter(|(other, _)| !other.awaits_end) {
@@ -278,6 +281,20 @@ impl<'a> Forecast<'a> {
             mine.conflict = merged(&expected, &current).is_none();
         }
         examined
+    }
+
+    /// Returns whether a kill switch has turned a flag off after the proposal `id`, and no later one has turned it on.
+    pub fn is_killed_since(&self, key: &[u8], id: i64) -> bool {
+        let published_after = |id: i64| {
+            let later = self.sets().take_while(move |it| it.id > id);
+            later.filter(move |it| it.state() == Published && key.starts_with(&it.prefix))
+        };
+        let turns_on = |it: &pb::Difference| it.key == key && !is_off(key, &it.proposed);
+        published_after(id)
+            .find(|it| it.is_kill_switch && it.prefix == key)
+            .is_some_and(|kill| {
+                !published_after(kill.id).any(|it| self.differences(it.id).iter().any(turns_on))
+            })
     }
 
     /// Returns what the end or the revert of a published change set makes of one of its keys.

@@ -10,7 +10,7 @@ pub(super) mod period;
 pub(super) mod proposal;
 pub(super) mod records;
 pub(super) mod revert;
-mod room;
+pub(super) mod room;
 mod seen;
 pub(super) mod steps;
 pub(super) mod timeline;

@@ -99,6 +99,25 @@ impl Draft {
         differences: Vec<pb::Difference>,
         intent: Intent,
     ) -> Result<Draft, Status> {
+        let author = match &caller.user {
+            _ if !state.auth().is_enabled() => Author::Anybody,
+            Some(name) if !auth::check(state, caller, |access| Ok(access.is_root()))? => Author::User(name),
+            None if caller.roles.is_some() => Author::Anybody,
+            _ => Author::Root,
+        };
+        Draft::by(author, checks, state, caller, description, differences, intent)
+    }
+
+    /// Like [`Draft::new`], within the limits of `author`.
+    pub fn by(
+        author: Author<'_>,
+        checks: &impl Checks,
+        state: &State,
+        caller: &Caller,
+        description: &str,
+        differences: Vec<pb::Difference>,
+        intent: Intent,
+    ) -> Result<Draft, Status> {
         let Some((first, last)) = differences.first().zip(differences.last()) else {
             return Err(invalid("nothing would change, so there is nothing to propose"));
         };
@@ -130,12 +149,6 @@ impl Draft {
         ))));
         }
         let cost_bytes = records::cost_bytes(&set, &entries);
-        let author = match &caller.user {
-            _ if !state.auth().is_enabled() => Author::Anybody,
-            Some(name) if !auth::check(state, caller, |access| Ok(access.is_root()))? => Author::User(name),
-            None if caller.roles.is_some() => Author::Anybody,
-            _ => Author::Root,
-        };
         let mut success = room::make(state, existing, cost_bytes, author)?;
         success.push(records::write(records::entries_key(id), Some(entries)));
         let txn = Txn {

@@ -21,6 +21,8 @@ pub enum Author<'a> {
     User(&'a str),
     /// It has no name.
     Anybody,
+    /// Its change set is never open, so those limits do not apply.
+    KillSwitch,
 }
 
 /// Checks the limits of the open change sets, and returns the deletions of those that were closed longest ago.
@@ -41,7 +43,9 @@ pub fn make(
     };
     let (mut open, mut closed): (Vec<_>, Vec<_>) =
         existing.iter().partition(|set| !records::is_finished(set));
-    if is_full(&open, if matches!(author, Author::Root) { 5 } else { 4 }) {
+    if !matches!(author, Author::KillSwitch)
+        && is_full(&open, if matches!(author, Author::Root) { 5 } else { 4 })
+    {
         return Err(Status::resource_exhausted(format!(
             "cfgstore: at most {MAX_SETS} change sets of together {} MiB can be open; publish or discard some first, or ask root, who sees all",
             MAX_OPEN_BYTES >> 20
@@ -57,7 +61,15 @@ pub fn make(
             )));
         }
     }
-    closed.sort_by_key(|set| Reverse(set.revision));
+    // The record of a kill switch is what keeps an earlier change set with a period from turning the flag on.
+    let is_needed = |set: &pb::ChangeSet| {
+        let waits = |it: &pb::ChangeSet| it.id < set.id && it.period.is_some() && !records::is_closed(it);
+        set.is_kill_switch
+            && existing
+                .iter()
+                .any(|it| waits(it) && set.prefix.starts_with(&it.prefix))
+    };
+    closed.sort_by_cached_key(|set| Reverse((is_needed(set), set.revision)));
     let mut bytes = 0;
     let fits = |set: &&&pb::ChangeSet| {
         bytes += cost(set);
@@ -118,6 +130,24 @@ mod tests {
                 tonic::Code::ResourceExhausted
             );
         }
+    }
+
+    #[test]
+    fn a_kill_switch_needs_no_room_and_outlasts_the_change_sets_that_it_stops() {
+        assert_eq!(deleted(1_250, Open, 1, Author::KillSwitch).unwrap(), []);
+        let set = |id| pb::ChangeSet {
+            id,
+            revision: id,
+            state: if id == 1 { Open } else { Published }.into(),
+            period: (id == 1).then(pb::Period::default),
+            is_kill_switch: id == 2,
+            ..pb::ChangeSet::default()
+        };
+        let sets = (1..=MAX_SETS as i64 + 2).map(set).collect();
+        assert_eq!(
+            make(&Store::new().state(), sets, 100, Author::Anybody).unwrap(),
+            records::keys(3).map(|key| records::write(key, None))
+        );
     }
 
     #[test]

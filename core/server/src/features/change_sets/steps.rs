@@ -22,7 +22,7 @@ use crate::{auth, errors};
 
 const MAX_COMMENT_BYTES: usize = 1_024;
 /// A comment of the history is one line of at most 1,024 bytes.
-const EXCERPT_CHARS: usize = 240;
+pub const EXCERPT_CHARS: usize = 240;
 const MAX_APPROVERS: usize = 32;
 
 pub fn step(kind: Kind, caller: &Caller, comment: &str) -> pb::ChangeSetStep {

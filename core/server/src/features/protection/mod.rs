@@ -6,7 +6,7 @@ use cfgstore_client::cause;
 use cfgstore_common::namespace::is_reserved;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_store::{
-    Auth, Caller, Command, DeleteRange, KeyRange, Protection, Publication, Put, ROOT, Txn, TxnOp,
+    Auth, Caller, Command, DeleteRange, KeyRange, Protection, Publication, Put, ROOT, State, Txn, TxnOp,
     prefix_range_end,
 };
 use tonic::{Code, Response, Status};
@@ -33,6 +33,7 @@ pub(super) fn to_wire(rule: &Protection) -> pb::ProtectionRule {
         role,
         requires_release,
         compares_responses,
+        kill_switch_role,
     } = rule.clone();
     pb::ProtectionRule {
         prefix,
@@ -40,6 +41,8 @@ pub(super) fn to_wire(rule: &Protection) -> pb::ProtectionRule {
         role,
         require_release: requires_release,
         compare_responses: compares_responses,
+        kill_switch_role: Some(kill_switch_role).filter(|role| !role.is_empty()),
+        ..pb::ProtectionRule::default()
     }
 }
 
@@ -71,6 +74,39 @@ fn check(rule: &Protection, auth: &Auth) -> Result<(), Status> {
     }
 }
 
+/// A request without the role keeps it. An older client would otherwise remove the kill switch, and nobody would notice
+/// before an incident.
+fn role_of_kill_switch(state: &State, prefix: &[u8], asked: Option<String>) -> Result<String, Status> {
+    let stored = state.protections_of(prefix).find(|rule| rule.prefix == prefix);
+    match asked {
+        None => Ok(stored
+            .map(|rule| rule.kill_switch_role.clone())
+            .unwrap_or_default()),
+        Some(role) if role.is_empty() || role == ROOT || state.auth().role(&role).is_some() => Ok(role),
+        Some(_) => Err(Status::invalid_argument(
+            "cfgstore: the role of the kill switch does not exist; add it first",
+        )),
+    }
+}
+
+/// Says why the role of the nearest kill switch cannot use it below `prefix`.
+fn kill_switch_warning(state: &State, prefix: &[u8]) -> Option<String> {
+    let role = &state
+        .protections_of(prefix)
+        .find(|rule| !rule.kill_switch_role.is_empty())?
+        .kill_switch_role;
+    if role != ROOT && state.auth().role(role).is_none() {
+        return Some(format!("The role {role:?} of the kill switch no longer exists."));
+    }
+    let other = state
+        .protections_of(prefix)
+        .find(|rule| rule.needs_more_than_change_set() && rule.kill_switch_role != *role)?;
+    let [prefix, other] = [prefix, &other.prefix[..]].map(|it| auth::keys_text(KeyRange::Single(it)));
+    Some(format!(
+        "The role {role:?} is not enough to turn flags off below {prefix}, because the rule of {other} does not name it."
+    ))
+}
+
 /// The gRPC methods.
 impl ProtectionService {
     pub async fn set(&self, request: Request<pb::SetProtectionRequest>) -> Reply<pb::SetProtectionResponse> {
@@ -80,17 +116,24 @@ impl ProtectionService {
             role,
             require_release,
             compare_responses,
+            kill_switch_role,
+            ..
         } = request.get_ref().rule.clone().unwrap_or_default();
         let shown = auth::keys_text(KeyRange::Single(&prefix));
-        request.describe(|_| format!("prefix {shown}, {approvals} approvals"));
+        request.describe(|_| match &kill_switch_role {
+            None => format!("prefix {shown}, {approvals} approvals"),
+            Some(role) => format!("prefix {shown}, {approvals} approvals, kill switch {role:?}"),
+        });
+        let state = self.0.read_as_root(&request.caller()).await?;
+        let kill_switch_role = role_of_kill_switch(&state, &prefix, kill_switch_role)?;
         let rule = Protection {
             prefix,
             approvals,
             role,
             requires_release: require_release || compare_responses,
             compares_responses: compare_responses,
+            kill_switch_role,
         };
-        let state = self.0.read_as_root(&request.caller()).await?;
         check(&rule, state.auth())?;
         // An existing rule guards the keys that could override a field, and may be tightened.
         if state.protections().iter().all(|old| old.prefix != rule.prefix) {
@@ -112,6 +155,9 @@ impl ProtectionService {
             self.0
                 .check_quota(PUT_COST_BYTES + put.key.len() + put.value.len())
                 .await?;
+            if !rule.kill_switch_role.is_empty() {
+                self.0.propose(request.caller(), Command::EnableTeams).await?;
+            }
             self.write(request.caller(), TxnOp::Put(put), Some(&rule)).await?;
         }
         Ok(Response::new(pb::SetProtectionResponse {}))
@@ -152,11 +198,16 @@ impl ProtectionService {
                     .protections()
                     .iter()
                     .filter(is_visible)
-                    .map(to_wire)
+                    .map(|rule| pb::ProtectionRule {
+                        may_kill_flags: state.may_kill_flags(access, &rule.prefix),
+                        kill_switch_warning: kill_switch_warning(&state, &rule.prefix).unwrap_or_default(),
+                        ..to_wire(rule)
+                    })
                     .collect();
                 Ok(Response::new(pb::ListProtectionResponse {
                     rules,
                     can_compare_responses: true,
+                    has_kill_switches: true,
                 }))
             })
         };

@@ -64,6 +64,7 @@ struct Shop {
 impl Shop {
     fn new(seed: u64) -> Shop {
         let rule = Protection {
+            kill_switch_role: String::new(),
             prefix: "/shop/".into(),
             approvals: 1,
             role: "root".into(),

@@ -7,9 +7,12 @@ interface RoleSelectProps {
   value: string;
   onChange: (role: string) => void;
   except?: string[];
+  hint?: string;
+  /** The text for no role. */
+  none?: string;
 }
 
-export function RoleSelect({ except = [], ...select }: RoleSelectProps) {
+export function RoleSelect({ except = [], none = "Choose a role", ...select }: RoleSelectProps) {
   const { data, error } = useLoad((signal) => call("auth/role/list", {}, { signal }), [], { live: false });
   // The role root exists even if nobody has added it.
   const roles = [...new Set([...(data?.roles ?? []), "root", select.value])].filter(
@@ -17,7 +20,7 @@ export function RoleSelect({ except = [], ...select }: RoleSelectProps) {
   );
   return (
     <>
-      <Select options={["", ...roles].map((role) => [role, role || "Choose a role"])} {...select} />
+      <Select options={["", ...roles].map((role) => [role, role || none])} {...select} />
       <ErrorNotice error={error} />
     </>
   );

@@ -43,6 +43,7 @@ export function StateBadge({ set }: { set: ChangeSet }) {
   if (set.awaits_end) return last === "MISSED" ? <Badge tone="bad">End delayed</Badge> : <Badge tone="good">Active</Badge>;
   if (last === "ENDED") return <Badge>Ended</Badge>;
   if (last === "CONFLICT") return <Badge tone="warn">Ended with a conflict</Badge>;
+  if (set.is_kill_switch) return <Badge tone="warn">Kill switch</Badge>;
   if (last === "EMERGENCY") return <Badge tone="warn">Published in an emergency</Badge>;
   if (set.state === "PUBLISHED") return <Badge tone="good">Published</Badge>;
   if (set.state === "REJECTED") return <Badge tone="bad">Rejected</Badge>;

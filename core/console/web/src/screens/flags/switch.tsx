@@ -9,18 +9,20 @@ import { type DraftEntry, propose } from "../../state/draft";
 import { useAction } from "../../state/load";
 import { href, navigate } from "../../state/router";
 import { mayWrite } from "../../state/session";
-import { Badge, CommentField, Dialog, Diff, ErrorNotice, toast } from "../../ui";
+import { Badge, Button, CommentField, Dialog, Diff, ErrorNotice, Switch, toast } from "../../ui";
 import { loadRules, write } from "../key/subject";
 import { WarningList } from "../key/warnings";
+import { kill, mayKill, useKillSwitch } from "./kill-switch";
 
 const CHECK_PATIENCE_MS = 3000;
+const KILLS = "Turns the flag off at once. Turning it on again needs a proposal.";
 
 export type StoredFlag = Answer & { stored: KeyValue };
 
 export const audienceOf = ({ enabled, audience }: Answer): string =>
   audience ? visible(enabled ? audience : `(when on, ${audience})`) : "";
 
-/** Turns a flag on or off with one action. It asks first if the key is protected, or there is a warning. */
+/** Turns a flag on or off with one action. It asks first if that takes a proposal, or there is a warning. */
 export function FlagSwitch({ name, flag }: { name: string; flag: StoredFlag }) {
   // The user's own write shows at once, so that a second click has it as its base.
   const [written, setWritten] = useState(flag);
@@ -28,8 +30,13 @@ export function FlagSwitch({ name, flag }: { name: string; flag: StoredFlag }) {
   const { stored, definition, enabled, problem } = shown;
   const { key } = stored;
   const [question, setQuestion] = useState<Question>();
+  const killSwitch = useKillSwitch(key);
+  const kills = enabled && killSwitch;
+  const killCanary = useAction(() => kill(key, name));
 
   const toggle = useAction(async () => {
+    // Whoever was offered the kill switch gets the server's reason if it has gone since.
+    if (kills || (enabled && (await mayKill(key)))) return kill(key, name);
     const [next, { rules, secret }] = await Promise.all([
       ask({ name, definition, enabled: !enabled }),
       loadRules(key, AbortSignal.timeout(30_000)),
@@ -56,23 +63,30 @@ export function FlagSwitch({ name, flag }: { name: string; flag: StoredFlag }) {
   return (
     <>
       {definition ? (
-        <button
-          type="button"
-          role="switch"
-          class="switch"
-          aria-checked={!!enabled}
+        <Switch
+          checked={!!enabled}
           aria-label={showKey(key)}
-          disabled={!mayWrite(key)}
-          title={mayWrite(key) ? undefined : "You may not change this flag."}
-          onClick={toggle.run}
-        >
-          <span aria-hidden="true">{enabled ? "On" : "Off"}</span>
-        </button>
+          disabled={!kills && !mayWrite(key)}
+          title={kills ? KILLS : mayWrite(key) ? undefined : "You may not change this flag."}
+          onChange={toggle.run}
+        />
       ) : (
         <Badge tone="bad">Invalid</Badge>
       )}{" "}
       {[audienceOf(shown), visible(problem ?? "")].filter(Boolean).join("; ")}
-      <ErrorNotice error={toggle.error} />
+      {kills && (
+        <p>
+          <small>Kill switch: turns off without a review</small>
+        </p>
+      )}
+      {!enabled && killSwitch?.isInRelease && (
+        <p>
+          <Button small kind="danger" label={`Turn off in the canary: ${showKey(key)}`} onClick={killCanary.run}>
+            Turn off in the canary
+          </Button>
+        </p>
+      )}
+      <ErrorNotice error={toggle.error ?? killCanary.error} />
       {question && <Confirmation {...question} name={name} onClose={() => setQuestion(undefined)} />}
     </>
   );

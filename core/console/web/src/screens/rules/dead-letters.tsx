@@ -16,7 +16,7 @@ export function DeadLetters({ name }: { name: string }) {
   );
   const resend = useAction(async (ids: bigint[]) => {
     const { delivered } = await call("notifications/retrydeadletters", { name, ids });
-    const result = `Delivered ${delivered} of ${count(ids.length, "dead letter")}.`;
+    const result = `Delivered ${delivered} of ${count(ids.length, "undelivered message")}.`;
     if (delivered < ids.length)
       throw new Error(`${result} Check the target, and that the history still has the changes.`);
     toast(result);
@@ -29,7 +29,7 @@ export function DeadLetters({ name }: { name: string }) {
       <Confirm
         verb={`Discard${suffix}`}
         object={object}
-        done={`Discarded ${count(ids.length, "dead letter")}.`}
+        done={`Discarded ${count(ids.length, "undelivered message")}.`}
         onConfirm={() => call("notifications/retrydeadletters", { name, ids, only_forget: true })}
       >
         The target will never be notified of these changes.
@@ -55,20 +55,20 @@ export function DeadLetters({ name }: { name: string }) {
       <a class="button small" href={href("rules", { tab: "notifications" })}>
         All rules
       </a>
-      {all.length > 1 && controls(all, "dead letters", " all")}
+      {all.length > 1 && controls(all, "undelivered messages", " all")}
     </>
   );
   return (
-    <Card flush title={`Dead letters of ${name}`} actions={actions}>
+    <Card flush title={`Undelivered messages of ${name}`} actions={actions}>
       <ErrorNotice error={resend.error} />
       <Loaded load={load}>
         {(letters) =>
           letters.length ? (
             <Paged items={letters}>
-              {(rows) => <Table label="Dead letters" columns={columns} rows={rows} rowKey={({ id }) => id} />}
+              {(rows) => <Table label="Undelivered messages" columns={columns} rows={rows} rowKey={({ id }) => id} />}
             </Paged>
           ) : (
-            <Empty icon="check" title="No dead letters">
+            <Empty icon="check" title="No undelivered messages">
               A message appears here when all attempts to deliver it have failed.
             </Empty>
           )

@@ -22,7 +22,7 @@ export default function Rules() {
     <>
       <PageHeader title="Rules">
         {root
-          ? "The store applies these rules to every client."
+          ? "Which values are valid, who approves changes, how long history is kept, and who is notified."
           : "These rules cover your keys. Only administrators (the root role) can change them."}
       </PageHeader>
       <Tabs

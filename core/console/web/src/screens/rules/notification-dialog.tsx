@@ -101,7 +101,7 @@ export function NotificationDialog({ form }: { form: OpenForm<NotificationForm> 
           />
         ))}
         <small>
-          Choose at least one. Emergency publications and changes to the protection of these keys are always reported.
+          Choose at least one. Emergencies, kill switches and changes of protection are always reported.
         </small>
       </fieldset>
       {target !== "dogstatsd" && (

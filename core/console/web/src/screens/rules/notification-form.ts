@@ -3,8 +3,8 @@ import { NEW_SCOPE, rangeOf, scopeOf } from "../access/scope";
 
 /** The index is the number of the kind. */
 export const KINDS = [
-  "put",
-  "delete",
+  "changed",
+  "deleted",
   "proposed",
   "approved",
   "rejected",

@@ -37,17 +37,17 @@ function Target({ rule: { webhook, slack, email } }: { rule: Rule }) {
   );
 }
 
-function Delivery({ rule: { name, last_error, dead_letters, done_through_revision } }: { rule: Rule }) {
+function Delivery({ rule: { name, last_error, dead_letters } }: { rule: Rule }) {
   return (
     <>
-      <p>Up to revision {String(done_through_revision)}</p>
+      {!last_error && !dead_letters && <Badge tone="good">No failures</Badge>}
       {last_error && (
         <p>
           <Badge tone="bad">Failed</Badge> <small>{last_error}</small>
         </p>
       )}
       {dead_letters > 0 && (
-        <a href={href("rules", { tab: "notifications", letters: name })}>{count(dead_letters, "dead letter")}</a>
+        <a href={href("rules", { tab: "notifications", letters: name })}>{count(dead_letters, "undelivered message")}</a>
       )}
     </>
   );
@@ -68,8 +68,8 @@ const COLUMNS: Column<Rule>[] = [
       </>
     ),
   },
-  { title: "Target", cell: (rule) => <Target rule={rule} /> },
-  { title: "Progress", cell: (rule) => <Delivery rule={rule} /> },
+  { title: "Sent to", cell: (rule) => <Target rule={rule} /> },
+  { title: "Delivery", cell: (rule) => <Delivery rule={rule} /> },
 ];
 
 async function readRules(signal: AbortSignal): Promise<Rule[]> {

@@ -5,7 +5,7 @@ import { type OpenForm, storedForm } from "../../state/form";
 import { useLoad } from "../../state/load";
 import { prefixHref } from "../../state/router";
 import { identity } from "../../state/session";
-import { Checkbox, type Column, Confirm, Dialog, Select, TextField, toast } from "../../ui";
+import { Badge, Checkbox, type Column, Confirm, Dialog, Select, TextField, toast } from "../../ui";
 import { RoleSelect } from "../access/role-select";
 import { checkCanCompare } from "../keys/protection";
 import { POLLED, RuleList, refuseOverwrite } from "./rule-list";
@@ -18,6 +18,7 @@ interface Values {
   role: string;
   requireRelease: boolean;
   compareResponses: boolean;
+  killSwitch?: string;
 }
 
 const NEW_RULE = { isNew: true, prefix: "", role: "", requireRelease: false, compareResponses: false };
@@ -26,7 +27,7 @@ const demand = (approvals: number) => (approvals ? count(approvals, "approval") 
 
 const COLUMNS: Column<ProtectionRule>[] = [
   {
-    title: "Prefix",
+    title: "Keys below",
     cell: ({ prefix }) => (
       <a class="mono" href={prefixHref(prefix)}>
         {showKey(prefix)}
@@ -34,11 +35,24 @@ const COLUMNS: Column<ProtectionRule>[] = [
     ),
   },
   {
-    title: "Requires",
+    title: "A change needs",
     cell: ({ approvals, require_release, compare_responses }) =>
       demand(approvals) + (require_release ? ", and a canary release" : "") + (compare_responses ? " that compares responses" : ""),
   },
   { title: "Approved by", cell: ({ role }) => role },
+  {
+    title: "Kill switch",
+    cell: ({ kill_switch_role: role, kill_switch_warning: warning }) => (
+      <>
+        {role ? <p>{role} may turn flags off</p> : <p class="muted">Not set</p>}
+        {warning && (
+          <p>
+            <Badge tone="warn">Check</Badge> <small>{warning}</small>
+          </p>
+        )}
+      </>
+    ),
+  },
 ];
 
 export function Protection() {
@@ -63,6 +77,7 @@ export function Protection() {
             role: rule.role,
             requireRelease: rule.require_release,
             compareResponses: rule.compare_responses,
+            killSwitch: rule.kill_switch_role,
           })
         }
         removal={({ prefix }) => (
@@ -76,8 +91,8 @@ export function Protection() {
           </Confirm>
         )}
       >
-        Keys below a protected prefix change only through a change set with the required approvals. This also applies
-        to root.
+        Protect production, so that every change is proposed and approved first. This also applies to administrators.
+        A kill switch lets one role turn flags off at once.
       </RuleList>
       {root && form && load.data && <ProtectionDialog form={form} />}
     </>
@@ -85,21 +100,21 @@ export function Protection() {
 }
 
 function ProtectionDialog({ form }: { form: OpenForm<Values> }) {
-  const { isNew, role, requireRelease } = form.values;
+  const { isNew, role, requireRelease, killSwitch = "" } = form.values;
   const [prefix, approvals] = [parseKey(form.values.prefix), Number(form.values.approvals)];
   const { auth_enabled } = identity.value;
   const choices = [0, 1, 2, 3, 4, 5].filter((each) => auth_enabled || each === 0 || each === approvals);
   async function save() {
-    const { rules } = await call("protection/list", {});
+    const { rules, has_kill_switches } = await call("protection/list", {});
+    if (killSwitch && !has_kill_switches) throw new Error("A member is too old for a kill switch. Upgrade all members.");
     refuseOverwrite(
       form.values.original,
       rules.find((rule) => rule.prefix === prefix),
     );
     const compare_responses = requireRelease && form.values.compareResponses;
     if (compare_responses) await checkCanCompare();
-    await call("protection/set", {
-      rule: { prefix, approvals, role: approvals ? role : "", require_release: requireRelease, compare_responses },
-    });
+    const rule = { prefix, approvals, role: approvals ? role : "", require_release: requireRelease, compare_responses };
+    await call("protection/set", { rule: { ...rule, kill_switch_role: killSwitch } });
     toast("The prefix is protected.");
   }
   return (
@@ -114,7 +129,7 @@ function ProtectionDialog({ form }: { form: OpenForm<Values> }) {
         mono
         required
         label="Prefix"
-        hint="Programs that write these keys directly will be refused."
+        hint="Such as /shop/prod/. Programs that write these keys directly will be refused."
         disabled={!isNew}
         {...form.field("prefix")}
       />
@@ -141,6 +156,13 @@ function ProtectionDialog({ form }: { form: OpenForm<Values> }) {
           onChange={form.field("compareResponses").onChange}
         />
       )}
+      <RoleSelect
+        label="Kill switch"
+        none="Nobody"
+        hint="This role may turn flags off without a review, and nothing more. Each use is recorded and announced."
+        {...form.field("killSwitch")}
+        value={killSwitch}
+      />
     </Dialog>
   );
 }

@@ -11,7 +11,7 @@ import { POLLED, RuleList } from "./rule-list";
 const nameOf = ({ prefix }: Retention) => showKey(prefix) || "all other keys";
 
 const COLUMNS: Column<Retention>[] = [
-  { title: "Prefix", cell: ({ prefix }) => (prefix ? <code>{showKey(prefix)}</code> : "All other keys") },
+  { title: "Keys below", cell: ({ prefix }) => (prefix ? <code>{showKey(prefix)}</code> : "All other keys") },
   {
     title: "Keeps",
     cell: (rule) => (rule.count ? `${count(rule.count, "change")} of each key` : <Badge tone="warn">No history</Badge>),

@@ -1,9 +1,8 @@
 import { useState } from "preact/hooks";
 import { call, type Schema } from "../../api";
 import { listSchemas } from "../../api/schemas";
-import { toText } from "../../lib/bytes";
-import { formatSize } from "../../lib/format";
-import { pretty } from "../../lib/values";
+import { type Bytes, toText } from "../../lib/bytes";
+import { pretty, visible } from "../../lib/values";
 import { storedForm } from "../../state/form";
 import { useLoad } from "../../state/load";
 import { href, route } from "../../state/router";
@@ -14,15 +13,25 @@ import { SchemaDialog, type SchemaForm, Warnings } from "./schema-dialog";
 
 const TEMPLATE = pretty('{"type":"object","required":[],"properties":{}}');
 
+function describe(schema: Bytes): string {
+  try {
+    const { title } = JSON.parse(toText(schema) ?? "");
+    if (title && typeof title === "string") return `Values that match “${visible(title.slice(0, 80))}”`;
+  } catch {
+    // The link still leads to its text.
+  }
+  return "Values that match a schema";
+}
+
 const COLUMNS: Column<Schema>[] = [
-  { title: "Pattern", cell: ({ pattern }) => <code>{pattern}</code> },
+  { title: "Applies to", cell: ({ pattern }) => <code>{pattern}</code> },
   {
     title: "Requires",
     cell: ({ pattern, schema, sealed }) =>
       sealed ? (
         "Encrypted secrets"
       ) : (
-        <a href={href("rules", { tab: "schemas", pattern })}>JSON Schema, {formatSize(schema.length)}</a>
+        <a href={href("rules", { tab: "schemas", pattern })}>{describe(schema)}</a>
       ),
   },
 ];
@@ -73,7 +82,7 @@ export function Schemas() {
           </Confirm>
         )}
       >
-        The store validates each write against every schema that matches its key, and rejects invalid values.
+        A schema says which values are valid, and gives forms their labels. Nobody can save a value that breaks it.
       </RuleList>
       {identity.value.root && form && load.data && <SchemaDialog form={form} onBound={setWarnings} />}
     </>

@@ -13,6 +13,7 @@ use crate::properties::{config, generate};
 
 pub fn protect(prefix: &str, approvals: u32) -> Command {
     let rule = Protection {
+        kill_switch_role: String::new(),
         requires_release: false,
         compares_responses: false,
         prefix: bytes(prefix),
@@ -191,6 +192,57 @@ fn approvals_count_with_the_roles_and_rules_at_the_time_of_applying() {
     assert!(zk.has_key("/p/a"));
     zk.admin(emergency);
     assert!(!zk.has_key("/p/a"));
+}
+
+#[test]
+fn a_kill_switch_needs_its_role_at_the_time_of_applying() {
+    let mut zk = Fixture::new();
+    let permission = Permission {
+        kind: PermissionKind::Read,
+        key: "/".into(),
+        range_end: "0".into(),
+    };
+    zk.admin(Command::Auth(AuthCommand::RoleAdd {
+        role: "oncall".into(),
+    }));
+    zk.admin(Command::Auth(AuthCommand::RoleGrantPermission {
+        role: "oncall".into(),
+        permission,
+    }));
+    for user in ["root", "oncall"] {
+        zk.admin(Command::Auth(AuthCommand::UserAdd {
+            name: user.into(),
+            password_hash: None,
+        }));
+        zk.admin(Command::Auth(AuthCommand::UserGrantRole {
+            name: user.into(),
+            role: user.into(),
+        }));
+    }
+    let rule = "approvals=1 release kill-switch=oncall role=leads";
+    zk.admin(server_txn([Command::Put(Put::new(
+        Protection::key(b"/p/"),
+        rule.into(),
+    ))]));
+    zk.admin(Command::Auth(AuthCommand::Enable));
+    zk.caller = Caller {
+        user: Some("oncall".into()),
+        ..Caller::default()
+    };
+    let kill = |key| {
+        let Command::Publish(publication) = publish(put(key, 0), &[], true) else {
+            unreachable!()
+        };
+        Command::Release(Publication {
+            is_kill_switch: true,
+            ..publication
+        })
+    };
+    zk.apply(kill("/p/flags/a")).unwrap();
+    zk.admin(protect("/p/", 1));
+    for key in ["/p/flags/a", "/q/flags/a", "/_cfgstore/protect//p/"] {
+        assert_eq!(zk.apply(kill(key)), Err(AuthError::PermissionDenied.into()));
+    }
 }
 
 #[test]

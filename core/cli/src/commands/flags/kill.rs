@@ -1,0 +1,48 @@
+//! `cfgctl flag kill`.
+
+use std::process::ExitCode;
+
+use cfgstore_client::Client;
+use cfgstore_common::printable;
+use serde_json::json;
+
+use super::{edit, name_of, nearest_rule};
+use crate::arguments::FlagEdit;
+use crate::failure::Failure;
+use crate::output::Output;
+
+pub async fn run(
+    client: &Client,
+    key: String,
+    comment: String,
+    output: &mut Output,
+) -> Result<ExitCode, Failure> {
+    let name = name_of(&key)?;
+    // In an incident, nobody should have to know whether the flag is protected.
+    if nearest_rule(client, &key).await?.is_none() {
+        let mut disable = FlagEdit {
+            key,
+            off: true,
+            is_switch: true,
+            ..FlagEdit::default()
+        };
+        disable.intent.comment = comment;
+        return edit::run(client, disable, false, output).await;
+    }
+    let killed = client.kill_flag(key.as_bytes(), &comment).await?;
+    let (revision, shown) = (killed.header.unwrap_or_default().revision, printable(name));
+    let mut lines = vec![match killed.change_set {
+        0 => format!("{shown} is already off"),
+        id => format!("revision {revision}: {shown} is off (change set {id})"),
+    }];
+    lines.extend(killed.effects.iter().map(|it| printable(it).into_owned()));
+    let json = json!({
+        "revision": revision,
+        "name": name,
+        "state": "off",
+        "change_set": Some(killed.change_set).filter(|id| *id != 0),
+        "effects": killed.effects,
+    });
+    output.print(lines.join("\n"), json)?;
+    Ok(ExitCode::SUCCESS)
+}

@@ -1,0 +1,36 @@
+import assert from "node:assert/strict";
+import { answer, button, field, gone, row, sees } from "./controls";
+import { base64, test, until } from "./harness";
+
+test("a reader with the role turns a flag off, and not on", { only: "cluster" }, async (task) => {
+  const { world, prefix, open, inspect, defer } = task;
+  const [checkout, search] = [`${prefix}flags/checkout`, `${prefix}flags/search`];
+  await world.cfgctl("flag", "init", checkout, "--on");
+  await world.cfgctl("flag", "init", search);
+  await world.cfgctl("protect", "set", prefix, "--approvals=0", "--require-release");
+  defer(() => world.call("protection/remove", { prefix: base64(prefix) }));
+  const { change_set } = JSON.parse(await world.cfgctl("--json", "flag", "enable", search, "--propose", "--comment=Try"));
+  await world.call("releases/start", { id: change_set, plan: { manual: true } });
+
+  const rules = await open("/rules?tab=protection");
+  await button(rules, `Edit ${prefix}`).click();
+  await field(rules, "Kill switch").selectOption("viewers");
+  await inspect(rules, "kill-switch-dialog");
+  await answer(rules);
+  await sees(row(rules, prefix), "viewers may turn flags off");
+  await inspect(rules, "kill-switch-rule");
+
+  const page = await open(`/flags?prefix=${prefix}`, { user: "viewer" });
+  await sees(page, "turns off without a review");
+  await inspect(page, "kill-switch");
+  const control = page.getByRole("switch", { name: checkout, exact: true });
+  await control.press("Space");
+  await sees(page, "checkout is off.");
+  assert.match((await world.get(checkout)) ?? "", /DISABLED/);
+  await until(() => control.isDisabled());
+
+  const canary = button(page, `Turn off in the canary: ${search}`);
+  await canary.click();
+  await sees(page, `Release ${change_set} is rolled back.`);
+  await gone(canary);
+});
