@@ -80,7 +80,7 @@ test("a user with a few ranges sees only those, on every screen", { only: "clust
   await page.reload();
   await lists(page, ["Across", ...comments.slice(0, 24)]);
   const newest = field(page, "Revisions").getByRole("listitem").first();
-  assert.deepEqual(await newest.getByRole("link").allInnerTexts(), ["Across", `${prefix}a/x`, `${prefix}c`]);
+  assert.deepEqual(await newest.locator(".feed-field small").allInnerTexts(), [`${prefix}a/x · Setting`, `${prefix}c · Setting`]);
   await link(page, "Older").click();
   await lists(page, comments.slice(24));
   await fill(page, { Author: "lead" });

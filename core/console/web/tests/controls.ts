@@ -16,7 +16,7 @@ export const editor = (page: Page) => page.getByRole("textbox", { name: "Value",
 export const card = (page: Page, name: string) => page.locator("section", { has: page.getByRole("heading", { name }) });
 export const table = (page: Page, name: string) => page.getByRole("table", { name });
 export const row = (area: Area, hasText: string) => area.locator("tbody tr").filter({ hasText });
-export const actions = (page: Page) => page.locator(".page-header").getByRole("button").allInnerTexts();
+export const actions = (page: Page) => page.locator(".page-header, .decisions").getByRole("button").allInnerTexts();
 export const storage = (page: Page) => page.evaluate(() => JSON.stringify([sessionStorage, localStorage]));
 
 export const sees = (area: Area, text: string | RegExp) =>

@@ -1,28 +1,35 @@
-import { useState } from "preact/hooks";
+import { Fragment } from "preact";
+import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { person } from "../lib/format";
+import { readableBelow, PREFIX as SERVICES } from "../screens/services/instances";
 import { draft } from "../state/draft";
 import { hasUnsavedWork } from "../state/edits";
 import { connection } from "../state/live";
 import { href, route } from "../state/router";
-import { identity, signedOn } from "../state/session";
+import { identity, mayReadKeys, signedOn } from "../state/session";
 import { restart } from "../state/stored";
 import { switchTheme, theme } from "../state/theme";
 import { Badge, Button, Dialog, Icon, type IconName } from "../ui";
 
-const LINKS: [screen: string, label: string, icon: IconName][] = [
-  ["overview", "Overview", "overview"],
-  ["keys", "Keys", "folder"],
-  ["flags", "Flags", "flag"],
-  ["compare", "Compare", "compare"],
-  ["changes", "Change sets", "changes"],
-  ["activity", "Activity", "activity"],
-  ["services", "Services", "services"],
-  ["cluster", "Cluster", "cluster"],
-  ["rules", "Rules", "rules"],
-  ["access", "Access", "access"],
+const isRoot = () => identity.value.root;
+
+/** A screen that is not offered still opens by its address, and shows what the user may see of it. */
+const LINKS: [screen: string, label: string, icon: IconName, isOffered: () => boolean][] = [
+  ["overview", "Applications", "overview", () => true],
+  ["changes", "Change sets", "changes", mayReadKeys],
+  ["activity", "Activity", "activity", mayReadKeys],
+  ["keys", "Keys", "folder", mayReadKeys],
+  ["services", "Services", "services", () => readableBelow(SERVICES).length > 0],
+  ["cluster", "Cluster", "cluster", isRoot],
+  ["rules", "Rules", "rules", isRoot],
+  ["access", "Access", "access", isRoot],
 ];
 /** The screens that have no link of their own. */
 const PARENTS = new Map([
+  ["application", "overview"],
+  ["compare", "overview"],
+  ["flags", "overview"],
+  ["start", "overview"],
   ["key", "keys"],
   ["release", "changes"],
 ]);
@@ -33,6 +40,12 @@ export function Sidebar({ onSkip }: { onSkip: () => void }) {
   const drafted = draft.value.length;
   const section = PARENTS.get(screen) ?? (drafted && query.view === "draft" ? "draft" : screen);
   const current = (name: string) => (name === section ? "page" : undefined);
+  const menu = useRef<HTMLElement>(null);
+  // On a phone, the menu scrolls sideways. `scrollIntoView` would also move the keyboard's starting point.
+  useLayoutEffect(() => {
+    const link = menu.current?.querySelector<HTMLElement>("[aria-current]");
+    if (link) menu.current?.scrollTo(link.offsetLeft + (link.offsetWidth - innerWidth) / 2, 0);
+  }, [section]);
   return (
     <header class="sidebar">
       <button type="button" class="button skip" onClick={onSkip}>
@@ -45,19 +58,21 @@ export function Sidebar({ onSkip }: { onSkip: () => void }) {
           {CONNECTION[connection.value]}
         </span>
       </div>
-      <nav aria-label="Main">
-        {LINKS.map(([name, label, icon]) => (
-          <a key={name} href={href(name)} aria-current={current(name)}>
-            <Icon name={icon} />
-            {label}
-          </a>
+      <nav ref={menu} aria-label="Main">
+        {LINKS.filter(([, , , isOffered]) => isOffered()).map(([name, label, icon]) => (
+          <Fragment key={name}>
+            <a href={href(name)} aria-current={current(name)}>
+              <Icon name={icon} />
+              {label}
+            </a>
+            {name === "changes" && drafted > 0 && (
+              <a href={href("changes", { view: "draft" })} aria-current={current("draft")}>
+                <Icon name="edit" />
+                Draft <Badge tone="warn">{drafted}</Badge>
+              </a>
+            )}
+          </Fragment>
         ))}
-        {drafted > 0 && (
-          <a href={href("changes", { view: "draft" })} aria-current={current("draft")}>
-            <Icon name="edit" />
-            Draft <Badge tone="warn">{drafted}</Badge>
-          </a>
-        )}
       </nav>
       <Account />
     </header>
@@ -74,9 +89,9 @@ function Account() {
   return (
     <div class="account">
       <div class="grow">
-        <strong class="ellipsis" title={user}>
-          {own?.user === user ? own.name : user || "Anonymous"}
-        </strong>
+        <a class="ellipsis" href={href("access", { tab: "account" })} title={`Your account: ${user}`}>
+          <strong>{own?.user === user ? own.name : user || "Anonymous"}</strong>
+        </a>
         <small class="ellipsis">{auth_enabled ? rights : "No authentication"}</small>
       </div>
       <Button small kind="quiet" icon="theme" label={`Use the ${otherTheme} theme`} onClick={switchTheme} />

@@ -14,4 +14,5 @@ export * from "./states";
 export * from "./switch";
 export * from "./time";
 export * from "./toast";
+export * from "./transition";
 export * from "./value";

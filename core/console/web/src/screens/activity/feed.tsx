@@ -1,11 +1,16 @@
-import type { Change } from "../../api";
+import type { ComponentChildren } from "preact";
+import { useMemo, useRef } from "preact/hooks";
+import type { Change, ChangeSet } from "../../api";
+import { parseKey } from "../../lib/bytes";
 import { authorName, count } from "../../lib/format";
 import { href } from "../../state/router";
-import { KeyLink, Time } from "../../ui";
-import { EffectBadge } from "../changes/difference";
+import { Badge, Loaded, Time } from "../../ui";
+import { useNaming } from "../changes/key-title";
+import { titleOf } from "../changes/summary";
+import { releaseHref } from "../release/status";
+import { ChangeRows, KEYS_SHOWN, More, Reader, ReleaseRows, type Shared } from "./key-rows";
+import type { ReleaseEvent } from "./releases";
 import type { Revision } from "./revisions";
-
-const KEYS_SHOWN = 4;
 
 export function Origin({ change: { author, time_unix_ms }, exact }: { change: Change; exact?: boolean }) {
   return (
@@ -15,46 +20,106 @@ export function Origin({ change: { author, time_unix_ms }, exact }: { change: Ch
   );
 }
 
-export function ChangedKey({ change: { key, kind, version } }: { change: Change }) {
+interface Options {
+  prefix?: string;
+  exact?: boolean;
+  /** They name the people behind a publication. Its comment cannot, because anybody may write the same. */
+  sets?: ChangeSet[];
+}
+
+export function Feed({ revisions, events = [], ...options }: Options & { revisions: Revision[]; events?: ReleaseEvent[] }) {
+  const reader = useMemo(() => new Reader(), []);
+  const timeOf = (item: Revision | ReleaseEvent) => ("step" in item ? item.step : item.changes[0]).time_unix_ms;
+  const items = useRef<(Revision | ReleaseEvent)[]>([]);
+  const list = useRef<HTMLOListElement>(null);
+  // In a busy store, newer changes would push a row off the page together with its open dialog.
+  if (!list.current?.querySelector("dialog")) items.current = [...revisions, ...events].sort((a, b) => Number(timeOf(b) - timeOf(a)));
   return (
-    <>
-      <KeyLink name={key} /> <EffectBadge created={version === 1n} deleted={kind === "DELETE"} />
-    </>
+    <Loaded load={useNaming()}>
+      {(naming) => (
+        <ol ref={list} class="entries feed" aria-label="Revisions">
+          {items.current.map((item) =>
+            "step" in item ? (
+              <ReleaseEntry key={`${item.set.id} ${item.step.kind} ${timeOf(item)}`} event={item} {...{ reader, naming, ...options }} />
+            ) : (
+              <RevisionEntry key={String(item.changes[0].revision)} {...{ ...item, reader, naming, ...options }} />
+            ),
+          )}
+        </ol>
+      )}
+    </Loaded>
   );
 }
 
-export function Feed({ revisions, prefix, exact }: { revisions: Revision[]; prefix?: string; exact?: boolean }) {
+interface EntryProps {
+  origin: Pick<Change, "author" | "time_unix_ms">;
+  address: string;
+  exact?: boolean;
+  children: ComponentChildren;
+}
+
+function Entry({ origin: { author, time_unix_ms }, address, exact, children }: EntryProps) {
   return (
-    <ol class="entries" aria-label="Revisions">
-      {revisions.map(({ changes, cut }) => {
-        const { revision, comment } = changes[0];
-        return (
-          <li key={String(revision)} class="feed-entry">
-            <div class="entry-text">
-              <a class="entry-title" href={href("activity", { revision, prefix })}>
-                {comment || `Revision ${revision}`}
-              </a>
-              <small>
-                <Origin change={changes[0]} exact={exact} />
-                {comment && ` · revision ${revision}`}
-              </small>
-            </div>
-            <div class="entry-text">
-              {changes.slice(0, KEYS_SHOWN).map((change) => (
-                <div key={change.key}>
-                  <ChangedKey change={change} />
-                </div>
-              ))}
-              {changes.length > KEYS_SHOWN && (
-                <small>
-                  and {cut && "at least "}
-                  {count(changes.length - KEYS_SHOWN, "more key")}
-                </small>
-              )}
-            </div>
-          </li>
-        );
-      })}
-    </ol>
+    <li class="feed-entry">
+      <div class="feed-origin">
+        <strong title={author?.address}>{authorName(author)}</strong>
+        <a href={address}>
+          <Time unixMs={time_unix_ms} exact={exact} />
+        </a>
+      </div>
+      <div class="feed-rows">{children}</div>
+    </li>
+  );
+}
+
+function RevisionEntry({ changes, cut, prefix, exact, sets, ...shared }: Revision & Options & Shared) {
+  const { revision, comment } = changes[0];
+  const address = href("activity", { revision, prefix });
+  // A change set has the revision of its last step, which may also be its end.
+  const set = sets?.find((each) => each.revision === revision && /^(PUBLISHED|EMERGENCY)$/.test(each.steps.at(-1)?.kind ?? ""));
+  const emergency = set?.steps.find(({ kind }) => kind === "EMERGENCY");
+  const people = set?.steps.filter(({ kind, user }) => kind === "PROPOSED" || (kind === "APPROVED" && user));
+  return (
+    <Entry origin={changes[0]} address={address} exact={exact}>
+      {comment && (
+        <div class="feed-reason">
+          {emergency && <Badge tone="bad">{set?.is_kill_switch ? "Kill switch" : "Emergency"}</Badge>}
+          {set?.release && <Badge tone="good">Canary completed</Badge>}
+          <a class="entry-title" href={set ? href("changes", { id: set.id }) : address}>
+            {emergency?.comment || (set ? titleOf(set) : comment)}
+          </a>
+          {set && !set.is_kill_switch && <small>{people?.map(({ kind, author }) => `${kind.toLowerCase()} by ${authorName(author)}`).join(", ")}</small>}
+        </div>
+      )}
+      {changes.slice(0, KEYS_SHOWN).map((change) => (
+        <ChangeRows key={change.key} change={change} {...shared} />
+      ))}
+      {changes.length > KEYS_SHOWN && (
+        <More href={address}>
+          {cut && "at least "}
+          {count(changes.length - KEYS_SHOWN, "more key")}
+        </More>
+      )}
+    </Entry>
+  );
+}
+
+function ReleaseEntry({ event, prefix = "", exact, reader, naming }: Options & Shared & { event: ReleaseEvent }) {
+  const { set, step, audience } = event;
+  const isRollback = step.kind === "WITHDRAWN";
+  return (
+    <Entry origin={step} address={releaseHref(set.id)} exact={exact}>
+      <div class="feed-reason">
+        <Badge tone={isRollback ? "bad" : "info"}>Canary {isRollback ? "rolled back" : step.kind === "RELEASED" ? "started" : "advanced"}</Badge>
+        <a class="entry-title" href={releaseHref(set.id)}>
+          {titleOf(set)}
+        </a>
+        <small>
+          for {audience}
+          {isRollback && step.comment && `: ${step.comment}`}
+        </small>
+      </div>
+      <ReleaseRows event={event} prefix={parseKey(prefix)} reader={reader} naming={naming} />
+    </Entry>
   );
 }

@@ -1,6 +1,8 @@
 import { useLayoutEffect, useState } from "preact/hooks";
+import { EMPTY, parseKey, showKey } from "../../lib/bytes";
 import { href, navigate, route } from "../../state/router";
-import { Button, Form, TextField } from "../../ui";
+import { Button, Form, Select, TextField } from "../../ui";
+import { parentOf, prefixOf, titleOf, useDeclared } from "../applications/environments";
 
 const MINUTE_MS = 60_000;
 
@@ -29,8 +31,20 @@ export function Filters() {
     onChange: (value: string) => setTyped((others) => ({ ...others, [name]: value })),
   });
   const apply = () => navigate(href("activity", { ...values, from: toUtc(values.from), to: toUtc(values.to) }));
+  const [isUnfolded, setUnfolded] = useState(false);
+  const isFolded = !isUnfolded && !author && !from && !to;
+  const declared = useDeclared()?.map(prefixOf) ?? [];
+  const places = new Set([...declared, ...declared.map(parentOf).filter((each) => each !== "/"), parseKey(prefix), EMPTY].sort());
   return (
-    <Form class="toolbar activity-filters" onSubmit={apply}>
+    <Form class={`toolbar activity-filters ${isFolded ? "folded" : ""}`} onSubmit={apply}>
+      {declared.length > 0 && (
+        <Select
+          label="Application"
+          value={prefix}
+          options={[...places].map((each) => [showKey(each), each ? titleOf(each) : "All"])}
+          onChange={(prefix) => navigate(href("activity", { prefix, author, from, to }))}
+        />
+      )}
       <TextField mono label="Prefix" placeholder="All keys" {...field("prefix")} />
       <TextField label="Author" placeholder="Anybody" {...field("author")} />
       <TextField type="datetime-local" label="From" {...field("from")} />
@@ -45,6 +59,11 @@ export function Filters() {
           </a>
         )}
       </div>
+      {isFolded && (
+        <div class="unfold">
+          <Button onClick={() => setUnfolded(true)}>More filters</Button>
+        </div>
+      )}
     </Form>
   );
 }

@@ -1,14 +1,17 @@
 import { parseKey } from "../../lib/bytes";
+import { person } from "../../lib/format";
 import { href, parseInteger, route } from "../../state/router";
-import { Card, Empty, Loaded, PageHeader } from "../../ui";
+import { Card, Empty, Loaded, Notice, PageHeader } from "../../ui";
 import { Feed } from "./feed";
 import { Filters, timeBound } from "./filters";
 import { Pager } from "./pager";
+import { releaseEvents, useChangeSets } from "./releases";
 import { RevisionPage } from "./revision";
 import { useRevisions } from "./revisions";
 import "./activity.css";
 
 const PAGE_SIZE = 25;
+const MAX_EVENTS = 100;
 const { timeZone } = new Intl.DateTimeFormat().resolvedOptions();
 
 export default function Activity() {
@@ -31,16 +34,27 @@ function ListPage() {
     to_revision: end && end - 1n,
   };
   const load = useRevisions(parseKey(prefix), filter, PAGE_SIZE + 1);
+  const sets = useChangeSets(parseKey(prefix));
+  // A page has the steps between its first revision and that of the next page.
+  const timeOf = (at: number) => load.data?.[at]?.changes[0].time_unix_ms;
+  const first = timeOf(PAGE_SIZE) ?? (filter.from_time_unix_ms ?? 0n) - 1n;
+  const last = end ? (timeOf(0) ?? 0n) : (filter.to_time_unix_ms ?? Infinity);
+  const events = releaseEvents(sets.data ?? []).filter(({ step: { time_unix_ms, author: by } }) => {
+    const isAuthor = !author || [by?.user || by?.client, person(by?.user)?.user].includes(author);
+    return isAuthor && time_unix_ms > first && time_unix_ms <= last;
+  });
   return (
     <>
-      <PageHeader title="Activity">The audit log: who changed what, and when. Times are in your time zone, {timeZone}.</PageHeader>
+      <PageHeader title="Activity">Who changed what, and when ({timeZone} time).</PageHeader>
       <Filters />
-      <Loaded load={load}>
+      {!!sets.error && !load.error && <Notice tone="warn">Canary releases could not be read, and may be missing.</Notice>}
+      {events.length > MAX_EVENTS && <Notice>This page has only the newest {MAX_EVENTS} steps of releases. Set “Until” to see earlier ones.</Notice>}
+      <Loaded load={sets.data || sets.error ? load : {}}>
         {(revisions) => (
           <>
             <Card flush>
-              {revisions.length ? (
-                <Feed exact revisions={revisions.slice(0, PAGE_SIZE)} prefix={prefix} />
+              {revisions.length || events.length ? (
+                <Feed exact revisions={revisions.slice(0, PAGE_SIZE)} events={events.slice(0, MAX_EVENTS)} sets={sets.data} prefix={prefix} />
               ) : (
                 <Empty
                   icon="activity"

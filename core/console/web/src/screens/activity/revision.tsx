@@ -8,8 +8,12 @@ import { useLoad } from "../../state/load";
 import { href, keyHref } from "../../state/router";
 import { identity } from "../../state/session";
 import { Button, Card, Empty, FlagWords, Loaded, Notice, PageHeader, Value } from "../../ui";
+import { EffectBadge } from "../changes/difference";
+import { KeyTitle, useNaming } from "../changes/key-title";
 import { FieldChanges } from "../key/form/changes";
-import { ChangedKey, Origin } from "./feed";
+import { Origin } from "./feed";
+import { knowsPast, Undo } from "./key-rows";
+import { versionsOf } from "./undo";
 
 const FIRST_CHANGES = 25;
 
@@ -70,16 +74,24 @@ export function RevisionPage({ revision, prefix }: { revision: bigint; prefix: s
 }
 
 function ChangeCard({ change }: { change: Change }) {
-  const before = change.has_previous_value ? change.previous_value : undefined;
-  const after = change.kind === "DELETE" ? undefined : change.value;
-  const history = (
-    <a class="button small" href={keyHref(change.key, { tab: "history" })}>
-      History
-    </a>
+  const [before, after] = versionsOf(change);
+  const naming = useNaming().data;
+  const title = (
+    <KeyTitle name={change.key}>
+      <EffectBadge created={change.version === 1n} deleted={after === undefined} />
+    </KeyTitle>
+  );
+  const actions = (
+    <>
+      <a class="button small" href={keyHref(change.key, { tab: "history" })}>
+        History
+      </a>
+      {naming && knowsPast(change) && <Undo change={change} naming={naming} />}
+    </>
   );
   return (
-    <Card flush title={<ChangedKey change={change} />} actions={history}>
-      {change.has_previous_value || change.version === 1n ? (
+    <Card flush title={title} actions={actions}>
+      {knowsPast(change) ? (
         <FieldChanges name={change.key} before={before} after={after} />
       ) : (
         <>

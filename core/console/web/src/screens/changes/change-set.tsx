@@ -1,11 +1,11 @@
-import { type ChangeSet, call, type Difference } from "../../api";
+import { type ChangeSet, call } from "../../api";
 import { isSealed } from "../../lib/values";
 import { useLoad } from "../../state/load";
 import { href } from "../../state/router";
 import { Card, Diff, KeyLink, Loaded, Notice, Paged, PageHeader } from "../../ui";
 import { isReleased, ReleaseNotice } from "../release/status";
 import { Actions } from "./actions";
-import { DifferenceCard } from "./difference";
+import { Differences } from "./difference";
 import { Checks, Steps } from "./progress";
 import { Warnings } from "./scheduled";
 import { Byline, POLLED, StateBadge, timesText, titleOf } from "./summary";
@@ -23,7 +23,6 @@ export function ChangeSetPage({ id }: { id: bigint }) {
             <a href={href("changes")}>All change sets</a>
           </div>
         }
-        actions={set && <Actions set={set} />}
       >
         {set && (
           <>
@@ -38,10 +37,6 @@ export function ChangeSetPage({ id }: { id: bigint }) {
 }
 
 function Content({ set }: { set: ChangeSet }) {
-  const violationsOf = ({ key }: Difference) => set.violations?.violations.filter((each) => each.key === key) ?? [];
-  const blocks = (each: Difference) => each.conflict || violationsOf(each).length > 0;
-  const differences = [...set.differences.filter(blocks), ...set.differences.filter((each) => !blocks(each))];
-  const together = new Map(set.differences.map(({ key, proposed }) => [key, proposed]));
   const [description, title] = [set.description.trim(), titleOf(set)];
   const details = description.startsWith(title) ? description.slice(title.length).trim() : description;
   return (
@@ -66,11 +61,20 @@ function Content({ set }: { set: ChangeSet }) {
           <a href={href("activity", { revision: set.revision })}>revision {String(set.revision)}</a>.
         </Notice>
       )}
+      <Differences set={set} />
+      {set.timelines.length > 0 && (
+        <Card title="Values over time">
+          <Timelines timelines={set.timelines} proposal={set.state === "OPEN" ? set.differences : undefined} />
+        </Card>
+      )}
       {details && (
         <Card>
           <p class="written">{details}</p>
         </Card>
       )}
+      <section class="row end decisions" aria-label="Actions">
+        <Actions set={set} />
+      </section>
       <div class="columns">
         {set.state === "OPEN" && <Checks set={set} />}
         <Steps title="Steps" steps={set.steps} />
@@ -81,18 +85,6 @@ function Content({ set }: { set: ChangeSet }) {
           with the permission to reveal an environment’s secrets.
         </Notice>
       )}
-      {set.timelines.length > 0 && (
-        <Card title="Values over time">
-          <Timelines timelines={set.timelines} proposal={set.state === "OPEN" ? set.differences : undefined} />
-        </Card>
-      )}
-      <Paged items={differences}>
-        {(shown) =>
-          shown.map((each) => (
-            <DifferenceCard key={each.key} difference={each} violations={violationsOf(each)} together={together} state={set.state} />
-          ))
-        }
-      </Paged>
       {set.as_proposed.length > 0 && (
         <Card title="As proposed, before it was merged">
           <Paged items={set.as_proposed}>

@@ -1,13 +1,25 @@
 import type { ComponentChildren } from "preact";
 import type { ChangeSet, Difference, Violation } from "../../api";
 import type { Bytes } from "../../lib/bytes";
-import { Badge, Card, Diff, KeyLink, Notice } from "../../ui";
+import { Badge, Card, Notice, Paged } from "../../ui";
 import { FieldChanges } from "../key/form/changes";
 import { WriteWarnings } from "../key/warnings";
+import { KeyTitle } from "./key-title";
 
 export function EffectBadge({ created, deleted }: { created: boolean; deleted: boolean }) {
   if (deleted) return <Badge tone="bad">deleted</Badge>;
   return created ? <Badge tone="good">created</Badge> : <Badge tone="info">changed</Badge>;
+}
+
+/** Shows the keys of a change set, beginning with those that keep it from being published. */
+export function Differences({ set, isRevert }: { set: ChangeSet; isRevert?: boolean }) {
+  const violationsOf = ({ key }: Difference) => set.violations?.violations.filter((each) => each.key === key) ?? [];
+  const blocks = (each: Difference) => each.conflict || violationsOf(each).length > 0;
+  const sorted = [...set.differences.filter(blocks), ...set.differences.filter((each) => !blocks(each))];
+  const together = new Map(set.differences.map(({ key, proposed }) => [key, proposed]));
+  const shared = { together, isRevert, state: isRevert ? undefined : set.state };
+  const card = (each: Difference) => <DifferenceCard key={each.key} difference={each} violations={violationsOf(each)} {...shared} />;
+  return <Paged items={sorted}>{(shown) => shown.map(card)}</Paged>;
 }
 
 interface DifferenceProps {
@@ -24,14 +36,12 @@ interface DifferenceProps {
 export function DifferenceCard({ difference, violations, together, state, isRevert, actions }: DifferenceProps) {
   const { key, base, proposed, conflict } = difference;
   const title = (
-    <>
-      <KeyLink name={key} /> <EffectBadge created={base === undefined} deleted={proposed === undefined} />
-    </>
+    <KeyTitle name={key}>
+      <EffectBadge created={base === undefined} deleted={proposed === undefined} />
+    </KeyTitle>
   );
   const shown = conflict ? (
     <Conflict difference={difference} />
-  ) : proposed === undefined ? (
-    <Diff name={key} before={base} after={proposed} />
   ) : (
     <FieldChanges name={key} before={base} after={proposed} />
   );

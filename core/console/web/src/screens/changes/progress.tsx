@@ -105,7 +105,7 @@ export function Checks({ set }: { set: ChangeSet }) {
         {!!checked.error && <Item tone="warn" title="The values could not be checked" />}
         {warned.length > 0 && (
           <Item tone="warn" title={`${count(warned.length, "key has", "keys have")} a warning`}>
-            See {warned.slice(0, 10).map(showKey).join(", ")} below.
+            See {warned.slice(0, 10).map(showKey).join(", ")} above.
           </Item>
         )}
         {conflicts ? (

@@ -2,8 +2,8 @@ import { type ChangeSet, call } from "../../api";
 import type { OpenForm } from "../../state/form";
 import { useLoad } from "../../state/load";
 import { href, navigate } from "../../state/router";
-import { Checkbox, Dialog, Loaded, Notice, Paged, TextField, toast, unseals } from "../../ui";
-import { DifferenceCard } from "./difference";
+import { Checkbox, Dialog, Loaded, Notice, TextField, toast, unseals } from "../../ui";
+import { Differences } from "./difference";
 import { Warnings } from "./scheduled";
 import { Timelines } from "./timelines";
 
@@ -52,25 +52,12 @@ export function RevertDialog({ set: { id, awaits_end }, form }: RevertDialogProp
   );
 }
 
-function Preview({ revert: { warnings, differences, violations, timelines } }: { revert: ChangeSet }) {
-  const together = new Map(differences.map(({ key, proposed }) => [key, proposed]));
+function Preview({ revert }: { revert: ChangeSet }) {
   return (
     <>
-      <Warnings warnings={warnings} />
-      <Paged items={differences}>
-        {(shown) =>
-          shown.map((each) => (
-            <DifferenceCard
-              key={each.key}
-              difference={each}
-              violations={violations?.violations.filter(({ key }) => key === each.key)}
-              together={together}
-              isRevert
-            />
-          ))
-        }
-      </Paged>
-      <Timelines timelines={timelines} />
+      <Warnings warnings={revert.warnings} />
+      <Differences isRevert set={revert} />
+      <Timelines timelines={revert.timelines} />
     </>
   );
 }

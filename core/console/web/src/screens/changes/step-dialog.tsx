@@ -3,6 +3,7 @@ import { count } from "../../lib/format";
 import type { OpenForm } from "../../state/form";
 import { href, navigate } from "../../state/router";
 import { Dialog, Notice, showWithZone, TextField, toast } from "../../ui";
+import { Differences } from "./difference";
 import { Collisions } from "./scheduled";
 import { Timelines } from "./timelines";
 
@@ -83,7 +84,8 @@ const STEPS: Record<StepForm["step"], Step> = {
 };
 
 /** A repeated step does nothing, so the user can submit again after an outage. */
-export function StepDialog({ set: { id, keys, timelines, differences }, form }: { set: ChangeSet; form: OpenForm<StepForm> }) {
+export function StepDialog({ set, form }: { set: ChangeSet; form: OpenForm<StepForm> }) {
+  const { id, keys, timelines, differences } = set;
   const { step, comment, period, digest } = form.values;
   const { action, done, effect, danger, send } = STEPS[step];
   const emergency = step === "emergency";
@@ -94,6 +96,7 @@ export function StepDialog({ set: { id, keys, timelines, differences }, form }: 
   }
   return (
     <Dialog
+      wide={step === "approve"}
       title={`${action} change set ${id}${emergency ? " in an emergency" : ""}?`}
       action={action}
       danger={danger}
@@ -110,6 +113,7 @@ export function StepDialog({ set: { id, keys, timelines, differences }, form }: 
           {period.end_unix_ms ? `ends on ${showWithZone(period.end_unix_ms)}` : "has no end"}.
         </Notice>
       )}
+      {step === "approve" && <Differences set={set} />}
       {step === "approve" && timelines.length > 0 && (
         <>
           <Notice>You also approve these values over time.</Notice>

@@ -3,6 +3,7 @@ import { showKey } from "../../lib/bytes";
 import { authorName, count } from "../../lib/format";
 import { href } from "../../state/router";
 import { Badge, showWithZone, Time } from "../../ui";
+import { Place, useNaming } from "./key-title";
 
 /** Change sets have no watch. */
 export const POLLED = { live: false, pollMs: 2000 } as const;
@@ -61,6 +62,7 @@ export function StateBadge({ set }: { set: ChangeSet }) {
 
 export function Byline({ set }: { set: ChangeSet }) {
   const [proposal] = set.steps;
+  const naming = useNaming().data;
   return (
     <span>
       #{String(set.id)} by {authorName(proposal?.author)} · <Time unixMs={proposal?.time_unix_ms ?? 0} /> ·{" "}
@@ -69,10 +71,12 @@ export function Byline({ set }: { set: ChangeSet }) {
         <>
           {" "}
           ·{" "}
-          <code>
-            {showKey(set.prefix)}
-            {set.keys > 1 && "*"}
-          </code>
+          <Place name={set.prefix} naming={naming}>
+            <code>
+              {showKey(set.prefix)}
+              {set.keys > 1 && "*"}
+            </code>
+          </Place>
         </>
       )}
     </span>

@@ -3,7 +3,8 @@ import type { Difference, Timeline, TimelineStep } from "../../api";
 import { type Bytes, toText } from "../../lib/bytes";
 import { isSealed, visible } from "../../lib/values";
 import { href } from "../../state/router";
-import { Badge, Diff, KeyLink, Notice, Paged, showWithZone } from "../../ui";
+import { Badge, KeyLink, Notice, Paged, showWithZone } from "../../ui";
+import { FieldChanges } from "../key/form/changes";
 
 const OUTCOMES: Record<TimelineStep["outcome"], string> = {
   APPLIES: "",
@@ -40,7 +41,7 @@ function Values({ timeline, proposed }: { timeline: Timeline; proposed?: Differe
       {proposed && !proposed.conflict && proposed.base !== now && (
         <figure class="conflict-side" aria-label="Edited after the proposal">
           <figcaption>Edited after the proposal</figcaption>
-          <Diff name={key} before={proposed.base} after={now} />
+          <FieldChanges name={key} before={proposed.base} after={now} />
         </figure>
       )}
       {steps.map((step) => (
@@ -48,7 +49,7 @@ function Values({ timeline, proposed }: { timeline: Timeline; proposed?: Differe
           <figcaption>
             {caption(step)} {OUTCOMES[step.outcome] && <Badge tone="warn">{OUTCOMES[step.outcome]}</Badge>}
           </figcaption>
-          <Diff name={key} before={now} after={step.value} />
+          <FieldChanges name={key} before={now} after={step.value} />
         </figure>
       ))}
       {is_cut && <Notice>Later steps are left out, and an approval does not cover them.</Notice>}

@@ -1,11 +1,12 @@
 import type { ComponentChildren } from "preact";
 import { useMemo, useState } from "preact/hooks";
 import { listSchemas } from "../../../api/schemas";
-import type { Bytes } from "../../../lib/bytes";
+import { readVariables } from "../../../api/variables";
+import { type Bytes, EMPTY } from "../../../lib/bytes";
 import { escapeSegment, matchesPattern } from "../../../lib/paths";
-import { isSealed, plainText, visible } from "../../../lib/values";
+import { isManaged, isSealed, plainText, visible } from "../../../lib/values";
 import { useLoad } from "../../../state/load";
-import { Button, Diff, Loading } from "../../../ui";
+import { Button, Diff, Loading, Masked, Transition } from "../../../ui";
 import { changesOf, describeField, type Field, flagOf, readFields, trailOf } from "./fields";
 import { Shape } from "./shape";
 import { preferredView } from "./view";
@@ -25,8 +26,34 @@ interface FieldChangesProps {
 /** Shows a change of a document field by field, unless only its lines show all of it. */
 export function FieldChanges({ children, ...change }: FieldChangesProps) {
   const lines = children ?? <Diff {...change} />;
+  // Plain text in place of a secret needs the warning of the lines.
+  if (isManaged(change.after ?? change.before)) return <ChangedSecret {...change} />;
   const hasSecret = isSealed(change.before) || isSealed(change.after);
   return preferredView.value === "json" || hasSecret ? lines : <ChangedFields {...change}>{lines}</ChangedFields>;
+}
+
+/** Returns the texts of a variable, or undefined if a version is something else. */
+export async function describeVariables(key: Bytes, versions: (Bytes | undefined)[]): Promise<(string | undefined)[] | undefined> {
+  // Without references, a variable is an ordinary string.
+  if (!key.includes("/env/") || !versions.some((value) => value?.startsWith("{"))) return;
+  const found = await readVariables(versions.map((value) => value ?? EMPTY));
+  const texts = found.map((each) => (typeof each?.template === "string" ? `“${visible(each.template)}”` : undefined));
+  return versions.every((value, at) => value === undefined || texts[at]) ? texts : undefined;
+}
+
+function ChangedSecret({ before, after }: FieldChangesProps) {
+  const [next] = useLoad(() => readVariables([after ?? EMPTY]), [after], { live: false }).data ?? [];
+  const replaced = !isManaged(before) ? "The variable becomes a secret" : before === after ? "The secret stays" : "The secret has a new value";
+  const effect = !before ? "A secret is added" : !after ? "The secret is deleted" : replaced;
+  return (
+    <div class="card-body">
+      <Transition before={before && <Masked />} after={after && <Masked />} />
+      <small>
+        {effect}
+        {!!next?.uses.length && `, and refers to ${next.uses.join(", ")}`}.
+      </small>
+    </div>
+  );
 }
 
 function ChangedFields({ name, before, after, children }: FieldChangesProps) {
@@ -39,7 +66,18 @@ function ChangedFields({ name, before, after, children }: FieldChangesProps) {
     const fits = roots.every((root, at) => values[at] === undefined || (root?.json && !flagOf(name, root)));
     return fits ? changesOf(roots[0], roots[1]) : undefined;
   }, [name, before, after, shape]);
+  const variable = useLoad(() => describeVariables(name, [before, after]), [name, before, after], { live: false }).data;
   if (!shape && !error) return <Loading />;
+  // A single value needs no label beside the name of its key.
+  const only = changes?.length === 1 ? [changes[0]?.before, changes[0]?.after] : undefined;
+  const texts = variable ?? (only?.every((field) => !field?.parent) && only.map((field) => field && describeField(field)));
+  if (texts) {
+    return (
+      <div class="card-body">
+        <Transition before={texts[0]} after={texts[1]} />
+      </div>
+    );
+  }
   if (!changes?.length || changes.length > MAX_ROWS) return children;
   const rows = changes.map(({ before, after }) => {
     const field = (after ?? before) as Field;
@@ -50,12 +88,7 @@ function ChangedFields({ name, before, after, children }: FieldChangesProps) {
           <strong>{trail.map(({ label }) => label).join(" › ") || field.label}</strong>
           <small>{visible(trail.map(({ name }) => escapeSegment(name)).join("."))}</small>
         </div>
-        <div class="row">
-          {before ? <del>{describeField(before)}</del> : <span class="muted">Not set</span>}
-          <span aria-hidden="true">→</span>
-          <span class="sr-only">becomes</span>
-          {after ? <ins>{describeField(after)}</ins> : <span class="muted">Removed</span>}
-        </div>
+        <Transition before={before && describeField(before)} after={after && describeField(after)} />
       </li>
     );
   });

@@ -1,0 +1,102 @@
+import { useMemo, useState } from "preact/hooks";
+import type { Change } from "../../api";
+import { toStored } from "../../api/keyring";
+import { type Bytes, EMPTY, toBytes, toText } from "../../lib/bytes";
+import { isSealed } from "../../lib/values";
+import { useLoad } from "../../state/load";
+import { Card, Checkbox, CommentField, Dialog, Loaded, Notice } from "../../ui";
+import { KeyTitle } from "../changes/key-title";
+import { merge } from "../key/conflict";
+import { FieldChanges } from "../key/form/changes";
+import { append, parseJson, remove, replace, same } from "../key/form/json";
+import { FrozenNotice } from "../key/frozen";
+import { type Subject, useSubject } from "../key/subject";
+import { WriteWarnings } from "../key/warnings";
+import type { Versions } from "./rows";
+
+export const versionsOf = (change: Change): Versions => [
+  change.has_previous_value ? change.previous_value : undefined,
+  change.kind === "DELETE" ? undefined : change.value,
+];
+
+const textOf = (value: Bytes | undefined): string => toText(value ?? EMPTY) ?? "";
+
+/** Returns the new value with one field as it was before. A list returns whole, because its items move. */
+function withOldField([before, after]: Versions, path: string[]): Bytes | undefined {
+  const text = textOf(after);
+  const root = parseJson(text);
+  let [old, now] = [parseJson(textOf(before)), root];
+  for (const name of path) {
+    if (old?.type !== "object" || now?.type !== "object") break;
+    const parent = now;
+    [old, now] = [old.parts.get(name), now.parts.get(name)];
+    if (old && !now) return toBytes(append(text, parent, name, old.raw));
+    if (now && !old) return toBytes(remove(text, parent, now));
+  }
+  return old && now && now !== root ? toBytes(replace(text, now, old.raw)) : before;
+}
+
+async function plan({ key, stored, secret }: Subject, versions: Versions, path: string[], signal: AbortSignal) {
+  const [after, current, restored] = [versions[1], stored?.value, withOldField(versions, path)];
+  // Merging a secret would bring its plain text into the browser.
+  const mayMerge = current !== after && ![...versions, current].some(isSealed);
+  const merged = mayMerge ? await merge(key, [after, restored, current], signal) : undefined;
+  const value = merged?.value ?? restored;
+  const json = parseJson(textOf(value));
+  return {
+    entry: { key, value: value === undefined ? value : await toStored(key, value, secret), base: current, baseRevision: stored?.mod_revision ?? 0n },
+    isUndone: value === current || (!!json && same(json, parseJson(textOf(current)))),
+    replacesLater: current !== after && merged?.overlaps !== false,
+  };
+}
+
+interface UndoProps {
+  /** With its values. */
+  change: Change;
+  /** The name of the field or the key. */
+  name: string;
+  /** Selects one of several fields that the change has set. */
+  path?: string[];
+  onClose: () => void;
+}
+
+export function UndoDialog({ change, name, path, onClose }: UndoProps) {
+  const { data: subject, error } = useSubject(change.key);
+  const [comment, setComment] = useState(`Undo the change of ${name}`);
+  const [isWhole, setWhole] = useState(false);
+  // The base is what the user saw when the dialog opened, so a later change is never overwritten.
+  const seen = useMemo(() => subject, [!subject]);
+  const read = async (signal: AbortSignal) => seen && plan(seen, versionsOf(change), (!isWhole && path) || [], signal);
+  const load = useLoad(read, [seen, isWhole], { live: false });
+  const isProtected = !!subject?.rules.length;
+  return (
+    <Dialog
+      wide
+      title="Undo this change?"
+      action={isProtected ? "Propose" : "Undo"}
+      danger={load.data?.replacesLater}
+      disabled={!load.data || load.data.isUndone || !!subject?.frozenBy}
+      onSubmit={() => load.data && subject?.submit(load.data.entry, comment)}
+      onClose={onClose}
+    >
+      <p>{isProtected ? "The value is protected, so this becomes a change set for review." : "Applications see the change at once."}</p>
+      {subject?.frozenBy !== undefined && <FrozenNotice id={subject.frozenBy} />}
+      <Loaded load={error ? { error } : load}>
+        {(found) =>
+          !found || found.isUndone ? (
+            <Notice>There is nothing to undo: it already has its earlier value.</Notice>
+          ) : (
+            <Card flush title={<KeyTitle name={change.key} />}>
+              {found.replacesLater && <Notice tone="warn">It has changed again since then. Undoing also replaces that later change.</Notice>}
+              <WriteWarnings write={{ key: change.key, value: found.entry.value, expires: !isProtected }}>
+                <FieldChanges name={change.key} before={found.entry.base} after={found.entry.value} />
+              </WriteWarnings>
+            </Card>
+          )
+        }
+      </Loaded>
+      {path && <Checkbox label="Also undo the other fields of this setting that changed with it" checked={isWhole} onChange={setWhole} />}
+      <CommentField proposal={isProtected} value={comment} onChange={setComment} />
+    </Dialog>
+  );
+}

@@ -1,0 +1,60 @@
+// Names a key as people know it: by its application, its environment and its title.
+import type { ComponentChildren } from "preact";
+import type { Environment, ProtectionRule, Schema } from "../../api";
+import { listSchemas } from "../../api/schemas";
+import { type Bytes, showKey } from "../../lib/bytes";
+import { type Load, useLoad } from "../../state/load";
+import { EnvironmentBadge, KeyLink } from "../../ui";
+import { titleOf as applicationTitle, environmentOf, listDeclared, placeOf, variableKey } from "../applications/environments";
+import { titleOf } from "../key/form/fields";
+import { Shape } from "../key/form/shape";
+import { covering, loadProtection } from "../keys/protection";
+
+export interface Naming {
+  declared: Environment[];
+  rules: ProtectionRule[];
+  schemas: Schema[];
+}
+
+let loading: Promise<Naming> | undefined;
+
+/** Callers at the same time share their requests. */
+function loadNaming(): Promise<Naming> {
+  loading ??= Promise.all([listDeclared(), loadProtection(AbortSignal.timeout(30_000)), listSchemas()])
+    .then(([declared, rules, schemas]) => ({ declared, rules, schemas }))
+    .finally(() => {
+      loading = undefined;
+    });
+  return loading;
+}
+
+export const useNaming = (): Load<Naming> => useLoad(loadNaming, [], { live: (key) => key.endsWith("/env/") });
+
+/** The keys that the store keeps for itself have no kind. */
+export function nameOf(key: Bytes, { declared, schemas }: Naming): { title: string; kind?: "Variable" | "Flag" | "Setting" } {
+  const environment = environmentOf(key, declared);
+  if (environment) return { title: key.slice(variableKey(environment, "").length), kind: "Variable" };
+  if (key.endsWith("/env/")) return { title: "Environment" };
+  if (key.startsWith("/_cfgstore/")) return { title: titleOf(key) };
+  const name = showKey(placeOf(key, declared).name);
+  if (name.startsWith("flags/")) return { title: name.slice("flags/".length), kind: "Flag" };
+  return { title: [...name.split("/").slice(0, -1), titleOf(key, Shape.ofKey(schemas, key))].join(" › "), kind: "Setting" };
+}
+
+/** Shows the application and environment of a key or prefix, or the children if it is in no environment. */
+export function Place({ name, naming, children }: { name: Bytes; naming?: Naming; children?: ComponentChildren }) {
+  const { application, environment } = placeOf(name, naming?.declared);
+  if (!naming || !environment) return children;
+  const label = application === "/" ? environment : `${applicationTitle(application)} / ${environment}`;
+  return <EnvironmentBadge name={label} isProtected={covering(naming.rules, name).length > 0} />;
+}
+
+/** The key stays visible, because two keys may have the same title. */
+export function KeyTitle({ name, children }: { name: Bytes; children?: ComponentChildren }) {
+  const naming = useNaming().data;
+  return (
+    <span class="row key-title">
+      {naming && nameOf(name, naming).title} <Place name={name} naming={naming} /> {children} <KeyLink name={name} />
+    </span>
+  );
+}
