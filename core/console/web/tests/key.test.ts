@@ -171,3 +171,11 @@ test("a document of 1 MB is edited, compared and blamed", { slow: true }, async 
   await link(page, "Who changed what").click();
   await sees(page.locator(".blame-line", { hasText: "1.10" }), "Add a number");
 });
+
+test("a variable leads to its application", { only: "embedded", slow: true }, async ({ world, prefix, open }) => {
+  await world.cfgctl("env", "create", `${prefix}prod/`);
+  await world.cfgctl("env", "set", `${prefix}prod/`, "PER_PAGE=30");
+  const page = await open(`/key?key=${prefix}prod/env/PER_PAGE`);
+  await link(page, "Open it in its application").click();
+  await sees(page.getByRole("table"), "PER_PAGE");
+});

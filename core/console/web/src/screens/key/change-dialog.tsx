@@ -39,7 +39,7 @@ export function ChangeDialog({ subject, restore, onClose }: ChangeDialogProps) {
     <Dialog
       wide
       danger={!restore}
-      title={restore ? `Restore revision ${restore.revision}?` : `Delete ${showKey(key)}?`}
+      title={restore ? "Restore this version?" : `Delete ${showKey(key)}?`}
       action={rules.length ? "Propose" : restore ? "Restore" : "Delete"}
       disabled={!entry || !!frozenBy}
       extra={entry && !seen?.lease && <Button onClick={keep}>Add to draft</Button>}

@@ -1,9 +1,11 @@
 import { useState } from "preact/hooks";
 import { type Bytes, parseKey } from "../../lib/bytes";
 import { isSealed } from "../../lib/values";
+import { useLoad } from "../../state/load";
 import { href, keyHref, route } from "../../state/router";
 import { mayRead, mayWrite } from "../../state/session";
 import { Badge, Button, Card, Empty, Loaded, PageHeader, Tabs } from "../../ui";
+import { environmentOf, listDeclared, placeOf, rowHref } from "../applications/environments";
 import { Breadcrumbs } from "../keys/path";
 import { ProtectionBadges } from "../keys/protection";
 import { Blame } from "./blame";
@@ -47,6 +49,24 @@ export default function Key() {
 function ReadableKey({ name }: { name: Bytes }) {
   const { tab, layers } = route.value.query;
   const load = useSubject(name);
+  const { data: declared, error } = useLoad(listDeclared, [], { live: false });
+  const environment = environmentOf(name, declared);
+  // A variable is edited in the table, which knows about secrets and references.
+  const variable = environment && (
+    <Card>
+      <Empty
+        icon="key"
+        title={`This is a variable of ${environment.name}`}
+        actions={
+          <a class="button primary" href={rowHref(name, declared)}>
+            Open it in its application
+          </a>
+        }
+      >
+        There you can change it, compare its environments and undo a change.
+      </Empty>
+    </Card>
+  );
   const [deleting, setDeleting] = useState(false);
   const chosen = TABS.find((each) => each.name === tab) ?? TABS[0];
   const tabs = TABS.filter((each) => layers || each.name !== "layers").map((each) => ({
@@ -54,7 +74,7 @@ function ReadableKey({ name }: { name: Bytes }) {
     href: keyHref(name, { tab: each.name, layers }),
     current: each === chosen,
   }));
-  const actions = load.data?.stored && mayWrite(name) && (
+  const actions = load.data?.stored && mayWrite(name) && !variable && (
     <Button small kind="danger" disabled={!!load.data.frozenBy} onClick={() => setDeleting(true)}>
       Delete…
     </Button>
@@ -63,13 +83,16 @@ function ReadableKey({ name }: { name: Bytes }) {
     <>
       <PageHeader title={titleOf(name, Shape.of(load.data?.schemas ?? []))} above={<Breadcrumbs name={name} />}>
         {load.data ? <Facts subject={load.data} /> : "\u00a0"}
+        {!variable && placeOf(name, declared).environment && <a href={rowHref(name, declared)}>All environments</a>}
       </PageHeader>
       {load.data?.frozenBy !== undefined && <FrozenNotice id={load.data.frozenBy} />}
       <div class="key-tabs">
         <Tabs label="Views of the key" tabs={tabs} />
         {actions}
       </div>
-      <Loaded load={load}>{(subject) => <chosen.View subject={subject} />}</Loaded>
+      <Loaded load={declared || error ? load : {}}>
+        {(subject) => (!chosen.name && variable) || <chosen.View subject={subject} />}
+      </Loaded>
       {deleting && load.data && <ChangeDialog subject={load.data} onClose={() => setDeleting(false)} />}
     </>
   );
