@@ -83,7 +83,11 @@ function ReadableKey({ name }: { name: Bytes }) {
     <>
       <PageHeader title={titleOf(name, Shape.of(load.data?.schemas ?? []))} above={<Breadcrumbs name={name} />}>
         {load.data ? <Facts subject={load.data} /> : "\u00a0"}
-        {!variable && placeOf(name, declared).environment && <a href={rowHref(name, declared)}>All environments</a>}
+        {!variable && placeOf(name, declared).environment && (
+          <a class="badge tone-info" href={rowHref(name, declared)}>
+            All environments
+          </a>
+        )}
       </PageHeader>
       {load.data?.frozenBy !== undefined && <FrozenNotice id={load.data.frozenBy} />}
       <div class="key-tabs">

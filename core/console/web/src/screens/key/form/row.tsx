@@ -29,7 +29,8 @@ function layoutOf({ json, fields }: Field): "chips" | "table" | "block" {
   const [first] = fields;
   const isSimple = (field: Field) => !isGroup(field.json) && !field.kinds?.length;
   const columns = (item?: Field) => item?.fields.map(({ name }) => name).join();
-  if (json?.type !== "array" || fields.some(({ shape }) => shape !== first?.shape)) return "block";
+  if (json?.type !== "array" || fields.some(({ shape }) => shape !== first?.shape || shape.text("description")))
+    return "block";
   if (fields.every(isSimple)) return "chips";
   const isRow = (item: Field) => item.fields.length <= MAX_COLUMNS && item.fields.every(isSimple);
   return fields.every((item) => isRow(item) && columns(item) === columns(first)) ? "table" : "block";
