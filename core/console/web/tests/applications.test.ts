@@ -7,7 +7,8 @@ import { base64, go, hold, passwordOf, type Task, test } from "./harness";
 const SLOW = { slow: true };
 const FLAG = '{"state":"ENABLED","variants":{"on":true,"off":false},"defaultVariant":"on"}';
 
-const cell = (page: Page, name: string, environment: string) => page.getByRole("button", { name: `${name} in ${environment}:` });
+const cell = (page: Page, name: string, environment: string) =>
+  page.getByRole("button", { name: `${name} in ${environment}:` });
 const dialog = (page: Page) => page.getByRole("dialog");
 const names = (page: Page) => page.locator("th[scope=row] strong").allInnerTexts();
 
@@ -25,7 +26,8 @@ async function prepare({ world, prefix }: Task) {
   }
   await set("staging", { APP_NAME: MARKUP, VAT: "0.19", DB_PASSWORD: "hunter-staging", SEARCH: "sql" });
   await set("prod", { APP_NAME: "Shop", VAT: "0.19", DB_PASSWORD: "hunter-prod" });
-  const get = async (environment: string, name: string) => JSON.parse(await world.cfgctl("--json", "env", "get", full(environment), name)).value;
+  const get = async (environment: string, name: string) =>
+    JSON.parse(await world.cfgctl("--json", "env", "get", full(environment), name)).value;
   return { set, get, address: `/application?prefix=${prefix}` };
 }
 
@@ -123,6 +125,12 @@ test("a mistake is refused or warned of, and a late save overwrites nothing", SL
     await sees(page.getByRole("alert"), Name);
   }
   await answer(page, "Cancel");
+  await set("prod", { SENDER: `\${APP_NAME} team` });
+  await choose(page, "SENDER", "prod");
+  await fill(page, { Value: "${APP_NAME team" });
+  await button(page, "Save").click();
+  await sees(page.getByRole("alert"), "SENDER");
+  await answer(page, "Cancel");
   await choose(page, "VAT", "prod");
   await fill(page, { Value: "0,07" });
   await button(page, "Save").click();
@@ -144,7 +152,10 @@ test("a viewer of one environment sees only that", { ...SLOW, only: "cluster" },
   const name = "prod-viewer";
   await world.call("auth/user/add", { name, password: passwordOf(name) });
   await world.call("auth/role/add", { name });
-  await world.call("auth/role/grant", { name, perm: { key: base64(`${prefix}prod/`), range_end: base64(`${prefix}prod0`) } });
+  await world.call("auth/role/grant", {
+    name,
+    perm: { key: base64(`${prefix}prod/`), range_end: base64(`${prefix}prod0`) },
+  });
   await world.call("auth/user/grant", { user: name, role: name });
   const page = await open("/overview", { user: name });
   await link(page.locator(".application-cards"), prefix.slice(1, -1)).click();
@@ -154,7 +165,13 @@ test("a viewer of one environment sees only that", { ...SLOW, only: "cluster" },
   assert.deepEqual(await page.locator("thead th").allInnerTexts(), ["Name", "prod"]);
 });
 
-test("prefixes stand for environments, and the home page finds a flag", async ({ world, prefix, open, inspect, defer }) => {
+test("prefixes stand for environments, and the home page finds a flag", async ({
+  world,
+  prefix,
+  open,
+  inspect,
+  defer,
+}) => {
   await world.put(`${prefix}staging/flags/gift-wrap`, FLAG);
   await world.put(`${prefix}staging/shipping`, '{"fee":5.90,"password":"hunter2-Xk29"}');
   await world.put(`${prefix}prod/shipping`, '{"password":"hunter2-Xk29", "fee":4.90}');
@@ -176,7 +193,30 @@ test("prefixes stand for environments, and the home page finds a flag", async ({
   await button(page, "Add 1 row to the draft").waitFor();
 });
 
-test("500 variables in five environments are filtered and edited", { ...SLOW, only: "embedded", fresh: true }, async (task) => {
+test("the home page understands the usual layouts", { ...SLOW, only: "embedded", fresh: true }, async (task) => {
+  const keys = `/test/prod/a /test/dev/a /teams/blog/staging/a /teams/blog/prod-eu/a /teams/blog/demo/a /cdn/eu/a /cdn/us/a
+    /wiki/db/host /wiki/cache/host /wiki/live-chat/on /prod/mail/from /staging/mail/from`;
+  for (const key of keys.split(/\s+/)) await task.world.put(key, "1");
+  const page = await task.open("/compare");
+  for (const [name, columns] of Object.entries({
+    test: "dev prod",
+    "teams/blog": "staging demo prod-eu",
+    cdn: "eu us",
+    wiki: "Value",
+    "Top level": "staging prod",
+  })) {
+    await link(page.locator(".application-cards"), name).click();
+    await page.locator(".matrix").waitFor();
+    assert.equal((await page.locator("thead th").allInnerTexts()).join(" "), `Name ${columns}`);
+    await page.goBack();
+  }
+});
+
+test("500 variables in five environments are filtered and edited", {
+  ...SLOW,
+  only: "embedded",
+  fresh: true,
+}, async (task) => {
   const { set, address } = await prepare(task);
   const values = Object.fromEntries(Array.from({ length: 496 }, (_, at) => [`OPTION_${at}`, `value ${at}`]));
   for (const each of ["dev", "qa", "staging", "demo", "prod"]) await set(each, { ...values, OPTION_495: each });

@@ -8,7 +8,9 @@ export async function findLikelySecrets(all: [name: string, text: string][], sig
   const found: boolean[] = [];
   for (let at = 0; at < all.length; at += MAX_FIELDS) {
     // The server refuses half of a surrogate pair.
-    const fields = all.slice(at, at + MAX_FIELDS).map((field) => field.map((text) => text.slice(0, MAX_SENT_LENGTH).replace(/\p{Cs}/gu, "")));
+    const fields = all
+      .slice(at, at + MAX_FIELDS)
+      .map((field) => field.map((text) => text.slice(0, MAX_SENT_LENGTH).replace(/\p{Cs}/gu, "")));
     found.push(...(await postJson<boolean[]>("/console/documents", { likely_secrets: { fields } }, { signal })));
   }
   return found;

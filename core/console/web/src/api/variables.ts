@@ -24,7 +24,9 @@ type Answer = Pick<Variable, "secret" | "empty" | "uses"> & Record<"template" | 
 
 async function describe(question: object): Promise<(Variable | null)[]> {
   const answers = await postJson<(Answer | null)[]>(PATH, question);
-  return answers.map((it) => it && { ...it, text: it.literal ?? it.template ?? undefined, template: it.template ?? undefined });
+  return answers.map(
+    (it) => it && { ...it, text: it.literal ?? it.template ?? undefined, template: it.template ?? undefined },
+  );
 }
 
 /** A value that is no variable gives null. */
@@ -47,18 +49,25 @@ interface Choices {
   secrecy: VariableWriteSecrecy;
   /** The text has no references. */
   literal: boolean;
+  /** The text is an edited template, in which a broken reference is a mistake and not a part of a password. */
+  isTemplate: boolean;
   proposes: boolean;
 }
 
 /** Returns the write for a typed value, with its warnings. It fails if the store would refuse that. */
-export async function prepareVariable(environment: string, name: string, text: string, { secrecy, literal, proposes }: Choices) {
+export async function prepareVariable(environment: string, name: string, text: string, choices: Choices) {
+  const { secrecy, literal, isTemplate, proposes } = choices;
   const folder = toBytes(`/${environment}/env/`);
   const key = toBytes(folder + name);
   const range = mayRead(folder) ? call("kv/range", prefixRange(folder)) : undefined;
-  const others = await range?.catch((error) => (hasCode(error, Code.PermissionDenied) ? undefined : Promise.reject(error)));
+  const others = await range?.catch((error) =>
+    hasCode(error, Code.PermissionDenied) ? undefined : Promise.reject(error),
+  );
   const stored = Object.fromEntries(others?.kvs.map((it) => [it.key.slice(folder.length), btoa(it.value)]) ?? []);
-  const typed = await postJson<{ template: string; warnings: string[] }>(PATH, { typed: { name, text, literal, stored } });
-  const write = { name, secrecy, template: typed.template };
+  const typed = await postJson<{ template: string; warnings: string[] }>(PATH, {
+    typed: { name, text, literal, stored },
+  });
+  const write = { name, secrecy, template: isTemplate ? text : typed.template };
   const [result] = (await call("environments/write", { environment, variables: [write], dry_run: true })).results;
   const warnings = typed.warnings.map((cause): Warning => ({ kind: cause, key, cause, hint: null }));
   if (result?.stored) warnings.push(...(await checkWrites([{ key, value: result.stored }], proposes)));

@@ -35,8 +35,9 @@ for (const [name, { fee, share, variables }] of Object.entries(ENVIRONMENTS)) {
   await world.cfgctl("env", "set", prefix, `DB_PASSWORD=example-${name}`, "PER_PAGE=30", ...variables);
   await world.cfgctl("flag", "init", `${prefix}flags/new-checkout`, `--percentage=${share}`);
   await world.put(`${prefix}shipping`, `{"fee":${fee},"carrier":"post","express":true}`, { user: "author" });
-  await world.call("schemas/bind", { schema: { pattern: `${prefix}shipping`, schema: base64(JSON.stringify(SCHEMA)) } });
-  await world.put(`/blog/${name}/title`, '"News"');
+  await world.call("schemas/bind", {
+    schema: { pattern: `${prefix}shipping`, schema: base64(JSON.stringify(SCHEMA)) },
+  });
 }
 const id = await propose(world, "Longer pages", { "/shop/staging/env/PER_PAGE": '"50"' });
 await world.call("changesets/schedule", { id, schedule: { at_unix_ms: new Date().setUTCHours(54, 0, 0, 0) } });
@@ -49,9 +50,9 @@ const save = (path: string, fullPage = false) => page.screenshot({ path, fullPag
 async function show(route: string, ...texts: string[]) {
   await go(page, route);
   for (const text of texts) await page.getByRole("main").getByText(text).last().waitFor();
-  await page.waitForFunction(() => !document.body.innerText.includes("Loading"));
+  await page.waitForFunction(() => !document.body.textContent?.includes("Loading"));
 }
-const showTable = () => show("/application?prefix=/shop/", "Rotation", "Parcel post", "root");
+const showTable = () => show("/application?prefix=/shop/", "Rotation", "Parcel post");
 
 await enter(page, await world.address(), "/key?key=/shop/prod/shipping", "author");
 await page.getByLabel("Shipping fee").fill("5.90");

@@ -67,7 +67,7 @@ export function useContents(given: Bytes): Load<Contents> {
   const last = useRef<Contents | undefined>(undefined);
   async function read(signal: AbortSignal) {
     const declared = await listDeclared();
-    const prefix = isEnvironment(given, declared) ? parentOf(given) : given;
+    const prefix = isEnvironment(given, declared) && parentOf(given) !== "/" ? parentOf(given) : given;
     async function list(position: { cursor: Bytes; limit: number }) {
       const { entries, cursor } = await call("keys/list", { prefix, depth: ALL_LEVELS, ...position }, { signal });
       return { rows: entries, cursor };
@@ -85,7 +85,9 @@ export function useContents(given: Bytes): Load<Contents> {
     last.current = { ...layout, prefix, entries, declared, listedUpTo, isCompared: compared.length === all.length };
     return last.current;
   }
-  return useLoad(read, [given, identity.value], { live: (key) => key.startsWith(last.current?.prefix ?? parentOf(given)) });
+  return useLoad(read, [given, identity.value], {
+    live: (key) => key.startsWith(last.current?.prefix ?? parentOf(given)),
+  });
 }
 
 function textsIn(name: string, json: Json): [string, string][] {
@@ -102,7 +104,8 @@ async function findHarmless(settings: Entry[], signal: AbortSignal): Promise<voi
   const all = texts.flat();
   const found = await findLikelySecrets(all, signal);
   const secrets = new Set(all.filter((_, at) => found[at]).map(([, text]) => text));
-  for (const [at, entry] of settings.entries()) entry.harmless = new Set(texts[at]?.map(([, text]) => text).filter((text) => !secrets.has(text)));
+  for (const [at, entry] of settings.entries())
+    entry.harmless = new Set(texts[at]?.map(([, text]) => text).filter((text) => !secrets.has(text)));
 }
 
 /** Completes the entries of the rows in view. A cell keeps its earlier entry meanwhile, and thereby its focus. */
@@ -120,7 +123,10 @@ export function useDetails({ entries, declared }: Contents, rows: Row[]): { read
     const [answers, texts] = await Promise.all([
       flags.length ? askAll(questions, signal) : [],
       readVariables(variables.map(valueIn)),
-      findHarmless(wanted.filter((each) => !flags.includes(each) && !variables.includes(each)), signal),
+      findHarmless(
+        wanted.filter((each) => !flags.includes(each) && !variables.includes(each)),
+        signal,
+      ),
     ]);
     signal.throwIfAborted();
     for (const [at, entry] of flags.entries()) entry.flag = answers[at];
@@ -136,7 +142,9 @@ export function usePending(prefix: Bytes): Load<Map<Bytes, ChangeSet[]>> {
   const keysOf = useRef(new Map<bigint, Bytes[]>()).current;
   async function read(signal: AbortSignal) {
     const lists = await Promise.all(
-      [false, true].map((scheduled) => listAll({ states: ["OPEN", "RELEASING"], scheduled, ...prefixRange(prefix) }, signal)),
+      [false, true].map((scheduled) =>
+        listAll({ states: ["OPEN", "RELEASING"], scheduled, ...prefixRange(prefix) }, signal),
+      ),
     );
     const pending = new Map<Bytes, ChangeSet[]>();
     for (const [id, set] of new Map(lists.flat().map((set) => [set.id, set]))) {

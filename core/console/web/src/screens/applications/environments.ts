@@ -6,9 +6,12 @@ import { href } from "../../state/router";
 import { RULES_POLL_MS } from "../keys/protection";
 
 /** In the order in which a change passes them. Any other name comes just before production. */
-const STAGES = ["local|dev|develop|development", "test|testing|ci|qa|sandbox|preview", "stage|staging|stg|uat|pre-?prod", "prod|production|prd|live"].map(
-  (names) => new RegExp(`(^|[-_.])(${names})\\d*($|[-_.])`, "i"),
-);
+const STAGES = [
+  /^(local|dev|develop|development)-?\d*$/i,
+  /^(test|testing|ci|qa|sandbox|preview)-?\d*$/i,
+  /^(stage|stg|uat)-?\d*$|(^|[-_.])(staging|pre-?prod)\d*($|[-_.])/i,
+  /^live$|(^|[-_.])(prod|production|prd)\d*($|[-_.])/i,
+];
 /** More folders than these with the same keys are records, such as customers. */
 const MAX_SIMILAR_FOLDERS = 12;
 
@@ -49,8 +52,9 @@ export const useEnvironmentOf = (key: Bytes): Environment | undefined => environ
 
 /** Whether a prefix is one environment of its parent. `/shop/` is an application even if it is declared. */
 export function isEnvironment(prefix: Bytes, declared: Environment[]): boolean {
-  if (parentOf(prefix).length > 1) return stageOf(prefix) >= 0 || declared.some((each) => prefixOf(each) === prefix);
-  return parentOf(prefix) === "/" && stageOf(prefix) >= 0 && /^[a-z]+$/.test(lastName(prefix));
+  const own = declared.map(prefixOf).filter((each) => each.startsWith(prefix));
+  if (own.length) return own.includes(prefix) && parentOf(prefix) !== "/";
+  return stageOf(prefix) >= 0 && (parentOf(prefix).length > 1 || /^\/[a-z]+\/$/.test(prefix));
 }
 
 export interface Place {
@@ -65,7 +69,9 @@ export function placeOf(key: Bytes, declared: Environment[] = []): Place {
   const flags = all.find((folder) => lastName(folder) === "flags");
   const folders = all.filter((folder) => !flags || folder < flags);
   const own = environmentOf(key, declared);
-  const found = (own ? [prefixOf(own)] : folders).find((folder) => isEnvironment(folder, declared));
+  const candidates = (own ? [prefixOf(own)] : folders).filter((folder) => isEnvironment(folder, declared));
+  // In /test/prod/, the first name is that of the application.
+  const found = candidates.find((folder) => parentOf(folder) !== "/") ?? candidates[0];
   const top = folders.find((folder) => folder !== "/") ?? parentOf(`${key}/` as Bytes);
   const prefix = found ?? (flags ? parentOf(flags) : top);
   const name = key.slice(prefix.length) as Bytes;
@@ -91,17 +97,26 @@ export function readLayout(prefix: Bytes, names: Bytes[], declared: Environment[
   }
   const environments = own.filter((each) => each === prefix);
   const applications: Bytes[] = [];
+  const others: Bytes[] = [];
   for (const [folder, inside] of folders) {
     const parts = [...inside];
-    const resembles = (other: Set<string>) =>
-      other !== inside && parts.filter((part) => other.has(part)).length > parts.length / 2;
     const hasEnvironments =
       own.some((each) => each !== folder && each.startsWith(folder)) ||
       parts.some((part) => part.endsWith("/") && isEnvironment((folder + part) as Bytes, declared));
-    if (isEnvironment(folder, declared)) environments.push(folder);
-    else if (prefix.length < 2 || hasEnvironments) applications.push(folder);
-    else if (inside.has("flags/") || (folders.size <= MAX_SIMILAR_FOLDERS && [...folders.values()].some(resembles)))
-      environments.push(folder);
+    const isTop = prefix.length < 2;
+    if (isEnvironment(folder, declared) && !(isTop && hasEnvironments)) environments.push(folder);
+    else if (isTop || hasEnvironments) applications.push(folder);
+    else (inside.has("flags/") ? environments : others).push(folder);
+  }
+  function resembles(one: Bytes, other: Bytes) {
+    const parts = [...(folders.get(one) ?? [])];
+    return parts.filter((part) => folders.get(other)?.has(part)).length > parts.length / 2;
+  }
+  if (others.length <= MAX_SIMILAR_FOLDERS) {
+    // Folders such as db/ and cache/ share names too, so without a known environment all must be alike.
+    const areAlike =
+      !environments.length && others.length > 1 && others.every((a) => others.every((b) => resembles(a, b)));
+    environments.push(...others.filter((folder) => areAlike || environments.some((known) => resembles(folder, known))));
   }
   return { environments: environments.sort().sort((a, b) => rankOf(a) - rankOf(b)), applications: applications.sort() };
 }

@@ -30,7 +30,16 @@ export function VariableHistory({ environment, name, onClose }: Version & { onCl
   const load = useLoad(read, [key], { live: (changed) => changed === key });
   const place = `${name} in ${environment.name}`;
   if (undone) return <UndoVariable change={undone} onClose={onClose} />;
-  if (restored) return <ReplaceVariable title={`Restore ${place}`} verb="Restore" target={environment} next={restored} onClose={onClose} />;
+  if (restored)
+    return (
+      <ReplaceVariable
+        title={`Restore ${place}`}
+        verb="Restore"
+        target={environment}
+        next={restored}
+        onClose={onClose}
+      />
+    );
   return (
     <Dialog title={`History of ${place}`} onClose={onClose}>
       <Loaded load={load}>
@@ -40,7 +49,10 @@ export function VariableHistory({ environment, name, onClose }: Version & { onCl
               <li key={String(change.revision)} class="field">
                 <div class="row">
                   <div class="grow">
-                    <strong>{change.comment || (change.kind === "DELETE" ? "Deleted" : change.version === 1n ? "Added" : "Changed")}</strong>{" "}
+                    <strong>
+                      {change.comment ||
+                        (change.kind === "DELETE" ? "Deleted" : change.version === 1n ? "Added" : "Changed")}
+                    </strong>{" "}
                     <small>
                       <Origin change={change} />
                     </small>

@@ -46,7 +46,11 @@ function Page({ contents, rules }: { contents: Contents; rules: ProtectionRule[]
   const pending = usePending(prefix);
   const schemas = useLoad(listSchemas, [], POLLED).data;
   const settled = useSettled(q.trim(), 200);
-  const described = useLoad(async (signal) => (settled ? findDescribed(prefix, settled, false, signal) : undefined), [settled], { live: false }).data;
+  const described = useLoad(
+    async (signal) => (settled ? findDescribed(prefix, settled, false, signal) : undefined),
+    [settled],
+    { live: false },
+  ).data;
 
   const all = environments.length ? environments : [prefix];
   const chosen = all.filter((each) => query.columns?.split("/").includes(lastName(each)));
@@ -70,7 +74,12 @@ function Page({ contents, rules }: { contents: Contents; rules: ProtectionRule[]
     current: each === kind,
   }));
   function toggle(column: Bytes, isShown: boolean) {
-    setQuery({ columns: all.filter((each) => (each === column ? isShown : columns.includes(each))).map(lastName).join("/") });
+    setQuery({
+      columns: all
+        .filter((each) => (each === column ? isShown : columns.includes(each)))
+        .map(lastName)
+        .join("/"),
+    });
   }
 
   const actions = mayWriteBelow(prefix) && (
@@ -101,25 +110,46 @@ function Page({ contents, rules }: { contents: Contents; rules: ProtectionRule[]
           {contents.listedUpTo && ` The table has its first ${count(MAX_KEYS, "key")}.`}
         </Notice>
       )}
-      <Tabs label="Kinds" tabs={tabs} />
-      <div class="toolbar application-filters">
-        <TextField type="search" label="Filter" placeholder="Filter by name or value" value={q} onChange={(q) => setQuery({ q })} />
-        {Object.entries(STATES).map(
-          ([state, label]) =>
-            (state === show || inState(state).length > 0) && (
-              <button key={state} type="button" class="button" aria-pressed={state === show} onClick={() => setQuery({ show: state === show ? "" : state })}>
-                {label} <strong>{formatNumber(inState(state).length)}</strong>
-              </button>
-            ),
+      <div class="row application-views">
+        <Tabs label="Kinds" tabs={tabs} />
+        {all.length > 2 && (
+          <fieldset class="row application-columns" aria-label="Environments to show">
+            {all.map((each) => (
+              <Checkbox
+                key={each}
+                label={lastName(each)}
+                checked={columns.includes(each)}
+                onChange={(on) => toggle(each, on)}
+              />
+            ))}
+          </fieldset>
         )}
       </div>
-      {all.length > 2 && (
-        <fieldset class="row application-columns" aria-label="Environments to show">
-          {all.map((each) => (
-            <Checkbox key={each} label={lastName(each)} checked={columns.includes(each)} onChange={(on) => toggle(each, on)} />
-          ))}
-        </fieldset>
-      )}
+      <div class="toolbar application-filters">
+        <TextField
+          type="search"
+          label="Filter"
+          placeholder="Filter by name or value"
+          value={q}
+          onChange={(q) => setQuery({ q })}
+        />
+        <div class="application-states">
+          {Object.entries(STATES).map(
+            ([state, label]) =>
+              (state === show || inState(state).length > 0) && (
+                <button
+                  key={state}
+                  type="button"
+                  class="button"
+                  aria-pressed={state === show}
+                  onClick={() => setQuery({ show: state === show ? "" : state })}
+                >
+                  {label} <strong>{formatNumber(inState(state).length)}</strong>
+                </button>
+              ),
+          )}
+        </div>
+      </div>
       {inState(show).length ? (
         <Matrix rows={inState(show)} view={{ contents, columns, rules, schemas, pending: sets, onOpen: setOpened }} />
       ) : (
@@ -129,19 +159,50 @@ function Page({ contents, rules }: { contents: Contents; rules: ProtectionRule[]
           </Empty>
         </Card>
       )}
-      {applications.length > 0 && (
-        <p class="row muted">
-          Applications inside this one:
-          {applications.map((each) => (
-            <a key={each} href={applicationHref(each)}>
-              {titleOf(each)}
-            </a>
-          ))}
-        </p>
+      <LinkList
+        label="Import a .env file into"
+        prefixes={writable.map(prefixOf).filter((each) => each !== prefix)}
+        address={(each) => href("start", { application: titleOf(prefix), environment: lastName(each) })}
+      />
+      <LinkList
+        label="Link a server to"
+        prefixes={writable.map(prefixOf)}
+        address={(each) => href("start", { link: titleOf(each) })}
+      />
+      <LinkList label="Applications inside this one:" prefixes={applications} address={applicationHref} />
+      {creating && (
+        <NewKey
+          kind={creating}
+          prefixes={all.filter(mayWriteBelow)}
+          fallback={prefix}
+          onClose={() => setCreating(undefined)}
+        />
       )}
-      {creating && <NewKey kind={creating} prefixes={all.filter(mayWriteBelow)} fallback={prefix} onClose={() => setCreating(undefined)} />}
-      {opened && <VariableDialog {...opened} all={declared} writable={writable} entries={entries} onClose={() => setOpened(undefined)} />}
+      {opened && (
+        <VariableDialog
+          {...opened}
+          all={declared}
+          writable={writable}
+          entries={entries}
+          onClose={() => setOpened(undefined)}
+        />
+      )}
     </div>
+  );
+}
+
+function LinkList({ label, prefixes, address }: { label: string; prefixes: Bytes[]; address: (of: Bytes) => string }) {
+  const link = (each: Bytes) => (
+    <a href={address(each)} aria-label={`${label} ${lastName(each)}`}>
+      {lastName(each)}
+    </a>
+  );
+  return (
+    prefixes.length > 0 && (
+      <p class="row muted">
+        {label} {prefixes.map(link)}
+      </p>
+    )
   );
 }
 

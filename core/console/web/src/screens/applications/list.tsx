@@ -9,7 +9,18 @@ import { Card, Empty, EnvironmentBadge, ErrorNotice, Loaded, Paged, TextField } 
 import { findDescribed } from "../keys/described";
 import { collect } from "../keys/pages";
 import { loadProtection, RULES_POLL_MS } from "../keys/protection";
-import { applicationHref, environmentOf, lastName, listDeclared, placeOf, prefixOf, readLayout, rowHref, titleOf } from "./environments";
+import {
+  applicationHref,
+  environmentOf,
+  isEnvironment,
+  lastName,
+  listDeclared,
+  placeOf,
+  prefixOf,
+  readLayout,
+  rowHref,
+  titleOf,
+} from "./environments";
 import "./applications.css";
 
 const ROOT = "/" as Bytes;
@@ -23,11 +34,19 @@ interface Known {
 }
 
 async function readTop(signal: AbortSignal) {
-  const list = async (prefix: Bytes) => (await call("keys/list", { prefix, limit: MAX_ENTRIES }, { signal })).entries.map(({ name }) => name);
-  const [declared, rules, slashed, bare] = await Promise.all([listDeclared(), loadProtection(signal), list(ROOT), list(EMPTY)]);
+  const list = async (prefix: Bytes) =>
+    (await call("keys/list", { prefix, limit: MAX_ENTRIES }, { signal })).entries.map(({ name }) => name);
+  const [declared, rules, slashed, bare] = await Promise.all([
+    listDeclared(),
+    loadProtection(signal),
+    list(ROOT),
+    list(EMPTY),
+  ]);
   function below(prefix: Bytes, names: Bytes[]) {
     const { applications } = readLayout(prefix, names, declared);
-    return names.some((name) => name !== ROOT && !applications.includes(name)) ? [...applications, prefix] : applications;
+    return names.some((name) => name !== ROOT && !applications.includes(name))
+      ? [...applications, prefix]
+      : applications;
   }
   return { declared, rules, prefixes: [...below(ROOT, slashed), ...below(EMPTY, bare)] };
 }
@@ -43,7 +62,13 @@ export function Applications() {
         ) : (
           <>
             <div class="toolbar application-filters">
-              <TextField type="search" label="Filter" placeholder="Find an application, flag, setting or variable" value={q} onChange={(q) => setQuery({ q })} />
+              <TextField
+                type="search"
+                label="Filter"
+                placeholder="Find an application, flag, setting or variable"
+                value={q}
+                onChange={(q) => setQuery({ q })}
+              />
             </div>
             <Paged items={prefixes.filter((prefix) => titleOf(prefix).toLowerCase().includes(text.toLowerCase()))}>
               {(shown) => (
@@ -73,7 +98,9 @@ function NoApplications() {
   return (
     <Card>
       <Empty icon={root ? "overview" : "lock"} title={root ? "Welcome to cfgstore" : refusal} actions={action}>
-        {root ? "Name an application and paste its .env file. One command then links it." : "Ask an administrator to grant you access."}
+        {root
+          ? "Name an application and paste its .env file. One command then links it."
+          : "Ask an administrator to grant you access."}
       </Empty>
     </Card>
   );
@@ -84,17 +111,27 @@ function Cards({ prefix, declared, rules }: Known & { prefix: Bytes }) {
   const read = (signal: AbortSignal) => call("keys/list", { prefix, depth: 2, limit: MAX_ENTRIES }, { signal });
   const { data, error } = useLoad(read, [prefix], { live: (key) => key.startsWith(prefix) });
   const entries = data?.entries ?? [];
-  const { environments, applications } = readLayout(prefix, entries.map(({ name }) => name), declared);
+  const { environments, applications } = readLayout(
+    prefix,
+    entries.map(({ name }) => name),
+    declared,
+  );
   const own = entries.filter(({ name }) => !applications.some((other) => name.startsWith(other)));
-  const inner = prefix.length > 1 ? applications : [];
+  // The top-level folders have their cards already, unless their names look like environments.
+  const inner = applications.filter((each) => prefix.length > 1 || isEnvironment(each, declared));
 
   /** Environments mostly have the same names, so the fullest one stands for all. */
   function size(folder: string, among: Bytes[]) {
-    const keysBelow = (start: string) => own.reduce((sum, { name, key_count }) => sum + (name.startsWith(start) ? Number(key_count) || 1 : 0), 0);
+    const keysBelow = (start: string) =>
+      own.reduce((sum, { name, key_count }) => sum + (name.startsWith(start) ? Number(key_count) || 1 : 0), 0);
     return Math.max(0, ...among.slice(-ENVIRONMENTS_SHOWN).map((each) => keysBelow(each + folder)));
   }
   // One key of the folder is the declaration.
-  const variables = size("env/", declared.map(prefixOf).filter((each) => environments.includes(each))) - 1;
+  const variables =
+    size(
+      "env/",
+      declared.map(prefixOf).filter((each) => environments.includes(each)),
+    ) - 1;
   const flags = size("flags/", [prefix, ...environments]);
   const parts = [flags > 0 && count(flags, "flag"), variables > 0 && count(variables, "variable")].filter(Boolean);
   return (
@@ -104,10 +141,19 @@ function Cards({ prefix, declared, rules }: Known & { prefix: Bytes }) {
           <h2>
             <a href={applicationHref(prefix)}>{titleOf(prefix)}</a>
           </h2>
-          <small>{[environments.length ? count(environments.length, "environment") : "No environments", ...(data?.cursor ? [] : parts)].join(" · ")}</small>
+          <small>
+            {[
+              environments.length ? count(environments.length, "environment") : "No environments",
+              ...(data?.cursor ? [] : parts),
+            ].join(" · ")}
+          </small>
           <div class="badges">
             {environments.slice(-ENVIRONMENTS_SHOWN).map((each) => (
-              <EnvironmentBadge key={each} name={lastName(each)} isProtected={rules.some((rule) => each.startsWith(rule.prefix) || rule.prefix.startsWith(each))} />
+              <EnvironmentBadge
+                key={each}
+                name={lastName(each)}
+                isProtected={rules.some((rule) => each.startsWith(rule.prefix) || rule.prefix.startsWith(each))}
+              />
             ))}
           </div>
           <ErrorNotice error={error} />
@@ -126,7 +172,10 @@ function Matches({ text, declared, rules }: Known & { text: string }) {
       const { matches, cursor } = await call("keys/search", { text, scope: "NAMES", ...position }, { signal });
       return { rows: matches.map(({ key }) => key), cursor };
     }
-    const [named, described] = await Promise.all([collect(search, MAX_MATCHES, signal), findDescribed(EMPTY, text, false, signal)]);
+    const [named, described] = await Promise.all([
+      collect(search, MAX_MATCHES, signal),
+      findDescribed(EMPTY, text, false, signal),
+    ]);
     const rows = new Map<string, [Bytes, ...Bytes[]]>();
     for (const key of new Set([...named.rows, ...described.keys()])) {
       const { application, name } = placeOf(key, declared);
@@ -150,7 +199,15 @@ function Matches({ text, declared, rules }: Known & { text: string }) {
         </div>
         {keys.map((key) => {
           const { environment } = placeOf(key, declared);
-          return environment && <EnvironmentBadge key={key} name={environment} isProtected={rules.some(({ prefix }) => key.startsWith(prefix))} />;
+          return (
+            environment && (
+              <EnvironmentBadge
+                key={key}
+                name={environment}
+                isProtected={rules.some(({ prefix }) => key.startsWith(prefix))}
+              />
+            )
+          );
         })}
       </li>
     );
@@ -159,7 +216,11 @@ function Matches({ text, declared, rules }: Known & { text: string }) {
     <Loaded load={useLoad(read, [text])}>
       {({ rows, isCut }) => (
         <Card flush title={`${isCut ? "The first " : ""}${count(rows.length, "match", "matches")}`}>
-          {rows.length ? <Paged items={rows}>{(shown) => <ul class="entries">{shown.map(line)}</ul>}</Paged> : <Empty icon="search" title="Nothing matches the filter" />}
+          {rows.length ? (
+            <Paged items={rows}>{(shown) => <ul class="entries">{shown.map(line)}</ul>}</Paged>
+          ) : (
+            <Empty icon="search" title="Nothing matches the filter" />
+          )}
         </Card>
       )}
     </Loaded>

@@ -25,7 +25,10 @@ export function NewKey({ kind, prefixes, fallback, onClose }: NewKeyProps) {
   async function edit() {
     if (!name) throw new Error("Enter a name.");
     const stray = /(?! )[\p{C}\p{Z}]/u.exec(name)?.[0];
-    if (stray) throw new Error(`The key contains the invisible character U+${stray.codePointAt(0)?.toString(16)}. Type it again.`);
+    if (stray)
+      throw new Error(
+        `The key contains the invisible character U+${stray.codePointAt(0)?.toString(16)}. Type it again.`,
+      );
     const key = (prefix + (kind === "flag" ? "flags/" : "") + parseKey(name)) as Bytes;
     if (!mayWrite(key)) throw new Error(`You may not create this ${kind}. Choose another environment or name.`);
     if ((await call("kv/range", { key, count_only: true })).count)
@@ -37,9 +40,21 @@ export function NewKey({ kind, prefixes, fallback, onClose }: NewKeyProps) {
   }
   return (
     <Dialog title={`New ${kind}`} action="Continue" onSubmit={edit} onClose={onClose}>
-      <TextField required mono label="Name" hint={`Programs ask for the ${kind} by this name.`} value={typed} onChange={setTyped} />
+      <TextField
+        required
+        mono
+        label="Name"
+        hint={`Programs ask for the ${kind} by this name.`}
+        value={typed}
+        onChange={setTyped}
+      />
       {prefixes.some((each) => each !== fallback) && (
-        <Select label="Environment" value={prefix} options={prefixes.map((each) => [each, lastName(each)])} onChange={setPrefix} />
+        <Select
+          label="Environment"
+          value={prefix}
+          options={prefixes.map((each) => [each, lastName(each)])}
+          onChange={setPrefix}
+        />
       )}
     </Dialog>
   );

@@ -19,7 +19,9 @@ async function planFor(current: Current, next: Version, proposes: boolean): Prom
   // Each environment has its own encryption key.
   const { template } = variable?.secret ? await revealVariable(next.environment.name, name, stored) : (variable ?? {});
   const write = { name, template, secrecy: variable?.secret || current.variable?.secret ? "SECRET" : "PLAIN" } as const;
-  const [result] = (await call("environments/write", { environment: environment.name, variables: [write], dry_run: true })).results;
+  const [result] = (
+    await call("environments/write", { environment: environment.name, variables: [write], dry_run: true })
+  ).results;
   return { write, warnings: result?.stored ? await check(result.stored) : [] };
 }
 
@@ -58,6 +60,7 @@ export function ReplaceVariable({ title, verb, target, next, onClose, children }
       <VariableValue label="Afterwards" version={next} />
       {isSame && <Notice>Nothing would change.</Notice>}
       {isDeletion && !isSame && <p class="muted">The application then uses its .env file, or its own default.</p>}
+      {current.variable?.secret && next.variable?.secret === false && <p class="muted">It stays encrypted.</p>}
       {sharesSecret && <Notice tone="warn">Both environments will have the same secret.</Notice>}
       <ErrorNotice error={error} />
     </WriteDialog>

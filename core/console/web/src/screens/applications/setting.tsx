@@ -38,7 +38,8 @@ export function useSettings(values: (KeyValue | undefined)[], schemas: Schema[] 
 
 function wordsFor({ json, shape, fields }: Field): string {
   if (!json) return "";
-  if (json.parts.size) return fields.some((each) => isGroup(each.json)) ? count(fields.length, "item") : fields.map(wordsFor).join(", ");
+  if (json.parts.size)
+    return fields.some((each) => isGroup(each.json)) ? count(fields.length, "item") : fields.map(wordsFor).join(", ");
   const title = shape.choices.find((choice) => isEqual(choice.json, json))?.title;
   return title ? visible(title) : describe(json);
 }
@@ -57,15 +58,19 @@ export function SettingValue({ place, setting, all, harmless }: SettingProps) {
   // The plain text opposite a secret may be that secret.
   const isHidden = (field?: Field): boolean =>
     present.some((each) => isSecret(each.get(field?.pointer ?? ""))) || (!!field?.parent && isHidden(field.parent));
-  const differs = (field: Field) => !isHidden(field) && present.some((each) => !isEqual(each.get(field.pointer)?.json, field.json));
+  const differs = (field: Field) =>
+    !isHidden(field) && present.some((each) => !isEqual(each.get(field.pointer)?.json, field.json));
   const fields = [...new Map(present.flatMap((each) => [...each])).values()].filter(({ parent }) => parent);
   const shown = [...new Set([...fields.filter(differs), ...fields])].slice(0, FIELDS_SHOWN);
   function show(field?: Field) {
     if (isSecret(field)) return <Masked />;
     const text = field ? wordsFor(field) : plainText(stored.value);
     if (text === undefined) return "Binary data";
-    const texts = field ? [field, ...field.fields].flatMap(({ json }) => (json?.type === "string" ? json.text : [])) : [text];
-    if (isHidden(field) || field?.json?.type === "other" || !texts.every((each) => harmless?.has(each))) return <em>Open to see</em>;
+    const texts = field
+      ? [field, ...field.fields].flatMap(({ json }) => (json?.type === "string" ? json.text : []))
+      : [text];
+    if (isHidden(field) || field?.json?.type === "other" || !texts.every((each) => harmless?.has(each)))
+      return <em>Open to see</em>;
     return visible(text.slice(0, MAX_LENGTH)) || "Empty";
   }
   return (
@@ -79,7 +84,13 @@ export function SettingValue({ place, setting, all, harmless }: SettingProps) {
             const value = leaves.has(field.pointer) ? show(leaves.get(field.pointer)) : "Not set";
             return (
               <span key={field.pointer} class="matrix-text">
-                <span class="muted">{trailOf(field).map(({ label }) => label).join(" › ")}</span> {differs(field) ? <mark>{value}</mark> : value}
+                <span class="muted">
+                  {trailOf(field)
+                    .map(({ label }) => label)
+                    .join(" › ")}
+                  :
+                </span>{" "}
+                {differs(field) ? <mark>{value}</mark> : value}
               </span>
             );
           })}

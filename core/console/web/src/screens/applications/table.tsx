@@ -4,7 +4,7 @@ import { type Bytes, showKey } from "../../lib/bytes";
 import { formatNumber } from "../../lib/format";
 import { visible } from "../../lib/values";
 import { href } from "../../state/router";
-import { identity, mayRead, mayWrite } from "../../state/session";
+import { mayRead, mayWrite } from "../../state/session";
 import { Badge, Button, ErrorNotice, Icon, showWithZone } from "../../ui";
 import { StateBadge, titleOf } from "../changes/summary";
 import { descriptionOf } from "../flags/description";
@@ -12,7 +12,7 @@ import { FlagSwitch } from "../flags/switch";
 import { LastChange } from "../key/last-change";
 import { covering } from "../keys/protection";
 import { type Contents, type Entry, useDetails } from "./contents";
-import { environmentOf, lastName, prefixOf } from "./environments";
+import { environmentOf, lastName } from "./environments";
 import { KINDS, type Row } from "./rows";
 import { SettingValue, useSettings } from "./setting";
 import type { Opened } from "./variable";
@@ -38,7 +38,10 @@ export function Matrix({ rows, view }: { rows: Row[]; view: View }) {
     const shown = all.slice(0, limits[kind] ?? FIRST_ROWS);
     return all.length ? { kind, title, shown, left: all.length - shown.length } : [];
   });
-  const { ready, error } = useDetails(view.contents, groups.flatMap(({ shown }) => shown));
+  const { ready, error } = useDetails(
+    view.contents,
+    groups.flatMap(({ shown }) => shown),
+  );
   const width = view.columns.length + 1;
   return (
     <section class="card">
@@ -60,7 +63,12 @@ export function Matrix({ rows, view }: { rows: Row[]; view: View }) {
               </th>
             </tr>
             {shown.map((row) => (
-              <Line key={row.id} row={row} view={view} entries={row.keys.map((key) => (view.contents.entries.has(key) ? ready.get(key) : undefined))} />
+              <Line
+                key={row.id}
+                row={row}
+                view={view}
+                entries={row.keys.map((key) => (view.contents.entries.has(key) ? ready.get(key) : undefined))}
+              />
             ))}
             {left > 0 && (
               <tr>
@@ -81,21 +89,14 @@ export function Matrix({ rows, view }: { rows: Row[]; view: View }) {
 function Heading({ prefix, view: { rules, contents } }: { prefix: Bytes; view: View }) {
   const isWhole = covering(rules, prefix).length > 0;
   const isProtected = isWhole || rules.some((rule) => rule.prefix.startsWith(prefix));
-  const environment = lastName(prefix);
-  const application = contents.declared.find((each) => prefixOf(each) === prefix)?.name.replace(/\/?[^/]+$/, "");
   return (
     <th scope="col" class={isProtected ? "tone-protected" : undefined}>
       <div class="row">
-        {contents.environments.length ? environment : "Value"}
+        {contents.environments.length ? lastName(prefix) : "Value"}
         {isProtected && (
           <span class="matrix-lock">
             <Icon name="lock" /> {isWhole ? "Protected" : "Partly protected"}
           </span>
-        )}
-        {application && identity.value.root && (
-          <a href={href("start", { application, environment })} aria-label={`Import into or link ${environment}`}>
-            Import
-          </a>
         )}
       </div>
     </th>
@@ -105,10 +106,14 @@ function Heading({ prefix, view: { rules, contents } }: { prefix: Bytes; view: V
 function Line({ row, view, entries }: { row: Row; view: View; entries: (Entry | undefined)[] }) {
   const { contents, columns, rules, pending, onOpen } = view;
   const { name, kind, keys, isShared } = row;
-  const settings = useSettings(entries.map((entry) => (entry?.flag || entry?.variable ? undefined : entry?.stored)), view.schemas);
+  const settings = useSettings(
+    entries.map((entry) => (entry?.flag || entry?.variable ? undefined : entry?.stored)),
+    view.schemas,
+  );
   const shape = settings.find((each) => each?.root)?.root?.shape;
   const title = shape?.text("title");
-  const description = shape?.text("description") ?? entries.map((each) => descriptionOf(each?.flag?.definition ?? "")).find(Boolean);
+  const description =
+    shape?.text("description") ?? entries.map((each) => descriptionOf(each?.flag?.definition ?? "")).find(Boolean);
   const folderOf = (key: Bytes) => key.slice(0, -row.path.length) as Bytes;
 
   function content(key: Bytes, at: number) {
@@ -119,7 +124,8 @@ function Line({ row, view, entries }: { row: Row; view: View; entries: (Entry | 
     if (contents.listedUpTo && key > contents.listedUpTo) return <Badge>Not listed</Badge>;
     const absent = mayRead(key) ? <Badge tone="warn">Missing</Badge> : <Badge>No access</Badge>;
     if (environment) {
-      const isExposed = variable && !variable.secret && !variable.empty && entries.some((each) => each?.variable?.secret);
+      const isExposed =
+        variable && !variable.secret && !variable.empty && entries.some((each) => each?.variable?.secret);
       return (
         <button type="button" class="matrix-value" onClick={() => onOpen({ environment, name })}>
           <span class="sr-only">{place}: </span>
@@ -135,16 +141,21 @@ function Line({ row, view, entries }: { row: Row; view: View; entries: (Entry | 
         <div class="matrix-flag">
           <div>
             <FlagSwitch name={name} flag={{ ...flag, stored }} />
-            <LastChange key={String(stored.mod_revision)} stored={stored} />
+            <LastChange stored={stored} />
           </div>
-          <a href={href("flags", { prefix: showKey(folderOf(key)) + prefix, name: own })} aria-label={`Open ${place}`} title="Open">
+          <a
+            href={href("flags", { prefix: showKey(folderOf(key)) + prefix, name: own })}
+            aria-label={`Open ${place}`}
+            title="Open"
+          >
             <Icon name={mayWrite(key) ? "edit" : "eye"} />
           </a>
         </div>
       );
     }
     const setting = settings[at];
-    if (setting) return <SettingValue place={place} setting={setting} all={settings} harmless={entries[at]?.harmless} />;
+    if (setting)
+      return <SettingValue place={place} setting={setting} all={settings} harmless={entries[at]?.harmless} />;
     // The nearest earlier environment is the usual source of a promotion.
     const source = [...keys.slice(0, at).reverse(), ...keys.slice(at)].find((each) => contents.entries.has(each));
     if (!source || kind === "variables" || !mayWrite(key)) return absent;
@@ -160,7 +171,9 @@ function Line({ row, view, entries }: { row: Row; view: View; entries: (Entry | 
     <tr>
       <th scope="row">
         <div class="badges">
-          <strong class={kind === "variables" ? "mono" : undefined}>{title && kind === "settings" ? visible(title) : name}</strong>
+          <strong class={kind === "variables" ? "mono" : undefined}>
+            {title && kind === "settings" ? visible(title) : name}
+          </strong>
           {title && kind === "settings" && title.toLowerCase() !== name && <small>{name}</small>}
           {row.differs && <Badge>Differs</Badge>}
           {isShared && <Badge>Outside the environments</Badge>}

@@ -23,10 +23,15 @@ export async function readVersion(environment: Environment, name: string, stored
 
 export function Excerpt({ variable }: Pick<Version, "variable">) {
   if (!variable) return <span class="muted">Not available</span>;
-  if (variable.empty) return variable.secret ? <Badge tone="warn">Empty secret</Badge> : <span class="muted">Empty</span>;
+  if (variable.empty)
+    return variable.secret ? <Badge tone="warn">Empty secret</Badge> : <span class="muted">Empty</span>;
   if (variable.secret) return <Masked />;
   const { text = "" } = variable;
-  return <span class="mono matrix-text">{visible(text.slice(0, EXCERPT_LENGTH)) + (text.length > EXCERPT_LENGTH ? "…" : "")}</span>;
+  return (
+    <span class="mono matrix-text">
+      {visible(text.slice(0, EXCERPT_LENGTH)) + (text.length > EXCERPT_LENGTH ? "…" : "")}
+    </span>
+  );
 }
 
 /** Shows a whole value. A secret is fetched only on request, and is gone with this component. */
@@ -35,7 +40,11 @@ export function VariableValue({ label, version }: { label?: string; version: Ver
   function content() {
     if (stored === undefined) return <span class="muted">Not set</span>;
     if (!variable || variable.empty) return <Excerpt variable={variable} />;
-    return variable.secret ? <Secret key={stored} {...version} stored={stored} /> : <pre>{visible(variable.text ?? "")}</pre>;
+    return variable.secret ? (
+      <Secret key={stored} {...version} stored={stored} />
+    ) : (
+      <pre>{visible(variable.text ?? "")}</pre>
+    );
   }
   return (
     <div class="field">
@@ -51,7 +60,8 @@ function Secret({ environment, name, stored }: Version & { stored: Bytes }) {
   const read = async () => (await revealVariable(environment.name, name, stored)).text ?? "";
   const toggle = useAction(async () => setText(text === undefined ? await read() : undefined));
   const copy = useAction(async () => {
-    if (!navigator.clipboard) throw new Error("The browser allows copying only over HTTPS. Reveal the secret, and select it.");
+    if (!navigator.clipboard)
+      throw new Error("The browser allows copying only over HTTPS. Reveal the secret, and select it.");
     await navigator.clipboard.writeText(text ?? (await read()));
     setCopied(true);
   });

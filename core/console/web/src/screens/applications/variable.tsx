@@ -28,11 +28,29 @@ interface Props extends Opened {
   onClose: () => void;
 }
 
-export const VariableDialog = ({ name, ...props }: Props) => (name ? <Existing {...props} name={name} /> : <New {...props} />);
+export const VariableDialog = ({ name, ...props }: Props) =>
+  name ? <Existing {...props} name={name} /> : <New {...props} />;
 
-function EnvironmentField({ label, value, all, onChange }: { label: string; value: Environment; all: Environment[]; onChange: (chosen: Environment) => void }) {
+function EnvironmentField({
+  label,
+  value,
+  all,
+  onChange,
+}: {
+  label: string;
+  value: Environment;
+  all: Environment[];
+  onChange: (chosen: Environment) => void;
+}) {
   const choose = (name: string) => onChange(all.find((each) => each.name === name) ?? value);
-  return <Select label={label} value={value.name} options={all.map((each) => [each.name, lastName(prefixOf(each))])} onChange={choose} />;
+  return (
+    <Select
+      label={label}
+      value={value.name}
+      options={all.map((each) => [each.name, lastName(prefixOf(each))])}
+      onChange={choose}
+    />
+  );
 }
 
 function New({ environment: first, writable, entries, onClose }: Props) {
@@ -42,7 +60,12 @@ function New({ environment: first, writable, entries, onClose }: Props) {
   const key = variableKey(environment, name);
   const exists = !!name && entries.has(key);
   return (
-    <Editor title="New variable" current={{ environment, name, revision: mayRead(key) ? 0n : undefined }} disabled={exists} onClose={onClose}>
+    <Editor
+      title="New variable"
+      current={{ environment, name, revision: mayRead(key) ? 0n : undefined }}
+      disabled={exists}
+      onClose={onClose}
+    >
       <TextField required mono label="Name" placeholder="For example, MAIL_HOST" value={typed} onChange={setTyped} />
       <EnvironmentField label="Environment" value={environment} all={writable} onChange={setEnvironment} />
       {exists && <Notice tone="warn">{environment.name} already has this variable. Change it in the table.</Notice>}
@@ -65,8 +88,18 @@ function Existing({ environment, name, all, entries, onClose }: Props & { name: 
 
   if (!current) return <Failure title={title} error={error} onClose={onClose} />;
   if (step === "history") return <VariableHistory {...current} onClose={onClose} />;
-  if (step === "delete") return <ReplaceVariable title={`Delete ${title}`} verb="Delete" target={environment} next={{ environment, name }} onClose={onClose} />;
-  if (step) return <Copy {...current} isSource={step === "to"} others={step === "to" ? targets : sources} onClose={onClose} />;
+  if (step === "delete")
+    return (
+      <ReplaceVariable
+        title={`Delete ${title}`}
+        verb="Delete"
+        target={environment}
+        next={{ environment, name }}
+        onClose={onClose}
+      />
+    );
+  if (step)
+    return <Copy {...current} isSource={step === "to"} others={step === "to" ? targets : sources} onClose={onClose} />;
 
   // Leaving for another step would drop what has been typed.
   const tools = (disabled: boolean) => (
@@ -98,12 +131,19 @@ function Existing({ environment, name, all, entries, onClose }: Props & { name: 
   );
 }
 
-function Copy({ environment, name, isSource, others, onClose }: Current & { isSource: boolean; others: Environment[]; onClose: () => void }) {
+function Copy({
+  environment,
+  name,
+  isSource,
+  others,
+  onClose,
+}: Current & { isSource: boolean; others: Environment[]; onClose: () => void }) {
   const [other, setOther] = useState(others[0] ?? environment);
   const [source, target] = isSource ? [environment, other] : [other, environment];
   const { data, error } = useCurrent(source, name);
   const title = `Copy ${name} from ${source.name} to ${target.name}`;
-  if (!data?.stored) return <Failure title={title} error={data ? `${name} no longer exists there.` : error} onClose={onClose} />;
+  if (!data?.stored)
+    return <Failure title={title} error={data ? `${name} no longer exists there.` : error} onClose={onClose} />;
   return (
     <ReplaceVariable title={title} verb="Copy the value" target={target} next={data} onClose={onClose}>
       {() => <EnvironmentField label={isSource ? "To" : "From"} value={other} all={others} onChange={setOther} />}
@@ -129,6 +169,7 @@ function Editor({ current, disabled, tools, children, ...dialog }: EditorProps) 
   const [secrecy, setSecrecy] = useState<VariableWriteSecrecy>("AUTOMATIC");
   const [isShown, setShown] = useState(false);
   const isSecret = secrecy === "SECRET" || (secrecy === "AUTOMATIC" && variable?.secret);
+  const isTemplate = !literal && !variable?.secret && !!variable?.uses.length;
   const [isEdited, setEdited] = useState(false);
   const options: [VariableWriteSecrecy, string][] = variable?.secret
     ? [["AUTOMATIC", "Encrypted secret"]]
@@ -145,12 +186,25 @@ function Editor({ current, disabled, tools, children, ...dialog }: EditorProps) 
       input={`${secrecy} ${literal} ${text}`}
       // The field for a secret starts empty, which must not pass for its new value.
       disabled={disabled || (!isEdited && (variable?.secret || current.revision === undefined))}
-      plan={(proposes) => prepareVariable(environment.name, name, JSON.parse(retype(original, text)), { secrecy, literal, proposes })}
+      plan={(proposes) =>
+        prepareVariable(environment.name, name, JSON.parse(retype(original, text)), {
+          secrecy,
+          literal,
+          proposes,
+          isTemplate,
+        })
+      }
     >
       {tools?.(text !== shownText(original))}
       {children}
       {variable?.secret && <VariableValue label="Current value" version={current} />}
-      <Field label={variable?.secret ? "New value" : "Value"} hint={original.text && text !== shownText(original) && <span class="ellipsis">Was {original.text.split("\n")[0]}</span>}>
+      <Field
+        label={variable?.secret ? "New value" : "Value"}
+        hint={
+          original.text &&
+          text !== shownText(original) && <span class="ellipsis">Was {original.text.split("\n")[0]}</span>
+        }
+      >
         <textarea
           class={`mono variable-input ${isSecret && !isShown ? "masked-input" : ""}`}
           autofocus={!children}
@@ -166,7 +220,13 @@ function Editor({ current, disabled, tools, children, ...dialog }: EditorProps) 
         />
       </Field>
       {isSecret && <Checkbox label="Show what I type" checked={isShown} onChange={setShown} />}
-      {text.includes("${") && <Checkbox label="Keep it as typed, without references to other variables" checked={literal} onChange={setLiteral} />}
+      {text.includes("${") && (
+        <Checkbox
+          label="Keep it as typed, without references to other variables"
+          checked={literal}
+          onChange={setLiteral}
+        />
+      )}
       <Select
         label="Encryption"
         hint={secrecy === "SECRET" && variable?.text && "The history keeps the unencrypted value, so choose a new one."}

@@ -92,8 +92,10 @@ export function WriteDialog({ verb, current, plan, summary, input, disabled, chi
       isWriting.current = false;
       throw error;
     });
-    if (typeof outcome === "boolean") toast(`${name} ${outcome ? "has changed" : "is unchanged"} in ${environment.name}.`);
-    else if (route.value.screen === "application") toast(`Proposed. ${name} changes once change set ${outcome} is published.`);
+    if (typeof outcome === "boolean")
+      toast(`${name} ${outcome ? "has changed" : "is unchanged"} in ${environment.name}.`);
+    else if (route.value.screen === "application")
+      toast(`Proposed. ${name} changes once change set ${outcome} is published.`);
     else navigate(href("changes", { id: outcome }));
   }
 
@@ -104,7 +106,12 @@ export function WriteDialog({ verb, current, plan, summary, input, disabled, chi
     </Button>
   );
   return (
-    <Dialog {...dialog} action={action} disabled={disabled || isOvertaken || !rules.data || !mayWrite(key)} onSubmit={submit}>
+    <Dialog
+      {...dialog}
+      action={action}
+      disabled={disabled || isOvertaken || !rules.data || !mayWrite(key)}
+      onSubmit={submit}
+    >
       {isProtected && (
         <p class="notice tone-protected">
           <Icon name="lock" />
@@ -115,7 +122,9 @@ export function WriteDialog({ verb, current, plan, summary, input, disabled, chi
       )}
       {children}
       <CommentField proposal={proposes} value={comment} onChange={setTyped} />
-      {!isProtected && mayRead(key) && <Checkbox label="Propose it, to review or schedule it first" checked={wantsReview} onChange={setWantsReview} />}
+      {!isProtected && mayRead(key) && (
+        <Checkbox label="Propose it, to review or schedule it first" checked={wantsReview} onChange={setWantsReview} />
+      )}
       {(isOvertaken || shown.length > 0) && (
         <div class="stack" ref={bringIntoView}>
           {isOvertaken && (
