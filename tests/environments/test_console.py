@@ -1,6 +1,7 @@
 """The console's server applies the rules of `cfgctl env`."""
 
 import base64
+import json
 
 import harness
 import pytest
@@ -17,7 +18,7 @@ def host(shared_world):
     harness.eventually(lambda: ui.log().endswith("\n"))
     url, code = ui.log().split()[-1].split("#code=")
     headers = {"Authorization": harness.request("POST", f"{url}console/session", {"code": code}).json()["token"]}
-    host.ask = lambda path, **question: harness.request("POST", f"{url}console/{path}", question, headers).json()
+    host.ask = lambda path, **body: json.loads(harness.request("POST", f"{url}console/{path}", body, headers).text)
     return host
 
 
@@ -75,9 +76,9 @@ def test_a_write_on_an_outdated_revision_is_refused(host):
     def write(text, revision):
         variables = [{"name": "A", "template": text, "base_revision": revision}]
         body = {"environment": "editors", "create": True, "variables": variables}
-        return host.request("POST", "/v3/environments/write", body).json()
+        return json.loads(host.request("POST", "/v3/environments/write", body).text)
 
     first = write("first", 0)["header"]["revision"]
     write("second", first)
-    assert all("has changed" in write("third", it)["message"] for it in (0, first))
+    assert all(write("third", it)["error_code"] == "KEY_CHANGED" for it in (0, first))
     assert host.ctl("env", "get", "editors", "A") == "second\n"

@@ -125,7 +125,9 @@ async fn write(
     store: &UserStore<'_>,
     request: pb::WriteVariablesRequest,
 ) -> Result<pb::WriteVariablesResponse, Status> {
-    if request.variables.is_empty() && !request.dry_run {
+    if request.variables.is_empty() && request.dry_run {
+        return Ok(Default::default());
+    } else if request.variables.is_empty() {
         let request = pb::DeclareEnvironmentRequest {
             environment: request.environment,
             ..Default::default()
@@ -137,7 +139,7 @@ async fn write(
     done.map_err(|status| match status.message().rsplit_once("; ") {
         // The server's hint names flags of cfgctl.
         Some((cause, _)) if ErrorCode::from_metadata(status.metadata()) == Some(ErrorCode::KeyChanged) => {
-            Status::failed_precondition(format!(
+            Status::aborted(format!(
                 "{cause}; remove their lines, or let the file replace such values"
             ))
         }

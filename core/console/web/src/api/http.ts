@@ -11,6 +11,7 @@ export enum Code {
   NotFound = 5,
   PermissionDenied = 7,
   FailedPrecondition = 9,
+  Aborted = 10,
   OutOfRange = 11,
   Unimplemented = 12,
   Unavailable = 14,

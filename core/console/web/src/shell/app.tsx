@@ -13,6 +13,7 @@ import Overview from "../screens/overview";
 import Release from "../screens/release";
 import Rules from "../screens/rules";
 import Services from "../screens/services";
+import Start from "../screens/start";
 import { connection } from "../state/live";
 import { href, route } from "../state/router";
 import { info, loggedIn, wasLoggedIn } from "../state/session";
@@ -35,6 +36,7 @@ const SCREENS = new Map<string, ComponentType>([
   ["cluster", Cluster],
   ["rules", Rules],
   ["access", Access],
+  ["start", Start],
 ]);
 
 export function App() {

@@ -1,0 +1,51 @@
+// The console's server runs the import of cfgctl. A form holds secrets, so it exists only in memory.
+import type { VariableResult } from "../../api";
+import { postJson } from "../../api/http";
+import { type Bytes, toBytes } from "../../lib/bytes";
+
+export interface ImportForm {
+  application: string;
+  environment: string;
+  pasted: string;
+  /** It takes the place of the pasted text. The server detects its encoding. */
+  file?: { name: string; bytes: Bytes };
+  reader: string;
+  appEnv: string;
+  overwrite: boolean;
+}
+
+/** Whether to encrypt each variable about which the user has decided. */
+export type Encryption = Map<string, boolean>;
+
+export interface Imported extends Omit<VariableResult, "stored"> {
+  /** Only an added or changed variable has one, and a secret has no text. */
+  value: { empty: boolean; literal: string | null; template: string | null } | null;
+}
+
+export interface Outcome {
+  environment: string;
+  is_new: boolean;
+  variables: Imported[];
+  warnings: string[];
+  change_set: number;
+}
+
+/** Without `write`, this is a dry run. */
+export function runImport(form: ImportForm, encryption: Encryption, write?: { comment: string; proposes: boolean }): Promise<Outcome> {
+  const chosen = (secret: boolean) => [...encryption.keys()].filter((name) => encryption.get(name) === secret);
+  const question = {
+    environment: `${form.application.trim()}/${form.environment.trim()}`.replace(/\s+/g, "-"),
+    file_name: form.file?.name ?? ".env",
+    content: btoa(form.file?.bytes ?? toBytes(form.pasted)),
+    choices: {
+      reader: form.reader || undefined,
+      app_env: form.appEnv.trim() || undefined,
+      overwrite: form.overwrite,
+      secret: chosen(true),
+      plain: chosen(false),
+    },
+    dry_run: !write,
+    proposal: write?.proposes ? write.comment : "",
+  };
+  return postJson("/console/import", question, { comment: write?.proposes ? undefined : write?.comment });
+}

@@ -1,0 +1,104 @@
+import { useRef, useState } from "preact/hooks";
+import { toBytes } from "../../lib/bytes";
+import { count } from "../../lib/format";
+import { visible } from "../../lib/values";
+import { useAction, useLoad } from "../../state/load";
+import { href, navigate } from "../../state/router";
+import { Badge, Button, Card, CommentField, checkedComment, Empty, EnvironmentBadge, ErrorNotice, Form, Masked, Notice, Switch, toast, withCode } from "../../ui";
+import { covering, loadProtection } from "../keys/protection";
+import { type Encryption, type Imported, type ImportForm, type Outcome, runImport } from "./import";
+
+const KEPT: Partial<Record<Imported["kind"], string>> = {
+  KEPT_EDIT: "Kept: it was edited here",
+  KEPT_VALUE: "Kept: the file has only a default",
+  KEPT_SECRET: "Kept: you may not compare secrets",
+};
+
+interface ReviewProps {
+  form: ImportForm;
+  /** The dry run without the user's choices. */
+  first: Outcome;
+  encryption: Encryption;
+  onChoose: (encryption: Encryption) => void;
+  onBack: () => void;
+}
+
+export function ReviewStep({ form, first, encryption, onChoose, onBack }: ReviewProps) {
+  const [comment, setComment] = useState("");
+  // A choice can also encrypt the variables that contain that one. The last result stays until the next arrives.
+  const preview = useLoad(async () => (encryption.size ? runImport(form, encryption) : first), [encryption], { live: false });
+  const shown = useRef(first);
+  shown.current = preview.data ?? shown.current;
+  const { environment, is_new, warnings } = shown.current;
+  const variables = shown.current.variables.map((each) =>
+    each.kind in KEPT ? each : { ...each, secret: encryption.get(each.name) ?? each.secret },
+  );
+  const written = variables.filter(({ value }) => value);
+  const exposed = first.variables.filter(({ name, secret }) => secret && encryption.get(name) === false);
+  const rules = useLoad(loadProtection, [], { live: false }).data ?? [];
+  const proposes = written.some(({ name }) => covering(rules, toBytes(`/${environment}/env/${name}`)).length);
+  const { run, busy, error } = useAction(async () => {
+    const done = await runImport(form, encryption, { comment: checkedComment(comment), proposes });
+    if (done.change_set) return navigate(href("changes", { id: done.change_set }));
+    const imported = done.variables.filter(({ value }) => value).length;
+    toast(done.variables.length ? `Imported ${count(imported, "variable")}` : `Created ${environment}`);
+    navigate(is_new && imported ? href("start", { link: environment }) : href("application", { prefix: `/${environment}/` }));
+  });
+  const action = `${proposes ? "Propose" : "Import"} ${count(written.length, "variable")}`;
+  return (
+    <Form onSubmit={run}>
+      {!is_new && <Notice>{environment} exists already. Its applications get these changes {proposes ? "after a review" : "at once"}.</Notice>}
+      {warnings.map((warning) => (
+        <Notice key={warning} tone="warn">
+          Warning: {withCode(visible(warning))}
+        </Notice>
+      ))}
+      <Card
+        flush
+        title={`${count(variables.length, "variable")}, ${variables.filter(({ secret }) => secret).length} encrypted`}
+        actions={<EnvironmentBadge name={environment} isProtected={proposes} />}
+      >
+        {variables.length ? (
+          <p class="card-body muted">Encrypt every password and key. Your application still reads them, but people need permission.</p>
+        ) : (
+          <Empty title="There are no variables to import">Go back to add a file, or add variables one by one later.</Empty>
+        )}
+        <ul class="start-variables">
+          {variables.map((each) => (
+            <Row key={each.name} {...each} showsKind={!is_new} onChange={(on) => onChoose(new Map(encryption).set(each.name, on))} />
+          ))}
+        </ul>
+      </Card>
+      {exposed.length > 0 && (
+        <Notice tone="warn">
+          Everybody who may read {environment} will see {exposed.map(({ name }) => name).join(", ")}, also in the history.
+        </Notice>
+      )}
+      {(proposes || !is_new) && <CommentField proposal={proposes} value={comment} onChange={setComment} />}
+      <ErrorNotice error={error ?? preview.error} />
+      <div class="row end">
+        <Button onClick={onBack}>Back</Button>
+        <Button submit kind="primary" waiting={busy} disabled={!is_new && !written.length}>
+          {written.length ? action : is_new ? "Create an empty environment" : "Nothing to change"}
+        </Button>
+      </div>
+    </Form>
+  );
+}
+
+function Row({ name, kind, secret, value, showsKind, onChange }: Imported & { showsKind: boolean; onChange: (secret: boolean) => void }) {
+  const text = secret ? undefined : (value?.literal ?? value?.template);
+  const note = value ? value.empty && "Empty" : (KEPT[kind] ?? "Unchanged");
+  return (
+    <li>
+      <div>
+        <strong class="mono">{name}</strong>{" "}
+        {showsKind && value && <Badge tone={kind === "ADDED" ? "good" : "warn"}>{kind === "ADDED" ? "New" : "Changed"}</Badge>}
+      </div>
+      <div>{note ? <span class="muted">{note}</span> : text ? <span class="mono">{visible(text)}</span> : <Masked />}</div>
+      <Switch aria-label={`Encrypt ${name}`} checked={secret} disabled={kind in KEPT} onChange={onChange}>
+        {secret ? "Encrypted" : "Plain"}
+      </Switch>
+    </li>
+  );
+}
