@@ -90,8 +90,12 @@ console() {
 
 move_the_dotenv_file() {
     # An import would keep the values that an earlier demo has changed.
-    "$build/cfgctl" env delete shop/prod --yes >/dev/null 2>&1 || true
-    show "$build/cfgctl" env import shop/prod "$run/shop"
+    local name
+    for name in shop/prod shop/staging; do
+        "$build/cfgctl" env delete $name --yes >/dev/null 2>&1 || true
+        "$build/cfgctl" apply -f "$run/empty" --prefix /$name/ --prune --yes >/dev/null 2>&1 || true
+    done
+    show "$build/cfgctl" env import shop/prod "$run/shop" --app-env prod
     show "$build/cfgctl" env link shop/prod "$run/shop"
     show "$build/cfgctl" env recovery-key "$run/recovery.key"
     show sed -i /PASSWORD/d "$run/shop/.env"
@@ -99,6 +103,13 @@ move_the_dotenv_file() {
     show "$build/cfgctl" env set shop/prod DB_HOST=db2.shop.internal DB_PASSWORD <<<a-much-longer-demo-password
     expect database shop_web@db2.shop.internal
     expect password '27 characters'
+}
+
+add_staging() {
+    show "$build/cfgctl" env copy shop/prod shop/staging
+    show "$build/cfgctl" env set shop/staging APP_ENV=staging DB_HOST=db.staging.internal SEARCH_HOST=search.staging.internal DB_PASSWORD <<<staging-demo-password
+    show "$build/cfgctl" apply -f "$shop/environments" --prefix /shop/
+    expect reviews on
     show "$build/cfgctl" env list shop
 }
 
@@ -129,7 +140,7 @@ start() {
     stop
     php=$("$root/scripts/find-program.sh" php)
     fpm=$("$root/scripts/find-program.sh" php-fpm)
-    mkdir -p "$run"/{php.d,nginx-tmp,shop}
+    mkdir -p "$run"/{php.d,nginx-tmp,shop,empty}
     rm -f "$CFGSTORE_LINKS" "$run/recovery.key"
     cp -r "$shop/public" "$run/shop"
     cp "$shop/.env.example" "$run/shop/.env"
@@ -164,6 +175,8 @@ INI
     if [ -z "$endpoints" ]; then
         step "Move the shop's .env into the store, with its password. Then change it without a restart."
         move_the_dotenv_file
+        step "Add staging beside production. Each has its own variables, password, flags and settings."
+        add_staging
     fi
 
     step "Change values with cfgctl and etcdctl. A watching script and the next page request see each change."

@@ -50,6 +50,7 @@ def test_it_runs_twice_and_its_console_changes_the_shop(world, demo):
     demo("start")
     printed = demo("start")
     assert "requests with the change failed" in printed
+    assert re.search(r"DB_HOST +db2.shop.internal +db.staging.internal", printed)
     shop = re.search(r"Open: +(\S+)", printed)[1]
     command = re.search(r"Try a flag: +(.+)", printed)[1]
     before = visitors_with_the_flag(shop)

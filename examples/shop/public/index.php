@@ -10,6 +10,8 @@ $features = $config['features'];
 $limits = $config['payment/limits'];
 // A real shop passes the id of its one visitor. This page shows twenty of them.
 $lucky = array_filter(range(1, 20), static fn (int $visitor): bool => $config->flag('free_shipping', false, $visitor));
+// Staging and production each have further flags and settings.
+$own = isset($env['APP_ENV']) ? new Cfgstore\Client(prefix: "/shop/{$env['APP_ENV']}/") : null;
 $h = static fn (mixed $value): string => htmlspecialchars(is_string($value) ? $value : json_encode($value, JSON_UNESCAPED_SLASHES));
 ?>
 <!doctype html>
@@ -36,6 +38,14 @@ $h = static fn (mixed $value): string => htmlspecialchars(is_string($value) ? $v
 
     <tr><th>Order limit<td id="limit"><?= $h(number_format($limits['per_order'], 2) . ' ' . $limits['currency']) ?>
 
+<?php if (isset($own['shipping'])): ?>
+    <tr><th>Shipping<td id="shipping"><?= $h(sprintf('%.2f by %s', $own['shipping']['fee'], $own['shipping']['carrier'])) ?>
+
+    <tr><th>Reviews<td id="reviews"><?= $own->flag('reviews', false) ? 'on' : 'off' ?>
+
+    <tr><th>Wish list<td id="wish_list"><?= $own->flag('wish_list', false) ? 'on' : 'off' ?>
+
+<?php endif ?>
 <?php foreach ($config->all('mail/') as $key => $mail): ?>
     <tr><th>Mail: <?= $h(substr($key, strlen('mail/'))) ?><td><?= $h($mail['subject']) ?>
 
