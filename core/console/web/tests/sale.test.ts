@@ -99,7 +99,7 @@ test("a proposal from the time of a sale does not bring the sale back", { only: 
   await page.locator("section:focus").waitFor();
   await button(page, "Propose 1 change").press("Enter");
   await perform(page, "Publish");
-  await page.locator(".page-header:focus").waitFor();
+  await page.locator(".decisions:focus").waitFor();
   assert.equal(await world.get(key), '{"fee":5.90,"zone":"CH"}');
   await world.call("changesets/discard", { id });
 });

@@ -32,6 +32,8 @@ export function Dialog({ title, action, onSubmit, onClose, danger, disabled, wid
   useLayoutEffect(() => {
     const dialog = element.current;
     if (shown) dialog?.showModal();
+    // Enter must not follow a link out of the dialog. A phone's keyboard would cover what is to be read first.
+    if (dialog?.querySelector("a:focus") && !matchMedia("(pointer: coarse)").matches) dialog.querySelector("input")?.focus({ preventScroll: true });
     // A suggested text is continued at its end.
     const input = dialog?.querySelector<HTMLInputElement>("input:focus");
     if (input?.type === "text") input.setSelectionRange(input.value.length, input.value.length);
