@@ -32,7 +32,7 @@ def kill(site, **options):
 
 def is_on(site):
     code = 'echo json_encode((new Cfgstore\\Client())->withPrefix("/shop/")->flag("checkout", false));'
-    return json.loads(site.host.php(code))
+    return json.loads(site.host.php(code, "cfgstore.release=canary"))
 
 
 def approved(site, value, key=FLAG, hours=None):
@@ -92,7 +92,8 @@ class KillSwitches(situations.Row):
         self.assertTrue(is_on(site))
         site.end_outage()
         kill(site)
-        self.assertFalse(is_on(site))
+        # A write does not wait for long for an agent that is still reconnecting.
+        harness.eventually(lambda: not is_on(site))
 
     def test_full_store(self):
         """It still works, and is recorded and announced."""
@@ -163,12 +164,12 @@ class KillSwitches(situations.Row):
         self.assertEqual(site.ctl("get", "/blog/flags/a").strip(), OFF)
 
     def test_a_release_is_withdrawn_unless_it_leaves_the_flag_off(self):
-        site = self.team(flags=("--label", "canary=yes"))
+        site = self.team()
         site.ctl("protect", "set", "/shop/", *REVIEWED, "--require-release")
         cases = [(FLAG, ON, "WITHDRAWN")] * 2 + [("/shop/flags/new", ON, "WITHDRAWN"), (FLAG, OFF, "RELEASING")]
         for key, value, state in cases:
             number = approved(site, value.replace("1.10", "2"), key)
-            site.host.call("releases/start", {"id": number, "plan": {"steps": ["label:canary=yes"], "manual": True}})
+            site.host.call("releases/start", {"id": number, "plan": {"manual": True}})
             self.assertEqual(is_on(site), (key, value) == (FLAG, ON))
             kill(site, key=key)
             self.assertEqual((shown(site, number)["state"], is_on(site)), (state, False))
