@@ -166,6 +166,9 @@ class KillSwitches(situations.Row):
     def test_a_release_is_withdrawn_unless_it_leaves_the_flag_off(self):
         site = self.team()
         site.ctl("protect", "set", "/shop/", *REVIEWED, "--require-release")
+        hook = Webhook(site)
+        url = f"http://127.0.0.1:{hook.server_port}/"
+        site.ctl("notify", "set", "ops", "--prefix", "/shop/", "--kinds", "withdrawn", "--webhook", url)
         cases = [(FLAG, ON, "WITHDRAWN")] * 2 + [("/shop/flags/new", ON, "WITHDRAWN"), (FLAG, OFF, "RELEASING")]
         for key, value, state in cases:
             number = approved(site, value.replace("1.10", "2"), key)
@@ -174,6 +177,8 @@ class KillSwitches(situations.Row):
             kill(site, key=key)
             self.assertEqual((shown(site, number)["state"], is_on(site)), (state, False))
             self.assertEqual(site.ctl("get", FLAG).strip(), OFF)
+        harness.eventually(lambda: hook.accepted)
+        self.assertEqual(hook.accepted[0]["event"]["kind"], "emergency")
 
     def test_the_next_sale_leaves_the_flag_off(self):
         site = self.team({FLAG: OFF})

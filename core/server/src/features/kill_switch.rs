@@ -116,7 +116,6 @@ impl KillSwitch {
         set.set_state(pb::change_set::State::Published);
         set.steps.push(steps::step(Kind::Emergency, caller, reason));
         txn.compare.extend(bases);
-        txn.success.push(records::put_state(set.clone()));
         txn.success.extend(steps::writes(&differences));
         if let Some(id) = release {
             self.withdraw(
@@ -127,6 +126,8 @@ impl KillSwitch {
                 &mut txn,
             )?;
         }
+        // A notification has only the last event of its revision, which must not be the withdrawal.
+        txn.success.push(records::put_state(set.clone()));
         let colon = if reason.is_empty() { "" } else { ": " };
         Ok(Plan {
             comment: Some(format!(

@@ -24,7 +24,9 @@ const readRules = shared(loadProtection);
 
 const readCandidates = shared(async (signal) => {
   const ranges = rangesBelow(CANDIDATES, identity.value.readable);
-  const parts = await Promise.all(ranges.map((range) => call("kv/range", { ...range, keys_only: true }, { signal })));
+  const reads = ranges.map((range) => call("kv/range", { ...range, keys_only: true }, { signal }));
+  // A failure here must not take the kill switch from the flags that are on.
+  const parts = await Promise.all(reads).catch(() => []);
   return new Set<string>(parts.flatMap(({ kvs }) => kvs.map(({ key }) => key)));
 });
 

@@ -80,7 +80,7 @@ export function FlagSwitch({ name, flag }: { name: string; flag: StoredFlag }) {
         </p>
       )}
       {!enabled && killSwitch?.isInRelease && (
-        <p>
+        <p class="flag-canary">
           <Button small kind="danger" label={`Turn off in the canary: ${showKey(key)}`} onClick={killCanary.run}>
             Turn off in the canary
           </Button>
