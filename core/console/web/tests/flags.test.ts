@@ -330,7 +330,7 @@ test("10,000 flags have pages, also if some are large", { ...SLOW, only: "embedd
   await world.put("/wiki/flags/search", PLAIN);
   await world.put("/wiki/redflags/other", PLAIN);
   const page = await open("/flags");
-  await sees(page, "10,000 flags");
+  await sees(page, "More than 2,000 keys");
   await inspect(page, "flag-folders");
   // No read of the history ends, so they are all open at once.
   const reads = await page.evaluateHandle(() => {

@@ -70,7 +70,7 @@ export function VariableHistory({ environment, name, onClose }: Version & { onCl
           </ol>
         )}
       </Loaded>
-      {load.data?.length === CHANGES_SHOWN && <a href={href("activity", { key: showKey(key) })}>All changes</a>}
+      {load.data?.length === CHANGES_SHOWN && <a href={href("activity", { prefix: showKey(key) })}>All changes</a>}
     </Dialog>
   );
 }

@@ -133,7 +133,11 @@ function Cards({ prefix, declared, rules }: Known & { prefix: Bytes }) {
       declared.map(prefixOf).filter((each) => environments.includes(each)),
     ) - 1;
   const flags = size("flags/", [prefix, ...environments]);
-  const parts = [flags > 0 && count(flags, "flag"), variables > 0 && count(variables, "variable")].filter(Boolean);
+  const parts = [
+    environments.length ? count(environments.length, "environment") : "No environments",
+    flags > 0 && count(flags, "flag"),
+    variables > 0 && count(variables, "variable"),
+  ].filter(Boolean);
   return (
     <>
       {(own.length > 0 || environments.length > 0 || !inner.length) && (
@@ -141,12 +145,7 @@ function Cards({ prefix, declared, rules }: Known & { prefix: Bytes }) {
           <h2>
             <a href={applicationHref(prefix)}>{titleOf(prefix)}</a>
           </h2>
-          <small>
-            {[
-              environments.length ? count(environments.length, "environment") : "No environments",
-              ...(data?.cursor ? [] : parts),
-            ].join(" · ")}
-          </small>
+          <small>{data?.cursor ? `More than ${count(MAX_ENTRIES, "key")}` : data && parts.join(" · ")}</small>
           <div class="badges">
             {environments.slice(-ENVIRONMENTS_SHOWN).map((each) => (
               <EnvironmentBadge
