@@ -212,6 +212,16 @@ test("the home page understands the usual layouts", { ...SLOW, only: "embedded",
   }
 });
 
+test("a member without environments still has applications", SLOW, async ({ world, prefix, open, allow }) => {
+  await world.put(`${prefix}prod/limit`, "20");
+  const page = await open("/services");
+  allow(/status of 501/);
+  const json = { error: "", code: 12, message: "" };
+  await page.route("**/environments/list", (route) => route.fulfill({ status: 501, json }));
+  await go(page, `/application?prefix=${prefix}`);
+  await sees(row(page, "limit"), "20");
+});
+
 test("500 variables in five environments are filtered and edited", {
   ...SLOW,
   only: "embedded",

@@ -78,8 +78,9 @@ export async function postJson<T>(path: string, body: unknown, options?: Options
 function refusal(status: number, body: string): ApiError {
   try {
     const json = JSON.parse(body);
-    const { code, message } = json.message ? json : json.error;
-    return new ApiError(code, message);
+    const { code, message } = json.code ? json : json.error;
+    // An older member refuses an unknown call without a message.
+    return new ApiError(code, message || `The server responded with status ${status}.`);
   } catch {
     const code = status >= 502 ? Code.Unavailable : Code.Unknown;
     return new ApiError(code, `The server responded with status ${status}: ${body.slice(0, 200)}`);
