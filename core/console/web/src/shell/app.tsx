@@ -107,7 +107,7 @@ function NotFound() {
   return (
     <PageHeader title="Page not found">
       <p>
-        Check the address, or go to the <a href={href("overview")}>overview</a>.
+        Check the address, or go to your <a href={href("overview")}>applications</a>.
       </p>
     </PageHeader>
   );

@@ -1,5 +1,6 @@
 import type { ComponentChildren } from "preact";
 import { useEffect } from "preact/hooks";
+import { Icon } from "./icon";
 
 export type Tone = "neutral" | "info" | "good" | "warn" | "bad" | "protected";
 
@@ -51,7 +52,12 @@ export function Card({ title, actions, flush, children }: CardProps) {
 }
 
 export function Badge({ tone = "neutral", children }: { tone?: Tone; children: ComponentChildren }) {
-  return <span class={`badge tone-${tone}`}>{children}</span>;
+  return (
+    <span class={`badge tone-${tone}`}>
+      {tone === "protected" && <Icon name="lock" />}
+      {children}
+    </span>
+  );
 }
 
 /** Tabs are links, because each view has its own address. */

@@ -20,9 +20,10 @@ import {
   Table,
   Value,
 } from "../../ui";
-import { applicationHref, placeOf, titleOf, useDeclared } from "../applications/environments";
+import { applicationHref, placeOf, titleOf } from "../applications/environments";
 import { EffectBadge } from "../changes/difference";
 import { description } from "../changes/draft";
+import { Place, useNaming } from "../changes/key-title";
 import { TemporaryValues } from "../changes/scheduled";
 import { type Comparison, compare, type Difference } from "./comparison";
 import { PrefixField } from "./prefix-field";
@@ -47,10 +48,12 @@ export default function Compare() {
     value: typed[name],
     onChange: (value: string) => setTyped((other) => ({ ...other, [name]: value })),
   });
-  const { application } = placeOf(parseKey(`${source || target}/`), useDeclared());
+  const naming = useNaming().data;
+  const { application } = placeOf(parseKey(`${source || target}/`), naming?.declared);
   const back = (
-    <div>
+    <div class="row">
       <a href={applicationHref(application)}>{titleOf(application)}</a>
+      <Place name={parseKey(`${target}/`)} naming={naming} />
     </div>
   );
   return (
