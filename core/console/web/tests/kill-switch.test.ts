@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { answer, button, field, gone, row, sees } from "./controls";
 import { base64, test, until } from "./harness";
 
-test("a reader with the role turns a flag off, and not on", { only: "cluster" }, async (task) => {
+test("a reader with the role turns a flag off, and not on", { only: "cluster", slow: true }, async (task) => {
   const { world, prefix, open, inspect, defer } = task;
   const [checkout, search] = [`${prefix}flags/checkout`, `${prefix}flags/search`];
   await world.cfgctl("flag", "init", checkout, "--on");
