@@ -90,11 +90,8 @@ console() {
 
 move_the_dotenv_file() {
     # An import would keep the values that an earlier demo has changed.
-    local name
-    for name in shop/prod shop/staging; do
-        "$build/cfgctl" env delete $name --yes >/dev/null 2>&1 || true
-        "$build/cfgctl" apply -f "$run/empty" --prefix /$name/ --prune --yes >/dev/null 2>&1 || true
-    done
+    "$build/cfgctl" env delete shop/prod --yes >/dev/null 2>&1 || true
+    "$build/cfgctl" env delete shop/staging --yes >/dev/null 2>&1 || true
     show "$build/cfgctl" env import shop/prod "$run/shop" --app-env prod
     show "$build/cfgctl" env link shop/prod "$run/shop"
     show "$build/cfgctl" env recovery-key "$run/recovery.key"
@@ -140,7 +137,7 @@ start() {
     stop
     php=$("$root/scripts/find-program.sh" php)
     fpm=$("$root/scripts/find-program.sh" php-fpm)
-    mkdir -p "$run"/{php.d,nginx-tmp,shop,empty}
+    mkdir -p "$run"/{php.d,nginx-tmp,shop}
     rm -f "$CFGSTORE_LINKS" "$run/recovery.key"
     cp -r "$shop/public" "$run/shop"
     cp "$shop/.env.example" "$run/shop/.env"

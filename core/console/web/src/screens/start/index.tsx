@@ -14,14 +14,9 @@ const STEPS = ["Add variables", "Check secrets", "Link"];
 export default function Start() {
   const { application = "", environment = "", link } = route.value.query;
   const title = environment ? "Import variables" : application ? "New environment" : "New application";
-  const skip = environment && (
-    <a class="button" href={href("start", { link: `${application}/${environment}` })}>
-      Show the link command
-    </a>
-  );
   return (
     <div class="start stack">
-      <PageHeader title={link ? "Link your application" : title} above={<a href={href("overview")}>Applications</a>} actions={skip}>
+      <PageHeader title={link ? "Link your application" : title} above={<a href={href("overview")}>Applications</a>}>
         {!link && "Import a .env file, and change its values here from then on, without a deployment."}
       </PageHeader>
       {link ? (
@@ -69,7 +64,7 @@ function Steps({ current }: { current: number }) {
   const list = useRef<HTMLOListElement>(null);
   // The button that had the focus is gone with its step.
   useLayoutEffect(() => {
-    (list.current?.children[current] as HTMLElement).focus();
+    list.current?.querySelectorAll("li")[current]?.focus();
     scrollTo(0, 0);
   }, [current]);
   return (
