@@ -21,6 +21,7 @@ const FILES: &[&str] = &[
     "cfgstore/v1/expiring_keys.proto",
     "cfgstore/v1/history.proto",
     "cfgstore/v1/hosts.proto",
+    "cfgstore/v1/invitations.proto",
     "cfgstore/v1/join.proto",
     "cfgstore/v1/keys.proto",
     "cfgstore/v1/locks.proto",

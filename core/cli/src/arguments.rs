@@ -61,7 +61,7 @@ pub use security::{Security, SourceSecurity};
 pub use services::{Fields, Find, Register, ServiceCommand};
 pub use tls::{TlsCommand, TlsInit};
 pub use ui::{ConsoleCommand, EnableConsole, Ui};
-pub use users::{AuthCommand, PermissionKeys, RoleCommand, UserCommand};
+pub use users::{AuthCommand, InviteCommand, PermissionKeys, RoleCommand, UserCommand};
 pub use wait::Wait;
 pub use zookeeper::{Import, ZookeeperCommand};
 
@@ -307,6 +307,9 @@ pub enum Command {
     /// Manage users and their roles
     #[command(subcommand)]
     User(UserCommand),
+    /// Invite colleagues to the console by a link
+    #[command(subcommand)]
+    Invite(InviteCommand),
     /// Manage roles and their permissions (RBAC)
     #[command(subcommand)]
     Role(RoleCommand),

@@ -18,6 +18,8 @@ pub const CANARY_PREFIX: &[u8] = b"/_cfgstore/canary/";
 pub const CHANGE_PREFIX: &[u8] = b"/_cfgstore/change/";
 /// The declarations, encryption keys and imports of environments.
 pub const ENVIRONMENT_PREFIX: &[u8] = b"/_cfgstore/env/";
+/// Followed by the hash of an invitation's secret.
+pub const INVITE_PREFIX: &[u8] = b"/_cfgstore/invite/";
 /// The tokens and identities of a cluster that hosts join.
 pub const JOIN_PREFIX: &[u8] = b"/_cfgstore/join/";
 /// The namespace of [`REDACTION_KEY`].
@@ -32,10 +34,11 @@ pub const JOBS: &[u8] = b"##queue/jobs/";
 pub const TREE_KEY: &[u8] = b"/_cfgstore/tree";
 
 /// All namespaces, in key order.
-pub const NAMESPACES: [Namespace; 9] = [
+pub const NAMESPACES: [Namespace; 10] = [
     row(CANARY_PREFIX, Server, OfKey, NotKept),
     row(CHANGE_PREFIX, Server, OfKey, Except(b"/entries")),
     row(ENVIRONMENT_PREFIX, Server, OfKey, NotKept),
+    row(INVITE_PREFIX, Server, OfKey, NotKept),
     row(JOIN_PREFIX, Server, OfKey, NotKept),
     row(LOCK_PREFIX, Clients, OfName, Except(JOBS)),
     row(b"/_cfgstore/protect/", Server, OfKey, Kept),

@@ -46,6 +46,8 @@ pub struct Supervisor {
     pub backups: watch::Sender<BackupState>,
     /// What is wrong with the console of `cfgctl console enable`, and what to do.
     pub console: watch::Sender<Option<(String, String)>>,
+    /// Where people open that console.
+    pub console_url: watch::Sender<Option<String>>,
     lock: Arc<OnceLock<Arc<DataDirLock>>>,
 }
 
@@ -57,6 +59,7 @@ impl Supervisor {
             audit: Arc::default(),
             backups: Default::default(),
             console: Default::default(),
+            console_url: Default::default(),
             lock: Arc::default(),
         }
     }

@@ -46,6 +46,7 @@ pub fn check(command: &Command, limits: &CheckLimits) -> Result<(), CommandError
         | Command::ServerTxn(txn)
         | Command::Publish(Publication { txn, .. })
         | Command::Release(Publication { txn, .. }) => check_txn(txn, limits),
+        Command::AuthTxn(command) => check_txn(&command.txn, limits),
         Command::Redact(redaction) => check_txn(&redaction.txn, limits),
         Command::LeaseGrant(grant) => check_lease_grant(grant),
         Command::Validated(validated) => match &*validated.command {

@@ -59,6 +59,8 @@ pub enum Command {
     Redact(Redaction),
     /// Only raises the store to [`FeatureLevel::FairHistory`](crate::FeatureLevel::FairHistory).
     EnableFairHistory,
+    /// Changes the server's keys together with users and roles.
+    AuthTxn(AuthTxn),
     /// Only raises the store to [`FeatureLevel::Teams`](crate::FeatureLevel::Teams).
     EnableTeams,
 }
@@ -70,6 +72,16 @@ pub struct Redaction {
     pub txn: Txn,
     /// The keys. Their current values stay.
     pub keys: Vec<Bytes>,
+}
+
+/// A transaction on the server's own keys, with changes of users and roles. If one of those fails, nothing changes.
+/// A full store accepts it, because access must remain revocable.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct AuthTxn {
+    /// No schema applies to its puts.
+    pub txn: Txn,
+    /// They run only if the comparisons hold.
+    pub changes: Vec<AuthCommand>,
 }
 
 /// A transaction of the server that may also put and delete single protected keys, if their rules are satisfied.
@@ -262,6 +274,7 @@ impl Command {
             | Command::Rollback(_) => self.has_puts(),
             Command::DeleteRange(_)
             | Command::Redact(_)
+            | Command::AuthTxn(_)
             | Command::EnableFairHistory
             | Command::EnableTeams
             | Command::Compact(_)
@@ -273,7 +286,7 @@ impl Command {
         }
     }
 
-    /// Returns whether any branch of the command puts a key. The records of a redaction do not count.
+    /// Returns whether any branch of the command puts a key. The records of a redaction or an [`AuthTxn`] do not count.
     pub fn has_puts(&self) -> bool {
         match self {
             Command::Put(_) | Command::Rollback(_) => true,
@@ -285,6 +298,7 @@ impl Command {
             Command::Tree(command) => command.has_puts(),
             Command::DeleteRange(_)
             | Command::Redact(_)
+            | Command::AuthTxn(_)
             | Command::EnableFairHistory
             | Command::EnableTeams
             | Command::Compact(_)

@@ -192,6 +192,7 @@ fn of_command(command: &Command) -> FeatureLevel {
         | Command::SetNotification(_)
         | Command::NotificationProgress(_) => FeatureLevel::Keys,
         Command::Rollback(_) => FeatureLevel::Users,
+        Command::AuthTxn(_) => FeatureLevel::Teams,
         Command::Redact(_) => FeatureLevel::Environments,
         Command::EnableFairHistory => FeatureLevel::FairHistory,
         Command::EnableTeams => FeatureLevel::Teams,

@@ -83,9 +83,9 @@ pub use change_log::{
 };
 pub use check::{CheckLimits, MAX_LEASE_TTL_SECS, MAX_TXN_DEPTH, check};
 pub use command::{
-    AlarmChange, Command, Compact, Compare, CompareResult, CompareTarget, Consent, DeleteRange, LeaseGrant,
-    LeaseRevoke, NotificationProgress, Publication, Put, PutViolation, Range, Redaction, Rollback,
-    SetNotification, SetRetention, SetSchema, SortOrder, SortTarget, Txn, TxnOp, Validated,
+    AlarmChange, AuthTxn, Command, Compact, Compare, CompareResult, CompareTarget, Consent, DeleteRange,
+    LeaseGrant, LeaseRevoke, NotificationProgress, Publication, Put, PutViolation, Range, Redaction,
+    Rollback, SetNotification, SetRetention, SetSchema, SortOrder, SortTarget, Txn, TxnOp, Validated,
 };
 pub use environments::{DECLARED_PREFIX, Intent, Write};
 pub use error::CommandError;
@@ -100,7 +100,7 @@ pub use outcome::{
     DeleteRangeOutcome, Outcome, PutOutcome, RangeOutcome, RangeView, TxnOpOutcome, TxnOutcome,
 };
 pub use prefetch::Prefetch;
-pub use protection::{MAX_PROTECTIONS, PROTECT_PREFIX, Protection, ProtectionError};
+pub use protection::{APPROVER_PREFIX, MAX_PROTECTIONS, PROTECT_PREFIX, Protection, ProtectionError};
 pub use record::{MAX_RECORDS_PER_REVISION, Record, RecordMeta};
 pub use relocate::Relocation;
 pub use rollback::RollbackPlan;

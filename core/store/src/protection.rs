@@ -11,7 +11,7 @@ use bytes::Bytes;
 use cfgstore_common::namespace::{RESERVED_PREFIX, is_reserved};
 use thiserror::Error;
 
-use crate::auth::{Access, Auth};
+use crate::auth::{Access, ROOT};
 use crate::command::{Consent, Txn, TxnOp};
 use crate::error::CommandError;
 use crate::feature::FeatureLevel;
@@ -21,6 +21,8 @@ use crate::state::State;
 
 /// Followed by the protected prefix.
 pub const PROTECT_PREFIX: &[u8] = b"/_cfgstore/protect/";
+/// Followed by an application or an environment, this is the role of its approvers.
+pub const APPROVER_PREFIX: &str = "cfgstore:approver:";
 /// Maximum number of rules. A change needs a new feature level.
 pub const MAX_PROTECTIONS: usize = 2_000;
 
@@ -137,9 +139,31 @@ impl Protection {
         self.needs_more_than_change_set() && !self.grants_kill_switch(access)
     }
 
+    /// Returns whether a user with these roles may approve.
+    ///
+    /// Besides the rule's own role, the approvers of an application or an environment count for a rule within it. A rule
+    /// that reserves a part of an environment for another role, or anything for root, stays reserved.
+    pub fn accepts(&self, state: &State, roles: &[String]) -> bool {
+        let covers = |scope: &str| {
+            let own = format!("/{scope}/");
+            let parts = Vec::from_iter(self.prefix.split(|it| *it == b'/'));
+            let is_whole = self.prefix == own || matches!(parts[..], [[], _application, _environment, []]);
+            state.feature_level >= FeatureLevel::Teams
+                && self.prefix.starts_with(own.as_bytes())
+                && (is_whole && self.role != ROOT || self.role.starts_with(APPROVER_PREFIX))
+        };
+        roles
+            .iter()
+            .any(|it| *it == self.role || it.strip_prefix(APPROVER_PREFIX).is_some_and(covers))
+    }
+
     /// Returns the users whose approvals count for this rule now.
-    pub fn approved_by<'a>(&self, auth: &Auth, consent: &'a Consent) -> Vec<&'a str> {
-        let has_role = |name: &str| auth.user(name).is_some_and(|user| user.has_role(&self.role));
+    pub fn approved_by<'a>(&self, state: &State, consent: &'a Consent) -> Vec<&'a str> {
+        let auth = &state.auth;
+        let has_role = |name: &str| {
+            auth.user(name)
+                .is_some_and(|user| self.accepts(state, &user.roles))
+        };
         let mut users: Vec<_> = consent.approvers.iter().map(String::as_str).collect();
         users.retain(|name| auth.is_enabled() && *name != consent.author && has_role(name));
         users.sort_unstable();
@@ -264,7 +288,7 @@ impl State {
     /// [`ProtectionError::NotApproved`].
     pub fn check_approved(&self, key: &[u8], consent: &Consent) -> Result<(), ProtectionError> {
         for rule in self.protections_of(key) {
-            let given = rule.approved_by(&self.auth, consent).len();
+            let given = rule.approved_by(self, consent).len();
             if given < rule.approvals as usize && !consent.emergency {
                 let rule = Box::new(rule.clone());
                 return Err(ProtectionError::NotApproved { rule, given });

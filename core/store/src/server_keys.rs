@@ -4,7 +4,7 @@
 //! deletion or rollback reaches them only if its range lies within one namespace. A wider one skips them.
 
 use cfgstore_common::namespace::{
-    ENVIRONMENT_PREFIX, JOIN_PREFIX, NAMESPACES, Namespace, REDACT_PREFIX, Writers,
+    ENVIRONMENT_PREFIX, INVITE_PREFIX, JOIN_PREFIX, NAMESPACES, Namespace, REDACT_PREFIX, Writers,
 };
 
 use crate::caller::Caller;
@@ -24,6 +24,7 @@ pub(crate) fn prefix_of(keys: KeyRange<'_>) -> Option<&'static [u8]> {
 pub(crate) fn level_of(prefix: &[u8]) -> FeatureLevel {
     match prefix {
         ENVIRONMENT_PREFIX | REDACT_PREFIX => FeatureLevel::Environments,
+        INVITE_PREFIX => FeatureLevel::Teams,
         JOIN_PREFIX => FeatureLevel::Join,
         _ => FeatureLevel::ServerKeys,
     }

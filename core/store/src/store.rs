@@ -5,7 +5,8 @@ use crate::caller::Caller;
 use crate::change_log::{MAX_RETENTION_RULES, Retention};
 use crate::check::{CheckLimits, check, check_txn};
 use crate::command::{
-    AlarmChange, Command, LeaseGrant, LeaseRevoke, Publication, PutViolation, SetRetention, SetSchema, Txn,
+    AlarmChange, AuthTxn, Command, LeaseGrant, LeaseRevoke, Publication, PutViolation, SetRetention,
+    SetSchema, Txn,
 };
 use crate::error::CommandError;
 use crate::feature::FeatureLevel;
@@ -107,6 +108,7 @@ impl Store {
                 self.state.auth = self.state.auth.after(command)?;
                 Ok(Outcome::Auth)
             }
+            Command::AuthTxn(command) => self.auth_txn(by, command),
             Command::SetSchema(set) => self.set_schema(set),
             Command::EnableFairHistory | Command::EnableTeams => Ok(Outcome::Rules),
             Command::SetRetention(set) => self.set_retention(set),
@@ -122,6 +124,17 @@ impl Store {
                 Ok(Outcome::Rules)
             }
         }
+    }
+
+    fn auth_txn(&mut self, by: Origin<'_>, command: &AuthTxn) -> Result<Outcome, CommandError> {
+        let AuthTxn { txn, changes } = command;
+        let path = txn::plan(&self.state, txn, Authority::Server)?;
+        if path.first() == Some(&true) {
+            let before = self.state.auth.clone();
+            self.state.auth = changes.iter().try_fold(before, |auth, it| auth.after(it))?;
+        }
+        let outcome = txn::execute(&mut Writer::new(&mut self.state, by), txn, &path);
+        Ok(Outcome::Txn(outcome))
     }
 
     fn check_schema_revision(&self, validated_at: i64) -> Result<(), CommandError> {

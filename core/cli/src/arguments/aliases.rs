@@ -23,6 +23,7 @@ pub const ALIASES: &[(&str, &str)] = &[
     ("service", "services"),
     ("context", "contexts"),
     ("user", "users"),
+    ("invite", "invitation invitations"),
     ("role", "roles"),
     ("token", "tokens"),
     ("member", "members"),

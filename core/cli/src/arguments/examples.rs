@@ -188,6 +188,12 @@ cfgctl context use staging
 cfgctl user add deploy
 # Grant the user a role
 cfgctl user grant-role deploy shop
+# Change your own password
+cfgctl user passwd --user deploy
+# Let a colleague edit all environments of an application
+cfgctl invite create dev@example.com shop --role editor
+# Let a colleague approve changes in production
+cfgctl invite create lead@example.com shop/prod --role approver
 # Add a role
 cfgctl role add shop
 # Let the role read and write a prefix

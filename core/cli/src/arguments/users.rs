@@ -1,4 +1,4 @@
-//! Arguments of `auth`, `user` and `role`.
+//! Arguments of `auth`, `user`, `invite` and `role`.
 
 use cfgstore_client::{Access, Secret};
 use clap::{Args, Subcommand};
@@ -63,9 +63,11 @@ pub enum UserCommand {
     /// Print the names of all users
     List,
     /// Set a user's password from the terminal or from the first line of standard input
+    ///
+    /// Naming a user needs the root role. To change your own password, log in with --user and name nobody.
     Passwd {
-        /// The user
-        user: String,
+        /// The user [default: yourself]
+        user: Option<String>,
     },
     /// Grant a role to a user
     GrantRole {
@@ -80,6 +82,36 @@ pub enum UserCommand {
         user: String,
         /// The role
         role: String,
+    },
+}
+
+#[derive(Debug, Subcommand)]
+pub enum InviteCommand {
+    /// Print a link with which a colleague chooses a password and enters the console
+    ///
+    /// The link works once, and replaces an earlier one for that name. A viewer reads, an editor also changes and
+    /// proposes, and an approver also approves. None of them can reveal secrets.
+    Create {
+        /// The name of the new user
+        name: String,
+        /// An application such as shop, or one environment such as shop/prod
+        scope: String,
+        /// viewer, editor or approver
+        #[arg(long, default_value = "viewer")]
+        role: String,
+        /// How long the link is valid; at most 30d
+        #[arg(long, default_value = "7d", value_parser = super::whole_seconds, value_name = "DURATION")]
+        ttl: u64,
+        /// The address of the team's console, if the member does not know it
+        #[arg(long)]
+        url: Option<String>,
+    },
+    /// Print the invitations and their states
+    List,
+    /// Revoke an invitation that has not been used
+    Revoke {
+        /// The name of the invited user
+        name: String,
     },
 }
 

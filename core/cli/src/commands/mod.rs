@@ -13,6 +13,7 @@ mod env;
 mod flags;
 mod history;
 mod hosts;
+mod invite;
 mod join;
 mod keyring;
 mod keys;
@@ -77,6 +78,7 @@ pub async fn run(arguments: Arguments, output: &mut Output) -> Result<ExitCode, 
             users::check_password_options(&command, &connection.security)?;
             users::user(&connect(connection)?, command, output).await
         }
+        Command::Invite(command) => invite::run(&connect(connection)?, command, output).await,
         Command::Role(command) => users::role(&connect(connection)?, command, output).await,
         Command::Operate(command) => operate::run(connection, command, output).await,
         Command::Tls(TlsCommand::Init(init)) => tls::init(&init, output),

@@ -1,7 +1,9 @@
 //! `cfgctl auth`, `cfgctl user` and `cfgctl role`.
 
 use bytes::Bytes;
-use cfgstore_client::{Access, Address, Client, ErrorCode, ErrorKind, Permission, Secret, SecuritySettings};
+use cfgstore_client::{
+    Access, Address, Client, ErrorCode, ErrorKind, Permission, Secret, SecuritySettings, cause,
+};
 use serde_json::json;
 
 use crate::arguments::{AuthCommand, Connection, PermissionKeys, RoleCommand, Security, UserCommand};
@@ -174,7 +176,8 @@ pub async fn user(client: &Client, command: UserCommand, output: &mut Output) ->
             )
         }
         UserCommand::List => print_names("users", &client.users().await?, output),
-        UserCommand::Passwd { user } => {
+        UserCommand::Passwd { user: None } => change_own_password(client, output).await,
+        UserCommand::Passwd { user: Some(user) } => {
             let password = new_password(&user)?;
             client.change_password(&user, &password).await?;
             if password.expose().is_empty() {
@@ -197,6 +200,19 @@ pub async fn user(client: &Client, command: UserCommand, output: &mut Output) ->
             )
         }
     }
+}
+
+async fn change_own_password(client: &Client, output: &mut Output) -> Result<(), Failure> {
+    let Some(login) = &client.options().credentials else {
+        let hint = "name the user, or add --user NAME to change your own password";
+        return Err(Failure::invalid(cause!("no user is given").hint(hint)));
+    };
+    let request = cfgstore_join::pb::ChangePasswordRequest {
+        old_password: login.password.read()?.expose().to_owned(),
+        new_password: new_password(&login.user)?.expose().to_owned(),
+    };
+    client.change_own_password(&request).await?;
+    output.print("Password updated".to_owned(), json!({ "updated": login.user }))
 }
 
 pub async fn role(client: &Client, command: RoleCommand, output: &mut Output) -> Result<(), Failure> {

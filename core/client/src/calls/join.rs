@@ -1,7 +1,9 @@
-//! Join tokens, the identities of hosts and people, and the encryption keys that they get.
+//! Join tokens, invitations, the identities of hosts and people, and the encryption keys that they get.
 
 use cfgstore_proto::cfgstore::v1 as pb;
+use pb::access_client::AccessClient;
 use pb::enrollment_client::EnrollmentClient;
+use pb::invitations_client::InvitationsClient;
 use pb::nodes_client::NodesClient;
 use pb::secrets_client::SecretsClient;
 use pb::tokens_client::TokensClient;
@@ -33,6 +35,10 @@ calls! {
     tokens(ListTokensRequest) -> ListTokensResponse = TokensClient.list, read "listing the tokens";
     extend_token(ExtendTokenRequest) -> TokenInfo = TokensClient.extend, write "extending the token";
     revoke_token(RevokeTokenRequest) -> RevokeTokenResponse = TokensClient.revoke, write "revoking the token";
+    create_invitation(CreateInvitationRequest) -> CreatedInvitation = InvitationsClient.create, write "creating an invitation";
+    invitations(ListInvitationsRequest) -> ListInvitationsResponse = InvitationsClient.list, read "listing the invitations";
+    revoke_invitation(RevokeInvitationRequest) -> Invitation = InvitationsClient.revoke, write "revoking the invitation";
+    change_own_password(ChangePasswordRequest) -> ChangePasswordResponse = AccessClient.change_password, write "password change";
     cluster_status(ClusterStatusRequest) -> ClusterStatus = NodesClient.status, read "cluster status";
     own_status(ClusterStatusRequest) -> ClusterStatus = NodesClient.own_status, read "host status";
     remove_node(RemoveNodeRequest) -> RemoveNodeResponse = NodesClient.remove, write "removing the host";

@@ -153,6 +153,8 @@ impl Serving {
     async fn refresh(&mut self, host: &Host, running: &Running) -> Result<()> {
         let mut command = "sudo cfgctl console enable URL …".to_owned();
         let result = self.follow(host, running, &mut command).await;
+        let url = self.open.as_ref().map(|it| it.0.origin.clone());
+        host.supervisor.console_url.send_replace(url);
         let problem = result.clone().err().map(|it| match it.hint.is_empty() {
             true => (it.cause, format!("run `{command}`")),
             false => (it.cause, it.hint),

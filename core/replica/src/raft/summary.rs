@@ -22,7 +22,7 @@ impl Summary {
     pub(crate) fn add(&mut self, command: &Command) {
         self.commands += 1;
         self.grows |= command.grows();
-        self.changes_auth |= matches!(command, Command::Auth(_));
+        self.changes_auth |= matches!(command, Command::Auth(_) | Command::AuthTxn(_));
         self.is_heavy |= !is_light(command);
         self.prefetch.add(command);
     }

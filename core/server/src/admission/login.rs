@@ -59,6 +59,30 @@ pub(crate) async fn log_in_without_token(
     verified
 }
 
+/// Replaces the caller's own password.
+pub(crate) async fn change_password(ctx: &Context, call: &Call, old: &str, new: &str) -> Result<(), Status> {
+    ctx.linearizable().await?;
+    let name = call.caller.user.clone().unwrap_or_default();
+    let stored = || ctx.member.state().auth().user(&name)?.password_hash.clone();
+    let before = stored().ok_or_else(|| {
+        Status::failed_precondition("cfgstore: you are not logged in as a user who has a password")
+    })?;
+    let wrong = || Status::invalid_argument("cfgstore: the current password is wrong");
+    match log_in_without_token(ctx, &call.caller, call.rpc.path, &name, old.to_owned()).await {
+        Err(error) if error.code() == Code::InvalidArgument => return Err(wrong()),
+        verified => verified?,
+    };
+    let password_hash = ctx.auth.passwords.hash_chosen(&name, new).await?;
+    // An administrator may have reset the password during the hashing.
+    ctx.linearizable().await?;
+    if stored() != Some(before) {
+        return Err(wrong());
+    }
+    call.object.get_or_init(|| format!("user {name}"));
+    let command = Command::Auth(AuthCommand::UserChangePassword { name, password_hash });
+    ctx.propose(Caller::internal(), command).await.map(drop)
+}
+
 /// Audits a login when it is dropped. A client that cancels its guesses still learns from the login limits
 /// whether one was right.
 struct AuditedLogin<'a> {

@@ -21,7 +21,7 @@ mod login;
 
 pub(crate) use guard::Guard;
 pub(crate) use identity::{LOCAL_USER, NAME_PREFIX, ROLES, TOKEN, admit, admit_at_once, token};
-pub(crate) use login::{log_in, log_in_without_token, prepare_tokens};
+pub(crate) use login::{change_password, log_in, log_in_without_token, prepare_tokens};
 
 use crate::auth::Call;
 use crate::context::Context;

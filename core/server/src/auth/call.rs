@@ -51,10 +51,11 @@ impl Call {
     /// Records the result in the audit log if it is a refusal or the call is administrative.
     pub fn audit(&self, log: &AuditLog, error: Option<&Status>) {
         let object = self.object.get();
-        // A flood of refused reveals or kill switches must not displace the record of a permitted one.
+        // A flood of refused reveals, invitations or kill switches must not displace the record of a permitted one.
         let is_denied = |error: &Status| {
             error.code() == Code::PermissionDenied
                 && (self.rpc.path.starts_with("/cfgstore.v1.Environments/")
+                    || self.rpc.path.starts_with("/cfgstore.v1.Invitations/")
                     || self.rpc.path.ends_with("/KillFlag"))
         };
         let event = if error

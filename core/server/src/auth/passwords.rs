@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bcrypt::{HashParts, Version};
 use bytes::Bytes;
+use cfgstore_store::Secret;
 use tonic::Status;
 
 use super::login_limits::LoginLimits;
@@ -14,6 +15,7 @@ use crate::workers::Workers;
 pub(super) const BCRYPT_COSTS: RangeInclusive<u32> = 4..=16;
 /// bcrypt ignores the rest of a longer password.
 const MAX_PASSWORD_BYTES: usize = 72;
+const MIN_CHOSEN_CHARS: usize = 8;
 
 /// The result of checking a password.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -29,6 +31,7 @@ pub(crate) struct Passwords {
     cost: u32,
     workers: Workers,
     limits: LoginLimits,
+    choices: LoginLimits,
 }
 
 impl Passwords {
@@ -37,6 +40,7 @@ impl Passwords {
         Passwords {
             cost,
             limits: LoginLimits::new(workers.free_threads()),
+            choices: LoginLimits::new(1),
             workers,
         }
     }
@@ -66,6 +70,19 @@ impl Passwords {
                 "cfgstore: cannot hash the password: {error}"
             ))),
         }
+    }
+
+    /// Checks and hashes the password that a person has chosen for their own user.
+    pub async fn hash_chosen(&self, user: &str, password: &str) -> Result<Secret, Status> {
+        if password.chars().count() < MIN_CHOSEN_CHARS || password.len() > MAX_PASSWORD_BYTES {
+            return Err(Status::invalid_argument(format!(
+                "cfgstore: choose a password with at least {MIN_CHOSEN_CHARS} characters and at most {MAX_PASSWORD_BYTES} bytes"
+            )));
+        }
+        // Each counts against the limit, because it costs a hash and outdates everybody's JWT.
+        let attempt = self.choices.attempt(user, user, rand::random::<u64>());
+        attempt.await?.finish(false);
+        Ok(Secret::new(&self.hash(password.to_owned(), "").await?))
     }
 
     /// Returns whether `password` matches `hash`, which is empty if the user has none. Fails with

@@ -22,12 +22,16 @@ fn document_of<'a>(state: &State, keys: KeyRange<'a>) -> Option<&'a [u8]> {
         [] => json::parse(record.value()).is_some_and(|text| text.starts_with(['{', '['])),
         path => json::find(record.value(), path).is_some(),
     };
+    (is_field && !has_key(state, keys)).then_some(key)
+}
+
+pub(super) fn has_key(state: &State, keys: KeyRange<'_>) -> bool {
     let mut has_key = false;
     state.each_key(keys, |_| {
         has_key = true;
         ControlFlow::Break(())
     });
-    (is_field && !has_key).then_some(key)
+    has_key
 }
 
 /// Says why a rule for these keys has no effect, if they name a field.

@@ -8,12 +8,14 @@ mod environments;
 mod fields;
 mod history;
 pub(crate) mod hosts;
+pub(crate) mod invitations;
 pub(crate) mod join;
 mod keys;
 mod kill_switch;
 mod monitoring;
 mod notifications;
 mod protection;
+pub(crate) mod ready_roles;
 mod redaction;
 mod releases;
 mod schedules;
@@ -34,6 +36,7 @@ pub(crate) struct Features {
     pub environments: environments::Environments,
     pub history: history::HistoryService,
     pub hosts: Arc<hosts::Hosts>,
+    pub invitations: invitations::Invitations,
     pub join: Arc<join::Join>,
     pub keys: keys::KeysService,
     pub kill_switch: kill_switch::KillSwitch,
@@ -51,6 +54,7 @@ pub(crate) fn start(ctx: &Arc<Context>, mirror: &Mirror, tasks: &mut Tasks) -> A
     monitoring::start(ctx, tasks);
     let (change_sets, hosts) = (change_sets::start(ctx, mirror), hosts::start(ctx, mirror, tasks));
     let releases = releases::start(ctx, mirror, (&change_sets, &hosts), tasks);
+    let join = join::start(ctx, mirror, &hosts, tasks);
     Arc::new(Features {
         schedules: schedules::start(ctx, (&change_sets, &releases), tasks),
         releases,
@@ -59,7 +63,8 @@ pub(crate) fn start(ctx: &Arc<Context>, mirror: &Mirror, tasks: &mut Tasks) -> A
         change_sets,
         history: history::start(ctx, mirror, tasks),
         status: status::start(ctx, mirror, &hosts, tasks),
-        join: join::start(ctx, mirror, &hosts, tasks),
+        invitations: invitations::start(ctx, &join),
+        join,
         hosts,
         keys: keys::start(ctx),
         notifications: notifications::start(ctx, tasks),

@@ -14,7 +14,8 @@ use crate::rpc::Rpc;
 use crate::workers::Workers;
 use crate::{admission, grpc, rpc};
 
-const LOGIN: &str = "/v3/auth/authenticate";
+/// The calls whose request has the credentials.
+const LOGINS: [&str; 2] = ["/v3/auth/authenticate", "/v3/invitations/accept"];
 
 /// Maximum size of a JSON message at an agent, which does not know the limit of its members. It is far below the
 /// agent's limit for gRPC, because a conversion needs many times the size of its input in memory.
@@ -61,7 +62,7 @@ impl grpc::Channel {
         if !names_user(head) {
             return Err(Status::unauthenticated("the request has no token: log in"));
         }
-        if head.uri.path() != LOGIN {
+        if !LOGINS.contains(&head.uri.path()) {
             let of_any_user = rpc::properties("/cfgstore.v1.Access/Identity");
             let call = admission::admit(ctx, of_any_user, &metadata_of(&head.headers), &self.peer).await?;
             if let Some(refusal) = &call.refusal {
@@ -76,5 +77,5 @@ impl grpc::Channel {
 
 /// Returns whether a request is a login or has a token, valid or not.
 pub(super) fn names_user(head: &request::Parts) -> bool {
-    head.uri.path() == LOGIN || admission::token(&metadata_of(&head.headers)).is_some()
+    LOGINS.contains(&head.uri.path()) || admission::token(&metadata_of(&head.headers)).is_some()
 }

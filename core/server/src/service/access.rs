@@ -1,4 +1,4 @@
-//! The `cfgstore.v1.Access` service, which reports who a caller is and which keys it may use.
+//! The `cfgstore.v1.Access` service, which reports who a caller is and which keys it may use, and changes its password.
 
 use std::sync::Arc;
 
@@ -11,10 +11,10 @@ use tonic::{Response, Status};
 use crate::audit::Event;
 use crate::auth::{self, Call};
 use crate::context::Context;
-use crate::errors;
 use crate::grpc::{Reply, Request, Streaming};
 use crate::secrets::Secrets;
 use crate::secrets::grants::{Grant, is_local};
+use crate::{admission, errors};
 
 /// Limits on the roles in a request, which stay in memory as long as the stream.
 const MAX_ROLES: usize = 1_024;
@@ -44,6 +44,15 @@ impl AccessService {
             })
         };
         self.0.short_work.run(identify).await?
+    }
+
+    pub async fn change_password(
+        &self,
+        request: Request<pb::ChangePasswordRequest>,
+    ) -> Reply<pb::ChangePasswordResponse> {
+        let asked = request.get_ref();
+        admission::change_password(&self.0, &request.call, &asked.old_password, &asked.new_password).await?;
+        Ok(Response::new(pb::ChangePasswordResponse {}))
     }
 
     pub async fn watch(

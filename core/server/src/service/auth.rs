@@ -11,7 +11,7 @@ use crate::admission;
 use crate::auth::keys_text;
 use crate::context::Context;
 use crate::errors;
-use crate::features::{change_sets, secrets, sign_on};
+use crate::features::{change_sets, ready_roles, secrets, sign_on};
 use crate::grpc::unread::bounded;
 use crate::grpc::{Reply, Request};
 use crate::host::mirror::Mirror;
@@ -224,6 +224,7 @@ impl Auth {
         request: Request<pb::AuthUserGrantRoleRequest>,
     ) -> Reply<pb::AuthUserGrantRoleResponse> {
         let pb::AuthUserGrantRoleRequest { user: name, role } = request.get_ref().clone();
+        ready_roles::prepare(&self.0, &request.caller(), &role).await?;
         let header = self
             .change(&request, AuthCommand::UserGrantRole { name, role })
             .await?;

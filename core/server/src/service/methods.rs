@@ -13,7 +13,7 @@ use crate::auth::Call;
 use crate::config::Config;
 use crate::context::Context;
 use crate::discovery;
-use crate::features::{Features, hosts};
+use crate::features::{Features, hosts, invitations};
 use crate::grpc::request::{decode, decode_each};
 use crate::grpc::response::{ResponseBody, encode, encode_each};
 use crate::grpc::unread::LargeMessage;
@@ -183,6 +183,7 @@ pub(super) fn of(rpc: &Rpc) -> Method {
         "/grpc.health.v1.Health/List" => method!(health.list, single => single),
         "/grpc.health.v1.Health/Watch" => method!(health.watch, single => stream),
         "/cfgstore.v1.Access/Watch" => method!(access.watch, single => stream),
+        "/cfgstore.v1.Access/ChangePassword" => method!(access.change_password, single => single),
         "/cfgstore.v1.Access/Identity" => method!(access.identity, single => single),
         "/cfgstore.v1.Agent/Status" => method!(agent.status, single => single),
         "/cfgstore.v1.Agent/Hold" => method!(agent.hold, stream => stream),
@@ -226,6 +227,10 @@ pub(super) fn of(rpc: &Rpc) -> Method {
         "/cfgstore.v1.Hosts/Report" => method!(features.hosts.report, stream => stream),
         "/cfgstore.v1.Hosts/List" => method!(features.hosts.list, single => single),
         "/cfgstore.v1.Hosts/Check" => method!(features.hosts.check, single => single),
+        "/cfgstore.v1.Invitations/Create" => method!(features.invitations.create, single => single),
+        "/cfgstore.v1.Invitations/List" => method!(features.invitations.list, single => single),
+        "/cfgstore.v1.Invitations/Revoke" => method!(features.invitations.revoke, single => single),
+        "/cfgstore.v1.Invitations/Accept" => method!(features.invitations.accept, single => single),
         "/cfgstore.v1.Keys/List" => method!(features.keys.list, single => single),
         "/cfgstore.v1.Keys/Search" => method!(features.keys.search, single => single),
         "/cfgstore.v1.Locks/Take" => method!(locks.take, single => stream),
@@ -277,6 +282,7 @@ pub(super) fn max_message_bytes(rpc: &Rpc, config: &Config) -> usize {
     match rpc.path.starts_with("/cfgstore.v1.Hosts/") {
         true => hosts::MAX_MESSAGE_BYTES,
         false if rpc.path.starts_with("/cfgstore.v1.Enrollment/") => cfgstore_join::Token::MAX_BYTES,
+        false if rpc.path.starts_with("/cfgstore.v1.Invitations/") => invitations::MAX_MESSAGE_BYTES,
         false => config.max_wire_bytes(),
     }
 }

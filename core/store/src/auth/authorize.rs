@@ -96,6 +96,7 @@ impl<'a> Checker<'a> {
             | Command::SetNotification(_)
             | Command::NotificationProgress(_)
             | Command::Redact(_)
+            | Command::AuthTxn(_)
             | Command::EnableFairHistory
             | Command::EnableTeams
             | Command::Compact(_)

@@ -195,6 +195,7 @@ fn rules_rollbacks_and_wrapped_commands_are_checked() {
         rollback("write/a"),
         validated(put("read/a", 0)),
         Command::SetSchema(SetSchema::default()),
+        Command::AuthTxn(crate::AuthTxn::default()),
         Command::Redact(crate::Redaction::default()),
         Command::EnableFairHistory,
         Command::EnableTeams,

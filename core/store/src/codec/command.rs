@@ -12,9 +12,9 @@ use crate::caller::Caller;
 use crate::change_log::Retention;
 use crate::check::MAX_TXN_DEPTH;
 use crate::command::{
-    AlarmChange, Command, Compact, Compare, CompareResult, CompareTarget, Consent, DeleteRange, LeaseGrant,
-    LeaseRevoke, NotificationProgress, Publication, Put, PutViolation, Range, Redaction, Rollback,
-    SetNotification, SetRetention, SetSchema, SortOrder, SortTarget, Txn, TxnOp, Validated,
+    AlarmChange, AuthTxn, Command, Compact, Compare, CompareResult, CompareTarget, Consent, DeleteRange,
+    LeaseGrant, LeaseRevoke, NotificationProgress, Publication, Put, PutViolation, Range, Redaction,
+    Rollback, SetNotification, SetRetention, SetSchema, SortOrder, SortTarget, Txn, TxnOp, Validated,
 };
 use crate::rules::SchemaRule;
 
@@ -39,6 +39,7 @@ const KIND_PUBLISH: u8 = 19;
 const KIND_RELEASE: u8 = 20;
 const KIND_REDACT: u8 = 21;
 const KIND_ENABLE_FAIR_HISTORY: u8 = 22;
+const KIND_AUTH_TXN: u8 = 24;
 const KIND_ENABLE_TEAMS: u8 = 23;
 
 const TARGET_VERSION: u8 = 0;
@@ -105,6 +106,11 @@ fn encode_body(command: &Command, out: &mut Vec<u8>) {
                 *manages_environments,
                 *is_kill_switch,
             ]));
+        }
+        Command::AuthTxn(AuthTxn { txn, changes }) => {
+            encode_txn(KIND_AUTH_TXN, txn, out);
+            put_count(out, changes.len());
+            changes.iter().for_each(|change| put_auth_command(change, out));
         }
         Command::Redact(Redaction { txn, keys }) => {
             encode_txn(KIND_REDACT, txn, out);
@@ -369,6 +375,10 @@ impl Decoder<'_> {
             KIND_SERVER_TXN => Command::ServerTxn(self.txn(1)?),
             KIND_PUBLISH => Command::Publish(self.publication()?),
             KIND_RELEASE => Command::Release(self.publication()?),
+            KIND_AUTH_TXN => Command::AuthTxn(AuthTxn {
+                txn: self.txn(1)?,
+                changes: self.list(|decoder| decoder.input.auth_command())?,
+            }),
             KIND_REDACT => Command::Redact(Redaction {
                 txn: self.txn(1)?,
                 keys: self.list(|decoder| decoder.bytes())?,

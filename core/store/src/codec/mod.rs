@@ -21,7 +21,7 @@
 //! |--------------|----------|-----------------------------------------------------------------------|
 //! | version      | `u8`     | 1                                                                     |
 //! | caller       |          | see below                                                             |
-//! | kind         | `u8`     | 1 put, 2 delete range, 3 transaction, 4 compact, 5 lease grant, 6 lease revoke, 8 alarm, 9 validated, 10 set schema, 11 set retention, 12 set notification, 13 notification progress, 15 rollback, 16 auth, 17 tree, 18 the server's transaction, 19 publish, 20 release, 21 redact, 22 enable fair history, 23 enable teams |
+//! | kind         | `u8`     | 1 put, 2 delete range, 3 transaction, 4 compact, 5 lease grant, 6 lease revoke, 8 alarm, 9 validated, 10 set schema, 11 set retention, 12 set notification, 13 notification progress, 15 rollback, 16 auth, 17 tree, 18 the server's transaction, 19 publish, 20 release, 21 redact, 22 enable fair history, 24 auth transaction, 23 enable teams |
 //! | body         |          | by kind, see below                                                    |
 //!
 //! Caller: `u8` flags, then a `string` for each that is set, in this order: bit 0 user, bit 1 client name,
@@ -51,6 +51,9 @@
 //!
 //! Enable fair history: no body. It needs [`FeatureLevel::FairHistory`](crate::FeatureLevel::FairHistory).
 //! Enable teams: no body. It needs [`FeatureLevel::Teams`](crate::FeatureLevel::Teams).
+//!
+//! Auth transaction: a transaction, a `u32` count and as many bodies of auth commands. It needs
+//! [`FeatureLevel::Teams`](crate::FeatureLevel::Teams).
 //!
 //! Compact: `i64` revision. Lease grant: `i64` id, `i64` ttl_secs. Lease revoke: `i64` id.
 //!

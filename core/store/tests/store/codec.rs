@@ -390,6 +390,11 @@ fn rule_command() -> impl Strategy<Value = Command> {
     let letters = proptest::collection::vec(letter, 0..3);
     prop_oneof![
         generate::auth_command().prop_map(Command::Auth),
+        (
+            generate::txn(),
+            proptest::collection::vec(generate::auth_command(), 0..3)
+        )
+            .prop_map(|(txn, changes)| Command::AuthTxn(cfgstore_store::AuthTxn { txn, changes })),
         generate::txn().prop_map(Command::ServerTxn),
         Just(Command::EnableFairHistory),
         Just(Command::EnableTeams),

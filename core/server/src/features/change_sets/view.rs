@@ -135,7 +135,13 @@ impl<'a> View<'a> {
         rules.retain(|rule| rule.approvals > 0);
         match rules.first() {
             None => self.check_writer(),
-            Some(_) if rules.iter().any(|rule| self.access.has_role(&rule.role)) => Ok(()),
+            Some(_)
+                if rules
+                    .iter()
+                    .any(|rule| rule.accepts(self.state, self.access.roles())) =>
+            {
+                Ok(())
+            }
             Some(rule) => denied(format!(
                 "a review of this change set needs the role {:?}; ask a user who has it",
                 rule.role
@@ -190,7 +196,7 @@ impl<'a> View<'a> {
             let requirement = |rule: &Protection| pb::Requirement {
                 rule: Some(protection::to_wire(rule)),
                 approved_by: rule
-                    .approved_by(self.state.auth(), &consent)
+                    .approved_by(self.state, &consent)
                     .into_iter()
                     .map(Into::into)
                     .collect(),

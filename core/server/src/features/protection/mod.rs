@@ -134,6 +134,10 @@ impl ProtectionService {
             compares_responses: compare_responses,
             kill_switch_role,
         };
+        for role in [&rule.role, &rule.kill_switch_role] {
+            super::ready_roles::prepare(&self.0, &request.caller(), role).await?;
+        }
+        let state = self.0.member.state();
         check(&rule, state.auth())?;
         // An existing rule guards the keys that could override a field, and may be tightened.
         if state.protections().iter().all(|old| old.prefix != rule.prefix) {

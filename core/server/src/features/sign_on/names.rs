@@ -16,7 +16,7 @@ const FILLERS: [char; 4] = ['\u{115f}', '\u{1160}', '\u{3164}', '\u{ffa0}'];
 const JOINERS: [char; 2] = ['\u{200c}', '\u{200d}'];
 
 /// Returns the part of a name that can neither control a terminal nor look like a user or a list. It is never empty.
-pub(super) fn plain(name: &str) -> String {
+pub(crate) fn plain(name: &str) -> String {
     let (mut kept, mut room_for_marks) = (String::new(), 0);
     for c in name.chars().filter(|c| !FILLERS.contains(c)) {
         if is_combining_mark(c) || JOINERS.contains(&c) {

@@ -61,6 +61,7 @@ fn kind(command: &Command) -> usize {
         | Command::Publish(_)
         | Command::Release(_)
         | Command::Redact(_)
+        | Command::AuthTxn(_)
         | Command::EnableTeams
         | Command::EnableFairHistory => {
             unreachable!("no client sends it")

@@ -1,0 +1,72 @@
+//! `cfgctl invite`.
+
+use cfgstore_client::Client;
+use cfgstore_join::pb;
+use serde_json::{Value, json};
+
+use crate::arguments::InviteCommand;
+use crate::failure::Failure;
+use crate::output::Output;
+use crate::time::utc;
+
+pub async fn run(client: &Client, command: InviteCommand, output: &mut Output) -> Result<(), Failure> {
+    match command {
+        InviteCommand::Create {
+            name,
+            scope,
+            role,
+            ttl,
+            url,
+        } => {
+            let request = pb::CreateInvitationRequest {
+                user: name,
+                role,
+                scope,
+                ttl_secs: ttl,
+                console_url: url.unwrap_or_default(),
+            };
+            let created = client.create_invitation(&request).await?;
+            let fields = fields(created.invitation.unwrap_or_default());
+            let [user, role, scope, .., expires] = fields.clone();
+            let mut json = to_json(fields);
+            (json["link"], json["warnings"]) = (json!(created.link), json!(created.warnings));
+            output.print(created.link, json)?;
+            if !output.is_json() {
+                output.warn(&format!("send this link only to {user}, who becomes {role} of {scope}; it works once, until {expires}"));
+                created
+                    .warnings
+                    .iter()
+                    .for_each(|it| output.warn(&format!("warning: {it}")));
+            }
+            Ok(())
+        }
+        InviteCommand::List => {
+            let listed = client.invitations(&pb::ListInvitationsRequest {}).await?;
+            let rows = listed.invitations.into_iter().map(fields);
+            if output.is_json() {
+                return Ok(output.json(&json!({ "invitations": Value::from_iter(rows.map(to_json)) }))?);
+            }
+            let head = FIELDS.map(|it| it.to_uppercase().replace('_', " "));
+            Ok(output.table("", [head].into_iter().chain(rows))?)
+        }
+        InviteCommand::Revoke { name } => {
+            let request = pb::RevokeInvitationRequest { user: name };
+            let user = client.revoke_invitation(&request).await?.user;
+            output.print(
+                format!("Revoked the invitation for {user}."),
+                json!({ "revoked": user }),
+            )
+        }
+    }
+}
+
+const FIELDS: [&str; 6] = ["user", "role", "scope", "state", "invited_by", "expires"];
+
+fn fields(it: pb::Invitation) -> [String; 6] {
+    let expires = utc(it.expires.cast_signed().saturating_mul(1_000));
+    [it.user, it.role, it.scope, it.state, it.invited_by, expires]
+}
+
+fn to_json(fields: [String; 6]) -> Value {
+    FIELDS.into_iter().zip(fields).collect()
+}

@@ -1,0 +1,223 @@
+//! Links with which people create their own user, with one of the [`ready_roles`].
+//!
+//! Unlike join tokens, they need no CA, so they work in every store that has authentication. One command uses up the
+//! record and adds the user with its roles, so no failure leaves half an account or a link that works twice.
+
+mod accept;
+mod records;
+
+use std::sync::Arc;
+
+use cfgstore_client::environment::Name;
+use cfgstore_client::{Message, cause};
+use cfgstore_common::namespace::INVITE_PREFIX;
+use cfgstore_join::{now, pb};
+use cfgstore_store::{
+    AuthTxn, Caller, CheckLimits, Command, Compare, CompareResult, KeyRange, Outcome, State, prefix_range_end,
+};
+use tonic::{Code, Response, Status};
+
+use self::records::{Record, Stage};
+use super::change_sets::records::{unchanged, write};
+use super::join::Join;
+use super::ready_roles::{self, ReadyRole};
+use super::sign_on::names;
+use crate::context::{Context, MAX_PROPOSAL_ATTEMPTS};
+use crate::errors;
+use crate::grpc::{Reply, Request};
+
+pub(crate) const MAX_MESSAGE_BYTES: usize = 2 << 10;
+const DEFAULT_TTL_SECS: u64 = 7 * 86_400;
+const MAX_TTL_SECS: u64 = 30 * 86_400;
+/// A further invitation replaces the oldest one that has ended.
+const MAX_RECORDS: usize = 200;
+
+pub(crate) struct Invitations {
+    ctx: Arc<Context>,
+    join: Arc<Join>,
+    /// Updates conflict with each other, so those of one member take turns.
+    updating: tokio::sync::Mutex<()>,
+}
+
+pub(super) fn start(ctx: &Arc<Context>, join: &Arc<Join>) -> Invitations {
+    Invitations {
+        ctx: ctx.clone(),
+        join: join.clone(),
+        updating: Default::default(),
+    }
+}
+
+fn invalid(message: Message) -> Status {
+    errors::refusal(Code::InvalidArgument, message)
+}
+
+fn check(state: &State, asked: &pb::CreateInvitationRequest) -> Result<(ReadyRole, Name), Message> {
+    let role = ready_roles::ALL.into_iter().find(|it| it.name == asked.role);
+    let (role, user) = (role.ok_or("the role is viewer, editor or approver")?, &asked.user);
+    let has_keys = |scope: &Name| {
+        let prefix = scope.prefix().into_bytes();
+        super::fields::has_key(state, KeyRange::new(&prefix, &prefix_range_end(&prefix)))
+    };
+    let scope = asked.scope.parse().ok().filter(has_keys).ok_or_else(|| {
+        cause!("there is no application or environment {:?}", asked.scope)
+            .hint("name one that has keys, such as shop or shop/prod")
+    })?;
+    if !state.auth().is_enabled() {
+        Err(cause!("nobody can log in, because authentication is off")
+            .hint("first set up the team's console with `cfgctl console enable`"))
+    } else if names::plain(user) != *user || user.contains(' ') {
+        // This also excludes the users of hosts and of single sign-on, which have a colon.
+        Err(cause!(
+            "the user name must have 1 to 64 letters, digits or signs of an e-mail address, and no spaces"
+        ))
+    } else if state.auth().user(user).is_some() {
+        let hint = format!(
+            "choose another name, or run `cfgctl user grant-role {user:?} {}`",
+            role.of(&scope)
+        );
+        Err(cause!("the user {user} already exists").hint(hint))
+    } else if asked.ttl_secs > MAX_TTL_SECS {
+        Err(cause!("an invitation lasts at most 30 days"))
+    } else {
+        Ok((role, scope))
+    }
+}
+
+fn origin_of(url: &str) -> Result<&str, Message> {
+    let origin = url.trim_end_matches('/');
+    let is_legal = |c: char| c.is_alphanumeric() || ".-_:[]".contains(c);
+    match origin.split_once("://") {
+        Some(("https" | "http", host)) if host.chars().all(is_legal) => Ok(origin),
+        _ if url.is_empty() => Err(
+            cause!("this member does not know the address of the team's console")
+                .hint("name it with --url, or first run `cfgctl console enable`"),
+        ),
+        _ => Err(cause!(
+            "the console's address must be a URL without a path, such as https://config.example.com"
+        )),
+    }
+}
+
+impl Invitations {
+    pub async fn create(
+        &self,
+        request: Request<pb::CreateInvitationRequest>,
+    ) -> Reply<pb::CreatedInvitation> {
+        let (asked, caller) = (request.get_ref(), request.caller());
+        let secret = format!("{:032x}", rand::random::<u128>());
+        let create = |state: &State, AuthTxn { txn, changes }: &mut AuthTxn| {
+            let (role, scope) = check(state, asked).map_err(invalid)?;
+            request.describe(|_| format!("user {}, {} of {scope}", asked.user, role.name));
+            let mut all = records::newest_first(state, self.ctx.cluster_id());
+            let url = Some(asked.console_url.clone()).filter(|it| !it.is_empty());
+            let url = url.unwrap_or_else(|| self.console_url(&all));
+            if all.len() >= MAX_RECORDS {
+                let oldest = all.iter().rfind(|it| it.stage != Stage::Open).ok_or_else(|| {
+                    let message = cause!("{MAX_RECORDS} invitations are open").hint("revoke some");
+                    errors::refusal(Code::FailedPrecondition, message)
+                })?;
+                txn.success.push(write(oldest.key.clone(), None));
+            }
+            all.retain(|it| it.stage == Stage::Open && it.user == asked.user);
+            all.iter_mut().for_each(|it| it.set_stage(Stage::Revoked, txn));
+            txn.compare.push(Compare {
+                range_end: prefix_range_end(INVITE_PREFIX),
+                result: CompareResult::Less,
+                ..unchanged(INVITE_PREFIX.into(), state.revision() + 1)
+            });
+            let mut record = Record {
+                key: records::key_of(&secret),
+                user: asked.user.clone(),
+                role: role.name.to_owned(),
+                scope: scope.to_string(),
+                roles: role.granted(&scope),
+                invited_by: cfgstore_common::person::readable(&caller.author().unwrap_or_default()).into(),
+                console_url: origin_of(&url).map_err(invalid)?.to_owned(),
+                expires: now()
+                    + Some(asked.ttl_secs)
+                        .filter(|it| *it > 0)
+                        .unwrap_or(DEFAULT_TTL_SECS),
+                cluster_id: self.ctx.cluster_id(),
+                ..Record::default()
+            };
+            record.set_stage(Stage::Open, txn);
+            *changes = ready_roles::missing(state, &scope);
+            Ok((record, role, scope))
+        };
+        let (record, role, scope) = self.update(&caller, create).await?;
+        Ok(Response::new(pb::CreatedInvitation {
+            // A browser sends the fragment neither to the server nor in a referrer.
+            link: format!("{}/#invite={secret}", record.console_url),
+            warnings: role.warnings(&self.ctx.member.state(), &scope),
+            invitation: Some(record.into_wire()),
+        }))
+    }
+
+    pub async fn list(
+        &self,
+        request: Request<pb::ListInvitationsRequest>,
+    ) -> Reply<pb::ListInvitationsResponse> {
+        let state = self.ctx.read_as_root(&request.caller()).await?;
+        let all = records::newest_first(&state, self.ctx.cluster_id());
+        let roles = ready_roles::ALL.map(|it| pb::ReadyRole {
+            name: it.name.to_owned(),
+            description: it.description.to_owned(),
+        });
+        Ok(Response::new(pb::ListInvitationsResponse {
+            console_url: self.console_url(&all),
+            invitations: all.into_iter().map(Record::into_wire).collect(),
+            roles: roles.into(),
+        }))
+    }
+
+    pub async fn revoke(&self, request: Request<pb::RevokeInvitationRequest>) -> Reply<pb::Invitation> {
+        let revoke = |state: &State, command: &mut AuthTxn| {
+            let mut all = records::newest_first(state, self.ctx.cluster_id()).into_iter();
+            let message = match all.find(|it| it.user == request.get_ref().user) {
+                // The clock of another member may be behind.
+                Some(mut record) if record.stage != Stage::Accepted => {
+                    record.set_stage(Stage::Revoked, &mut command.txn);
+                    return Ok(record);
+                }
+                Some(_) => cause!("the invitation has already been used").hint("delete the user instead"),
+                // The name is not repeated, because it could be a whole link.
+                None => cause!("no invitation is for this user").hint("see `cfgctl invite list`"),
+            };
+            Err(errors::refusal(Code::NotFound, message))
+        };
+        let record = self.update(&request.caller(), revoke).await?;
+        request.describe(|_| format!("user {}", record.user));
+        Ok(Response::new(record.into_wire()))
+    }
+
+    fn console_url(&self, newest_first: &[Record]) -> String {
+        let supervisor = self.ctx.config.supervisor.as_ref();
+        let own = supervisor.and_then(|it| it.console_url.borrow().clone());
+        own.or_else(|| Some(newest_first.first()?.console_url.clone()))
+            .unwrap_or_default()
+    }
+
+    /// Proposes the command that `plan` fills in, and plans again if its comparisons fail.
+    async fn update<T>(
+        &self,
+        caller: &Caller,
+        plan: impl Fn(&State, &mut AuthTxn) -> Result<T, Status>,
+    ) -> Result<T, Status> {
+        let _turn = self.updating.lock().await;
+        for _ in 0..=MAX_PROPOSAL_ATTEMPTS {
+            let mut command = AuthTxn::default();
+            let result = plan(&*self.ctx.read_as_root(caller).await?, &mut command)?;
+            let command = Command::AuthTxn(command);
+            let done = self
+                .ctx
+                .propose_authorized(CheckLimits::NONE, caller, &command)
+                .await?;
+            if matches!(done.outcome, Outcome::Txn(txn) if txn.succeeded) {
+                return Ok(result);
+            }
+        }
+        Err(errors::contention(
+            "other invitations changed meanwhile; try again",
+        ))
+    }
+}
