@@ -18,6 +18,7 @@ import { connection } from "../state/live";
 import { href, route } from "../state/router";
 import { info, loggedIn, wasLoggedIn } from "../state/session";
 import { ErrorNotice, Notice, PageHeader, Toasts } from "../ui";
+import { AcceptInvitation, invitationSecret } from "./invitation";
 import { Entrance } from "./login";
 import { Sidebar } from "./sidebar";
 import "./shell.css";
@@ -40,6 +41,8 @@ const SCREENS = new Map<string, ComponentType>([
 ]);
 
 export function App() {
+  const secret = invitationSecret.value;
+  if (secret !== undefined) return <AcceptInvitation key={secret} secret={secret} />;
   return (
     <>
       <Entrance />

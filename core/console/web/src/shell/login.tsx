@@ -1,3 +1,4 @@
+import type { ComponentChildren } from "preact";
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { token } from "../api/http";
 import { heartbeat, heartbeatError } from "../state/live";
@@ -30,11 +31,15 @@ export function Entrance() {
     if (!info.value || entry.busy || token.value) return <Loading />;
     return <Login withCode={info.value.login === "code"} earlierError={entry.error} />;
   }
+  return <Front title="cfgstore console">{content()}</Front>;
+}
+
+export function Front({ title, children }: { title: string; children: ComponentChildren }) {
   return (
     <main class="entrance stack">
       <img src="icon.svg" alt="" width="44" height="44" />
-      <h1>cfgstore console</h1>
-      {content()}
+      <h1>{title}</h1>
+      {children}
     </main>
   );
 }

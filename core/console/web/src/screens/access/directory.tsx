@@ -41,7 +41,7 @@ export function Directory({ kind, children, list, detailTitle, detail, onAdd }: 
     <>
       <div class="toolbar">
         <TextField type="search" label={`Find a ${kind}`} value={typed} onChange={(q) => setQuery({ q })} />
-        <Button kind="primary" icon="plus" onClick={onAdd}>
+        <Button icon="plus" onClick={onAdd}>
           Add a {kind}
         </Button>
       </div>

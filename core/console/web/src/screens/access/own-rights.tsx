@@ -1,6 +1,7 @@
 import type { Range } from "../../lib/bytes";
-import { identity } from "../../state/session";
+import { identity, info } from "../../state/session";
 import { Card, PageHeader } from "../../ui";
+import { ChangeOwnPassword } from "./password";
 import { showRange } from "./scope";
 
 /** The rights on locks and releases follow from those on keys. */
@@ -8,7 +9,8 @@ const IMPLIED = /^\/_cfgstore\/(lock|canary|release)\//;
 const show = (ranges: Range[]) => ranges.filter(({ key }) => !IMPLIED.test(key)).map(showRange);
 
 export function OwnRights() {
-  const { roles, readable, writable } = identity.value;
+  const { user, root, roles, readable, writable } = identity.value;
+  const hasPassword = info.value?.login === "password" && !user.startsWith("oidc:");
   const lists = {
     "Your roles": roles,
     "You may read": show(readable),
@@ -16,8 +18,8 @@ export function OwnRights() {
   };
   return (
     <>
-      <PageHeader title="Access">
-        These are your permissions. For more access or a new password, ask an administrator.
+      <PageHeader title="Your account" actions={hasPassword && <ChangeOwnPassword />}>
+        These are your permissions. {!root && "For more access, ask an administrator."}
       </PageHeader>
       <div class="columns">
         {Object.entries(lists).map(([title, items]) => (

@@ -1,5 +1,7 @@
 import { useState } from "preact/hooks";
-import { TextField } from "../../ui";
+import { call } from "../../api";
+import { identity, logInWithPassword } from "../../state/session";
+import { Button, Dialog, TextField, toast } from "../../ui";
 
 /** The two fields for a new password, which stays in memory. `confirmed` returns it, or fails if they differ. */
 export function useNewPassword() {
@@ -8,7 +10,7 @@ export function useNewPassword() {
   const input = { type: "password", autocomplete: "new-password", required: true } as const;
   const fields = (
     <>
-      <TextField {...input} label="New password" hint="At most 72 bytes." value={password} onChange={setPassword} />
+      <TextField {...input} label="New password" hint="Use 8 or more characters." value={password} onChange={setPassword} />
       <TextField {...input} label="Repeat the password" value={repeated} onChange={setRepeated} />
     </>
   );
@@ -17,4 +19,33 @@ export function useNewPassword() {
     return password;
   }
   return { fields, confirmed };
+}
+
+export function ChangeOwnPassword() {
+  const [open, setOpen] = useState(false);
+  return (
+    <>
+      <Button onClick={() => setOpen(true)}>Change your password</Button>
+      {open && <OwnPasswordDialog onClose={() => setOpen(false)} />}
+    </>
+  );
+}
+
+function OwnPasswordDialog({ onClose }: { onClose: () => void }) {
+  const [old_password, setOld] = useState("");
+  const password = useNewPassword();
+  async function change() {
+    const new_password = password.confirmed();
+    await call("access/changepassword", { old_password, new_password });
+    // The change has ended this session too. If this login fails, the page asks for one.
+    await logInWithPassword(identity.value.user, new_password).catch(() => {});
+    toast("Your password is changed, and your other sessions have ended.");
+  }
+  const input = { type: "password", autocomplete: "current-password", required: true } as const;
+  return (
+    <Dialog title="Change your password" action="Change" onSubmit={change} onClose={onClose}>
+      <TextField {...input} label="Current password" value={old_password} onChange={setOld} />
+      {password.fields}
+    </Dialog>
+  );
 }

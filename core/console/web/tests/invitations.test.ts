@@ -1,0 +1,70 @@
+import assert from "node:assert/strict";
+import { answer, button, field, fill, gone, link, perform, row, sees, storage } from "./controls";
+import { go, test } from "./harness";
+
+const twice = (password: string) => ({ "New password": password, "Repeat the password": password });
+
+test("a colleague accepts a link once, and changes the password", { only: "cluster", slow: true }, async (task) => {
+  const { world, open, blank, allow, inspect } = task;
+  // A change of the password ends the calls of the old session.
+  allow(/status of 40[03].*(invitations\/accept|changepassword)/, /status of 401/);
+  await world.call("environments/declare", { environment: "blog/prod" });
+  await world.cfgctl("env", "set", "blog/prod", "TITLE=News");
+  await world.cfgctl("invite", "create", "guest@example.com", "blog", "--url", await world.address());
+  const admin = await open("/access");
+  await link(admin, "Invite a colleague").click();
+  await fill(admin, { "User name": "dev@example.com" });
+  await field(admin, "Access to").selectOption("blog/prod");
+  await field(admin, "Role").selectOption("Editor");
+  await inspect(admin, "invite");
+  await answer(admin);
+  const address = await field(admin, "Invitation link").and(admin.locator(":focus")).inputValue();
+  await perform(admin, "Revoke the invitation for guest@example.com");
+  await sees(row(admin, "guest@"), "Revoked");
+  await inspect(admin, "invitations");
+
+  const [page, sent] = [await blank(address), [] as unknown[]];
+  page.on("request", (request) => sent.push(request.url().split("#")[0], request.headers()));
+  await page.goto(address);
+  await sees(page, "editor of blog/prod");
+  const traces = JSON.stringify([page.url(), admin.url(), await storage(page), await storage(admin), sent]);
+  assert.ok(!traces.includes(address.slice(-32)));
+  await inspect(page, "invitation");
+  await fill(page, twice("short"));
+  await page.keyboard.press("Enter");
+  await sees(page, "Choose a password with at least 8");
+  await fill(page, twice("first-secret"));
+  await page.keyboard.press("Enter");
+  await sees(page, "Licences");
+  await inspect(page, "invited");
+  await sees(row(admin, "dev@"), "Accepted");
+  await gone(field(admin, "Invitation link"));
+
+  await go(page, "/access?tab=account");
+  await inspect(page, "account");
+  await button(page, "Change your password").click();
+  await fill(page, { "Current password": "a slip", ...twice("second-secret") });
+  await page.keyboard.press("Enter");
+  await sees(page, "The current password is wrong");
+  await fill(page, { "Current password": "first-secret" });
+  await answer(page);
+  await sees(page, "Your password is changed");
+  await world.call("auth/authenticate", { name: "dev@example.com", password: "second-secret" });
+
+  await page.goto(address);
+  await sees(page, "This invitation has already been used");
+  await inspect(page, "invitation-used");
+  await button(page, "Back to the console").click();
+  await sees(page, "Licences");
+});
+
+test("a link from cfgctl ui leads to the team's console", { only: "cluster", slow: true }, async ({ world, open, defer }) => {
+  await world.call("environments/declare", { environment: "blog/prod" });
+  const ui = world.ui();
+  defer(() => ui.kill());
+  const page = await open("/access?invite=blog", { address: await ui.address() });
+  await field(page, "Access to").locator("[value=blog]:checked").waitFor({ state: "attached" });
+  await fill(page, { "User name": "remote", "Address of the team's console": "https://config.example.com/" });
+  await answer(page);
+  assert.match(await field(page, "Invitation link").inputValue(), /^https:\/\/config\.example\.com\/#invite=/);
+});
