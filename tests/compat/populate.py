@@ -5,7 +5,7 @@ import tarfile
 import time
 from pathlib import Path
 
-from compat import environments, kill_switches
+from compat import environments, invitations, kill_switches
 from compat.discovery import Discovery
 from compat.stored import (
     FIXTURES,
@@ -283,6 +283,13 @@ def create(workspace, target):
             print(f"{name}: after reopening, {fault}")
         (target / f"{name}.json").write_text(json.dumps({**about, "content": content}, indent=1) + "\n")
         print(f"{archive.name}: {archive.stat().st_size} bytes", flush=True)
+
+    if workspace.knows("\n  invite ", "cfgctl"):
+        root = workspace.directory / "invitations"
+        root.mkdir(mode=0o700)
+        original = invitations.create(workspace, root)
+        for name, files in invitations.FILES.items():
+            pack(f"invitations-{name}", root, files, {"kind": "invitations"}, original)
 
     if workspace.knows("\n  env ", "cfgctl"):
         root = workspace.directory / "environments"

@@ -27,7 +27,7 @@
 //! 12. The first environment or redaction.
 //! 13. A write while the history is more than half full. The write succeeds even if the level cannot rise: while a
 //!     member is older or down, or while clients have keys that the rise would delete.
-//! 14. The first invitation, and the first protection rule with a kill switch.
+//! 14. The first invitation or use of a ready role, and the first protection rule with a kill switch.
 //!
 //! Restoring a backup raises the level to that of the features which its store has had.
 //!
@@ -41,7 +41,8 @@
 //! `/_cfgstore/release/`. A put, deletion, rollback or apply within one of them fails with `FailedPrecondition`, also
 //! for root, and a wider range skips them. Raising the level deletes the keys that clients wrote there in one
 //! revision, which the history shows with a comment. Level 8 does the same for `/_cfgstore/join/`, and level 12 for
-//! `/_cfgstore/env/` and `/_cfgstore/redact/`.
+//! `/_cfgstore/env/` and `/_cfgstore/redact/`. Level 14 adds `/_cfgstore/invite/`, and lets the approvers of an
+//! application count for its protection rules.
 //!
 //! From level 5 on, a role that may read a key may also read `/_cfgstore/canary/KEY`, and a role that may read any
 //! key may read `/_cfgstore/release/`. `cfgctl role get` does not list these permissions.

@@ -4,12 +4,22 @@ import { count } from "../../lib/format";
 import { useLoad } from "../../state/load";
 import { info } from "../../state/session";
 import { Dialog, ErrorNotice, Select, TextField } from "../../ui";
+import { listDeclared, placeOf, prefixOf } from "../applications/environments";
 
 export const capitalised = (text: string): string => text.charAt(0).toUpperCase() + text.slice(1);
+const scopeOf = (prefix: string) => prefix.replace(/^\/|\/$/g, "");
 
-async function readScopes(signal: AbortSignal): Promise<[string, string][]> {
-  const { entries } = await call("keys/list", { prefix: "/", depth: 2 }, { signal });
-  return entries.map(({ name }) => [name, name]);
+/** Returns each application, followed by its environments. The suggested one may lie deeper than the listing goes. */
+async function readScopes(suggested: string, signal: AbortSignal): Promise<[string, string][]> {
+  const [{ entries }, declared] = await Promise.all([call("keys/list", { prefix: "/", depth: 2 }, { signal }), listDeclared()]);
+  const scopes = new Map<string, string>(suggested ? [[suggested, suggested]] : []);
+  for (const key of [...entries.map(({ name }) => name), ...declared.map(prefixOf)]) {
+    const { application, environment } = placeOf(key, declared);
+    const [whole, part] = [scopeOf(application), scopeOf(application + environment)];
+    if (whole && key.startsWith(application)) scopes.set(whole, `${whole}, all environments`);
+    if (environment) scopes.set(part, part);
+  }
+  return [...scopes].sort();
 }
 
 interface Props {
@@ -24,11 +34,10 @@ export function InviteDialog({ suggested, offer, onCreated, onClose }: Props) {
   const isPrivate = info.value?.login === "code";
   const [console_url, setUrl] = useState(isPrivate ? offer.console_url : location.origin);
   const [user, setUser] = useState("");
-  const [chosen, setScope] = useState(suggested);
+  const [scope, setScope] = useState(scopeOf(suggested));
   const [role, setRole] = useState(offer.roles[0]?.name ?? "");
   const [days, setDays] = useState("7");
-  const { data: scopes = [], error } = useLoad(readScopes, [], { live: false });
-  const scope = scopes.some(([name]) => name === chosen) ? chosen : "";
+  const { data: scopes = [], error } = useLoad((signal) => readScopes(scopeOf(suggested), signal), [], { live: false });
   async function create() {
     if (!scope) throw new Error("Choose an application or an environment.");
     const ttl_secs = BigInt(days) * 86_400n;
