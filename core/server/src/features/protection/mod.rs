@@ -124,6 +124,9 @@ impl ProtectionService {
             None => format!("prefix {shown}, {approvals} approvals"),
             Some(role) => format!("prefix {shown}, {approvals} approvals, kill switch {role:?}"),
         });
+        for role in kill_switch_role.iter().chain([&role]) {
+            super::ready_roles::prepare(&self.0, &request.caller(), role).await?;
+        }
         let state = self.0.read_as_root(&request.caller()).await?;
         let kill_switch_role = role_of_kill_switch(&state, &prefix, kill_switch_role)?;
         let rule = Protection {
@@ -134,10 +137,6 @@ impl ProtectionService {
             compares_responses: compare_responses,
             kill_switch_role,
         };
-        for role in [&rule.role, &rule.kill_switch_role] {
-            super::ready_roles::prepare(&self.0, &request.caller(), role).await?;
-        }
-        let state = self.0.member.state();
         check(&rule, state.auth())?;
         // An existing rule guards the keys that could override a field, and may be tightened.
         if state.protections().iter().all(|old| old.prefix != rule.prefix) {
