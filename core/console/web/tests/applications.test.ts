@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import type { Page } from "playwright-core";
 import { propose } from "./change-sets";
-import { answer, button, field, fill, gone, link, MARKUP, perform, row, sees, storage } from "./controls";
+import { answer, button, card, field, fill, gone, link, MARKUP, perform, row, sees, storage } from "./controls";
 import { base64, go, hold, passwordOf, type Task, test } from "./harness";
 
 const SLOW = { slow: true };
@@ -181,7 +181,7 @@ test("prefixes stand for environments, and the home page finds a flag", async ({
   defer(() => world.call("changesets/discard", { id }));
   const page = await open("/flags");
   await fill(page, { Filter: "GIFT-" });
-  await link(page, "gift-wrap").click();
+  await link(card(page, "1 match"), "gift-wrap").click();
   await sees(row(page, "gift-wrap"), "Missing");
   await go(page, `/flags?prefix=${prefix}prod/flags/`);
   await sees(row(page, "banner"), "Scheduled");
