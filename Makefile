@@ -73,7 +73,7 @@ help:
 	@echo "make bench-releases     Measures how long a harmful release lasts under php-fpm."
 	@echo "make bench-entrypoint   Measures the start and stop of a container with the entrypoint, beside tini (needs root)."
 	@echo "make bench-console      Measures the console on 100,000 keys."
-	@echo "make screenshot         Writes docs/console.png, the picture in the README."
+	@echo "make screenshot         Writes the console's pictures for the README and the manual."
 
 setup:
 	@scripts/setup.sh build $(PARTS)

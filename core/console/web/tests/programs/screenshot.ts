@@ -45,7 +45,7 @@ await world.call("protection/set", { rule: { prefix: base64("/shop/prod/"), appr
 await world.cfgctl("env", "set", "shop/prod", "DB_PASSWORD=example-new", "--propose", "--comment=Rotation");
 
 const browser = await launch();
-const page = await newPage(browser, { viewport: { width: 1440, height: 830 } });
+const page = await newPage(browser, { viewport: { width: 1440, height: 620 } });
 const save = (path: string, fullPage = false) => page.screenshot({ path, fullPage, caret: "initial" });
 async function show(route: string, ...texts: string[]) {
   await go(page, route);
@@ -60,6 +60,7 @@ await page.getByLabel("Description").fill("The carrier has raised its rates");
 await page.getByText("Fits the schema").waitFor();
 await page.getByText("Live", { exact: true }).waitFor();
 await save(`${REPOSITORY}/docs/pictures/console-form.png`);
+await page.setViewportSize({ width: 1440, height: 860 });
 await showTable();
 await page.locator("td:last-child time").waitFor();
 await save(`${REPOSITORY}/docs/console.png`);
