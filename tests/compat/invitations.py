@@ -18,7 +18,7 @@ def create(workspace, root):
     server.ctl("protect", "set", "/shop/prod/", "--approvals=1", "--role=leads")
     server.ctl("put", "/shop/prod/fee", 2, "--propose", "--comment=why")
     server.ctl(*login("dev"), "change", "approve", 1)
-    content = server.json("invite", "list")
+    content = server.json("invite", "list")[0]
     server.ctl("snapshot", "save", root / "backup.db")
     server.kill()
     # It names this machine.
@@ -32,7 +32,7 @@ def read(workspace, root):
     server = workspace.start(root / "store")
     used, revoked = (accept(server, it) for it in (root / "secrets").read_text().split())
     server.ctl(*login("dev"), "change", "publish", 1)
-    return server.json("invite", "list") | {
+    return server.json("invite", "list")[0] | {
         "refused": ["used" in used, "revoked" in revoked],
         "user": server.json("user", "get", "dev"),
         "fee": server.ctl("get", "/shop/prod/fee"),

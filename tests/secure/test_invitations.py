@@ -4,6 +4,7 @@ import json
 
 import harness
 import pytest
+from join.joining import create
 
 from secure.inviting import URL, accept, invite, login
 
@@ -111,6 +112,16 @@ def test_an_approver_counts_unless_the_invitation_warns(host):
         for step in "approve", "publish":
             assert (host.try_ctl(*login(user), "change", step, number).returncode == 0) == counts, (number, step)
         host.ctl("protect", "remove", prefix)
+
+
+@pytest.mark.long
+def test_a_new_user_does_not_inherit_a_deleted_users_tokens(world):
+    member = create(world.store("--bcrypt-cost=4"))
+    member.ctl("put", "/shop/fee", 1)
+    member.ctl("token", "create", "user", "dev", "--prefix=/blog/")
+    member.ctl("user", "delete", "dev")
+    join(member, "dev", "editor", "shop")
+    assert "dev" not in member.ctl("token", "list")
 
 
 def test_people_change_their_own_password(host):

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { answer, button, field, fill, gone, link, perform, row, sees, storage } from "./controls";
-import { go, test } from "./harness";
+import { go, passwordOf, test } from "./harness";
 
 const twice = (password: string) => ({ "New password": password, "Repeat the password": password });
 
@@ -67,4 +67,33 @@ test("a link from cfgctl ui leads to the team's console", { only: "cluster", slo
   await fill(page, { "User name": "remote", "Address of the team's console": "https://config.example.com/" });
   await answer(page);
   assert.match(await field(page, "Invitation link").inputValue(), /^https:\/\/config\.example\.com\/#invite=/);
+});
+
+test("the roles of one environment suffice to edit, propose, approve and look back", { only: "cluster", slow: true }, async (task) => {
+  const { world, prefix, open, defer } = task;
+  const scope = `${prefix}prod/`;
+  await world.call("environments/write", { environment: scope, variables: [{ name: "DB_PASSWORD", template: "a" }], create: true });
+  await world.put(`${scope}flags/cart`, '{"state":"ENABLED","variants":{"on":true,"off":false},"defaultVariant":"on"}');
+  async function enter(role: string, route: string) {
+    const user = `invited-${role}`;
+    const { link } = await world.call("invitations/create", { user, role, scope, console_url: await world.address() });
+    await world.call("invitations/accept", { secret: link.split("=")[1], password: passwordOf(user) });
+    return open(route, { user });
+  }
+  const editor = await enter("editor", `/application?prefix=${prefix}`);
+  await editor.getByRole("switch").click();
+  await editor.getByRole("switch", { checked: false }).waitFor();
+  await world.cfgctl("protect", "set", scope, "--approvals=1", "--role=leads");
+  defer(() => world.cfgctl("protect", "remove", scope));
+  await sees(editor.getByRole("columnheader").last(), "Protected");
+  await editor.getByRole("button", { name: "DB_PASSWORD in prod:" }).click();
+  await fill(editor, { "New value": "replaced" });
+  await answer(editor, "Propose");
+  const review = await row(editor, "DB_PASSWORD").getByRole("link").getAttribute("href");
+  const approver = await enter("approver", review?.slice(1) ?? "");
+  await perform(approver, "Approve");
+  await perform(approver, "Publish");
+  const viewer = await enter("viewer", "/activity");
+  for (const text of ["DB_PASSWORD", "invited-editor", "Viewer of shop"]) await sees(viewer, text);
+  assert.match(await world.cfgctl("env", "get", scope, "DB_PASSWORD"), /replaced/);
 });

@@ -33,3 +33,9 @@ export function authorName(author: Author | undefined): string {
   if (found) return `${found.name} (${found.user})`;
   return author?.user || (author?.client && `${author.client} (unverified)`) || author?.address || "unknown";
 }
+
+export const capitalised = (text: string): string => text.charAt(0).toUpperCase() + text.slice(1);
+
+/** Shows a role that the server has added, such as `cfgstore:editor:shop`, as "Editor of shop". */
+export const roleLabel = (role: string): string =>
+  role.replace(/^cfgstore:(viewer|editor|approver):/, (_, name) => `${capitalised(name)} of `);

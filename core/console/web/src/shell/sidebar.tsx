@@ -1,6 +1,6 @@
 import { Fragment } from "preact";
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
-import { person } from "../lib/format";
+import { person, roleLabel } from "../lib/format";
 import { readableBelow, PREFIX as SERVICES } from "../screens/services/instances";
 import { draft } from "../state/draft";
 import { hasUnsavedWork } from "../state/edits";
@@ -83,7 +83,7 @@ function Account() {
   const [asking, setAsking] = useState(false);
   const logOut = () => (hasUnsavedWork() ? setAsking(true) : restart());
   const { user, roles, root, auth_enabled } = identity.value;
-  const rights = roles.join(", ") || (root ? "Full access" : "No roles");
+  const rights = roles.map(roleLabel).join(", ") || (root ? "Full access" : "No roles");
   const own = person(signedOn.value);
   const otherTheme = theme.value === "dark" ? "light" : "dark";
   return (

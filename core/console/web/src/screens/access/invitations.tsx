@@ -1,19 +1,20 @@
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { Code, type CreatedInvitation, call, hasCode, type Invitation } from "../../api";
+import { capitalised } from "../../lib/format";
 import { useAction, useLoad } from "../../state/load";
 import { route, setQuery } from "../../state/router";
 import { identity } from "../../state/session";
 import { Badge, Button, Card, type Column, Confirm, Empty, ErrorNotice, Field, Loaded, Notice } from "../../ui";
 import { showWithZone, Table, type Tone, toast } from "../../ui";
 import { POLLED } from "../rules/rule-list";
-import { capitalised, InviteDialog } from "./invite-dialog";
+import { InviteDialog } from "./invite-dialog";
 
 const TONES: Record<string, Tone> = { open: "info", accepted: "good" };
 
 const COLUMNS: Column<Invitation>[] = [
   { title: "User", cell: ({ user }) => <strong>{user}</strong> },
   { title: "Role", cell: ({ role, scope }) => `${capitalised(role)} of ${scope}` },
-  { title: "Invited by", cell: ({ invited_by }) => invited_by },
+  { title: "Invited by", cell: ({ invited_by }) => invited_by || "A local administrator" },
   {
     title: "State",
     cell: ({ state, expires }) => (

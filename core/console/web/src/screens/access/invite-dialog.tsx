@@ -1,17 +1,17 @@
 import { useState } from "preact/hooks";
 import { type CreatedInvitation, call, type ListInvitationsResponse } from "../../api";
-import { count } from "../../lib/format";
+import { parseKey } from "../../lib/bytes";
+import { capitalised, count } from "../../lib/format";
 import { useLoad } from "../../state/load";
 import { info } from "../../state/session";
 import { Dialog, ErrorNotice, Select, TextField } from "../../ui";
 import { listDeclared, placeOf, prefixOf } from "../applications/environments";
 
-export const capitalised = (text: string): string => text.charAt(0).toUpperCase() + text.slice(1);
 const scopeOf = (prefix: string) => prefix.replace(/^\/|\/$/g, "");
 
 /** Returns each application, followed by its environments. The suggested one may lie deeper than the listing goes. */
 async function readScopes(suggested: string, signal: AbortSignal): Promise<[string, string][]> {
-  const [{ entries }, declared] = await Promise.all([call("keys/list", { prefix: "/", depth: 2 }, { signal }), listDeclared()]);
+  const [{ entries }, declared] = await Promise.all([call("keys/list", { prefix: parseKey("/"), depth: 2 }, { signal }), listDeclared()]);
   const scopes = new Map<string, string>(suggested ? [[suggested, suggested]] : []);
   for (const key of [...entries.map(({ name }) => name), ...declared.map(prefixOf)]) {
     const { application, environment } = placeOf(key, declared);

@@ -1,4 +1,5 @@
 import { call } from "../../api";
+import { roleLabel } from "../../lib/format";
 import { useLoad } from "../../state/load";
 import { ErrorNotice, Select } from "../../ui";
 
@@ -20,7 +21,7 @@ export function RoleSelect({ except = [], none = "Choose a role", ...select }: R
   );
   return (
     <>
-      <Select options={["", ...roles].map((role) => [role, role || none])} {...select} />
+      <Select options={["", ...roles].map((role) => [role, roleLabel(role) || none])} {...select} />
       <ErrorNotice error={error} />
     </>
   );

@@ -1,5 +1,6 @@
 import { useState } from "preact/hooks";
 import { call } from "../../api";
+import { roleLabel } from "../../lib/format";
 import { href, navigate } from "../../state/router";
 import { Checkbox, Dialog, TextField, toast } from "../../ui";
 import { Directory } from "./directory";
@@ -9,7 +10,7 @@ const list = async (signal: AbortSignal) => (await call("auth/user/list", {}, { 
 
 async function detail(name: string, signal: AbortSignal) {
   const { roles } = await call("auth/user/get", { name }, { signal });
-  return roles.join(", ");
+  return roles.map(roleLabel).join(", ");
 }
 
 export function Users() {

@@ -2,7 +2,7 @@ import type { ComponentChildren } from "preact";
 import type { ChangeSet, ChangeSetStep, ChangeSetStepKind, Requirement } from "../../api";
 import { checkAll } from "../../api/check";
 import { showKey } from "../../lib/bytes";
-import { authorName, count, person } from "../../lib/format";
+import { authorName, count, person, roleLabel } from "../../lib/format";
 import { useLoad } from "../../state/load";
 import { Card, Icon, type IconName, showWithZone, Time, type Tone } from "../../ui";
 import { isMet, isUnseen } from "./summary";
@@ -61,7 +61,7 @@ function Approvals({ requirement, steps }: { requirement: Requirement; steps: Ch
   if (!rule) return null;
   const met = isMet(requirement);
   const names = approved_by.map((user) => approver(steps, user));
-  const title = `${approved_by.length} of ${count(rule.approvals, "approval")} by the role ${rule.role}`;
+  const title = `${approved_by.length} of ${count(rule.approvals, "approval")} by the role ${roleLabel(rule.role)}`;
   return (
     <Item tone={met ? "good" : "warn"} icon={met ? "check" : "activity"} title={title}>
       <code>{showKey(rule.prefix)}</code> is protected.{" "}

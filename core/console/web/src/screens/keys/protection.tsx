@@ -1,6 +1,6 @@
 import { Code, call, hasCode, type ProtectionRule } from "../../api";
 import type { Bytes } from "../../lib/bytes";
-import { count } from "../../lib/format";
+import { count, roleLabel } from "../../lib/format";
 import { Badge } from "../../ui";
 
 /** Few users may watch the rules, so the screens ask for them. */
@@ -28,7 +28,7 @@ export const covering = (rules: ProtectionRule[], key: Bytes): ProtectionRule[] 
 export function ProtectionBadges({ rules }: { rules: ProtectionRule[] }) {
   return rules.map(({ prefix, approvals, role, require_release }) => (
     <Badge key={prefix} tone="protected">
-      Protected{approvals > 0 && `: ${count(approvals, "approval")} by the role ${role}`}
+      Protected{approvals > 0 && `: ${count(approvals, "approval")} by the role ${roleLabel(role)}`}
       {require_release && (approvals ? ", and a canary release" : ": a canary release")}
     </Badge>
   ));
