@@ -44,7 +44,9 @@ export function Sidebar({ onSkip }: { onSkip: () => void }) {
   // On a phone, the menu scrolls sideways. `scrollIntoView` would also move the keyboard's starting point.
   useLayoutEffect(() => {
     const link = menu.current?.querySelector<HTMLElement>("[aria-current]");
-    if (link) menu.current?.scrollTo(link.offsetLeft + (link.offsetWidth - innerWidth) / 2, 0);
+    const observer = new ResizeObserver(() => link && menu.current?.scrollTo(link.offsetLeft + (link.offsetWidth - innerWidth) / 2, 0));
+    observer.observe(menu.current as HTMLElement);
+    return () => observer.disconnect();
   }, [section]);
   return (
     <header class="sidebar">

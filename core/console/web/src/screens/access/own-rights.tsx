@@ -1,4 +1,5 @@
 import type { Range } from "../../lib/bytes";
+import { href } from "../../state/router";
 import { identity, info } from "../../state/session";
 import { Card, PageHeader } from "../../ui";
 import { ChangeOwnPassword } from "./password";
@@ -34,6 +35,11 @@ export function OwnRights() {
             </ul>
           </Card>
         ))}
+      </div>
+      <div class="row">
+        {info.value?.login === "password" && <a class="button" href={href("cluster", { tab: "login" })}>Command line</a>}
+        <a class="button" href={href("rules")}>Rules for your keys</a>
+        <a class="button" href={href("cluster", { tab: "locks" })}>Locks</a>
       </div>
     </>
   );
