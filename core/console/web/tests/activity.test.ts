@@ -98,7 +98,7 @@ test("a user with a few ranges sees only those, on every screen", { only: "clust
   })) {
     await go(page, route);
     await sees(page, text);
-    assert.equal(await page.getByRole("main").getByRole("button").count(), 0, route);
+    assert.equal(await page.getByRole("main").getByRole("button").filter({ hasNotText: "Change your password" }).count(), 0, route);
   }
   await inspect(page, "own-rights");
 });
