@@ -1,4 +1,4 @@
-"""The stored data of invitations, and an approval that counts only because of a ready role."""
+"""The stored data of invitations, and an approval for an environment by its application's approver."""
 
 from secure.inviting import accept, invite, login
 
@@ -10,12 +10,12 @@ def create(workspace, root):
     """Leaves FILES in `root`. No invitation stays open, because it would expire."""
     server = workspace.start(root / "store", "--bcrypt-cost=4")
     server.ctl("put", "/shop/prod/fee", 1)
-    server.enable_auth({"leads": {}})
+    server.enable_auth({})
     secrets = invite(server, "dev", "approver"), invite(server, "guest", "viewer", "shop/prod")
     (root / "secrets").write_text(" ".join(secrets))
     accept(server, secrets[0])
     server.ctl("invite", "revoke", "guest")
-    server.ctl("protect", "set", "/shop/prod/", "--approvals=1", "--role=leads")
+    server.ctl("protect", "set", "/shop/prod/", "--approvals=1", "--role=cfgstore:approver:shop/prod")
     server.ctl("put", "/shop/prod/fee", 2, "--propose", "--comment=why")
     server.ctl(*login("dev"), "change", "approve", 1)
     content = server.json("invite", "list")[0]

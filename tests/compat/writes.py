@@ -25,7 +25,7 @@ class Writes:
         *("keys", "leases", "locks", "recipes", "compaction", "alarms", "schemas", "retention", "notifications"),
         *("membership", "rollback", "expiring", "services"),
         *("users", "logins", "queues", "zookeeper", "drafts", "change_sets", "releases", "sticky"),
-        *("set_times", "periods", "amendments", "environments", "redaction", "kill_switches"),
+        *("set_times", "periods", "amendments", "environments", "redaction", "kill_switches", "invitations"),
     )
 
     def __init__(self, member, clients, members, expected):
@@ -269,6 +269,18 @@ class Writes:
         self.v3("protection/set", rule={"prefix": b64(prefix), "kill_switch_role": "root"})
         self.v3("changesets/killflag", key=b64(f"{prefix}flags/a"))
         self.expected[f"{prefix}flags/a"] = flag.replace("ENABLED", "DISABLED")
+
+    def invitations(self):
+        root, user = ("--user", "root:example"), f"{self.name}-invited"
+        self.put("invited", "1")
+        self.cfgctl("auth", "enable")
+        try:
+            created = self.cfgctl(*root, "invite", "create", user, self.prefix, "--url=https://config.example.com")
+            secret = created.stdout.decode().strip().split("=")[1]
+            self.v3("invitations/accept", secret=secret, password="invited-example")
+            self.cfgctl("--user", f"{user}:invited-example", "get", self.prefix + "invited")
+        finally:
+            self.cfgctl(*root, "auth", "disable")
 
     def redaction(self):
         for value in "12":

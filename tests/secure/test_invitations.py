@@ -77,7 +77,7 @@ def test_the_roles_suffice_for_their_jobs_and_no_more(host):
     host.ctl(*editor, "env", "set", "shop/prod", "DB_PASSWORD", stdin="first")
     host.ctl(*editor, "flag", "init", "/shop/prod/flags/cart")
     assert "permission" in host.try_ctl(*viewer, "put", "/shop/prod/fee", 2).stderr
-    host.ctl("protect", "set", "/shop/prod/", "--approvals=1", "--role=leads")
+    host.ctl("protect", "set", "/shop/prod/", "--approvals=1", "--role=cfgstore:approver:shop/prod")
     host.ctl(*editor, "env", "set", "shop/prod", "DB_PASSWORD", "--propose", "--comment=why", stdin="second")
     for other in viewer, join(host, "other", "editor", "shop"):
         assert "needs the role" in host.try_ctl(*other, "change", "approve", 1).stderr
@@ -92,14 +92,32 @@ def test_the_roles_suffice_for_their_jobs_and_no_more(host):
     assert "permission" in host.try_ctl(*login("other"), "get", "/shopping/fee").stderr
     host.ctl("env", "grant", "shop/prod", "--reveal-role=cfgstore:editor:shop/prod")
     assert "second" in host.ctl(*approver, *reveal)
+    again = "invite", "create", "next", "shop/prod", "--role=approver"
+    warned = host.try_ctl(*again).stderr
+    assert "reveal the secrets of shop/prod" in warned and "were changed" not in warned
+    host.ctl("role", "grant-permission", "cfgstore:editor:shop/prod", "read", "/shopping/", "--prefix")
+    assert "were changed" in host.try_ctl(*again).stderr
+
+
+def test_a_refused_call_adds_no_role(host):
+    for *arguments, cause in (
+        ("user", "grant-role", "nobody", "cfgstore:viewer:shop", "user"),
+        ("user", "grant-role", "leads", "cfgstore:viewer:shpo", "no application"),
+        ("protect", "set", "/shop/", "--approvals=6", "--role=cfgstore:approver:shop", "at most"),
+        ("protect", "set", "/shop/prod/", "--approvals=1", "cfgstore:approver:shop/prod"),
+    ):
+        assert cause in host.try_ctl(*arguments).stderr
+    assert "cfgstore:" not in host.ctl("role", "list")
 
 
 def test_an_approver_counts_unless_the_invitation_warns(host):
     for number, (scope, prefix, role, counts) in enumerate((
         ("shop", "/shop/prod/", "cfgstore:approver:shop/prod", True),
-        ("shop", "/shop/", "leads", True),
+        ("shop", "/shop/", "leads", False),
+        ("shop", "/shop/prod/", "leads", False),
+        ("shop", "/shop/prod/", "cfgstore:approver:shopping", False),
+        ("shop", "/shop/prod/", "cfgstore:editor:shop/prod", False),
         ("shop", "/shop/prod/fee", "cfgstore:approver:shop/prod", True),
-        ("shop", "/shop/prod/fee", "leads", False),
         ("shop", "/shop/prod/", "root", False),
         ("shop/prod", "/shop/", "cfgstore:approver:shop", False),
     ), 1):
@@ -134,7 +152,8 @@ def test_people_change_their_own_password(host):
 
     host.ctl("user", "grant-role", "leads", "cfgstore:viewer:shop")
     old = session("leads-password")
-    host.ctl(*login("leads"), "user", "passwd", stdin="second-password\n")
+    assert "<USER>" in host.try_ctl(*login("leads"), "user", "passwd", stdin="for-somebody-else\n").stderr
+    host.ctl(*login("leads"), "user", "change-password", stdin="second-password\n")
     assert host.ctl("--user=leads:second-password", "get", "/shop/prod/fee") == "1\n"
     assert "invalid auth token" in change(old, "second-password")
     new = session("second-password")

@@ -74,8 +74,11 @@ class Invitations(situations.Row):
         """The link is refused if its role was deleted, or if a user has taken its name. That user stays unchanged."""
         site, secret = self.invited()
         site.ctl("role", "delete", "cfgstore:editor:shop")
-        self.assertIn("deleted", accept(site.host, secret))
+        invite(site.host, "other")
+        self.assertIn("revoked", accept(site.host, secret))
         secret = invite(site.host, "dev")
         site.ctl("user", "add", "dev:own")
         self.assertIn("exists", accept(site.host, secret))
         self.assertNotIn("editor", site.ctl("--user=dev:own", "user", "get", "dev"))
+        site.ctl("user", "delete", "dev")
+        self.assertIn("revoked", accept(site.host, secret))

@@ -73,7 +73,6 @@ pub fn check(command: &Command, limits: &CheckLimits) -> Result<(), CommandError
         | Command::Auth(_)
         | Command::SetRetention(_)
         | Command::EnableFairHistory
-        | Command::EnableTeams
         | Command::NotificationProgress(_) => Ok(()),
     }
 }

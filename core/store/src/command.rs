@@ -61,8 +61,6 @@ pub enum Command {
     EnableFairHistory,
     /// Changes the server's keys together with users and roles.
     AuthTxn(AuthTxn),
-    /// Only raises the store to [`FeatureLevel::Teams`](crate::FeatureLevel::Teams).
-    EnableTeams,
 }
 
 /// Replaces the old values of keys with [placeholders](cfgstore_common::redacted).
@@ -276,7 +274,6 @@ impl Command {
             | Command::Redact(_)
             | Command::AuthTxn(_)
             | Command::EnableFairHistory
-            | Command::EnableTeams
             | Command::Compact(_)
             | Command::LeaseRevoke(_)
             | Command::Alarm(_)
@@ -300,7 +297,6 @@ impl Command {
             | Command::Redact(_)
             | Command::AuthTxn(_)
             | Command::EnableFairHistory
-            | Command::EnableTeams
             | Command::Compact(_)
             | Command::LeaseGrant(_)
             | Command::LeaseRevoke(_)

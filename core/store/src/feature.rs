@@ -196,7 +196,6 @@ fn of_command(command: &Command) -> FeatureLevel {
         Command::AuthTxn(_) => FeatureLevel::Teams,
         Command::Redact(_) => FeatureLevel::Environments,
         Command::EnableFairHistory => FeatureLevel::FairHistory,
-        Command::EnableTeams => FeatureLevel::Teams,
         Command::Txn(txn) => of_txn(txn),
         Command::Publish(publication) | Command::Release(publication) if publication.is_kill_switch => {
             FeatureLevel::Teams

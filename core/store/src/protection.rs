@@ -11,7 +11,7 @@ use bytes::Bytes;
 use cfgstore_common::namespace::{RESERVED_PREFIX, is_reserved};
 use thiserror::Error;
 
-use crate::auth::{Access, ROOT};
+use crate::auth::Access;
 use crate::command::{Consent, Txn, TxnOp};
 use crate::error::CommandError;
 use crate::feature::FeatureLevel;
@@ -139,22 +139,19 @@ impl Protection {
         self.needs_more_than_change_set() && !self.grants_kill_switch(access)
     }
 
-    /// Returns whether a user with these roles may approve.
-    ///
-    /// Besides the rule's own role, the approvers of an application or an environment count for a rule within it. A rule
-    /// that reserves a part of an environment for another role, or anything for root, stays reserved.
+    /// Returns whether these roles include the rule's. An application's approver is one of each of its environments.
     pub fn accepts(&self, state: &State, roles: &[String]) -> bool {
-        let covers = |scope: &str| {
-            let own = format!("/{scope}/");
-            let parts = Vec::from_iter(self.prefix.split(|it| *it == b'/'));
-            let is_whole = self.prefix == own || matches!(parts[..], [[], _application, _environment, []]);
-            state.feature_level >= FeatureLevel::Teams
-                && self.prefix.starts_with(own.as_bytes())
-                && (is_whole && self.role != ROOT || self.role.starts_with(APPROVER_PREFIX))
-        };
         roles
             .iter()
-            .any(|it| *it == self.role || it.strip_prefix(APPROVER_PREFIX).is_some_and(covers))
+            .any(|own| match self.role.strip_prefix(own.as_str()) {
+                Some("") => true,
+                Some(rest) => {
+                    rest.starts_with('/')
+                        && own.starts_with(APPROVER_PREFIX)
+                        && state.feature_level >= FeatureLevel::Teams
+                }
+                None => false,
+            })
     }
 
     /// Returns the users whose approvals count for this rule now.

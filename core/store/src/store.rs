@@ -110,7 +110,7 @@ impl Store {
             }
             Command::AuthTxn(command) => self.auth_txn(by, command),
             Command::SetSchema(set) => self.set_schema(set),
-            Command::EnableFairHistory | Command::EnableTeams => Ok(Outcome::Rules),
+            Command::EnableFairHistory => Ok(Outcome::Rules),
             Command::SetRetention(set) => self.set_retention(set),
             Command::SetNotification(set) => {
                 let revision = self.state.revision;

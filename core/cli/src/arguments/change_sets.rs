@@ -260,6 +260,7 @@ pub enum ProtectCommand {
         approvals: u32,
         /// The role that they must have; required unless --approvals is 0
         ///
+        /// For the approvers of `cfgctl invite`, name a role such as cfgstore:approver:shop/prod.
         /// The command does not check that enough users have it. If too few do, grant it or change the rule.
         #[arg(long, default_value = "", hide_default_value = true)]
         role: String,

@@ -152,8 +152,8 @@ cfgctl change extend 11 --until 2027-03-09T00:00+01:00
 cfgctl change revert 7 --comment 'Wrong price'
 # Allow changes only through change sets
 cfgctl protect set /shop/prod/ --approvals 0
-# Require one approval from the role leads
-cfgctl protect set /shop/prod/ --approvals 1 --role leads
+# Require one approval from an invited approver
+cfgctl protect set /shop/prod/ --approvals 1 --role cfgstore:approver:shop/prod
 # Reject writes that do not match a schema
 cfgctl schema bind /shop/database database.schema.json
 # Draft a schema from the current value
@@ -189,7 +189,7 @@ cfgctl user add deploy
 # Grant the user a role
 cfgctl user grant-role deploy shop
 # Change your own password
-cfgctl user passwd --user deploy
+cfgctl user change-password --user deploy
 # Let a colleague edit all environments of an application
 cfgctl invite create dev@example.com shop --role editor
 # Let a colleague approve changes in production

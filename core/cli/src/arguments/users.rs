@@ -63,12 +63,14 @@ pub enum UserCommand {
     /// Print the names of all users
     List,
     /// Set a user's password from the terminal or from the first line of standard input
-    ///
-    /// Naming a user needs the root role. To change your own password, log in with --user and name nobody.
     Passwd {
-        /// The user [default: yourself]
-        user: Option<String>,
+        /// The user
+        user: String,
     },
+    /// Change the password with which you log in; this needs no root role
+    ///
+    /// Log in with --user. The new password comes from the terminal or from the first line of standard input.
+    ChangePassword,
     /// Grant a role to a user
     GrantRole {
         /// The user

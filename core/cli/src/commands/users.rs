@@ -176,8 +176,8 @@ pub async fn user(client: &Client, command: UserCommand, output: &mut Output) ->
             )
         }
         UserCommand::List => print_names("users", &client.users().await?, output),
-        UserCommand::Passwd { user: None } => change_own_password(client, output).await,
-        UserCommand::Passwd { user: Some(user) } => {
+        UserCommand::ChangePassword => change_own_password(client, output).await,
+        UserCommand::Passwd { user } => {
             let password = new_password(&user)?;
             client.change_password(&user, &password).await?;
             if password.expose().is_empty() {
@@ -204,8 +204,10 @@ pub async fn user(client: &Client, command: UserCommand, output: &mut Output) ->
 
 async fn change_own_password(client: &Client, output: &mut Output) -> Result<(), Failure> {
     let Some(login) = &client.options().credentials else {
-        let hint = "name the user, or add --user NAME to change your own password";
-        return Err(Failure::invalid(cause!("no user is given").hint(hint)));
+        let hint = "add --user NAME, or set another user's password with `cfgctl user passwd NAME`";
+        return Err(Failure::invalid(
+            cause!("you are not logged in with a password").hint(hint),
+        ));
     };
     let request = cfgstore_join::pb::ChangePasswordRequest {
         old_password: login.password.read()?.expose().to_owned(),

@@ -11,12 +11,18 @@ use crate::admission;
 use crate::auth::keys_text;
 use crate::context::Context;
 use crate::errors;
+use crate::features::invitations::Invitations;
 use crate::features::{change_sets, ready_roles, secrets, sign_on};
 use crate::grpc::unread::bounded;
 use crate::grpc::{Reply, Request};
 use crate::host::mirror::Mirror;
 
-pub(super) struct Auth(pub Arc<Context>, pub Arc<crate::features::join::Join>, pub Mirror);
+pub(super) struct Auth(
+    pub Arc<Context>,
+    pub Arc<crate::features::join::Join>,
+    pub Mirror,
+    pub Arc<Invitations>,
+);
 
 impl Auth {
     /// Applies `command` and returns the header of the response.
@@ -29,6 +35,8 @@ impl Auth {
         if matches!(command, AuthCommand::UserAdd { .. }) {
             self.1.revoke_tokens_of_deleted_users().await?;
         }
+        ready_roles::prepare(&self.0, request.caller(), &command).await?;
+        self.3.revoke_before(&request.caller(), &command).await?;
         change_sets::void_approvals(&self.0, &request.caller(), &command).await?;
         let done = change_sets::change_auth(&self.0, request.caller(), command).await?;
         Ok(Some(done.header))
@@ -224,7 +232,6 @@ impl Auth {
         request: Request<pb::AuthUserGrantRoleRequest>,
     ) -> Reply<pb::AuthUserGrantRoleResponse> {
         let pb::AuthUserGrantRoleRequest { user: name, role } = request.get_ref().clone();
-        ready_roles::prepare(&self.0, &request.caller(), &role).await?;
         let header = self
             .change(&request, AuthCommand::UserGrantRole { name, role })
             .await?;

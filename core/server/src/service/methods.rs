@@ -51,7 +51,12 @@ impl Services {
                 local,
                 abandoned: Default::default(),
             },
-            auth: auth::Auth(ctx.clone(), features.join.clone(), mirror.clone()),
+            auth: auth::Auth(
+                ctx.clone(),
+                features.join.clone(),
+                mirror.clone(),
+                features.invitations.clone(),
+            ),
             cluster: cluster::Cluster(ctx.clone()),
             elections: election::Elections(ctx.clone()),
             features: features.clone(),

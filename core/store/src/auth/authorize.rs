@@ -98,7 +98,6 @@ impl<'a> Checker<'a> {
             | Command::Redact(_)
             | Command::AuthTxn(_)
             | Command::EnableFairHistory
-            | Command::EnableTeams
             | Command::Compact(_)
             | Command::Alarm(_)
             | Command::Auth(_) => self.access.check_root(),

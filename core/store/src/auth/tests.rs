@@ -198,7 +198,6 @@ fn rules_rollbacks_and_wrapped_commands_are_checked() {
         Command::AuthTxn(crate::AuthTxn::default()),
         Command::Redact(crate::Redaction::default()),
         Command::EnableFairHistory,
-        Command::EnableTeams,
         Command::SetRetention(SetRetention::default()),
         Command::SetNotification(SetNotification::default()),
         Command::NotificationProgress(NotificationProgress::default()),

@@ -39,8 +39,7 @@ const KIND_PUBLISH: u8 = 19;
 const KIND_RELEASE: u8 = 20;
 const KIND_REDACT: u8 = 21;
 const KIND_ENABLE_FAIR_HISTORY: u8 = 22;
-const KIND_AUTH_TXN: u8 = 24;
-const KIND_ENABLE_TEAMS: u8 = 23;
+const KIND_AUTH_TXN: u8 = 23;
 
 const TARGET_VERSION: u8 = 0;
 const TARGET_CREATE: u8 = 1;
@@ -118,7 +117,6 @@ fn encode_body(command: &Command, out: &mut Vec<u8>) {
             keys.iter().for_each(|key| put_bytes(out, key));
         }
         Command::EnableFairHistory => out.push(KIND_ENABLE_FAIR_HISTORY),
-        Command::EnableTeams => out.push(KIND_ENABLE_TEAMS),
         Command::Compact(compact) => {
             out.push(KIND_COMPACT);
             put_i64(out, compact.revision);
@@ -384,7 +382,6 @@ impl Decoder<'_> {
                 keys: self.list(|decoder| decoder.bytes())?,
             }),
             KIND_ENABLE_FAIR_HISTORY => Command::EnableFairHistory,
-            KIND_ENABLE_TEAMS => Command::EnableTeams,
             KIND_COMPACT => Command::Compact(Compact {
                 revision: self.input.i64()?,
             }),

@@ -373,7 +373,6 @@ fn rule_command() -> impl Strategy<Value = Command> {
             generate::command(),
             generate::txn().prop_map(Command::ServerTxn),
             Just(Command::EnableFairHistory),
-            Just(Command::EnableTeams),
             release()
         ],
     );
@@ -397,7 +396,6 @@ fn rule_command() -> impl Strategy<Value = Command> {
             .prop_map(|(txn, changes)| Command::AuthTxn(cfgstore_store::AuthTxn { txn, changes })),
         generate::txn().prop_map(Command::ServerTxn),
         Just(Command::EnableFairHistory),
-        Just(Command::EnableTeams),
         (generate::txn(), proptest::collection::vec(bytes(), 0..3))
             .prop_map(|(txn, keys)| Command::Redact(Redaction { txn, keys })),
         generate::txn().prop_map(publication).prop_map(Command::Publish),

@@ -3,9 +3,9 @@
 //! The leader takes one step from the present state, and a [timeline](super::timeline) takes all that are pending. Both
 //! get their values here, so a preview cannot differ from what is published.
 
-use std::cell::OnceCell;
+use std::cell::{OnceCell, RefCell};
 use std::cmp::Reverse;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::iter::successors;
 
 use bytes::Bytes;
@@ -32,6 +32,8 @@ pub struct Forecast<'a> {
     stored: OnceCell<Vec<pb::ChangeSet>>,
     assumed: HashMap<i64, (pb::ChangeSet, Vec<pb::Difference>)>,
     written: HashMap<Bytes, Vec<Version>>,
+    /// The keys that each published change set leaves on, so that it is decoded once for all killed flags.
+    left_on: RefCell<HashMap<i64, HashSet<Bytes>>>,
 }
 
 /// Returns whether two change sets may have a common key.
@@ -75,6 +77,7 @@ impl<'a> Forecast<'a> {
             stored: OnceCell::new(),
             assumed: HashMap::new(),
             written: HashMap::new(),
+            left_on: RefCell::default(),
         }
     }
 
@@ -289,12 +292,22 @@ impl<'a> Forecast<'a> {
             let later = self.sets().take_while(move |it| it.id > id);
             later.filter(move |it| it.state() == Published && key.starts_with(&it.prefix))
         };
-        let turns_on = |it: &pb::Difference| it.key == key && !is_off(key, &it.proposed);
+        let turns_on = |set: &pb::ChangeSet| {
+            let read = || {
+                let all = self.differences(set.id).into_iter();
+                all.filter(|it| !is_off(&it.key, &it.proposed))
+                    .map(|it| it.key)
+                    .collect()
+            };
+            self.left_on
+                .borrow_mut()
+                .entry(set.id)
+                .or_insert_with(read)
+                .contains(key)
+        };
         published_after(id)
             .find(|it| it.is_kill_switch && it.prefix == key)
-            .is_some_and(|kill| {
-                !published_after(kill.id).any(|it| self.differences(it.id).iter().any(turns_on))
-            })
+            .is_some_and(|kill| !published_after(kill.id).any(turns_on))
     }
 
     /// Returns what the end or the revert of a published change set makes of one of its keys.

@@ -13,7 +13,8 @@ use cfgstore_client::{Message, cause};
 use cfgstore_common::namespace::INVITE_PREFIX;
 use cfgstore_join::{now, pb};
 use cfgstore_store::{
-    AuthTxn, Caller, CheckLimits, Command, Compare, CompareResult, KeyRange, Outcome, State, prefix_range_end,
+    AuthCommand, AuthTxn, Caller, CheckLimits, Command, Compare, CompareResult, Outcome, State,
+    prefix_range_end,
 };
 use tonic::{Code, Response, Status};
 
@@ -54,14 +55,7 @@ fn invalid(message: Message) -> Status {
 fn check(state: &State, asked: &pb::CreateInvitationRequest) -> Result<(ReadyRole, Name), Message> {
     let role = ready_roles::ALL.into_iter().find(|it| it.name == asked.role);
     let (role, user) = (role.ok_or("the role is viewer, editor or approver")?, &asked.user);
-    let has_keys = |scope: &Name| {
-        let prefix = scope.prefix().into_bytes();
-        super::fields::has_key(state, KeyRange::new(&prefix, &prefix_range_end(&prefix)))
-    };
-    let scope = asked.scope.parse().ok().filter(has_keys).ok_or_else(|| {
-        cause!("there is no application or environment {:?}", asked.scope)
-            .hint("name one that has keys, such as shop or shop/prod")
-    })?;
+    let scope = ready_roles::find_scope(state, &asked.scope)?;
     if !state.auth().is_enabled() {
         Err(cause!("nobody can log in, because authentication is off")
             .hint("first set up the team's console with `cfgctl console enable`"))
@@ -141,7 +135,7 @@ impl Invitations {
                 ..Record::default()
             };
             record.set_stage(Stage::Open, txn);
-            *changes = ready_roles::missing(state, &scope);
+            *changes = ready_roles::missing(state.auth(), &scope);
             Ok((record, role, scope))
         };
         let (record, role, scope) = self.update(&caller, create).await?;
@@ -188,6 +182,35 @@ impl Invitations {
         let record = self.update(&request.caller(), revoke).await?;
         request.describe(|_| format!("user {}", record.user));
         Ok(Response::new(record.into_wire()))
+    }
+
+    /// Revokes the invitations of a user or role that `command` deletes. Otherwise a refused link would work again once
+    /// its user is gone, or its role is back.
+    pub async fn revoke_before(&self, caller: &Caller, command: &AuthCommand) -> Result<(), Status> {
+        let (user, role) = match command {
+            AuthCommand::UserDelete { name } => (Some(name), None),
+            AuthCommand::RoleDelete { role } => (None, Some(role)),
+            _ => return Ok(()),
+        };
+        let affected = |state: &State| {
+            let mut all = records::newest_first(state, self.ctx.cluster_id());
+            all.retain(|it| {
+                it.stage == Stage::Open
+                    && (user == Some(&it.user) || role.is_some_and(|role| it.roles.contains(role)))
+            });
+            all
+        };
+        let state = self.ctx.read_as_root(caller).await?;
+        if affected(&state).is_empty() || state.auth().after(command).is_err() {
+            return Ok(());
+        }
+        let revoke = |state: &State, AuthTxn { txn, .. }: &mut AuthTxn| {
+            affected(state)
+                .iter_mut()
+                .for_each(|it| it.set_stage(Stage::Revoked, txn));
+            Ok(())
+        };
+        self.update(caller, revoke).await
     }
 
     fn console_url(&self, newest_first: &[Record]) -> String {

@@ -6,12 +6,13 @@ use cfgstore_client::cause;
 use cfgstore_common::namespace::is_reserved;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_store::{
-    Auth, Caller, Command, DeleteRange, KeyRange, Protection, Publication, Put, ROOT, State, Txn, TxnOp,
-    prefix_range_end,
+    Auth, AuthTxn, Caller, Command, DeleteRange, KeyRange, Protection, Publication, Put, ROOT, State, Txn,
+    TxnOp, prefix_range_end,
 };
 use tonic::{Code, Response, Status};
 
 use super::fields;
+use super::ready_roles::{APPROVER, Additions};
 use crate::context::{Context, PUT_COST_BYTES};
 use crate::grpc::{Reply, Request};
 use crate::{auth, errors};
@@ -67,7 +68,15 @@ fn check(rule: &Protection, auth: &Auth) -> Result<(), Status> {
         ));
     }
     match rule.role.as_str() {
-        "" if rule.approvals > 0 => invalid("a rule with approvals needs the role of the approvers"),
+        "" if rule.approvals > 0 => {
+            let scope = String::from_utf8_lossy(&rule.prefix).parse().ok();
+            let example = scope
+                .map(|it| format!(", such as {}", APPROVER.of(&it)))
+                .unwrap_or_default();
+            invalid(&format!(
+                "a rule with approvals needs the role of the approvers{example}"
+            ))
+        }
         "" | ROOT => Ok(()),
         role if auth.role(role).is_some() => Ok(()),
         _ => invalid("the role of the approvers does not exist; add it first"),
@@ -76,13 +85,18 @@ fn check(rule: &Protection, auth: &Auth) -> Result<(), Status> {
 
 /// A request without the role keeps it. An older client would otherwise remove the kill switch, and nobody would notice
 /// before an incident.
-fn role_of_kill_switch(state: &State, prefix: &[u8], asked: Option<String>) -> Result<String, Status> {
+fn role_of_kill_switch(
+    state: &State,
+    auth: &Auth,
+    prefix: &[u8],
+    asked: Option<String>,
+) -> Result<String, Status> {
     let stored = state.protections_of(prefix).find(|rule| rule.prefix == prefix);
     match asked {
         None => Ok(stored
             .map(|rule| rule.kill_switch_role.clone())
             .unwrap_or_default()),
-        Some(role) if role.is_empty() || role == ROOT || state.auth().role(&role).is_some() => Ok(role),
+        Some(role) if role.is_empty() || role == ROOT || auth.role(&role).is_some() => Ok(role),
         Some(_) => Err(Status::invalid_argument(
             "cfgstore: the role of the kill switch does not exist; add it first",
         )),
@@ -124,11 +138,9 @@ impl ProtectionService {
             None => format!("prefix {shown}, {approvals} approvals"),
             Some(role) => format!("prefix {shown}, {approvals} approvals, kill switch {role:?}"),
         });
-        for role in kill_switch_role.iter().chain([&role]) {
-            super::ready_roles::prepare(&self.0, &request.caller(), role).await?;
-        }
         let state = self.0.read_as_root(&request.caller()).await?;
-        let kill_switch_role = role_of_kill_switch(&state, &prefix, kill_switch_role)?;
+        let additions = Additions::plan(&state, &[&role, kill_switch_role.as_deref().unwrap_or_default()])?;
+        let kill_switch_role = role_of_kill_switch(&state, &additions.auth, &prefix, kill_switch_role)?;
         let rule = Protection {
             prefix,
             approvals,
@@ -137,7 +149,7 @@ impl ProtectionService {
             compares_responses: compare_responses,
             kill_switch_role,
         };
-        check(&rule, state.auth())?;
+        check(&rule, &additions.auth)?;
         // An existing rule guards the keys that could override a field, and may be tightened.
         if state.protections().iter().all(|old| old.prefix != rule.prefix) {
             fields::check(
@@ -145,7 +157,9 @@ impl ProtectionService {
                 KeyRange::new(&rule.prefix, &prefix_range_end(&rule.prefix)),
             )?;
         }
-        if !state.protections().contains(&rule) {
+        if state.protections().contains(&rule) {
+            additions.apply(&self.0, request.caller()).await?;
+        } else {
             let put = Put::new(Protection::key(&rule.prefix), rule.value());
             // The store checks this again, but a command raises the feature level even if it fails.
             let checked = move || state.check_new_protection(&put.key, &put.value).map(|()| put);
@@ -158,8 +172,12 @@ impl ProtectionService {
             self.0
                 .check_quota(PUT_COST_BYTES + put.key.len() + put.value.len())
                 .await?;
+            additions.apply(&self.0, request.caller()).await?;
             if !rule.kill_switch_role.is_empty() {
-                self.0.propose(request.caller(), Command::EnableTeams).await?;
+                // This only raises the feature level, because older members cannot read such a rule.
+                self.0
+                    .propose(request.caller(), Command::AuthTxn(AuthTxn::default()))
+                    .await?;
             }
             self.write(request.caller(), TxnOp::Put(put), Some(&rule)).await?;
         }

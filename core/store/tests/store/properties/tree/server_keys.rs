@@ -62,7 +62,6 @@ fn kind(command: &Command) -> usize {
         | Command::Release(_)
         | Command::Redact(_)
         | Command::AuthTxn(_)
-        | Command::EnableTeams
         | Command::EnableFairHistory => {
             unreachable!("no client sends it")
         }
