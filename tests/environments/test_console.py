@@ -22,8 +22,9 @@ def host(shared_world):
     return host
 
 
-def upload(host, environment, content):
-    return host.ask("import", environment=environment, file_name=".env", content=base64.b64encode(content).decode())
+def upload(host, environment, content, **more):
+    content = base64.b64encode(content).decode()
+    return host.ask("import", environment=environment, file_name=".env", content=content, **more)
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
@@ -47,13 +48,30 @@ def test_a_refused_file_creates_nothing(host, cause, content):
     assert "refused" not in host.ctl("env", "list")
 
 
+def test_a_long_app_env_is_refused(host):
+    assert "255 bytes" in upload(host, "refused/prod", b"APP_ENV=x", choices={"app_env": "a" * 256})["message"]
+
+
+def test_an_import_replaces_only_what_its_preview_has_seen(host):
+    def replace(**more):
+        return upload(host, "previewed", b"A=file\nB=file", choices={"overwrite": True}, **more)
+
+    upload(host, "previewed", b"A=old")
+    for name in "AB":
+        seen = replace(dry_run=True)["revisions"]
+        host.ctl("env", "set", "previewed", f"{name}=edited")
+        assert f"{name} has changed" in replace(revisions=seen)["message"]
+    replace(revisions=replace(dry_run=True)["revisions"])
+    assert host.ctl("env", "get", "previewed", "A") == "file\n"
+
+
 def test_typed_text_becomes_a_template_with_warnings(host):
     stored = {"PASSWORD": b64('"a"'), "URL": b64('{"$template":"db://u:${PASSWORD}@a"}')}
 
     def typed(name, text, literal=False):
         return host.ask("variables", typed={"name": name, "text": text, "literal": literal, "stored": stored})
 
-    assert typed("A", "${URL}") == {"template": "${URL}", "warnings": []}
+    assert typed("A", "${URL}") == {"template": "${URL}", "warnings": [], "likely_secret": False}
     for text, literal in ("${URL}", True), ("x${y}", False):
         assert host.ask("variables", templates=[typed("A", text, literal)["template"]])[0]["literal"] == text
     for name, text, part in ("PASWORD", "a", "did you mean"), ("PASSWORD", "a#b", "in a URL"), ("A", "a ", "space"):

@@ -30,7 +30,7 @@ use cfgstore_client::seal::Keyring;
 use change::Change;
 pub use change::{Write, is_written};
 pub use facts::{Facts, Store, documents};
-pub use likely_secrets::{is_likely as is_likely_secret, without_likely_secrets};
+pub use likely_secrets::{hide_likely_secrets, without_likely_secrets};
 pub use older_readers::{is_recent, older_readers};
 pub use secret_variables::is_secret_variable;
 pub use timeline::{over_time, utc};

@@ -37,7 +37,7 @@ const STARTS: &[&str] = &[
 ];
 
 /// Returns whether a value that is no list or object looks like a secret.
-pub fn is_likely(name: &str, value: &Value) -> bool {
+pub(crate) fn is_likely(name: &str, value: &Value) -> bool {
     match value {
         Value::String(text) => {
             // The name of a key or of a path includes its parent's.
@@ -232,6 +232,11 @@ pub fn without_likely_secrets(
         after: side(&difference.after, &new, old.as_ref()),
         ..difference.clone()
     }
+}
+
+/// Returns a key's value as JSON, with `"<hidden>"` in place of each likely secret.
+pub fn hide_likely_secrets(key: &str, value: &[u8]) -> Option<String> {
+    Some(hide(key, &document(value)?, None, is_place_for_secrets(key, None)).to_json())
 }
 
 fn hide(name: &str, value: &Value, old: Option<&Value>, hides_all: bool) -> Value {

@@ -1,7 +1,7 @@
 //! `/console/documents` applies rules of `cfgctl` to the values and schemas in its request, which the page has read
 //! with its user's rights. It reaches no store, and keeps nothing between requests.
 
-use cfgstore_check::is_likely_secret;
+use cfgstore_check::hide_likely_secrets;
 use cfgstore_client::documents::{Format, Value as Document};
 use cfgstore_promotion::{merge, mixes_flags};
 use cfgstore_schema::{MAX_SCHEMA_BYTES, Schema, Steps, find_label, infer};
@@ -11,6 +11,8 @@ use tonic::Status;
 
 const MAX_PATTERNS: usize = 32;
 const MAX_NAMES: usize = 10_000;
+/// Each item of a list is examined under the name of its key.
+const MAX_KEY_BYTES: usize = 1_024;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -24,8 +26,8 @@ pub(crate) enum Question {
         patterns: Vec<String>,
         names: Vec<Value>,
     },
-    /// As the warning about secrets in plaintext. A field is a name and a text.
-    LikelySecrets { fields: Vec<(String, String)> },
+    /// As the differences that `cfgctl apply` prints. It takes keys with their values.
+    HideSecrets(Vec<(String, String)>),
     /// As `cfgctl search --schemas`.
     Search {
         schemas: Vec<String>,
@@ -43,10 +45,13 @@ pub(crate) fn answer(question: Question) -> Result<Value, Status> {
             Err(error) => Err(Status::invalid_argument(error.to_string())),
         },
         Question::Match { patterns, names } => matching(&patterns, &names),
-        Question::LikelySecrets { fields } => {
-            let judge = |(name, text): (String, _)| is_likely_secret(&name, &Document::String(text));
-            Ok(fields.into_iter().map(judge).collect())
+        Question::HideSecrets(all) if all.iter().any(|it| it.0.len() > MAX_KEY_BYTES) => {
+            Err(Status::invalid_argument("a key is too long"))
         }
+        Question::HideSecrets(all) => Ok(all
+            .iter()
+            .map(|(key, value)| hide_likely_secrets(key, value.as_bytes()))
+            .collect()),
         Question::Search {
             schemas,
             text,

@@ -16,12 +16,14 @@ use tonic::Status;
 use tonic::body::Body;
 
 use crate::calls::{from_base64, invalid, off_thread, read_question};
-use crate::store::UserStore;
+use crate::store::{Revisions, UserStore};
 use crate::variables::describe;
 
 /// A chain of references takes cubic time, which a member must not spend on a page.
 const MAX_REFERENCES: usize = 256;
 const MAX_CHOSEN_NAMES: usize = 1_000;
+/// Each line that sets or uses `APP_ENV` copies the chosen value.
+const MAX_APP_ENV_BYTES: usize = 255;
 const TOO_LARGE: &str =
     "the file is too large for the console, or has too many references; use `cfgctl env import`";
 
@@ -37,6 +39,8 @@ struct Question {
     content: String,
     choices: Choices,
     dry_run: bool,
+    /// Those of the dry run that the user has seen. The import fails if one of its variables has changed since.
+    revisions: Option<Revisions>,
     /// The description of a change set, or nothing.
     proposal: String,
 }
@@ -51,8 +55,8 @@ pub(crate) async fn import(store: UserStore<'_>, body: &mut Body) -> Result<Resp
         .into_iter()
         .find(|it| it.name == environment.as_str());
     let is_new = declared.is_none();
-    let stored = match is_new {
-        true => Variables::new(),
+    let (stored, revisions) = match is_new {
+        true => Default::default(),
         false => store.variables(&environment).await?,
     };
     let (planned, question, environment, _permit) = off_thread(move || {
@@ -73,6 +77,11 @@ pub(crate) async fn import(store: UserStore<'_>, body: &mut Body) -> Result<Resp
             .map(|it| Host::from_wire(it, list.cluster_id));
         warnings.push(cfgstore_check::older_readers(&environment, hosts.collect()).map_err(invalid)?);
     }
+    if let Some(seen) = question.revisions.as_ref().filter(|_| !is_new) {
+        for variable in &mut request.variables {
+            variable.base_revision = Some(seen.get(&variable.name).copied().unwrap_or(0));
+        }
+    }
     request.environment = environment.to_string();
     (request.dry_run, request.proposal) = (question.dry_run, question.proposal);
     let done = write(&store, request).await?;
@@ -89,6 +98,7 @@ pub(crate) async fn import(store: UserStore<'_>, body: &mut Body) -> Result<Resp
     let answer = json!({
         "environment": environment.as_str(),
         "is_new": is_new,
+        "revisions": revisions,
         "variables": variables,
         "warnings": warnings,
         "change_set": done.change_set,
@@ -106,6 +116,13 @@ fn plan(
     let chosen = choices.secret.len() + choices.plain.len() + choices.except.len();
     if bytes.len() > MAX_ENVIRONMENT_BYTES || chosen > MAX_CHOSEN_NAMES {
         return Err(invalid(TOO_LARGE));
+    }
+    if choices
+        .app_env
+        .as_ref()
+        .is_some_and(|it| it.len() > MAX_APP_ENV_BYTES)
+    {
+        return Err(invalid(format!("APP_ENV has at most {MAX_APP_ENV_BYTES} bytes")));
     }
     // Every line keeps a copy of the name.
     let (mut reading, source) = (
@@ -138,7 +155,10 @@ async fn write(
     let done = store.call("/cfgstore.v1.Environments/Write", request).await;
     done.map_err(|status| match status.message().rsplit_once("; ") {
         // The server's hint names flags of cfgctl.
-        Some((cause, _)) if ErrorCode::from_metadata(status.metadata()) == Some(ErrorCode::KeyChanged) => {
+        Some((cause, hint))
+            if hint.contains("--")
+                && ErrorCode::from_metadata(status.metadata()) == Some(ErrorCode::KeyChanged) =>
+        {
             Status::aborted(format!(
                 "{cause}; remove their lines, or let the file replace such values"
             ))

@@ -13,6 +13,9 @@ use cfgstore_proto::mvccpb::KeyValue;
 use hyper::http::request::Parts;
 use tonic::{Code, Status};
 
+/// The revision of each variable.
+pub(crate) type Revisions = BTreeMap<String, i64>;
+
 pub(crate) struct UserStore<'a> {
     pub gateway: &'a Gateway,
     pub head: &'a Parts,
@@ -52,12 +55,16 @@ impl UserStore<'_> {
     }
 
     /// The environment must be declared, which bounds its size.
-    pub async fn variables(&self, environment: &Name) -> Result<Variables, Status> {
+    pub async fn variables(&self, environment: &Name) -> Result<(Variables, Revisions), Status> {
         let keys = self.below(environment.folder(), 0).await?;
-        Ok(Variables::from_iter(keys.iter().filter_map(|it| {
-            let name = String::from_utf8_lossy(Name::of_key(&it.key)?.1);
-            Some((name.into_owned(), Stored::parse(&it.value).ok()?))
-        })))
+        let both = keys.iter().filter_map(|it| {
+            let name = String::from_utf8_lossy(Name::of_key(&it.key)?.1).into_owned();
+            Some((
+                (name.clone(), Stored::parse(&it.value).ok()?),
+                (name, it.mod_revision),
+            ))
+        });
+        Ok(both.unzip())
     }
 
     pub async fn reveal(

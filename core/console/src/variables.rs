@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use cfgstore_check::Typed;
+use cfgstore_check::{Typed, is_secret_variable};
 use cfgstore_client::environment::{MAX_VARIABLES, Stored, Text, check_name};
 use cfgstore_client::environments::Variables;
 use serde::Deserialize;
@@ -66,7 +66,8 @@ pub(crate) fn answer(question: Question) -> Result<Value, Status> {
                 url,
             ];
             let warnings = Vec::from_iter(warnings.iter().flatten().map(ToString::to_string));
-            Ok(json!({ "template": template, "warnings": warnings }))
+            let likely_secret = Text::parse(&template).is_ok_and(|it| is_secret_variable(name, &it));
+            Ok(json!({ "template": template, "warnings": warnings, "likely_secret": likely_secret }))
         }
     }
 }

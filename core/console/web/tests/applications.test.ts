@@ -66,6 +66,33 @@ test("a variable is added, copied, changed by two editors, deleted and brought b
   assert.equal(await get("prod", "VAT"), "0.07");
 });
 
+test("an unencrypted password is masked, warned of, and encrypted when it is copied", { only: "embedded" }, async (task) => {
+  const { world, prefix } = task;
+  const { address } = await prepare(task);
+  const variables = [{ name: "MAIL_PASSWORD", template: "hunter-mail", secrecy: "PLAIN" }];
+  await world.call("environments/write", { environment: `${prefix}staging`, variables });
+  const forms = ['"passwords":{"db":"hunter#"}', '"password":{"prod":"hunter#"}', '"name":"DB_PASSWORD","value":"hunter#"', '"password":9876543#'];
+  for (const version of "12") {
+    for (const [at, form] of forms.entries()) await world.put(`${prefix}prod/s${at}`, `{${form},"city":"Town #"}`.replaceAll("#", version));
+  }
+  const page = await task.open(`/activity?prefix=${prefix}`);
+  async function showsNoSecret() {
+    await page.getByText("Town 2").nth(3).waitFor();
+    assert.doesNotMatch(await page.content(), /hunter|9876543/);
+  }
+  await showsNoSecret();
+  await go(page, address);
+  await choose(page, "MAIL_PASSWORD", "staging", "Copy to another environment");
+  await sees(page, "Afterwards");
+  await showsNoSecret();
+  await answer(page);
+  assert.doesNotMatch(String(await world.get(`${prefix}prod/env/MAIL_PASSWORD`)), /hunter|undefined/);
+  await choose(page, "MAIL_PASSWORD", "staging");
+  await fill(page, { Value: "hunter-next" });
+  await page.keyboard.press("Enter");
+  await sees(page, "stays unencrypted");
+});
+
 test("a protected secret is replaced unread, through a proposal", { only: "cluster" }, async (task) => {
   const { world, prefix, open, inspect, defer } = task;
   const { get, address } = await prepare(task);

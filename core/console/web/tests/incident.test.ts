@@ -32,6 +32,10 @@ test("Activity shows fields and canaries, and undoes one field", { only: "cluste
   await sees(entry(page, "Canary rolled back"), "for 50% of the requests: Errors");
   await inspect(page, "activity-rows");
   await undo(page, "Free", "Fee");
+  await sees(page.getByRole("dialog").locator("ins"), "4.90");
+  await world.put(key, later.replace('"fee":0', '"fee":1'));
+  await button(page.getByRole("dialog"), "Undo").click();
+  await sees(page, "also replaces that later change");
   await answer(page, "Undo");
   assert.equal(await world.get(key), later.replace('"fee":0', '"fee":4.90'));
   await undo(page, "Free", "Fee");
@@ -60,7 +64,7 @@ test("a reviewer's phone shows the secret's name before Approve", { only: "clust
   const { change_set } = await write([{ name: "DB_PASSWORD", template: "hunter3" }], { proposal: "Rotate" }, "author");
   const page = await open(`/changes?id=${change_set}`, { user: "lead", forms: true });
   await page.setViewportSize(PHONE);
-  await sees(page, "The secret has a new value");
+  await sees(page, "The secret changes");
   const [change, approve, menu] = await Promise.all([page.locator("ins"), button(page, "Approve"), field(page, "Main")].map((each) => each.boundingBox()));
   assert(change && approve && menu && change.y < approve.y && approve.y < PHONE.height && menu.height < 50);
   await inspect(page, "review-secret");

@@ -83,7 +83,10 @@ test("the roles of one environment suffice to edit, propose, approve and look ba
   const editor = await enter("editor", `/application?prefix=${prefix}`);
   await editor.getByRole("switch").click();
   await editor.getByRole("switch", { checked: false }).waitFor();
-  await world.cfgctl("protect", "set", scope, "--approvals=1", "--role=leads");
+  const admin = await open("/rules?tab=protection");
+  await button(admin, "Protect a prefix").click();
+  await fill(admin, { Prefix: scope });
+  await answer(admin);
   defer(() => world.cfgctl("protect", "remove", scope));
   await sees(editor.getByRole("columnheader").last(), "Protected");
   await editor.getByRole("button", { name: "DB_PASSWORD in prod:" }).click();

@@ -4,6 +4,7 @@ import { type Bytes, prefixRange, toBytes } from "../lib/bytes";
 import { mayRead } from "../state/session";
 import { checkWrites, type Warning } from "./check";
 import { Code, hasCode, postJson } from "./http";
+import { hideSecrets, isHarmless } from "./secrets";
 
 const PATH = "/console/variables";
 const MAX_VARIABLES = 1000;
@@ -18,6 +19,8 @@ export interface Variable {
   text?: string;
   /** What a write takes. */
   template?: string;
+  /** It is not encrypted, but looks like a secret. Only `inspectVariables` tells. */
+  isExposed?: boolean;
 }
 
 type Answer = Pick<Variable, "secret" | "empty" | "uses"> & Record<"template" | "literal", string | null>;
@@ -36,6 +39,15 @@ export async function readVariables(stored: Bytes[]): Promise<(Variable | null)[
     return [...(await readVariables(stored.slice(0, half))), ...(await readVariables(stored.slice(half)))];
   }
   return stored.length ? describe({ read: stored.map((value) => btoa(value)) }) : [];
+}
+
+export async function inspectVariables(all: [key: Bytes, stored: Bytes][]): Promise<(Variable | null)[]> {
+  const variables = await readVariables(all.map(([, stored]) => stored));
+  // A reference to a secret gives nothing away.
+  const ownText = ({ text = "", uses }: Variable) => uses.reduce((rest, name) => rest.replaceAll(`\${${name}}`, ""), text);
+  const texts = variables.map((each) => (each ? ownText(each) : ""));
+  const hidden = await hideSecrets(all.map(([key], at) => [key, JSON.stringify(texts[at])]));
+  return variables.map((each, at) => each && { ...each, isExposed: !!texts[at] && !isHarmless(hidden[at]) });
 }
 
 /** The store audits each call. */
@@ -64,11 +76,14 @@ export async function prepareVariable(environment: string, name: string, text: s
     hasCode(error, Code.PermissionDenied) ? undefined : Promise.reject(error),
   );
   const stored = Object.fromEntries(others?.kvs.map((it) => [it.key.slice(folder.length), btoa(it.value)]) ?? []);
-  const typed = await postJson<{ template: string; warnings: string[] }>(PATH, {
+  const typed = await postJson<{ template: string; warnings: string[]; likely_secret: boolean }>(PATH, {
     typed: { name, text, literal, stored },
   });
   const write = { name, secrecy, template: isTemplate ? text : typed.template };
   const [result] = (await call("environments/write", { environment, variables: [write], dry_run: true })).results;
+  // The store takes an unencrypted old value for a decision.
+  if (typed.likely_secret && secrecy === "AUTOMATIC" && result?.stored && !result.secret)
+    typed.warnings.push(`${name} looks like a secret, but stays unencrypted unless you choose “Encrypted secret”`);
   const warnings = typed.warnings.map((cause): Warning => ({ kind: cause, key, cause, hint: null }));
   if (result?.stored) warnings.push(...(await checkWrites([{ key, value: result.stored }], proposes)));
   return { write, warnings };

@@ -23,6 +23,7 @@ export interface Edit {
 
 const plainEdits = storedSignal<Edit[]>("edits", []);
 const secretEdits = signal<Edit[]>([]);
+const likelySecrets = new Set<Bytes>();
 
 const allEdits = () => [...plainEdits.value, ...secretEdits.value];
 
@@ -35,9 +36,16 @@ export function dropEdit(key: Bytes): void {
 }
 
 export function keepEdit(edit: Edit): void {
-  const edits = edit.secret ? secretEdits : plainEdits;
+  const edits = edit.secret || likelySecrets.has(edit.key) ? secretEdits : plainEdits;
   batch(() => {
     dropEdit(edit.key);
     edits.value = [...edits.value, edit];
   });
+}
+
+/** Takes a key's edits out of the browser's storage, because they look like a secret. */
+export function keepOnlyInMemory(key: Bytes): void {
+  likelySecrets.add(key);
+  const edit = plainEdits.peek().find((each) => each.key === key);
+  if (edit) keepEdit(edit);
 }

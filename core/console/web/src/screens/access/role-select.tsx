@@ -8,15 +8,17 @@ interface RoleSelectProps {
   value: string;
   onChange: (role: string) => void;
   except?: string[];
+  /** Roles that the server adds on first use. */
+  ready?: string[];
   hint?: string;
   /** The text for no role. */
   none?: string;
 }
 
-export function RoleSelect({ except = [], none = "Choose a role", ...select }: RoleSelectProps) {
+export function RoleSelect({ except = [], ready = [], none = "Choose a role", ...select }: RoleSelectProps) {
   const { data, error } = useLoad((signal) => call("auth/role/list", {}, { signal }), [], { live: false });
   // The role root exists even if nobody has added it.
-  const roles = [...new Set([...(data?.roles ?? []), "root", select.value])].filter(
+  const roles = [...new Set([...ready, ...(data?.roles ?? []), "root", select.value])].filter(
     (role) => role && !except.includes(role),
   );
   return (

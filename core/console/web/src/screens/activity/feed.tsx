@@ -86,7 +86,7 @@ function RevisionEntry({ changes, cut, prefix, exact, sets, ...shared }: Revisio
           {emergency && <Badge tone="bad">{set?.is_kill_switch ? "Kill switch" : "Emergency"}</Badge>}
           {set?.release && <Badge tone="good">Canary completed</Badge>}
           <a class="entry-title" href={set ? href("changes", { id: set.id }) : address}>
-            {emergency?.comment || (set ? titleOf(set) : comment)}
+            {emergency?.comment || (set?.is_kill_switch ? "Turned off without a review" : set ? titleOf(set) : comment)}
           </a>
           {set && !set.is_kill_switch && <small>{people?.map(({ kind, author }) => `${kind.toLowerCase()} by ${authorName(author)}`).join(", ")}</small>}
         </div>

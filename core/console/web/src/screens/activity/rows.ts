@@ -1,14 +1,15 @@
 // Turns the change of a key into a few short rows, so that a list keeps no large value.
 import { call } from "../../api";
 import { describeChange, mayBeFlag } from "../../api/flags";
-import { findLikelySecrets } from "../../api/secrets";
-import { type Bytes, showKey } from "../../lib/bytes";
+import { hideSecrets, isHarmless } from "../../api/secrets";
+import type { Bytes } from "../../lib/bytes";
 import { count, formatSize } from "../../lib/format";
 import { isSealed, plainText, visible } from "../../lib/values";
 import { environmentOf } from "../applications/environments";
 import type { Naming } from "../changes/key-title";
 import { describeVariables } from "../key/form/changes";
 import { capitalised, changesOf, describeField, type Field, readFields, trailOf } from "../key/form/fields";
+import { find, parseJson } from "../key/form/json";
 import { Shape } from "../key/form/shape";
 
 const MAX_ROWS = 5;
@@ -48,14 +49,6 @@ function excerpts(texts: Row["texts"]): Row["texts"] {
   return texts.map((text) => text && excerpt(text, common > MAX_LENGTH - CONTEXT_LENGTH ? common - CONTEXT_LENGTH : 0));
 }
 
-/** A password that is stored in plain text must not appear on a screen that people share during an incident. */
-async function maskLikelySecrets(key: Bytes, rows: Row[], values: Row["texts"][], signal: AbortSignal): Promise<Row[]> {
-  const names = rows.map(({ path = [] }) => [showKey(key).replace(/.*\//s, ""), ...path].filter((name) => !/^\d+$/.test(name)).pop());
-  const fields = values.flatMap((texts, at) => texts.map((text = ""): [string, string] => [names[at] ?? "", text]));
-  const found = await findLikelySecrets(fields, signal);
-  return rows.map((row, at) => ({ ...row, isSecret: found[2 * at] || found[2 * at + 1] }));
-}
-
 async function describe(key: Bytes, versions: Versions, { declared, schemas }: Naming, signal: AbortSignal): Promise<Rows> {
   const one = (row: Row) => ({ rows: [row], more: 0 });
   const each = (word: (value: Bytes) => string) => versions.map((value) => (value === undefined ? value : word(value)));
@@ -78,6 +71,9 @@ async function describe(key: Bytes, versions: Versions, { declared, schemas }: N
   const fits = !variable && roots.every((root, at) => versions[at] === undefined || root?.json);
   const changes = fits ? changesOf(roots[0], roots[1]) : undefined;
   if (changes?.length === 0) return one(versions[1] === undefined ? { texts: versions } : UNCHANGED);
+  // A password that is stored in plain text must not appear on a screen that people share during an incident.
+  const plain = variable?.map((text) => text?.slice(1, -1)) ?? each((value) => plainText(value) ?? "");
+  const masked = await hideSecrets(plain.map((text = "") => [key, text]), signal);
   if (!changes) {
     // Any line of a file could hold a password.
     const texts = variable ?? each((value) => {
@@ -85,19 +81,19 @@ async function describe(key: Bytes, versions: Versions, { declared, schemas }: N
       if (text === undefined) return `${formatSize(value.length)} of binary data`;
       return /[\n{]/.test(text) ? `Text of ${count(text.length, "character")}` : visible(text) || "Empty";
     });
-    const unquoted = texts.map((text) => (variable ? text?.slice(1, -1) : text));
-    return { rows: await maskLikelySecrets(key, [{ texts }], [unquoted], signal), more: 0 };
+    return one({ texts, isSecret: !masked.every(isHarmless) });
   }
   // Undo takes such a document as a whole.
   if (!isEdit && changes.length > 1) return one({ texts: each(() => count(changes.length, "value")) });
   const pairs = changes.slice(0, MAX_ROWS).map(({ before, after }) => [before, after]);
+  const documents = masked.map((json) => parseJson(json ?? ""));
   const rows = pairs.map((pair) => {
     const trail = trailOf((pair[1] ?? pair[0]) as Field);
     const texts = pair.map((field) => field && describeField(field));
-    return { label: excerpt(trail.map(({ label }) => label).join(" › ")), path: trail.map(({ name }) => name), texts };
+    const isSecret = pair.some((field, at) => field?.json && !isHarmless(find(documents[at], field.pointer)?.raw));
+    return { label: excerpt(trail.map(({ label }) => label).join(" › ")), path: trail.map(({ name }) => name), texts, isSecret };
   });
-  const values = pairs.map((pair) => pair.map((field) => field?.json?.text));
-  return { rows: await maskLikelySecrets(key, rows, values, signal), more: changes.length - rows.length };
+  return { rows, more: changes.length - rows.length };
 }
 
 export async function rowsOf(key: Bytes, versions: Versions, naming: Naming, signal: AbortSignal): Promise<Rows> {

@@ -1,4 +1,4 @@
-import { useMemo, useState } from "preact/hooks";
+import { useRef, useState } from "preact/hooks";
 import type { Change } from "../../api";
 import { toStored } from "../../api/keyring";
 import { type Bytes, EMPTY, toBytes, toText } from "../../lib/bytes";
@@ -64,11 +64,22 @@ export function UndoDialog({ change, name, path, onClose }: UndoProps) {
   const { data: subject, error } = useSubject(change.key);
   const [comment, setComment] = useState(`Undo the change of ${name}`);
   const [isWhole, setWhole] = useState(false);
-  // The base is what the user saw when the dialog opened, so a later change is never overwritten.
-  const seen = useMemo(() => subject, [!subject]);
+  // The base is what the user has seen, so a later change is never overwritten. A refusal shows that change.
+  const [refused, setRefused] = useState<Subject>();
+  const base = useRef(subject);
+  if (!base.current || (base.current === refused && subject?.stored?.mod_revision !== refused.stored?.mod_revision)) base.current = subject;
+  const seen = base.current;
   const read = async (signal: AbortSignal) => seen && plan(seen, versionsOf(change), (!isWhole && path) || [], signal);
   const load = useLoad(read, [seen, isWhole], { live: false });
   const isProtected = !!subject?.rules.length;
+  async function submit() {
+    try {
+      return await (load.data && subject?.submit(load.data.entry, comment));
+    } catch (failure) {
+      setRefused(seen);
+      throw failure;
+    }
+  }
   return (
     <Dialog
       wide
@@ -76,7 +87,7 @@ export function UndoDialog({ change, name, path, onClose }: UndoProps) {
       action={isProtected ? "Propose" : "Undo"}
       danger={load.data?.replacesLater}
       disabled={!load.data || load.data.isUndone || !!subject?.frozenBy}
-      onSubmit={() => load.data && subject?.submit(load.data.entry, comment)}
+      onSubmit={submit}
       onClose={onClose}
     >
       <p>{isProtected ? "The value is protected, so this becomes a change set for review." : "Applications see the change at once."}</p>

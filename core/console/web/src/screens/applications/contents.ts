@@ -2,10 +2,10 @@
 import { useRef } from "preact/hooks";
 import { type ChangeSet, call, type Environment, type KeyEntry, type KeyValue } from "../../api";
 import { type Answer, askAll, sentText } from "../../api/flags";
-import { findLikelySecrets } from "../../api/secrets";
-import { readVariables, type Variable } from "../../api/variables";
+import { hideSecrets } from "../../api/secrets";
+import { inspectVariables, readVariables, type Variable } from "../../api/variables";
 import { type Bytes, prefixRange } from "../../lib/bytes";
-import { plainText } from "../../lib/values";
+import { isManaged, plainText } from "../../lib/values";
 import { type Load, useLoad } from "../../state/load";
 import { identity } from "../../state/session";
 import { type Json, parseJson } from "../key/form/json";
@@ -19,7 +19,8 @@ const ALL_LEVELS = 2 ** 32 - 1;
 /** Beyond these, a value is read only when its row is shown. */
 const COMPARED = { keys: 6000, bytes: 16 << 20 };
 const TRANSACTION = { keys: 128, bytes: 2 << 20 };
-const MAX_CHECKED_TEXTS = 300;
+/** The keys of further change sets are read by the next refresh. */
+const SETS_PER_REFRESH = 10;
 const PENDING_POLL_MS = 4000;
 
 /** One revision of a key. The optional fields are filled in when they are first needed. */
@@ -27,8 +28,8 @@ export interface Entry extends KeyEntry {
   stored?: KeyValue;
   flag?: Answer;
   variable?: Variable | null;
-  /** The texts in a setting that are known not to look like secrets. */
-  harmless?: Set<string>;
+  /** A setting without its likely secrets. */
+  masked?: Json;
 }
 
 export interface Contents extends ReturnType<typeof readLayout> {
@@ -81,6 +82,9 @@ export function useContents(given: Bytes): Load<Contents> {
     const layout = readLayout(prefix, [...entries.keys()], declared);
     const compared = within(COMPARED, all);
     await readValues(compared, signal);
+    const secrets = compared.filter(({ stored, variable }) => !variable && isManaged(stored?.value));
+    const described = await readVariables(secrets.flatMap(({ stored }) => stored?.value ?? []));
+    for (const [at, entry] of secrets.entries()) entry.variable = described[at];
     const listedUpTo = cursor ? all.at(-1)?.name : undefined;
     last.current = { ...layout, prefix, entries, declared, listedUpTo, isCompared: compared.length === all.length };
     return last.current;
@@ -88,24 +92,6 @@ export function useContents(given: Bytes): Load<Contents> {
   return useLoad(read, [given, identity.value], {
     live: (key) => key.startsWith(last.current?.prefix ?? parentOf(given)),
   });
-}
-
-function textsIn(name: string, json: Json): [string, string][] {
-  if (json.type === "string") return [[name, json.text]];
-  return [...json.parts].flatMap(([own, part]) => textsIn(json.type === "array" ? name : own, part));
-}
-
-async function findHarmless(settings: Entry[], signal: AbortSignal): Promise<void> {
-  const texts = settings.map(({ name, stored }): [string, string][] => {
-    const [own, text] = [name.replace(/^.*\//s, ""), (stored && plainText(stored.value)) ?? ""];
-    const json = parseJson(text);
-    return json ? textsIn(own, json).slice(0, MAX_CHECKED_TEXTS) : [[own, text]];
-  });
-  const all = texts.flat();
-  const found = await findLikelySecrets(all, signal);
-  const secrets = new Set(all.filter((_, at) => found[at]).map(([, text]) => text));
-  for (const [at, entry] of settings.entries())
-    entry.harmless = new Set(texts[at]?.map(([, text]) => text).filter((text) => !secrets.has(text)));
 }
 
 /** Completes the entries of the rows in view. A cell keeps its earlier entry meanwhile, and thereby its focus. */
@@ -120,17 +106,19 @@ export function useDetails({ entries, declared }: Contents, rows: Row[]): { read
     const flags = lacking(rows.filter(({ kind }) => kind === "flags"));
     const variables = wanted.filter(({ name }) => environmentOf(name, declared));
     const questions = flags.map((entry) => ({ name: entry.name, definition: sentText(valueIn(entry)) }));
-    const [answers, texts] = await Promise.all([
+    const settings = wanted.filter((each) => !flags.includes(each) && !variables.includes(each));
+    const [answers, texts, masked] = await Promise.all([
       flags.length ? askAll(questions, signal) : [],
-      readVariables(variables.map(valueIn)),
-      findHarmless(
-        wanted.filter((each) => !flags.includes(each) && !variables.includes(each)),
+      inspectVariables(variables.map((entry) => [entry.name, valueIn(entry)])),
+      hideSecrets(
+        settings.map((entry) => [entry.name, plainText(valueIn(entry)) ?? ""]),
         signal,
       ),
     ]);
     signal.throwIfAborted();
     for (const [at, entry] of flags.entries()) entry.flag = answers[at];
     for (const [at, entry] of variables.entries()) entry.variable = texts[at];
+    for (const [at, entry] of settings.entries()) entry.masked = parseJson(masked[at] ?? "");
     for (const entry of wanted) ready.set(entry.name, entry);
   }
   const { error } = useLoad(read, [entries, JSON.stringify(rows.map(({ keys }) => keys))], { live: false });
@@ -147,8 +135,10 @@ export function usePending(prefix: Bytes): Load<Map<Bytes, ChangeSet[]>> {
       ),
     );
     const pending = new Map<Bytes, ChangeSet[]>();
+    const limit = keysOf.size + SETS_PER_REFRESH;
     for (const [id, set] of new Map(lists.flat().map((set) => [set.id, set]))) {
       if (set.keys > 1n && !keysOf.has(id)) {
+        if (keysOf.size >= limit) continue;
         const { change_set } = await call("changesets/get", { id }, { signal });
         keysOf.set(id, change_set?.differences.map(({ key }) => key) ?? []);
       }

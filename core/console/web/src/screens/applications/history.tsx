@@ -1,7 +1,7 @@
 import { useState } from "preact/hooks";
 import type { Change } from "../../api";
 import { readChanges } from "../../api/history";
-import { readVariables } from "../../api/variables";
+import { inspectVariables } from "../../api/variables";
 import { showKey } from "../../lib/bytes";
 import { useLoad } from "../../state/load";
 import { href } from "../../state/router";
@@ -21,7 +21,7 @@ export function VariableHistory({ environment, name, onClose }: Version & { onCl
   const [restored, setRestored] = useState<Version>();
   async function read(signal: AbortSignal) {
     const changes = await readChanges({ key, descending: true, limit: BigInt(CHANGES_SHOWN) }, signal);
-    const variables = await readVariables(changes.map(({ value }) => value));
+    const variables = await inspectVariables(changes.map(({ value }) => [key, value]));
     return changes.map((change, at) => {
       const value = change.kind === "PUT" ? { stored: change.value, variable: variables[at] } : {};
       return { change, version: { environment, name, ...value } as Version };
@@ -63,7 +63,7 @@ export function VariableHistory({ environment, name, onClose }: Version & { onCl
                     </Button>
                   )}
                 </div>
-                <VariableValue version={version} />
+                <VariableValue version={version} besideSecret={rows.some((row) => row.version.variable?.secret)} />
               </li>
             ))}
             {!rows.length && <li class="muted">The history has no change of this variable.</li>}

@@ -211,7 +211,7 @@ function Links({ prefix, columns }: { prefix: Bytes; columns: Bytes[] }) {
   const application = titleOf(prefix);
   return (
     <div class="row application-links">
-      {source && <a href={href("compare", { source, target })}>Compare and promote</a>}
+      {(target || identity.value.root) && <a href={href("compare", { source, target })}>Compare and promote</a>}
       <a href={href("activity", { prefix: showKey(prefix) })}>Recent changes</a>
       {identity.value.root && /^\/./.test(prefix) && (
         <>

@@ -44,7 +44,7 @@ export function NewKey({ kind, prefixes, fallback, onClose }: NewKeyProps) {
         required
         mono
         label="Name"
-        hint={`Programs ask for the ${kind} by this name.`}
+        hint={`Programs ask for the ${kind} by this name.${kind === "setting" ? " A password belongs in a variable, which can be encrypted." : ""}`}
         value={typed}
         onChange={setTyped}
       />

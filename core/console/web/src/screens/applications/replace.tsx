@@ -18,7 +18,9 @@ async function planFor(current: Current, next: Version, proposes: boolean): Prom
   if (variable?.secret && isOwn) return { write: stored, warnings: await check() };
   // Each environment has its own encryption key.
   const { template } = variable?.secret ? await revealVariable(next.environment.name, name, stored) : (variable ?? {});
-  const write = { name, template, secrecy: variable?.secret || current.variable?.secret ? "SECRET" : "PLAIN" } as const;
+  // Leaving a password unencrypted in one environment is no decision about another.
+  const secrecy = variable?.secret || current.variable?.secret ? "SECRET" : isOwn ? "PLAIN" : "AUTOMATIC";
+  const write = { name, template, secrecy } as const;
   const [result] = (
     await call("environments/write", { environment: environment.name, variables: [write], dry_run: true })
   ).results;
@@ -56,8 +58,8 @@ export function ReplaceVariable({ title, verb, target, next, onClose, children }
       onClose={onClose}
     >
       {children?.(current)}
-      {current.revision !== undefined && <VariableValue label="Now" version={current} />}
-      <VariableValue label="Afterwards" version={next} />
+      {current.revision !== undefined && <VariableValue label="Now" version={current} besideSecret={next.variable?.secret} />}
+      <VariableValue label="Afterwards" version={next} besideSecret={current.variable?.secret} />
       {isSame && <Notice>Nothing would change.</Notice>}
       {isDeletion && !isSame && <p class="muted">The application then uses its .env file, or its own default.</p>}
       {current.variable?.secret && next.variable?.secret === false && <p class="muted">It stays encrypted.</p>}

@@ -1,10 +1,11 @@
 // Arranges the keys of an application in rows, with a key for each environment.
 import type { ChangeSet, Environment } from "../../api";
 import { type Bytes, showKey } from "../../lib/bytes";
-import { compact, isSealed } from "../../lib/values";
+import { isSealed } from "../../lib/values";
 import { mayRead } from "../../state/session";
 import { isMet } from "../changes/summary";
-import { type Json, parseJson } from "../key/form/json";
+import { splitFlag } from "../flags/folder";
+import { isEqual, parseJson } from "../key/form/json";
 import type { Contents } from "./contents";
 import { environmentOf, variableKey } from "./environments";
 
@@ -25,13 +26,6 @@ export interface Row extends Record<State, boolean> {
   keys: Bytes[];
 }
 
-/** The order of an object's members makes no difference to a program. */
-export function isEqual(a: Json | undefined, b: Json | undefined): boolean {
-  if (!a || !b || a.type !== b.type || a.parts.size !== b.parts.size) return a === b;
-  if (!a.parts.size) return a.type === "string" ? a.text === b.text : compact(a.raw) === compact(b.raw);
-  return [...a.parts].every(([name, part]) => isEqual(part, b.parts.get(name)));
-}
-
 /** Secrets cannot be compared without reading them. */
 function differ(values: Bytes[]): boolean {
   const distinct = [...new Set(values.filter((value) => !isSealed(value)))];
@@ -44,7 +38,7 @@ const awaitsReview = (set: ChangeSet) => set.state === "OPEN" && !(set.schedule 
 
 function kindOf(key: Bytes, path: Bytes, declared: Environment[]): Kind {
   if (environmentOf(key, declared)) return "variables";
-  return /(^|\/)flags\/./s.test(path) ? "flags" : "settings";
+  return splitFlag(path) ? "flags" : "settings";
 }
 
 export function readRows(contents: Contents, columns: Bytes[], pending: Map<Bytes, ChangeSet[]>): Row[] {
@@ -62,6 +56,8 @@ export function readRows(contents: Contents, columns: Bytes[], pending: Map<Byte
     const keys = isShared ? [key] : columns.map((column) => (column + path) as Bytes);
     const kind = kindOf(keys.find((each) => environmentOf(each, declared)) ?? key, path, declared);
     const sets = keys.flatMap((each) => pending.get(each) ?? []);
+    const secrets = keys.flatMap((each) => entries.get(each)?.variable ?? []).filter(({ secret }) => secret);
+    const lacksSecret = secrets.some(({ empty }) => empty) && secrets.some(({ empty }) => !empty);
     rows.set(id, {
       id,
       kind,
@@ -69,7 +65,8 @@ export function readRows(contents: Contents, columns: Bytes[], pending: Map<Byte
       keys,
       isShared,
       name: kind === "settings" ? showKey(path) : showKey(path).replace(/^(env|flags)\//, ""),
-      missing: keys.some((each) => !entries.has(each) && mayRead(each) && !(listedUpTo && each > listedUpTo)),
+      missing:
+        lacksSecret || keys.some((each) => !entries.has(each) && mayRead(each) && !(listedUpTo && each > listedUpTo)),
       differs: differ(keys.flatMap((each) => entries.get(each)?.stored?.value ?? [])),
       review: sets.some(awaitsReview),
       scheduled: sets.some((set) => set.schedule || set.awaits_end),

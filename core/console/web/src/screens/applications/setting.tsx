@@ -1,6 +1,7 @@
 // A setting in the table: a few of its fields, first those that differ between the environments.
 import { useMemo } from "preact/hooks";
 import type { KeyValue, Schema } from "../../api";
+import { isHarmless } from "../../api/secrets";
 import type { Bytes } from "../../lib/bytes";
 import { count } from "../../lib/format";
 import { isSealed, plainText, visible } from "../../lib/values";
@@ -8,8 +9,8 @@ import { keyHref } from "../../state/router";
 import { mayWrite } from "../../state/session";
 import { Icon, Masked } from "../../ui";
 import { describe, type Field, isGroup, readFields, trailOf } from "../key/form/fields";
+import { find, isEqual, type Json } from "../key/form/json";
 import { Shape } from "../key/form/shape";
-import { isEqual } from "./rows";
 
 const FIELDS_SHOWN = 4;
 const MAX_LENGTH = 200;
@@ -49,10 +50,10 @@ interface SettingProps {
   setting: Setting;
   /** The setting in each environment. */
   all: (Setting | undefined)[];
-  harmless?: Set<string>;
+  masked?: Json;
 }
 
-export function SettingValue({ place, setting, all, harmless }: SettingProps) {
+export function SettingValue({ place, setting, all, masked }: SettingProps) {
   const { stored, leaves } = setting;
   const present = all.flatMap((each) => each?.leaves ?? []);
   // The plain text opposite a secret may be that secret.
@@ -66,10 +67,7 @@ export function SettingValue({ place, setting, all, harmless }: SettingProps) {
     if (isSecret(field)) return <Masked />;
     const text = field ? wordsFor(field) : plainText(stored.value);
     if (text === undefined) return "Binary data";
-    const texts = field
-      ? [field, ...field.fields].flatMap(({ json }) => (json?.type === "string" ? json.text : []))
-      : [text];
-    if (isHidden(field) || field?.json?.type === "other" || !texts.every((each) => harmless?.has(each)))
+    if (isHidden(field) || field?.json?.type === "other" || !isHarmless(find(masked, field?.pointer ?? "")?.raw))
       return <em>Open to see</em>;
     return visible(text.slice(0, MAX_LENGTH)) || "Empty";
   }

@@ -5,9 +5,10 @@ import { formatNumber } from "../../lib/format";
 import { visible } from "../../lib/values";
 import { href } from "../../state/router";
 import { mayRead, mayWrite } from "../../state/session";
-import { Badge, Button, ErrorNotice, Icon, showWithZone } from "../../ui";
+import { Badge, Button, ErrorNotice, Icon, Masked, showWithZone } from "../../ui";
 import { StateBadge, titleOf } from "../changes/summary";
 import { descriptionOf } from "../flags/description";
+import { splitFlag } from "../flags/folder";
 import { FlagSwitch } from "../flags/switch";
 import { LastChange } from "../key/last-change";
 import { covering } from "../keys/protection";
@@ -125,18 +126,17 @@ function Line({ row, view, entries }: { row: Row; view: View; entries: (Entry | 
     const absent = mayRead(key) ? <Badge tone="warn">Missing</Badge> : <Badge>No access</Badge>;
     if (environment) {
       const isExposed =
-        variable && !variable.secret && !variable.empty && entries.some((each) => each?.variable?.secret);
+        variable?.isExposed || (!!variable?.text && entries.some((each) => each?.variable?.secret));
       return (
         <button type="button" class="matrix-value" onClick={() => onOpen({ environment, name })}>
           <span class="sr-only">{place}: </span>
-          {stored ? <Excerpt variable={variable} /> : absent}
+          {isExposed ? <Masked /> : stored ? <Excerpt variable={variable} /> : absent}
           {isExposed && <Badge tone="warn">Not encrypted</Badge>}
           <Icon name={!mayWrite(key) ? "eye" : stored ? "edit" : "plus"} />
         </button>
       );
     }
     if (stored && flag) {
-      const [, prefix, own] = /^((?:.*?\/)??flags\/)(.+)$/s.exec(showKey(row.path)) ?? [];
       return (
         <div class="matrix-flag">
           <div>
@@ -144,7 +144,7 @@ function Line({ row, view, entries }: { row: Row; view: View; entries: (Entry | 
             <LastChange stored={stored} />
           </div>
           <a
-            href={href("flags", { prefix: showKey(folderOf(key)) + prefix, name: own })}
+            href={href("flags", splitFlag(showKey(key)))}
             aria-label={`Open ${place}`}
             title="Open"
           >
@@ -155,7 +155,7 @@ function Line({ row, view, entries }: { row: Row; view: View; entries: (Entry | 
     }
     const setting = settings[at];
     if (setting)
-      return <SettingValue place={place} setting={setting} all={settings} harmless={entries[at]?.harmless} />;
+      return <SettingValue place={place} setting={setting} all={settings} masked={entries[at]?.masked} />;
     // The nearest earlier environment is the usual source of a promotion.
     const source = [...keys.slice(0, at).reverse(), ...keys.slice(at)].find((each) => contents.entries.has(each));
     if (!source || kind === "variables" || !mayWrite(key)) return absent;

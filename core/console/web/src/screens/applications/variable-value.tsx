@@ -1,10 +1,11 @@
 import { useState } from "preact/hooks";
 import type { Environment } from "../../api";
-import { readVariables, revealVariable, type Variable } from "../../api/variables";
+import { inspectVariables, revealVariable, type Variable } from "../../api/variables";
 import type { Bytes } from "../../lib/bytes";
 import { visible } from "../../lib/values";
 import { useAction } from "../../state/load";
 import { Badge, Button, ErrorNotice, Masked } from "../../ui";
+import { variableKey } from "./environments";
 
 const EXCERPT_LENGTH = 200;
 
@@ -18,7 +19,8 @@ export interface Version {
 }
 
 export async function readVersion(environment: Environment, name: string, stored?: Bytes): Promise<Version> {
-  return { environment, name, stored, variable: stored === undefined ? undefined : (await readVariables([stored]))[0] };
+  const [variable] = stored === undefined ? [] : await inspectVariables([[variableKey(environment, name), stored]]);
+  return { environment, name, stored, variable };
 }
 
 export function Excerpt({ variable }: Pick<Version, "variable">) {
@@ -34,13 +36,20 @@ export function Excerpt({ variable }: Pick<Version, "variable">) {
   );
 }
 
+interface ValueProps {
+  label?: string;
+  version: Version;
+  /** Another version is encrypted, and may have the same text. */
+  besideSecret?: boolean;
+}
+
 /** Shows a whole value. A secret is fetched only on request, and is gone with this component. */
-export function VariableValue({ label, version }: { label?: string; version: Version }) {
+export function VariableValue({ label, version, besideSecret }: ValueProps) {
   const { stored, variable } = version;
   function content() {
     if (stored === undefined) return <span class="muted">Not set</span>;
     if (!variable || variable.empty) return <Excerpt variable={variable} />;
-    return variable.secret ? (
+    return variable.secret || variable.isExposed || besideSecret ? (
       <Secret key={stored} {...version} stored={stored} />
     ) : (
       <pre>{visible(variable.text ?? "")}</pre>
@@ -54,10 +63,10 @@ export function VariableValue({ label, version }: { label?: string; version: Ver
   );
 }
 
-function Secret({ environment, name, stored }: Version & { stored: Bytes }) {
+function Secret({ environment, name, stored, variable }: Version & { stored: Bytes }) {
   const [text, setText] = useState<string>();
   const [isCopied, setCopied] = useState(false);
-  const read = async () => (await revealVariable(environment.name, name, stored)).text ?? "";
+  const read = async () => variable?.text ?? (await revealVariable(environment.name, name, stored)).text ?? "";
   const toggle = useAction(async () => setText(text === undefined ? await read() : undefined));
   const copy = useAction(async () => {
     if (!navigator.clipboard)
@@ -68,7 +77,7 @@ function Secret({ environment, name, stored }: Version & { stored: Bytes }) {
   return (
     <>
       <div class="grow">{text === undefined ? <Masked /> : <pre>{visible(text)}</pre>}</div>
-      {environment.may_reveal ? (
+      {environment.may_reveal || !variable?.secret ? (
         <>
           <Button small icon="eye" onClick={toggle.run}>
             {text === undefined ? "Reveal" : "Hide"}

@@ -53,7 +53,10 @@ function EnvironmentField({
   );
 }
 
-function New({ environment: first, writable, entries, onClose }: Props) {
+const isSecretIn = (all: Environment[], entries: Props["entries"], name: string) =>
+  all.some((each) => isSealed(entries.get(variableKey(each, name))?.stored?.value));
+
+function New({ environment: first, all, writable, entries, onClose }: Props) {
   const [environment, setEnvironment] = useState(first);
   const [typed, setTyped] = useState("");
   const name = typed.trim();
@@ -64,6 +67,7 @@ function New({ environment: first, writable, entries, onClose }: Props) {
       title="New variable"
       current={{ environment, name, revision: mayRead(key) ? 0n : undefined }}
       disabled={exists}
+      suggestsSecret={isSecretIn(all, entries, name)}
       onClose={onClose}
     >
       <TextField required mono label="Name" placeholder="For example, MAIL_HOST" value={typed} onChange={setTyped} />
@@ -121,7 +125,9 @@ function Existing({ environment, name, all, entries, onClose }: Props & { name: 
       )}
     </div>
   );
-  if (mayWrite(key)) return <Editor title={title} current={current} tools={tools} onClose={onClose} />;
+  const suggestsSecret = !current.stored && isSecretIn(others, entries, name);
+  if (mayWrite(key))
+    return <Editor title={title} current={current} suggestsSecret={suggestsSecret} tools={tools} onClose={onClose} />;
   return (
     <Dialog title={title} onClose={onClose}>
       {tools(false)}
@@ -155,18 +161,20 @@ interface EditorProps {
   title: string;
   current: Current;
   disabled?: boolean;
+  suggestsSecret: boolean;
   tools?: (isEdited: boolean) => ComponentChildren;
   onClose: () => void;
   children?: ComponentChildren;
 }
 
 /** What is typed here may be a secret, so it is never kept in the browser's storage. */
-function Editor({ current, disabled, tools, children, ...dialog }: EditorProps) {
+function Editor({ current, disabled, suggestsSecret, tools, children, ...dialog }: EditorProps) {
   const { environment, name, stored, variable } = current;
   const [original] = useState(() => parseJson(JSON.stringify(variable?.text ?? "")) as Json);
   const [text, setText] = useState(shownText(original));
   const [literal, setLiteral] = useState(original.text.includes("${") && !variable?.uses.length);
-  const [secrecy, setSecrecy] = useState<VariableWriteSecrecy>("AUTOMATIC");
+  const [chosen, setSecrecy] = useState<VariableWriteSecrecy>();
+  const secrecy = chosen ?? (suggestsSecret ? "SECRET" : "AUTOMATIC");
   const [isShown, setShown] = useState(false);
   const isSecret = secrecy === "SECRET" || (secrecy === "AUTOMATIC" && variable?.secret);
   const isTemplate = !literal && !variable?.secret && !!variable?.uses.length;
@@ -213,6 +221,11 @@ function Editor({ current, disabled, tools, children, ...dialog }: EditorProps) 
           autocapitalize="off"
           spellcheck={false}
           value={text}
+          onKeyDown={(event) => {
+            if (event.key !== "Enter" || event.shiftKey || event.isComposing || text.includes("\n")) return;
+            event.preventDefault();
+            event.currentTarget.form?.querySelector<HTMLElement>("[type=submit]")?.click();
+          }}
           onInput={(event) => {
             setText(event.currentTarget.value);
             setEdited(true);

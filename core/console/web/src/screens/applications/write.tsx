@@ -70,16 +70,19 @@ export function WriteDialog({ verb, current, plan, summary, input, disabled, chi
   const isWriting = useRef(false);
   const isOvertaken = revision !== first.current.revision && revision !== accepted && !isWriting.current;
 
-  /** Returns the id of the proposal, or else whether anything has changed. */
-  async function send(change: Plan["write"]): Promise<bigint | boolean> {
+  /** Returns the id of the proposal, or else what has happened. */
+  async function send(change: Plan["write"]): Promise<bigint | string> {
     if (typeof change === "string") {
       const entry = { key, value: change, baseRevision: revision ?? 0n };
-      return proposes ? ((await propose([entry], comment)) ?? false) : !!(await write(entry, false, comment));
+      if (proposes) return (await propose([entry], comment)) ?? "is unchanged";
+      await write(entry, false, comment);
+      return "is restored";
     }
     const variables = [{ ...change, name, base_revision: revision }];
     const request = { environment: environment.name, variables, proposal: proposes ? comment : "" };
     const { change_set, results } = await call("environments/write", request, { comment: checkedComment(comment) });
-    return change_set || results[0]?.kind !== "UNCHANGED";
+    const done = change.delete ? "is deleted" : `is saved ${results[0]?.secret ? "encrypted" : "unencrypted"}`;
+    return change_set || (results[0]?.kind === "UNCHANGED" ? "is unchanged" : done);
   }
 
   async function submit() {
@@ -92,8 +95,7 @@ export function WriteDialog({ verb, current, plan, summary, input, disabled, chi
       isWriting.current = false;
       throw error;
     });
-    if (typeof outcome === "boolean")
-      toast(`${name} ${outcome ? "has changed" : "is unchanged"} in ${environment.name}.`);
+    if (typeof outcome === "string") toast(`${name} ${outcome} in ${environment.name}.`);
     else if (route.value.screen === "application")
       toast(`Proposed. ${name} changes once change set ${outcome} is published.`);
     else navigate(href("changes", { id: outcome }));

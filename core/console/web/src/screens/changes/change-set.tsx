@@ -81,8 +81,7 @@ function Content({ set }: { set: ChangeSet }) {
       </div>
       {set.differences.some(({ proposed }) => isSealed(proposed)) && (
         <Notice>
-          To read the sealed values, run <code>cfgctl change show {String(set.id)} --reveal</code> with the keyring, or
-          with the permission to reveal an environment’s secrets.
+          If you may reveal these secrets, run <code>cfgctl change show {String(set.id)} --reveal</code> to read them.
         </Notice>
       )}
       {set.as_proposed.length > 0 && (

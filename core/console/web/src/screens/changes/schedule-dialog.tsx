@@ -73,6 +73,8 @@ export function ScheduleDialog({ set, form }: { set: ChangeSet; form: OpenForm<S
           {...field("until")}
         />
       )}
+      {!set.may_discard && !releases && <p class="muted">Only its author or an administrator can also set an end.</p>}
+      {end > 0 && !start && <Notice tone="warn">Choose a start too.</Notice>}
       {endsTooEarly && <Notice tone="bad">The end must be after the start.</Notice>}
       {mayMerge(set) && !mustMerge && !releases && (
         <Checkbox

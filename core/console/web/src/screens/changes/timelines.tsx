@@ -49,7 +49,11 @@ function Values({ timeline, proposed }: { timeline: Timeline; proposed?: Differe
           <figcaption>
             {caption(step)} {OUTCOMES[step.outcome] && <Badge tone="warn">{OUTCOMES[step.outcome]}</Badge>}
           </figcaption>
-          <FieldChanges name={key} before={now} after={step.value} />
+          {step.outcome === "CONFLICT" ? (
+            <p class="card-body muted">This step changes nothing.</p>
+          ) : (
+            <FieldChanges name={key} before={now} after={step.value} />
+          )}
         </figure>
       ))}
       {is_cut && <Notice>Later steps are left out, and an approval does not cover them.</Notice>}

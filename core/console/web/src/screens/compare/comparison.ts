@@ -3,6 +3,7 @@ import { Code, call, hasCode, type KeyValue } from "../../api";
 import { postJson } from "../../api/http";
 import { type Bytes, prefixRange, showKey } from "../../lib/bytes";
 import { formatNumber } from "../../lib/format";
+import { isManaged } from "../../lib/values";
 import type { DraftEntry } from "../../state/draft";
 import { mayRead } from "../../state/session";
 
@@ -11,7 +12,7 @@ const CANDIDATES = "/_cfgstore/canary/";
 
 export type Comparison = Awaited<ReturnType<typeof compare>>;
 
-type Reason = "kept" | "leased" | "sealed" | "sealed_part" | "unnamed" | "variable" | "own_variable" | "undeclared";
+type Reason = "kept" | "leased" | "sealed" | "sealed_part" | "unnamed" | "variable" | "own_variable" | "undeclared" | "missing_secret";
 
 /** `key` and `before` are the target's, and `after` is the source's value. */
 export interface Difference {
@@ -78,9 +79,14 @@ export async function compare(typedSource: Bytes, typedTarget: Bytes, signal: Ab
   const question = { ...prefixes, stored: { source: from.kvs.map(encoded), target: to.kvs.map(encoded), outer } };
   const { rows, lists, warnings } = await ask<Rows>(question, signal);
   const revisionOf = (key: string) => known.get(key as Bytes)?.mod_revision ?? 0n;
-  const differences = rows.map(({ skipped, ...row }): Difference => {
+  const differences = rows.flatMap(({ skipped, ...row }): Difference | [] => {
     const key = decoded(row.key);
-    const id = [row.key, row.name, revisionOf(key), revisionOf(source + key.slice(target.length))].join();
+    const keys = [key, (source + key.slice(target.length)) as Bytes];
+    const id = [row.key, row.name, ...keys.map(revisionOf)].join();
+    const values = keys.map((each) => known.get(each)?.value);
+    // Each environment has its own encryption key, so two secrets always differ.
+    if (values.every(isManaged)) return [];
+    if (skipped === "sealed" && values.some(isManaged)) skipped = !values[0] ? "missing_secret" : values[1] ? "variable" : "own_variable";
     return { key, id, skipped, name: decoded(row.name), before: optional(row.before), after: optional(row.after) };
   });
 

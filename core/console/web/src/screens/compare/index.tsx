@@ -37,6 +37,7 @@ const SKIPPED = {
   unnamed: "Has an empty name in its path",
   variable: "A variable: copy it in the application's table",
   own_variable: "A variable of the target only",
+  missing_secret: "A secret that the target lacks: set it in the table",
   undeclared: "The target is no environment",
 };
 
@@ -142,7 +143,7 @@ function Differences({ source, target, revision, differences: all, frozen, merge
       </Card>
       <p class="muted">
         The key <a href={keyHref(target)}>{showKey(target)}</a> lists what is never promoted, as in{" "}
-        <code>{'{"not_promoted": ["database.host"]}'}</code>.
+        <code>{'{"not_promoted": ["database.host"]}'}</code>. Secret variables that both sides have are not compared.
       </p>
     </div>
   );

@@ -24,6 +24,6 @@ export function summarise(key: Bytes, value: Bytes, shape = Shape.of([])): strin
   if (isSealed(value)) return "Encrypted";
   const text = plainText(value) ?? "Binary data";
   const root = readFields(key, text, shape);
-  const line = (root?.json ? (root.json.parts.get("$template")?.text ?? inWords(root)) : text).replace(/\s+/g, " ");
+  const line = (root?.json ? inWords(root) : text).replace(/\s+/g, " ");
   return visible(line.length > MAX_LENGTH ? `${line.slice(0, MAX_LENGTH)}…` : line);
 }

@@ -2,7 +2,7 @@ import { useRef } from "preact/hooks";
 import { areRelated, checkWrites, type Warning } from "../../api/check";
 import { toStored } from "../../api/keyring";
 import { EMPTY } from "../../lib/bytes";
-import type { Edit } from "../../state/edits";
+import { type Edit, keepOnlyInMemory } from "../../state/edits";
 import { useLoad } from "../../state/load";
 import { RULES_POLL_MS } from "../keys/protection";
 import type { Subject } from "./subject";
@@ -14,6 +14,7 @@ export function useWarnings({ key, stored, rules, secret }: Subject, edit: Edit 
     const plain = edit && bytesOf(edit);
     const value = plain === undefined ? stored?.value : await toStored(key, plain, secret || !!edit?.secret);
     const all = await checkWrites([{ key, value: value ?? EMPTY, expires: !rules.length }]);
+    if (edit && all.some(({ kind }) => kind === "plaintext_secret")) keepOnlyInMemory(key);
     return all.filter(({ kind }) => edit || !["plaintext_secret", "values_over_time"].includes(kind));
   }
   const load = useLoad(async () => (isSettled ? read() : undefined), [key, edit, isSettled, stored?.mod_revision], {

@@ -2,6 +2,7 @@ import { useCallback, useRef, useState } from "preact/hooks";
 import { call, type KeyEntry, type ProtectionRule } from "../../api";
 import { askAll, mayBeFlag, sentText } from "../../api/flags";
 import { listSchemas } from "../../api/schemas";
+import { readVariables } from "../../api/variables";
 import { type Bytes, showKey, toBytes } from "../../lib/bytes";
 import { count } from "../../lib/format";
 import { visible } from "../../lib/values";
@@ -36,13 +37,16 @@ function usePreviews(rows: KeyEntry[]): Previews {
       const flags = found.filter(({ key, value }) => mayBeFlag(key, [value, undefined]));
       const questions = flags.map(({ value }) => ({ name: "", definition: sentText(value) }));
       const answers = flags.length ? await askAll(questions, signal) : [];
+      const variables = found.filter(({ key }) => key.includes("/env/"));
+      const texts = await readVariables(variables.map(({ value }) => value));
       const previews = rows.flatMap(({ name, key_count }) => {
         if (key_count) return [];
         const [shape, stored] = [Shape.ofKey(schemas ?? [], name), found.find(({ key }) => key === name)];
         const flag = stored && answers[flags.indexOf(stored)];
+        const text = stored && texts[variables.indexOf(stored)]?.text;
         const summary = flag?.definition
           ? `${flag.enabled ? "On" : "Off"} ${audienceOf(flag)}`
-          : stored && summarise(name, stored.value, shape);
+          : stored && summarise(name, text ? toBytes(JSON.stringify(text)) : stored.value, shape);
         return [[name, { title: shape.text("title"), summary }] as const];
       });
       return new Map(previews);

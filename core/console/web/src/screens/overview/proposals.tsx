@@ -25,8 +25,7 @@ async function read(signal: AbortSignal) {
 
 /** A change set in conflict needs its author, and one with all its approvals needs no further review. */
 function awaitsReview({ may_approve, conflicts, requirements, steps }: ChangeSet): boolean {
-  const needsMyRole = requirements.some((each) => !isMet(each) && identity.value.roles.includes(each.rule?.role ?? ""));
-  return may_approve && !conflicts && (needsMyRole || !steps.some(({ kind }) => kind === "APPROVED"));
+  return may_approve && !conflicts && (!requirements.every(isMet) || !steps.some(({ kind }) => kind === "APPROVED"));
 }
 
 export function Proposals() {

@@ -1,12 +1,13 @@
 import { call, type ProtectionRule } from "../../api";
 import { parseKey, showKey } from "../../lib/bytes";
-import { count } from "../../lib/format";
+import { count, roleLabel } from "../../lib/format";
 import { type OpenForm, storedForm } from "../../state/form";
 import { useLoad } from "../../state/load";
 import { prefixHref } from "../../state/router";
 import { identity } from "../../state/session";
 import { Badge, Checkbox, type Column, Confirm, Dialog, Select, TextField, toast } from "../../ui";
 import { RoleSelect } from "../access/role-select";
+import { placeOf, titleOf, useDeclared } from "../applications/environments";
 import { checkCanCompare } from "../keys/protection";
 import { POLLED, RuleList, refuseOverwrite } from "./rule-list";
 
@@ -39,12 +40,12 @@ const COLUMNS: Column<ProtectionRule>[] = [
     cell: ({ approvals, require_release, compare_responses }) =>
       demand(approvals) + (require_release ? ", and a canary release" : "") + (compare_responses ? " that compares responses" : ""),
   },
-  { title: "Approved by", cell: ({ role }) => role },
+  { title: "Approved by", cell: ({ role }) => roleLabel(role) },
   {
     title: "Kill switch",
     cell: ({ kill_switch_role: role, kill_switch_warning: warning }) => (
       <>
-        {role ? <p>{role} may turn flags off</p> : <p class="muted">Not set</p>}
+        {role ? <p>{roleLabel(role)} may turn flags off</p> : <p class="muted">Not set</p>}
         {warning && (
           <p>
             <Badge tone="warn">Check</Badge> <small>{warning}</small>
@@ -100,9 +101,13 @@ export function Protection() {
 }
 
 function ProtectionDialog({ form }: { form: OpenForm<Values> }) {
-  const { isNew, role, requireRelease, killSwitch = "" } = form.values;
+  const { isNew, requireRelease, killSwitch = "" } = form.values;
   const [prefix, approvals] = [parseKey(form.values.prefix), Number(form.values.approvals)];
   const { auth_enabled } = identity.value;
+  const { application, environment } = placeOf(prefix, useDeclared());
+  const scope = /^\/.+\//.test(prefix) && titleOf(environment ? parseKey(showKey(application) + environment) : application);
+  const ready = scope ? ["approver", "editor"].map((name) => `cfgstore:${name}:${scope}`) : [];
+  const role = form.values.role || ready[0] || "";
   const choices = [0, 1, 2, 3, 4, 5].filter((each) => auth_enabled || each === 0 || each === approvals);
   async function save() {
     const { rules, has_kill_switches } = await call("protection/list", {});
@@ -143,7 +148,15 @@ function ProtectionDialog({ form }: { form: OpenForm<Values> }) {
         options={choices.map((each) => [String(each), demand(each)])}
         {...form.field("approvals")}
       />
-      {approvals > 0 && <RoleSelect label="Role of the approvers" {...form.field("role")} />}
+      {approvals > 0 && (
+        <RoleSelect
+          label="Role of the approvers"
+          hint="Only this role counts. An approver of an application is also one of each of its environments."
+          ready={ready}
+          {...form.field("role")}
+          value={role}
+        />
+      )}
       <Checkbox
         label="Also require a canary release"
         checked={requireRelease}
@@ -159,6 +172,7 @@ function ProtectionDialog({ form }: { form: OpenForm<Values> }) {
       <RoleSelect
         label="Kill switch"
         none="Nobody"
+        ready={ready}
         hint="This role may turn flags off without a review, and nothing more. Each use is recorded and announced."
         {...form.field("killSwitch")}
         value={killSwitch}

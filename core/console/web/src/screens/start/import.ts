@@ -25,13 +25,20 @@ export interface Imported extends Omit<VariableResult, "stored"> {
 export interface Outcome {
   environment: string;
   is_new: boolean;
+  revisions: Record<string, number>;
   variables: Imported[];
   warnings: string[];
   change_set: number;
 }
 
+/** It fails if a variable no longer has the revision of the dry run. */
+interface Write extends Pick<Outcome, "revisions"> {
+  comment: string;
+  proposes: boolean;
+}
+
 /** Without `write`, this is a dry run. */
-export function runImport(form: ImportForm, encryption: Encryption, write?: { comment: string; proposes: boolean }): Promise<Outcome> {
+export function runImport(form: ImportForm, encryption: Encryption, write?: Write): Promise<Outcome> {
   const chosen = (secret: boolean) => [...encryption.keys()].filter((name) => encryption.get(name) === secret);
   const question = {
     environment: `${form.application.trim()}/${form.environment.trim()}`.replace(/\s+/g, "-"),
@@ -45,6 +52,7 @@ export function runImport(form: ImportForm, encryption: Encryption, write?: { co
       plain: chosen(false),
     },
     dry_run: !write,
+    revisions: write?.revisions,
     proposal: write?.proposes ? write.comment : "",
   };
   return postJson("/console/import", question, { comment: write?.proposes ? undefined : write?.comment });

@@ -25,20 +25,24 @@ interface ReviewProps {
 
 export function ReviewStep({ form, first, encryption, onChoose, onBack }: ReviewProps) {
   const [comment, setComment] = useState("");
+  const hasFailed = useRef(false);
   // A choice can also encrypt the variables that contain that one. The last result stays until the next arrives.
-  const preview = useLoad(async () => (encryption.size ? runImport(form, encryption) : first), [encryption], { live: false });
+  const preview = useLoad(async () => (encryption.size || hasFailed.current ? runImport(form, encryption) : first), [encryption], { live: false });
   const shown = useRef(first);
   shown.current = preview.data ?? shown.current;
-  const { environment, is_new, warnings } = shown.current;
+  const { environment, is_new, warnings, revisions } = shown.current;
   const variables = shown.current.variables.map((each) =>
     each.kind in KEPT ? each : { ...each, secret: encryption.get(each.name) ?? each.secret },
   );
   const written = variables.filter(({ value }) => value);
   const exposed = first.variables.filter(({ name, secret }) => secret && encryption.get(name) === false);
-  const rules = useLoad(loadProtection, [], { live: false }).data ?? [];
-  const proposes = written.some(({ name }) => covering(rules, toBytes(`/${environment}/env/${name}`)).length);
+  const rules = useLoad(loadProtection, [], { live: false });
+  const proposes = written.some(({ name }) => covering(rules.data ?? [], toBytes(`/${environment}/env/${name}`)).length);
   const { run, busy, error } = useAction(async () => {
-    const done = await runImport(form, encryption, { comment: checkedComment(comment), proposes });
+    const done = await runImport(form, encryption, { comment: checkedComment(comment), proposes, revisions }).catch((failure) => {
+      hasFailed.current = true;
+      throw failure;
+    });
     if (done.change_set) return navigate(href("changes", { id: done.change_set }));
     const imported = done.variables.filter(({ value }) => value).length;
     toast(done.variables.length ? `Imported ${count(imported, "variable")}` : `Created ${environment}`);
@@ -75,10 +79,10 @@ export function ReviewStep({ form, first, encryption, onChoose, onBack }: Review
         </Notice>
       )}
       {(proposes || !is_new) && <CommentField proposal={proposes} value={comment} onChange={setComment} />}
-      <ErrorNotice error={error ?? preview.error} />
+      <ErrorNotice error={error ?? preview.error ?? rules.error} />
       <div class="row end">
         <Button onClick={onBack}>Back</Button>
-        <Button submit kind="primary" waiting={busy} disabled={!is_new && !written.length}>
+        <Button submit kind="primary" waiting={busy} disabled={!preview.data || !rules.data || (!is_new && !written.length)}>
           {written.length ? action : is_new ? "Create an empty environment" : "Nothing to change"}
         </Button>
       </div>

@@ -43,7 +43,7 @@ export async function describeVariables(key: Bytes, versions: (Bytes | undefined
 
 function ChangedSecret({ before, after }: FieldChangesProps) {
   const [next] = useLoad(() => readVariables([after ?? EMPTY]), [after], { live: false }).data ?? [];
-  const replaced = !isManaged(before) ? "The variable becomes a secret" : before === after ? "The secret stays" : "The secret has a new value";
+  const replaced = !isManaged(before) ? "The variable becomes a secret" : before === after ? "The secret stays" : "The secret changes";
   const effect = !before ? "A secret is added" : !after ? "The secret is deleted" : replaced;
   return (
     <div class="card-body">

@@ -2,6 +2,7 @@
 import { type Bytes, showKey } from "../../../lib/bytes";
 import { compareLines } from "../../../lib/lines";
 import { compact, visible } from "../../../lib/values";
+import { splitFlag } from "../../flags/folder";
 import { type Json, parseJson, pointerTo, same } from "./json";
 import { type Kind, kindOf } from "./kinds";
 import type { Shape } from "./shape";
@@ -88,8 +89,7 @@ export const trailOf = (field: Field): Field[] => (field.parent ? [...trailOf(fi
 
 /** A flag has its own editor, which checks it. Returns its folder and its name. */
 export function flagOf(key: Bytes, root: Field | undefined): { prefix: string; name: string } | undefined {
-  const [, prefix, name] = /^((?:.*\/)?flags\/)(.+)$/s.exec(showKey(key)) ?? [];
-  return prefix && name && root?.json?.parts.has("variants") ? { prefix, name } : undefined;
+  return root?.json?.parts.has("variants") ? splitFlag(showKey(key)) : undefined;
 }
 
 /** Says what a value is. Text has quotation marks, so that it differs from a number. */
