@@ -5,7 +5,7 @@ import tarfile
 import time
 from pathlib import Path
 
-from compat import environments
+from compat import environments, invitations, kill_switches
 from compat.discovery import Discovery
 from compat.stored import (
     FIXTURES,
@@ -284,6 +284,13 @@ def create(workspace, target):
         (target / f"{name}.json").write_text(json.dumps({**about, "content": content}, indent=1) + "\n")
         print(f"{archive.name}: {archive.stat().st_size} bytes", flush=True)
 
+    if workspace.knows("\n  invite ", "cfgctl"):
+        root = workspace.directory / "invitations"
+        root.mkdir(mode=0o700)
+        original = invitations.create(workspace, root)
+        for name, files in invitations.FILES.items():
+            pack(f"invitations-{name}", root, files, {"kind": "invitations"}, original)
+
     if workspace.knows("\n  env ", "cfgctl"):
         root = workspace.directory / "environments"
         root.mkdir(mode=0o700)
@@ -373,6 +380,13 @@ def create(workspace, target):
         original = read_evicted(server)
         server.kill()
         pack("evicted", root, ["store"], {"kind": "evicted"}, original)
+
+    if workspace.knows("--kill-switch", "cfgctl", "protect", "set"):
+        root = workspace.directory / "kill-switches"
+        root.mkdir(mode=0o700)
+        original = kill_switches.create(workspace, root)
+        for name, files in kill_switches.FILES.items():
+            pack(f"kill-switches-{name}", root, files, {"kind": "kill-switches"}, original)
 
     root = workspace.directory / "flags"
     root.mkdir(mode=0o700)

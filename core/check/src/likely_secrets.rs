@@ -234,6 +234,11 @@ pub fn without_likely_secrets(
     }
 }
 
+/// Returns a key's value as JSON, with `"<hidden>"` in place of each likely secret.
+pub fn hide_likely_secrets(key: &str, value: &[u8]) -> Option<String> {
+    Some(hide(key, &document(value)?, None, is_place_for_secrets(key, None)).to_json())
+}
+
 fn hide(name: &str, value: &Value, old: Option<&Value>, hides_all: bool) -> Value {
     match value {
         Value::Object(new) => {

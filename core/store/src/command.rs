@@ -59,6 +59,8 @@ pub enum Command {
     Redact(Redaction),
     /// Only raises the store to [`FeatureLevel::FairHistory`](crate::FeatureLevel::FairHistory).
     EnableFairHistory,
+    /// Changes the server's keys together with users and roles.
+    AuthTxn(AuthTxn),
 }
 
 /// Replaces the old values of keys with [placeholders](cfgstore_common::redacted).
@@ -68,6 +70,16 @@ pub struct Redaction {
     pub txn: Txn,
     /// The keys. Their current values stay.
     pub keys: Vec<Bytes>,
+}
+
+/// A transaction on the server's own keys, with changes of users and roles. If one of those fails, nothing changes.
+/// A full store accepts it, because access must remain revocable.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct AuthTxn {
+    /// No schema applies to its puts.
+    pub txn: Txn,
+    /// They run only if the comparisons hold.
+    pub changes: Vec<AuthCommand>,
 }
 
 /// A transaction of the server that may also put and delete single protected keys, if their rules are satisfied.
@@ -89,6 +101,10 @@ pub struct Publication {
     pub amends: bool,
     /// Whether it creates or deletes an environment, or stores encryption keys. The checks of variables do not apply.
     pub manages_environments: bool,
+    /// Whether it only turns a flag off, and withdraws the release that has frozen it. The proposing member checks
+    /// that, because versions could disagree about flags. Such an emergency needs
+    /// [`State::may_kill_flags`](crate::State::may_kill_flags) in place of root, and passes in a full store.
+    pub is_kill_switch: bool,
 }
 
 impl Publication {
@@ -114,7 +130,7 @@ pub struct Consent {
     pub author: String,
     /// The users who approved them.
     pub approvers: Vec<String>,
-    /// Whether no approval is needed. The caller must be root.
+    /// Whether no approval is needed. The caller must be root, or use a kill switch.
     pub emergency: bool,
 }
 
@@ -247,6 +263,7 @@ impl Command {
             Command::SetNotification(set) => set.rule.is_some(),
             Command::Tree(command) => command.grows(),
             Command::Validated(validated) => validated.command.grows(),
+            Command::Release(publication) if publication.is_kill_switch => false,
             Command::Release(Publication { txn, .. }) => self.has_puts() && !txn.is_withdrawal(),
             Command::Put(_)
             | Command::Txn(_)
@@ -255,6 +272,7 @@ impl Command {
             | Command::Rollback(_) => self.has_puts(),
             Command::DeleteRange(_)
             | Command::Redact(_)
+            | Command::AuthTxn(_)
             | Command::EnableFairHistory
             | Command::Compact(_)
             | Command::LeaseRevoke(_)
@@ -265,7 +283,7 @@ impl Command {
         }
     }
 
-    /// Returns whether any branch of the command puts a key. The records of a redaction do not count.
+    /// Returns whether any branch of the command puts a key. The records of a redaction or an [`AuthTxn`] do not count.
     pub fn has_puts(&self) -> bool {
         match self {
             Command::Put(_) | Command::Rollback(_) => true,
@@ -277,6 +295,7 @@ impl Command {
             Command::Tree(command) => command.has_puts(),
             Command::DeleteRange(_)
             | Command::Redact(_)
+            | Command::AuthTxn(_)
             | Command::EnableFairHistory
             | Command::Compact(_)
             | Command::LeaseGrant(_)

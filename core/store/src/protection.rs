@@ -11,7 +11,7 @@ use bytes::Bytes;
 use cfgstore_common::namespace::{RESERVED_PREFIX, is_reserved};
 use thiserror::Error;
 
-use crate::auth::Auth;
+use crate::auth::Access;
 use crate::command::{Consent, Txn, TxnOp};
 use crate::error::CommandError;
 use crate::feature::FeatureLevel;
@@ -21,6 +21,8 @@ use crate::state::State;
 
 /// Followed by the protected prefix.
 pub const PROTECT_PREFIX: &[u8] = b"/_cfgstore/protect/";
+/// Followed by an application or an environment, this is the role of its approvers.
+pub const APPROVER_PREFIX: &str = "cfgstore:approver:";
 /// Maximum number of rules. A change needs a new feature level.
 pub const MAX_PROTECTIONS: usize = 2_000;
 
@@ -37,6 +39,8 @@ pub struct Protection {
     pub requires_release: bool,
     /// Whether that release must compare responses. Such a rule needs [`FeatureLevel::Responses`].
     pub compares_responses: bool,
+    /// The role that may turn flags off at once, or empty. Such a rule needs [`FeatureLevel::Teams`].
+    pub kill_switch_role: String,
 }
 
 /// The reason why protection refuses a write.
@@ -90,8 +94,13 @@ impl Protection {
     pub fn value(&self) -> Bytes {
         let release = if self.requires_release { " release" } else { "" };
         let responses = if self.compares_responses { " responses" } else { "" };
+        // The name of a role may contain anything, including the next separator.
+        let kill_switch = match self.kill_switch_role.as_str() {
+            "" => String::new(),
+            role => format!(" kill-switch={}", role.replace('%', "%25").replace(' ', "%20")),
+        };
         format!(
-            "approvals={}{release}{responses} role={}",
+            "approvals={}{release}{responses}{kill_switch} role={}",
             self.approvals, self.role
         )
         .into()
@@ -101,6 +110,7 @@ impl Protection {
         let prefix = key.strip_prefix(PROTECT_PREFIX)?;
         let text = str::from_utf8(value).ok()?;
         let (approvals, role) = text.strip_prefix("approvals=")?.split_once(" role=")?;
+        let (approvals, kill_switch) = approvals.split_once(" kill-switch=").unwrap_or((approvals, ""));
         let with_responses = approvals.strip_suffix(" responses");
         let approvals = with_responses.unwrap_or(approvals);
         let with_release = approvals.strip_suffix(" release");
@@ -110,12 +120,47 @@ impl Protection {
             requires_release: with_release.is_some(),
             compares_responses: with_responses.is_some(),
             role: role.to_owned(),
+            kill_switch_role: kill_switch.replace("%20", " ").replace("%25", "%"),
         })
     }
 
+    /// Returns whether it demands approvals or a release.
+    pub fn needs_more_than_change_set(&self) -> bool {
+        self.approvals > 0 || self.requires_release
+    }
+
+    fn grants_kill_switch(&self, access: &Access<'_>) -> bool {
+        !self.kill_switch_role.is_empty() && (access.is_root() || access.has_role(&self.kill_switch_role))
+    }
+
+    /// Returns whether this rule stands in the way of a caller's kill switch. That leaves a change set, and so
+    /// satisfies a rule that asks for nothing else.
+    pub fn blocks_kill_switch(&self, access: &Access<'_>) -> bool {
+        self.needs_more_than_change_set() && !self.grants_kill_switch(access)
+    }
+
+    /// Returns whether these roles include the rule's. An application's approver is one of each of its environments.
+    pub fn accepts(&self, state: &State, roles: &[String]) -> bool {
+        roles
+            .iter()
+            .any(|own| match self.role.strip_prefix(own.as_str()) {
+                Some("") => true,
+                Some(rest) => {
+                    rest.starts_with('/')
+                        && own.starts_with(APPROVER_PREFIX)
+                        && state.feature_level >= FeatureLevel::Teams
+                }
+                None => false,
+            })
+    }
+
     /// Returns the users whose approvals count for this rule now.
-    pub fn approved_by<'a>(&self, auth: &Auth, consent: &'a Consent) -> Vec<&'a str> {
-        let has_role = |name: &str| auth.user(name).is_some_and(|user| user.has_role(&self.role));
+    pub fn approved_by<'a>(&self, state: &State, consent: &'a Consent) -> Vec<&'a str> {
+        let auth = &state.auth;
+        let has_role = |name: &str| {
+            auth.user(name)
+                .is_some_and(|user| self.accepts(state, &user.roles))
+        };
         let mut users: Vec<_> = consent.approvers.iter().map(String::as_str).collect();
         users.retain(|name| auth.is_enabled() && *name != consent.author && has_role(name));
         users.sort_unstable();
@@ -195,6 +240,15 @@ impl State {
         all.flat_map(|all| all.covering(all.after(key), key).map(|index| &all.rules[index]))
     }
 
+    /// Returns whether a rule of `key` gives the caller a kill switch, and no other one blocks it.
+    pub fn may_kill_flags(&self, access: &Access<'_>, key: &[u8]) -> bool {
+        self.protections_of(key)
+            .any(|rule| rule.grants_kill_switch(access))
+            && !self
+                .protections_of(key)
+                .any(|rule| rule.blocks_kill_switch(access))
+    }
+
     /// Checks that a range has no frozen key, and overlaps no protected prefix. It does not matter which keys exist, so
     /// that the work does not grow with them.
     ///
@@ -231,7 +285,7 @@ impl State {
     /// [`ProtectionError::NotApproved`].
     pub fn check_approved(&self, key: &[u8], consent: &Consent) -> Result<(), ProtectionError> {
         for rule in self.protections_of(key) {
-            let given = rule.approved_by(&self.auth, consent).len();
+            let given = rule.approved_by(self, consent).len();
             if given < rule.approvals as usize && !consent.emergency {
                 let rule = Box::new(rule.clone());
                 return Err(ProtectionError::NotApproved { rule, given });

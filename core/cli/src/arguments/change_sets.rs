@@ -260,6 +260,7 @@ pub enum ProtectCommand {
         approvals: u32,
         /// The role that they must have; required unless --approvals is 0
         ///
+        /// For the approvers of `cfgctl invite`, name a role such as cfgstore:approver:shop/prod.
         /// The command does not check that enough users have it. If too few do, grant it or change the rule.
         #[arg(long, default_value = "", hide_default_value = true)]
         role: String,
@@ -275,6 +276,14 @@ pub enum ProtectCommand {
         /// It implies --require-release, and needs feature level 9.
         #[arg(long)]
         compare_responses: bool,
+        /// Let this role turn flags off at once, with `cfgctl flag kill` or in the console
+        ///
+        /// The role stays when you replace the rule without this option. It needs feature level 14.
+        #[arg(long, value_name = "ROLE", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+        kill_switch: Option<String>,
+        /// Remove the kill switch from the rule
+        #[arg(long, conflicts_with = "kill_switch")]
+        no_kill_switch: bool,
     },
     /// List the protection rules
     List,

@@ -1,4 +1,4 @@
-//! Arguments of `auth`, `user` and `role`.
+//! Arguments of `auth`, `user`, `invite` and `role`.
 
 use cfgstore_client::{Access, Secret};
 use clap::{Args, Subcommand};
@@ -67,6 +67,10 @@ pub enum UserCommand {
         /// The user
         user: String,
     },
+    /// Change the password with which you log in; this needs no root role
+    ///
+    /// Log in with --user. The new password comes from the terminal or from the first line of standard input.
+    ChangePassword,
     /// Grant a role to a user
     GrantRole {
         /// The user
@@ -80,6 +84,36 @@ pub enum UserCommand {
         user: String,
         /// The role
         role: String,
+    },
+}
+
+#[derive(Debug, Subcommand)]
+pub enum InviteCommand {
+    /// Print a link with which a colleague chooses a password and enters the console
+    ///
+    /// The link works once, and replaces an earlier one for that name. A viewer reads, an editor also changes and
+    /// proposes, and an approver also approves. None of them can reveal secrets.
+    Create {
+        /// The name of the new user
+        name: String,
+        /// An application such as shop, or one environment such as shop/prod
+        scope: String,
+        /// viewer, editor or approver
+        #[arg(long, default_value = "viewer")]
+        role: String,
+        /// How long the link is valid; at most 30d
+        #[arg(long, default_value = "7d", value_parser = super::whole_seconds, value_name = "DURATION")]
+        ttl: u64,
+        /// The address of the team's console, if the member does not know it
+        #[arg(long)]
+        url: Option<String>,
+    },
+    /// Print the invitations and their states
+    List,
+    /// Revoke an invitation that has not been used
+    Revoke {
+        /// The name of the invited user
+        name: String,
     },
 }
 

@@ -2,6 +2,7 @@ import type { ComponentType } from "preact";
 import { useErrorBoundary, useLayoutEffect, useRef } from "preact/hooks";
 import Access from "../screens/access";
 import Activity from "../screens/activity";
+import Application from "../screens/applications";
 import Changes from "../screens/changes";
 import Cluster from "../screens/cluster";
 import Compare from "../screens/compare";
@@ -12,16 +13,19 @@ import Overview from "../screens/overview";
 import Release from "../screens/release";
 import Rules from "../screens/rules";
 import Services from "../screens/services";
+import Start from "../screens/start";
 import { connection } from "../state/live";
 import { href, route } from "../state/router";
 import { info, loggedIn, wasLoggedIn } from "../state/session";
 import { ErrorNotice, Notice, PageHeader, Toasts } from "../ui";
+import { AcceptInvitation, invitationSecret } from "./invitation";
 import { Entrance } from "./login";
 import { Sidebar } from "./sidebar";
 import "./shell.css";
 
 const SCREENS = new Map<string, ComponentType>([
   ["overview", Overview],
+  ["application", Application],
   ["keys", Keys],
   ["key", Key],
   ["flags", Flags],
@@ -33,9 +37,12 @@ const SCREENS = new Map<string, ComponentType>([
   ["cluster", Cluster],
   ["rules", Rules],
   ["access", Access],
+  ["start", Start],
 ]);
 
 export function App() {
+  const secret = invitationSecret.value;
+  if (secret !== undefined) return <AcceptInvitation key={secret} secret={secret} />;
   return (
     <>
       <Entrance />
@@ -103,7 +110,7 @@ function NotFound() {
   return (
     <PageHeader title="Page not found">
       <p>
-        Check the address, or go to the <a href={href("overview")}>overview</a>.
+        Check the address, or go to your <a href={href("overview")}>applications</a>.
       </p>
     </PageHeader>
   );

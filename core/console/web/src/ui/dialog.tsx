@@ -7,10 +7,10 @@ import { ErrorNotice } from "./states";
 
 interface DialogProps {
   title: string;
-  /** The label of the button that submits. */
-  action: string;
+  /** The label of the button that submits. Without one, the dialog only informs. */
+  action?: string;
   /** The dialog closes if this succeeds, and shows the error otherwise. */
-  onSubmit: () => unknown;
+  onSubmit?: () => unknown;
   onClose: () => void;
   danger?: boolean;
   disabled?: boolean;
@@ -26,12 +26,14 @@ export function Dialog({ title, action, onSubmit, onClose, danger, disabled, wid
   const id = useId();
   const shown = loggedIn.value;
   const submit = useAction(async () => {
-    await onSubmit();
+    await onSubmit?.();
     onClose();
   });
   useLayoutEffect(() => {
     const dialog = element.current;
     if (shown) dialog?.showModal();
+    // Enter must not follow a link out of the dialog. A phone's keyboard would cover what is to be read first.
+    if (dialog?.querySelector("a:focus") && !matchMedia("(pointer: coarse)").matches) dialog.querySelector("input")?.focus({ preventScroll: true });
     // A suggested text is continued at its end.
     const input = dialog?.querySelector<HTMLInputElement>("input:focus");
     if (input?.type === "text") input.setSelectionRange(input.value.length, input.value.length);
@@ -57,12 +59,14 @@ export function Dialog({ title, action, onSubmit, onClose, danger, disabled, wid
           <ErrorNotice error={submit.error} />
           <div class="row end">
             <Button disabled={submit.busy} onClick={onClose}>
-              Cancel
+              {action ? "Cancel" : "Close"}
             </Button>
             {!submit.busy && extra}
-            <Button submit kind={danger ? "danger" : "primary"} disabled={disabled || submit.busy}>
-              {action}
-            </Button>
+            {action && (
+              <Button submit kind={danger ? "danger" : "primary"} disabled={disabled || submit.busy}>
+                {action}
+              </Button>
+            )}
           </div>
         </div>
       </Form>

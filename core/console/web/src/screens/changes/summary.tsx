@@ -3,6 +3,7 @@ import { showKey } from "../../lib/bytes";
 import { authorName, count } from "../../lib/format";
 import { href } from "../../state/router";
 import { Badge, showWithZone, Time } from "../../ui";
+import { Place, useNaming } from "./key-title";
 
 /** Change sets have no watch. */
 export const POLLED = { live: false, pollMs: 2000 } as const;
@@ -43,6 +44,7 @@ export function StateBadge({ set }: { set: ChangeSet }) {
   if (set.awaits_end) return last === "MISSED" ? <Badge tone="bad">End delayed</Badge> : <Badge tone="good">Active</Badge>;
   if (last === "ENDED") return <Badge>Ended</Badge>;
   if (last === "CONFLICT") return <Badge tone="warn">Ended with a conflict</Badge>;
+  if (set.is_kill_switch) return <Badge tone="warn">Kill switch</Badge>;
   if (last === "EMERGENCY") return <Badge tone="warn">Published in an emergency</Badge>;
   if (set.state === "PUBLISHED") return <Badge tone="good">Published</Badge>;
   if (set.state === "REJECTED") return <Badge tone="bad">Rejected</Badge>;
@@ -60,6 +62,7 @@ export function StateBadge({ set }: { set: ChangeSet }) {
 
 export function Byline({ set }: { set: ChangeSet }) {
   const [proposal] = set.steps;
+  const naming = useNaming().data;
   return (
     <span>
       #{String(set.id)} by {authorName(proposal?.author)} · <Time unixMs={proposal?.time_unix_ms ?? 0} /> ·{" "}
@@ -68,10 +71,12 @@ export function Byline({ set }: { set: ChangeSet }) {
         <>
           {" "}
           ·{" "}
-          <code>
-            {showKey(set.prefix)}
-            {set.keys > 1 && "*"}
-          </code>
+          <Place name={set.prefix} naming={naming}>
+            <code>
+              {showKey(set.prefix)}
+              {set.keys > 1 && "*"}
+            </code>
+          </Place>
         </>
       )}
     </span>

@@ -20,8 +20,10 @@ import {
   Table,
   Value,
 } from "../../ui";
+import { applicationHref, placeOf, titleOf } from "../applications/environments";
 import { EffectBadge } from "../changes/difference";
 import { description } from "../changes/draft";
+import { Place, useNaming } from "../changes/key-title";
 import { TemporaryValues } from "../changes/scheduled";
 import { type Comparison, compare, type Difference } from "./comparison";
 import { PrefixField } from "./prefix-field";
@@ -33,8 +35,9 @@ const SKIPPED = {
   sealed: "Encrypted: use cfgctl promote --secrets",
   sealed_part: "Contains an encrypted secret",
   unnamed: "Has an empty name in its path",
-  variable: "A variable: use cfgctl promote --only",
+  variable: "A variable: copy it in the application's table",
   own_variable: "A variable of the target only",
+  missing_secret: "A secret that the target lacks: set it in the table",
   undeclared: "The target is no environment",
 };
 
@@ -46,9 +49,19 @@ export default function Compare() {
     value: typed[name],
     onChange: (value: string) => setTyped((other) => ({ ...other, [name]: value })),
   });
+  const naming = useNaming().data;
+  const { application } = placeOf(parseKey(`${source || target}/`), naming?.declared);
+  const back = (
+    <div class="row">
+      <a href={applicationHref(application)}>{titleOf(application)}</a>
+      <Place name={parseKey(`${target}/`)} naming={naming} />
+    </div>
+  );
   return (
     <>
-      <PageHeader title="Compare">See how two environments differ, and select the changes to promote.</PageHeader>
+      <PageHeader title="Compare" above={back}>
+        See how two environments differ, and select the changes to promote.
+      </PageHeader>
       <Form class="toolbar" onSubmit={() => navigate(href("compare", typed))}>
         <PrefixField label="Source" placeholder="For example, /shop/staging/" {...field("source")} />
         <PrefixField label="Target" placeholder="For example, /shop/prod/" {...field("target")} />
@@ -66,8 +79,10 @@ function Result({ source, target }: Record<"source" | "target", Bytes>) {
   return <Loaded load={load}>{(data) => !load.error && <Differences {...data} />}</Loaded>;
 }
 
-function Differences({ source, target, revision, differences, frozen, merge, warnings }: Comparison) {
-  const [ids, setIds] = useState(new Set<string>());
+function Differences({ source, target, revision, differences: all, frozen, merge, warnings }: Comparison) {
+  const { only } = route.value.query;
+  const differences = only ? all.filter(({ key }) => key === target + parseKey(only)) : all;
+  const [ids, setIds] = useState(new Set(only ? differences.map(({ id }) => id) : []));
   const drafted = new Set(draft.value.map(({ key }) => key));
   function obstacle({ skipped, key }: Difference): string | undefined {
     if (skipped) return SKIPPED[skipped];
@@ -128,7 +143,7 @@ function Differences({ source, target, revision, differences, frozen, merge, war
       </Card>
       <p class="muted">
         The key <a href={keyHref(target)}>{showKey(target)}</a> lists what is never promoted, as in{" "}
-        <code>{'{"not_promoted": ["database.host"]}'}</code>.
+        <code>{'{"not_promoted": ["database.host"]}'}</code>. Secret variables that both sides have are not compared.
       </p>
     </div>
   );

@@ -1,0 +1,59 @@
+// The console's server runs the import of cfgctl. A form holds secrets, so it exists only in memory.
+import type { VariableResult } from "../../api";
+import { postJson } from "../../api/http";
+import { type Bytes, toBytes } from "../../lib/bytes";
+
+export interface ImportForm {
+  application: string;
+  environment: string;
+  pasted: string;
+  /** It takes the place of the pasted text. The server detects its encoding. */
+  file?: { name: string; bytes: Bytes };
+  reader: string;
+  appEnv: string;
+  overwrite: boolean;
+}
+
+/** Whether to encrypt each variable about which the user has decided. */
+export type Encryption = Map<string, boolean>;
+
+export interface Imported extends Omit<VariableResult, "stored"> {
+  /** Only an added or changed variable has one, and a secret has no text. */
+  value: { empty: boolean; literal: string | null; template: string | null } | null;
+}
+
+export interface Outcome {
+  environment: string;
+  is_new: boolean;
+  revisions: Record<string, number>;
+  variables: Imported[];
+  warnings: string[];
+  change_set: number;
+}
+
+/** It fails if a variable no longer has the revision of the dry run. */
+interface Write extends Pick<Outcome, "revisions"> {
+  comment: string;
+  proposes: boolean;
+}
+
+/** Without `write`, this is a dry run. */
+export function runImport(form: ImportForm, encryption: Encryption, write?: Write): Promise<Outcome> {
+  const chosen = (secret: boolean) => [...encryption.keys()].filter((name) => encryption.get(name) === secret);
+  const question = {
+    environment: `${form.application.trim()}/${form.environment.trim()}`.replace(/\s+/g, "-"),
+    file_name: form.file?.name ?? ".env",
+    content: btoa(form.file?.bytes ?? toBytes(form.pasted)),
+    choices: {
+      reader: form.reader || undefined,
+      app_env: form.appEnv.trim() || undefined,
+      overwrite: form.overwrite,
+      secret: chosen(true),
+      plain: chosen(false),
+    },
+    dry_run: !write,
+    revisions: write?.revisions,
+    proposal: write?.proposes ? write.comment : "",
+  };
+  return postJson("/console/import", question, { comment: write?.proposes ? undefined : write?.comment });
+}
