@@ -44,10 +44,12 @@
    <file name="core/check/src/hidden_paths.rs" role="src"/>
    <file name="core/check/src/lib.rs" role="src"/>
    <file name="core/check/src/likely_secrets.rs" role="src"/>
+   <file name="core/check/src/older_readers.rs" role="src"/>
    <file name="core/check/src/scheduled.rs" role="src"/>
    <file name="core/check/src/secret_variables.rs" role="src"/>
    <file name="core/check/src/secrets.rs" role="src"/>
    <file name="core/check/src/timeline.rs" role="src"/>
+   <file name="core/check/src/typed.rs" role="src"/>
    <file name="core/check/src/types.rs" role="src"/>
    <file name="core/check/src/undone.rs" role="src"/>
    <file name="core/check/src/variables.rs" role="src"/>
@@ -149,7 +151,6 @@
    <file name="core/cli/src/commands/env/import/documents.rs" role="src"/>
    <file name="core/cli/src/commands/env/import/files.rs" role="src"/>
    <file name="core/cli/src/commands/env/import/surprises.rs" role="src"/>
-   <file name="core/cli/src/commands/env/import/values.rs" role="src"/>
    <file name="core/cli/src/commands/env/keys.rs" role="src"/>
    <file name="core/cli/src/commands/env/links.rs" role="src"/>
    <file name="core/cli/src/commands/env/links/application.rs" role="src"/>
@@ -162,6 +163,7 @@
    <file name="core/cli/src/commands/flags.rs" role="src"/>
    <file name="core/cli/src/commands/flags/edit.rs" role="src"/>
    <file name="core/cli/src/commands/flags/file.rs" role="src"/>
+   <file name="core/cli/src/commands/flags/kill.rs" role="src"/>
    <file name="core/cli/src/commands/history.rs" role="src"/>
    <file name="core/cli/src/commands/history/blame.rs" role="src"/>
    <file name="core/cli/src/commands/history/compare.rs" role="src"/>
@@ -169,6 +171,7 @@
    <file name="core/cli/src/commands/history/redact.rs" role="src"/>
    <file name="core/cli/src/commands/history/retention.rs" role="src"/>
    <file name="core/cli/src/commands/hosts.rs" role="src"/>
+   <file name="core/cli/src/commands/invite.rs" role="src"/>
    <file name="core/cli/src/commands/join.rs" role="src"/>
    <file name="core/cli/src/commands/keyring.rs" role="src"/>
    <file name="core/cli/src/commands/keyring/file.rs" role="src"/>
@@ -360,6 +363,7 @@
    <file name="core/client/src/message.rs" role="src"/>
    <file name="core/client/src/message/legacy.rs" role="src"/>
    <file name="core/client/src/recipes/barrier.rs" role="src"/>
+   <file name="core/client/src/recipes/hold.rs" role="src"/>
    <file name="core/client/src/recipes/keys.rs" role="src"/>
    <file name="core/client/src/recipes/latch.rs" role="src"/>
    <file name="core/client/src/recipes/mod.rs" role="src"/>
@@ -443,6 +447,7 @@
    <file name="core/console/src/documents.rs" role="src"/>
    <file name="core/console/src/flags.rs" role="src"/>
    <file name="core/console/src/guard.rs" role="src"/>
+   <file name="core/console/src/import.rs" role="src"/>
    <file name="core/console/src/lib.rs" role="src"/>
    <file name="core/console/src/local/mod.rs" role="src"/>
    <file name="core/console/src/local/relay.rs" role="src"/>
@@ -450,7 +455,9 @@
    <file name="core/console/src/local/sessions.rs" role="src"/>
    <file name="core/console/src/page.rs" role="src"/>
    <file name="core/console/src/server.rs" role="src"/>
+   <file name="core/console/src/store.rs" role="src"/>
    <file name="core/console/src/team.rs" role="src"/>
+   <file name="core/console/src/variables.rs" role="src"/>
    <file name="core/console/web/.gitignore" role="src"/>
    <file name="core/console/web/.npmrc" role="src"/>
    <file name="core/console/web/build.mjs" role="src"/>
@@ -465,6 +472,8 @@
    <file name="core/console/web/src/api/index.ts" role="src"/>
    <file name="core/console/web/src/api/keyring.ts" role="src"/>
    <file name="core/console/web/src/api/schemas.ts" role="src"/>
+   <file name="core/console/web/src/api/secrets.ts" role="src"/>
+   <file name="core/console/web/src/api/variables.ts" role="src"/>
    <file name="core/console/web/src/lib/bytes.ts" role="src"/>
    <file name="core/console/web/src/lib/format.ts" role="src"/>
    <file name="core/console/web/src/lib/line-ends.ts" role="src"/>
@@ -477,6 +486,8 @@
    <file name="core/console/web/src/screens/access/authentication.tsx" role="src"/>
    <file name="core/console/web/src/screens/access/directory.tsx" role="src"/>
    <file name="core/console/web/src/screens/access/index.tsx" role="src"/>
+   <file name="core/console/web/src/screens/access/invitations.tsx" role="src"/>
+   <file name="core/console/web/src/screens/access/invite-dialog.tsx" role="src"/>
    <file name="core/console/web/src/screens/access/names.ts" role="src"/>
    <file name="core/console/web/src/screens/access/own-rights.tsx" role="src"/>
    <file name="core/console/web/src/screens/access/password.tsx" role="src"/>
@@ -490,9 +501,28 @@
    <file name="core/console/web/src/screens/activity/feed.tsx" role="src"/>
    <file name="core/console/web/src/screens/activity/filters.tsx" role="src"/>
    <file name="core/console/web/src/screens/activity/index.tsx" role="src"/>
+   <file name="core/console/web/src/screens/activity/key-rows.tsx" role="src"/>
    <file name="core/console/web/src/screens/activity/pager.tsx" role="src"/>
+   <file name="core/console/web/src/screens/activity/releases.ts" role="src"/>
    <file name="core/console/web/src/screens/activity/revision.tsx" role="src"/>
    <file name="core/console/web/src/screens/activity/revisions.ts" role="src"/>
+   <file name="core/console/web/src/screens/activity/rows.ts" role="src"/>
+   <file name="core/console/web/src/screens/activity/undo.tsx" role="src"/>
+   <file name="core/console/web/src/screens/applications/applications.css" role="src"/>
+   <file name="core/console/web/src/screens/applications/contents.ts" role="src"/>
+   <file name="core/console/web/src/screens/applications/environments.ts" role="src"/>
+   <file name="core/console/web/src/screens/applications/history.tsx" role="src"/>
+   <file name="core/console/web/src/screens/applications/index.tsx" role="src"/>
+   <file name="core/console/web/src/screens/applications/list.tsx" role="src"/>
+   <file name="core/console/web/src/screens/applications/new-key.tsx" role="src"/>
+   <file name="core/console/web/src/screens/applications/replace.tsx" role="src"/>
+   <file name="core/console/web/src/screens/applications/rows.ts" role="src"/>
+   <file name="core/console/web/src/screens/applications/setting.tsx" role="src"/>
+   <file name="core/console/web/src/screens/applications/table.tsx" role="src"/>
+   <file name="core/console/web/src/screens/applications/undo.tsx" role="src"/>
+   <file name="core/console/web/src/screens/applications/variable-value.tsx" role="src"/>
+   <file name="core/console/web/src/screens/applications/variable.tsx" role="src"/>
+   <file name="core/console/web/src/screens/applications/write.tsx" role="src"/>
    <file name="core/console/web/src/screens/changes/actions.tsx" role="src"/>
    <file name="core/console/web/src/screens/changes/amend-dialog.tsx" role="src"/>
    <file name="core/console/web/src/screens/changes/change-set.tsx" role="src"/>
@@ -501,6 +531,7 @@
    <file name="core/console/web/src/screens/changes/draft-entry.tsx" role="src"/>
    <file name="core/console/web/src/screens/changes/draft.tsx" role="src"/>
    <file name="core/console/web/src/screens/changes/index.tsx" role="src"/>
+   <file name="core/console/web/src/screens/changes/key-title.tsx" role="src"/>
    <file name="core/console/web/src/screens/changes/list.tsx" role="src"/>
    <file name="core/console/web/src/screens/changes/progress.tsx" role="src"/>
    <file name="core/console/web/src/screens/changes/revert-dialog.tsx" role="src"/>
@@ -527,26 +558,32 @@
    <file name="core/console/web/src/screens/compare/comparison.ts" role="src"/>
    <file name="core/console/web/src/screens/compare/index.tsx" role="src"/>
    <file name="core/console/web/src/screens/compare/prefix-field.tsx" role="src"/>
+   <file name="core/console/web/src/screens/flags/description.ts" role="src"/>
    <file name="core/console/web/src/screens/flags/editor.tsx" role="src"/>
    <file name="core/console/web/src/screens/flags/fields.tsx" role="src"/>
    <file name="core/console/web/src/screens/flags/flags.css" role="src"/>
+   <file name="core/console/web/src/screens/flags/folder.ts" role="src"/>
    <file name="core/console/web/src/screens/flags/index.tsx" role="src"/>
-   <file name="core/console/web/src/screens/flags/list.tsx" role="src"/>
+   <file name="core/console/web/src/screens/flags/kill-switch.ts" role="src"/>
    <file name="core/console/web/src/screens/flags/switch.tsx" role="src"/>
    <file name="core/console/web/src/screens/flags/trial.tsx" role="src"/>
    <file name="core/console/web/src/screens/key/blame.tsx" role="src"/>
    <file name="core/console/web/src/screens/key/change-dialog.tsx" role="src"/>
    <file name="core/console/web/src/screens/key/conflict.tsx" role="src"/>
    <file name="core/console/web/src/screens/key/edit-form.tsx" role="src"/>
+   <file name="core/console/web/src/screens/key/form/actions.tsx" role="src"/>
    <file name="core/console/web/src/screens/key/form/changes.tsx" role="src"/>
    <file name="core/console/web/src/screens/key/form/controls.tsx" role="src"/>
    <file name="core/console/web/src/screens/key/form/fields.ts" role="src"/>
+   <file name="core/console/web/src/screens/key/form/first-value.tsx" role="src"/>
    <file name="core/console/web/src/screens/key/form/form.css" role="src"/>
    <file name="core/console/web/src/screens/key/form/index.tsx" role="src"/>
    <file name="core/console/web/src/screens/key/form/json.ts" role="src"/>
+   <file name="core/console/web/src/screens/key/form/kinds.ts" role="src"/>
    <file name="core/console/web/src/screens/key/form/numbers.ts" role="src"/>
    <file name="core/console/web/src/screens/key/form/row.tsx" role="src"/>
    <file name="core/console/web/src/screens/key/form/shape.ts" role="src"/>
+   <file name="core/console/web/src/screens/key/form/use-shape.ts" role="src"/>
    <file name="core/console/web/src/screens/key/form/view.tsx" role="src"/>
    <file name="core/console/web/src/screens/key/frozen.tsx" role="src"/>
    <file name="core/console/web/src/screens/key/history.tsx" role="src"/>
@@ -554,9 +591,11 @@
    <file name="core/console/web/src/screens/key/infer.tsx" role="src"/>
    <file name="core/console/web/src/screens/key/key-editor.tsx" role="src"/>
    <file name="core/console/web/src/screens/key/key.css" role="src"/>
+   <file name="core/console/web/src/screens/key/last-change.tsx" role="src"/>
    <file name="core/console/web/src/screens/key/layers.tsx" role="src"/>
    <file name="core/console/web/src/screens/key/problems.ts" role="src"/>
    <file name="core/console/web/src/screens/key/subject.ts" role="src"/>
+   <file name="core/console/web/src/screens/key/summary.ts" role="src"/>
    <file name="core/console/web/src/screens/key/text.ts" role="src"/>
    <file name="core/console/web/src/screens/key/use-edit.ts" role="src"/>
    <file name="core/console/web/src/screens/key/use-warnings.ts" role="src"/>
@@ -580,7 +619,6 @@
    <file name="core/console/web/src/screens/overview/overview.css" role="src"/>
    <file name="core/console/web/src/screens/overview/proposals.tsx" role="src"/>
    <file name="core/console/web/src/screens/overview/releases.tsx" role="src"/>
-   <file name="core/console/web/src/screens/overview/start.tsx" role="src"/>
    <file name="core/console/web/src/screens/release/actions.tsx" role="src"/>
    <file name="core/console/web/src/screens/release/charts.tsx" role="src"/>
    <file name="core/console/web/src/screens/release/counts.tsx" role="src"/>
@@ -611,7 +649,14 @@
    <file name="core/console/web/src/screens/services/parts.tsx" role="src"/>
    <file name="core/console/web/src/screens/services/service.tsx" role="src"/>
    <file name="core/console/web/src/screens/services/services.css" role="src"/>
+   <file name="core/console/web/src/screens/start/import.ts" role="src"/>
+   <file name="core/console/web/src/screens/start/index.tsx" role="src"/>
+   <file name="core/console/web/src/screens/start/link.tsx" role="src"/>
+   <file name="core/console/web/src/screens/start/review.tsx" role="src"/>
+   <file name="core/console/web/src/screens/start/source.tsx" role="src"/>
+   <file name="core/console/web/src/screens/start/start.css" role="src"/>
    <file name="core/console/web/src/shell/app.tsx" role="src"/>
+   <file name="core/console/web/src/shell/invitation.tsx" role="src"/>
    <file name="core/console/web/src/shell/login.tsx" role="src"/>
    <file name="core/console/web/src/shell/shell.css" role="src"/>
    <file name="core/console/web/src/shell/sidebar.tsx" role="src"/>
@@ -639,6 +684,7 @@
    <file name="core/console/web/src/ui/diff.tsx" role="src"/>
    <file name="core/console/web/src/ui/editor-setup.ts" role="src"/>
    <file name="core/console/web/src/ui/editor.tsx" role="src"/>
+   <file name="core/console/web/src/ui/environment.tsx" role="src"/>
    <file name="core/console/web/src/ui/flag-change.tsx" role="src"/>
    <file name="core/console/web/src/ui/form.tsx" role="src"/>
    <file name="core/console/web/src/ui/icon.tsx" role="src"/>
@@ -647,8 +693,10 @@
    <file name="core/console/web/src/ui/paged.tsx" role="src"/>
    <file name="core/console/web/src/ui/plot.tsx" role="src"/>
    <file name="core/console/web/src/ui/states.tsx" role="src"/>
+   <file name="core/console/web/src/ui/switch.tsx" role="src"/>
    <file name="core/console/web/src/ui/time.tsx" role="src"/>
    <file name="core/console/web/src/ui/toast.tsx" role="src"/>
+   <file name="core/console/web/src/ui/transition.tsx" role="src"/>
    <file name="core/console/web/src/ui/value.tsx" role="src"/>
    <file name="core/console/web/static/icon.svg" role="src"/>
    <file name="core/console/web/static/index.html" role="src"/>
@@ -875,6 +923,13 @@
    <file name="core/http/src/client.rs" role="src"/>
    <file name="core/http/src/lib.rs" role="src"/>
    <file name="core/http/src/observe.rs" role="src"/>
+   <file name="core/import/Cargo.toml" role="src"/>
+   <file name="core/import/src/choices.rs" role="src"/>
+   <file name="core/import/src/file.rs" role="src"/>
+   <file name="core/import/src/lib.rs" role="src"/>
+   <file name="core/import/src/plan.rs" role="src"/>
+   <file name="core/import/src/surprises.rs" role="src"/>
+   <file name="core/import/src/values.rs" role="src"/>
    <file name="core/join/Cargo.toml" role="src"/>
    <file name="core/join/src/address.rs" role="src"/>
    <file name="core/join/src/enroll.rs" role="src"/>
@@ -1035,6 +1090,7 @@
    <file name="core/proto/proto/cfgstore/v1/expiring_keys.proto" role="src"/>
    <file name="core/proto/proto/cfgstore/v1/history.proto" role="src"/>
    <file name="core/proto/proto/cfgstore/v1/hosts.proto" role="src"/>
+   <file name="core/proto/proto/cfgstore/v1/invitations.proto" role="src"/>
    <file name="core/proto/proto/cfgstore/v1/join.proto" role="src"/>
    <file name="core/proto/proto/cfgstore/v1/keys.proto" role="src"/>
    <file name="core/proto/proto/cfgstore/v1/locks.proto" role="src"/>
@@ -1327,6 +1383,9 @@
    <file name="core/server/src/features/hosts/roster.rs" role="src"/>
    <file name="core/server/src/features/hosts/table.rs" role="src"/>
    <file name="core/server/src/features/hosts/traffic.rs" role="src"/>
+   <file name="core/server/src/features/invitations/accept.rs" role="src"/>
+   <file name="core/server/src/features/invitations/mod.rs" role="src"/>
+   <file name="core/server/src/features/invitations/records.rs" role="src"/>
    <file name="core/server/src/features/join/absent.rs" role="src"/>
    <file name="core/server/src/features/join/authority.rs" role="src"/>
    <file name="core/server/src/features/join/enrollment.rs" role="src"/>
@@ -1337,6 +1396,7 @@
    <file name="core/server/src/features/join/split.rs" role="src"/>
    <file name="core/server/src/features/join/tokens.rs" role="src"/>
    <file name="core/server/src/features/keys/mod.rs" role="src"/>
+   <file name="core/server/src/features/kill_switch.rs" role="src"/>
    <file name="core/server/src/features/mod.rs" role="src"/>
    <file name="core/server/src/features/monitoring/etcd/member.rs" role="src"/>
    <file name="core/server/src/features/monitoring/etcd/mod.rs" role="src"/>
@@ -1352,6 +1412,7 @@
    <file name="core/server/src/features/notifications/stats.rs" role="src"/>
    <file name="core/server/src/features/notifications/task.rs" role="src"/>
    <file name="core/server/src/features/protection/mod.rs" role="src"/>
+   <file name="core/server/src/features/ready_roles.rs" role="src"/>
    <file name="core/server/src/features/redaction.rs" role="src"/>
    <file name="core/server/src/features/releases/fleet.rs" role="src"/>
    <file name="core/server/src/features/releases/judge.rs" role="src"/>

@@ -8,10 +8,9 @@
 //! No recipe needs to clean up. However a participant ends, its lease ends and removes it from all sets in one
 //! revision. The recipes use only etcd's API.
 //!
-//! With its release, a reader or writer costs 2 writes if the server understands its [`hold`]. Otherwise it costs 3, like a
-//! candidate, a permit 4, and taking and completing a job 5.
-//! Putting a job is one write. A waiter watches the caller ahead of it, so a release
-//! or a new job does not wake all waiters.
+//! With its release, a reader or writer costs 2 writes if the server understands its [`hold`]. Otherwise it costs 3, as a
+//! candidate does. A permit costs 4, taking and completing a job 5, and putting one 1. A waiter watches the caller ahead
+//! of it, so a release or a new job does not wake all waiters.
 //!
 //! A caller uses one connection to its agent for the lock and another one while it waits. The agent's metrics count it
 //! as a held lock from its arrival, unless it is refused at once.
