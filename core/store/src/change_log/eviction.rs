@@ -7,6 +7,7 @@
 use std::cmp::Reverse;
 
 use super::{LoggedChange, MAX_CHANGE_LOG_BYTES, Position};
+use crate::btree::Entry;
 use crate::map::Map;
 
 /// The changes of one key beyond this size are evicted first.
