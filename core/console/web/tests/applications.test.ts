@@ -141,6 +141,30 @@ test("a secret is revealed on request, copied, and restored unread", { ...SLOW, 
   assert.equal(await get("prod", "DB_PASSWORD"), "hunter-prod");
 });
 
+test("a variable's dialog knows of proposed secrets and temporary values", { ...SLOW, only: "embedded" }, async (task) => {
+  const { world, prefix } = task;
+  const { address } = await prepare(task);
+  const suggest = async (variable: object) =>
+    (await world.call("environments/write", { environment: `${prefix}prod`, variables: [variable], proposal: "Why" })).change_set;
+  await suggest({ name: "SUPPLIER", template: "a", secrecy: "SECRET" });
+  const [id, start_unix_ms] = [await suggest({ name: "VAT", template: "0.07" }), Date.now() + 3_600_000];
+  await world.call("changesets/setperiod", { id, period: { start_unix_ms, end_unix_ms: start_unix_ms + 1 } });
+  await world.call("changesets/publish", { id });
+  const page = await task.open(address);
+  await choose(page, "SUPPLIER", "staging");
+  await fill(page, { Value: "b" });
+  await answer(page);
+  await sees(page, "SUPPLIER is saved encrypted");
+  await choose(page, "VAT", "prod", "Copy to another environment");
+  await sees(page, "only temporary");
+  await answer(page, "Cancel");
+  await choose(page, "VAT", "prod");
+  await fill(page, { Value: "0.05" });
+  await field(page, "Propose it, to review or schedule it first").check();
+  await answer(page, "Propose");
+  await sees(page, "only for a while");
+});
+
 test("a mistake is refused or warned of, and a late save overwrites nothing", SLOW, async (task) => {
   const { set, get, address } = await prepare(task);
   task.allow(/status of 4\d\d.*(environments\/write|console\/variables)/);

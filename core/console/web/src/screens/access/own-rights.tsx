@@ -1,4 +1,5 @@
 import type { Range } from "../../lib/bytes";
+import { roleLabel } from "../../lib/format";
 import { href } from "../../state/router";
 import { identity, info } from "../../state/session";
 import { Card, PageHeader } from "../../ui";
@@ -13,7 +14,7 @@ export function OwnRights() {
   const { user, root, roles, readable, writable } = identity.value;
   const hasPassword = info.value?.login === "password" && !user.startsWith("oidc:");
   const lists = {
-    "Your roles": roles,
+    "Your roles": roles.map(roleLabel),
     "You may read": show(readable),
     "You may write": show(writable),
   };
@@ -31,7 +32,7 @@ export function OwnRights() {
                   {item}
                 </li>
               ))}
-              {!items.length && <li class="muted">{items === roles ? "No roles" : "No keys"}</li>}
+              {!items.length && <li class="muted">{title === "Your roles" ? "No roles" : "No keys"}</li>}
             </ul>
           </Card>
         ))}

@@ -64,6 +64,7 @@ export function UndoDialog({ change, name, path, onClose }: UndoProps) {
   const { data: subject, error } = useSubject(change.key);
   const [comment, setComment] = useState(`Undo the change of ${name}`);
   const [isWhole, setWhole] = useState(false);
+  const [preview, setPreview] = useState<Element | null>(null);
   // The base is what the user has seen, so a later change is never overwritten. A refusal shows that change.
   const [refused, setRefused] = useState<Subject>();
   const base = useRef(subject);
@@ -86,7 +87,7 @@ export function UndoDialog({ change, name, path, onClose }: UndoProps) {
       title="Undo this change?"
       action={isProtected ? "Propose" : "Undo"}
       danger={load.data?.replacesLater}
-      disabled={!load.data || load.data.isUndone || !!subject?.frozenBy}
+      disabled={!preview || !!subject?.frozenBy}
       onSubmit={submit}
       onClose={onClose}
     >
@@ -100,7 +101,9 @@ export function UndoDialog({ change, name, path, onClose }: UndoProps) {
             <Card flush title={<KeyTitle name={change.key} />}>
               {found.replacesLater && <Notice tone="warn">It has changed again since then. Undoing also replaces that later change.</Notice>}
               <WriteWarnings write={{ key: change.key, value: found.entry.value, expires: !isProtected }}>
-                <FieldChanges name={change.key} before={found.entry.base} after={found.entry.value} />
+                <div ref={setPreview}>
+                  <FieldChanges name={change.key} before={found.entry.base} after={found.entry.value} />
+                </div>
               </WriteWarnings>
             </Card>
           )

@@ -184,6 +184,7 @@ function Page({ contents, rules }: { contents: Contents; rules: ProtectionRule[]
           all={declared}
           writable={writable}
           entries={entries}
+          pending={sets}
           onClose={() => setOpened(undefined)}
         />
       )}

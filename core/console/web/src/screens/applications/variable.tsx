@@ -1,11 +1,13 @@
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
-import type { Environment, VariableWriteSecrecy } from "../../api";
+import { type ChangeSet, call, type Environment, type VariableWriteSecrecy } from "../../api";
 import { prepareVariable } from "../../api/variables";
 import type { Bytes } from "../../lib/bytes";
 import { isSealed } from "../../lib/values";
+import { useLoad } from "../../state/load";
 import { mayRead, mayWrite } from "../../state/session";
 import { Button, Checkbox, Dialog, Field, Notice, Select, TextField } from "../../ui";
+import { TemporaryValues } from "../changes/scheduled";
 import { type Json, parseJson, retype, shownText } from "../key/form/json";
 import type { Entry } from "./contents";
 import { lastName, prefixOf, variableKey } from "./environments";
@@ -13,6 +15,8 @@ import { VariableHistory } from "./history";
 import { Failure, ReplaceVariable } from "./replace";
 import { VariableValue } from "./variable-value";
 import { type Current, useCurrent, WriteDialog } from "./write";
+
+const MAX_PROPOSALS_READ = 5;
 
 /** Without a name, it is a new variable. */
 export interface Opened {
@@ -25,6 +29,7 @@ interface Props extends Opened {
   all: Environment[];
   writable: Environment[];
   entries: Map<Bytes, Entry>;
+  pending: Map<Bytes, ChangeSet[]>;
   onClose: () => void;
 }
 
@@ -53,10 +58,21 @@ function EnvironmentField({
   );
 }
 
-const isSecretIn = (all: Environment[], entries: Props["entries"], name: string) =>
-  all.some((each) => isSealed(entries.get(variableKey(each, name))?.stored?.value));
+/** Returns whether any environment has a secret of this name, or a proposal for one. It is undefined until that is known. */
+function useIsSecret({ all, entries, pending }: Props, name: string): boolean | undefined {
+  const keys = all.map((each) => variableKey(each, name));
+  const ids = keys.flatMap((key) => pending.get(key)?.map(({ id }) => id) ?? []).slice(0, MAX_PROPOSALS_READ);
+  async function read(signal: AbortSignal) {
+    const sets = await Promise.all(ids.map((id) => call("changesets/get", { id }, { signal })));
+    const changes = sets.flatMap(({ change_set }) => change_set?.differences ?? []);
+    return changes.some(({ key, proposed }) => keys.includes(key) && isSealed(proposed));
+  }
+  const { data, error } = useLoad(read, [name, ids.join()], { live: false });
+  return keys.some((key) => isSealed(entries.get(key)?.stored?.value)) || (ids.length > 0 && !error && data);
+}
 
-function New({ environment: first, all, writable, entries, onClose }: Props) {
+function New(props: Props) {
+  const { environment: first, writable, entries, onClose } = props;
   const [environment, setEnvironment] = useState(first);
   const [typed, setTyped] = useState("");
   const name = typed.trim();
@@ -67,7 +83,7 @@ function New({ environment: first, all, writable, entries, onClose }: Props) {
       title="New variable"
       current={{ environment, name, revision: mayRead(key) ? 0n : undefined }}
       disabled={exists}
-      suggestsSecret={isSecretIn(all, entries, name)}
+      suggestsSecret={useIsSecret(props, name)}
       onClose={onClose}
     >
       <TextField required mono label="Name" placeholder="For example, MAIL_HOST" value={typed} onChange={setTyped} />
@@ -77,7 +93,9 @@ function New({ environment: first, all, writable, entries, onClose }: Props) {
   );
 }
 
-function Existing({ environment, name, all, entries, onClose }: Props & { name: string }) {
+function Existing(props: Props & { name: string }) {
+  const { environment, name, all, entries, onClose } = props;
+  const isSecret = useIsSecret(props, name);
   const [step, setStep] = useState<"history" | "delete" | "to" | "from">();
   const { data: current, error } = useCurrent(environment, name);
   const key = variableKey(environment, name);
@@ -125,7 +143,7 @@ function Existing({ environment, name, all, entries, onClose }: Props & { name: 
       )}
     </div>
   );
-  const suggestsSecret = !current.stored && isSecretIn(others, entries, name);
+  const suggestsSecret = !current.stored && isSecret;
   if (mayWrite(key))
     return <Editor title={title} current={current} suggestsSecret={suggestsSecret} tools={tools} onClose={onClose} />;
   return (
@@ -152,7 +170,12 @@ function Copy({
     return <Failure title={title} error={data ? `${name} no longer exists there.` : error} onClose={onClose} />;
   return (
     <ReplaceVariable title={title} verb="Copy the value" target={target} next={data} onClose={onClose}>
-      {() => <EnvironmentField label={isSource ? "To" : "From"} value={other} all={others} onChange={setOther} />}
+      {() => (
+        <>
+          <EnvironmentField label={isSource ? "To" : "From"} value={other} all={others} onChange={setOther} />
+          <TemporaryValues keys={{ key: variableKey(source, name) }} revision={data.readAt ?? 0n} />
+        </>
+      )}
     </ReplaceVariable>
   );
 }
@@ -161,7 +184,7 @@ interface EditorProps {
   title: string;
   current: Current;
   disabled?: boolean;
-  suggestsSecret: boolean;
+  suggestsSecret: boolean | undefined;
   tools?: (isEdited: boolean) => ComponentChildren;
   onClose: () => void;
   children?: ComponentChildren;
@@ -193,7 +216,7 @@ function Editor({ current, disabled, suggestsSecret, tools, children, ...dialog 
       summary={`${stored ? "Change" : "Add"} ${name} in ${environment.name}`}
       input={`${secrecy} ${literal} ${text}`}
       // The field for a secret starts empty, which must not pass for its new value.
-      disabled={disabled || (!isEdited && (variable?.secret || current.revision === undefined))}
+      disabled={disabled || suggestsSecret === undefined || (!isEdited && (variable?.secret || current.revision === undefined))}
       plan={(proposes) =>
         prepareVariable(environment.name, name, JSON.parse(retype(original, text)), {
           secrecy,

@@ -18,17 +18,27 @@ import { readVersion, VariableValue, type Version } from "./variable-value";
 export interface Current extends Version {
   /** 0 if the variable does not exist, and undefined if the user may not read it. */
   revision?: bigint;
+  /** The store's revision. */
+  readAt?: bigint;
 }
 
 export function useCurrent(environment: Environment, name: string): Load<Current> {
   const key = variableKey(environment, name);
   async function read(signal: AbortSignal): Promise<Current> {
     if (!mayRead(key)) return { environment, name };
-    const [found] = (await call("kv/range", { key }, { signal })).kvs;
-    return { ...(await readVersion(environment, name, found?.value)), revision: found?.mod_revision ?? 0n };
+    const { kvs, header } = await call("kv/range", { key }, { signal });
+    const version = await readVersion(environment, name, kvs[0]?.value);
+    return { ...version, revision: kvs[0]?.mod_revision ?? 0n, readAt: header?.revision };
   }
   return useLoad(read, [key], { live: (changed) => changed === key });
 }
+
+/** Only the proposal's own page shows how it interferes with scheduled changes. */
+const meetsSchedule = (id: bigint): Promise<boolean> =>
+  call("changesets/get", { id }).then(
+    ({ change_set }) => !!(change_set?.warnings.length || change_set?.timelines.length),
+    () => true,
+  );
 
 export interface Plan {
   /** Bytes are an earlier secret of the same key, which is put back without being read. */
@@ -96,7 +106,7 @@ export function WriteDialog({ verb, current, plan, summary, input, disabled, chi
       throw error;
     });
     if (typeof outcome === "string") toast(`${name} ${outcome} in ${environment.name}.`);
-    else if (route.value.screen === "application")
+    else if (route.value.screen === "application" && !(await meetsSchedule(outcome)))
       toast(`Proposed. ${name} changes once change set ${outcome} is published.`);
     else navigate(href("changes", { id: outcome }));
   }

@@ -7,6 +7,7 @@ import { type Load, useAction, useLoad } from "../../state/load";
 import { keyHref } from "../../state/router";
 import { identity, mayRead, mayWrite } from "../../state/session";
 import { Badge, Button, Confirm, ErrorNotice } from "../../ui";
+import { useEnvironmentOf } from "../applications/environments";
 import { merge, resolution } from "../key/conflict";
 import { DifferenceCard } from "./difference";
 
@@ -41,6 +42,7 @@ export async function sealEntry(entry: DraftEntry): Promise<DraftEntry> {
 export function EntryCard({ entry, current }: { entry: DraftEntry; current?: KeyValue }) {
   const { key, value, base, baseRevision } = entry;
   const allowed = mayPropose(entry);
+  const isVariable = !!useEnvironmentOf(key);
   const conflict = allowed && isOutdated(entry, current);
   // Such a value holds the target's own parts as they were at the comparison.
   const promoted = !!entry.conditions;
@@ -51,13 +53,12 @@ export function EntryCard({ entry, current }: { entry: DraftEntry; current?: Key
     <>
       {conflict &&
         (promoted ? <small>Remove it, and compare again.</small> : <Resolve entry={entry} current={current} />)}
-      {allowed ? (
+      {allowed && !isVariable && (
         <a class="button small" href={keyHref(key)}>
           Edit
         </a>
-      ) : (
-        <Badge tone="bad">You may no longer change this key</Badge>
       )}
+      {!allowed && <Badge tone="bad">You may no longer change this key</Badge>}
       <Confirm
         verb="Remove"
         object={`${showKey(key)} from the draft`}
