@@ -68,12 +68,15 @@ pub struct LoggedChange {
     /// Per-key counter, modulo 2^32. The retained changes of a key have consecutive ordinals.
     pub(crate) ordinal: u32,
     bucket: Bucket,
+    /// Stored so that an eviction need not read every record.
+    cost_bytes: u32,
 }
 
 impl LoggedChange {
     pub(crate) fn new(record: Record, commit: Commit, previous: Position, ordinal: u32) -> LoggedChange {
         LoggedChange {
             bucket: Bucket::of(record.key()),
+            cost_bytes: cost_bytes(&record, &commit.caller),
             record,
             commit,
             previous,
@@ -94,7 +97,8 @@ impl LoggedChange {
     }
 
     pub(crate) fn cost_bytes(&self) -> u64 {
-        cost_bytes(&self.record, &self.commit.caller)
+        debug_assert_eq!(self.cost_bytes, cost_bytes(&self.record, &self.commit.caller));
+        self.cost_bytes.into()
     }
 }
 
@@ -116,10 +120,10 @@ pub(crate) fn position_of(record: &Record) -> Position {
     (record.mod_revision(), record.sub())
 }
 
-fn cost_bytes(record: &Record, caller: &Caller) -> u64 {
+fn cost_bytes(record: &Record, caller: &Caller) -> u32 {
     let text = |text: &Option<String>| text.as_ref().map_or(0, String::len);
     let texts = text(&caller.user) + text(&caller.client) + text(&caller.address) + text(&caller.comment);
-    CHANGE_COST_BYTES + (record.key().len() + record.value().len() + texts) as u64
+    (CHANGE_COST_BYTES as usize + record.key().len() + record.value().len() + texts) as u32
 }
 
 /// The retained changes and their retention rules.
@@ -392,6 +396,7 @@ impl ChangeLog {
                 .get_mut(&position_of(&put))
                 .expect("the put is logged");
             self.size_bytes -= change.cost_bytes();
+            change.cost_bytes = cost_bytes(&put, &change.commit.caller);
             change.record = put;
             self.size_bytes += change.cost_bytes();
         }
