@@ -116,8 +116,6 @@ extern "C" fn shutdown(_type: i32, module: i32) -> i32 {
     SUCCESS
 }
 
-/// The functions that a request calls once share this section, because each further page of code is a miss in the TLB.
-#[unsafe(link_section = ".text.hot")]
 extern "C" fn request_startup(_type: i32, _module: i32) -> i32 {
     sys::cfg_reset_exit_status();
     globals().unit.php_request_begins();

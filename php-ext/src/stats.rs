@@ -107,7 +107,6 @@ impl StoreStats {
 
     /// Reports the reads so far, and whether the request stays at its revision.
     #[inline(never)]
-    #[unsafe(link_section = ".text.hot")]
     pub fn report(&self, is_held: bool) {
         let (hits, misses) = (self.hits.take(), self.misses.take());
         if let Some(slot) = self.slot() {

@@ -275,7 +275,6 @@ pub unsafe fn native<'a, T>(object: *mut ZendObject) -> &'a T {
 }
 
 /// Does the same as `ZendClassObject::new`, but skips the properties of a class that has no properties.
-#[unsafe(link_section = ".text.hot")]
 unsafe extern "C" fn create_object<T: RegisteredClass + Default>(class: *mut ClassEntry) -> *mut ZendObject {
     // SAFETY: the engine passes the class of `T`, and the allocation has space for both parts.
     unsafe {

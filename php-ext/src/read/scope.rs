@@ -101,7 +101,6 @@ impl Scope {
     }
 
     /// Moves the slot of an earlier view to the store's, unless a key that its name depends on may have changed.
-    #[unsafe(link_section = ".text.hot")]
     pub(super) fn confirm(&self, slot: &Slot) {
         let (changes, (since, until)) = (self.store.cache.changes.borrow(), self.unchanged.get());
         if until != changes.view() {

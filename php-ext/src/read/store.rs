@@ -296,7 +296,6 @@ impl Store {
     /// Begins a request at the newest view if only ordinary keys have changed, and returns whether it did. The snapshot is
     /// made only if a read misses the cache.
     #[inline(never)]
-    #[unsafe(link_section = ".text.hot")]
     fn preview(&self) -> bool {
         let (before, mut source) = (self.view.get(), self.source());
         if before.word.is_null() || self.request.has_read.get() || self.has_steps.get() {

@@ -33,7 +33,6 @@ pub fn signature() -> FunctionBuilder<'static> {
         .arg(Arg::new("merge", DataType::Bool).default("false"))
 }
 
-#[unsafe(link_section = ".text.hot")]
 extern "C" fn construct(frame: &mut ExecuteData, _: &mut Zval) {
     // SAFETY: this is a method of `Client`.
     let client: &Client = unsafe { class::native(frame.This.value.obj) };
