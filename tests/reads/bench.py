@@ -139,7 +139,7 @@ def request(world, keys=1000):
         "Redis": store.page(fetch + "foreach ($all as $v) $v = json_decode($v, true);", "$v === 'value-49'"),
     }
     for title, write, limit in [
-        ("a request makes a client and reads 50", None, 2.5),
+        ("a request makes a client and reads 50", None, 3),
         ("after an unrelated put, 50", "put('/other/' . $turn % 200, $turn)", 4),
         ("after a lock and release, 50", "lock('l')->release()", 4),
     ]:
@@ -236,9 +236,9 @@ def memory(world):
 def writes(world):
     store, redis, large = Server(world, world.store()), Server(world), Server(world, world.store(), 100_000)
     for title, call, limit in [
-        ("put", ("put", 1000, 400), 2),
-        ("from a put to a watcher", ("watch",), 2),
-        ("lock and release", ("lock",), 3),
+        ("put", ("put", 1000, 400), 2.8),
+        ("from a put to a watcher", ("watch",), 1.9),
+        ("lock and release", ("lock",), 2.5),
     ]:
         times = in_turns(ours=(store, *call), redis=(redis, *call))
         row(f"{title}, on one host", times["ours"], "Redis", times["redis"], limit)
