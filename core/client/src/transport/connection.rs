@@ -123,10 +123,9 @@ impl Connection {
             }
             Endpoint::Unix(_) => (Box::new(socket), None),
         };
-        let windows = if setup.forwards {
-            Windows::FORWARDED
-        } else {
-            Windows::OWN
+        let (socket, windows): (Box<dyn Transport>, _) = match setup.forwards {
+            true => (Box::new(Gathering::new(socket)), Windows::FORWARDED),
+            false => (socket, Windows::OWN),
         };
         let mut builder = http2::Builder::new(TokioExecutor::new());
         builder
@@ -141,7 +140,7 @@ impl Connection {
                 .keep_alive_timeout(PING_TIMEOUT);
         }
         let (requests, driver) = builder
-            .handshake(TokioIo::new(Gathering::new(socket)))
+            .handshake(TokioIo::new(socket))
             .await
             .map_err(std::io::Error::other)?;
         // Errors are reported through the calls on the connection.

@@ -9,12 +9,7 @@ use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// The position of the type in an HTTP/2 frame, and the type with which a request begins.
-const TYPE_AT: usize = 3;
-const HEADERS: u8 = 1;
-
-/// A stream that lets the other ready tasks run before it writes a request. Other frames never wait, because a runtime
-/// that pauses between calls might leave them unsent.
+/// A stream that lets the other ready tasks run before each write. Its runtime must not pause between calls.
 pub(crate) struct Gathering<S> {
     stream: S,
     has_yielded: bool,
@@ -49,10 +44,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Gathering<S> {
         cx: &mut Context<'_>,
         bufs: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let begins_request = bufs
-            .first()
-            .is_some_and(|first| first.get(TYPE_AT) == Some(&HEADERS));
-        if begins_request && !std::mem::replace(&mut self.has_yielded, true) {
+        if !std::mem::replace(&mut self.has_yielded, true) {
             cx.waker().wake_by_ref();
             return Poll::Pending;
         }
