@@ -67,7 +67,8 @@ $run([PHP_BINARY, "-dextension=$build/cfgstore.so", '-r', '$client = new Cfgstor
     $client->put("/shop/large/shop", $shop + ["items" => array_fill(0, 3200, ["title" => "Product", "price" => 99])]);
     for ($i = 0; $i < 3000; $i++) $client->put("/shop/keys/shop/key$i", $i);']);
 $throttled = "\nCACHE_STORE=cfgstore";
-foreach (['keys' => 'keys/', 'large' => 'large/', 'writes' => "prod/$throttled", 'both' => "large/$throttled"] as $name => $rest) {
+$settingsOf = ['keys' => 'keys/', 'large' => 'large/', 'writes' => "prod/$throttled", 'both' => "large/$throttled"];
+foreach ($settingsOf as $name => $rest) {
     $variants[$name] = ["CFGSTORE_PREFIX=/shop/$rest", $variants['store'][1]];
 }
 $env = [];
