@@ -178,7 +178,7 @@ async fn roles_and_schemas_count_as_they_are_at_the_publication() {
     assert_eq!(b.ok("ChangeSets/List", "").await, json!({}));
     assert_eq!(
         b.ok("Protection/List", "").await,
-        json!({"canCompareResponses": true})
+        json!({"canCompareResponses": true, "hasKillSwitches": true})
     );
     a.fails("ChangeSets/Publish", "'id':1", PROTECTED).await;
     a.fails(
