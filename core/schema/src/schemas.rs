@@ -160,7 +160,13 @@ impl Binding {
                 ),
             },
             Constraint::Schema(text) => match (text.schema(), value) {
-                (Ok(schema), Ok(value)) => schema.validate(value, steps),
+                (Ok(schema), Ok(value)) => {
+                    let mut violations = schema.validate(value, steps);
+                    if let Some(first) = violations.list.first_mut().filter(|_| is_sealed(value)) {
+                        first.message += " (the value is encrypted, so the schema sees only its envelope; bind it to plain values only)";
+                    }
+                    violations
+                }
                 (Ok(_), Err(fault)) => Violations::of_whole(format!("can't be read as JSON: {fault}")),
                 (Err(error), _) => Violations::of_whole(format!(
                     "can't be validated, as its schema can't be used: {error}"
