@@ -890,6 +890,7 @@
    <file name="core/environment/src/lib.rs" role="src"/>
    <file name="core/environment/src/locked.rs" role="src"/>
    <file name="core/environment/src/name.rs" role="src"/>
+   <file name="core/environment/src/precedence.rs" role="src"/>
    <file name="core/environment/src/references.rs" role="src"/>
    <file name="core/environment/src/stored.rs" role="src"/>
    <file name="core/environment/src/text.rs" role="src"/>

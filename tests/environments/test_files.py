@@ -123,12 +123,40 @@ def test_a_stored_line_that_gains_an_outside_reference_says_how_to_use_it(shop):
     assert "nothing to change" in shop.load({}, "--except=A", "--strict")
 
 
-def test_either_of_two_equal_proposals_counts_as_imported(shop):
+@pytest.mark.parametrize("later", "23")
+def test_the_earlier_of_two_proposals_counts_as_imported(shop, later):
     shop.load({".env": "A=1", ".env.local": "APP_ENV=prod"})
-    first, _ = (shop.load({".env": "A=2"}, "--propose", "--comment=why") for _ in range(2))
+    first, _ = (shop.load({".env": f"A={it}"}, "--propose", "--comment=why") for it in ("2", later))
     shop.ctl("change", "publish", first.split("change set ")[1].split()[0])
     shop.load({".env": "A=1"})
     assert shop.env("get", "A") == "1"
+
+
+def test_an_edit_after_the_earlier_of_two_proposals_stays_an_edit(shop):
+    shop.load({".env": "A=1", ".env.local": "APP_ENV=prod"})
+    first, _ = (shop.load({".env": f"A={it}"}, "--propose", "--comment=why") for it in "23")
+    shop.ctl("change", "publish", first.split("change set ")[1].split()[0])
+    shop.env("set", "A=own")
+    shop.load({".env": "A=1"})
+    assert shop.env("get", "A") == "own"
+
+
+@pytest.mark.parametrize("default", ["dev", "live"])
+def test_the_earlier_of_two_proposals_keeps_its_own_precedence(shop, default):
+    propose = "--propose", "--comment=why"
+    shop.load({".env": "B=1", ".env.local": "APP_ENV=prod"})
+    first = shop.load({".env": f"A={default}", ".env.local": "APP_ENV=prod\nA=live"}, *propose)
+    shop.load({".env.local": "APP_ENV=prod"}, *propose)
+    shop.ctl("change", "publish", first.split("change set ")[1].split()[0])
+    shop.load({".env": "A=dev"})
+    assert shop.env("get", "A") == "live"
+
+
+def test_a_schema_that_refuses_a_secret_names_the_encryption(shop):
+    shop.load({".env": "A=1", ".env.local": "APP_ENV=prod", "schema.json": '{"type": "string"}'})
+    shop.ctl("schema", "bind", f"/{shop.name}/env/DB_PASSWORD", "schema.json")
+    refused = shop.host.try_ctl("env", "set", shop.name, f"DB_PASSWORD={PASSWORD}")
+    assert refused.returncode and "the value is encrypted" in refused.stderr
 
 
 def test_a_copy_follows_the_committed_file_of_its_app_env(shop):

@@ -18,6 +18,7 @@ mod declaration;
 mod error;
 mod locked;
 mod name;
+pub mod precedence;
 mod references;
 mod stored;
 #[cfg(test)]

@@ -1,16 +1,12 @@
 //! Reads the lines of one file, and ranks it among the others.
 
-use cfgstore_client::environment::{MAX_ENVIRONMENT_BYTES, MAX_VARIABLES};
+use cfgstore_client::environment::{MAX_ENVIRONMENT_BYTES, MAX_VARIABLES, precedence};
 use cfgstore_documents::{Dialect, env_entries};
 
 use crate::{Line, Reader, Reading};
 
 /// What `composer dump-env` writes.
 pub const DUMP: &str = ".env.local.php";
-/// The precedence of what outranks all files. The store keeps these numbers from one import to the next.
-pub const ABOVE_FILES: u32 = 60;
-/// Symfony's `.env` is committed, with values for development.
-const DEFAULTS: u32 = 5;
 /// Leaves room for comments and overridden lines.
 pub const MAX_FILE_BYTES: usize = 4 * MAX_ENVIRONMENT_BYTES;
 const MAX_FILE_LINES: usize = 2 * MAX_VARIABLES;
@@ -18,12 +14,12 @@ const MAX_FILE_LINES: usize = 2 * MAX_VARIABLES;
 /// Returns the rank of the file with this name. A higher one overrides a lower one.
 pub fn precedence(file: &str) -> u32 {
     match file {
-        ".env.dist" | ".env.example" => 0,
-        ".env" => 10,
-        ".env.local" => 20,
-        DUMP => 50,
-        _ if file.starts_with(".env.") && !file.ends_with(".local") => 30,
-        _ => 40,
+        ".env.dist" | ".env.example" => precedence::SAMPLE,
+        ".env" => precedence::DOTENV,
+        ".env.local" => precedence::LOCAL,
+        DUMP => precedence::DUMP,
+        _ if file.starts_with(".env.") && !file.ends_with(".local") => precedence::APP_ENV_FILE,
+        _ => precedence::OTHER_FILE,
     }
 }
 
@@ -45,7 +41,7 @@ impl Reading<'_> {
         }
         let has_defaults = source == ".env" && dialect == Dialect::Symfony;
         let precedence = if has_defaults {
-            DEFAULTS
+            precedence::DEFAULTS
         } else {
             precedence(source)
         };

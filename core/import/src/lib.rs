@@ -11,8 +11,9 @@ mod plan;
 mod surprises;
 mod values;
 
+pub use cfgstore_client::environment::precedence::ABOVE_FILES;
 pub use choices::{Choices, Reader, Tool};
-pub use file::{ABOVE_FILES, DUMP, MAX_FILE_BYTES, precedence};
+pub use file::{DUMP, MAX_FILE_BYTES, precedence};
 pub use plan::Plan;
 pub use surprises::APP_ENV;
 pub use values::{Line, Reading, Seen, Values};

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use cfgstore_client::environment::{MAX_VARIABLES, Name, Problem, Stored};
+use cfgstore_client::environment::{MAX_VARIABLES, Name, Problem, Stored, precedence};
 use cfgstore_client::seal::Keyring;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_store::{KeyRange, TxnOp};
@@ -21,9 +21,9 @@ use crate::context::variables::{Writer, refusal};
 use crate::features::change_sets::records;
 
 /// A value that was never imported ranks like an ordinary `.env`, and so above a file of defaults.
-const PRECEDENCE_OF_EDITS: u32 = 10;
-/// That of a file such as `.env.prod`, which Symfony projects commit.
-const PRECEDENCE_OF_APP_ENV_FILE: u32 = 30;
+const PRECEDENCE_OF_EDITS: u32 = precedence::DOTENV;
+/// Bounds the record. The value of a proposal before these counts as an edit.
+const MAX_EARLIER_PROPOSALS: usize = 8;
 
 pub fn record_key(environment: &Name) -> Bytes {
     format!("/_cfgstore/env/imported/{environment}").into()
@@ -42,9 +42,68 @@ struct Entry {
     imported: Option<Line>,
     /// It counts as imported once the change set with this id is published, or the store has its template.
     proposed: Option<(i64, Line)>,
+    /// The proposals of earlier imports, newest first. A reviewer may publish one of them instead.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    proposed_earlier: Vec<Proposal>,
     /// The precedence of the place where an import left the variable. It counts while the store lacks that.
     #[serde(skip_serializing_if = "Option::is_none")]
     left_out: Option<u32>,
+}
+
+/// A proposed line without its template, which the store has once the change set is published.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+struct Proposal {
+    change_set: i64,
+    precedence: u32,
+    is_secret: bool,
+}
+
+impl Entry {
+    /// Counts a proposal that has been published since the last import as imported.
+    fn follow_proposals(&mut self, writer: &Writer<'_>, name: &str) {
+        let Some((id, line)) = &self.proposed else { return };
+        let published = |id: &i64| {
+            records::get(writer.state, *id).filter(|it| it.state() == pb::change_set::State::Published)
+        };
+        let live = writer
+            .stored(name)
+            .and_then(|it| writer.open(name, it).ok())
+            .map(|it| it.template());
+        let record = writer.state.get(writer.environment.key(name).as_bytes());
+        let has_written = |it: &mut Proposal| {
+            published(&it.change_set)
+                .zip(record)
+                .is_some_and(|(set, record)| set.published_revision == record.mod_revision())
+        };
+        let earlier = self.proposed_earlier.extract_if(.., has_written).next();
+        if published(id).is_some() || live.as_ref() == Some(&line.template) {
+            self.import(line.clone());
+        }
+        if let Some((earlier, template)) = earlier.zip(live) {
+            self.imported = Some(Line {
+                template,
+                precedence: earlier.precedence,
+                is_secret: earlier.is_secret,
+            });
+        }
+    }
+
+    fn import(&mut self, line: Line) {
+        (self.imported, self.proposed) = (Some(line), None);
+        self.proposed_earlier.clear();
+    }
+
+    fn propose(&mut self, id: i64, line: Line) {
+        if let Some((change_set, line)) = self.proposed.replace((id, line)) {
+            let earlier = Proposal {
+                change_set,
+                precedence: line.precedence,
+                is_secret: line.is_secret,
+            };
+            self.proposed_earlier.insert(0, earlier);
+            self.proposed_earlier.truncate(MAX_EARLIER_PROPOSALS);
+        }
+    }
 }
 
 /// What an import does with one variable.
@@ -82,19 +141,7 @@ impl Base {
                 || request.variables.iter().any(|it| it.name == *name)
         });
         for (name, entry) in &mut stored {
-            // The same line may have been proposed twice, and the record has only the later change set.
-            let is_published = |(id, line): &mut (i64, Line)| {
-                records::get(writer.state, *id)
-                    .is_some_and(|it| it.state() == pb::change_set::State::Published)
-                    || writer.stored(name).is_some_and(|it| {
-                        writer
-                            .open(name, it)
-                            .is_ok_and(|it| it.template() == line.template)
-                    })
-            };
-            if let Some((_, line)) = entry.proposed.take_if(is_published) {
-                entry.imported = Some(line);
-            }
+            entry.follow_proposals(writer, name);
         }
         let mut base = Base {
             key,
@@ -142,7 +189,7 @@ impl Base {
         for pb::VariableWrite { name, .. } in &request.variables {
             // An earlier value could be a secret by now.
             if let (Some(line), Some(Stored::Plain(text))) = (theirs.imported(name), source.stored(name))
-                && (line.precedence < PRECEDENCE_OF_EDITS || line.precedence == PRECEDENCE_OF_APP_ENV_FILE)
+                && (line.precedence < PRECEDENCE_OF_EDITS || line.precedence == precedence::APP_ENV_FILE)
                 && line.template == text.template()
                 && writer.stored(name).is_none()
             {
@@ -224,8 +271,8 @@ impl Base {
         for (name, line) in self.written.iter().cloned() {
             let entry = next.entry(name).or_default();
             match change_set {
-                Some(id) => entry.proposed = Some((id, line)),
-                None => (entry.imported, entry.proposed) = (Some(line), None),
+                Some(id) => entry.propose(id, line),
+                None => entry.import(line),
             }
         }
         let json = serde_json::to_vec(&next).expect("strings and numbers are JSON");
