@@ -25,9 +25,12 @@ def create(workspace, root):
     server.ctl("env", "create", ENV)
     server.ctl("env", "allow", ENV, "HTTP_TIMEOUT")
     server.ctl("env", "import", ENV, "-", "--except=POOL", stdin=DOTENV)
+    propose = "env", "import", ENV, "-", "--propose", "--comment=why"
+    first, _ = (server.ctl(*propose, stdin=f"TIER={it}") for it in "12")
     server.ctl("env", "recovery-key", root / "recovery.key")
     server.ctl("env", "rotate", ENV)
     server.ctl("env", "set", ENV, "DB_PASSWORD=second")
+    server.ctl("change", "publish", first.split("change set ")[1].split()[0])
     server.enable_auth({"web": {}})
     server.ctl("env", "grant", ENV, "--agent", "web")
     agent = start_agent(workspace, root, server.url)
@@ -65,6 +68,7 @@ def read(workspace, root):
         "log": server.json("log"),
         "next import": json.loads(server.ctl("--json", "env", "import", ENV, "-", stdin=DOTENV))["variables"],
         "left out": json.loads(server.ctl("--json", "env", "import", ENV, "-", stdin="POOL=1"))["variables"],
+        "after a proposal": json.loads(server.ctl("--json", "env", "import", ENV, "-", stdin="TIER=3"))["variables"],
         "deletion": server.try_ctl("del", f"/{ENV}/env/URL").returncode,
         "rollback": server.try_ctl("rollback", "/leaked", "--to", 2).returncode,
     }

@@ -77,6 +77,8 @@ def test_a_container_follows_rotations_and_reboots_in_an_outage(world, member):
     assert (decrypt(web, first), decrypt(web, second)) == (PASSWORD, "second")
     (web.dir / "mirror/keys").unlink()
     eventually(lambda: decrypt(web, first) == PASSWORD)
+    (web.dir / "last.keys").unlink()
+    eventually(lambda: PROD.encode() in (web.dir / "last.keys").read_bytes())
 
 
 def test_no_copy_of_the_data_has_a_password_or_a_key(world, member):

@@ -3,6 +3,7 @@
 import contextlib
 import json
 import shutil
+from pathlib import Path
 
 import pytest
 from harness import PATIENCE_SECS, eventually, free_port, run
@@ -194,6 +195,7 @@ def test_a_copy_with_the_token_of_another_cluster_serves_nothing(world, a, stagi
     web.ctl("put", "/shop/n", "3")
 
 
+@pytest.mark.isolated
 def test_a_server_without_a_token_refuses_programs_with_that_of_another_cluster(world, a):
     old, other = token(a), create(world.store())
     a.ctl("cluster", "rotate-ca")
@@ -206,12 +208,25 @@ def test_a_server_without_a_token_refuses_programs_with_that_of_another_cluster(
     assert [read(it) for it in (old, own, "", foreign)] == ["1", "1", "1", "refused"]
     write = web.build / "cfgctl", "--no-start", "--timeout=60", "put", "/shop/n", "2"
     assert "belongs to another cluster" in run(*write, env=web.env() | {TOKEN: foreign}, check=False).stderr
+    doctor = web.build / "cfgctl", "doctor"
+    assert "correct that setting" in run(*doctor, env=web.env() | {TOKEN: foreign}, check=False).stdout
     a.stop()
     web.restart()
     assert [read(it) for it in (old, own, foreign)] == ["1", "1", "refused"]
     web.ctl("leave", "--force")
     web.ctl("join", foreign)
     assert read(foreign) == read(own) == "none"
+
+
+def test_the_first_format_of_known_clusters_is_read(world, a):
+    saved = json.loads(Path(__file__).with_name("known-clusters-1.json").read_text())
+    web = add_host(a, world.store())
+    web.stop()
+    (web.dir / "known-clusters").write_text(saved["file"])
+    web.start()
+    for reason, value in saved["tokens"].items():
+        seen = run(*web.php_command(READ), env=web.env() | {TOKEN: value}).stdout
+        assert seen == ("refused" if reason == "unknown" else "1"), reason
 
 
 def test_a_command_overrules_the_token_of_the_environment(world, a):
