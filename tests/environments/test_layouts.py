@@ -49,7 +49,7 @@ def test_a_document_root_suffices_for_an_application(site, root):
 @pytest.mark.parametrize(
     "folders",
     ["blue green staging", "shop-a shop-b shop", "out/1f2e3d4 out/abcdefa out/blog", "v9 v10.1 v10-test",
-     "20260101-main 20260102-fix blog", "shop-1 shop-2 shop3"],
+     "20260101-main 20260102-fix blog", "shop-1 shop-2 shop3", "2026-01-02T10-30-00Z 2026-01-03T09-00-00Z t"],
 )
 def test_a_link_covers_the_next_copy_before_the_switch(site, folders):
     install(site, *(folders := folders.split()))
@@ -95,10 +95,15 @@ def test_an_old_release_may_have_an_old_password(site):
     assert seen(site, "deploys/1/public") == [URL]
 
 
-def test_a_document_root_may_lie_beside_its_application(site):
-    install(site.linked(), "laravel")
-    site.write("public_html/index.php")
-    assert seen(site, "public_html", "laravel/public") == [URL, URL]
+@pytest.mark.parametrize("folder", ["laravel", "laravel/releases/1", "laravel/blue"])
+def test_a_document_root_may_lie_beside_its_application(site, folder):
+    install(site.linked(), folder, "staging")
+    named = "laravel/current" if "/" in folder else folder
+    if named != folder:
+        (site.dir / named).symlink_to(site.dir / folder)
+    page = site.write("public_html/index.php")
+    page.write_text(page.read_text().replace("<?php", f"<?php $app = __DIR__ . '/../{named}/bootstrap/app.php';"))
+    assert [it == URL for it in seen(site, "public_html", f"{folder}/public", "staging/public")] == [True, True, False]
 
 
 def test_the_link_of_an_inner_deployment_outranks_the_one_around_it(site):

@@ -23,7 +23,7 @@ use cfgstore_client::{Error, ErrorKind, Result, cause, container};
 use cfgstore_common::text;
 
 pub use command::{Command, is_other_environment, is_test_environment};
-pub use nested::is_application;
+pub use nested::{document_roots, is_application};
 pub use switched::after_switch;
 
 /// The file, unless `$CFGSTORE_LINKS` names another.
@@ -161,23 +161,21 @@ pub fn around<'a>(links: &'a [Link], script: &Path) -> Option<(&'a Link, PathBuf
         around.min_by_key(|(_, rest)| rest.as_os_str().len())
     };
     let real = script.canonicalize().unwrap_or_else(|_| script.into());
-    let resolved = |link: &Link| link.has(SYMLINK).then(|| link.directory.canonicalize().ok())?;
-    let next = |link: &Link| link.has(SYMLINK).then(|| after_switch(&link.directory, &real))?;
-    let through_symlink = innermost(&|link| below(&resolved(link)?, &real))
-        .or_else(|| innermost(&|link| below(&next(link)?, &real)));
+    let plain = innermost(&|link| below(&link.directory, &real));
     // A symbolic link that stays in its own folder claims nothing of the application around that folder.
-    let stays_inside = |link: &Link| {
-        let symlink = link.directory.ancestors().filter(|it| it.is_symlink()).last();
-        symlink.and_then(Path::parent).and_then(|it| below(it, &real))
+    let stays_inside = |link: &Link, (outer, rest): &(&Link, PathBuf)| {
+        // This spares the links of other applications their system calls.
+        below(&outer.directory, &link.directory)?;
+        let symlink = link.directory.ancestors().filter(|it| it.is_symlink()).last()?;
+        below(symlink.parent()?, &real).filter(|it| it.iter().count() < rest.iter().count())
     };
-    let by_real_place = match (innermost(&|link| below(&link.directory, &real)), through_symlink) {
-        (Some(outer), Some(inner))
-            if stays_inside(inner.0).is_some_and(|it| it.iter().count() < outer.1.iter().count()) =>
-        {
-            Some(inner)
-        }
-        (plain, through_symlink) => plain.or(through_symlink),
-    };
+    let may_claim =
+        |link: &Link| link.has(SYMLINK) && plain.as_ref().is_none_or(|it| stays_inside(link, it).is_some());
+    let resolved = |link: &Link| may_claim(link).then(|| link.directory.canonicalize().ok())?;
+    let next = |link: &Link| may_claim(link).then(|| after_switch(&link.directory, &real))?;
+    let by_real_place = innermost(&|link| below(&resolved(link)?, &real))
+        .or_else(|| innermost(&|link| below(&next(link)?, &real)))
+        .or(plain);
     let is_real = by_real_place.is_some();
     let (link, rest) = by_real_place
         .or_else(|| innermost(&|link| below(&link.directory, script)))

@@ -1,9 +1,12 @@
 //! Finds an application inside a linked one, such as `shop/staging`, which must not get the outer one's database.
 
+use std::fs::File;
+use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use super::after_switch;
 
+const MAX_PAGE_BYTES: u64 = 16 << 10;
 const ROOT_FILES: [&str; 4] = ["composer.json", "artisan", "bin/console", "public/index.php"];
 const DOCUMENT_ROOTS: [&str; 10] = [
     "public",
@@ -18,16 +21,20 @@ const DOCUMENT_ROOTS: [&str; 10] = [
     "www",
 ];
 
+/// Returns the folders from which a web server may serve an application.
+pub fn document_roots(application: &Path) -> impl Iterator<Item = PathBuf> {
+    [""].into_iter()
+        .chain(DOCUMENT_ROOTS)
+        .map(|it| application.join(it))
+}
+
 fn has_root_file(folder: &Path) -> bool {
     ROOT_FILES.iter().any(|it| folder.join(it).is_file())
 }
 
 /// Returns the real paths of the files that make a folder an application.
 fn code(folder: &Path) -> impl Iterator<Item = PathBuf> {
-    let pages = [""]
-        .into_iter()
-        .chain(DOCUMENT_ROOTS)
-        .map(|it| folder.join(it).join("index.php"));
+    let pages = document_roots(folder).map(|it| it.join("index.php"));
     let files = ROOT_FILES.into_iter().map(|it| folder.join(it)).chain(pages);
     files.filter(|it| it.is_file()).flat_map(|it| it.canonicalize())
 }
@@ -44,15 +51,34 @@ pub fn is_application(folder: &Path) -> bool {
     }
 }
 
-/// Shared hosting puts an application's `public_html` beside its folder.
+/// Shared hosting puts an application's `public_html` beside its folder, which `index.php` then has in a path.
 fn is_only_document_root(outer: &Path, inner: &Path) -> bool {
-    let has_page = |folder: &Path, root: &str| folder.join(root).join("index.php").is_file();
+    let deploys = |it: &&Path| inner.starts_with(it.join("releases")) || it.join("current").is_symlink();
+    let deployment = inner
+        .ancestors()
+        .skip(1)
+        .take(2)
+        .take_while(|it| *it != outer)
+        .find(deploys);
+    let name = deployment
+        .unwrap_or(inner)
+        .file_name()
+        .unwrap_or_default()
+        .to_string_lossy();
+    let loads_inner = |page: PathBuf| {
+        let mut start = Vec::new();
+        File::open(page)
+            .and_then(|it| it.take(MAX_PAGE_BYTES).read_to_end(&mut start))
+            .is_ok()
+            && String::from_utf8_lossy(&start)
+                .split('/')
+                .skip(1)
+                .any(|it| it.split(['\'', '"']).next() == Some(&name))
+    };
     dotenv(outer).is_none()
         && !has_root_file(outer)
-        && !has_page(outer, "")
-        && !DOCUMENT_ROOTS
-            .iter()
-            .any(|it| has_page(outer, it) && has_page(inner, it))
+        && !outer.join("index.php").is_file()
+        && code(outer).any(loads_inner)
 }
 
 /// Returns whether `outer` holds or deploys another application than `inner`. Its releases are the same one, and so

@@ -12,7 +12,15 @@ fn stem(folder: &Path) -> Option<String> {
     let words = name.split(|it: char| !it.is_alphanumeric());
     let is_hash = |it: &str| it.len() >= MIN_HASH_DIGITS && it.bytes().all(|it| it.is_ascii_hexdigit());
     // `shop2` may be another shop. After a date, a branch's name may follow.
-    let is_number = |it: &str| it.trim_start_matches('v').bytes().all(|it| it.is_ascii_digit());
+    let is_number = |it: &str| {
+        let digits = it.trim_start_matches('v');
+        // ISO 8601 has these letters, as in `20260102t1030z`.
+        digits.is_empty()
+            || digits
+                .trim_end_matches('z')
+                .split('t')
+                .all(|it| it.parse::<u128>().is_ok())
+    };
     let is_dated = name.bytes().take_while(u8::is_ascii_digit).count() >= DATE_DIGITS;
     let stem = String::from_iter(
         words

@@ -9,13 +9,12 @@ use cfgstore_client::environment::Text;
 use cfgstore_common::listed;
 use cfgstore_import::Seen;
 use cfgstore_local::environment::Resolved;
-use cfgstore_local::links::{KEEP_CONFIG_CACHE, Link, is_other_environment};
+use cfgstore_local::links::{KEEP_CONFIG_CACHE, Link, document_roots, is_other_environment};
 
 use crate::commands::env::import::own_values;
 use crate::views::dotenv::{assignments, displaced_by_laravel, is_for_build, text_of};
 use crate::views::links::{Verdict, children, copies};
 
-const DOCUMENT_ROOTS: [&str; 6] = ["", "public", "public_html", "web", "webroot", "www"];
 /// These hold nothing but releases, unlike `apps` or `sites`.
 const RELEASE_FOLDERS: [&str; 5] = ["builds", "deployments", "deploys", "revisions", "versions"];
 const SAMPLES: [&str; 6] = ["dist", "example", "sample", "template", "test", "testing"];
@@ -77,7 +76,8 @@ fn is_loaded(file: &Path, variables: &Resolved) -> bool {
     app_env.is_none_or(|it| !is_other_environment(it, variables.values.get("APP_ENV").map(String::as_bytes)))
 }
 
-/// Returns the names to which lines that are not stored refer, also through other lines.
+/// Returns the names to which lines that are not stored refer, also through other lines. The import's parser would
+/// refuse a malformed file.
 fn referred_to(lines: &[(String, String)], variables: &Resolved) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
     let mut waiting = Vec::from_iter(lines.iter().filter(|it| !variables.values.contains_key(&it.0)));
@@ -210,8 +210,7 @@ fn examine_entry_points(copy: &Path, verdict: &mut Verdict) {
     let chooses_store = |line: &str| {
         !line.trim().starts_with([';', '#']) && STORE_SETTINGS.iter().any(|it| line.contains(it))
     };
-    let roots = DOCUMENT_ROOTS.iter().map(|it| copy.join(it));
-    for file in roots.flat_map(|it| [it.join(".user.ini"), it.join(".htaccess")]) {
+    for file in document_roots(copy).flat_map(|it| [it.join(".user.ini"), it.join(".htaccess")]) {
         let text = text_of(&file);
         let variables = text.lines().filter_map(set_env).collect();
         verdict.overridden.push((file.display().to_string(), variables));
