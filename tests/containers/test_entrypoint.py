@@ -324,6 +324,14 @@ def test_a_stored_app_env_that_hides_the_dotenv_file_gets_a_warning(world, membe
     assert job(world, "true", env=env | {"CACHE_PREFIX": "shop"}) == ""
 
 
+def test_a_dotenv_file_that_overwrites_the_variables_gets_a_warning(world, member):
+    app_file(world, "composer.json", '{"extra": {"runtime": {"dotenv_overload": true}}}')
+    app_file(world, ".env", "NOT_STORED=1\n")
+    assert job(world, "true", env=member.settings) == ""
+    app_file(world, ".env", "TITLE=Default\n")
+    assert "composer.json lets the dotenv files overwrite" in job(world, "true", env=member.settings)
+
+
 def test_the_command_of_a_start_script_gets_the_signals(world, member):
     traps = 'trap "echo draining" QUIT; trap "echo drained; exit" USR1'
     worker = app_file(world, "worker", f"{traps}; echo started; while :; do sleep 3600 & wait; done")

@@ -7,6 +7,12 @@ use cfgstore_client::environment::check_name;
 use cfgstore_common::listed;
 use cfgstore_local::links;
 
+/// Where applications usually load their dotenv files, and the code, without spaces and quotes, that lets those win.
+const LOADERS: &str = "composer.json index.php public/index.php public_html/index.php web/index.php bin/console bootstrap.php \
+    bootstrap/app.php config/bootstrap.php config/application.php wp-config.php";
+const OVERWRITING: &str = "dotenv_overload:true dotenv_overload=>true dotenv_overload]=true overrideExistingVars:true \
+    ->overload( Dotenv::createMutable( Dotenv::createUnsafeMutable(";
+
 pub fn text_of(file: &Path) -> String {
     file.is_file()
         .then(|| links::read(file).ok())
@@ -29,6 +35,25 @@ pub fn assignments(file: &Path) -> BTreeMap<String, String> {
         ))
     };
     text_of(file).lines().filter_map(assignment).collect()
+}
+
+/// Describes each file that tells the application's dotenv library to overwrite existing variables.
+pub fn overwriting(application: &Path, is_stored: impl Fn(&String) -> bool) -> Vec<String> {
+    let has_values = [".env", ".env.local", ".env.local.php"]
+        .iter()
+        .any(|it| assignments(&application.join(it)).keys().any(&is_stored));
+    let overwrites = |line: &str| {
+        let code = line.replace([' ', '\t', '"', '\''], "");
+        !code.starts_with(['/', '#', '*']) && OVERWRITING.split(' ').any(|it| code.contains(it))
+    };
+    let files = LOADERS.split(' ').map(|it| application.join(it));
+    let found = files.filter(|it| has_values && text_of(it).lines().any(overwrites));
+    Vec::from_iter(found.map(|it| {
+        format!(
+            "{} lets the dotenv files overwrite the linked variables; turn dotenv_overload off, or use load() and createImmutable()",
+            it.display()
+        )
+    }))
 }
 
 /// Vite and Mix read these from `.env` themselves.

@@ -12,13 +12,6 @@ use cfgstore_local::environment::Resolved;
 use cfgstore_local::links::{self, Command, Link, NO_RESTART};
 use serde::{Deserialize, Serialize};
 
-use super::dotenv::{assignments, text_of};
-
-/// Where applications usually load their dotenv files, and the code, without spaces and quotes, that lets those win.
-const LOADERS: &str = "composer.json index.php public/index.php public_html/index.php web/index.php bin/console bootstrap.php \
-    bootstrap/app.php config/bootstrap.php config/application.php wp-config.php";
-const OVERWRITING: &str = "dotenv_overload:true dotenv_overload=>true dotenv_overload]=true overrideExistingVars:true \
-    ->overload( Dotenv::createMutable( Dotenv::createUnsafeMutable(";
 /// The search for inner applications skips these folders, and reads at most so many others.
 const WITHOUT_APPLICATIONS: [&str; 6] = [".git", "node_modules", "storage", "tests", "var", "vendor"];
 const MAX_SEARCHED_FOLDERS: usize = 5_000;
@@ -136,6 +129,7 @@ pub fn copies(directory: &Path) -> BTreeSet<PathBuf> {
 
 /// Returns the current copy, and then the others from the newest on.
 pub fn live_first(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    // `switch` knows neither a `current` that is a real folder, nor one that leads into a release.
     let current = fixed_part(directory)
         .ancestors()
         .take(2)
@@ -151,24 +145,6 @@ pub fn live_first(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
         )
     });
     all.into_iter().rev()
-}
-
-/// Returns the files that tell the application's dotenv library to overwrite existing variables.
-pub fn overwriting_files(link: &Link) -> Vec<PathBuf> {
-    let has_values = |copy: &PathBuf| {
-        [".env", ".env.local", ".env.local.php"]
-            .iter()
-            .any(|it| !assignments(&copy.join(it)).is_empty())
-    };
-    let Some(copy) = live_first(&link.directory).next().filter(has_values) else {
-        return Vec::new();
-    };
-    let overwrites = |line: &str| {
-        let code = line.replace([' ', '\t', '"', '\''], "");
-        !code.starts_with(['/', '#', '*']) && OVERWRITING.split(' ').any(|it| code.contains(it))
-    };
-    let files = LOADERS.split(' ').map(|it| copy.join(it));
-    files.filter(|it| text_of(it).lines().any(overwrites)).collect()
 }
 
 /// Finds the applications below a link that have their own dotenv file, but no link. Returns those that the

@@ -20,8 +20,9 @@ use super::{START_TIME, fpm, php, run_probe, service};
 use crate::failure::is_outage;
 use crate::server_process::Process;
 use crate::sys::host::Account;
+use crate::views::dotenv::overwriting;
 use crate::views::links::{
-    Verdict, children, copies, fixed_part, inner_applications, not_following, overwriting_files, read,
+    Verdict, children, copies, fixed_part, inner_applications, live_first, not_following, read,
 };
 
 impl Server {
@@ -148,12 +149,11 @@ fn try_link(
             ));
         }
     }
-    verdict.failing.extend(overwriting_files(link).iter().map(|it| {
-        format!(
-            "{} lets the dotenv files overwrite the linked variables; turn dotenv_overload off, or use load() and createImmutable()",
-            it.display()
-        )
-    }));
+    verdict.failing.extend(
+        live_first(&link.directory)
+            .take(1)
+            .flat_map(|it| overwriting(&it, |_| true)),
+    );
     let [inner, spared] = inner_applications(link).map(listed);
     verdict.warnings.extend(
         (!spared.is_empty())

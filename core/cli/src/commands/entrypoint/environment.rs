@@ -12,7 +12,7 @@ use cfgstore_local::links::{self, KEEP_CONFIG_CACHE, Link, NO_CHILDREN, NO_RESTA
 
 use crate::failure::Failure;
 use crate::stderr;
-use crate::views::dotenv::displaced_by_laravel;
+use crate::views::dotenv::{displaced_by_laravel, overwriting};
 
 const OPTIONS: [&str; 3] = [KEEP_CONFIG_CACHE, NO_CHILDREN, NO_RESTART];
 
@@ -37,6 +37,27 @@ pub fn link(text: Option<&str>, is_standalone: bool) -> Result<Option<Link>, Fai
     Err(Failure::invalid(
         cause!("{ENVIRONMENT_VARIABLE} {problem}").hint(hint),
     ))
+}
+
+/// Looks for the application beside the command's script, and where images usually have it.
+fn dotenv_problems(variables: &Variables, command: &[OsString]) -> impl Iterator<Item = String> {
+    let of_scripts = command.iter().map(Path::new).filter_map(|it| match it {
+        _ if it.ends_with("artisan") => it.parent(),
+        _ if it.ends_with("bin/console") => it.parent()?.parent(),
+        _ => None,
+    });
+    let mut places = of_scripts.chain([".", "/var/www/html", "/var/www", "/app"].map(Path::new));
+    // With the container's own APP_ENV, Laravel has always loaded the other file.
+    let app_env = variables
+        .get("APP_ENV")
+        .filter(|_| env::var_os("APP_ENV").is_none());
+    let is_set = |name: &str| variables.contains_key(name) || env::var_os(name).is_some();
+    let displaced = places
+        .clone()
+        .find_map(|it| displaced_by_laravel(it, app_env?, is_set));
+    displaced
+        .into_iter()
+        .chain(places.find_map(|it| overwriting(it, |name| variables.contains_key(name)).pop()))
 }
 
 /// Returns `None` if the container has opted out of the environment.
@@ -69,19 +90,9 @@ pub fn for_application(
         }
         None => {}
     }
-    // With the container's own APP_ENV, Laravel has always loaded the other file.
-    if env::var_os("APP_ENV").is_none() {
-        let is_set = |name: &str| variables.contains_key(name) || env::var_os(name).is_some();
-        let scripts = command.iter().map(Path::new).filter(|it| it.ends_with("artisan"));
-        let mut places = scripts
-            .filter_map(Path::parent)
-            .chain([".", "/var/www/html", "/var/www", "/app"].map(Path::new));
-        if let Some(problem) =
-            places.find_map(|it| displaced_by_laravel(it, variables.get("APP_ENV")?, is_set))
-        {
-            // Unsetting a variable can cause this, and must not keep a working image from starting.
-            stderr::say(&format!("warning: {problem}"));
-        }
+    // An image may work despite these, so they must not keep it from starting.
+    for problem in dotenv_problems(&variables, command) {
+        stderr::say(&format!("warning: {problem}"));
     }
     let mut own = Vec::from_iter(variables.keys().filter(|it| env::var_os(it).is_some()).cloned());
     variables.retain(|it, _| !own.contains(it));
