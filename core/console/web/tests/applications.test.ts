@@ -278,6 +278,21 @@ test("the home page understands the usual layouts", { ...SLOW, only: "embedded",
   }
 });
 
+test("a promotion waits until it knows of temporary values", { ...SLOW, only: "embedded" }, async ({ world, prefix, open, allow }) => {
+  await world.put(`${prefix}staging/limit`, "30");
+  await world.put(`${prefix}prod/limit`, "20");
+  const page = await open(`/compare?source=${prefix}staging&target=${prefix}prod`);
+  await button(page, "Select all but deletions").click();
+  allow(/status of 500/);
+  const json = { error: "", code: 13, message: "The list has failed" };
+  await page.route("**/changesets/list", (route) => route.fulfill({ status: 500, json }));
+  await button(page, "Add 1 row to the draft").click();
+  await sees(page, "The list has failed");
+  await page.unrouteAll();
+  await button(page, "Add 1 row to the draft").click();
+  await page.waitForURL(/view=draft/);
+});
+
 test("a member without environments still has applications", SLOW, async ({ world, prefix, open, allow }) => {
   await world.put(`${prefix}prod/limit`, "20");
   const page = await open("/services");

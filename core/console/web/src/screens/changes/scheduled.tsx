@@ -1,6 +1,6 @@
 // Warns whoever is about to get in the way of a scheduled change.
-import { call } from "../../api";
-import type { Bytes } from "../../lib/bytes";
+import { Code, call, hasCode } from "../../api";
+import { showKey, type Bytes } from "../../lib/bytes";
 import { useLoad } from "../../state/load";
 import { href } from "../../state/router";
 import { Notice } from "../../ui";
@@ -37,16 +37,22 @@ const COPIED = "Some of these values are only temporary, and a copy of them has 
 
 /** Returns the temporary change sets that had set one of the keys at a revision. */
 export async function temporarySets(keys: TemporaryProps["keys"], revision: bigint, signal?: AbortSignal) {
-  // An older member lists all that are scheduled.
-  const { change_sets } = await call("changesets/list", { ...keys, running_at_revision: revision, scheduled: true }, { signal });
-  return change_sets.filter((set) => set.period && set.state === "PUBLISHED" && set.revision <= revision);
+  try {
+    // An older member lists all that are scheduled.
+    const { change_sets } = await call("changesets/list", { ...keys, running_at_revision: revision, scheduled: true }, { signal });
+    return change_sets.filter((set) => set.period && set.state === "PUBLISHED" && set.revision <= revision);
+  } catch (error) {
+    if (hasCode(error, Code.Unimplemented)) return [];
+    throw error;
+  }
 }
 
 /** Names the temporary changes whose values a copy of these keys, as they were at a revision, would make permanent. */
 export function TemporaryValues({ keys, revision, text = COPIED }: TemporaryProps) {
-  const sets = useLoad((signal) => temporarySets(keys, revision, signal), [keys.key, revision], { live: false }).data;
+  const { data: sets, error } = useLoad((signal) => temporarySets(keys, revision, signal), [keys.key, revision], { live: false });
   return (
     <>
+      {!!error && <Notice tone="warn">The check for temporary values in {showKey(keys.key)} has failed.</Notice>}
       {sets?.map((set) => (
         <Notice key={String(set.id)} tone="warn">
           {text} See{" "}

@@ -109,7 +109,7 @@ function Differences({ source, target, revision, differences, frozen, merge, war
   const select = (rows: Difference[]) => setIds(new Set(rows.map(({ id }) => id)));
 
   const promote = useAction(async () => {
-    const temporary = await temporarySets(prefixRange(source), revision).catch(() => []);
+    const temporary = await temporarySets(prefixRange(source), revision);
     const sets = temporary.map(({ id }) => id).join(", ");
     const caution = sets && `The source had temporary values (change set ${sets}), and a copy of them has no end.`;
     addToDraft(...(await merge(selected)));
