@@ -3,7 +3,6 @@
 use std::env;
 use std::ffi::OsString;
 use std::sync::LazyLock;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use cfgstore_local::links::mark::{self, MARK, hash};
 use cfgstore_local::links::{Link, RUN_ENVIRONMENT, SWITCH};
@@ -19,8 +18,6 @@ const MAX_MARK_BYTES: usize = 64 << 10;
 /// Names the environment of `cfgstore.environment`, which no line of the links file gives to a child.
 pub const PARENT_LINK: &str = "CFGSTORE_PARENT_LINK";
 
-static HAS_DROPPED: AtomicBool = AtomicBool::new(false);
-
 /// What PHP was started with. php-fpm clears the variables of its workers.
 pub static AT_START: LazyLock<AtStart> = LazyLock::new(|| {
     let mut inherited = Vec::new();
@@ -31,6 +28,8 @@ pub static AT_START: LazyLock<AtStart> = LazyLock::new(|| {
         app_env: env::var("APP_ENV")
             .ok()
             .filter(|_| inherited.iter().all(|it| it.0 != "APP_ENV")),
+        // A test or a tool marks only Laravel's cache.
+        has_linked_parent: has_shell() && env::var(MARK).is_ok_and(|it| it.contains(',')),
         inherited,
     }
 });
@@ -39,6 +38,8 @@ pub struct AtStart {
     is_switched_off: bool,
     run_environment: String,
     pub app_env: Option<String>,
+    /// Whether a linked parent has passed variables to this command.
+    pub has_linked_parent: bool,
     inherited: Vec<(OsString, OsString)>,
 }
 
@@ -48,17 +49,10 @@ impl AtStart {
     }
 }
 
-/// Returns whether a linked parent had passed variables to this command.
-pub fn has_dropped() -> bool {
-    HAS_DROPPED.load(Relaxed)
-}
-
 /// Takes the marked variables from a command, which may be a test. Returns the link of a parent with that setting.
 pub fn startup() -> Option<Link> {
     LazyLock::force(&AT_START);
     let target = has_shell().then(|| env::var(PARENT_LINK))?;
-    // A test or a tool marks only Laravel's cache.
-    HAS_DROPPED.store(env::var(MARK).is_ok_and(|it| it.contains(',')), Relaxed);
     drop_marked(false);
     let target = target.ok()?;
     // SAFETY: only one thread runs. The name stays for the commands that a tool such as Composer starts.

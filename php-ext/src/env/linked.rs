@@ -130,7 +130,7 @@ impl Role {
             exclude_children();
             return Some(Role::Doubtful(link));
         }
-        if found.is_none() && inherited::has_dropped() && !command.is_composer() {
+        if found.is_none() && AT_START.has_linked_parent && !command.is_composer() {
             let script = command.script.canonicalize().ok()?;
             let has_files = script.ancestors().any(|it| it.join(".env").is_file());
             return (!has_files).then_some(Role::UnlinkedChild);
