@@ -5,7 +5,10 @@ import { go, temporaryDirectory, test, type World } from "./harness";
 
 const screen = (prefix: string) => `/compare?source=${prefix}staging&target=${prefix}prod`;
 const box = (page: Page, name: string) => page.getByRole("checkbox", { name, exact: true });
-const addToDraft = (page: Page) => page.getByRole("button", { name: "to the draft" }).click();
+const addToDraft = async (page: Page) => {
+  await page.getByRole("button", { name: "to the draft" }).click();
+  await page.waitForURL(/view=draft/);
+};
 const keeping = (...names: string[]) => JSON.stringify({ not_promoted: names });
 
 async function putAll(world: World, prefix: string, values: Record<string, string>) {
