@@ -112,7 +112,8 @@ def test_deep_documents_fit_a_small_stack(world, address):
         tls = certificates(world)
         arguments = [world.store(*tls_flags(tls)[:4]).url, tls / "ca.crt"]
     env = world.host("own").env(CFGSTORE_CFGSTORED=str(BUILD / "cfgstored"))
-    output = harness.run(BUILD / "run", program, *arguments, env=env).stdout
+    # An emulator needs minutes to merge the document that is too deep. pytest's timeout still ends a hang.
+    output = harness.run(BUILD / "run", program, *arguments, env=env, timeout=None).stdout
     assert output.strip().removeprefix('{"a":' * 510).removesuffix("}" * 510) in ('{"x":1,"y":2}', '{"y":2,"x":1}')
 
 
