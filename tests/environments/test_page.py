@@ -6,7 +6,7 @@ import re
 from guides.pages import blocks, matches
 from harness import BUILD, run
 
-DOTENV = "APP_NAME=Shop\nDB_HOST=db1\nDB_USERNAME=shop1\nDB_PASSWORD=hunter2\n"
+DOTENV = "HEADLINE=Welcome\nDB_HOST=db1\nDB_USERNAME=shop1\nDB_PASSWORD=hunter2\n"
 
 
 def test_the_examples(world):
