@@ -152,9 +152,10 @@ def metric_facts(role, page):
 def running(workspace):
     """Runs surface/commands.txt against a member, and observes its metrics, routes, webhook and hook."""
     root, facts = workspace.directory / "running", []
-    for directory in ("config", "empty"):
+    for directory in ("config", "empty", "app"):
         (root / directory).mkdir(parents=True)
     (root / "config/database.json").write_text('{"host": "db1"}')
+    (root / "app/.env").write_text("HOST=db1\nDB_PASSWORD=example\n")
     (root / "schema.json").write_text('{"type": "integer"}')
     (root / "number.json").write_text("1")
     flag = {"state": "ENABLED", "variants": {"on": True}, "defaultVariant": "on"}

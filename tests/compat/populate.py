@@ -424,4 +424,7 @@ def create(workspace, target):
     members[0].stop()
     members[1].kill()
     members[2].stop()
+    for member in members:
+        # It names this machine.
+        (member.dir / "hosts").unlink(missing_ok=True)
     pack("cluster", root, list(peers), {"kind": "cluster", "peers": peers}, original)

@@ -41,6 +41,7 @@ class Workspace:
         self.world, self.build, self.directory = world, build, world.dir
         self.env = harness.environment(
             CFGSTORE_DATA_DIR=str(self.directory / "default"),
+            CFGSTORE_LINKS=str(self.directory / "links"),
             CFGSTORE_SECRET_HOOK="example",
             PYTHONPATH=str(self.build / "python"),
         )
