@@ -31,6 +31,8 @@ LACKS["9c63514c"] = LACKS["f9d479b4"] | {"periods"}
 LACKS["194d852a"] = LACKS["9c63514c"] | {"sticky", "set_times"}
 LACKS["df00768"] = LACKS["194d852a"] | {"expiring", "services", "drafts", "change_sets", "releases"}
 LACKS["e4e3073"] = LACKS["df00768"] | {"recipes", "users", "logins", "queues", "zookeeper"}
+# The agents of these releases hand no lock over to their successors.
+WITHOUT_HANDOVER = "e4e3073", "df00768", "194d852a", "9c63514c", "f9d479b4"
 # The text of the FailedPrecondition that a member of the new build responds with.
 REFUSAL = "runs a version of cfgstore without this feature"
 
@@ -266,8 +268,7 @@ def test_a_rolling_upgrade_loses_nothing(world, old_commit, old_build):
 
 @pytest.mark.long
 def test_a_sleeping_job_keeps_its_lock_once_its_agent_and_extension_are_upgraded(world, old_commit, old_build):
-    if not old_commit.startswith("f9d479b4"):
-        pytest.skip("this describes the upgrade from f9d479b4, whose agent hands no lock over")
+    hands_locks_over = not old_commit.startswith(WITHOUT_HANDOVER)
     host = world.host("store", build=old_build).start()
     sleeping, checking = Job(world, host).lock("a", ttl=10), Job(world, host).lock("b")
     host.build = world.build
@@ -276,6 +277,7 @@ def test_a_sleeping_job_keeps_its_lock_once_its_agent_and_extension_are_upgraded
     upgraded = Job(world, host).lock("d", ttl=10)
     host.restart()
     host.call("lease/grant", {"TTL": 12})
-    eventually(lambda: leases(host) == 2, "the leases that nobody renews to expire")
-    assert locks_held(host) == 1
-    assert [sleeping("$a->isHeld()"), checking("$b->isHeld()"), upgraded("$d->isHeld()")] == [False, True, True]
+    eventually(lambda: leases(host) == (3 if hands_locks_over else 2), "the leases that nobody renews to expire")
+    assert locks_held(host) == (3 if hands_locks_over else 1)
+    assert sleeping("$a->isHeld()") == hands_locks_over
+    assert checking("$b->isHeld()") and upgraded("$d->isHeld()")
