@@ -17,12 +17,14 @@ TEST_BUILD :=
 # What `make test-long` runs: one or more of SUITES. Each is also a target of its own, test-NAME.
 SUITE :=
 SUITES := applications console consul containers flags frameworks join monitoring packages php-debug php-memory \
-	php-types php-versions platforms reads releases situations sso upgrade zookeeper
+	php-types php-versions platforms previous reads releases situations sso upgrade zookeeper
+# What `make test-previous` runs, as arguments of pytest in the last release's source. Default: all of that suite.
+TESTS :=
 # `go build` runs `git status`. If that rewrote the index, cargo would link both programs again, because they name the commit.
 export GIT_OPTIONAL_LOCKS := 0
 
 .PHONY: help setup setup-test build demo demo-stop check audit test test-full test-all test-php-debug test-php-memory test-php-types test-php-versions test-monitoring
-.PHONY: install uninstall packages test-packages lint test-flags test-frameworks test-zookeeper test-consul test-platforms test-releases test-situations test-join test-reads test-upgrade freeze-release soak fuzz
+.PHONY: install uninstall packages test-packages lint test-flags test-frameworks test-zookeeper test-consul test-platforms test-releases test-situations test-join test-reads test-previous test-upgrade freeze-release soak fuzz
 .PHONY: bench bench-php bench-links bench-musl bench-languages bench-cluster bench-monitoring bench-cfgctl bench-discovery bench-releases fmt clean
 .PHONY: generate test-long docs test-containers bench-entrypoint test-applications console demo-console test-console test-sso bench-console screenshot
 
@@ -76,6 +78,7 @@ help:
 	@echo "  php-types     Checks the types of new PHP source with Mago, which it compiles first."
 	@echo "  php-versions  Runs the extension's tests in PHP 8.1, 8.4 and 8.5 (needs micromamba)."
 	@echo "  platforms     Builds and tests the files for musl and, with qemu, for ARM64 (needs root and micromamba)."
+	@echo "  previous      Runs the last release's tests of joins, environments, containers and its Composer package (needs root)."
 	@echo "  reads         Runs php-fpm with shared values through writes, reloads and kills for 20 minutes."
 	@echo "  releases      Runs the tests of releases with ten hosts, and with one that is stale."
 	@echo "  situations    Runs every feature through restarts, outages, restores and the like; make test-full runs the quick cells."
@@ -203,6 +206,12 @@ test-consul:
 
 test-containers test-join test-reads test-releases test-situations: test-%:
 	@tests/run --long -n 4 tests/$*
+
+# Today's tests of the same areas say what to install.
+test-previous: export CFGSTORE_PREVIOUS_TESTS = $(TESTS)
+test-previous:
+	@$(if $(CFGSTORE_BUILD_DIR),,scripts/test/prepare.sh tests/{join,environments,containers} bindings/php)
+	@CFGSTORE_BUILD_DIR="$(or $(CFGSTORE_BUILD_DIR),build/test)" tests/run --long -m long -sv tests/compat/test_previous.py
 
 test-upgrade:
 	@CFGSTORE_OLD_COMMIT=$(OLD) tests/run --long -s tests/compat/test_upgrade.py

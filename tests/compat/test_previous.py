@@ -3,6 +3,7 @@
 import itertools
 import os
 import re
+import shlex
 import shutil
 import sys
 import tomllib
@@ -17,7 +18,9 @@ COMMIT = list(RELEASES)[-1]
 PRODUCT = [
     *(path.relative_to(ROOT) for path in ROOT.glob("bindings/*/*") if path.name != "tests"),
     "php-ext/tracing", "php-ext/cfgstore.stub.php", "php-ext/README.md", "Cargo.toml", "CHANGELOG.md", "scripts",
-    "tests/applications/packages.txt",
+    "deploy", "core/os/src/data_dir/mod.rs",
+    # The release shares the unpacked frameworks with today's tests, and another list would replace them.
+    "tests/applications/packages.txt", "tests/environments/packages.txt",
 ]
 SUITES = {
     "Phpt": ["php-ext/tests", "-k", "not valgrind"],
@@ -25,31 +28,62 @@ SUITES = {
     "Conformance": ["tests/conformance"],
     "Terminal": ["tests/terminal"],
     "Cfgctl": [
-        "tests/flags/test_cfgctl.py", "tests/discovery/test_cfgctl.py", "tests/environments", "tests/values",
-        "tests/test_error_messages.py", "tests/test_other_programs.py",
+        "tests/flags/test_cfgctl.py", "tests/discovery/test_cfgctl.py", "tests/environments/test_promote.py",
+        "tests/values", "tests/test_error_messages.py", "tests/test_other_programs.py",
     ],
     **{name: [f"bindings/php/tests/{name}"] for name in ("Package", "Laravel", "Symfony", "WordPress")},
 }
+# These compare the package with all names of the extension, which may have gained some.
+SAME_VERSION_ONLY = [f"--ignore=bindings/php/tests/Package/{name}Test.php" for name in ("Interfaces", "Polyfill")]
+LONG_SUITES = {
+    **{name: ["--long", f"tests/{name}"] for name in ("environments", "containers", "join")},
+    "composer": ["bindings/php/tests", *SAME_VERSION_ONLY],
+}
+if selected := shlex.split(os.environ.get("CFGSTORE_PREVIOUS_TESTS", "")):
+    LONG_SUITES = {"selected": [*selected, *SAME_VERSION_ONLY]}
 # The release's own pytest bounds each of its tests.
 pytestmark = pytest.mark.timeout(0)
 
 
-@pytest.fixture
-def source(world):
-    """The release's source, with today's product and with the expected differences in its tests."""
+def unpack(world, package):
+    """Returns the release's source, with today's product and with the expected differences in its tests.
+
+    `package` chooses the Composer package: "current" or "released".
+    """
+    product = [path for path in PRODUCT if package == "current" or not Path(path).is_relative_to("bindings/php")]
     archive = run("git", "archive", COMMIT, cwd=ROOT, stdin=b"", check=False)
     assert archive.returncode == 0, f"{COMMIT} is not in git's history. In a shallow clone, run `git fetch --unshallow`"
     folder = world.dir / COMMIT
     folder.mkdir()
     run("tar", "-x", cwd=folder, stdin=archive.stdout)
-    for path in PRODUCT:
+    for path in product:
         shutil.rmtree(folder / path, ignore_errors=True)
-    run("cp", "-a", "--parents", *PRODUCT, folder, cwd=ROOT)
+    run("cp", "-a", "--parents", *product, folder, cwd=ROOT)
     for difference in tomllib.loads((ROOT / "tests/compat/differences.toml").read_text()).get(COMMIT, []):
+        if difference.get("package", package) != package:
+            continue
         file = folder / difference["file"]
         assert difference["reason"] and file.read_text().count(difference["was"]) == 1, difference
         file.write_text(file.read_text().replace(difference["was"], difference["now"]))
     return folder
+
+
+def run_pytest(source, *arguments):
+    env = {name: value for name, value in os.environ.items() if not name.startswith("PYTEST_")}
+    env.pop("UPDATE_TRANSCRIPTS", None)
+    native.run("env", "-C", source, sys.executable, "-m", "pytest", "-q", *arguments, env=env)
+
+
+@pytest.fixture
+def source(world):
+    return unpack(world, "current")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("suite", LONG_SUITES)
+def test_with_the_released_package(world, suite):
+    """An upgrade of a host leaves the Composer package in each application's vendor/ as it was."""
+    run_pytest(unpack(world, "released"), "-n4", *LONG_SUITES[suite])
 
 
 def test_c(world, source):
@@ -86,9 +120,7 @@ def test_cfgctl_in_rust(world, source):
 def class_for(arguments):
     class Suite:
         def test(self, source):
-            env = {name: value for name, value in os.environ.items() if not name.startswith("PYTEST_")}
-            env.pop("UPDATE_TRANSCRIPTS", None)
-            native.run("env", "-C", source, sys.executable, "-m", "pytest", "-q", *arguments, env=env)
+            run_pytest(source, *arguments)
 
     return Suite
 
