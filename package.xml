@@ -11,10 +11,10 @@
   <email>cfgstore@example.org</email>
   <active>yes</active>
  </lead>
- <date>2026-12-31</date>
+ <date>2027-01-02</date>
  <version>
-  <release>0.4.0</release>
-  <api>0.4.0</api>
+  <release>0.5.0</release>
+  <api>0.5.0</api>
  </version>
  <stability>
   <release>beta</release>
@@ -43,6 +43,7 @@
    <file name="core/check/src/facts.rs" role="src"/>
    <file name="core/check/src/flags.rs" role="src"/>
    <file name="core/check/src/hidden_paths.rs" role="src"/>
+   <file name="core/check/src/laravel.rs" role="src"/>
    <file name="core/check/src/lib.rs" role="src"/>
    <file name="core/check/src/likely_secrets.rs" role="src"/>
    <file name="core/check/src/older_readers.rs" role="src"/>
@@ -126,6 +127,7 @@
    <file name="core/cli/src/commands/doctor/probe.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/program.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/python.rs" role="src"/>
+   <file name="core/cli/src/commands/doctor/servers.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/service.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/start.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/versions.rs" role="src"/>
@@ -147,6 +149,13 @@
    <file name="core/cli/src/commands/entrypoint/store.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint/volume.rs" role="src"/>
    <file name="core/cli/src/commands/env.rs" role="src"/>
+   <file name="core/cli/src/commands/env/explain.rs" role="src"/>
+   <file name="core/cli/src/commands/env/explain/answer.rs" role="src"/>
+   <file name="core/cli/src/commands/env/explain/command_line.rs" role="src"/>
+   <file name="core/cli/src/commands/env/explain/question.rs" role="src"/>
+   <file name="core/cli/src/commands/env/explain/site.rs" role="src"/>
+   <file name="core/cli/src/commands/env/explain/sources.rs" role="src"/>
+   <file name="core/cli/src/commands/env/explain/stored.rs" role="src"/>
    <file name="core/cli/src/commands/env/export.rs" role="src"/>
    <file name="core/cli/src/commands/env/import.rs" role="src"/>
    <file name="core/cli/src/commands/env/import/documents.rs" role="src"/>
@@ -157,6 +166,7 @@
    <file name="core/cli/src/commands/env/links/application.rs" role="src"/>
    <file name="core/cli/src/commands/env/links/changes.rs" role="src"/>
    <file name="core/cli/src/commands/env/links/file.rs" role="src"/>
+   <file name="core/cli/src/commands/env/links/lines.rs" role="src"/>
    <file name="core/cli/src/commands/env/links/neighbours.rs" role="src"/>
    <file name="core/cli/src/commands/env/list.rs" role="src"/>
    <file name="core/cli/src/commands/env/run.rs" role="src"/>
@@ -260,7 +270,6 @@
    <file name="core/cli/src/views/change_set/text.rs" role="src"/>
    <file name="core/cli/src/views/check.rs" role="src"/>
    <file name="core/cli/src/views/difference.rs" role="src"/>
-   <file name="core/cli/src/views/dotenv.rs" role="src"/>
    <file name="core/cli/src/views/health.rs" role="src"/>
    <file name="core/cli/src/views/hints.rs" role="src"/>
    <file name="core/cli/src/views/host_copy.rs" role="src"/>
@@ -952,16 +961,38 @@
    <file name="core/join/src/keychain.rs" role="src"/>
    <file name="core/join/src/lib.rs" role="src"/>
    <file name="core/join/src/local.rs" role="src"/>
+   <file name="core/links/Cargo.toml" role="src"/>
+   <file name="core/links/src/app_env.rs" role="src"/>
+   <file name="core/links/src/command.rs" role="src"/>
+   <file name="core/links/src/decision.rs" role="src"/>
+   <file name="core/links/src/deployment.rs" role="src"/>
+   <file name="core/links/src/dotenv.rs" role="src"/>
+   <file name="core/links/src/file.rs" role="src"/>
+   <file name="core/links/src/frameworks/composer.rs" role="src"/>
+   <file name="core/links/src/frameworks/doctrine.rs" role="src"/>
+   <file name="core/links/src/frameworks/drupal.rs" role="src"/>
+   <file name="core/links/src/frameworks/laravel.rs" role="src"/>
+   <file name="core/links/src/frameworks/mod.rs" role="src"/>
+   <file name="core/links/src/frameworks/phinx.rs" role="src"/>
+   <file name="core/links/src/frameworks/symfony.rs" role="src"/>
+   <file name="core/links/src/frameworks/test_runners.rs" role="src"/>
+   <file name="core/links/src/frameworks/wordpress.rs" role="src"/>
+   <file name="core/links/src/lib.rs" role="src"/>
+   <file name="core/links/src/link.rs" role="src"/>
+   <file name="core/links/src/loads.rs" role="src"/>
+   <file name="core/links/src/mark.rs" role="src"/>
+   <file name="core/links/src/nested.rs" role="src"/>
+   <file name="core/links/src/place.rs" role="src"/>
+   <file name="core/links/src/process.rs" role="src"/>
+   <file name="core/links/src/reason.rs" role="src"/>
+   <file name="core/links/src/switched.rs" role="src"/>
+   <file name="core/links/src/tools.rs" role="src"/>
+   <file name="core/links/src/wording.rs" role="src"/>
    <file name="core/local/Cargo.toml" role="src"/>
    <file name="core/local/src/breaker.rs" role="src"/>
    <file name="core/local/src/environment.rs" role="src"/>
    <file name="core/local/src/error.rs" role="src"/>
    <file name="core/local/src/lib.rs" role="src"/>
-   <file name="core/local/src/links.rs" role="src"/>
-   <file name="core/local/src/links/command.rs" role="src"/>
-   <file name="core/local/src/links/mark.rs" role="src"/>
-   <file name="core/local/src/links/nested.rs" role="src"/>
-   <file name="core/local/src/links/switched.rs" role="src"/>
    <file name="core/local/src/min_revision.rs" role="src"/>
    <file name="core/local/src/releases.rs" role="src"/>
    <file name="core/local/src/releases/counter.rs" role="src"/>
@@ -1809,12 +1840,15 @@
    <file name="php-ext/src/env/children.rs" role="src"/>
    <file name="php-ext/src/env/config_cache.rs" role="src"/>
    <file name="php-ext/src/env/declared.rs" role="src"/>
+   <file name="php-ext/src/env/facts.rs" role="src"/>
    <file name="php-ext/src/env/hooks.rs" role="src"/>
    <file name="php-ext/src/env/inherited.rs" role="src"/>
    <file name="php-ext/src/env/left_out.rs" role="src"/>
    <file name="php-ext/src/env/linked.rs" role="src"/>
    <file name="php-ext/src/env/links.rs" role="src"/>
    <file name="php-ext/src/env/mod.rs" role="src"/>
+   <file name="php-ext/src/env/opened.rs" role="src"/>
+   <file name="php-ext/src/env/run.rs" role="src"/>
    <file name="php-ext/src/env/sys.rs" role="src"/>
    <file name="php-ext/src/env/worker.rs" role="src"/>
    <file name="php-ext/src/failure.rs" role="src"/>

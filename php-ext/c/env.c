@@ -80,10 +80,88 @@ const char *cfg_argument(int position)
 	return position < SG(request_info).argc ? SG(request_info).argv[position] : NULL;
 }
 
-/* Returns NULL unless the web server or the pool sets APP_ENV. */
-const char *cfg_server_app_env(void)
+/* Returns $_SERVER['SCRIPT_FILENAME'], or NULL. It can bail out. */
+const char *cfg_script_filename(void)
 {
-	return sapi_module.getenv ? sapi_module.getenv(ZEND_STRL("APP_ENV")) : getenv("APP_ENV");
+	zend_is_auto_global(ZSTR_KNOWN(ZEND_STR_AUTOGLOBAL_SERVER));
+	const zval *server = &PG(http_globals)[TRACK_VARS_SERVER];
+	if (Z_TYPE_P(server) != IS_ARRAY) {
+		return NULL;
+	}
+	const zval *path = zend_hash_str_find(Z_ARR_P(server), ZEND_STRL("SCRIPT_FILENAME"));
+	return path && Z_TYPE_P(path) == IS_STRING ? Z_STRVAL_P(path) : NULL;
+}
+
+/* Returns NULL unless the web server or the pool sets the variable. */
+const char *cfg_server_variable(const char *name, size_t length)
+{
+	return sapi_module.getenv ? sapi_module.getenv(name, length) : getenv(name);
+}
+
+/* A value of NULL stores false, which hides a variable of the process. */
+void cfg_set_variable(HashTable *table, const char *name, size_t name_length, const char *value, size_t value_length)
+{
+	zval entry;
+	if (value) {
+		ZVAL_STRINGL(&entry, value, value_length);
+	} else {
+		ZVAL_FALSE(&entry);
+	}
+	zend_symtable_str_update(table, name, name_length, &entry);
+}
+
+/* Removes the names that a table hides from an array into which it was just copied. */
+void cfg_remove_hidden(zval *array, HashTable *table)
+{
+	zend_string *name;
+	const zval *value;
+	ZEND_HASH_FOREACH_STR_KEY_VAL(table, name, value) {
+		if (name && Z_TYPE_P(value) == IS_FALSE) {
+			zend_hash_del(Z_ARR_P(array), name);
+		}
+	} ZEND_HASH_FOREACH_END();
+}
+
+static const php_stream_wrapper_ops *plain_files;
+static bool (*may_read_file)(const char *path);
+
+static bool may_read_relative(const char *path)
+{
+	char directory[MAXPATHLEN], absolute[2 * MAXPATHLEN];
+	if (!VCWD_GETCWD(directory, sizeof(directory))) {
+		return true;
+	}
+	snprintf(absolute, sizeof(absolute), "%s/%s", directory, path);
+	return may_read_file(absolute);
+}
+
+static php_stream *open_watched(php_stream_wrapper *wrapper, const char *path, const char *mode, int options,
+	zend_string **opened_path, php_stream_context *context STREAMS_DC)
+{
+	if (mode[0] == 'r' && !(path[0] == '/' ? may_read_file(path) : may_read_relative(path))) {
+		return NULL;
+	}
+	return plain_files->stream_opener(wrapper, path, mode, options, opened_path, context STREAMS_REL_CC);
+}
+
+/* Calls a function with the absolute path of each local file that PHP opens to read, whether by fopen(), require or
+ * any other function. */
+void cfg_watch_reads(bool (*may_read)(const char *path))
+{
+	static php_stream_wrapper_ops watched;
+	if (plain_files) {
+		return;
+	}
+	may_read_file = may_read;
+	plain_files = php_plain_files_wrapper.wops;
+	watched = *plain_files;
+	watched.stream_opener = open_watched;
+	php_plain_files_wrapper.wops = &watched;
+}
+
+bool cfg_reports_fatal_errors(void)
+{
+	return (EG(error_reporting) & E_ERROR) && (PG(display_errors) || PG(log_errors));
 }
 
 const zend_string *cfg_file_name(const zend_file_handle *file)

@@ -3,10 +3,8 @@
 use cfgstore_client::environment::{MAX_ENVIRONMENT_BYTES, MAX_VARIABLES, precedence};
 use cfgstore_documents::{Dialect, env_entries};
 
-use crate::{Line, Reader, Reading};
+use crate::{DUMP, Line, Reader, Reading};
 
-/// What `composer dump-env` writes.
-pub const DUMP: &str = ".env.local.php";
 /// Leaves room for comments and overridden lines.
 pub const MAX_FILE_BYTES: usize = 4 * MAX_ENVIRONMENT_BYTES;
 const MAX_FILE_LINES: usize = 2 * MAX_VARIABLES;

@@ -12,10 +12,11 @@ mod surprises;
 mod values;
 
 pub use cfgstore_client::environment::precedence::ABOVE_FILES;
+pub use cfgstore_links::app_env::APP_ENV;
+pub use cfgstore_links::frameworks::symfony::DUMP;
 pub use choices::{Choices, Reader, Tool};
-pub use file::{DUMP, MAX_FILE_BYTES, precedence};
+pub use file::{MAX_FILE_BYTES, precedence};
 pub use plan::Plan;
-pub use surprises::APP_ENV;
 pub use values::{Line, Reading, Seen, Values};
 
 use cfgstore_client::{Error, ErrorKind, Message};

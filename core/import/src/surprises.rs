@@ -3,13 +3,9 @@
 use cfgstore_client::environment::{Name, Stored};
 use cfgstore_client::{Error, cause};
 use cfgstore_documents::Dialect;
+use cfgstore_links::app_env::{APP_ENV, DEVELOPMENT, PRODUCTION};
 
 use crate::{DUMP, Reader, Reading, Seen, Values, invalid, precedence};
-
-/// The variable by which frameworks choose their files.
-pub const APP_ENV: &str = "APP_ENV";
-const PRODUCTION: [&str; 3] = ["prod", "production", "live"];
-const DEVELOPMENT: [&str; 5] = ["dev", "development", "local", "test", "testing"];
 
 impl Reading<'_> {
     /// Returns the environment's present `APP_ENV`, if that is plain text.

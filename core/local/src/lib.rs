@@ -10,7 +10,6 @@
 mod breaker;
 pub mod environment;
 mod error;
-pub mod links;
 mod min_revision;
 pub mod releases;
 pub mod services;

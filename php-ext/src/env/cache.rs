@@ -95,7 +95,7 @@ impl Converted {
             with_document(reader, key, |entry| reader.with_plaintext(entry, add))?;
         }
         let (variables, left_out) = variables.checked_for_php(allowed)?;
-        super::left_out::log("cfgstore.env", &Problem::lines(&left_out))?;
+        super::left_out::log_of_documents(&Problem::lines(&left_out))?;
         let texts: BTreeMap<_, _> = (variables.iter())
             .map(|(name, variable)| (name, String::from_utf8_lossy(&variable.value)))
             .collect();

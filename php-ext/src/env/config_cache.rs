@@ -11,7 +11,6 @@ use super::hooks::Original;
 use super::sys::{self, Handler};
 use crate::engine::{arguments, zval};
 
-pub const VARIABLE: &str = "APP_CONFIG_CACHE";
 /// It is relative to the application, and so within `open_basedir`. Its folder does not exist, so any other way of
 /// writing it fails.
 pub const PATH: &str = "bootstrap/cache/config.php.cfgstore/disabled.php";

@@ -1,16 +1,21 @@
 //! Reads a declared environment for each request, and decrypts and resolves it once per change.
 
 use std::cell::{Cell, RefCell};
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
+use std::path::Path;
 use std::rc::{Rc, Weak};
 use std::sync::atomic::Ordering;
 
 use cfgstore_client::Error;
 use cfgstore_client::environment::Name;
+use cfgstore_links::app_env::APP_ENV;
+use cfgstore_links::frameworks::laravel::CONFIG_CACHE_VARIABLE;
+use cfgstore_links::process::{PARENT_LINK, TOOL_SITE};
+use cfgstore_links::{KEEP_CONFIG_CACHE, Link, dotenv, mark};
 use cfgstore_local::environment::{Resolved, digest};
-use cfgstore_local::links::{KEEP_CONFIG_CACHE, Link, mark};
 
-use super::{cache, config_cache, inherited, left_out};
+use super::{cache, config_cache, facts, inherited, left_out};
+use crate::engine::zval;
 use crate::failure::{Result, invalid};
 use crate::module::globals;
 use crate::read::{Reader, Store, Value};
@@ -40,6 +45,28 @@ pub struct Variant {
     view: Cell<u64>,
     version: [u64; 3],
     pub variables: Value,
+    pub app_env: Option<String>,
+    pub secrets: BTreeSet<String>,
+}
+
+impl Variant {
+    pub fn values(&self) -> dotenv::Values {
+        let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
+        let entries = zval::as_array(&self.variables.zval)
+            .into_iter()
+            .flat_map(zval::entries);
+        entries
+            .filter_map(|(name, value)| Some((text(name?), text(zval::bytes(zval::as_string(value)?)))))
+            .collect()
+    }
+}
+
+/// What a command changes about its variables. It reads them only once, so the cache need not tell purposes apart.
+pub struct Purpose<'a> {
+    /// For Symfony's dump. If the secrets were missing instead, it would copy them from the previous one.
+    pub empties_secrets: bool,
+    /// The site that a tool passes to its children.
+    pub tool_site: Option<&'a Path>,
 }
 
 /// Identifies the variables where the mirror does not list its changes, as after the release of a lock. The withdrawal
@@ -55,9 +82,7 @@ fn version(store: &Store, folder: &str, is_canary: bool) -> Result<[u64; 3]> {
 }
 
 impl Cache {
-    /// `empties_secrets` is for a command, which reads only once. If they were missing instead, Symfony would
-    /// copy them from its previous dump.
-    pub fn read(&self, link: &Link, allowed: &str, empties_secrets: bool) -> Result<Rc<Variant>> {
+    pub fn read(&self, link: &Link, allowed: &str, purpose: &Purpose<'_>) -> Result<Rc<Variant>> {
         let reader = Reader::of(globals().registry.default_scope()?)?;
         let store = &reader.scope.store;
         let known = self.known(store, link, allowed)?;
@@ -82,12 +107,16 @@ impl Cache {
             _ => {
                 let version = version()?;
                 let own = |name: &str, is_secret| {
-                    inherited::of_shell(name).or_else(|| (is_secret && empties_secrets).then(String::new))
+                    inherited::of_shell(name)
+                        .or_else(|| (is_secret && purpose.empties_secrets).then(String::new))
                 };
-                let resolved = reader.with_folder(&known.folder, |it| {
+                let mut resolved = reader.with_folder(&known.folder, |it| {
                     Ok(store.source().resolve(&known.name, it, own)?)
                 })?;
-                let variables = convert(resolved, link, allowed)?;
+                left_out::log_of_link(link, &resolved.keep_allowed(allowed))?;
+                let app_env = resolved.values.get(APP_ENV).cloned();
+                let secrets = std::mem::take(&mut resolved.secrets);
+                let variables = convert(resolved, link, purpose)?;
                 let mut variants = known.variants.borrow_mut();
                 variants.retain(|it| it.canaries != canaries);
                 variants.truncate(MAX_VARIANTS - 1);
@@ -96,6 +125,8 @@ impl Cache {
                     view: Cell::default(),
                     version,
                     variables,
+                    app_env,
+                    secrets,
                 }));
                 variants[0].clone()
             }
@@ -132,8 +163,7 @@ impl Cache {
 }
 
 #[cold]
-fn convert(mut resolved: Resolved, link: &Link, allowed: &str) -> Result<Value> {
-    left_out::log(link.environment(), &resolved.keep_allowed(allowed))?;
+fn convert(resolved: Resolved, link: &Link, purpose: &Purpose<'_>) -> Result<Value> {
     if resolved.values.is_empty() {
         return Err(invalid("cfgstore.env_allow allows none of its variables"));
     }
@@ -141,7 +171,7 @@ fn convert(mut resolved: Resolved, link: &Link, allowed: &str) -> Result<Value> 
         mut values, left_out, ..
     } = resolved;
     let line = |name| format!("{name} is reserved; run `cfgctl env allow` or `cfgctl env unset`");
-    left_out::log(link.environment(), &Vec::from_iter(left_out.iter().map(line)))?;
+    left_out::log_of_link(link, &Vec::from_iter(left_out.iter().map(line)))?;
     values.retain(|name, _| inherited::of_shell(name).is_none());
     // For a directory, `cfgctl env link` has named these. No command sees what a container's start script exports.
     if link.is_of_everything() {
@@ -151,15 +181,18 @@ fn convert(mut resolved: Resolved, link: &Link, allowed: &str) -> Result<Value> 
         let line = |(name, _)| {
             format!("the web server's own {name} differs from the stored one; remove one of them")
         };
-        left_out::log(link.environment(), &Vec::from_iter(replaced.map(line)))?;
+        left_out::log_of_link(link, &Vec::from_iter(replaced.map(line)))?;
     }
     if !link.has(KEEP_CONFIG_CACHE) {
-        values.insert(config_cache::VARIABLE.into(), config_cache::PATH.into());
+        values.insert(CONFIG_CACHE_VARIABLE.into(), config_cache::PATH.into());
     }
-    if globals().env.links.borrow().setting.is_some() {
-        values.insert(inherited::PARENT_LINK.into(), link.target.clone());
+    if globals().env.links.has_setting() {
+        values.insert(PARENT_LINK.into(), link.target.clone());
     }
-    if inherited::has_shell() {
+    if let Some(site) = purpose.tool_site {
+        values.insert(TOOL_SITE.into(), site.to_string_lossy().into());
+    }
+    if facts::has_shell() {
         mark::protect_from_files(&mut values);
     }
     mark::add(&mut values);

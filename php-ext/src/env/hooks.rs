@@ -8,12 +8,13 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicPtr, Ordering};
 
 use cfgstore_common::IgnorePoison;
+use cfgstore_links::frameworks::test_runners::starts_phpunit;
 use ext_php_rs::ffi;
 use ext_php_rs::types::{ZendStr, Zval};
 use ext_php_rs::zend::ExecuteData;
 
 use super::sys::{self, CompileFile, CompileString, CreateGlobal, Handler};
-use super::{config_cache, inherited, linked};
+use super::{config_cache, inherited, opened};
 use crate::engine::sys::cfg_has_exception;
 use crate::engine::{arguments, protect, zval};
 use crate::failure::{boundary, ignore_panic};
@@ -76,8 +77,8 @@ static IS_COMPILER_WRAPPED: Mutex<bool> = Mutex::new(false);
 /// are wrapped now, whatever the setting, and never if only one pool loads the extension.
 pub fn startup() {
     super::left_out::startup();
-    globals().env.links.borrow_mut().inherited = inherited::startup().map(Into::into);
-    globals().env.links.borrow_mut().read();
+    inherited::startup();
+    globals().env.links.read();
     *IS_COMPILER_WRAPPED.lock().ignore_poison() = false;
     let is_early = !sys::php_get_module_initialized();
     ARE_FUNCTIONS_WRAPPED.store(is_early, Ordering::Relaxed);
@@ -131,9 +132,12 @@ unsafe extern "C" fn compile_file(file: *mut c_void, kind: c_int) -> *mut c_void
         match sys::cfg_file_name(file).as_ref() {
             Some(name) if config_cache::is_cache(name) => sys::cfg_compile_empty_array(),
             Some(name)
-                if linked::starts_phpunit(zval::bytes(name))
+                if starts_phpunit(zval::bytes(name))
                     && boundary(|| globals().env.refuse_tests()).is_none() =>
             {
+                ptr::null_mut()
+            }
+            Some(name) if globals().env.opened.is_watching.get() && !opened::may_read(name.val.as_ptr()) => {
                 ptr::null_mut()
             }
             _ => COMPILE_FILE.get()(file, kind),
@@ -176,7 +180,9 @@ unsafe extern "C" fn getenv_with_variables(frame: *mut ExecuteData, result: *mut
         let answer = move || {
             let name = zval::as_string(arguments::of_frame(&mut *frame).first()?)?;
             let value = ffi::zend_hash_find(env.table.get(), ptr::from_ref(name).cast_mut()).as_ref()?;
-            if zval::is_refcounted(value) || zval::is_refcounted(&*result) {
+            if ext_php_rs::PHP_ZTS && zval::type_of(value) == ffi::IS_FALSE {
+                (*result).set_bool(false);
+            } else if zval::is_refcounted(value) || zval::is_refcounted(&*result) {
                 // The JIT assumes that getenv() returns no string with several references.
                 let text = zval::bytes(zval::as_string(value)?);
                 sys::cfg_replace_with_string(result, text.as_ptr(), text.len());
@@ -231,7 +237,7 @@ unsafe extern "C" fn putenv(frame: *mut ExecuteData, result: *mut Zval) {
 unsafe extern "C" fn phpinfo(frame: *mut ExecuteData, result: *mut Zval) {
     // SAFETY: the arguments are the engine's.
     unsafe {
-        match globals().env.is_linked() {
+        match globals().env.granted().is_some() {
             true => sys::cfg_phpinfo_without_variables(frame, result),
             false => PHPINFO.get()(frame, result),
         }

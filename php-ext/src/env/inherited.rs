@@ -1,75 +1,44 @@
 //! Tells the shell's variables from those that a linked parent has passed on, as Symfony's Process does with `$_ENV`.
 
 use std::env;
-use std::ffi::OsString;
+use std::ffi::CString;
+use std::os::unix::ffi::OsStrExt;
 use std::sync::LazyLock;
 
-use cfgstore_local::links::mark::{self, MARK, hash};
-use cfgstore_local::links::{Link, RUN_ENVIRONMENT, SWITCH};
+use cfgstore_links::frameworks::laravel::DOTENV_NAMESPACE;
+use cfgstore_links::mark::{MARK, hash};
+use cfgstore_links::process::PARENT_LINK;
 use ext_php_rs::ffi;
 use ext_php_rs::types::ZendHashTable;
 use ext_php_rs::zend::ExecuteData;
 
+use super::facts::{AT_START, has_shell, server_variable};
 use super::sys;
-use crate::engine::{protect, sapi_name, zval};
+use crate::engine::{protect, zval};
 use crate::failure::Result;
 
 const MAX_MARK_BYTES: usize = 64 << 10;
-/// Names the environment of `cfgstore.environment`, which no line of the links file gives to a child.
-pub const PARENT_LINK: &str = "CFGSTORE_PARENT_LINK";
 
-/// What PHP was started with. php-fpm clears the variables of its workers.
-pub static AT_START: LazyLock<AtStart> = LazyLock::new(|| {
-    let mut inherited = Vec::new();
-    mark::take_inherited(|name| inherited.extend(env::var_os(&name).map(|value| (name, value))));
-    AtStart {
-        is_switched_off: env::var_os(SWITCH).is_some_and(|it| it == "off"),
-        run_environment: env::var(RUN_ENVIRONMENT).unwrap_or_default(),
-        app_env: env::var("APP_ENV")
-            .ok()
-            .filter(|_| inherited.iter().all(|it| it.0 != "APP_ENV")),
-        // A test or a tool marks only Laravel's cache.
-        has_linked_parent: has_shell() && env::var(MARK).is_ok_and(|it| it.contains(',')),
-        inherited,
-    }
-});
-
-pub struct AtStart {
-    is_switched_off: bool,
-    run_environment: String,
-    pub app_env: Option<String>,
-    /// Whether a linked parent has passed variables to this command.
-    pub has_linked_parent: bool,
-    inherited: Vec<(OsString, OsString)>,
-}
-
-impl AtStart {
-    pub fn turns_off(&self, link: &Link) -> bool {
-        self.is_switched_off && self.run_environment != link.environment().trim_matches('/')
-    }
-}
-
-/// Takes the marked variables from a command, which may be a test. Returns the link of a parent with that setting.
-pub fn startup() -> Option<Link> {
+/// Takes the marked variables from a command, which may be a test.
+pub fn startup() {
     LazyLock::force(&AT_START);
-    let target = has_shell().then(|| env::var(PARENT_LINK))?;
+    if !has_shell() {
+        return;
+    }
     drop_marked(false);
-    let target = target.ok()?;
-    // SAFETY: only one thread runs. The name stays for the commands that a tool such as Composer starts.
-    unsafe { env::set_var(PARENT_LINK, &target) };
-    Some(Link::of_everything(&target))
+    if let Some(link) = &AT_START.parent_link {
+        // SAFETY: only one thread runs. The name stays for the commands that a tool such as Composer starts.
+        unsafe { env::set_var(PARENT_LINK, &link.target) };
+    }
 }
 
-/// Returns whether the process's own variables outrank the stored ones. Such a PHP has one thread.
-pub fn has_shell() -> bool {
-    matches!(sapi_name(), "cli" | "cli-server" | "phpdbg")
-}
-
-/// Returns the value that outranks a stored one. Another `APP_ENV` does not, but turns the link off.
+/// Returns the value that outranks a stored one.
 pub fn of_shell(name: &str) -> Option<String> {
-    let value =
-        (has_shell() && name != "APP_ENV" && !mark::is_from_files(name)).then(|| env::var_os(name))??;
-    Some(value.to_string_lossy().into())
+    if has_shell() {
+        AT_START.of_shell(name)
+    } else {
+        None
+    }
 }
 
 /// Returns whether the web server's process has its own value. A threaded one cannot drop the inherited values to tell.
@@ -90,7 +59,7 @@ pub unsafe fn mark_if_from_file(
     // SAFETY: the caller guarantees its pointers, and each superglobal is null or writable.
     unsafe {
         let caller = sys::cfg_calling_class(frame, 1).as_ref().map(zval::bytes);
-        let is_from_file = caller.is_some_and(|it| it.starts_with(br"Dotenv\"));
+        let is_from_file = caller.is_some_and(|it| it.starts_with(DOTENV_NAMESPACE));
         let mark = zval::find(&*table, MARK.as_bytes())
             .and_then(zval::as_string)
             .map(zval::bytes);
@@ -123,4 +92,10 @@ pub fn drop_marked(has_own_source: bool) {
             unsafe { env::remove_var(name) };
         }
     }
+}
+
+/// Returns whether the process has marked variables that it cannot remove, because its threads share them.
+#[inline]
+pub fn must_hide() -> bool {
+    ext_php_rs::PHP_ZTS && !AT_START.inherited.is_empty() && !has_shell()
 }

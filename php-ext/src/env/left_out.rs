@@ -1,14 +1,16 @@
-//! Logs the variables that are left out. A PHP warning could reach the page, or become an exception.
+//! Reports the variables that a script does not get. A PHP warning could reach the page, or become an exception.
 
 use std::ffi::CString;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use cfgstore_local::links::Link;
+use cfgstore_links::{Link, log_line};
+use ext_php_rs::ffi;
 
+use super::facts::{SAPI, Sapi};
 use super::sys;
-use crate::engine::protect;
+use crate::engine::{self, protect};
 use crate::failure::Result;
 use crate::read::now_ms;
 
@@ -21,26 +23,41 @@ pub fn startup() {
     LazyLock::force(&LOGGED);
 }
 
-pub fn log(source: &str, lines: &[String]) -> Result {
+/// Reports the variables of `cfgstore.env` that a request does not get.
+pub fn log_of_documents(problems: &[String]) -> Result {
+    let line = |problem| format!("cfgstore.env leaves out a variable: {problem}");
+    log_hourly(&Vec::from_iter(problems.iter().map(line)))
+}
+
+/// The same for a link.
+pub fn log_of_link(link: &Link, problems: &[String]) -> Result {
+    let line = |problem| {
+        log_line(
+            &format!("{} leaves out a variable: {problem}", link.environment()),
+            "",
+        )
+    };
+    log_hourly(&Vec::from_iter(problems.iter().map(line)))
+}
+
+/// Writes lines to PHP's error log, unless a worker of this web server has written the same within an hour.
+pub fn log_hourly(lines: &[String]) -> Result {
     if lines.is_empty() || !is_due(lines) {
         return Ok(());
     }
-    lines
-        .iter()
-        .try_for_each(|line| write(format!("{source} leaves out a variable: {line}")))
+    lines.iter().cloned().try_for_each(write)
 }
 
-/// Says why a script in a linked directory gets nothing. A web server repeats that once an hour.
+/// Ends the request with a fatal error.
 #[cold]
-pub fn log_link(link: &Link, why: &str) -> Result {
-    let line = format!(
-        "cfgstore: this script gets no variables from {}, because {why}",
-        link.environment()
-    );
-    match is_due(std::slice::from_ref(&line)) {
-        true => write(line),
-        false => Ok(()),
+pub fn stop(message: String) -> Result {
+    // With display_errors, PHP would answer with 200.
+    sys::cfg_set_response_code(500);
+    // A tool may have turned PHP's errors off, and would then end without a word.
+    if *SAPI == Sapi::CommandLine && !sys::cfg_reports_fatal_errors() {
+        write(message.clone())?;
     }
+    engine::warn(ffi::E_ERROR, message)
 }
 
 /// Writes a line to PHP's error log.

@@ -10,11 +10,13 @@ mod cache;
 mod children;
 mod config_cache;
 mod declared;
+mod facts;
 mod hooks;
 mod inherited;
 mod left_out;
 mod linked;
 mod links;
+mod opened;
 mod sys;
 mod worker;
 
@@ -23,7 +25,7 @@ use std::ffi::{c_int, c_void};
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
 
-use cfgstore_local::links::Link;
+use cfgstore_links::{Command, Decision, log_line};
 use ext_php_rs::ffi::{self, zend_ini_entry};
 use ext_php_rs::types::{ZendHashTable, ZendStr, Zval};
 
@@ -31,14 +33,13 @@ use crate::api::exceptions;
 use crate::engine::sys::{
     FAILURE, INI_STAGE_DEACTIVATE, INI_STAGE_HTACCESS, INI_STAGE_SHUTDOWN, SUCCESS, cfg_is_preload_request,
 };
-use crate::engine::{self, protect, zval};
+use crate::engine::{protect, zval};
 use crate::failure::{Failure, Result, ignore_panic, invalid};
 use crate::module::globals;
 use crate::settings::{is_by_application, name_and_value, parse_switch};
 
+pub use facts::is_in_test_run;
 pub use hooks::startup;
-use linked::Role;
-pub use linked::is_in_test_run;
 
 /// The settings and variables of one thread.
 #[derive(Default)]
@@ -57,9 +58,12 @@ pub struct Environment {
     is_pending: Cell<bool>,
     /// The request's variables, or null. Nothing else refers to this array.
     table: Cell<*mut ZendHashTable>,
-    /// `None` unless a link concerns the request.
-    role: RefCell<Option<Rc<Role>>>,
-    links: RefCell<links::Links>,
+    /// `None` if no link can concern the request.
+    decision: RefCell<Option<Rc<Decision>>>,
+    /// `None` in a web server.
+    command: RefCell<Option<Rc<Command>>>,
+    links: links::HostLinks,
+    opened: opened::Opened,
     declared: declared::Cache,
     worker: worker::Worker,
     cache: cache::Cache,
@@ -71,19 +75,25 @@ impl Environment {
     pub fn begin_request(&self) {
         let has_documents = !self.keys.borrow().is_empty() || self.has_fastcgi_setting.get();
         // All pools would inherit what a preload script reads.
-        if !(has_documents || self.links.borrow_mut().exist()) || cfg_is_preload_request() {
+        if !(has_documents || self.may_be_linked()) || cfg_is_preload_request() {
             return;
         }
         // A container's entrypoint has passed them on. The server's master keeps them for its own configuration.
-        if !ext_php_rs::PHP_ZTS && !self.has_dropped_marked.replace(true) && !inherited::has_shell() {
-            inherited::drop_marked(has_documents || self.links.borrow().setting.is_some());
+        if !ext_php_rs::PHP_ZTS && !self.has_dropped_marked.replace(true) && !facts::has_shell() {
+            inherited::drop_marked(has_documents || self.links.has_setting());
         }
-        let role = (!has_documents).then(|| Role::of_request(&mut self.links.borrow_mut()));
-        self.role.replace(role.flatten().map(Rc::new));
-        if has_documents || self.role.borrow().is_some() {
+        if has_documents {
             self.is_pending.set(true);
             hooks::install();
+        } else {
+            self.begin_with_links();
         }
+    }
+
+    #[inline]
+    fn may_be_linked(&self) -> bool {
+        self.links.refresh();
+        !self.links.known.borrow().is_empty() || facts::AT_START.parent_link.is_some() && facts::has_shell()
     }
 
     /// Runs after all PHP code.
@@ -92,7 +102,12 @@ impl Environment {
         self.is_pending.set(false);
         self.has_fastcgi_setting.set(false);
         self.has_own_store.set(false);
-        self.role.take();
+        self.decision.take();
+        self.drop_table();
+    }
+
+    #[inline]
+    fn drop_table(&self) {
         let table = self.table.take();
         if !table.is_null() {
             self.children.restore();
@@ -109,8 +124,7 @@ impl Environment {
         let is_undone = matches!(stage, INI_STAGE_DEACTIVATE | INI_STAGE_SHUTDOWN);
         self.has_own_store
             .set(is_by_request || (self.has_own_store.get() && !is_undone));
-        let is_refused =
-            is_by_request && (!self.keys.borrow().is_empty() || self.links.borrow().setting.is_some());
+        let is_refused = is_by_request && (!self.keys.borrow().is_empty() || self.links.has_setting());
         if !is_refused && sys::cfg_is_fastcgi_change(entry, stage) {
             self.has_kept_store.set(true);
         }
@@ -126,20 +140,19 @@ impl Environment {
         let Err(Failure::Store(error)) = result else {
             return result;
         };
-        // Only this count tells the cluster's status that one access rule lacks a key that its host has.
-        if self.is_linked() {
+        let message = if let Some(place) = self.granted() {
+            // Only this count tells the cluster's status that one access rule lacks a key that its host has.
             crate::stats::count_exception(exceptions::class_name(error.kind));
-        }
-        // With display_errors, PHP would answer with 200.
-        sys::cfg_set_response_code(500);
-        let source = match self.role.borrow().as_deref() {
-            None => "cfgstore.env".into(),
-            Some(Role::Web(link) | Role::Command(link, _)) => {
-                format!("cfgstore: link to {}", link.environment())
-            }
-            Some(_) => "cfgstore".into(),
+            log_line(
+                &format!("link to {}: {}", place.link.environment(), error.message),
+                "",
+            )
+        } else if self.decision.borrow().is_some() {
+            log_line(&error.message, "")
+        } else {
+            format!("cfgstore.env: {}", error.message)
         };
-        engine::warn(ffi::E_ERROR, format!("{source}: {}", error.message))
+        left_out::stop(message)
     }
 
     fn load(&self) -> Result {
@@ -171,9 +184,9 @@ impl Environment {
         }
         if self.table.get().is_null() {
             let (keys, allowed) = (self.keys.borrow().clone(), self.allowed.borrow().clone());
-            let role = self.role.borrow().clone();
-            self.table.set(match role {
-                Some(role) => self.read_linked(&role, &allowed)?,
+            let decision = self.decision.borrow().clone();
+            self.table.set(match decision {
+                Some(decision) => self.read_linked(&decision, &allowed)?,
                 None => self.cache.read(&keys, &allowed)?,
             });
         }
@@ -190,24 +203,35 @@ impl Environment {
     /// `value` must be null or writable. This function can bail out.
     unsafe fn add_to(&self, value: *mut Zval) {
         let table = self.table.get();
-        // SAFETY: `table` is not null where it is used, and `value` then holds an array.
+        // SAFETY: the caller guarantees `value`, and it holds an array once it was merged.
         unsafe {
-            match value
-                .as_ref()
-                .and_then(zval::as_array)
-                .filter(|_| !table.is_null())
-            {
-                None => {}
-                // The engine's own array must stay empty, or php-fpm would use it in place of the request's parameters.
-                Some(array) if array.nNumOfElements == 0 => sys::cfg_replace_with_copy(value, table),
-                Some(_) => sys::zend_hash_copy(
-                    sys::cfg_reserve(value, (*table).nNumOfElements),
-                    table,
-                    sys::zval_add_ref,
-                ),
+            if !table.is_null() && merge(value, table) && inherited::must_hide() {
+                sys::cfg_remove_hidden(value, table);
             }
         }
     }
+}
+
+/// Copies the entries of `table` into `value`, and returns whether that is an array.
+///
+/// # Safety
+/// `value` must be null or writable, and `table` an array. This function can bail out.
+#[inline]
+unsafe fn merge(value: *mut Zval, table: *mut ZendHashTable) -> bool {
+    // SAFETY: the caller guarantees both pointers.
+    unsafe {
+        match value.as_ref().and_then(zval::as_array) {
+            None => return false,
+            // The engine's own array must stay empty, or php-fpm would use it in place of the request's parameters.
+            Some(array) if array.nNumOfElements == 0 => sys::cfg_replace_with_copy(value, table),
+            Some(_) => sys::zend_hash_copy(
+                sys::cfg_reserve(value, (*table).nNumOfElements),
+                table,
+                sys::zval_add_ref,
+            ),
+        }
+    }
+    true
 }
 
 /// Stores any value from an administrator. An invalid one fails on use, because the default would hide the mistake.
@@ -235,10 +259,11 @@ pub unsafe extern "C" fn on_modify(
     }
     ignore_panic(|| match name {
         b"cfgstore.env" => *env.keys.borrow_mut() = String::from_utf8_lossy(value).into(),
-        b"cfgstore.environment" => {
-            let link = Link::of_everything(&String::from_utf8_lossy(value));
-            env.links.borrow_mut().setting = (!value.is_empty()).then(|| Rc::new(link));
-        }
+        b"cfgstore.environment" => env
+            .links
+            .known
+            .borrow_mut()
+            .set_setting(&String::from_utf8_lossy(value)),
         b"cfgstore.env_allow" => *env.allowed.borrow_mut() = String::from_utf8_lossy(value).into(),
         _ => env.is_inherited.set(parse_switch(value).ok()),
     });

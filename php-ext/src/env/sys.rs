@@ -23,7 +23,18 @@ unsafe extern "C" {
     pub safe fn cfg_set_response_code(code: c_int);
     pub safe fn cfg_script_path() -> *const c_char;
     pub fn cfg_argument(position: c_int) -> *const c_char;
-    pub fn cfg_server_app_env() -> *const c_char;
+    pub fn cfg_script_filename() -> *const c_char;
+    pub fn cfg_server_variable(name: *const c_char, length: usize) -> *const c_char;
+    pub fn cfg_set_variable(
+        table: *mut ZendHashTable,
+        name: *const u8,
+        name_length: usize,
+        value: *const u8,
+        value_length: usize,
+    );
+    pub fn cfg_remove_hidden(array: *mut Zval, table: *mut ZendHashTable);
+    pub fn cfg_watch_reads(may_read: unsafe extern "C" fn(*const c_char) -> bool);
+    pub safe fn cfg_reports_fatal_errors() -> bool;
     pub fn cfg_file_name(file: *mut c_void) -> *const ZendStr;
     pub fn cfg_compile_empty_array() -> *mut c_void;
     pub fn cfg_calling_class(frame: *mut ExecuteData, depth: u32) -> *const ZendStr;

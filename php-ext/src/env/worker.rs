@@ -6,7 +6,6 @@
 use std::cell::Cell;
 use std::ffi::CStr;
 use std::hash::{BuildHasher, RandomState};
-use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Once;
 use std::time::Duration;
@@ -14,15 +13,17 @@ use std::time::Duration;
 use cfgstore_client::blocking::Mode;
 use cfgstore_client::environment::Name;
 use cfgstore_client::{Error, Options};
+use cfgstore_links::file::CHECK_EVERY_MS;
+use cfgstore_links::frameworks::{self, laravel, symfony};
+use cfgstore_links::{Command, NO_RESTART, Place, log_line};
 use cfgstore_local::Source;
 use cfgstore_local::environment::{digest, entries};
-use cfgstore_local::links::{CHECK_EVERY_MS, Command, Link, NO_RESTART};
 use ext_php_rs::types::Zval;
 use ext_php_rs::zend::ExecuteData;
 
+use super::facts::AT_START;
 use super::hooks::Original;
 use super::left_out;
-use super::links::Found;
 use super::sys::{self, Handler};
 use crate::engine::sys::cfg_has_exception;
 use crate::engine::{protect, zval};
@@ -35,12 +36,7 @@ const STAGGER_MS: u64 = 3_000;
 const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The classes that call [`FUNCTIONS`] only outside of a job, and stop in good order on SIGTERM.
-const LOOPS: [&[u8]; 4] = [
-    br"Illuminate\Queue\Worker",
-    br"Laravel\Horizon\MasterSupervisor",
-    br"Symfony\Component\Messenger\Worker",
-    br"Symfony\Component\Messenger\EventListener\DispatchPcntlSignalListener",
-];
+const LOOPS: [&[&[u8]]; 2] = [&laravel::WORKER_LOOPS, &symfony::WORKER_LOOPS];
 /// An idle loop calls one of the first two, and a busy one the others.
 const FUNCTIONS: [(&CStr, Handler); 4] = [
     (c"sleep", check_after::<0>),
@@ -55,8 +51,7 @@ static ORIGINALS: [Original<Handler>; FUNCTIONS.len()] = [const { Original::new(
 pub struct Worker(Cell<Option<Box<Watch>>>);
 
 struct Watch {
-    link: Rc<Link>,
-    script: PathBuf,
+    place: Rc<Place>,
     /// The script's own store may be pinned, and must not move.
     source: Source,
     digest: u64,
@@ -70,22 +65,21 @@ struct Watch {
 
 impl Worker {
     /// Must follow the read of the command's variables.
-    pub fn watch(&self, link: &Rc<Link>, command: &Command, is_canary: bool) -> Result {
+    pub fn watch(&self, place: &Rc<Place>, command: &Command, is_canary: bool) -> Result {
         let store = &globals().registry.default_scope()?.store;
-        let name: Name = link.environment().parse().map_err(Error::from)?;
+        let name: Name = place.link.environment().parse().map_err(Error::from)?;
         let options = Options {
             call_timeout: TIMEOUT,
             ..store.source().options().clone()
         };
         self.0.set(Some(Box::new(Watch {
-            link: link.clone(),
-            script: command.script.clone(),
+            place: place.clone(),
             source: Source::with_options(options, Mode::NoThread)?,
             digest: digest(&*store.snapshot()?, &name.folder(), is_canary)?,
             is_canary,
             next_check_ms: now_ms() + CHECK_EVERY_MS,
             has_waited: false,
-            is_recognised: command.follows_changes(),
+            is_recognised: frameworks::follows_changes(command),
         })));
         static WRAP: Once = Once::new();
         WRAP.call_once(|| {
@@ -106,14 +100,16 @@ impl Worker {
             self.0.set(Some(watch));
             return Ok(());
         }
-        let stops = is_in_loop && !watch.link.has(NO_RESTART) && protect(|| sys::cfg_handles_sigterm())?;
+        let stops =
+            is_in_loop && !watch.place.link.has(NO_RESTART) && protect(|| sys::cfg_handles_sigterm())?;
         let outcome = match stops {
             true => "stops, so that its supervisor starts it with the new ones",
             false => "keeps the old ones until you restart it",
         };
-        let (name, id) = (watch.link.environment(), std::process::id());
-        left_out::write(format!(
-            "cfgstore: the variables of {name} have changed; process {id} {outcome}"
+        let (name, id) = (watch.place.link.environment(), std::process::id());
+        left_out::write(log_line(
+            &format!("the variables of {name} have changed; process {id} {outcome}"),
+            "",
         ))?;
         if stops {
             // SAFETY: pcntl's handler only queues the signal.
@@ -136,14 +132,15 @@ impl Watch {
     }
 
     fn is_outdated(&mut self) -> cfgstore_client::Result<bool> {
-        let env = &globals().env;
-        let exist = env.links.borrow_mut().exist();
-        let Some((Found { link, nested: None }, _)) = env.links.borrow().find(&self.script).filter(|_| exist)
-        else {
-            return Ok(true);
-        };
-        self.link = link;
-        let name: Name = self.link.environment().parse()?;
+        let links = &globals().env.links;
+        links.refresh();
+        match links.known.borrow().covering(&self.place.path) {
+            Some(place) => self.place = place,
+            // With CFGSTORE_LINK=on, it has the setting of its parent, which no change of the file ends.
+            None if AT_START.parent_link.as_ref() == Some(&self.place.link) => {}
+            None => return Ok(true),
+        }
+        let name: Name = self.place.link.environment().parse()?;
         let (snapshot, folder) = (self.source.newest()?, name.folder());
         if digest(&snapshot, &folder, self.is_canary)? == self.digest {
             return Ok(false);
@@ -160,13 +157,13 @@ unsafe extern "C" fn check_after<const INDEX: usize>(frame: *mut ExecuteData, re
         ORIGINALS[INDEX].get()(frame, result);
         let mut callers =
             (1..).map_while(|depth| sys::cfg_calling_class(frame, depth).as_ref().map(zval::bytes));
-        let caller = callers.find(|it| !it.starts_with(br"Symfony\Component\Clock\"));
+        let caller = callers.find(|it| !it.starts_with(symfony::CLOCK_NAMESPACE));
         if !cfg_has_exception() {
             boundary(|| {
                 globals()
                     .env
                     .worker
-                    .check(caller.is_some_and(|it| LOOPS.contains(&it)))
+                    .check(caller.is_some_and(|it| LOOPS.iter().any(|loops| loops.contains(&it))))
             });
         }
     }

@@ -36,6 +36,8 @@ cfgctl env set shop/prod DB_HOST=db2 'CACHE_URL=redis://${DB_HOST}'
 cfgctl env list shop
 # Give the variables to an application's requests, commands and workers, as root
 cfgctl env link shop/prod /var/www/shop
+# Link exactly two copies of a site, and give wp-cli the variables too
+cfgctl env link blog/prod /srv/blog/left /srv/blog/right --tool wp
 # Show the linked directories
 cfgctl env links
 # Return to the .env file

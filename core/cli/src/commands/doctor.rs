@@ -17,6 +17,7 @@ mod pools;
 mod probe;
 mod program;
 mod python;
+mod servers;
 mod service;
 mod start;
 mod versions;
@@ -34,9 +35,9 @@ use crate::failure::Failure;
 use crate::output::Output;
 use crate::progress::Progress;
 use crate::time::seconds;
+use crate::views::links::Examiner;
 use external::{Runner, thread_with_result};
 use finding::{Check, Report, Store};
-pub use links::examine_new as examine_link;
 use program::Program;
 
 /// A probe makes at most this many calls one after another, each within --timeout.
@@ -44,6 +45,12 @@ const CALLS_PER_PROBE: u32 = 8;
 /// The time that a process gets in addition to --timeout, to start on a busy host.
 const START_TIME: Duration = Duration::from_secs(10);
 const PARALLEL_PROBES: usize = 16;
+
+pub const EXAMINER: Examiner = Examiner {
+    link: links::examine_new,
+    command_line: servers::command_line,
+    servers: servers::running,
+};
 
 pub async fn run(
     connection: &Connection,

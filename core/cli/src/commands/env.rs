@@ -16,11 +16,12 @@ use crate::arguments::env::{EnvCommand, FilesCommand};
 use crate::clients::connect;
 use crate::failure::Failure;
 use crate::output::Output;
+use crate::views::links::Examiner;
 
 pub async fn run(
     connection: &Connection,
     command: EnvCommand,
-    examine_link: links::Examine,
+    examiner: Examiner,
     output: &mut Output,
 ) -> Result<ExitCode, Failure> {
     let done = match command {
@@ -34,7 +35,7 @@ pub async fn run(
             export::run(&connect(connection)?, &arguments, output).await
         }
         EnvCommand::Secrets(command) => keys::run(&connect(connection)?, command, output).await,
-        EnvCommand::Links(command) => links::run(connection, command, examine_link, output).await,
+        EnvCommand::Links(command) => links::run(connection, command, examiner, output).await,
         EnvCommand::Variables(command) => variables::run(&connect(connection)?, command, output).await,
     };
     done.map(|()| ExitCode::SUCCESS)

@@ -5,7 +5,7 @@ use std::time::Duration;
 use cfgstore_client::{Address, Client};
 use cfgstore_join::local::{self, Role};
 use cfgstore_join::{Folder, Kind, pb};
-use cfgstore_local::links;
+use cfgstore_links::file::readable_links;
 use cfgstore_mirror::{Publisher, PublisherOptions};
 use serde_json::json;
 
@@ -159,7 +159,7 @@ pub async fn leave(connection: &Connection, force: bool, output: &mut Output) ->
             (None, Some((lock_stopped(&paths)?, paths)), Some(node))
         }
     };
-    let linked = links::parse(&links::read(&links::file()).unwrap_or_default());
+    let linked = readable_links();
     for link in linked.iter().filter(|_| node.is_some()) {
         output.warn(&format!(
             "warning: PHP in {:?} fails without {}; import it here, or run `cfgctl env unlink`",

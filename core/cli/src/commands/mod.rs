@@ -111,7 +111,7 @@ pub async fn run(arguments: Arguments, output: &mut Output) -> Result<ExitCode, 
         Command::Flag(command) => {
             return flags::run(&connect_with_keyring(connection)?, command, output).await;
         }
-        Command::Env(command) => return env::run(connection, command, doctor::examine_link, output).await,
+        Command::Env(command) => return env::run(connection, command, doctor::EXAMINER, output).await,
         Command::Entrypoint(_) => unreachable!("it runs without a runtime"),
         Command::Promote(command) => return promote::run(connection, command, output).await,
         Command::Browse(command) => return browse::run(connection, command, output).await,

@@ -1,20 +1,73 @@
-//! What `cfgctl env link` and `cfgctl doctor` find out about links.
+//! What `cfgctl env link`, `env explain` and `doctor` find out about links.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use cfgstore_check::is_recent;
 use cfgstore_client::blocking::Mode;
 use cfgstore_client::environment::Name;
 use cfgstore_client::{Address, Error, ErrorKind, Options, Result, cause};
+use cfgstore_links::deployment::copies;
+use cfgstore_links::{
+    Command, Facts, Link, Links, NO_RESTART, Process, Program, Reason, decide, dotenv, frameworks,
+    is_application, process,
+};
 use cfgstore_local::Source;
 use cfgstore_local::environment::Resolved;
-use cfgstore_local::links::{self, Command, Link, NO_RESTART};
 use serde::{Deserialize, Serialize};
 
-/// The search for inner applications skips these folders, and reads at most so many others.
+/// A search in an application skips these folders, and reads at most so many others.
 const WITHOUT_APPLICATIONS: [&str; 6] = [".git", "node_modules", "storage", "tests", "var", "vendor"];
 const MAX_SEARCHED_FOLDERS: usize = 5_000;
+
+/// The ways to examine this host's PHP. `doctor` implements them, and no other command may import it.
+#[derive(Clone, Copy)]
+pub struct Examiner {
+    /// Tries one of some links as the host's PHP programs, or as the named pools.
+    pub link: fn(&Link, &Links, &[String], Duration) -> Verdict,
+    /// Asks a command-line PHP, with these options, for its settings. The error says why it could not be asked.
+    pub command_line: fn(&Path, &[&str], Duration) -> std::result::Result<Php, String>,
+    /// Returns the running web servers and their pools, or only the named pool.
+    pub servers: fn(Option<&str>, Duration) -> Vec<Php>,
+}
+
+/// What matters to links about one PHP program or pool.
+#[derive(Clone, Default)]
+pub struct Php {
+    pub name: String,
+    /// Why it ignores links.
+    pub obstacle: Option<String>,
+    /// The version of its extension, if that is known.
+    pub version: Option<String>,
+    /// Its settings, without the prefix `cfgstore.`.
+    pub settings: BTreeMap<String, String>,
+    /// What a pool sets with `env[NAME]`.
+    pub variables: BTreeMap<String, String>,
+    /// The store that its settings choose, if they do.
+    pub store: Option<Options>,
+}
+
+/// Returns whether an extension of this version obeys `tool:NAME`.
+pub fn knows_tools(version: &str) -> bool {
+    version
+        .split('.')
+        .map_while(|it| it.parse::<u32>().ok())
+        .ge([0, 5])
+}
+
+/// Returns the names and values of Apache's `SetEnv NAME value` in a file.
+pub fn set_by_apache(text: &str) -> BTreeMap<String, String> {
+    let assignment = |line: &str| {
+        let (directive, rest) = line.trim().split_once([' ', '\t'])?;
+        let (name, value) = rest.trim().split_once([' ', '\t']).unwrap_or((rest, ""));
+        let unquoted = |text: &str| text.trim().trim_matches(['"', '\'']).to_owned();
+        directive
+            .eq_ignore_ascii_case("SetEnv")
+            .then(|| (unquoted(name), unquoted(value)))
+    };
+    text.lines().filter_map(assignment).collect()
+}
 
 /// What a link means for the programs of this host. Each item is a sentence.
 #[derive(Default, Serialize, Deserialize)]
@@ -22,6 +75,8 @@ pub struct Verdict {
     pub working: Vec<String>,
     pub failing: Vec<String>,
     pub warnings: Vec<String>,
+    /// The lines of dotenv files that an existing link outranks.
+    pub ignored: Vec<String>,
     /// Each program with a dotenv file that it may not read, which matters once the link is gone.
     pub unreadable: Vec<(String, String)>,
     /// The pools and files of the web server, with the variables that each sets. A link outranks them.
@@ -75,151 +130,120 @@ pub fn read(mut options: Options, name: &Name) -> Result<Resolved> {
     std::thread::scope(|scope| scope.spawn(read).join().expect("reading does not panic"))
 }
 
-/// Returns the part of a link's directory above its releases.
-pub fn fixed_part(directory: &Path) -> PathBuf {
-    directory.iter().take_while(|it| *it != "*").collect()
-}
-
-pub fn children(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
-    directory
-        .read_dir()
-        .into_iter()
-        .flatten()
-        .flatten()
-        .map(|it| it.path())
-}
-
-/// Returns the symbolic link that deployments may switch, and the application's path below it.
-pub fn switch(directory: &Path) -> Option<(PathBuf, PathBuf)> {
-    let fixed = fixed_part(directory);
-    if fixed != directory {
-        let rest = directory.iter().skip(fixed.iter().count() + 1);
-        let current = fixed.with_file_name("current");
-        return (current.canonicalize().ok()?.parent()? == fixed).then(|| (current, rest.collect()));
-    }
-    let current = directory.join("current");
-    let symlink = current
-        .ancestors()
-        .find(|it| (it.ends_with("current") || *it == directory) && it.is_symlink())?;
-    Some((
-        symlink.into(),
-        directory.iter().skip(symlink.iter().count()).collect(),
-    ))
-}
-
-/// Returns the target of a symbolic link, and the folders beside that.
-pub fn beside(symlink: &Path) -> impl Iterator<Item = PathBuf> + use<> {
-    children(&symlink.join("..").canonicalize().unwrap_or_default())
-        .filter(|it| it.is_dir() && !it.is_symlink())
-}
-
-/// Returns the directories that may hold a copy of the application.
-pub fn copies(directory: &Path) -> BTreeSet<PathBuf> {
-    let fixed = fixed_part(directory);
-    let rest = PathBuf::from_iter(directory.iter().skip(fixed.iter().count() + 1));
-    let mut all = match fixed == directory {
-        true => Vec::from_iter(children(&fixed.join("releases")).chain([fixed.join("current"), fixed])),
-        false => Vec::from_iter(children(&fixed).map(|it| it.join(&rest))),
-    };
-    if let Some((symlink, rest)) = switch(directory) {
-        all.extend(beside(&symlink).filter_map(|it| links::after_switch(&symlink.join(&rest), &it)));
-    }
-    all.iter().flat_map(|it| it.canonicalize()).collect()
-}
-
-/// Returns the current copy, and then the others from the newest on.
-pub fn live_first(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
-    // `switch` knows neither a `current` that is a real folder, nor one that leads into a release.
-    let current = fixed_part(directory)
-        .ancestors()
-        .take(2)
-        .find_map(|it| it.join("current").canonicalize().ok());
-    let current = switch(directory)
-        .and_then(|it| it.0.canonicalize().ok())
-        .or(current);
-    let mut all = Vec::from_iter(copies(directory));
-    all.sort_by_key(|it| {
-        (
-            current.as_ref().is_some_and(|current| it.starts_with(current)),
-            it.as_os_str().len(),
-        )
-    });
-    all.into_iter().rev()
-}
-
-/// Finds the applications below a link that have their own dotenv file, but no link. Returns those that the
-/// link covers, and those that it spares.
-pub fn inner_applications(link: &Link) -> [Vec<String>; 2] {
-    let mut all = links::parse(&links::read(&links::file()).unwrap_or_default());
-    all.insert(0, link.clone());
-    let is_application = |folder: &Path| {
-        [".env", ".env.local", ".env.local.php"]
-            .iter()
-            .any(|it| folder.join(it).is_file())
-            && links::is_application(folder)
-    };
-    let (own, mut covered, mut spared) = (copies(&link.directory), Vec::new(), Vec::new());
-    // A container's link of everything is meant for all its applications.
-    let mut waiting = VecDeque::from_iter(own.iter().filter(|_| !link.is_of_everything()).cloned());
+/// Visits some folders, and those below each one for which `visit` returns true. It enters no symbolic link.
+pub fn search(roots: impl IntoIterator<Item = PathBuf>, mut visit: impl FnMut(&Path) -> bool) {
+    let roots = Vec::from_iter(roots);
+    let mut waiting = VecDeque::from(roots.clone());
     for _ in 0..MAX_SEARCHED_FOLDERS {
         let Some(folder) = waiting.pop_front() else { break };
-        if folder.is_symlink() {
-            let found = links::around(&all, &folder);
-            spared.extend(found.and_then(|it| it.2).map(|_| folder.display().to_string()));
+        if !visit(&folder) || folder.is_symlink() {
             continue;
         }
-        if own.contains(&folder) || !is_application(&folder) {
-            let entries = folder.read_dir().into_iter().flatten().flatten();
-            let inner = entries
-                .filter(|it| {
-                    it.file_type().is_ok_and(|kind| {
-                        kind.is_dir() || kind.is_symlink() && it.path().join("index.php").is_file()
-                    })
-                })
-                .map(|it| it.path());
-            waiting.extend(inner.filter(|it| {
-                !own.contains(it) && !WITHOUT_APPLICATIONS.iter().any(|name| it.ends_with(name))
-            }));
-            waiting.truncate(MAX_SEARCHED_FOLDERS);
-            continue;
+        for entry in folder.read_dir().into_iter().flatten().flatten() {
+            let path = entry.path();
+            let may_hold_pages = entry
+                .file_type()
+                .is_ok_and(|kind| kind.is_dir() || kind.is_symlink() && path.join("index.php").is_file());
+            if may_hold_pages
+                && !roots.contains(&path)
+                && !WITHOUT_APPLICATIONS.iter().any(|it| path.ends_with(it))
+            {
+                waiting.push_back(path);
+            }
         }
-        match links::find(&all, &folder.join("index.php")) {
-            Some((found, _)) => covered.extend((found == link).then(|| folder.display().to_string())),
-            None => spared.push(folder.display().to_string()),
-        }
+        waiting.truncate(MAX_SEARCHED_FOLDERS);
     }
-    [covered, spared]
 }
 
-/// Names the PHP commands that run under one of `all` links, each with whether it follows changes.
-pub fn running(all: &[Link], link: &Link) -> Vec<(String, bool)> {
+/// The applications below a link that have their own dotenv file, but no link of their own.
+#[derive(Default)]
+pub struct InnerApplications {
+    /// These get the outer one's variables.
+    pub covered: Vec<String>,
+    /// The link ends at these.
+    pub spared: Vec<String>,
+}
+
+pub fn inner_applications(link: &Link, all: &Links) -> InnerApplications {
+    let mut inner = InnerApplications::default();
+    // A container's link of everything is meant for all its applications.
+    if link.is_of_everything() {
+        return inner;
+    }
+    let own = copies(&link.directory);
+    search(own.clone(), |folder| {
+        let name = folder.display().to_string();
+        if folder.is_symlink() {
+            if all.around(folder).is_some_and(|it| it.nested.is_some()) {
+                inner.spared.push(name);
+            }
+            return false;
+        }
+        if own.contains(folder) || !dotenv::exists_in(folder) || !is_application(folder) {
+            return true;
+        }
+        match all.covering(&folder.join("index.php")) {
+            Some(place) if place.link == *link => inner.covered.push(name),
+            Some(_) => {}
+            None => inner.spared.push(name),
+        }
+        false
+    });
+    inner
+}
+
+/// A PHP command that runs under a link.
+pub struct RunningCommand {
+    pub link: Link,
+    pub name: String,
+    pub follows_changes: bool,
+}
+
+/// Returns the running commands that would get variables if they started now.
+///
+/// It needs no store, and cannot see a process's php.ini. So it also lists one that asks for another `APP_ENV`, or that
+/// has its variables from a setting.
+pub fn running(links: &Links) -> Vec<RunningCommand> {
     let entries = Path::new("/proc").read_dir().into_iter().flatten().flatten();
-    let describe = |id: u32| {
-        let command = Command::of_process(id).filter(|it| !it.is_test() && !it.is_composer())?;
-        let (_, path) =
-            links::find(all, &command.script).filter(|it| it.0 == link && !command.is_tool(&it.1))?;
-        // The argument of another script could be a password.
-        let has_subcommand = path.ends_with("artisan") || path.ends_with("console");
-        let name = format!(
-            "{} {}",
-            path.display(),
-            if has_subcommand { command.subcommand() } else { "" }
-        );
-        Some((
-            format!("{} (process {id})", name.trim_end()),
-            command.follows_changes() && !link.has(NO_RESTART),
-        ))
-    };
-    entries
-        .filter_map(|it| describe(it.file_name().to_str()?.parse().ok()?))
-        .collect()
+    let ids = entries.filter_map(|it| it.file_name().to_str()?.parse().ok());
+    ids.filter_map(|id| running_command(id, links)).collect()
 }
 
-/// Like [`running`], for those that keep their variables after a change.
-pub fn not_following(all: &[Link], link: &Link) -> Vec<String> {
-    running(all, link)
-        .into_iter()
-        .filter(|it| !it.1)
-        .map(|it| it.0)
-        .collect()
+fn running_command(id: u32, links: &Links) -> Option<RunningCommand> {
+    let command = Command::of_process(id)?;
+    let decision = decide(&Facts {
+        program: Program::Command(&command),
+        process: &Process::with_id(id).unwrap_or_default(),
+        ancestors: &|| process::ancestors(id),
+        links,
+        has_documents: false,
+    });
+    let own = links.covering(&command.script);
+    let place = match decision.reason {
+        // It has stored variables too, although not through the link.
+        Reason::EnvRun(_) => own.as_ref()?,
+        _ => decision.granted()?,
+    };
+    let mut name = own
+        .as_ref()
+        .map_or(&command.script, |it| &it.rest)
+        .display()
+        .to_string();
+    // The argument of another script could be a password.
+    if frameworks::is_console(&command) {
+        name = format!("{name} {}", command.subcommand());
+    }
+    Some(RunningCommand {
+        link: place.link.clone(),
+        name: format!("{} (process {id})", name.trim_end()),
+        follows_changes: frameworks::follows_changes(&command) && !place.link.has(NO_RESTART),
+    })
+}
+
+/// Names those of a link that keep their variables after a change.
+pub fn not_following(running: &[RunningCommand], link: &Link) -> Vec<String> {
+    let found = running
+        .iter()
+        .filter(|it| it.link == *link && !it.follows_changes);
+    found.map(|it| it.name.clone()).collect()
 }

@@ -1,7 +1,6 @@
 //! What several commands print, with the reads that it takes.
 
 pub mod check;
-pub mod dotenv;
 pub mod sealed;
 pub mod secrets;
 

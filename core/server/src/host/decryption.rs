@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use cfgstore_local::links::Link;
+use cfgstore_links::Link;
 
 /// A keyring belongs to a program, so the host sees only its failures, and no repair.
 const FAILURE_MEMORY: Duration = Duration::from_secs(60);

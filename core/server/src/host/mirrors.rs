@@ -120,7 +120,7 @@ impl Layout {
                 &data_dir_name(paths.data_dir()),
                 config.labels.clone(),
             ),
-            links_file: cfgstore_local::links::file(),
+            links_file: cfgstore_links::file::path(),
             decryption: Arc::default(),
             release_counts: watch::Sender::default(),
             news: watch::Sender::default(),

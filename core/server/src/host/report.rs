@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 
-use cfgstore_local::links;
+use cfgstore_links::file::readable_links;
 use cfgstore_mirror::boot_ms;
 use cfgstore_proto::cfgstore::v1::{HostReport, PoolReport, ReleaseCounts};
 use prost::Message;
@@ -29,7 +29,7 @@ pub fn host_name() -> String {
 pub fn needs_of_programs(config: &HostConfig) -> Result<(Vec<String>, Vec<String>), StartError> {
     let mut roles = Rules::load(&config.local_access, &config.paths())?.roles();
     roles.extend(config.services.role.clone());
-    let links = links::parse(&links::read(&links::file()).unwrap_or_default());
+    let links = readable_links();
     let linked = std::collections::BTreeSet::from_iter(links.iter().map(|it| it.environment().to_owned()));
     Ok((roles, linked.into_iter().collect()))
 }

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use cfgstore_client::environment::Name;
+use cfgstore_links::tools;
 use clap::{Args, Subcommand};
 
 #[derive(Debug, Subcommand)]
@@ -32,9 +33,17 @@ pub enum LinksCommand {
 pub struct NewLink {
     /// The environment, such as shop/prod
     pub environment: Name,
-    /// The application's directory. A symbolic link named current stands for all releases
-    #[arg(value_name = "DIR")]
-    pub directory: PathBuf,
+    /// The application's directories. A symbolic link named current stands for all releases, and a quoted * for any
+    /// folder, as in '/srv/shop/builds/*'
+    #[arg(value_name = "DIR", required = true)]
+    pub directories: Vec<PathBuf>,
+    /// Also give the variables to this program, such as wp, drush, phinx or doctrine-migrations, wherever it is
+    /// installed. It may be repeated. Linking to the same environment again keeps the tools
+    #[arg(long = "tool", value_name = "NAME", value_parser = tools::check_name)]
+    pub tools: Vec<String>,
+    /// Remove a tool from the link. It may be repeated
+    #[arg(long = "no-tool", value_name = "NAME")]
+    pub removed_tools: Vec<String>,
     /// Check only this pool of php-fpm, because the others serve other sites. It may be repeated
     #[arg(long = "pool", value_name = "NAME")]
     pub pools: Vec<String>,

@@ -70,10 +70,13 @@ fn examine_declared(program: &Program, options: Option<Options>, report: &mut Re
     let name = program.setting("environment").and_then(|it| it.split(' ').next());
     match name
         .zip(options)
-        .map(|(name, options)| super::links::describe(program, options, name, false))
+        .map(|(name, options)| super::links::variables_of(program, options, name, false).map(|_| name))
     {
         None => {}
-        Some(Ok(text)) => report.ok(Check::Php, text),
+        Some(Ok(name)) => report.ok(
+            Check::Php,
+            format!("{} gets the variables of {name}", program.name),
+        ),
         Some(Err(error)) => report.problem(
             Check::Php,
             format!("{} cannot get its variables: {}", program.name, error.message),

@@ -1,6 +1,5 @@
 //! Tries links as the users of PHP, for `doctor` and before `cfgctl env link` makes one.
 
-use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::Duration;
@@ -8,61 +7,29 @@ use std::time::Duration;
 use cfgstore_check::is_recent;
 use cfgstore_client::{Address, Error, ErrorKind, Options, Result};
 use cfgstore_common::listed;
-use cfgstore_local::links::{self, DEFAULT_FILE, Link};
+use cfgstore_links::deployment::{children, copies, fixed_part, live_first};
+use cfgstore_links::{Link, Links, describe_unlisted_tools, dotenv, file};
+use cfgstore_local::environment::Resolved;
 use cfgstore_os::{User, effective_user_id};
 use rustix::fs::{Access, access};
 
 use super::external::Runner;
 use super::finding::{Check, Level, Report, Server};
-use super::pools::{entries, has_chroot};
 use super::program::{HIDDEN_PASSWORD, Program, Trial};
+use super::servers::{self, is_for_host};
 use super::{START_TIME, fpm, php, run_probe, service};
 use crate::failure::is_outage;
-use crate::server_process::Process;
 use crate::sys::host::Account;
-use crate::views::dotenv::overwriting;
-use crate::views::links::{
-    Verdict, children, copies, fixed_part, inner_applications, live_first, not_following, read,
-};
+use crate::views::links::{Verdict, inner_applications, knows_tools, not_following, read, running};
 
-impl Server {
-    /// Says why it would ignore links. The file that it has loaded decides, not the one that php.ini names now.
-    fn obstacle(&self) -> Option<String> {
-        const SETTING: &[u8] = b"cfgstore.environment\0";
-        let why = match php::loaded_file(&self.process)? {
-            None => "has not loaded the extension; add it to php.ini, and",
-            Some(file) if file.ends_with(" (deleted)") => "still runs an extension that was replaced;",
-            Some(file)
-                if fs::read(&file)
-                    .ok()?
-                    .windows(SETTING.len())
-                    .any(|it| it == SETTING) =>
-            {
-                return None;
-            }
-            Some(_) => "runs an extension that is too old for links; upgrade it, and",
-        };
-        let Process { name, id, .. } = &self.process;
-        Some(format!(
-            "{name} (process {id}) {why} {}",
-            service::restart(&self.process)
-        ))
-    }
-}
-
-/// php-fpm hides its environment, so nobody knows which servers read another file.
-fn is_for_host() -> bool {
-    links::file() == Path::new(DEFAULT_FILE)
-}
-
-pub fn examine_new(link: &Link, pools: &[String], timeout: Duration) -> Verdict {
+pub fn examine_new(link: &Link, all: &Links, pools: &[String], timeout: Duration) -> Verdict {
     let (runner, mut report) = (Runner::new(timeout.saturating_add(START_TIME)), Report::default());
     let mut programs = Vec::from_iter(php::command_line(&runner, &mut report));
     if is_for_host() || !pools.is_empty() {
         programs.extend(fpm::pools(&runner, &mut report));
         php::examine_apache(&mut report);
     }
-    let mut verdict = try_link(link, &programs, pools, &report, true, timeout);
+    let mut verdict = try_link(link, all, &programs, pools, &report, true, timeout);
     let unknown = pools
         .iter()
         .filter(|pool| !report.servers.iter().any(|it| it.pools.contains_key(*pool)));
@@ -73,18 +40,19 @@ pub fn examine_new(link: &Link, pools: &[String], timeout: Duration) -> Verdict 
 }
 
 pub fn examine_all(programs: &[Program], timeout: Duration, report: &mut Report) {
-    let all = match links::read(&links::file()) {
-        Ok(text) => links::parse(&text),
+    let all = match file::read(&file::path()) {
+        Ok(text) => Links::new(file::parse(&text)),
         // A closed directory may hold only the keys of a member.
-        Err(_) if !links::file().exists() => return,
+        Err(_) if !file::path().exists() => return,
         Err(error) => return report.problem(Check::Php, error.message, "until then, every PHP script fails"),
     };
-    for link in &all {
-        let mut verdict = try_link(link, programs, &[], report, false, timeout);
+    let commands = running(&all);
+    for link in all.lines() {
+        let mut verdict = try_link(link, &all, programs, &[], report, false, timeout);
         if !fixed_part(&link.directory).try_exists().unwrap_or(true) {
             verdict.warnings.push("the directory does not exist".into());
         }
-        let commands = listed(not_following(&all, link));
+        let commands = listed(not_following(&commands, link));
         verdict
             .warnings
             .extend((!commands.is_empty()).then(|| format!("a change does not restart {commands}")));
@@ -99,6 +67,9 @@ pub fn examine_all(programs: &[Program], timeout: Duration, report: &mut Report)
             .working
             .into_iter()
             .for_each(|it| report.ok(Check::Php, about(it)));
+        for text in std::collections::BTreeSet::from_iter(verdict.ignored) {
+            report.warning(Check::Php, about(text), dotenv::IGNORED_ADVICE);
+        }
         for (level, texts) in [(level, verdict.failing), (Level::Warning, verdict.warnings)] {
             for text in texts {
                 report.add(
@@ -114,6 +85,7 @@ pub fn examine_all(programs: &[Program], timeout: Duration, report: &mut Report)
 
 fn try_link(
     link: &Link,
+    all: &Links,
     programs: &[Program],
     pools: &[String],
     found: &Report,
@@ -129,18 +101,11 @@ fn try_link(
     {
         for (name, pool) in server.pools.iter().filter(|it| is_chosen(&it.0)) {
             let place = format!("pool {name} of {}", server.process.name);
-            verdict.failing.extend(
-                has_chroot(pool).then(|| format!("{place} runs in a chroot, where it sees no links")),
-            );
-            // php-fpm hides what `$NAME` takes from its master.
-            let known = entries(pool, "env").filter(|it| !it.1.starts_with('$'));
-            verdict.overridden.push((
-                place,
-                known.map(|(name, value)| (name.to_owned(), value)).collect(),
-            ));
+            verdict.failing.extend(servers::obstacle_of_pool(&place, pool));
+            verdict.overridden.push((place, servers::variables_of_pool(pool)));
         }
         let is_known = |pool: &String| programs.iter().any(|it| it.pool.as_ref() == Some(pool));
-        if let Some(obstacle) = server.obstacle() {
+        if let Some(obstacle) = servers::obstacle(&server.process) {
             verdict.failing.push(obstacle);
         } else if server.pools.is_empty() || !server.pools.keys().filter(is_chosen).all(is_known) {
             let name = &server.process.name;
@@ -149,12 +114,25 @@ fn try_link(
             ));
         }
     }
-    verdict.failing.extend(
-        live_first(&link.directory)
-            .take(1)
-            .flat_map(|it| overwriting(&it, |_| true)),
-    );
-    let [inner, spared] = inner_applications(link).map(listed);
+    verdict
+        .warnings
+        .extend(servers::frankenphp().iter().filter_map(servers::obstacle));
+    if let Some(application) = live_first(&link.directory).next() {
+        for found in dotenv::overwriting(&application, |_| true) {
+            let list = if found.prevents_link {
+                &mut verdict.failing
+            } else {
+                &mut verdict.warnings
+            };
+            list.push(found.sentence);
+        }
+        verdict
+            .warnings
+            .extend(describe_unlisted_tools(&application, link));
+    }
+    let applications = inner_applications(link, all);
+    let inner = listed(applications.covered);
+    let spared = listed(applications.spared);
     verdict.warnings.extend(
         (!spared.is_empty())
             .then(|| format!("the link leaves out the applications in {spared}; each keeps its own .env")),
@@ -163,7 +141,13 @@ fn try_link(
         format!("{} also overrides the .env of the applications in {inner}; import and link those first, or move them", link.environment())
     }));
     match found.versions.get(php::COMMAND_LINE) {
-        Some(version) if is_recent(version) => {}
+        Some(version) if is_recent(version) => {
+            if link.tools().next().is_some() && !knows_tools(version) {
+                verdict.warnings.push(format!(
+                    "php has the extension {version}, which ignores the link's tools; upgrade it"
+                ));
+            }
+        }
         Some(version) => verdict.failing.push(format!(
             "php has the extension {version}, which is too old for links; upgrade it"
         )),
@@ -184,7 +168,7 @@ fn try_link(
     for mut program in chosen {
         program.trial = Some(Trial {
             line: link.line(),
-            file: links::file().display().to_string(),
+            file: file::path().display().to_string(),
             is_new,
         });
         match run_probe(&program, timeout).verdict {
@@ -192,6 +176,7 @@ fn try_link(
                 verdict.working.extend(own.working);
                 verdict.failing.extend(own.failing);
                 verdict.warnings.extend(own.warnings);
+                verdict.ignored.extend(own.ignored);
                 verdict.unreadable.extend(own.unreadable);
             }
             // Doctor has already reported that it cannot examine the program.
@@ -276,8 +261,23 @@ impl Trial {
                 "{name} could not be checked, because php.ini hides its password"
             ));
         } else {
-            match options.and_then(|it| describe(program, it, link.environment(), self.is_new)) {
-                Ok(text) => verdict.working.push(text),
+            match options.and_then(|it| variables_of(program, it, link.environment(), self.is_new)) {
+                Ok(Resolved { values, secrets, .. }) => {
+                    let environment = link.environment();
+                    verdict
+                        .working
+                        .push(format!("{name} gets the variables of {environment}"));
+                    // A container's link names no directory, and its working directory is usually the application's.
+                    let directory = if link.is_of_everything() {
+                        Path::new(".")
+                    } else {
+                        &link.directory
+                    };
+                    if let Some(application) = live_first(directory).next() {
+                        verdict.ignored =
+                            dotenv::describe_ignored(&application, environment, &values, &secrets);
+                    }
+                }
                 Err(error) if !self.is_new && is_outage(&error) => {
                     verdict.warnings.push(format!(
                         "{name} could not be checked, because its store does not answer"
@@ -292,21 +292,18 @@ impl Trial {
     }
 }
 
-/// Says what a program gets from an environment. It never starts an embedded store, which would be empty.
-pub fn describe(
+/// Reads what a program gets from an environment. It never starts an embedded store, which would be empty.
+pub fn variables_of(
     program: &Program,
     mut options: Options,
     environment: &str,
     may_start: bool,
-) -> Result<String> {
+) -> Result<Resolved> {
     options.autostart &= may_start && (options.address != Address::Embedded || options.credentials.is_some());
     let allowed = program.settings.get("env_allow").map_or("*", |it| &it.value);
-    if let Some(refusal) = read(options, &environment.parse()?)?
-        .keep_allowed(allowed)
-        .into_iter()
-        .next()
-    {
+    let mut variables = read(options, &environment.parse()?)?;
+    if let Some(refusal) = variables.keep_allowed(allowed).into_iter().next() {
         return Err(Error::new(ErrorKind::InvalidArgument, refusal));
     }
-    Ok(format!("{} gets the variables of {environment}", program.name))
+    Ok(variables)
 }

@@ -24,13 +24,18 @@ pub struct Extension {
 impl Extension {
     /// Asks `php` or `php-fpm`. Returns `None` if it does not load the extension.
     pub fn of(php: &Path, runner: &Runner) -> Result<Option<Extension>, String> {
+        Extension::with_options(php, &[], runner)
+    }
+
+    /// The same for a `php` with options such as `-d`.
+    pub fn with_options(php: &Path, options: &[&str], runner: &Runner) -> Result<Option<Extension>, String> {
         check_search_path("PHPRC")?;
         check_search_path("PHP_INI_SCAN_DIR")?;
         // The option -i opens the store and runs a keyring's command, unless a setting is invalid. Each of the two
         // runs therefore spoils one setting, and shows the other.
         let ask = |spoiled| {
             runner
-                .run(php, &["-d", spoiled, "-i"])
+                .run(php, &[options, &["-d", spoiled, "-i"]].concat())
                 .map(|info| Extension::parse(&info))
         };
         let Some(mut extension) = ask("cfgstore.endpoints=agent:")? else {

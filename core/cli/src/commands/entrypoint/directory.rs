@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use cfgstore_client::host::SHARED_MEMORY;
 use cfgstore_client::{cause, container};
-use cfgstore_local::links::{self, Link};
+use cfgstore_links::{Link, file};
 use cfgstore_os::{effective_user_id, group_id, replace_file, try_lock};
 
 use crate::failure::Failure;
@@ -87,9 +87,9 @@ impl Directory {
 
     /// The image's own links stay, and outrank this one in their directories.
     pub fn write_links(&self, link: Option<&Link>) -> Result<(), Failure> {
-        let own = links::file();
+        let own = file::path();
         let own = if own.exists() {
-            links::read(&own)?
+            file::read(&own)?
         } else {
             String::new()
         };
@@ -108,7 +108,7 @@ impl Directory {
 
     /// Leaves only the image's own links.
     pub fn remove_link(&self) -> Result<(), Failure> {
-        let all = links::read(&self.path.join(container::LINKS))?;
+        let all = file::read(&self.path.join(container::LINKS))?;
         self.write(container::LINKS, all.split_once('\n').unwrap_or_default().1)
     }
 

@@ -1,4 +1,4 @@
-//! Checks the name of a container's environment, and decides which variables its command gets.
+//! Checks the name of a container's environment, and prepares the variables of its command.
 
 use std::collections::BTreeMap;
 use std::env;
@@ -8,11 +8,15 @@ use std::path::Path;
 use cfgstore_client::cause;
 use cfgstore_client::container::ENVIRONMENT_VARIABLE;
 use cfgstore_join::Token;
-use cfgstore_local::links::{self, KEEP_CONFIG_CACHE, Link, NO_CHILDREN, NO_RESTART, SWITCH, mark};
+use cfgstore_links::dotenv::{displaced_by_laravel, overwriting};
+use cfgstore_links::frameworks::application_of_console;
+use cfgstore_links::{
+    Facts, KEEP_CONFIG_CACHE, Link, Links, NO_CHILDREN, NO_RESTART, Outcome, Process, Program, TOOL_PREFIX,
+    decide, mark, tools,
+};
 
 use crate::failure::Failure;
 use crate::stderr;
-use crate::views::dotenv::{displaced_by_laravel, overwriting};
 
 const OPTIONS: [&str; 3] = [KEEP_CONFIG_CACHE, NO_CHILDREN, NO_RESTART];
 
@@ -27,11 +31,11 @@ pub fn link(text: Option<&str>, is_standalone: bool) -> Result<Option<Link>, Fai
         // Compose turns a missing value into an empty one, and the application would start with its defaults.
         "" => "is empty",
         name if name.contains(Token::PREFIX) => "has a token",
-        _ if link.options().any(|it| !OPTIONS.contains(&it)) => "has an unknown option",
+        _ if !link.options().all(is_option) => "has an unknown option",
         _ => return Ok(Some(link)),
     };
     let hint = format!(
-        "set it to a name such as shop/prod, which these may follow: {}",
+        "set it to a name such as shop/prod, which these may follow: {} {TOOL_PREFIX}NAME",
         OPTIONS.join(" ")
     );
     Err(Failure::invalid(
@@ -39,13 +43,16 @@ pub fn link(text: Option<&str>, is_standalone: bool) -> Result<Option<Link>, Fai
     ))
 }
 
+fn is_option(word: &str) -> bool {
+    match word.strip_prefix(TOOL_PREFIX) {
+        Some(name) => tools::check_name(name).is_ok() && !name.contains('/'),
+        None => OPTIONS.contains(&word),
+    }
+}
+
 /// Looks for the application beside the command's script, and where images usually have it.
 fn dotenv_problems(variables: &Variables, command: &[OsString]) -> impl Iterator<Item = String> {
-    let of_scripts = command.iter().map(Path::new).filter_map(|it| match it {
-        _ if it.ends_with("artisan") => it.parent(),
-        _ if it.ends_with("bin/console") => it.parent()?.parent(),
-        _ => None,
-    });
+    let of_scripts = command.iter().map(Path::new).filter_map(application_of_console);
     let mut places = of_scripts.chain([".", "/var/www/html", "/var/www", "/app"].map(Path::new));
     // With the container's own APP_ENV, Laravel has always loaded the other file.
     let app_env = variables
@@ -55,9 +62,11 @@ fn dotenv_problems(variables: &Variables, command: &[OsString]) -> impl Iterator
     let displaced = places
         .clone()
         .find_map(|it| displaced_by_laravel(it, app_env?, is_set));
-    displaced
-        .into_iter()
-        .chain(places.find_map(|it| overwriting(it, |name| variables.contains_key(name)).pop()))
+    displaced.into_iter().chain(
+        places
+            .find_map(|it| overwriting(it, |name| variables.contains_key(name)).pop())
+            .map(|it| it.sentence),
+    )
 }
 
 /// Returns `None` if the container has opted out of the environment.
@@ -67,28 +76,32 @@ pub fn for_application(
     command: &[OsString],
 ) -> Result<Option<Variables>, Failure> {
     let name = link.environment();
-    let opt_out = |setting: &str| {
-        stderr::say(&format!(
-            "the container does not get the variables of {name}, because it has {setting}"
-        ));
-        Ok(None)
-    };
-    let stored = variables.get("APP_ENV").map(String::as_bytes);
-    match env::var("APP_ENV")
-        .ok()
-        .filter(|it| !it.is_empty() && links::is_other_environment(it, stored))
-    {
-        _ if env::var_os(SWITCH).is_some_and(|it| it == "off") => return opt_out(&format!("{SWITCH}=off")),
-        Some(own) if links::is_test_environment(&own) => return opt_out("an APP_ENV for tests"),
-        Some(own) => {
-            let message = cause!(
-                "the container's APP_ENV is {own:?}, but that of {name} is not, so its commands would get no variables"
-            );
+    let decision = decide(&Facts {
+        program: Program::Container,
+        process: &Process::current(),
+        ancestors: &Vec::new,
+        links: &Links::new(vec![link.clone()]),
+        has_documents: false,
+    });
+    let decision = decision
+        .overruled_by(variables.get("APP_ENV").map(String::as_str))
+        .unwrap_or(decision);
+    let because = decision.because();
+    match decision.outcome() {
+        Outcome::Variables => {}
+        Outcome::Withheld | Outcome::Untouched => {
+            stderr::say(&format!(
+                "the container does not get the variables of {name}, because {because} (see `cfgctl env explain`)"
+            ));
+            return Ok(None);
+        }
+        Outcome::Stopped => {
+            let message =
+                cause!("the container's commands would get no variables from {name}, because {because}");
             return Err(Failure::invalid(message.hint(
-                "give both the same value, or remove it from the image and the container",
+                "give both the same APP_ENV, or remove it from the image and the container",
             )));
         }
-        None => {}
     }
     // An image may work despite these, so they must not keep it from starting.
     for problem in dotenv_problems(&variables, command) {
@@ -99,7 +112,7 @@ pub fn for_application(
     own.retain(|it| it != "APP_ENV");
     if !own.is_empty() {
         stderr::say(&format!(
-            "warning: the container also sets {}; commands get its values, but web requests and cron the stored ones",
+            "warning: the container also sets {}; commands get its values, but web requests and cron the stored ones (see `cfgctl env explain`)",
             cfgstore_common::listed(own)
         ));
     }

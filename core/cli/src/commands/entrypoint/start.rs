@@ -7,9 +7,9 @@ use cfgstore_client::blocking::{Client, Mode};
 use cfgstore_client::container::{self, ENVIRONMENT_VARIABLE};
 use cfgstore_client::environment::{Name, Stored};
 use cfgstore_client::{Address, Error, ErrorKind, Message, Options, cause, join_token};
+use cfgstore_links::Link;
 use cfgstore_local::Source;
 use cfgstore_local::environment::entries;
-use cfgstore_local::links::Link;
 
 use super::environment::Variables;
 use super::processes::Processes;

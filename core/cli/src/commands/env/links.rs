@@ -2,19 +2,21 @@
 
 mod application;
 mod file;
+mod lines;
 mod neighbours;
 
 mod changes;
 
 use std::path::Path;
-use std::time::Duration;
 
 use cfgstore_client::environment::Name;
 use cfgstore_client::{ErrorKind, cause};
 use cfgstore_common::listed;
 use cfgstore_join::{HOST_USER_PREFIX, pb};
+use cfgstore_links::deployment::{Directory, is_same};
+use cfgstore_links::file::{parse, path, read as read_file};
+use cfgstore_links::{Link, Links};
 use cfgstore_local::environment::Resolved;
-use cfgstore_local::links::{self, KEEP_CONFIG_CACHE, Link, NO_CHILDREN, NO_RESTART, SYMLINK};
 use serde_json::json;
 
 use crate::arguments::Connection;
@@ -24,51 +26,47 @@ use crate::failure::{Failure, is_outage};
 use crate::joined::Joined;
 use crate::output::Output;
 use crate::time::seconds;
-use crate::views::links::{Verdict, not_following, read, running};
+use crate::views::links::{Examiner, Verdict, not_following, read, running};
 use file::LinksFile;
-
-/// Tries a link as the host's PHP programs, or as these pools, with a timeout. `doctor` knows how to find them.
-pub type Examine = fn(&Link, &[String], Duration) -> Verdict;
+use lines::{NewLines, covered};
 
 pub async fn run(
     connection: &Connection,
     command: LinksCommand,
-    examine: Examine,
+    examiner: Examiner,
     output: &mut Output,
 ) -> Result<(), Failure> {
     match command {
-        LinksCommand::Link(new) => link(connection, &new, examine, output).await,
-        LinksCommand::Unlink { directory, force } => unlink(connection, &directory, force, examine, output),
+        LinksCommand::Link(new) => link(connection, &new, examiner, output).await,
+        LinksCommand::Unlink { directory, force } => unlink(connection, &directory, force, examiner, output),
         LinksCommand::Links => list(output),
     }
 }
 
 async fn link(
     connection: &Connection,
-    new: &NewLink,
-    examine: Examine,
+    arguments: &NewLink,
+    examiner: Examiner,
     output: &mut Output,
 ) -> Result<(), Failure> {
-    let (name, file) = (&new.environment, LinksFile::lock()?);
-    let (directory, is_symlink) = application::place(&new.directory).map_err(|error| {
-        let message = cause!("cannot link {}: {error}", new.directory.display());
-        Failure::invalid(message.hint("name the application's directory"))
-    })?;
-    let words = [
-        (true, name.as_str()),
-        (new.keep_config_cache, KEEP_CONFIG_CACHE),
-        (new.no_restart, NO_RESTART),
-        (new.no_children, NO_CHILDREN),
-        (is_symlink, SYMLINK),
-    ];
-    let target = Vec::from_iter(words.iter().filter(|it| it.0).map(|it| it.1)).join(" ");
-    let (link, mut verdict) = (Link { directory, target }, Verdict::default());
-    if !new.force {
+    let name = &arguments.environment;
+    let file = LinksFile::lock()?;
+    let lines = NewLines::plan(arguments, &file.links())?;
+    let mut verdict = Verdict::default();
+    if !arguments.force {
         let variables = read_with_grant(connection, name, output).await?;
-        verdict = examine(&link, &new.pools, seconds(connection.timeout));
-        application::examine(&link, &variables, &mut verdict);
-        neighbours::examine(&link, &variables, &mut verdict);
-        changes::of_link(&link, &variables, &mut verdict);
+        let mut kept = file.links();
+        kept.retain(|it| !lines.replaced.contains(it));
+        let all = Links::new([lines.new.clone(), kept].concat());
+        for link in &lines.new {
+            let mut own = (examiner.link)(link, &all, &arguments.pools, seconds(connection.timeout));
+            application::examine(link, &variables, &mut own);
+            neighbours::examine(link, &all, &variables, &mut own);
+            changes::of_link(link, &variables, &mut own);
+            changes::of_other_files(link, &all, &variables, &mut own);
+            add_new(&mut verdict.failing, own.failing);
+            add_new(&mut verdict.warnings, own.warnings);
+        }
     }
     if !verdict.failing.is_empty() {
         verdict.failing.iter().for_each(|it| output.warn(it));
@@ -78,29 +76,37 @@ async fn link(
             ),
         ));
     }
-    let is_same = |it: &Link| application::is_same(&it.directory, &link.directory);
-    let before = file.links().into_iter().find(is_same);
-    let all = file.replace(is_same, Some(&link))?;
-    let commands = listed(running(&all, &link).into_iter().map(|it| it.0));
-    if before.is_none() && !commands.is_empty() {
+    let all = file.replace(|it| lines.replaced.contains(it), &lines.new)?;
+    let mut commands = running(&all);
+    commands.retain(|it| lines.new.contains(&it.link) && lines.predecessor(&it.link).is_none());
+    if !commands.is_empty() {
+        let commands = listed(commands.into_iter().map(|it| it.name));
         verdict.warnings.push(format!(
             "restart the commands that began before the link: {commands}"
         ));
     }
-    let replaced = before
-        .as_ref()
-        .map(Link::environment)
-        .filter(|it| *it != name.as_str());
-    let instead = replaced.map(|it| format!(" instead of {it}")).unwrap_or_default();
     output.print(
-        format!("Linked {} to {name}{instead}.", link.directory.display()),
-        json!({"directory": link.directory, "environment": name.as_str(), "warnings": verdict.warnings}),
+        lines.describe(&all),
+        json!({
+            "directory": lines.new[0].directory,
+            "environment": name.as_str(),
+            "warnings": verdict.warnings,
+            "directories": Vec::from_iter(lines.new.iter().map(|it| &it.directory)),
+            "covers": Vec::from_iter(lines.new.iter().flat_map(|it| covered(it, &all))),
+            "tools": Vec::from_iter(lines.new[0].tools()),
+        }),
     )?;
     verdict
         .warnings
         .iter()
         .for_each(|it| output.warn(&format!("warning: {it}")));
     Ok(())
+}
+
+/// Several directories of one application have many findings in common.
+fn add_new(all: &mut Vec<String>, mut found: Vec<String>) {
+    found.retain(|it| !all.contains(it));
+    all.append(&mut found);
 }
 
 /// Grants the environment to a joined host that lacks it, if the caller may do that.
@@ -148,12 +154,12 @@ fn unlink(
     connection: &Connection,
     directory: &Path,
     is_forced: bool,
-    examine: Examine,
+    examiner: Examiner,
     output: &mut Output,
 ) -> Result<(), Failure> {
     let (file, typed) = (LinksFile::lock()?, std::path::absolute(directory)?);
-    let place = application::place(directory).map_or_else(|_| typed.clone(), |it| it.0);
-    let is_meant = |it: &Link| it.directory == typed || application::is_same(&it.directory, &place);
+    let place = Directory::named(directory).map_or_else(|_| typed.clone(), |it| it.path);
+    let is_meant = |it: &Link| it.directory == typed || is_same(&it.directory, &place);
     let link = file.links().into_iter().find(is_meant).ok_or_else(|| {
         Failure::invalid(
             cause!("{} has no link", typed.display()).hint("name a directory from `cfgctl env links`"),
@@ -161,10 +167,11 @@ fn unlink(
     })?;
     let mut verdict = Verdict::default();
     if let Some(name) = link.environment().parse().ok().filter(|_| !is_forced) {
-        let others = Vec::from_iter(file.links().into_iter().filter(|it| !is_meant(it)));
+        let others = Links::new(file.links().into_iter().filter(|it| !is_meant(it)).collect());
         match read(clients::options(connection, false)?, &name) {
             Ok(variables) => {
-                let tried = examine(&link, &[], seconds(connection.timeout));
+                let tried =
+                    (examiner.link)(&link, &Links::new(file.links()), &[], seconds(connection.timeout));
                 verdict = changes::of_unlink(&link, &others, &variables, &tried);
             }
             // The application outlasts an outage, on the host's copy.
@@ -184,12 +191,13 @@ fn unlink(
                 .hint("correct that, or add --force"),
         ));
     }
-    let all = file.replace(is_meant, None)?;
+    let all = file.replace(is_meant, &[])?;
     verdict
         .warnings
         .iter()
         .for_each(|it| output.warn(&format!("warning: {it}")));
-    let source = links::find(&all, &typed).map_or("its own files", |it| it.0.environment());
+    let outer = all.covering(&typed);
+    let source = outer.as_ref().map_or("its own files", |it| it.link.environment());
     output.print(
         format!(
             "Unlinked {} from {}. Its variables now come from {source}.",
@@ -201,10 +209,12 @@ fn unlink(
 }
 
 fn list(output: &mut Output) -> Result<(), Failure> {
-    let all = links::parse(&links::read(&links::file())?);
+    let all = Links::new(parse(&read_file(&path())?));
+    let commands = running(&all);
     let facts = all
+        .lines()
         .iter()
-        .map(|it| (it, Vec::from_iter(it.options()), not_following(&all, it)));
+        .map(|it| (it, Vec::from_iter(it.options()), not_following(&commands, it)));
     if output.is_json() || all.is_empty() {
         let links = Vec::from_iter(facts.map(|(it, options, commands)| {
             json!({"directory": it.directory, "environment": it.environment(), "options": options, "not_following": commands})

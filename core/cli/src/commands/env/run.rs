@@ -9,7 +9,9 @@ use cfgstore_client::environment::{Name, Text, resolve};
 use cfgstore_client::environments::Variables;
 use cfgstore_client::{Client, Error, ErrorKind, WatchOptions, cause, container};
 use cfgstore_common::listed;
-use cfgstore_local::links::{self, Command, RUN_ENVIRONMENT, SWITCH, mark};
+use cfgstore_links::frameworks::{composer, symfony};
+use cfgstore_links::process::{RUN_ENVIRONMENT, RUN_VARIABLES, Run};
+use cfgstore_links::{Command, Process, SWITCH, file, mark};
 use serde_json::json;
 
 use crate::arguments::Running;
@@ -25,8 +27,9 @@ pub async fn run(
     running: &Running,
     output: &mut Output,
 ) -> Result<ExitCode, Failure> {
-    let mut withheld = Vec::new();
-    mark::take_inherited(|name| withheld.push(name));
+    let process = Process::current();
+    let withheld = Vec::from_iter(process.inherited.into_keys());
+    let of_outer_run = process.run.map(|it| it.names).unwrap_or_default();
     let own = variables_of_container(&withheld);
     // They outrank the container's environment for every command, but were not meant for another one.
     let kept = if is_of_container(environment)? {
@@ -99,7 +102,17 @@ pub async fn run(
         withheld,
         watched: vec![WatchOptions::prefix(environment.folder())],
     };
-    let passed = |mut values| {
+    let passed = |mut values: BTreeMap<String, String>| {
+        // PHP's extension adds these names to $_ENV.
+        let mut names = Vec::from_iter(values.keys().cloned());
+        names.extend(
+            of_outer_run
+                .iter()
+                .filter(|it| !values.contains_key(*it))
+                .cloned(),
+        );
+        let environment = environment.to_string();
+        values.insert(RUN_VARIABLES.into(), Run { environment, names }.text());
         mark::protect_from_files(&mut values);
         as_bytes(values)
     };
@@ -114,14 +127,19 @@ fn dumps_variables(words: &[OsString]) -> bool {
     words.iter().enumerate().any(|(at, script)| {
         let mut command = Command {
             script: script.into(),
-            arguments: Vec::new(),
+            ..Command::default()
         };
-        if command.is_composer() || command.script.file_stem().is_some_and(|it| it == "console") {
+        if composer::is_composer(&command)
+            || command
+                .script
+                .file_stem()
+                .is_some_and(|it| it == symfony::CONSOLE_NAME)
+        {
             command
                 .arguments
                 .extend(words[at + 1..].iter().map(|it| it.to_string_lossy().into_owned()));
         }
-        command.dumps_variables()
+        symfony::dumps_variables(&command)
     })
 }
 
@@ -139,7 +157,7 @@ fn is_of_container(environment: &Name) -> Result<bool, Error> {
     let Some(file) = container::file(container::LINKS) else {
         return Ok(false);
     };
-    let all = links::parse(&links::read(&file)?);
+    let all = file::parse(&file::read(&file)?);
     Ok(all
         .iter()
         .any(|it| it.is_of_everything() && it.environment().parse().is_ok_and(|it: Name| it == *environment)))

@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use cfgstore_common::IgnorePoison;
-use cfgstore_local::links;
+use cfgstore_links::file;
 use cfgstore_mirror::PublisherOptions;
 use cfgstore_mirror::workers::{EXCEPTIONS, Page, counter};
 use cfgstore_proto::cfgstore::v1::Traffic;
@@ -136,7 +136,7 @@ fn end_step(layout: &Layout, mut series: Series, step: u64) -> Series {
             failures = failures.wrapping_add(sealed.map_or(0, |at| pool.counters[counter::EXCEPTIONS][at]));
         }
     }
-    let links = links::parse(&links::read(&layout.links_file).unwrap_or_default());
+    let links = file::parse(&file::read(&layout.links_file).unwrap_or_default());
     layout.decryption.lock().ignore_poison().observe(&links, failures);
     *layout.main.pools.traffic.lock().ignore_poison() = series.to_wire(first, step);
     series

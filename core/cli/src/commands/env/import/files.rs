@@ -8,10 +8,11 @@ use cfgstore_documents::{Dialect, Format, Value};
 use cfgstore_import::{
     ABOVE_FILES, APP_ENV, DUMP, MAX_FILE_BYTES, Reader, Reading, Seen, Values, precedence,
 };
+use cfgstore_links::deployment::children;
+use cfgstore_links::frameworks::{laravel, symfony};
 
 use crate::failure::Failure;
 use crate::input::{Input, read_file};
-use crate::views::links::children;
 
 /// A file that this user cannot examine counts, so that reading it fails.
 pub fn has(dir: &Path, file: &str) -> bool {
@@ -35,7 +36,7 @@ pub fn readers(dir: &Path) -> Vec<Reader> {
     let has_phpdotenv = requires("vlucas/phpdotenv")
         || requires("laravel/framework")
         || has(dir, "vendor/vlucas/phpdotenv/src/Dotenv.php") && !has(dir, symfony);
-    if has(dir, "artisan") || has_phpdotenv && !requires("symfony/dotenv") {
+    if has(dir, laravel::CONSOLE) || has_phpdotenv && !requires("symfony/dotenv") {
         vec![Reader::Phpdotenv]
     } else if mentions(dir, symfony, "resolveLoadedVars") {
         // This changed in patch releases of several branches, so the code tells more than the version.
@@ -43,9 +44,15 @@ pub fn readers(dir: &Path) -> Vec<Reader> {
     } else if has(dir, symfony) {
         vec![Reader::SymfonyLegacy]
     } else if requires("symfony/dotenv")
-        || ["bin/console", "symfony.lock", ".env.local", ".env.dist", DUMP]
-            .iter()
-            .any(|it| has(dir, it))
+        || [
+            symfony::CONSOLE,
+            "symfony.lock",
+            symfony::LOCAL,
+            ".env.dist",
+            DUMP,
+        ]
+        .iter()
+        .any(|it| has(dir, it))
     {
         vec![Reader::Symfony, Reader::SymfonyLegacy]
     } else {
@@ -120,7 +127,7 @@ pub fn vault(values: &Values, dir: &Path) -> BTreeSet<String> {
 }
 
 fn load_as_laravel(reading: &mut Reading<'_>, dir: &Path) -> Result<Vec<String>, Failure> {
-    let file_of = |name: Option<String>| Some(format!(".env.{}", name?)).filter(|it| has(dir, it));
+    let file_of = |name: Option<String>| laravel::own_dotenv(name.as_deref(), |it| has(dir, it));
     if let Some(file) = file_of(reading.given.get(APP_ENV).map(Seen::value)) {
         return load_existing(reading, dir, &[&file]);
     }
@@ -137,40 +144,32 @@ fn load_as_laravel(reading: &mut Reading<'_>, dir: &Path) -> Result<Vec<String>,
 }
 
 fn load_as_symfony(reading: &mut Reading<'_>, dir: &Path) -> Result<Vec<String>, Failure> {
-    let mut files = load_existing(
-        reading,
-        dir,
-        &[if has(dir, ".env") { ".env" } else { ".env.dist" }],
-    )?;
+    let mut files = load_existing(reading, dir, &[symfony::base_dotenv(|it| has(dir, it))])?;
     let first = app_env(reading)?.map(|it| it.value());
     if first.is_none() && !files.is_empty() {
         reading
             .lines
             .push(Seen::literal(APP_ENV, "dev", "Symfony's default", 0).1.line);
     }
-    if first.as_deref() != Some("test") {
-        files.extend(load_existing(reading, dir, &[".env.local"])?);
+    if symfony::loads_local(first.as_deref()) {
+        files.extend(load_existing(reading, dir, &[symfony::LOCAL])?);
     }
     // A checkout lacks the file or the pool that chose the environment at the first import.
     if let Some(stored) = reading.stored_app_env()
         && !reading.given.contains_key(APP_ENV)
-        && app_env(reading)?.is_none_or(|it| it.line.source != ".env.local")
+        && app_env(reading)?.is_none_or(|it| it.line.source != symfony::LOCAL)
     {
         reading
             .given
             .extend([Seen::literal(APP_ENV, &stored, "the store", ABOVE_FILES)]);
     }
-    if let Some(name) = app_env(reading)?.map(|it| it.value()).filter(|it| it != "local") {
+    if let Some(name) = app_env(reading)?.map(|it| it.value()) {
         if name.contains('\0') {
             return Err(Failure::invalid(
                 cause!("APP_ENV depends on a command or on the machine").hint("give it with --app-env"),
             ));
         }
-        files.extend(load_existing(
-            reading,
-            dir,
-            &[&format!(".env.{name}"), &format!(".env.{name}.local")],
-        )?);
+        files.extend(load_existing(reading, dir, &symfony::own_dotenv(&name))?);
     }
     Ok(files)
 }
@@ -179,9 +178,14 @@ fn app_env(reading: &Reading<'_>) -> Result<Option<Seen>, Failure> {
     Ok(reading.values()?.remove(APP_ENV))
 }
 
-fn load_existing(reading: &mut Reading<'_>, dir: &Path, files: &[&str]) -> Result<Vec<String>, Failure> {
+fn load_existing(
+    reading: &mut Reading<'_>,
+    dir: &Path,
+    files: &[impl AsRef<str>],
+) -> Result<Vec<String>, Failure> {
     files
         .iter()
+        .map(AsRef::as_ref)
         .filter(|it| has(dir, it))
         .map(|it| load(reading, &dir.join(it)))
         .collect()

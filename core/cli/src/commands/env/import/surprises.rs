@@ -6,7 +6,8 @@ use cfgstore_client::cause;
 use cfgstore_common::listed;
 use cfgstore_documents::Dialect;
 use cfgstore_import::{APP_ENV, DUMP, Reader, Reading, Seen, Values};
-use cfgstore_local::links;
+use cfgstore_links::frameworks::laravel;
+use cfgstore_links::{Links, file};
 
 use super::files::{has, mentions};
 use crate::arguments::env::ImportVariables;
@@ -29,19 +30,21 @@ pub fn check(
     let Some(dir) = dir else { return Ok(warnings) };
     let app_env = values.get(APP_ENV).map(Seen::value).unwrap_or_default();
     let is_symfony = Reader::dialect(reading.reader) == Dialect::Symfony;
-    let all = links::parse(&links::read(&links::file()).unwrap_or_default());
-    if let Some((link, _)) = links::find(&all, dir).filter(|it| it.0.environment() != environment.as_str())
+    let all = Links::new(file::readable_links());
+    if let Some(place) = all
+        .covering(dir)
+        .filter(|it| it.link.environment() != environment.as_str())
         && !(reading.stored.is_empty() || arguments.overwrite)
     {
         let cause = cause!(
             "{} is linked to {}, so its files may not be meant for {environment}",
             dir.display(),
-            link.environment()
+            place.link.environment()
         );
         return Err(Failure::invalid(cause.hint("if they are, add --overwrite")));
     }
     let modified = |file: &str| dir.join(file).metadata().and_then(|it| it.modified()).ok();
-    let cache = "bootstrap/cache/config.php";
+    let cache = laravel::CONFIG_CACHE;
     if reading.stored.is_empty() && has(dir, cache) && files.iter().any(|it| modified(it) > modified(cache)) {
         warnings.push(format!("{cache} is older than the imported file, so the application may still run with other values; check them before you link it"));
     }

@@ -1,80 +1,23 @@
-//! An application's directory: its releases, and the files that matter to a link.
+//! The files in an application's directory that matter to a link.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use cfgstore_check::is_secret_variable;
 use cfgstore_client::environment::Text;
 use cfgstore_common::listed;
 use cfgstore_import::Seen;
+use cfgstore_links::deployment::{children, copies};
+use cfgstore_links::dotenv::{self, assignments, displaced_by_laravel, text_of};
+use cfgstore_links::frameworks::laravel::{self, is_for_build};
+use cfgstore_links::frameworks::symfony;
+use cfgstore_links::{KEEP_CONFIG_CACHE, Link, document_roots};
 use cfgstore_local::environment::Resolved;
-use cfgstore_local::links::{KEEP_CONFIG_CACHE, Link, document_roots, is_other_environment};
 
 use crate::commands::env::import::own_values;
-use crate::views::dotenv::{assignments, displaced_by_laravel, is_for_build, text_of};
-use crate::views::links::{Verdict, children, copies};
+use crate::views::links::{Verdict, set_by_apache};
 
-/// These hold nothing but releases, unlike `apps` or `sites`.
-const RELEASE_FOLDERS: [&str; 5] = ["builds", "deployments", "deploys", "revisions", "versions"];
-const SAMPLES: [&str; 6] = ["dist", "example", "sample", "template", "test", "testing"];
 const STORE_SETTINGS: [&str; 3] = ["cfgstore.endpoints", "cfgstore.data_dir", "cfgstore.mirror_dir"];
-
-/// Returns the directory for a link that survives deployments, and whether readers must resolve it.
-pub fn place(named: &Path) -> io::Result<(PathBuf, bool)> {
-    let (real, named) = (
-        named.canonicalize()?,
-        PathBuf::from_iter(&std::path::absolute(named)?),
-    );
-    let is_plain =
-        |it: &str| it != "/" && it.trim() == it && !it.contains(|it: char| it == '*' || it.is_control());
-    if !real.is_dir() {
-        return Err(io::ErrorKind::NotADirectory.into());
-    }
-    if ![&real, &named].iter().all(|it| it.to_str().is_some_and(is_plain)) {
-        return Err(io::Error::other(
-            "it is the root, or its name has a character that a link cannot hold",
-        ));
-    }
-    // Deployer, Envoyer and Capistrano run commands in releases/N before `current` points there.
-    let all_releases = real.ancestors().find_map(|release| {
-        let releases = release.parent()?;
-        let current = releases.with_file_name("current");
-        let is_meant = releases.ends_with("releases")
-            || named.starts_with(&current) && RELEASE_FOLDERS.iter().any(|it| releases.ends_with(it));
-        (is_meant && current.canonicalize().ok()?.starts_with(releases) && current.is_symlink()).then(|| {
-            releases
-                .join("*")
-                .iter()
-                .chain(real.iter().skip(release.iter().count()))
-                .collect()
-        })
-    });
-    let current = real.join("current");
-    Ok(match all_releases {
-        Some(pattern) => (pattern, false),
-        None if current.canonicalize().is_ok_and(|it| !it.starts_with(&real)) => (current, true),
-        None if named != real && named.iter().all(|it| it != "..") => (named, true),
-        None => (real, false),
-    })
-}
-
-pub fn is_same(one: &Path, other: &Path) -> bool {
-    one == other
-        || one
-            .canonicalize()
-            .is_ok_and(|one| other.canonicalize().is_ok_and(|it| it == one))
-}
-
-/// Returns whether the application loads a dotenv file under the stored `APP_ENV`.
-fn is_loaded(file: &Path, variables: &Resolved) -> bool {
-    let name = file.file_name().unwrap_or_default().to_string_lossy();
-    let app_env = name
-        .trim_end_matches(".php")
-        .trim_end_matches(".local")
-        .strip_prefix(".env.");
-    app_env.is_none_or(|it| !is_other_environment(it, variables.values.get("APP_ENV").map(String::as_bytes)))
-}
 
 /// Returns the names to which lines that are not stored refer, also through other lines. The import's parser would
 /// refuse a malformed file.
@@ -96,19 +39,16 @@ fn referred_to(lines: &[(String, String)], variables: &Resolved) -> BTreeSet<Str
 pub fn examine(link: &Link, variables: &Resolved, verdict: &mut Verdict) {
     let (mut dotenv_files, mut caches, mut dumped) = (BTreeMap::new(), Vec::new(), Vec::new());
     for copy in copies(&link.directory) {
-        let is_dotenv =
-            |name: &str| name.starts_with(".env") && !name.split('.').any(|it| SAMPLES.contains(&it));
-        let files =
-            children(&copy).filter(|it| it.file_name().and_then(|it| it.to_str()).is_some_and(is_dotenv));
+        let files = children(&copy).filter(|it| dotenv::is_for_servers(it));
         for file in files {
             let Ok(real) = file.canonicalize() else { continue };
-            let is_loaded = is_loaded(&file, variables);
+            let is_loaded = dotenv::is_named_for(&file, variables.values.get("APP_ENV").map(String::as_str));
             *dotenv_files.entry(real).or_insert(false) |= is_loaded;
-            if is_loaded && copy.join("bin/console").is_file() {
+            if is_loaded && symfony::is_in_use(&copy) {
                 dumped.extend(assignments(&file));
             }
         }
-        let cache = copy.join("bootstrap/cache/config.php");
+        let cache = copy.join(laravel::CONFIG_CACHE);
         caches.extend(cache.is_file().then(|| cache.display().to_string()));
         examine_entry_points(&copy, verdict);
         let (stored, is_set) = (variables.values.get("APP_ENV"), |name: &str| {
@@ -176,7 +116,9 @@ pub fn examine(link: &Link, variables: &Resolved, verdict: &mut Verdict) {
     }
     if !caches.is_empty() {
         let advice = match link.has(KEEP_CONFIG_CACHE) {
-            true => "run `php artisan config:cache` now and after each change",
+            true => {
+                "run `php artisan config:cache` now and after each change, and then `queue:restart` or `horizon:terminate`"
+            }
             false => "it is no longer used, so run `php artisan config:clear`",
         };
         verdict.warnings.push(format!(
@@ -186,19 +128,9 @@ pub fn examine(link: &Link, variables: &Resolved, verdict: &mut Verdict) {
     }
 }
 
-/// Returns the name and value in Apache's `SetEnv NAME value`.
-fn set_env(line: &str) -> Option<(String, String)> {
-    let (directive, rest) = line.trim().split_once([' ', '\t'])?;
-    let (name, value) = rest.trim().split_once([' ', '\t']).unwrap_or((rest, ""));
-    let unquoted = |text: &str| text.trim().trim_matches(['"', '\'']).to_owned();
-    directive
-        .eq_ignore_ascii_case("SetEnv")
-        .then(|| (unquoted(name), unquoted(value)))
-}
-
 fn examine_entry_points(copy: &Path, verdict: &mut Verdict) {
     if copy.ends_with("public")
-        && ["artisan", "bin/console"]
+        && [laravel::CONSOLE, symfony::CONSOLE]
             .iter()
             .any(|it| copy.with_file_name(it).is_file())
     {
@@ -212,7 +144,7 @@ fn examine_entry_points(copy: &Path, verdict: &mut Verdict) {
     };
     for file in document_roots(copy).flat_map(|it| [it.join(".user.ini"), it.join(".htaccess")]) {
         let text = text_of(&file);
-        let variables = text.lines().filter_map(set_env).collect();
+        let variables = set_by_apache(&text);
         verdict.overridden.push((file.display().to_string(), variables));
         if text.lines().any(chooses_store) {
             let file = file.display();

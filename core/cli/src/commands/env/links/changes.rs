@@ -1,15 +1,19 @@
 //! Compares what an application gets from its own files with an environment, before a link is made or removed.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use cfgstore_common::listed;
 use cfgstore_import::{DUMP, Seen, Values};
+use cfgstore_links::deployment::{children, copies, live_first};
+use cfgstore_links::frameworks::laravel;
+use cfgstore_links::{KEEP_CONFIG_CACHE, Link, Links, dotenv};
 use cfgstore_local::environment::Resolved;
-use cfgstore_local::links::{self, KEEP_CONFIG_CACHE, Link};
 
 use crate::commands::env::import::own_values;
-use crate::views::links::{Verdict, copies, live_first};
+use crate::views::links::{Verdict, search};
+
+const MAX_NAMED_FILES: usize = 10;
 
 /// Returns the current or else the newest release with dotenv files, and their values if the web server sets this `APP_ENV`.
 fn live(link: &Link, app_env: Option<&String>) -> Option<(PathBuf, Values)> {
@@ -62,7 +66,7 @@ pub fn of_link(link: &Link, variables: &Resolved, verdict: &mut Verdict) {
     note(&mut verdict.warnings, changed, |it| {
         format!("{name} has other values than the application's files for {it}")
     });
-    let for_build = stored.keys().filter(|it| crate::views::dotenv::is_for_build(it));
+    let for_build = stored.keys().filter(|it| laravel::is_for_build(it));
     note(&mut verdict.warnings, for_build, |it| {
         format!(
             "the front end's build still reads {it} from .env; build with: cfgctl env run {name} -- npm run build"
@@ -70,13 +74,49 @@ pub fn of_link(link: &Link, variables: &Resolved, verdict: &mut Verdict) {
     });
 }
 
+/// A script may choose a dotenv file itself, such as a tenant's. The link outranks that one too.
+pub fn of_other_files(link: &Link, all: &Links, variables: &Resolved, verdict: &mut Verdict) {
+    let Some(application) = live_first(&link.directory).next() else {
+        return;
+    };
+    let mut usual = dotenv::files(&application, variables.values.get("APP_ENV").map(String::as_str));
+    usual.extend([application.join(".env"), application.join(DUMP)]);
+    let mut replaced = BTreeMap::new();
+    search([application], |folder| {
+        let files = children(folder).filter(|it| dotenv::is_for_servers(it) && !usual.contains(it));
+        for file in files {
+            if !all.covering(folder).is_some_and(|it| it.link == *link) {
+                return false;
+            }
+            replaced.extend(dotenv::ignored(&[file], &variables.values, &variables.secrets));
+        }
+        true
+    });
+    let name = link.environment();
+    for (file, names) in replaced.iter().take(MAX_NAMED_FILES) {
+        note(&mut verdict.warnings, names.iter(), |it| {
+            format!(
+                "a script that loads {} itself now gets {it} from {name} instead",
+                file.display()
+            )
+        });
+    }
+    if replaced.len() > MAX_NAMED_FILES {
+        let more = replaced.len() - MAX_NAMED_FILES;
+        verdict.warnings.push(format!(
+            "{name} also replaces values in {more} further dotenv files"
+        ));
+    }
+}
+
 /// Fails unless the application gets the same variables without its link. `others` are the links that remain.
-pub fn of_unlink(link: &Link, others: &[Link], variables: &Resolved, tried: &Verdict) -> Verdict {
+pub fn of_unlink(link: &Link, others: &Links, variables: &Resolved, tried: &Verdict) -> Verdict {
     let (mut verdict, name, stored) = (Verdict::default(), link.environment(), &variables.values);
     let Some(last) = copies(&link.directory).pop_last() else {
         return verdict;
     };
-    if let Some((outer, _)) = links::find(others, &last.join("index.php")) {
+    if let Some(place) = others.covering(&last.join("index.php")) {
+        let outer = &place.link;
         verdict.failing.extend((outer.environment() != name).then(|| {
             format!(
                 "the application would get {} from the link of {}; remove that link first",
@@ -113,8 +153,8 @@ pub fn of_unlink(link: &Link, others: &[Link], variables: &Resolved, tried: &Ver
             "reload php-fpm, because opcache may still have an earlier {DUMP}"
         ));
     }
-    let [cached, edited] = ["bootstrap/cache/config.php", ".env"]
-        .map(|it| copy.join(it).metadata().and_then(|it| it.modified()).ok());
+    let [cached, edited] =
+        [laravel::CONFIG_CACHE, ".env"].map(|it| copy.join(it).metadata().and_then(|it| it.modified()).ok());
     if cached.is_some() && cached < edited && !link.has(KEEP_CONFIG_CACHE) {
         verdict.failing.push(format!(
             "Laravel would return to an old configuration cache; run `php artisan config:clear` in {}",

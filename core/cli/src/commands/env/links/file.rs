@@ -7,7 +7,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use cfgstore_client::{Error, ErrorKind, cause};
-use cfgstore_local::links::{self, CHECK_EVERY_MS, Link, MAX_FILE_BYTES};
+use cfgstore_links::file::{self, CHECK_EVERY_MS, MAX_FILE_BYTES};
+use cfgstore_links::{Link, Links};
 use cfgstore_os::{StagedFile, create_dirs};
 use rustix::fs::{FlockOperation, flock};
 
@@ -22,7 +23,7 @@ pub struct LinksFile {
 }
 
 fn unwritable(error: &io::Error) -> Failure {
-    let message = cause!("cannot write {}: {error}", links::file().display());
+    let message = cause!("cannot write {}: {error}", file::path().display());
     match error.kind() {
         io::ErrorKind::PermissionDenied => Error::new(
             ErrorKind::Denied,
@@ -36,7 +37,7 @@ fn unwritable(error: &io::Error) -> Failure {
 impl LinksFile {
     /// Waits for other commands that change the file, and reads it.
     pub fn lock() -> Result<LinksFile, Failure> {
-        let path = links::file();
+        let path = file::path();
         let lock = || {
             let folder = path.parent().unwrap_or(Path::new("/"));
             if !folder.exists() {
@@ -53,31 +54,31 @@ impl LinksFile {
         };
         Ok(LinksFile {
             _lock: lock().map_err(|it| unwritable(&it))?,
-            text: links::read(&path)?,
+            text: file::read(&path)?,
         })
     }
 
     pub fn links(&self) -> Vec<Link> {
-        links::parse(&self.text)
+        file::parse(&self.text)
     }
 
     /// Keeps all other lines. Returns the links once running processes obey them, so that the next command may delete
     /// a `.env` file.
-    pub fn replace(self, is_old: impl Fn(&Link) -> bool, new: Option<&Link>) -> Result<Vec<Link>, Failure> {
+    pub fn replace(self, is_old: impl Fn(&Link) -> bool, new: &[Link]) -> Result<Links, Failure> {
         let kept = self
             .text
             .lines()
             .filter(|it| !Link::parse(it).is_some_and(|it| is_old(&it)));
         let text = String::from_iter(
             kept.map(String::from)
-                .chain(new.map(Link::line))
+                .chain(new.iter().map(Link::line))
                 .map(|it| it + "\n"),
         );
         let write = || {
             if text.len() > MAX_FILE_BYTES {
                 return Err(io::ErrorKind::FileTooLarge.into());
             }
-            let mut staged = StagedFile::with_suffix(&links::file(), ".tmp", 0o644)?;
+            let mut staged = StagedFile::with_suffix(&file::path(), ".tmp", 0o644)?;
             // Every user's PHP reads it, whatever the administrator's umask.
             staged.file.set_permissions(Permissions::from_mode(0o644))?;
             staged.file.write_all(text.as_bytes())?;
@@ -86,6 +87,6 @@ impl LinksFile {
         write().map_err(|it| unwritable(&it))?;
         drop(self);
         std::thread::sleep(Duration::from_millis(CHECK_EVERY_MS + TICK_MS));
-        Ok(links::parse(&text))
+        Ok(Links::new(file::parse(&text)))
     }
 }

@@ -4,11 +4,14 @@ use std::path::{Path, PathBuf};
 
 use cfgstore_common::listed;
 use cfgstore_import::{Seen, Values};
+use cfgstore_links::deployment::{
+    CURRENT, Pointer, RELEASES, copies, fixed_part, is_named_for_releases, is_pattern,
+};
+use cfgstore_links::{Link, Links, after_switch};
 use cfgstore_local::environment::Resolved;
-use cfgstore_local::links::{self, Link};
 
 use crate::commands::env::import::own_values;
-use crate::views::links::{Verdict, beside, switch};
+use crate::views::links::Verdict;
 
 /// Returns whether a folder's files have the application's secrets and database, or `None` if they have neither.
 fn agrees(folder: &Path, live: &[Values], variables: &Resolved) -> Option<bool> {
@@ -28,25 +31,27 @@ fn agrees(folder: &Path, live: &[Values], variables: &Resolved) -> Option<bool> 
     answers.reduce(|all, it| all && it)
 }
 
-pub fn examine(link: &Link, variables: &Resolved, verdict: &mut Verdict) {
-    let followed = switch(&link.directory);
+pub fn examine(link: &Link, all: &Links, variables: &Resolved, verdict: &mut Verdict) {
+    let followed = Pointer::of(&link.directory);
+    let is_followed = followed.is_some();
     // `link .` in `current` names the present copy by its real path.
-    let mut above = link.directory.ancestors().take(3).map(|it| it.join("current"));
+    let mut above = link.directory.ancestors().take(3).map(|it| it.join(CURRENT));
     let pointing = above.find(|it| it.is_symlink() && it.canonicalize().is_ok_and(|it| it == link.directory));
-    let Some((symlink, rest)) = followed.clone().or(pointing.map(|it| (it, PathBuf::new()))) else {
-        return;
+    let rest = PathBuf::new();
+    let Some(pointer) = followed.or(pointing.map(|symlink| Pointer { symlink, rest })) else {
+        return examine_pattern(link, all, variables, verdict);
     };
-    let Ok(target) = symlink.join(&rest).canonicalize() else {
+    let Pointer { symlink, rest } = &pointer;
+    let Ok(target) = pointer.application().canonicalize() else {
         return;
     };
     // Another copy may have only the committed defaults.
     let live = [&target, &target.join(".env")].map(|it| own_values(it, None).unwrap_or_default());
-    let mut all = links::parse(&links::read(&links::file()).unwrap_or_default());
-    all.insert(0, link.clone());
-    let covers = |all: &[Link], folder: &Path| links::find(all, folder).is_some_and(|it| it.0 == link);
+    let covers = |all: &Links, folder: &Path| all.covering(folder).is_some_and(|it| it.link == *link);
     let others = Vec::from_iter(
-        beside(&symlink)
-            .map(|it| PathBuf::from_iter(it.iter().chain(&rest)))
+        pointer
+            .candidates()
+            .map(|it| PathBuf::from_iter(it.iter().chain(rest)))
             .filter(|it| *it != target),
     );
     let names = |is_wanted: &dyn Fn(&Path) -> bool| {
@@ -56,26 +61,26 @@ pub fn examine(link: &Link, variables: &Resolved, verdict: &mut Verdict) {
     // Old releases have old values.
     let is_release = |folder: &Path| {
         let copy = link.directory.iter().zip(folder).find(|it| it.0 == "*");
-        target.iter().any(|it| it == "releases")
+        target.iter().any(|it| it == RELEASES)
             || copy.is_some_and(|it| it.1.as_encoded_bytes().iter().any(u8::is_ascii_digit))
     };
     let foreign =
-        names(&|it| !is_release(it) && covers(&all, it) && agrees(it, &live, variables) == Some(false));
+        names(&|it| !is_release(it) && covers(all, it) && agrees(it, &live, variables) == Some(false));
     verdict.failing.extend(foreign.map(|it| {
         format!("the link would also cover {it}, whose files have other secrets or another database; link those first, or move them")
     }));
-    if followed.is_none() {
-        let unlinked =
-            names(&|it| links::find(&all, it).is_none() && agrees(it, &live, variables) == Some(true));
+    if !is_followed {
+        let unlinked = names(&|it| all.covering(it).is_none() && agrees(it, &live, variables) == Some(true));
         return verdict.failing.extend(unlinked.map(|it| {
             format!(
-                "the copies in {it} have no link; link those first, or link {} instead",
+                "the copies in {it} have no link; name those too, or link {} instead",
                 symlink.display()
             )
         }));
     }
     // A link of the other copy does not suffice: after a switch, the present one would have none.
-    let missed = names(&|it| !covers(&all[..1], it) && agrees(it, &live, variables) == Some(true));
+    let alone = Links::new(vec![link.clone()]);
+    let missed = names(&|it| !covers(&alone, it) && agrees(it, &live, variables) == Some(true));
     let (name, advice) = (
         symlink.display(),
         "link each copy by its real path, or deploy to releases/ beside a symlink named current",
@@ -84,10 +89,26 @@ pub fn examine(link: &Link, variables: &Resolved, verdict: &mut Verdict) {
         verdict.failing.push(format!(
             "commands in {missed} would lack this link until {name} points there; {advice}"
         ));
-    } else if link.directory.starts_with(&symlink) && links::after_switch(&link.directory, &target).is_none()
-    {
+    } else if link.directory.starts_with(symlink) && after_switch(&link.directory, &target).is_none() {
         verdict.warnings.push(format!(
             "the link covers only the target of {name}; if deployments switch that, {advice}"
         ));
     }
+}
+
+/// A `*` without a `current` beside it may cover other sites, as `/var/www/*` would. Old releases have old values.
+fn examine_pattern(link: &Link, all: &Links, variables: &Resolved, verdict: &mut Verdict) {
+    if !is_pattern(&link.directory) || is_named_for_releases(&fixed_part(&link.directory)) {
+        return;
+    }
+    let mut foreign = copies(&link.directory);
+    foreign.retain(|it| all.covering(it).is_some_and(|it| it.link == *link));
+    foreign.retain(|it| agrees(it, &[], variables) == Some(false));
+    if foreign.is_empty() {
+        return;
+    }
+    let names = listed(foreign.iter().map(|it| it.display().to_string()));
+    verdict.failing.push(format!(
+        "the * would cover {names}, whose files have other secrets or another database; if those are other sites, name each directory instead"
+    ));
 }

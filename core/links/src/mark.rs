@@ -3,16 +3,20 @@
 //! The mark has a short hash of each name with its value. So a value that the parent has changed for its child stays.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::hash::Hasher;
 use std::os::unix::ffi::OsStrExt;
 use std::sync::LazyLock;
 use std::{env, fs};
 
+use crate::app_env::APP_ENV;
+use crate::frameworks::symfony::FROM_FILES;
+
 /// Error trackers hide a variable with such a name.
 pub const MARK: &str = "CFGSTORE_INJECTED_SECRETS";
-/// Symfony's own list of what it has loaded from files.
-const FROM_FILES: &str = "SYMFONY_DOTENV_VARS";
+
+/// The variables of a process.
+pub type Variables = BTreeMap<OsString, OsString>;
 
 /// Parent and child know the key, but no dump of their variables has it. So the mark does not help to guess a password.
 #[allow(
@@ -39,11 +43,6 @@ pub fn add(variables: &mut BTreeMap<String, String>) {
     variables.insert(MARK.into(), hashes.join(","));
 }
 
-/// Returns whether a Symfony parent has loaded this variable from its files.
-pub fn is_from_files(name: &str) -> bool {
-    env::var(FROM_FILES).is_ok_and(|all| all.split(',').any(|it| it == name))
-}
-
 /// Takes these variables off an inherited list of Symfony, which would overwrite them with its files' values.
 pub fn protect_from_files(variables: &mut BTreeMap<String, String>) {
     if let Ok(all) = env::var(FROM_FILES) {
@@ -52,20 +51,22 @@ pub fn protect_from_files(variables: &mut BTreeMap<String, String>) {
     }
 }
 
-/// Calls `remove` for the mark and each variable that a linked parent has passed on.
-pub fn take_inherited(mut remove: impl FnMut(OsString)) {
-    let Ok(mark) = env::var(MARK) else { return };
+/// Returns a process's variables that a linked parent has passed on, with the mark itself.
+pub fn inherited(variables: &Variables) -> Variables {
+    let text = |name: &str| variables.get(OsStr::new(name))?.to_str();
+    let Some(mark) = text(MARK) else {
+        return Variables::new();
+    };
     let hashes = BTreeSet::from_iter(mark.split(','));
-    let from_files = env::var(FROM_FILES).unwrap_or_default();
+    let mut names = BTreeSet::from_iter(text(FROM_FILES).unwrap_or_default().split(','));
     // A parent may have changed APP_ENV for a test.
-    let names = from_files
-        .split(',')
-        .filter(|it| *it != "APP_ENV")
-        .chain([MARK, FROM_FILES]);
-    for (name, value) in env::vars_os() {
+    names.remove(APP_ENV);
+    names.extend([MARK, FROM_FILES]);
+
+    let mut inherited = variables.clone();
+    inherited.retain(|name, value| {
         let is_marked = hashes.contains(&*hash(name.as_bytes(), value.as_bytes()));
-        if is_marked || names.clone().any(|it| name == it) {
-            remove(name);
-        }
-    }
+        is_marked || name.to_str().is_some_and(|it| names.contains(it))
+    });
+    inherited
 }

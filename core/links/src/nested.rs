@@ -4,10 +4,18 @@ use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-use super::after_switch;
+use crate::after_switch;
+use crate::deployment::{CURRENT, RELEASES, SHARED};
+use crate::frameworks::composer::{self, VENDOR};
+use crate::frameworks::{laravel, symfony};
 
 const MAX_PAGE_BYTES: u64 = 16 << 10;
-const ROOT_FILES: [&str; 4] = ["composer.json", "artisan", "bin/console", "public/index.php"];
+const ROOT_FILES: [&str; 4] = [
+    composer::MANIFEST,
+    laravel::CONSOLE,
+    symfony::CONSOLE,
+    "public/index.php",
+];
 const DOCUMENT_ROOTS: [&str; 10] = [
     "public",
     "web",
@@ -28,6 +36,11 @@ pub fn document_roots(application: &Path) -> impl Iterator<Item = PathBuf> {
         .map(|it| application.join(it))
 }
 
+/// Returns whether a folder has the name of one.
+pub fn is_document_root(folder: &Path) -> bool {
+    DOCUMENT_ROOTS.iter().any(|it| folder.ends_with(it))
+}
+
 fn has_root_file(folder: &Path) -> bool {
     ROOT_FILES.iter().any(|it| folder.join(it).is_file())
 }
@@ -45,15 +58,16 @@ fn dotenv(folder: &Path) -> Option<PathBuf> {
 
 /// Returns whether a folder is the root of a PHP application, and not just the document root of its parent.
 pub fn is_application(folder: &Path) -> bool {
-    match DOCUMENT_ROOTS.iter().any(|it| folder.ends_with(it)) && folder.parent().is_some_and(has_root_file) {
-        true => has_root_file(folder),
-        false => code(folder).next().is_some(),
+    if is_document_root(folder) && folder.parent().is_some_and(has_root_file) {
+        has_root_file(folder)
+    } else {
+        code(folder).next().is_some()
     }
 }
 
 /// Shared hosting puts an application's `public_html` beside its folder, which `index.php` then has in a path.
 fn is_only_document_root(outer: &Path, inner: &Path) -> bool {
-    let deploys = |it: &&Path| inner.starts_with(it.join("releases")) || it.join("current").is_symlink();
+    let deploys = |it: &&Path| inner.starts_with(it.join(RELEASES)) || it.join(CURRENT).is_symlink();
     let deployment = inner
         .ancestors()
         .skip(1)
@@ -85,8 +99,8 @@ fn is_only_document_root(outer: &Path, inner: &Path) -> bool {
 /// is a folder with the very same `.env`, such as the target of its `current`.
 fn is_other(outer: &Path, inner: &Path) -> bool {
     let real = inner.canonicalize().unwrap_or_else(|_| inner.into());
-    let copies = [outer.to_owned(), outer.join("current")];
-    inner.parent() != Some(&outer.join("releases"))
+    let copies = [outer.to_owned(), outer.join(CURRENT)];
+    inner.parent() != Some(&outer.join(RELEASES))
         && after_switch(&copies[1], &real).is_none_or(|it| it != real)
         && copies
             .iter()
@@ -104,12 +118,12 @@ pub fn application(path: &Path, depth: usize) -> Option<PathBuf> {
             && !inner
                 .ancestors()
                 .take(depth - level)
-                .any(|it| it.ends_with("vendor"))
+                .any(|it| it.ends_with(VENDOR))
             && is_application(inner)
             && outer.any(|it| is_other(it, inner))
     };
     let found = path.ancestors().take(depth).enumerate().find(is_nested);
-    found.map(|it| it.1.into())
+    found.map(|(_, folder)| folder.into())
 }
 
 /// Returns the folder of another application into which a symbolic link leads, as `public/blog -> /srv/blog/public` does.
@@ -119,7 +133,7 @@ pub fn mounted(typed: &Path, depth: usize, real: &Path) -> Option<PathBuf> {
         .ancestors()
         .find(|it| it.join(".env").is_file() && is_application(it))?;
     let mut outer = typed.ancestors().take(depth + 1);
-    let is_shared = inner.ends_with("shared")
+    let is_shared = inner.ends_with(SHARED)
         || typed
             .ancestors()
             .nth(depth)?
@@ -128,6 +142,6 @@ pub fn mounted(typed: &Path, depth: usize, real: &Path) -> Option<PathBuf> {
             .starts_with(inner)
         || outer
             .clone()
-            .any(|it| it.ends_with("vendor") || dotenv(it) == dotenv(inner));
+            .any(|it| it.ends_with(VENDOR) || dotenv(it) == dotenv(inner));
     (!is_shared && outer.any(|it| is_other(it, inner))).then(|| inner.into())
 }

@@ -2,6 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
+use crate::deployment::CURRENT;
+
 const SLOTS: [&str; 4] = ["a", "b", "blue", "green"];
 const DATE_DIGITS: usize = 8;
 const MIN_HASH_DIGITS: usize = 7;
@@ -33,7 +35,7 @@ fn stem(folder: &Path) -> Option<String> {
 /// Returns what a `directory` at or below `current` becomes after a switch to the copy around the `real` path.
 /// With `current -> blue`, `green` is such a copy, and `staging` is not.
 pub fn after_switch(directory: &Path, real: &Path) -> Option<PathBuf> {
-    let current = directory.ancestors().find(|it| it.ends_with("current"))?;
+    let current = directory.ancestors().find(|it| it.ends_with(CURRENT))?;
     let target = current.canonicalize().ok()?;
     let copy = real.ancestors().find(|it| it.parent() == target.parent())?;
     let rest = directory.strip_prefix(current).ok()?;

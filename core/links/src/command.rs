@@ -1,0 +1,123 @@
+//! Reads a PHP command line. `frameworks` says what its words mean.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use crate::{is_in, name_of, words};
+
+/// The options of `php` that are followed by a value.
+const PHP_OPTIONS_WITH_VALUE: [&str; 6] = ["-c", "-d", "-t", "-z", "--define", "--php-ini"];
+/// The same for the frameworks' consoles and Composer, as far as they may precede the subcommand.
+const SCRIPT_OPTIONS_WITH_VALUE: [&str; 4] = ["--env", "-e", "--working-dir", "-d"];
+
+/// A PHP script on the command line.
+#[derive(Clone, Debug, Default)]
+pub struct Command {
+    /// The path of the script, with its symbolic links as they were typed. It names no file for `php -r`.
+    pub script: PathBuf,
+    /// The words after it.
+    pub arguments: Vec<String>,
+    /// The working directory.
+    pub directory: PathBuf,
+}
+
+/// A call of PHP's command-line program.
+#[derive(Default)]
+pub struct Invocation {
+    /// PHP's own options. The value is empty for one that takes none.
+    pub options: Vec<(String, String)>,
+    /// `None` for `php -r`, the built-in web server, and code from the standard input.
+    pub command: Option<Command>,
+}
+
+impl Invocation {
+    /// Returns `None` if the words call another program.
+    pub fn parse(line: &[&str], directory: &Path) -> Option<Invocation> {
+        let mut rest = line.iter().copied();
+        let program = name_of(Path::new(rest.next()?));
+        let is_php = words(program).all(|it| ["php", "phpdbg", ""].contains(&it));
+        if !(is_php || program == "frankenphp" && rest.next() == Some("php-cli")) {
+            return None;
+        }
+        let mut invocation = Invocation::default();
+        while let Some(word) = rest.next() {
+            if !word.starts_with('-') {
+                invocation.command = Some(Command {
+                    script: directory.join(word),
+                    arguments: rest.map(str::to_owned).collect(),
+                    directory: directory.into(),
+                });
+                break;
+            }
+            let (option, value) = match word.split_at_checked(2) {
+                _ if PHP_OPTIONS_WITH_VALUE.contains(&word) => (word, rest.next().unwrap_or_default()),
+                Some((short, value)) if PHP_OPTIONS_WITH_VALUE.contains(&short) => (short, value),
+                _ => word.split_once('=').unwrap_or((word, "")),
+            };
+            invocation.options.push((option.into(), value.into()));
+            if ["-r", "-S", "--"].contains(&word) {
+                break;
+            }
+        }
+        Some(invocation)
+    }
+}
+
+impl Command {
+    /// Returns the command of a process, if that is PHP's command-line program with a script.
+    pub fn of_process(id: u32) -> Option<Command> {
+        let line = fs::read(format!("/proc/{id}/cmdline")).ok()?;
+        let line = String::from_utf8_lossy(&line);
+        let directory = fs::read_link(format!("/proc/{id}/cwd")).unwrap_or_default();
+        Invocation::parse(&Vec::from_iter(line.split_terminator('\0')), &directory)?.command
+    }
+
+    /// Returns the script's file name.
+    pub fn name(&self) -> &str {
+        name_of(&self.script)
+    }
+
+    /// Returns a word such as `queue:work`, or nothing.
+    pub fn subcommand(&self) -> &str {
+        self.operands().next().unwrap_or_default()
+    }
+
+    /// Returns the arguments that are neither an option nor its value.
+    pub(crate) fn operands(&self) -> impl Iterator<Item = &str> {
+        let mut previous = "";
+        self.arguments.iter().map(String::as_str).filter(move |word| {
+            let is_value = is_in(&SCRIPT_OPTIONS_WITH_VALUE, previous);
+            previous = word;
+            !is_value && !word.starts_with('-')
+        })
+    }
+
+    /// Returns each argument before `--`, together with the one after it.
+    pub(crate) fn options(&self) -> impl Iterator<Item = (&str, Option<&str>)> {
+        let before_end = self.arguments.iter().take_while(|it| *it != "--");
+        before_end
+            .enumerate()
+            .map(|(at, word)| (word.as_str(), self.arguments.get(at + 1).map(String::as_str)))
+    }
+
+    /// Returns the values of an option, as in `--root DIR`, `--root=DIR` and `-rDIR`.
+    pub(crate) fn values_of(&self, option: &str) -> impl Iterator<Item = &str> {
+        self.options()
+            .filter_map(move |(word, next)| match word.strip_prefix(option)? {
+                "" => next,
+                rest if option.starts_with("--") => rest.strip_prefix('='),
+                rest => Some(rest.trim_start_matches('=')),
+            })
+    }
+
+    /// Returns whether the script is one of these programs, as `composer2` and `phpunit-nightly.phar` are.
+    pub(crate) fn is_program(&self, programs: &[&str]) -> bool {
+        match self.name().strip_suffix(".phar") {
+            Some(name) => words(name).next().is_some_and(|it| is_in(programs, it)),
+            None => is_in(
+                programs,
+                self.name().trim_end_matches(|it: char| !it.is_alphabetic()),
+            ),
+        }
+    }
+}

@@ -1,0 +1,65 @@
+//! The host's file of links. It belongs to the administrator, so PHP needs no store to find that a script has none.
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
+use cfgstore_client::{Error, ErrorKind, Result, cause, container};
+use cfgstore_common::text;
+
+use crate::Link;
+
+/// Names another file than the default.
+pub const VARIABLE: &str = "CFGSTORE_LINKS";
+/// The usual file.
+pub const DEFAULT_PATH: &str = "/etc/cfgstore/links";
+/// The limit for its size.
+pub const MAX_FILE_BYTES: usize = 1 << 20;
+/// Running processes read it again after this time.
+pub const CHECK_EVERY_MS: u64 = 1_000;
+
+/// Returns the path of the file for this process.
+pub fn path() -> PathBuf {
+    let named = container::own_variable(VARIABLE).and_then(|it| std::path::absolute(it).ok());
+    named
+        .or_else(|| container::file(container::LINKS))
+        .unwrap_or_else(|| DEFAULT_PATH.into())
+}
+
+/// Returns the text of the file. It is empty if that is missing.
+pub fn read(file: &Path) -> Result<String> {
+    if file.try_exists().is_ok_and(|exists| !exists) {
+        return Ok(String::new());
+    }
+    let read = || {
+        let opened = File::options()
+            .read(true)
+            .custom_flags(libc::O_NONBLOCK)
+            .open(file)?;
+        let mut bytes = Vec::new();
+        if opened.take(MAX_FILE_BYTES as u64 + 1).read_to_end(&mut bytes)? > MAX_FILE_BYTES {
+            return Err(io::ErrorKind::FileTooLarge.into());
+        }
+        text::decode(&bytes)
+            .map(String::from)
+            .map_err(|error| io::Error::other(error.to_string()))
+    };
+    read().map_err(|error| {
+        let message = cause!("cannot read the links in {}: {error}", file.display());
+        Error::new(
+            ErrorKind::InvalidArgument,
+            message.hint("make it a text file with mode 644, in a directory with mode 755"),
+        )
+    })
+}
+
+/// Returns the links in the text of the file.
+pub fn parse(text: &str) -> Vec<Link> {
+    text.lines().filter_map(Link::parse).collect()
+}
+
+/// Returns this host's links, or none if the file cannot be read.
+pub fn readable_links() -> Vec<Link> {
+    parse(&read(&path()).unwrap_or_default())
+}

@@ -1,0 +1,14 @@
+//! Doctrine Migrations as a program of its own. Symfony runs it through its console instead.
+
+use super::Tool;
+
+pub(super) const MIGRATIONS: Tool = Tool {
+    name: "doctrine-migrations",
+    other_names: &[],
+    wrapped_scripts: &[],
+    site_options: &["--db-configuration"],
+    has_aliases: false,
+    loads_own_project: false,
+    site_files: &["migrations-db.php", "cli-config.php", "config/cli-config.php"],
+    is_library: true,
+};

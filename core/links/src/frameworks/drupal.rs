@@ -1,0 +1,22 @@
+//! Drupal, with drush.
+
+use std::path::Path;
+
+use super::Tool;
+
+pub(super) const DRUSH: Tool = Tool {
+    name: "drush",
+    other_names: &[],
+    wrapped_scripts: &[],
+    site_options: &["--root", "-r"],
+    has_aliases: true,
+    loads_own_project: true,
+    site_files: &["sites/default/settings.php"],
+    is_library: false,
+};
+
+/// Returns whether a file has a site's settings. Plugins and libraries use the name too, but in other places.
+pub(super) fn is_settings(file: &Path) -> bool {
+    let is_in_sites = || file.ancestors().nth(2).is_some_and(|it| it.ends_with("sites"));
+    file.ends_with("settings.php") && (is_in_sites() || file.with_file_name(".env").exists())
+}

@@ -1,0 +1,68 @@
+//! Laravel, with Horizon, Octane and its dotenv library, phpdotenv.
+
+use std::path::Path;
+
+use crate::Command;
+
+/// The console's script, below the application's directory.
+pub const CONSOLE: &str = "artisan";
+/// What `config:cache` writes. While it exists, Laravel reads neither `.env` nor any variable.
+pub const CONFIG_CACHE: &str = "bootstrap/cache/config.php";
+/// The variable that gives [`CONFIG_CACHE`] another path.
+pub const CONFIG_CACHE_VARIABLE: &str = "APP_CONFIG_CACHE";
+/// The start of the names of phpdotenv's classes.
+pub const DOTENV_NAMESPACE: &[u8] = br"Dotenv\";
+
+/// The key of cookies, sessions and encrypted data.
+pub const APP_KEY: &str = "APP_KEY";
+/// The keys with which Laravel 11 and later still decrypt.
+pub const PREVIOUS_KEYS: &str = "APP_PREVIOUS_KEYS";
+/// The application's name.
+pub const APP_NAME: &str = "APP_NAME";
+/// The settings whose defaults contain [`APP_NAME`]. Horizon adds `HORIZON_PREFIX`.
+pub const DERIVED_FROM_NAME: [&str; 3] = ["REDIS_PREFIX", "CACHE_PREFIX", "SESSION_COOKIE"];
+/// An environment that has one of these belongs to a Laravel application.
+pub const TYPICAL_VARIABLES: [&str; 4] = [APP_KEY, "QUEUE_CONNECTION", "CACHE_STORE", "SESSION_DRIVER"];
+
+/// The classes that wait only outside of a job, and stop in good order on SIGTERM.
+pub const WORKER_LOOPS: [&[u8]; 2] = [br"Illuminate\Queue\Worker", br"Laravel\Horizon\MasterSupervisor"];
+/// These commands restart after a change, or do their work in children, which read the variables themselves.
+pub(super) const FOLLOWING: &[&str] = &[
+    "horizon",
+    "horizon:supervisor",
+    "horizon:work",
+    "queue:listen",
+    "queue:work",
+    "schedule:run",
+    "schedule:work",
+    "serve",
+];
+/// Without a link, an edit of `.env` takes effect after one of these.
+pub(super) const APPLYING: &[&str] = &["config:cache", "config:clear", "optimize", "optimize:clear"];
+pub(super) const TEST_COMMANDS: &[&str] = &["dusk", "dusk:fails", "pest", "pest:dusk", "test"];
+/// Octane runs the application itself through these scripts in `vendor`.
+pub(crate) const SERVER_SCRIPTS: &[&str] = &["roadrunner-worker", "swoole-server"];
+
+pub(super) const LOADERS: &[&str] = &["bootstrap/app.php"];
+/// The calls with which phpdotenv overwrites existing variables.
+pub(crate) const OVERWRITING: &[&str] = &["Dotenv::createMutable(", "Dotenv::createUnsafeMutable("];
+
+/// Returns whether a directory holds a Laravel application.
+pub fn is_in_use(application: &Path) -> bool {
+    application.join(CONSOLE).is_file()
+}
+
+/// Returns the file, such as `.env.production`, that Laravel loads in place of `.env` once `APP_ENV` comes from outside.
+pub fn own_dotenv(app_env: Option<&str>, exists: impl Fn(&str) -> bool) -> Option<String> {
+    Some(format!(".env.{}", app_env?)).filter(|it| exists(it))
+}
+
+/// Returns whether Vite or Mix reads a variable. They take it from `.env` themselves.
+pub fn is_for_build(name: &str) -> bool {
+    name.starts_with("VITE_") || name.starts_with("MIX_")
+}
+
+/// Returns whether a command writes a new [`APP_KEY`] to `.env`.
+pub fn writes_app_key(command: &Command) -> bool {
+    command.subcommand().starts_with("key:g") && command.arguments.iter().all(|it| it != "--show")
+}

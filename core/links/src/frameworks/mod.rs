@@ -1,0 +1,108 @@
+//! What we know of each framework and tool, one in each file. This file has the questions that concern several.
+
+pub mod composer;
+mod doctrine;
+mod drupal;
+pub mod laravel;
+mod phinx;
+pub mod symfony;
+pub mod test_runners;
+mod wordpress;
+
+use std::path::Path;
+
+use crate::{Command, app_env, is_in};
+
+/// A program that works on a site, and may be installed outside of it.
+pub(crate) struct Tool {
+    /// Its name in `tool:NAME`, which is also that of its script.
+    pub name: &'static str,
+    /// Further names of that script.
+    pub other_names: &'static [&'static str],
+    /// The ends of the paths that its shell wrappers give to PHP, if those have none of these names.
+    pub wrapped_scripts: &'static [&'static str],
+    /// The options whose value is a path in the site.
+    pub site_options: &'static [&'static str],
+    /// Whether an argument such as `@staging` chooses the site, through files that only the tool reads.
+    pub has_aliases: bool,
+    /// Whether a copy in a project's `vendor` loads that project first, whatever its directory and arguments.
+    pub loads_own_project: bool,
+    /// The files that name a site's database, below the application's directory or its document root.
+    pub site_files: &'static [&'static str],
+    /// Whether applications also have it in `vendor` without running it.
+    pub is_library: bool,
+}
+
+pub(crate) const TOOLS: [&Tool; 4] = [
+    &wordpress::WP,
+    &drupal::DRUSH,
+    &phinx::PHINX,
+    &doctrine::MIGRATIONS,
+];
+
+/// Where the frameworks, and applications without one, usually load their dotenv files.
+pub(crate) const LOADERS: [&[&str]; 4] = [
+    symfony::LOADERS,
+    &[
+        "index.php",
+        "public/index.php",
+        "public_html/index.php",
+        "web/index.php",
+        "bootstrap.php",
+    ],
+    laravel::LOADERS,
+    wordpress::LOADERS,
+];
+
+/// Returns whether the name of a file shows that it has a site's database. Dotenv files are not meant.
+pub(crate) fn is_site_file(file: &Path) -> bool {
+    let mut known = TOOLS.iter().flat_map(|tool| tool.site_files);
+    known.any(|it| file.ends_with(it)) && !phinx::is_own_code(file) || drupal::is_settings(file)
+}
+
+/// Returns the names of the dotenv files that an application looks for under an `APP_ENV`. A later one wins.
+pub(crate) fn dotenv_files(application: &Path, app_env: Option<&str>) -> Vec<String> {
+    let exists = |name: &str| application.join(name).is_file();
+    if laravel::is_in_use(application) {
+        vec![laravel::own_dotenv(app_env, exists).unwrap_or_else(|| ".env".into())]
+    } else if symfony::is_in_use(application) {
+        symfony::dotenv_files(app_env, exists)
+    } else {
+        wordpress::BEDROCK_FILES.map(String::from).into()
+    }
+}
+
+/// Returns whether the script is Laravel's or Symfony's console.
+pub fn is_console(command: &Command) -> bool {
+    is_in(&[laravel::CONSOLE, symfony::CONSOLE_NAME], command.name())
+}
+
+/// Returns the application's directory, if a path names its console.
+pub fn application_of_console(script: &Path) -> Option<&Path> {
+    let console = [laravel::CONSOLE, symfony::CONSOLE]
+        .into_iter()
+        .find(|it| script.ends_with(it))?;
+    script.ancestors().nth(Path::new(console).iter().count())
+}
+
+/// Returns whether nobody needs to restart a command after a change.
+pub fn follows_changes(command: &Command) -> bool {
+    is_in(laravel::FOLLOWING, command.subcommand()) || is_in(symfony::FOLLOWING, command.subcommand())
+}
+
+/// Returns whether people run a command to apply an edit of a dotenv file.
+pub fn applies_dotenv(command: &Command) -> bool {
+    let subcommand = command.subcommand();
+    match command.name() {
+        laravel::CONSOLE => is_in(laravel::APPLYING, subcommand),
+        symfony::CONSOLE_NAME => is_in(symfony::APPLYING, subcommand),
+        _ => false,
+    }
+}
+
+/// Returns the values of `--env`, and of `-e` where it means the same. `artisan optimize -e views` skips a task.
+pub fn app_env_options(command: &Command) -> impl Iterator<Item = &str> {
+    let is_symfony = command.name().contains(symfony::CONSOLE_NAME);
+    let short = symfony::short_env_options(command).filter(move |it| is_symfony || app_env::is_for_tests(it));
+    command.values_of("--env").chain(short)
+}

@@ -1,0 +1,97 @@
+//! Symfony, with its Dotenv, Runtime, Flex and Messenger.
+
+use std::path::Path;
+
+use super::composer;
+use crate::Command;
+
+/// The console's script, below the application's directory.
+pub const CONSOLE: &str = "bin/console";
+/// Its file name.
+pub const CONSOLE_NAME: &str = "console";
+/// The server's own dotenv file.
+pub const LOCAL: &str = ".env.local";
+/// What `composer dump-env` writes. While it exists, Symfony reads no other dotenv file.
+pub const DUMP: &str = ".env.local.php";
+/// Symfony's own list of the variables that it has loaded from files, and may overwrite.
+pub(crate) const FROM_FILES: &str = "SYMFONY_DOTENV_VARS";
+
+/// The classes that wait only outside of a message, and stop in good order on SIGTERM.
+pub const WORKER_LOOPS: [&[u8]; 2] = [
+    br"Symfony\Component\Messenger\Worker",
+    br"Symfony\Component\Messenger\EventListener\DispatchPcntlSignalListener",
+];
+/// Those loops wait through the classes in this namespace.
+pub const CLOCK_NAMESPACE: &[u8] = br"Symfony\Component\Clock\";
+/// These commands restart after a change.
+pub(super) const FOLLOWING: &[&str] = &["messenger:consume"];
+/// A deployment runs one of these after it has brought new defaults.
+pub(super) const APPLYING: &[&str] = &["cache:clear", "cache:warmup"];
+
+pub(super) const LOADERS: &[&str] = &[composer::MANIFEST, CONSOLE, "config/bootstrap.php"];
+/// The code, without spaces and quotes, with which Dotenv overwrites existing variables.
+pub(crate) const OVERWRITING: &[&str] = &[
+    "dotenv_overload:true",
+    "dotenv_overload=>true",
+    "dotenv_overload]=true",
+    "overrideExistingVars:true",
+    "->overload(",
+];
+
+/// Returns whether a directory holds a Symfony application.
+pub fn is_in_use(application: &Path) -> bool {
+    application.join(CONSOLE).is_file()
+}
+
+/// Returns the file that Symfony loads first.
+pub fn base_dotenv(exists: impl Fn(&str) -> bool) -> &'static str {
+    if exists(".env") { ".env" } else { ".env.dist" }
+}
+
+/// Returns whether Symfony loads [`LOCAL`] next.
+pub fn loads_local(app_env: Option<&str>) -> bool {
+    app_env != Some("test")
+}
+
+/// Returns the files that it loads last.
+pub fn own_dotenv(app_env: &str) -> Vec<String> {
+    if app_env == "local" {
+        return Vec::new();
+    }
+    vec![format!(".env.{app_env}"), format!(".env.{app_env}.local")]
+}
+
+pub(super) fn dotenv_files(app_env: Option<&str>, exists: impl Fn(&str) -> bool) -> Vec<String> {
+    let mut files = vec![base_dotenv(exists).to_owned()];
+    if loads_local(app_env) {
+        files.push(LOCAL.into());
+    }
+    files.extend(own_dotenv(app_env.unwrap_or("prod")));
+    files
+}
+
+/// Returns whether git usually has a dotenv file, whose lines are then only defaults.
+pub(crate) fn is_committed(name: &str) -> bool {
+    !name.contains(".local")
+}
+
+/// Returns whether a command is `dotenv:dump`, Composer's `dump-env` or an abbreviation. Those write resolved
+/// references to disk.
+pub fn dumps_variables(command: &Command) -> bool {
+    let parts = command.subcommand().split_once(':');
+    parts.is_some_and(|(group, verb)| group.starts_with("dot") && "dump".starts_with(verb))
+        || composer::script(command)
+            .trim_start_matches("symfony:")
+            .starts_with("dump-e")
+}
+
+/// Returns the values of `-e`, which may follow other short options, as in `-vedev`.
+pub(super) fn short_env_options(command: &Command) -> impl Iterator<Item = &str> {
+    command.options().filter_map(|(word, next)| {
+        let letters = word.strip_prefix('-')?.trim_start_matches(['n', 'q', 'v']);
+        match letters.strip_prefix('e')? {
+            "" => next,
+            value => Some(value.trim_start_matches('=')),
+        }
+    })
+}

@@ -1,0 +1,70 @@
+//! PHPUnit and the other test runners.
+//!
+//! A test must get no linked variables: PHPUnit's `<env>` yields to existing ones, so it would empty the real database.
+
+use std::path::Path;
+
+use super::{composer, is_console, laravel};
+use crate::{Command, is_in, words};
+
+const RUNNERS: &[&str] = &[
+    "atoum",
+    "behat",
+    "codecept",
+    "dusk",
+    "infection",
+    "kahlan",
+    "paratest",
+    "paraunit",
+    "pest",
+    "phpbench",
+    "phpspec",
+    "phpunit",
+    "simple-phpunit",
+    "testbench",
+    "tester",
+];
+const TESTS: &[&str] = &["runtests", "test", "tests"];
+
+fn names_tests(word: &str) -> bool {
+    is_in(TESTS, word) || is_in(RUNNERS, word)
+}
+
+/// Returns `mailer` for a framework's command `mailer:test`, and nothing for other scripts.
+fn group(command: &Command) -> &str {
+    if !is_console(command) {
+        return "";
+    }
+    command.subcommand().split(':').next().unwrap_or_default()
+}
+
+/// Returns whether a command certainly runs tests. Nothing logs or overrules that, so only whole names count.
+pub fn is_runner(command: &Command) -> bool {
+    command.is_program(RUNNERS)
+        || is_console(command) && is_in(laravel::TEST_COMMANDS, command.subcommand())
+        || names_tests(composer::script(command))
+}
+
+/// Guesses from single words whether it starts a test runner, as `run-behat.php` and `composer test:unit` do.
+pub(crate) fn may_start_runner(command: &Command) -> bool {
+    words(command.name()).any(|it| is_in(RUNNERS, it))
+        || is_in(RUNNERS, group(command))
+        || words(composer::script(command)).any(names_tests)
+}
+
+/// Guesses from names whether it is a test. `path` is the script's below the linked directory.
+pub(crate) fn may_be_test(command: &Command, path: &Path) -> bool {
+    let is_test_word = |word: &str| is_in(TESTS, word) || word.ends_with("Test") || word.ends_with("Tests");
+    path.iter()
+        .filter_map(|it| it.to_str())
+        .any(|it| is_in(TESTS, it))
+        || words(command.name()).any(is_test_word)
+        || is_in(TESTS, group(command))
+}
+
+/// Returns whether a file is the main class of PHPUnit 9, or of a later one. Other tools use these names too.
+#[inline]
+pub fn starts_phpunit(file: &[u8]) -> bool {
+    (file.ends_with(b"/TextUI/Command.php") || file.ends_with(b"/TextUI/Application.php"))
+        && file.windows(7).any(|it| it.eq_ignore_ascii_case(b"phpunit"))
+}

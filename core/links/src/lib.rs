@@ -1,0 +1,58 @@
+//! Decides which PHP programs get the variables of a linked environment, and says why.
+//!
+//! [`decide`] has the rules for a program that starts, and [`Loads`] those for the files that a command opens later.
+//! The PHP extension, `cfgctl env explain`, `env links`, `doctor` and the entrypoint only collect [`Facts`] and obey
+//! the result. The crate reads directories and `/proc`, but no store, and it runs no code of an application.
+//!
+//! Released programs rely on the guesses that are here, so they stay. Do not add one: cure a wrong result with a
+//! [`Reason`], or with an option that is written into the link.
+
+#![forbid(unsafe_code)]
+
+pub mod app_env;
+mod command;
+mod link;
+
+pub mod file;
+pub mod frameworks;
+pub mod mark;
+pub mod process;
+
+pub mod deployment;
+pub mod dotenv;
+mod nested;
+mod switched;
+
+mod place;
+mod reason;
+pub mod tools;
+
+mod decision;
+mod loads;
+mod wording;
+
+pub use command::{Command, Invocation};
+pub use decision::{Decision, Facts, Program, Request, decide};
+pub use link::{KEEP_CONFIG_CACHE, Link, NO_CHILDREN, NO_RESTART, SYMLINK, TOOL_PREFIX};
+pub use loads::{Loaded, Loads, Running};
+pub use nested::{document_roots, is_application};
+pub use place::{Links, Place};
+pub use process::{Process, SWITCH, Switch};
+pub use reason::{Outcome, Reason};
+pub use switched::after_switch;
+pub use wording::{describe_unlisted_tools, log_line};
+
+/// Returns whether a list has a word, in upper or lower case.
+fn is_in(list: &[&str], word: &str) -> bool {
+    list.iter().any(|it| it.eq_ignore_ascii_case(word))
+}
+
+/// Splits a name such as `run-behat.php` at everything but letters.
+fn words(text: &str) -> impl Iterator<Item = &str> {
+    text.split(|it: char| !it.is_ascii_alphabetic())
+}
+
+/// Returns the last part of a path, or nothing if that is not text.
+fn name_of(path: &std::path::Path) -> &str {
+    path.file_name().and_then(|it| it.to_str()).unwrap_or_default()
+}

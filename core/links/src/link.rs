@@ -1,0 +1,87 @@
+//! One link from a directory to an environment.
+//!
+//! ```text
+//! /var/www/blog = blog/prod tool:wp
+//! /srv/shop/releases/* = shop/prod keep-config-cache no-restart
+//! ```
+//!
+//! A mistake in a line fails only the scripts of its directory. Unknown options are ignored, for later versions.
+//! Every version splits a line at its last `=`, so an option must never contain one.
+
+use std::path::PathBuf;
+
+/// The option with which Laravel uses its configuration cache.
+pub const KEEP_CONFIG_CACHE: &str = "keep-config-cache";
+/// The option with which workers keep running after a change.
+pub const NO_RESTART: &str = "no-restart";
+/// The option with which `exec()` and its relatives do not pass the variables on.
+pub const NO_CHILDREN: &str = "no-children";
+/// The option for a directory that is named through a symbolic link, which readers must resolve.
+pub const SYMLINK: &str = "symlink";
+/// The start of an option that names a tool, as in `tool:wp`.
+pub const TOOL_PREFIX: &str = "tool:";
+
+/// One line of the file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Link {
+    /// An absolute path, in which a part `*` stands for any release.
+    pub directory: PathBuf,
+    /// The environment's name, and the options after it. `cfgstore.environment` has the same form.
+    pub target: String,
+}
+
+impl Link {
+    /// Returns a link for all scripts, and for code without a file.
+    pub fn of_everything(target: &str) -> Link {
+        Link {
+            directory: "/".into(),
+            target: target.into(),
+        }
+    }
+
+    /// Returns whether it is such a link.
+    #[inline]
+    pub fn is_of_everything(&self) -> bool {
+        self.directory.as_os_str().len() == 1
+    }
+
+    /// Returns `None` for a comment.
+    pub fn parse(line: &str) -> Option<Link> {
+        let (directory, target) = line.rsplit_once('=').unwrap_or((line, ""));
+        let link = Link {
+            directory: directory.trim().into(),
+            target: target.trim().into(),
+        };
+        link.directory.is_absolute().then_some(link)
+    }
+
+    /// Returns what [`Link::parse`] reads.
+    pub fn line(&self) -> String {
+        format!("{} = {}", self.directory.display(), self.target)
+    }
+
+    /// Returns the name of the environment, which may be invalid.
+    pub fn environment(&self) -> &str {
+        self.target.split_ascii_whitespace().next().unwrap_or_default()
+    }
+
+    /// Returns the words after that name.
+    pub fn options(&self) -> impl Iterator<Item = &str> {
+        self.target.split_ascii_whitespace().skip(1)
+    }
+
+    /// Returns whether it has an option.
+    pub fn has(&self, option: &str) -> bool {
+        self.options().any(|it| it == option)
+    }
+
+    /// Returns the names of the tools that get the variables.
+    pub fn tools(&self) -> impl Iterator<Item = &str> {
+        self.options().filter_map(|it| it.strip_prefix(TOOL_PREFIX))
+    }
+
+    /// Returns whether both give the same variables, whatever their directories and options.
+    pub fn has_environment_of(&self, other: &Link) -> bool {
+        self.environment().trim_matches('/') == other.environment().trim_matches('/')
+    }
+}

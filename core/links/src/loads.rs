@@ -1,0 +1,261 @@
+//! Checks the settings files that a command opens, which show on which site it really works.
+//!
+//! No command line tells where `wp @staging` leads, or that a script sets `APP_ENV=testing` itself. But each loads a
+//! dotenv file, `wp-config.php` or the like before it connects to a database. Web requests are not checked.
+
+use std::collections::BTreeSet;
+use std::path::{Component, Path, PathBuf};
+use std::rc::Rc;
+
+use crate::app_env::{self, APP_ENV};
+use crate::decision::for_loaded_site;
+use crate::deployment::{CURRENT, SHARED, copies, is_same};
+use crate::frameworks::{self, composer, symfony};
+use crate::nested::{document_roots, is_application, is_document_root};
+use crate::{Command, Decision, Facts, Link, Links, Place, Reason, SWITCH, Switch, dotenv, log_line, tools};
+
+/// A command at the moment in which it opens a file.
+pub struct Running<'a> {
+    /// Its command line.
+    pub command: &'a Command,
+    /// The facts of its start.
+    pub facts: &'a Facts<'a>,
+    /// What it has now.
+    pub decision: &'a Decision,
+    /// The variables of its link, if it has them.
+    pub stored: &'a dotenv::Values,
+    /// The present `APP_ENV` in `getenv()`, `$_ENV` and `$_SERVER`.
+    pub app_envs: &'a [String],
+}
+
+/// What PHP must do before the command reads the file.
+#[derive(Debug)]
+pub enum Loaded {
+    /// Nothing.
+    Proceed,
+    /// Write this line to the log.
+    Log(String),
+    /// Obey this decision from now on.
+    Decide(Decision),
+    /// End the command with this error.
+    Stop(String),
+}
+
+/// What one command has loaded so far.
+pub struct Loads {
+    /// The file that a tool's option names, which may have any name.
+    named: Option<PathBuf>,
+    /// The first dotenv file. Its values are in the process from then on.
+    first_dotenv: Option<PathBuf>,
+    has_logged: bool,
+}
+
+impl Loads {
+    /// Returns `None` if no file can change what this command gets.
+    pub fn of(command: &Command, decision: &Decision) -> Option<Loads> {
+        if decision.reason.excludes_children()
+            || matches!(decision.reason, Reason::Documents | Reason::Composer)
+        {
+            return None;
+        }
+        Some(Loads {
+            named: tools::named_path(command).filter(|it| it.is_file()),
+            first_dotenv: None,
+            has_logged: decision.reason.is_logged(),
+        })
+    }
+
+    /// Returns whether a file needs [`Loads::check`]. For almost all files, the name suffices.
+    pub fn concerns(&self, file: &Path) -> bool {
+        let is_named = |named: &PathBuf| named.file_name() == file.file_name() && is_same(named, file);
+        if self.named.as_ref().is_some_and(is_named) {
+            return true;
+        }
+        // Packages have files of these names too.
+        let is_in_package = || composer::is_installed(&without_parent_parts(file));
+        (dotenv::is_dotenv(file) || frameworks::is_site_file(file)) && !is_in_package()
+    }
+
+    /// Judges a file with an absolute path. It need not exist, because a site may have deleted its `.env`.
+    pub fn check(&mut self, file: &Path, running: &Running<'_>) -> Loaded {
+        let file = &without_parent_parts(file);
+        let verdict = match running.decision.granted() {
+            Some(place) => self.with_variables(file, &place.link, running),
+            None if running.decision.reason.excludes_children() => Loaded::Proceed,
+            None => self.without_variables(file, running),
+        };
+        if self.first_dotenv.is_none() && dotenv::is_dotenv(file) && file.is_file() {
+            self.first_dotenv = Some(file.clone());
+        }
+        match verdict {
+            Loaded::Log(_) if std::mem::replace(&mut self.has_logged, true) => Loaded::Proceed,
+            verdict => verdict,
+        }
+    }
+
+    fn with_variables(&self, file: &Path, link: &Link, running: &Running<'_>) -> Loaded {
+        let Running { command, facts, .. } = running;
+        if !is_own(file, link, facts.links) {
+            let must_stop = match running.decision.reason {
+                Reason::Tool(_) | Reason::ChildOfTool => {
+                    file.exists() || place_of(file, facts.links).is_some()
+                }
+                Reason::SwitchedOnTool => is_in_other_site(file, link, facts.links),
+                // Any other script that includes another application keeps its link.
+                _ => tools::is_known(command) && is_in_other_site(file, link, facts.links),
+            };
+            return if must_stop {
+                mixes_sites(command, link, file)
+            } else {
+                Loaded::Proceed
+            };
+        }
+        // Symfony's dump of a test's files sets APP_ENV too, but connects to nothing.
+        if !dotenv::is_dotenv(file) || facts.process.switch == Switch::On || symfony::dumps_variables(command)
+        {
+            return Loaded::Proceed;
+        }
+        let environment = link.environment();
+        let stored = running.stored.get(APP_ENV).map(String::as_str);
+        let remedy =
+            format!("run it with {SWITCH}=off to use the files, or with {SWITCH}=on to keep the link");
+
+        // Where no APP_ENV is stored, the application's first file may have set it, and not the script.
+        if stored.is_none() && self.first_dotenv.is_some() {
+            return Loaded::Proceed;
+        }
+        let is_for_tests = |it: &&String| app_env::is_for_tests(it) && app_env::differs(it, stored);
+        if let Some(value) = running.app_envs.iter().find(is_for_tests) {
+            let cause =
+                format!("this script has set APP_ENV={value}, but still has the variables of {environment}");
+            return Loaded::Stop(log_line(&cause, &remedy));
+        }
+        if !dotenv::is_named_for(file, stored)
+            && let Some(names) =
+                dotenv::ignored(&[file.into()], running.stored, &BTreeSet::new()).remove(file)
+        {
+            let names = cfgstore_common::listed(names);
+            let cause = format!(
+                "this script reads {}, but {environment} outranks it for {names}",
+                file.display()
+            );
+            return Loaded::Log(log_line(&cause, &remedy));
+        }
+        Loaded::Proceed
+    }
+
+    fn without_variables(&self, file: &Path, running: &Running<'_>) -> Loaded {
+        let Running { command, facts, .. } = running;
+        let Some(site) = site_of(file, facts.links) else {
+            return Loaded::Proceed;
+        };
+        if !tools::is_listed(command, &site.link) {
+            let reason = match tools::check_name(tools::name(command)) {
+                Ok(name) if command.script.is_file() => Reason::UnlistedTool(name),
+                _ => Reason::NoLink,
+            };
+            return Loaded::Log(Decision::new(reason, Some(site)).log_line());
+        }
+        match &self.first_dotenv {
+            Some(earlier) if !is_own(earlier, &site.link, facts.links) => {
+                mixes_sites(command, &site.link, earlier)
+            }
+            _ => Loaded::Decide(for_loaded_site(command, site, facts)),
+        }
+    }
+}
+
+fn mixes_sites(command: &Command, link: &Link, file: &Path) -> Loaded {
+    let environment = link.environment();
+    let cause = format!(
+        "{} stops, because it would use the variables of {environment} with another site's {}",
+        tools::name(command),
+        file.display()
+    );
+    let remedy = format!(
+        "run it in the directory of the site that you mean, with that site's own copy of the tool; \
+         if the file belongs to {environment}, link its directory too"
+    );
+    Loaded::Stop(log_line(&cause, &remedy))
+}
+
+/// Resolves a path such as `public/../.env` up to its last `..`. A link matches no path that has one.
+fn without_parent_parts(file: &Path) -> PathBuf {
+    let ends_with_parent = |it: &&Path| it.components().next_back() == Some(Component::ParentDir);
+    if let Some(start) = file.ancestors().find(ends_with_parent)
+        && let (Ok(real), Ok(rest)) = (start.canonicalize(), file.strip_prefix(start))
+    {
+        return real.join(rest);
+    }
+    file.into()
+}
+
+/// Two sites may share a file through a symbolic link, so the folder through which it is opened decides.
+fn place_of(file: &Path, links: &Links) -> Option<Rc<Place>> {
+    links.covering(file.parent()?)
+}
+
+/// Returns whether a file belongs to a site that has the environment of this link.
+fn is_own(file: &Path, link: &Link, links: &Links) -> bool {
+    match place_of(file, links) {
+        Some(place) => place.link.has_environment_of(link),
+        None => {
+            let mut same = links.lines().iter().filter(|it| it.has_environment_of(link));
+            link.is_of_everything() || same.any(|it| copy_that_uses(file, it).is_some())
+        }
+    }
+}
+
+/// Returns the linked site to which a file belongs, unless several environments share it.
+fn site_of(file: &Path, links: &Links) -> Option<Rc<Place>> {
+    place_of(file, links).or_else(|| {
+        let mut sites = links
+            .lines()
+            .iter()
+            .filter_map(|it| links.covering(&copy_that_uses(file, it)?));
+        let first = sites.next()?;
+        sites
+            .all(|it| it.link.has_environment_of(&first.link))
+            .then_some(first)
+    })
+}
+
+/// A site's own file may lie outside of its link: above a linked document root, or behind a symbolic link that PHP or
+/// the tool has resolved, as in a deployment's `shared`.
+fn copy_that_uses(file: &Path, link: &Link) -> Option<PathBuf> {
+    let name = file.file_name()?;
+    let folder = file.parent()?.canonicalize().ok()?;
+    copies(&link.directory).into_iter().find(|copy| {
+        is_document_root(copy) && copy.parent() == Some(&folder)
+            || is_same(&copy.join(name), file)
+            || !dotenv::is_dotenv(file) && tools::all_site_files(copy).any(|it| is_same(&it, file))
+            || copy
+                .ancestors()
+                .nth(2)
+                .is_some_and(|it| is_shared_by_releases(&folder, it))
+    })
+}
+
+fn is_shared_by_releases(folder: &Path, deployment: &Path) -> bool {
+    folder.starts_with(deployment.join(SHARED)) && is_deployment(deployment)
+}
+
+fn is_deployment(folder: &Path) -> bool {
+    folder.join(CURRENT).is_symlink()
+}
+
+/// A tool that no link names may already keep its own settings elsewhere, as in `/etc` or at the top of a repository.
+/// So it stops only for a file that clearly belongs to another site.
+fn is_in_other_site(file: &Path, link: &Link, links: &Links) -> bool {
+    if site_of(file, links).is_some() {
+        return true;
+    }
+    let holds_site = |folder: &&Path| is_application(folder) || is_deployment(folder);
+    let Some(site) = file.ancestors().skip(1).find(holds_site) else {
+        return false;
+    };
+    // A folder around the link is another site only if it serves pages, as production does around its `staging`.
+    let serves_pages =
+        || file.parent() == Some(site) && document_roots(site).any(|it| it.join("index.php").is_file());
+    file.exists() && (!link.directory.starts_with(site) || serves_pages())
+}

@@ -1,0 +1,218 @@
+//! Finds the link around a path.
+
+use std::cell::RefCell;
+use std::collections::HashMap;
+use std::ffi::OsString;
+use std::path::{Component, Path, PathBuf};
+use std::rc::Rc;
+
+use cfgstore_client::Error;
+use foldhash::fast::RandomState;
+
+use crate::{Link, SYMLINK, after_switch, file, nested};
+
+const MAX_REMEMBERED_SCRIPTS: usize = 1_024;
+
+/// A script or a folder, with the link around it.
+#[derive(Debug)]
+pub struct Place {
+    /// The innermost link.
+    pub link: Link,
+    /// The path that was looked up.
+    pub path: PathBuf,
+    /// Its part below the linked directory.
+    pub rest: PathBuf,
+    /// The folder of the path's own application, if the link ends there.
+    pub nested: Option<PathBuf>,
+}
+
+impl Place {
+    pub(crate) fn under_setting(link: &Link, path: &Path) -> Rc<Place> {
+        Rc::new(Place {
+            link: link.clone(),
+            path: path.into(),
+            rest: path.into(),
+            nested: None,
+        })
+    }
+}
+
+/// The links that one PHP obeys.
+#[derive(Default)]
+pub struct Links {
+    lines: Vec<Link>,
+    /// The text from which [`Links::read`] took the lines.
+    text: Option<String>,
+    /// Why the file cannot be read, if no line is known. Any script might be linked then.
+    error: Option<Error>,
+    /// `cfgstore.environment`, as the place of every web request.
+    setting: Option<Rc<Place>>,
+    /// The places of the scripts that were requested since the last read. They spare a request all system calls.
+    requested: RefCell<HashMap<OsString, Option<Rc<Place>>, RandomState>>,
+}
+
+impl Links {
+    /// Of two lines for one directory, the first counts.
+    pub fn new(lines: Vec<Link>) -> Links {
+        Links {
+            lines,
+            ..Links::default()
+        }
+    }
+
+    /// Reads the file again. If that fails, the known lines stay.
+    #[cold]
+    pub fn read(&mut self, path: &Path) {
+        self.requested.get_mut().clear();
+        match file::read(path) {
+            Ok(text) if self.text.as_ref() != Some(&text) => {
+                self.lines = file::parse(&text);
+                self.text = Some(text);
+                self.error = None;
+            }
+            Err(error) if self.lines.is_empty() => {
+                self.text = None;
+                // A closed directory is no error, because it may hold only the keys of a member.
+                self.error = path.exists().then_some(error);
+            }
+            _ => {}
+        }
+    }
+
+    /// Applies a value of `cfgstore.environment`, which outranks the lines unless it is empty.
+    pub fn set_setting(&mut self, value: &str) {
+        self.setting = match value {
+            "" => None,
+            target => Some(Place::under_setting(&Link::of_everything(target), Path::new(""))),
+        };
+    }
+
+    /// Returns whether `cfgstore.environment` is set.
+    #[inline]
+    pub fn has_setting(&self) -> bool {
+        self.setting.is_some()
+    }
+
+    /// Returns whether no script can be linked.
+    #[inline]
+    pub fn is_empty(&self) -> bool {
+        self.setting.is_none() && self.lines.is_empty() && self.error.is_none()
+    }
+
+    /// Returns the links of the file.
+    pub fn lines(&self) -> &[Link] {
+        &self.lines
+    }
+
+    pub(crate) fn error(&self) -> Option<&Error> {
+        if self.has_setting() {
+            None
+        } else {
+            self.error.as_ref()
+        }
+    }
+
+    /// Returns the place of a path, even if its link ends at a nested application.
+    pub fn around(&self, path: &Path) -> Option<Rc<Place>> {
+        match &self.setting {
+            Some(setting) => Some(Place::under_setting(&setting.link, path)),
+            None => self.line_around(path).map(Rc::new),
+        }
+    }
+
+    /// Returns the place of a path that a link covers.
+    pub fn covering(&self, path: &Path) -> Option<Rc<Place>> {
+        self.around(path).filter(|it| it.nested.is_none())
+    }
+
+    /// Like [`Links::around`], from memory.
+    pub(crate) fn around_request(&self, script: Option<&Path>) -> Option<Rc<Place>> {
+        if self.has_setting() {
+            return self.setting.clone();
+        }
+        let script = script?;
+        let mut requested = self.requested.borrow_mut();
+        if let Some(known) = requested.get(script.as_os_str()) {
+            return known.clone();
+        }
+        let place = self.around(script);
+        if requested.len() < MAX_REMEMBERED_SCRIPTS {
+            requested.insert(script.into(), place.clone());
+        }
+        place
+    }
+
+    /// The real path decides first, so that an application's symbolic link cannot claim another linked application.
+    fn line_around(&self, typed: &Path) -> Option<Place> {
+        let real = typed.canonicalize().unwrap_or_else(|_| typed.into());
+        let by_real_path = self.around_real(&real);
+        let is_real = by_real_path.is_some();
+        let Match { link, rest } = by_real_path
+            .or_else(|| self.innermost(|link| below(&link.directory, typed)))
+            .or_else(|| self.innermost(|link| link.is_of_everything().then(|| typed.into())))?;
+        let depth = rest.iter().count();
+        let nested = if link.is_of_everything() {
+            None
+        } else if is_real {
+            nested::application(&real, depth)
+        } else {
+            nested::application(typed, depth).or_else(|| nested::mounted(typed, depth, &real))
+        };
+        Some(Place {
+            link: link.clone(),
+            path: typed.into(),
+            rest,
+            nested,
+        })
+    }
+
+    fn around_real(&self, real: &Path) -> Option<Match<'_>> {
+        let plain = self.innermost(|link| below(&link.directory, real));
+        let through_symlink = |resolve: &dyn Fn(&Path) -> Option<PathBuf>| {
+            self.innermost(|link| {
+                if link.has(SYMLINK) && plain.as_ref().is_none_or(|outer| is_inner(link, outer, real)) {
+                    below(&resolve(&link.directory)?, real)
+                } else {
+                    None
+                }
+            })
+        };
+        through_symlink(&|directory| directory.canonicalize().ok())
+            .or_else(|| through_symlink(&|directory| after_switch(directory, real)))
+            .or(plain)
+    }
+
+    fn innermost(&self, rest_below: impl Fn(&Link) -> Option<PathBuf>) -> Option<Match<'_>> {
+        let matches = self
+            .lines
+            .iter()
+            .filter_map(|link| rest_below(link).map(|rest| Match { link, rest }));
+        matches.min_by_key(|it| it.rest.as_os_str().len())
+    }
+}
+
+struct Match<'a> {
+    link: &'a Link,
+    rest: PathBuf,
+}
+
+/// A deployment such as `shop/staging/current` may lie inside another link. It outranks that one only for the paths in
+/// its own folder, so that its symbolic link cannot claim the application around it.
+fn is_inner(link: &Link, outer: &Match<'_>, real: &Path) -> bool {
+    // This spares the links of other applications their system calls.
+    if below(&outer.link.directory, &link.directory).is_none() {
+        return false;
+    }
+    let symlink = link.directory.ancestors().filter(|it| it.is_symlink()).last();
+    let rest = symlink.and_then(|it| below(it.parent()?, real));
+    rest.is_some_and(|it| it.iter().count() < outer.rest.iter().count())
+}
+
+/// Returns the part of a path below a link's directory.
+fn below(directory: &Path, path: &Path) -> Option<PathBuf> {
+    let mut rest = path.iter();
+    let is_inside = directory
+        .iter()
+        .all(|part| rest.next().is_some_and(|it| it == part || part == "*"));
+    (is_inside && !path.components().any(|it| it == Component::ParentDir)).then(|| rest.as_path().into())
+}

@@ -1,0 +1,163 @@
+//! What a process's variables and ancestors say about its link.
+
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
+use std::path::PathBuf;
+use std::{fs, iter};
+
+use crate::app_env::APP_ENV;
+use crate::frameworks::symfony::FROM_FILES;
+use crate::mark::{self, MARK, Variables};
+use crate::{Command, Link};
+
+/// `off` keeps the link from a command and its children. `on` overrules a guess.
+pub const SWITCH: &str = "CFGSTORE_LINK";
+/// In a container, the environment of the `cfgctl env run` that has turned the switch off. A php-fpm below it may clear
+/// its variables, and so still follows a link to that environment.
+pub const RUN_ENVIRONMENT: &str = "CFGSTORE_RUN_ENVIRONMENT";
+/// Holds a [`Run`].
+pub const RUN_VARIABLES: &str = "CFGSTORE_RUN_VARIABLES";
+/// Names the environment of a parent's `cfgstore.environment`, which no line of the file gives to a child.
+pub const PARENT_LINK: &str = "CFGSTORE_PARENT_LINK";
+/// A tool passes the path of its site to its children in this variable.
+pub const TOOL_SITE: &str = "CFGSTORE_TOOL_SITE";
+
+const MAX_ANCESTORS: usize = 32;
+/// Linux starts no program that has a variable of more than 128 KiB.
+const MAX_RUN_BYTES: usize = 120 << 10;
+
+/// The value of [`SWITCH`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Switch {
+    /// It is missing, or has another value.
+    #[default]
+    Unset,
+    /// `on`
+    On,
+    /// `off`
+    Off,
+}
+
+/// What `cfgctl env run` has given to its program.
+pub struct Run {
+    /// The name of the environment.
+    pub environment: String,
+    /// The names of the variables.
+    pub names: Vec<String>,
+}
+
+impl Run {
+    /// Returns the environment and as many names as a variable can hold, separated by commas.
+    pub fn text(&self) -> String {
+        let mut text = self.environment.clone();
+        for name in &self.names {
+            if text.len() + name.len() < MAX_RUN_BYTES {
+                text.extend([",", name]);
+            }
+        }
+        text
+    }
+
+    fn parse(text: &str) -> Run {
+        let mut parts = text.split(',').map(str::to_owned);
+        Run {
+            environment: parts.next().unwrap_or_default(),
+            names: parts.collect(),
+        }
+    }
+}
+
+/// The variables with which a process was started.
+#[derive(Default)]
+pub struct Process {
+    /// See [`SWITCH`].
+    pub switch: Switch,
+    /// `None` unless it runs below `cfgctl env run`.
+    pub run: Option<Run>,
+    /// See [`PARENT_LINK`].
+    pub parent_link: Option<Link>,
+    /// Whether a linked parent has passed its variables on.
+    pub has_linked_parent: bool,
+    /// What such a parent has passed on. PHP discards it, and looks up its own link.
+    pub inherited: Variables,
+    /// All other variables.
+    pub own: Variables,
+    pub(crate) app_env: Option<String>,
+    pub(crate) run_environment: String,
+    pub(crate) tool_site: Option<PathBuf>,
+}
+
+impl Process {
+    /// Interprets all variables of a process.
+    pub fn new(mut variables: Variables) -> Process {
+        let inherited = mark::inherited(&variables);
+        let text = |name: &str| variables.get(OsStr::new(name))?.to_str();
+        let mut process = Process {
+            switch: match text(SWITCH) {
+                Some("on") => Switch::On,
+                Some("off") => Switch::Off,
+                _ => Switch::Unset,
+            },
+            run: text(RUN_VARIABLES).map(Run::parse),
+            parent_link: text(PARENT_LINK).map(Link::of_everything),
+            // The mark has one hash for each variable. A test or a tool passes on only APP_CONFIG_CACHE, so a comma
+            // shows that the parent had the real variables.
+            has_linked_parent: text(MARK).is_some_and(|it| it.contains(',')),
+            run_environment: text(RUN_ENVIRONMENT).unwrap_or_default().into(),
+            tool_site: inherited.get(OsStr::new(TOOL_SITE)).map(PathBuf::from),
+            ..Process::default()
+        };
+        variables.retain(|name, _| !inherited.contains_key(name));
+        process.own = variables;
+        process.inherited = inherited;
+        process.app_env = process.own_text(APP_ENV);
+        process
+    }
+
+    /// Returns this process as it is now.
+    pub fn current() -> Process {
+        Process::new(std::env::vars_os().collect())
+    }
+
+    /// Returns `None` for another user's process, unless the caller is root.
+    pub fn with_id(id: u32) -> Option<Process> {
+        let all = fs::read(format!("/proc/{id}/environ")).ok()?;
+        let variables = all.split(|it| *it == 0).filter_map(|line| {
+            let mut parts = line.splitn(2, |it| *it == b'=').map(OsStr::from_bytes);
+            Some((parts.next()?.into(), parts.next()?.into()))
+        });
+        Some(Process::new(variables.collect()))
+    }
+
+    /// Returns the value from a command's shell that outranks a stored one, as it outranks `.env`.
+    ///
+    /// Another `APP_ENV` does not, but turns the link off. Nor does what a Symfony parent has loaded from its files.
+    pub fn of_shell(&self, name: &str) -> Option<String> {
+        let value = self.own_text(name)?;
+        let from_files = self.own_text(FROM_FILES).unwrap_or_default();
+        if name == APP_ENV || from_files.split(',').any(|it| it == name) {
+            return None;
+        }
+        Some(value)
+    }
+
+    /// Returns one of [`Process::own`].
+    pub fn own_text(&self, name: &str) -> Option<String> {
+        Some(self.own.get(OsStr::new(name))?.to_string_lossy().into())
+    }
+}
+
+/// Returns the PHP commands above a process, the nearest first.
+pub fn ancestors(id: u32) -> Vec<Command> {
+    commands_from(cfgstore_os::parent_process(id))
+}
+
+/// Returns the PHP commands above this process.
+pub fn own_ancestors() -> Vec<Command> {
+    commands_from(Some(std::os::unix::process::parent_id()))
+}
+
+fn commands_from(parent: Option<u32>) -> Vec<Command> {
+    let ids = iter::successors(parent, |id| cfgstore_os::parent_process(*id));
+    ids.take(MAX_ANCESTORS).filter_map(Command::of_process).collect()
+}

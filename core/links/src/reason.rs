@@ -1,0 +1,127 @@
+//! The possible results of the decision. `wording` has their sentences.
+
+use cfgstore_client::Error;
+
+/// What a program gets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// The variables of its link.
+    Variables,
+    /// No variables, and no configuration cache of Laravel either, which may hold the real values.
+    Withheld,
+    /// Nothing. It runs as if there were no link.
+    Untouched,
+    /// An error, because it could otherwise use a wrong database.
+    Stopped,
+}
+
+/// Why a program gets the variables, or does not.
+#[derive(Clone, Debug)]
+pub enum Reason {
+    /// `cfgstore.env` outranks every link.
+    Documents,
+    /// The file of links cannot be read, and might cover the script.
+    UnreadableLinks(Box<Error>),
+    /// It is a known test runner.
+    TestRunner,
+    /// A known test runner has started it.
+    UnderTestRunner,
+    /// `cfgctl env run` has given it the variables of this environment.
+    EnvRun(String),
+    /// It has `CFGSTORE_LINK=off`.
+    SwitchedOff,
+    /// A container's web server was started with that.
+    ServerSwitchedOff,
+    /// Its name, folder or `APP_ENV` suggests a test.
+    LooksLikeTest,
+    /// It is Composer, in which Laravel's scripts must delete the real configuration cache.
+    Composer,
+    /// The link of its site names it.
+    Tool(String),
+    /// Such a tool has started it.
+    ChildOfTool,
+    /// A link names it, but only the files that it loads will show its site.
+    ToolWithoutSite(String),
+    /// It is a tool from elsewhere, which the link of its site does not name.
+    UnlistedTool(String),
+    /// It has a linked parent, but neither a link nor a `.env`. That parent may have meant it to get a variable.
+    UnlinkedChild,
+    /// No link covers it.
+    NoLink,
+    /// It belongs to an application with its own `.env` inside the linked one.
+    Nested,
+    /// It is a `.phar` or lies in `vendor`, and the link does not name it.
+    LooksLikeTool(String),
+    /// `CFGSTORE_LINK=on` has overruled that guess.
+    SwitchedOnTool,
+    /// The link covers it.
+    Linked,
+    /// Its parent has this `cfgstore.environment`, and its own link is another one or missing.
+    ParentHasSetting(String),
+    /// It asks for this `APP_ENV`, which is not the stored one.
+    OtherAppEnv(String),
+    /// A container does so, and not for tests. Its web requests would get the variables, and its commands none.
+    ContainerAppEnv(String),
+}
+
+impl Reason {
+    /// Returns its name in the JSON of `cfgctl env explain`, which never changes.
+    pub fn code(&self) -> &'static str {
+        match self {
+            Reason::Documents => "documents",
+            Reason::UnreadableLinks(_) => "unreadable_links",
+            Reason::TestRunner => "test_runner",
+            Reason::UnderTestRunner => "under_test_runner",
+            Reason::EnvRun(_) => "env_run",
+            Reason::SwitchedOff | Reason::ServerSwitchedOff => "switched_off",
+            Reason::LooksLikeTest => "looks_like_test",
+            Reason::Composer => "composer",
+            Reason::Tool(_) => "tool",
+            Reason::ChildOfTool => "child_of_tool",
+            Reason::ToolWithoutSite(_) => "tool_without_site",
+            Reason::UnlistedTool(_) => "unlisted_tool",
+            Reason::UnlinkedChild => "unlinked_child",
+            Reason::NoLink => "no_link",
+            Reason::Nested => "nested_application",
+            Reason::LooksLikeTool(_) => "looks_like_tool",
+            Reason::SwitchedOnTool => "switched_on",
+            Reason::Linked => "linked",
+            Reason::ParentHasSetting(_) => "parent_has_setting",
+            Reason::OtherAppEnv(_) | Reason::ContainerAppEnv(_) => "other_app_env",
+        }
+    }
+
+    /// Returns what follows for a program that a link concerns.
+    #[inline]
+    pub(crate) fn outcome(&self) -> Outcome {
+        use Reason::*;
+        match self {
+            Linked | SwitchedOnTool | Tool(_) | ChildOfTool => Outcome::Variables,
+            TestRunner | UnderTestRunner | EnvRun(_) | SwitchedOff | ServerSwitchedOff | LooksLikeTest
+            | LooksLikeTool(_) | OtherAppEnv(_) => Outcome::Withheld,
+            Documents | Composer | ToolWithoutSite(_) | UnlistedTool(_) | UnlinkedChild | NoLink | Nested => {
+                Outcome::Untouched
+            }
+            UnreadableLinks(_) | ParentHasSetting(_) | ContainerAppEnv(_) => Outcome::Stopped,
+        }
+    }
+
+    /// Returns whether PHP logs it at the start, because the user may expect the variables.
+    #[inline]
+    pub fn is_logged(&self) -> bool {
+        use Reason::*;
+        matches!(
+            self,
+            ServerSwitchedOff | LooksLikeTest | UnlinkedChild | Nested | LooksLikeTool(_) | OtherAppEnv(_)
+        )
+    }
+
+    /// Returns whether the children of a command must get no linked variables either.
+    pub fn excludes_children(&self) -> bool {
+        use Reason::*;
+        matches!(
+            self,
+            TestRunner | UnderTestRunner | EnvRun(_) | SwitchedOff | LooksLikeTest | OtherAppEnv(_)
+        )
+    }
+}

@@ -1,0 +1,146 @@
+//! The tools that a link names, and the site on which one works.
+
+use std::path::{Path, PathBuf};
+
+use crate::frameworks::composer::{self, VENDOR};
+use crate::frameworks::{self, TOOLS, Tool, laravel, test_runners};
+use crate::{Command, Link, Links, Process, document_roots, is_application, is_in, name_of};
+
+const MAX_NAME_BYTES: usize = 64;
+
+/// Returns `phinx` for the file names `phinx.php` and `phinx-0.16.phar`, and `wp` for `wp-cli.phar`.
+pub fn plain_name(file: &str) -> &str {
+    let is_version = |text: &str| text.bytes().all(|it| it.is_ascii_digit() || it == b'.');
+    let name = match file.strip_suffix(".phar") {
+        Some(phar) => match phar.rsplit_once('-') {
+            Some((name, version)) if is_version(version) => name,
+            _ => phar,
+        },
+        None => file.strip_suffix(".php").unwrap_or(file),
+    };
+    let known = TOOLS.iter().find(|tool| tool.other_names.contains(&name));
+    known.map_or(name, |tool| tool.name)
+}
+
+/// Returns the name under which a link would list a command.
+pub fn name(command: &Command) -> &str {
+    let wraps = |tool: &&&Tool| tool.wrapped_scripts.iter().any(|it| command.script.ends_with(it));
+    TOOLS
+        .iter()
+        .find(wraps)
+        .map_or_else(|| plain_name(command.name()), |tool| tool.name)
+}
+
+/// Returns the name to write for what a user has typed, or why that cannot be a tool.
+pub fn check_name(typed: &str) -> Result<String, &'static str> {
+    let name = plain_name(name_of(Path::new(typed)));
+    let is_allowed = |it: u8| it.is_ascii_alphanumeric() || b"._-".contains(&it);
+    let command = Command {
+        script: name.into(),
+        ..Command::default()
+    };
+    if !name.starts_with(char::is_alphanumeric)
+        || name.len() > MAX_NAME_BYTES
+        || !name.bytes().all(is_allowed)
+    {
+        Err("name one program, such as wp, with at most 64 letters, digits, dots, dashes and underscores")
+    } else if test_runners::may_start_runner(&command) || test_runners::may_be_test(&command, Path::new("")) {
+        Err("tests never get the linked variables, because they could empty the database")
+    } else if composer::is_composer(&command) || frameworks::is_console(&command) || name == "php" {
+        Err(
+            "the application's own commands get the variables without this option, also when Composer starts them",
+        )
+    } else {
+        Ok(name.into())
+    }
+}
+
+fn known(command: &Command) -> Option<&'static Tool> {
+    TOOLS.into_iter().find(|tool| tool.name == name(command))
+}
+
+/// Returns whether a command is one of the tools whose options we know.
+pub fn is_known(command: &Command) -> bool {
+    known(command).is_some()
+}
+
+/// Returns whether a link names a command. A line that was written by hand cannot name a test runner either.
+pub fn is_listed(command: &Command, link: &Link) -> bool {
+    link.tools()
+        .any(|it| plain_name(it) == name(command) && check_name(it).is_ok())
+}
+
+/// Guesses whether a script, with this path below the linked directory, is a tool. It may be an unknown test runner.
+pub(crate) fn looks_like_tool(command: &Command, path: &Path) -> bool {
+    let is_in_vendor = path.iter().any(|it| it == VENDOR);
+    command.name().ends_with(".phar") || is_in_vendor && !is_in(laravel::SERVER_SCRIPTS, command.name())
+}
+
+/// Returns the files in an application's directory that name its database for a tool.
+fn site_files(tool: &Tool, application: &Path) -> impl Iterator<Item = PathBuf> {
+    let paths =
+        document_roots(application).flat_map(|root| tool.site_files.iter().map(move |it| root.join(it)));
+    paths.filter(|it| it.is_file())
+}
+
+/// Returns those files for all known tools.
+pub(crate) fn all_site_files(application: &Path) -> impl Iterator<Item = PathBuf> {
+    TOOLS.into_iter().flat_map(|tool| site_files(tool, application))
+}
+
+/// Returns the known tools that an application has installed or configured, but that its link does not name.
+pub(crate) fn unlisted(application: &Path, link: &Link) -> Vec<&'static str> {
+    let is_used = |tool: &&Tool| {
+        let is_installed = application.join(VENDOR).join("bin").join(tool.name).is_file();
+        is_installed && !tool.is_library || site_files(tool, application).next().is_some()
+    };
+    let used = TOOLS.into_iter().filter(is_used).map(|tool| tool.name);
+    used.filter(|name| link.tools().all(|it| plain_name(it) != *name))
+        .collect()
+}
+
+/// Returns the nearest folder around a path that has a site's own settings, whether or not it is linked.
+pub(crate) fn site_around(path: &Path) -> Option<&Path> {
+    path.ancestors().find(|folder| {
+        let mut names = TOOLS.iter().flat_map(|tool| tool.site_files);
+        folder.join(".env").is_file() && is_application(folder)
+            || names.any(|it| folder.join(it).is_file())
+            || folder.join(composer::MANIFEST).is_file() && all_site_files(folder).next().is_some()
+    })
+}
+
+/// Returns the path that an option such as wp's `--path` names.
+pub fn named_path(command: &Command) -> Option<PathBuf> {
+    let values = known(command)?
+        .site_options
+        .iter()
+        .flat_map(|it| command.values_of(it));
+    Some(command.directory.join(values.last()?))
+}
+
+/// Returns a path in the site on which a tool is going to work, or `None` if only the files that it loads can tell.
+pub(crate) fn site(command: &Command, process: &Process, links: &Links) -> Option<PathBuf> {
+    let is_in_site = |path: &Path| links.around(path).is_some() || site_around(path).is_some();
+    if let Some(tool) = known(command) {
+        let is_in_vendor = command.script.iter().any(|it| it == VENDOR);
+        if tool.loads_own_project && is_in_vendor && is_in_site(&command.script) {
+            return Some(command.script.clone());
+        }
+        if tool.has_aliases && command.subcommand().starts_with('@') {
+            return None;
+        }
+    }
+    if let Some(named) = named_path(command) {
+        // The tool may expand a `~` itself, and the path would then only seem to lie in the working directory.
+        return named.exists().then_some(named);
+    }
+    // `wp @staging` starts itself again without the alias, possibly in production's directory.
+    if process.tool_site.is_some() {
+        return process.tool_site.clone();
+    }
+    if is_in_site(&command.directory) {
+        return Some(command.directory.clone());
+    }
+    // cron starts a job in the user's home.
+    Some(command.script.clone())
+}

@@ -1,0 +1,166 @@
+//! The sentences for a decision. PHP's log and `cfgctl env explain` use the same ones.
+
+use std::path::Path;
+
+use cfgstore_client::container::ENVIRONMENT_VARIABLE;
+use cfgstore_client::shell_word;
+use cfgstore_common::printable;
+
+use crate::{
+    Decision, KEEP_CONFIG_CACHE, Link, NO_CHILDREN, NO_RESTART, Outcome, Reason, SWITCH, TOOL_PREFIX, tools,
+};
+
+/// Returns a line about a link for PHP's log. `remedy` may be empty.
+pub fn log_line(cause: &str, remedy: &str) -> String {
+    let separator = if remedy.is_empty() { "" } else { "; " };
+    printable(&format!(
+        "cfgstore: {cause} (see `cfgctl env explain`){separator}{remedy}"
+    ))
+    .into()
+}
+
+/// Returns the command that adds tools to a link. It repeats the options that `link` would otherwise remove.
+fn link_command(link: &Link, tools: &[&str]) -> String {
+    let environment = shell_word(link.environment());
+    let directory = shell_word(&link.directory);
+    let mut command = format!("sudo cfgctl env link {environment} {directory}");
+    for option in [KEEP_CONFIG_CACHE, NO_RESTART, NO_CHILDREN] {
+        if link.has(option) {
+            command += &format!(" --{option}");
+        }
+    }
+    for tool in tools {
+        command += &format!(" --tool {tool}");
+    }
+    command
+}
+
+/// Names the known tools that an application uses, but that its link leaves on the dotenv files.
+pub fn describe_unlisted_tools(application: &Path, link: &Link) -> Option<String> {
+    let names = tools::unlisted(application, link);
+    if names.is_empty() || link.is_of_everything() {
+        return None;
+    }
+    Some(format!(
+        "the link gives no variables to {}, so keep the lines of .env until you have run `{}`",
+        names.join(" and "),
+        link_command(link, &names)
+    ))
+}
+
+impl Decision {
+    /// Returns the link that concerns the program.
+    pub fn link(&self) -> Option<&Link> {
+        self.place.as_ref().map(|it| &it.link)
+    }
+
+    fn nested_folder(&self) -> String {
+        let folder = self.place.as_ref().and_then(|it| it.nested.as_ref());
+        folder.map(|it| it.display().to_string()).unwrap_or_default()
+    }
+
+    /// Returns the words after "because".
+    pub fn because(&self) -> String {
+        match &self.reason {
+            Reason::Documents => "cfgstore.env outranks every link".into(),
+            Reason::UnreadableLinks(error) => format!("PHP {}", error.message),
+            Reason::TestRunner => "it runs tests, which could empty the linked database".into(),
+            Reason::UnderTestRunner => "a test runner has started it".into(),
+            Reason::EnvRun(_) => "`cfgctl env run` sets them, and turns links off".into(),
+            Reason::SwitchedOff => format!("it has {SWITCH}=off"),
+            Reason::ServerSwitchedOff => format!("its web server has {SWITCH}=off"),
+            Reason::LooksLikeTest => "it looks like a test".into(),
+            Reason::Composer => {
+                "it is Composer; the application's commands that it starts do get them".into()
+            }
+            Reason::Tool(name) => format!("the link names {name} as a tool"),
+            Reason::ChildOfTool => "a tool of the link has started it".into(),
+            Reason::ToolWithoutSite(name) => format!(
+                "neither its directory nor its options lead to a linked site; \
+                 it gets them once it loads the settings of a site whose link names {name}"
+            ),
+            Reason::UnlistedTool(name) => {
+                format!("it lies outside the link, which does not name {name} as a tool")
+            }
+            Reason::UnlinkedChild => "it has no link, so it drops the variables of its linked parent".into(),
+            Reason::NoLink => "no link covers it".into(),
+            Reason::Nested => format!(
+                "{} has its own .env, and no link of its own",
+                self.nested_folder()
+            ),
+            Reason::LooksLikeTool(name) => {
+                format!(
+                    "scripts in vendor/ and .phar files count as tools, and the link does not name {name}"
+                )
+            }
+            Reason::SwitchedOnTool => format!("it has {SWITCH}=on"),
+            Reason::Linked => "the link covers it".into(),
+            Reason::ParentHasSetting(parent) => {
+                let own = self
+                    .link()
+                    .map_or("no link".into(), |it| format!("a link to {}", it.environment()));
+                format!("it has {own}, but its parent has cfgstore.environment={parent}")
+            }
+            Reason::OtherAppEnv(own) | Reason::ContainerAppEnv(own) => {
+                format!("the stored APP_ENV is not {own:?}")
+            }
+        }
+    }
+
+    /// Says how a program that lacks the variables can get them, or where its values belong instead.
+    pub fn remedy(&self) -> Option<String> {
+        let environment = self.link().map_or("ENVIRONMENT", Link::environment);
+        let with_env_run = || format!("start it with `cfgctl env run {environment} --`");
+        Some(match &self.reason {
+            Reason::Linked
+            | Reason::SwitchedOnTool
+            | Reason::Tool(_)
+            | Reason::ChildOfTool
+            | Reason::EnvRun(_) => return None,
+            Reason::UnreadableLinks(_) => return None,
+            Reason::Documents => "change those documents, or remove cfgstore.env to use a link".into(),
+            Reason::TestRunner | Reason::UnderTestRunner => {
+                "give the tests their own values, as in phpunit.xml".into()
+            }
+            Reason::SwitchedOff | Reason::ServerSwitchedOff => format!("start it without {SWITCH}=off"),
+            Reason::LooksLikeTest => format!("if it is none, set {SWITCH}=on"),
+            Reason::Composer => with_env_run(),
+            Reason::NoLink if self.place.is_some() => with_env_run(),
+            Reason::NoLink => "link its directory with `sudo cfgctl env link ENVIRONMENT DIR`".into(),
+            Reason::ToolWithoutSite(_) => "run it in the directory of a linked site".into(),
+            Reason::LooksLikeTool(name) | Reason::UnlistedTool(name) => match self.link()? {
+                _ if tools::check_name(name).is_err() => with_env_run(),
+                link if link.is_of_everything() => format!(
+                    "add {TOOL_PREFIX}{name} after the name in {ENVIRONMENT_VARIABLE} or cfgstore.environment"
+                ),
+                link => format!("run `{}`", link_command(link, &[name])),
+            },
+            Reason::UnlinkedChild => format!("link its directory, or set {SWITCH}=off if it needs none"),
+            Reason::Nested => format!(
+                "run `sudo cfgctl env link ENVIRONMENT {}`",
+                shell_word(self.nested_folder())
+            ),
+            Reason::ParentHasSetting(parent) => {
+                let switch = match self.place {
+                    Some(_) => "on to follow that link",
+                    None => "off to use its own files, or link it",
+                };
+                format!("run it with `php -d cfgstore.environment={parent}`, or set {SWITCH}={switch}")
+            }
+            Reason::OtherAppEnv(_) | Reason::ContainerAppEnv(_) => {
+                "to get them, remove its own APP_ENV or --env".into()
+            }
+        })
+    }
+
+    /// Returns the line with which PHP reports that a script gets no variables, or stops.
+    pub fn log_line(&self) -> String {
+        let result = match self.link() {
+            _ if self.outcome() == Outcome::Stopped => "stops".into(),
+            Some(link) => format!("gets no variables from {}", link.environment()),
+            None => "gets no variables".into(),
+        };
+        let cause = format!("this script {result}, because {}", self.because());
+        log_line(&cause, &self.remedy().unwrap_or_default())
+    }
+}

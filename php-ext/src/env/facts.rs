@@ -1,0 +1,101 @@
+//! Asks the engine for the facts from which `cfgstore_links` decides.
+
+use std::ffi::{CStr, OsStr};
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
+use std::sync::LazyLock;
+
+use cfgstore_links::frameworks::test_runners;
+use cfgstore_links::process::own_ancestors;
+use cfgstore_links::{Command, Decision, Facts, Links, Process, Program, Request, SWITCH, decide};
+
+use super::sys;
+use crate::engine::sapi_name;
+
+/// What PHP was started with. php-fpm clears the variables of its workers, so its master reads them.
+pub static AT_START: LazyLock<Process> = LazyLock::new(Process::current);
+
+pub static SAPI: LazyLock<Sapi> = LazyLock::new(|| match sapi_name() {
+    "cli" | "phpdbg" => Sapi::CommandLine,
+    "cli-server" => Sapi::BuiltInServer,
+    "frankenphp" => Sapi::FrankenPhp,
+    _ => Sapi::OtherServer,
+});
+
+#[derive(PartialEq)]
+pub enum Sapi {
+    CommandLine,
+    BuiltInServer,
+    FrankenPhp,
+    OtherServer,
+}
+
+/// Returns whether the process's own variables outrank the stored ones. Such a PHP has one thread.
+pub fn has_shell() -> bool {
+    matches!(*SAPI, Sapi::CommandLine | Sapi::BuiltInServer)
+}
+
+/// Returns whether a test may be reading this process's output.
+pub fn is_in_test_run() -> bool {
+    std::env::var_os(SWITCH).is_some_and(|it| it == "off")
+        || own_ancestors().iter().any(test_runners::is_runner)
+}
+
+/// A request with `cfgstore.env` never asks for a decision, because nothing else matters then.
+pub fn of<'a>(program: Program<'a>, links: &'a Links) -> Facts<'a> {
+    Facts {
+        program,
+        process: &AT_START,
+        ancestors: &own_ancestors,
+        links,
+        has_documents: false,
+    }
+}
+
+/// Returns the entry point of the running request. The result lasts until that script runs.
+pub fn script<'a>() -> Option<&'a Path> {
+    let path = sys::cfg_script_path();
+    if path.is_null() {
+        // The router of `artisan serve` also answers for files that do not exist.
+        return (*SAPI == Sapi::BuiltInServer).then_some(Path::new("."));
+    }
+    // SAFETY: the path is a C string.
+    Some(Path::new(OsStr::from_bytes(
+        unsafe { CStr::from_ptr(path) }.to_bytes(),
+    )))
+}
+
+pub fn decide_for_request(script: Option<&Path>, links: &Links) -> Decision {
+    let app_env = server_variable(c"APP_ENV").map(CStr::to_string_lossy);
+    let request = Request {
+        script,
+        app_env: app_env.as_deref(),
+        is_built_in_server: *SAPI == Sapi::BuiltInServer,
+    };
+    decide(&of(Program::Request(request), links))
+}
+
+/// Returns what the web server or the pool sets. The result lasts until the script runs.
+pub fn server_variable<'a>(name: &CStr) -> Option<&'a CStr> {
+    // SAFETY: the name is a C string of that length, and the result is null or a C string.
+    unsafe {
+        let value = sys::cfg_server_variable(name.as_ptr(), name.count_bytes());
+        value.as_ref().map(|it| CStr::from_ptr(it))
+    }
+}
+
+pub fn command() -> Command {
+    // SAFETY: each argument is a C string, and null follows the last.
+    let words = (0..).map_while(|at| unsafe { Some(CStr::from_ptr(sys::cfg_argument(at).as_ref()?)) });
+    let mut words = words.map(|it| it.to_string_lossy().into_owned());
+    // PHP has resolved the script's symbolic links, such as that of a shared `vendor`. The first word still has them.
+    let typed = words
+        .next()
+        .and_then(|it| std::path::absolute(it).ok())
+        .filter(|it| it.is_file());
+    Command {
+        script: typed.or_else(|| script().map(Into::into)).unwrap_or_default(),
+        arguments: words.collect(),
+        directory: std::env::current_dir().unwrap_or_default(),
+    }
+}
