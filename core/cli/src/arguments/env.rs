@@ -9,7 +9,7 @@ use clap::Subcommand;
 
 pub use files::{ExportVariables, FilesCommand, ImportVariables};
 pub use keys::{Grants, SecretsCommand};
-pub use links::{LinksCommand, NewLink};
+pub use links::{Explain, LinksCommand, NewLink};
 pub use variables::{SetVariables, VariablesCommand, Writing};
 
 #[derive(Debug, Subcommand)]
@@ -22,4 +22,10 @@ pub enum EnvCommand {
     Secrets(SecretsCommand),
     #[command(flatten)]
     Links(LinksCommand),
+    /// Say which variables a site or a command gets, from where, and how to change that
+    ///
+    /// It applies the same rules as PHP, to this host's copy of the store, so it also works during an outage. It runs
+    /// none of the application's code, and prints no secret. A command is judged with the user, the working directory
+    /// and the variables of this shell. The exit code is 0 whatever the answer is.
+    Explain(Explain),
 }

@@ -38,6 +38,10 @@ cfgctl env list shop
 cfgctl env link shop/prod /var/www/shop
 # Link exactly two copies of a site, and give wp-cli the variables too
 cfgctl env link blog/prod /srv/blog/left /srv/blog/right --tool wp
+# Ask where a site's web requests get a value
+cfgctl env explain /var/www/shop DB_HOST
+# Ask what a command would get
+cfgctl env explain -- php vendor/bin/phinx migrate
 # Show the linked directories
 cfgctl env links
 # Return to the .env file

@@ -1,5 +1,6 @@
 //! `cfgctl env`: an application's variables and secrets.
 
+mod explain;
 mod export;
 mod import;
 mod keys;
@@ -36,6 +37,7 @@ pub async fn run(
         }
         EnvCommand::Secrets(command) => keys::run(&connect(connection)?, command, output).await,
         EnvCommand::Links(command) => links::run(connection, command, examiner, output).await,
+        EnvCommand::Explain(arguments) => explain::run(connection, &arguments, examiner, output),
         EnvCommand::Variables(command) => variables::run(&connect(connection)?, command, output).await,
     };
     done.map(|()| ExitCode::SUCCESS)

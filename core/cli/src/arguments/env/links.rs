@@ -60,3 +60,22 @@ pub struct NewLink {
     #[arg(long, conflicts_with = "pools")]
     pub force: bool,
 }
+
+#[derive(Debug, Args)]
+pub struct Explain {
+    /// The directory or the script whose web requests to explain. Default: the working directory. Omit it before a command
+    #[arg(value_name = "DIR")]
+    pub path: Option<PathBuf>,
+    /// List the sources of this variable, in the order in which they count
+    #[arg(conflicts_with = "command")]
+    pub name: Option<String>,
+    /// The pool of php-fpm that serves the site, if several run
+    #[arg(long, value_name = "NAME", conflicts_with = "command")]
+    pub pool: Option<String>,
+    /// The APP_ENV that the web server passes with each request, which cfgctl cannot see
+    #[arg(long, value_name = "VALUE", conflicts_with = "command")]
+    pub app_env: Option<String>,
+    /// A command to explain in place of web requests. It is not run
+    #[arg(last = true)]
+    pub command: Vec<String>,
+}

@@ -1,0 +1,70 @@
+//! What the user has asked about.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use cfgstore_links::{Command, Process};
+
+use crate::views::links::Php;
+
+pub enum Subject {
+    Request {
+        script: PathBuf,
+        app_env: Option<String>,
+        is_built_in_server: bool,
+    },
+    Command(Command),
+    /// It is not PHP. Its script is the working directory, whose link the answer names.
+    OtherProgram(Command),
+}
+
+pub struct Question {
+    pub subject: Subject,
+    pub process: Process,
+    pub php: Php,
+    /// The variables that the web server sets, by the place that sets them.
+    pub of_server: Vec<(String, BTreeMap<String, String>)>,
+    /// What could not be found out.
+    pub notes: Vec<String>,
+}
+
+impl Question {
+    /// Returns a setting of PHP, unless it is empty.
+    pub fn setting(&self, name: &str) -> Option<&str> {
+        self.php
+            .settings
+            .get(name)
+            .map(String::as_str)
+            .filter(|it| !it.is_empty())
+    }
+
+    /// Returns whether it runs with the caller's user and variables.
+    pub fn has_shell(&self) -> bool {
+        !matches!(
+            self.subject,
+            Subject::Request {
+                is_built_in_server: false,
+                ..
+            }
+        )
+    }
+
+    pub fn script(&self) -> &Path {
+        match &self.subject {
+            Subject::Request { script, .. } => script,
+            Subject::Command(command) | Subject::OtherProgram(command) => &command.script,
+        }
+    }
+
+    /// Leaves a command's arguments out, because one could be a password.
+    pub fn title(&self) -> String {
+        let script = self.script().display();
+        match &self.subject {
+            Subject::Request { .. } if self.php.name.is_empty() => format!("a request for {script}"),
+            Subject::Request { .. } => format!("a request for {script}, in {}", self.php.name),
+            Subject::Command(command) if command.script.is_file() => script.to_string(),
+            Subject::Command(_) => "PHP code without a file".into(),
+            Subject::OtherProgram(_) => self.php.name.clone(),
+        }
+    }
+}
