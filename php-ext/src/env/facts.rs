@@ -10,7 +10,7 @@ use cfgstore_links::process::own_ancestors;
 use cfgstore_links::{Command, Decision, Facts, Links, Process, Program, Request, SWITCH, decide};
 
 use super::sys;
-use crate::engine::sapi_name;
+use crate::engine::{protect, sapi_name};
 
 /// What PHP was started with. php-fpm clears the variables of its workers, so its master reads them.
 pub static AT_START: LazyLock<Process> = LazyLock::new(Process::current);
@@ -54,7 +54,12 @@ pub fn of<'a>(program: Program<'a>, links: &'a Links) -> Facts<'a> {
 
 /// Returns the entry point of the running request. The result lasts until that script runs.
 pub fn script<'a>() -> Option<&'a Path> {
-    let path = sys::cfg_script_path();
+    let path = match *SAPI {
+        // FrankenPHP uses PHP's usual field for PATH_INFO, which the client chooses.
+        // SAFETY: a request is starting.
+        Sapi::FrankenPhp => protect(|| unsafe { sys::cfg_script_filename() }).ok()?,
+        _ => sys::cfg_script_path(),
+    };
     if path.is_null() {
         // The router of `artisan serve` also answers for files that do not exist.
         return (*SAPI == Sapi::BuiltInServer).then_some(Path::new("."));

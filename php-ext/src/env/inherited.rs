@@ -99,3 +99,26 @@ pub fn drop_marked(has_own_source: bool) {
 pub fn must_hide() -> bool {
     ext_php_rs::PHP_ZTS && !AT_START.inherited.is_empty() && !has_shell()
 }
+
+/// Adds `false`, which is `getenv()`'s answer for a missing name, for each such variable that the request's link lacks.
+/// Otherwise `cfgctl env unset` would bring back the value with which a container has started.
+///
+/// # Safety
+/// `table` must be the request's variables.
+pub unsafe fn hide_marked(table: *mut ZendHashTable) -> Result {
+    for (name, value) in &AT_START.inherited {
+        let name = name.as_bytes();
+        // SAFETY: the caller guarantees the table.
+        if zval::find(unsafe { &*table }, name).is_some() {
+            continue;
+        }
+        let of_server = CString::new(name).ok().and_then(|it| server_variable(&it));
+        if of_server.is_none_or(|it| it.to_bytes() == value.as_bytes()) {
+            // SAFETY: as above, and the name comes with its length.
+            protect(|| unsafe {
+                sys::cfg_set_variable(table, name.as_ptr(), name.len(), std::ptr::null(), 0)
+            })?;
+        }
+    }
+    Ok(())
+}

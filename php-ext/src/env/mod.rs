@@ -189,6 +189,10 @@ impl Environment {
                 Some(decision) => self.read_linked(&decision, &allowed)?,
                 None => self.cache.read(&keys, &allowed)?,
             });
+            if inherited::must_hide() && !self.table.get().is_null() {
+                // SAFETY: these are the request's variables.
+                unsafe { inherited::hide_marked(self.table.get())? };
+            }
         }
         // SAFETY: each pointer is null or a variable of the request.
         protect(|| unsafe {
