@@ -467,3 +467,11 @@ def test_link_and_doctor_examine_running_pools(site):
         site.write(name)
     findings = json.loads(site.host.try_ctl("--json", "doctor").stdout)["findings"]
     assert [it["level"] for it in findings if it["message"].startswith("link of")] == ["ok", "warning", "problem"]
+
+
+@pytest.mark.parametrize("settings", ["variables_order=GPCS", "variables_order=GPCS -d auto_globals_jit=0"])
+def test_env_run_adds_only_its_own_names_to_the_env_array(site, settings):
+    site.set("database.default.username=crm")
+    line = f"{harness.BUILD}/cfgctl env run {ENV} -- env -u APP_ENV HOST=mine php -d {settings}"
+    seen = json.loads(site.sh(f"{line} -r 'echo json_encode($_ENV);'"))
+    assert seen == {"DB_PASSWORD": PASSWORD, "HOST": "mine", "URL": URL, "database.default.username": "crm"}

@@ -13,8 +13,9 @@ use ext_php_rs::ffi;
 use ext_php_rs::types::{ZendStr, Zval};
 use ext_php_rs::zend::ExecuteData;
 
+use super::facts::AT_START;
 use super::sys::{self, CompileFile, CompileString, CreateGlobal, Handler};
-use super::{config_cache, inherited, opened};
+use super::{config_cache, inherited, opened, run};
 use crate::engine::sys::cfg_has_exception;
 use crate::engine::{arguments, protect, zval};
 use crate::failure::{boundary, ignore_panic};
@@ -155,6 +156,9 @@ unsafe extern "C" fn create<const IS_SERVER: bool>(name: *mut ZendStr) -> bool {
     // SAFETY: the argument is the engine's, and the superglobal is writable.
     unsafe {
         let is_armed = CREATE[usize::from(IS_SERVER)].get()(name);
+        if !IS_SERVER && let Some(run) = &AT_START.run {
+            boundary(|| run::add_to_env(&run.names));
+        }
         if !env.table.get().is_null() {
             env.add_to(sys::cfg_superglobal(IS_SERVER));
         }

@@ -17,6 +17,7 @@ mod left_out;
 mod linked;
 mod links;
 mod opened;
+mod run;
 mod sys;
 mod worker;
 

@@ -1,0 +1,38 @@
+//! Adds the variables of `cfgctl env run` to `$_ENV`, which the recommended `variables_order` leaves empty.
+//!
+//! CodeIgniter and other readers fill the gaps in `$_ENV` from `.env`, and would so use the file's database.
+
+use std::collections::BTreeMap;
+use std::ffi::OsStr;
+
+use ext_php_rs::ffi;
+
+use super::facts::AT_START;
+use super::{merge, sys};
+use crate::engine::protect;
+use crate::failure::Result;
+
+/// Must follow the engine's creation of `$_ENV`.
+#[cold]
+pub fn add_to_env(names: &[String]) -> Result {
+    let value_of = |name: &str| {
+        // The process's variables may have changed since its start, as when php-fpm clears them. But with threads,
+        // another one may be changing them right now.
+        if ext_php_rs::PHP_ZTS {
+            AT_START.own.get(OsStr::new(name)).cloned()
+        } else {
+            std::env::var_os(name)
+        }
+    };
+    let present = BTreeMap::from_iter(names.iter().filter_map(|name| Some((name, value_of(name)?))));
+    // SAFETY: each pointer comes with its length, `$_ENV` is writable, and nothing else refers to the new array.
+    protect(|| unsafe {
+        let table = ffi::_zend_new_array(0);
+        for (name, value) in &present {
+            let value = value.as_encoded_bytes();
+            sys::cfg_set_variable(table, name.as_ptr(), name.len(), value.as_ptr(), value.len());
+        }
+        merge(sys::cfg_superglobal(false), table);
+        ffi::zend_array_destroy(table);
+    })
+}
