@@ -475,3 +475,17 @@ def test_env_run_adds_only_its_own_names_to_the_env_array(site, settings):
     line = f"{harness.BUILD}/cfgctl env run {ENV} -- env -u APP_ENV HOST=mine php -d {settings}"
     seen = json.loads(site.sh(f"{line} -r 'echo json_encode($_ENV);'"))
     assert seen == {"DB_PASSWORD": PASSWORD, "HOST": "mine", "URL": URL, "database.default.username": "crm"}
+
+
+def test_a_new_name_or_key_of_a_laravel_application_warns_but_passes_strict(site):
+    def said(*words, verb="set"):
+        done = site.host.try_ctl("env", verb, ENV, "--strict", *words)
+        assert done.returncode == 0, done.stderr
+        return done.stderr
+
+    assert said("APP_NAME=Shop") == said("APP_NAME=Store") == said("APP_KEY=first") == said("APP_NAME=Store") == ""
+    assert "REDIS_PREFIX, CACHE_PREFIX, SESSION_COOKIE" in said("APP_NAME=Sale")
+    assert "queued jobs" in said("APP_NAME", verb="unset")
+    assert "for SESSION_COOKIE," in said("APP_NAME=A", "REDIS_PREFIX=a", "CACHE_PREFIX=b", "SESSION_COOKIE=${APP_NAME}")
+    assert said("APP_NAME=B", "SESSION_COOKIE=c") == ""
+    assert "APP_PREVIOUS_KEYS" in said("APP_KEY=second")

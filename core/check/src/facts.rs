@@ -14,6 +14,7 @@ use cfgstore_proto::mvccpb::KeyValue;
 use futures_util::future::try_join_all;
 
 use crate::change::Write;
+use crate::laravel;
 use crate::undone::Edit;
 use crate::variables::document_above;
 
@@ -126,6 +127,12 @@ impl Facts {
             BTreeSet::from_iter(writes.iter().filter_map(document_above))
                 .into_iter()
                 .map(single),
+        );
+        requests.extend(
+            writes
+                .iter()
+                .flat_map(laravel::needed_keys)
+                .map(|it| single(it.as_bytes())),
         );
         requests.retain(may_read);
         // A key with its value must replace the same key without.

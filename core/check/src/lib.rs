@@ -11,6 +11,7 @@ mod exposed;
 mod facts;
 mod flags;
 mod hidden_paths;
+mod laravel;
 mod likely_secrets;
 mod older_readers;
 mod scheduled;
@@ -52,10 +53,12 @@ pub fn check(writes: &[Write], facts: &Facts, keyring: Option<&Keyring>) -> Vec<
     let is_variable =
         |it: &Write| it.is_variable || Name::of_key(&it.key).is_some_and(|it| facts.is_declared(&it.0));
     let (declared, writes): &(Vec<_>, Vec<_>) = &writes.iter().cloned().partition(is_variable);
-    let declared = declared
-        .iter()
-        .map(|it| Change::new(it, facts.value(&it.key), None));
-    let mut warnings = Vec::from_iter(declared.filter_map(|it| types::declared_variable(&it)));
+    let mut warnings = Vec::new();
+    for write in declared {
+        let change = &Change::new(write, facts.value(&write.key), None);
+        warnings.extend(types::declared_variable(change));
+        warnings.extend(laravel::check(change, declared, facts));
+    }
     for write in writes {
         let change = &Change::new(write, facts.value(&write.key), keyring);
         warnings.extend(secrets::check(change, keyring));

@@ -62,6 +62,15 @@ pub enum Kind {
     ValuesOverTime,
     /// Any write of the key makes a scheduled change set fail.
     BreaksSchedule,
+    /// A Laravel application loses its jobs, sessions or encrypted data with the old value.
+    LaravelIdentity,
+}
+
+impl Kind {
+    /// Returns whether `--strict` refuses the write. A new kind must not, because released scripts use that option.
+    pub fn is_strict(self) -> bool {
+        self != Kind::LaravelIdentity
+    }
 }
 
 /// A likely mistake in a write. Its texts contain no control characters other than line feeds, except for line breaks between values over time.

@@ -92,7 +92,10 @@ impl<'a> Check<'a> {
             Err(error) if self.may_stop() => return Err(error.into()),
             warnings => warnings.unwrap_or_default(),
         };
-        refuse_if(self.is_strict, &warnings)?;
+        refuse_if(
+            self.is_strict && warnings.iter().any(|it| it.kind.is_strict()),
+            &warnings,
+        )?;
         let has_question =
             warnings.iter().any(|it| self.asks_about.contains(&it.kind)) && is_typed_at_shell();
         if !has_question {
