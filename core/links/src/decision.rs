@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use crate::frameworks::composer::is_composer;
 use crate::frameworks::{self, test_runners};
-use crate::{Command, Links, Outcome, Place, Process, Reason, Switch, app_env, tools};
+use crate::{Command, Links, Outcome, Place, Process, Reason, Switch, app_env, sites, tools};
 
 /// What is known of a program when it starts.
 #[derive(Clone, Copy)]
@@ -253,7 +253,7 @@ fn for_child_of_tool(command: &Command, own: Option<&Place>, facts: &Facts<'_>) 
     let site = facts.links.covering(facts.process.tool_site.as_ref()?)?;
     let is_of_other_site = match own {
         Some(own) => own.nested.is_some() || !own.link.has_environment_of(&site.link),
-        None => command.script.is_file() && tools::site_around(&command.script).is_some(),
+        None => command.script.is_file() && sites::is_in_any_site(&command.script),
     };
     if is_of_other_site || test_runners::may_be_test(command, Path::new("")) {
         return None;

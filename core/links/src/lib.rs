@@ -25,6 +25,7 @@ mod switched;
 
 mod place;
 mod reason;
+mod sites;
 pub mod tools;
 
 mod decision;

@@ -5,14 +5,13 @@
 
 use std::collections::BTreeSet;
 use std::path::{Component, Path, PathBuf};
-use std::rc::Rc;
 
 use crate::app_env::{self, APP_ENV};
 use crate::decision::for_loaded_site;
-use crate::deployment::{CURRENT, SHARED, copies, is_same};
+use crate::deployment::is_same;
 use crate::frameworks::{self, composer, symfony};
-use crate::nested::{document_roots, is_application, is_document_root};
-use crate::{Command, Decision, Facts, Link, Links, Place, Reason, SWITCH, Switch, dotenv, log_line, tools};
+use crate::sites::{is_in_other_site, is_own, place_of, site_of};
+use crate::{Command, Decision, Facts, Link, Links, Reason, SWITCH, Switch, dotenv, log_line, tools};
 
 /// A command at the moment in which it opens a file.
 pub struct Running<'a> {
@@ -188,74 +187,4 @@ fn without_parent_parts(file: &Path) -> PathBuf {
         return real.join(rest);
     }
     file.into()
-}
-
-/// Two sites may share a file through a symbolic link, so the folder through which it is opened decides.
-fn place_of(file: &Path, links: &Links) -> Option<Rc<Place>> {
-    links.covering(file.parent()?)
-}
-
-/// Returns whether a file belongs to a site that has the environment of this link.
-fn is_own(file: &Path, link: &Link, links: &Links) -> bool {
-    match place_of(file, links) {
-        Some(place) => place.link.has_environment_of(link),
-        None => {
-            let mut same = links.lines().iter().filter(|it| it.has_environment_of(link));
-            link.is_of_everything() || same.any(|it| copy_that_uses(file, it).is_some())
-        }
-    }
-}
-
-/// Returns the linked site to which a file belongs, unless several environments share it.
-fn site_of(file: &Path, links: &Links) -> Option<Rc<Place>> {
-    place_of(file, links).or_else(|| {
-        let mut sites = links
-            .lines()
-            .iter()
-            .filter_map(|it| links.covering(&copy_that_uses(file, it)?));
-        let first = sites.next()?;
-        sites
-            .all(|it| it.link.has_environment_of(&first.link))
-            .then_some(first)
-    })
-}
-
-/// A site's own file may lie outside of its link: above a linked document root, or behind a symbolic link that PHP or
-/// the tool has resolved, as in a deployment's `shared`.
-fn copy_that_uses(file: &Path, link: &Link) -> Option<PathBuf> {
-    let name = file.file_name()?;
-    let folder = file.parent()?.canonicalize().ok()?;
-    copies(&link.directory).into_iter().find(|copy| {
-        is_document_root(copy) && copy.parent() == Some(&folder)
-            || is_same(&copy.join(name), file)
-            || !dotenv::is_dotenv(file) && tools::all_site_files(copy).any(|it| is_same(&it, file))
-            || copy
-                .ancestors()
-                .nth(2)
-                .is_some_and(|it| is_shared_by_releases(&folder, it))
-    })
-}
-
-fn is_shared_by_releases(folder: &Path, deployment: &Path) -> bool {
-    folder.starts_with(deployment.join(SHARED)) && is_deployment(deployment)
-}
-
-fn is_deployment(folder: &Path) -> bool {
-    folder.join(CURRENT).is_symlink()
-}
-
-/// A tool that no link names may already keep its own settings elsewhere, as in `/etc` or at the top of a repository.
-/// So it stops only for a file that clearly belongs to another site.
-fn is_in_other_site(file: &Path, link: &Link, links: &Links) -> bool {
-    if site_of(file, links).is_some() {
-        return true;
-    }
-    let holds_site = |folder: &&Path| is_application(folder) || is_deployment(folder);
-    let Some(site) = file.ancestors().skip(1).find(holds_site) else {
-        return false;
-    };
-    // A folder around the link is another site only if it serves pages, as production does around its `staging`.
-    let serves_pages =
-        || file.parent() == Some(site) && document_roots(site).any(|it| it.join("index.php").is_file());
-    file.exists() && (!link.directory.starts_with(site) || serves_pages())
 }

@@ -4,7 +4,8 @@ use std::path::{Path, PathBuf};
 
 use crate::frameworks::composer::{self, VENDOR};
 use crate::frameworks::{self, TOOLS, Tool, laravel, test_runners};
-use crate::{Command, Link, Links, Process, document_roots, is_application, is_in, name_of};
+use crate::sites::{is_in_any_site, site_files};
+use crate::{Command, Link, Links, Process, is_in, name_of};
 
 const MAX_NAME_BYTES: usize = 64;
 
@@ -76,18 +77,6 @@ pub(crate) fn looks_like_tool(command: &Command, path: &Path) -> bool {
     command.name().ends_with(".phar") || is_in_vendor && !is_in(laravel::SERVER_SCRIPTS, command.name())
 }
 
-/// Returns the files in an application's directory that name its database for a tool.
-fn site_files(tool: &Tool, application: &Path) -> impl Iterator<Item = PathBuf> {
-    let paths =
-        document_roots(application).flat_map(|root| tool.site_files.iter().map(move |it| root.join(it)));
-    paths.filter(|it| it.is_file())
-}
-
-/// Returns those files for all known tools.
-pub(crate) fn all_site_files(application: &Path) -> impl Iterator<Item = PathBuf> {
-    TOOLS.into_iter().flat_map(|tool| site_files(tool, application))
-}
-
 /// Returns the known tools that an application has installed or configured, but that its link does not name.
 pub(crate) fn unlisted(application: &Path, link: &Link) -> Vec<&'static str> {
     let is_used = |tool: &&Tool| {
@@ -97,16 +86,6 @@ pub(crate) fn unlisted(application: &Path, link: &Link) -> Vec<&'static str> {
     let used = TOOLS.into_iter().filter(is_used).map(|tool| tool.name);
     used.filter(|name| link.tools().all(|it| plain_name(it) != *name))
         .collect()
-}
-
-/// Returns the nearest folder around a path that has a site's own settings, whether or not it is linked.
-pub(crate) fn site_around(path: &Path) -> Option<&Path> {
-    path.ancestors().find(|folder| {
-        let mut names = TOOLS.iter().flat_map(|tool| tool.site_files);
-        folder.join(".env").is_file() && is_application(folder)
-            || names.any(|it| folder.join(it).is_file())
-            || folder.join(composer::MANIFEST).is_file() && all_site_files(folder).next().is_some()
-    })
 }
 
 /// Returns the path that an option such as wp's `--path` names.
@@ -120,7 +99,7 @@ pub fn named_path(command: &Command) -> Option<PathBuf> {
 
 /// Returns a path in the site on which a tool is going to work, or `None` if only the files that it loads can tell.
 pub(crate) fn site(command: &Command, process: &Process, links: &Links) -> Option<PathBuf> {
-    let is_in_site = |path: &Path| links.around(path).is_some() || site_around(path).is_some();
+    let is_in_site = |path: &Path| links.around(path).is_some() || is_in_any_site(path);
     if let Some(tool) = known(command) {
         let is_in_vendor = command.script.iter().any(|it| it == VENDOR);
         if tool.loads_own_project && is_in_vendor && is_in_site(&command.script) {

@@ -1,0 +1,102 @@
+//! Finds the site to which a settings file or a folder belongs, also outside of the linked directories.
+
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+
+use crate::deployment::{CURRENT, SHARED, copies, is_same};
+use crate::frameworks::{TOOLS, Tool, composer};
+use crate::nested::{document_roots, is_application, is_document_root};
+use crate::{Link, Links, Place};
+
+/// Returns the files in an application's directory that name its database for a tool.
+pub fn site_files(tool: &Tool, application: &Path) -> impl Iterator<Item = PathBuf> {
+    let paths =
+        document_roots(application).flat_map(|root| tool.site_files.iter().map(move |it| root.join(it)));
+    paths.filter(|it| it.is_file())
+}
+
+/// Returns those files for all known tools.
+fn all_site_files(application: &Path) -> impl Iterator<Item = PathBuf> {
+    TOOLS.into_iter().flat_map(|tool| site_files(tool, application))
+}
+
+/// Returns whether a folder around a path has a site's own settings, whether or not it is linked.
+pub fn is_in_any_site(path: &Path) -> bool {
+    path.ancestors().any(|folder| {
+        let has = |name: &str| folder.join(name).is_file();
+        if has(".env") && is_application(folder) {
+            true
+        } else if has(composer::MANIFEST) {
+            all_site_files(folder).next().is_some()
+        } else {
+            // Only a project has document roots. Otherwise `/var/www` would be the site of its `html`.
+            TOOLS.iter().flat_map(|tool| tool.site_files).any(|it| has(it))
+        }
+    })
+}
+
+/// Two sites may share a file through a symbolic link, so the folder through which it is opened decides.
+pub fn place_of(file: &Path, links: &Links) -> Option<Rc<Place>> {
+    links.covering(file.parent()?)
+}
+
+/// Returns whether a file belongs to a site that has the environment of this link.
+pub fn is_own(file: &Path, link: &Link, links: &Links) -> bool {
+    match place_of(file, links) {
+        Some(place) => place.link.has_environment_of(link),
+        None => {
+            let mut same = links.lines().iter().filter(|it| it.has_environment_of(link));
+            link.is_of_everything() || same.any(|it| copy_that_uses(file, it).is_some())
+        }
+    }
+}
+
+/// Returns the linked site to which a file belongs, unless several environments share it.
+pub fn site_of(file: &Path, links: &Links) -> Option<Rc<Place>> {
+    place_of(file, links).or_else(|| {
+        let mut sites = links
+            .lines()
+            .iter()
+            .filter_map(|it| links.covering(&copy_that_uses(file, it)?));
+        let first = sites.next()?;
+        sites
+            .all(|it| it.link.has_environment_of(&first.link))
+            .then_some(first)
+    })
+}
+
+/// A site's own file may lie outside of its link: above a linked document root, or behind a symbolic link that PHP or
+/// the tool has resolved, as in a deployment's `shared`.
+fn copy_that_uses(file: &Path, link: &Link) -> Option<PathBuf> {
+    let name = file.file_name()?;
+    let folder = file.parent()?.canonicalize().ok()?;
+    copies(&link.directory).into_iter().find(|copy| {
+        let is_above_root = is_document_root(copy) && copy.parent() == Some(&folder);
+        let mut own_files = all_site_files(copy).chain([copy.join(name)]);
+        // A copy lies in its deployment's folder, or in `releases` there.
+        let mut deployments = copy.ancestors().skip(1).take(2).filter(|it| is_deployment(it));
+        is_above_root
+            || own_files.any(|it| is_same(&it, file))
+            || deployments.any(|it| folder.starts_with(it.join(SHARED)))
+    })
+}
+
+fn is_deployment(folder: &Path) -> bool {
+    folder.join(CURRENT).is_symlink()
+}
+
+/// A tool that no link names may already keep its own settings elsewhere, as in `/etc` or at the top of a repository.
+/// So it stops only for a file that clearly belongs to another site.
+pub fn is_in_other_site(file: &Path, link: &Link, links: &Links) -> bool {
+    if site_of(file, links).is_some() {
+        return true;
+    }
+    let holds_site = |folder: &&Path| is_application(folder) || is_deployment(folder);
+    let Some(site) = file.ancestors().skip(1).find(holds_site) else {
+        return false;
+    };
+    // A folder around the link is another site only if it serves pages, as production does around its `staging`.
+    let serves_pages =
+        || file.parent() == Some(site) && document_roots(site).any(|it| it.join("index.php").is_file());
+    file.exists() && (!link.directory.starts_with(site) || serves_pages())
+}
