@@ -6,6 +6,8 @@
 use std::collections::BTreeSet;
 use std::path::{Component, Path, PathBuf};
 
+use cfgstore_common::listed;
+
 use crate::app_env::{self, APP_ENV};
 use crate::decision::for_loaded_site;
 use crate::deployment::is_same;
@@ -46,6 +48,8 @@ pub struct Loads {
     named: Option<PathBuf>,
     /// The first dotenv file. Its values are in the process from then on.
     first_dotenv: Option<PathBuf>,
+    /// Whether it has loaded its own site's `wp-config.php` or the like.
+    has_own_settings: bool,
     has_logged: bool,
 }
 
@@ -60,6 +64,7 @@ impl Loads {
         Some(Loads {
             named: tools::named_path(command).filter(|it| it.is_file()),
             first_dotenv: None,
+            has_own_settings: false,
             has_logged: decision.reason.is_logged(),
         })
     }
@@ -79,7 +84,14 @@ impl Loads {
     pub fn check(&mut self, file: &Path, running: &Running<'_>) -> Loaded {
         let file = &without_parent_parts(file);
         let verdict = match running.decision.granted() {
-            Some(place) => self.with_variables(file, &place.link, running),
+            Some(place) if !is_own(file, &place.link, running.facts.links) => {
+                self.foreign_file(file, &place.link, running)
+            }
+            Some(place) if dotenv::is_dotenv(file) => self.own_dotenv(file, &place.link, running),
+            Some(_) => {
+                self.has_own_settings = true;
+                Loaded::Proceed
+            }
             None if running.decision.reason.excludes_children() => Loaded::Proceed,
             None => self.without_variables(file, running),
         };
@@ -88,59 +100,73 @@ impl Loads {
         }
         match verdict {
             Loaded::Log(_) if std::mem::replace(&mut self.has_logged, true) => Loaded::Proceed,
+            Loaded::Decide(_) => {
+                self.has_own_settings = !dotenv::is_dotenv(file);
+                verdict
+            }
             verdict => verdict,
         }
     }
 
-    fn with_variables(&self, file: &Path, link: &Link, running: &Running<'_>) -> Loaded {
-        let Running { command, facts, .. } = running;
-        if !is_own(file, link, facts.links) {
-            let must_stop = match running.decision.reason {
-                Reason::Tool(_) | Reason::ChildOfTool => {
-                    file.exists() || place_of(file, facts.links).is_some()
-                }
-                Reason::SwitchedOnTool => is_in_other_site(file, link, facts.links),
-                // Any other script that includes another application keeps its link.
-                _ => tools::is_known(command) && is_in_other_site(file, link, facts.links),
-            };
-            return if must_stop {
-                mixes_sites(command, link, file)
-            } else {
-                Loaded::Proceed
-            };
+    /// The command has the variables of a link, and opens a file that does not belong to it.
+    fn foreign_file(&self, file: &Path, link: &Link, running: &Running<'_>) -> Loaded {
+        let links = running.facts.links;
+        // A plugin may bring a dotenv file of its own, which the site's requests load as well.
+        let is_of_plugin = self.has_own_settings
+            && dotenv::is_dotenv(file)
+            && site_of(file, links).is_none()
+            && outranked(file, running).iter().all(|it| it == APP_ENV);
+        let must_stop = match running.decision.reason {
+            _ if is_of_plugin => false,
+            Reason::Tool(_) | Reason::ChildOfTool => file.exists() || place_of(file, links).is_some(),
+            Reason::SwitchedOnTool => is_in_other_site(file, link, links),
+            // Any other script that includes another application keeps its link.
+            _ => tools::is_known(running.command) && is_in_other_site(file, link, links),
+        };
+        if must_stop {
+            mixes_sites(running.command, link, file, links)
+        } else {
+            Loaded::Proceed
         }
+    }
+
+    /// The command opens a dotenv file of its own site. It may expect other values from that than the link gives.
+    fn own_dotenv(&self, file: &Path, link: &Link, running: &Running<'_>) -> Loaded {
+        let stored = running.stored.get(APP_ENV).map(String::as_str);
         // Symfony's dump of a test's files sets APP_ENV too, but connects to nothing.
-        if !dotenv::is_dotenv(file) || facts.process.switch == Switch::On || symfony::dumps_variables(command)
-        {
+        if running.facts.process.switch == Switch::On || symfony::dumps_variables(running.command) {
             return Loaded::Proceed;
         }
-        let environment = link.environment();
-        let stored = running.stored.get(APP_ENV).map(String::as_str);
-        let remedy =
-            format!("run it with {SWITCH}=off to use the files, or with {SWITCH}=on to keep the link");
-
         // Where no APP_ENV is stored, the application's first file may have set it, and not the script.
         if stored.is_none() && self.first_dotenv.is_some() {
             return Loaded::Proceed;
         }
-        let is_for_tests = |it: &&String| app_env::is_for_tests(it) && app_env::differs(it, stored);
-        if let Some(value) = running.app_envs.iter().find(is_for_tests) {
+        let environment = link.environment();
+        let remedy =
+            format!("run it with {SWITCH}=off to use the files, or with {SWITCH}=on to keep the link");
+        let mut chosen = running.app_envs.to_vec();
+        chosen.retain(|it| app_env::differs(it, stored));
+        let has_set = |value| {
             let cause =
                 format!("this script has set APP_ENV={value}, but still has the variables of {environment}");
-            return Loaded::Stop(log_line(&cause, &remedy));
+            log_line(&cause, &remedy)
+        };
+        if let Some(value) = chosen.iter().find(|it| app_env::is_for_tests(it)) {
+            return Loaded::Stop(has_set(value));
         }
-        if !dotenv::is_named_for(file, stored)
-            && let Some(names) =
-                dotenv::ignored(&[file.into()], running.stored, &BTreeSet::new()).remove(file)
-        {
-            let names = cfgstore_common::listed(names);
-            let cause = format!(
-                "this script reads {}, but {environment} outranks it for {names}",
-                file.display()
-            );
-            return Loaded::Log(log_line(&cause, &remedy));
+        if dotenv::is_named_for(file, stored) {
+            return Loaded::Proceed;
         }
-        Loaded::Proceed
+        match listed(outranked(file, running)).as_str() {
+            "" => Loaded::Proceed,
+            names => {
+                let cause = format!(
+                    "this script reads {}, but {environment} outranks it for {names}",
+                    file.display()
+                );
+                Loaded::Log(log_line(&cause, &remedy))
+            }
+        }
     }
 
     fn without_variables(&self, file: &Path, running: &Running<'_>) -> Loaded {
@@ -157,24 +183,31 @@ impl Loads {
         }
         match &self.first_dotenv {
             Some(earlier) if !is_own(earlier, &site.link, facts.links) => {
-                mixes_sites(command, &site.link, earlier)
+                mixes_sites(command, &site.link, earlier, facts.links)
             }
             _ => Loaded::Decide(for_loaded_site(command, site, facts)),
         }
     }
 }
 
-fn mixes_sites(command: &Command, link: &Link, file: &Path) -> Loaded {
+/// Returns the names for which a dotenv file has other values than the command's link.
+fn outranked(file: &Path, running: &Running<'_>) -> Vec<String> {
+    dotenv::ignored(&[file.into()], running.stored, &BTreeSet::new())
+        .remove(file)
+        .unwrap_or_default()
+}
+
+fn mixes_sites(command: &Command, link: &Link, file: &Path, links: &Links) -> Loaded {
     let environment = link.environment();
     let cause = format!(
         "{} stops, because it would use the variables of {environment} with another site's {}",
         tools::name(command),
         file.display()
     );
-    let remedy = format!(
-        "run it in the directory of the site that you mean, with that site's own copy of the tool; \
-         if the file belongs to {environment}, link its directory too"
-    );
+    let mut remedy = "run it from a shell in the directory of the site that you mean, with no alias or option that leads to another".to_owned();
+    if !is_in_other_site(file, link, links) {
+        remedy += &format!("; if the file belongs to {environment}, link its directory too");
+    }
     Loaded::Stop(log_line(&cause, &remedy))
 }
 
