@@ -181,6 +181,13 @@ zend_op_array *cfg_compile_empty_array(void)
 	return compiled;
 }
 
+/* Returns NULL unless one of PHP's own functions or methods is running. */
+const zend_string *cfg_running_function(void)
+{
+	const zend_function *function = EG(current_execute_data) ? EG(current_execute_data)->func : NULL;
+	return function && function->type == ZEND_INTERNAL_FUNCTION ? function->common.function_name : NULL;
+}
+
 /* Returns the class that declares the caller at this depth, or NULL. */
 const zend_string *cfg_calling_class(const zend_execute_data *frame, uint32_t depth)
 {

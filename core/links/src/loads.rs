@@ -13,7 +13,21 @@ use crate::decision::for_loaded_site;
 use crate::deployment::is_same;
 use crate::frameworks::{self, composer, symfony};
 use crate::sites::{is_in_other_site, is_own, place_of, site_of};
-use crate::{Command, Decision, Facts, Link, Links, Reason, SWITCH, Switch, dotenv, log_line, tools};
+use crate::{Command, Decision, Facts, Link, Links, Reason, SWITCH, Switch, dotenv, is_in, log_line, tools};
+
+/// These functions do not hand a file's text to the script. Backups and deployments use them.
+const COPYING: &[&str] = &[
+    "addFile",
+    "buildFromDirectory",
+    "buildFromIterator",
+    "copy",
+    "hash_file",
+    "hash_update_file",
+    "md5_file",
+    "readfile",
+    "rename",
+    "sha1_file",
+];
 
 /// A command at the moment in which it opens a file.
 pub struct Running<'a> {
@@ -27,6 +41,10 @@ pub struct Running<'a> {
     pub stored: &'a dotenv::Values,
     /// The present `APP_ENV` in `getenv()`, `$_ENV` and `$_SERVER`.
     pub app_envs: &'a [String],
+    /// The function of PHP that opens the file, or nothing for `require`.
+    pub function: &'a str,
+    /// The class that has called that function, or nothing.
+    pub class: &'a [u8],
 }
 
 /// What PHP must do before the command reads the file.
@@ -82,6 +100,9 @@ impl Loads {
 
     /// Judges a file with an absolute path. It need not exist, because a site may have deleted its `.env`.
     pub fn check(&mut self, file: &Path, running: &Running<'_>) -> Loaded {
+        if is_in(COPYING, running.function) {
+            return Loaded::Proceed;
+        }
         let file = &without_parent_parts(file);
         let verdict = match running.decision.granted() {
             Some(place) if !is_own(file, &place.link, running.facts.links) => {

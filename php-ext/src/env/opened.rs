@@ -11,7 +11,7 @@ use cfgstore_links::{Command, Decision, Loaded, Loads, Program, Running};
 
 use super::declared::Variant;
 use super::{Environment, facts, hooks, left_out, sys};
-use crate::engine::zval;
+use crate::engine::{current_frame, zval};
 use crate::failure::{Result, boundary, ignore_panic};
 use crate::module::globals;
 
@@ -78,12 +78,22 @@ impl Environment {
         let decision = self.decision.borrow().clone()?;
         let links = self.links.known.borrow();
         let stored = self.opened.variant.borrow().as_ref().map(|it| it.values());
+        // SAFETY: each name is null, or a string that outlasts the running call.
+        let [function, class] = unsafe {
+            [
+                sys::cfg_running_function(),
+                sys::cfg_calling_class(current_frame(), 1),
+            ]
+            .map(|it| it.as_ref().map(zval::bytes).unwrap_or_default())
+        };
         let running = Running {
             command: &command,
             facts: &facts::of(Program::Command(&command), &links),
             decision: &decision,
             stored: &stored.unwrap_or_default(),
             app_envs: &present_app_envs(),
+            function: &String::from_utf8_lossy(function),
+            class,
         };
         Some(self.opened.loads.borrow_mut().as_mut()?.check(file, &running))
     }

@@ -37,6 +37,7 @@ unsafe extern "C" {
     pub safe fn cfg_reports_fatal_errors() -> bool;
     pub fn cfg_file_name(file: *mut c_void) -> *const ZendStr;
     pub fn cfg_compile_empty_array() -> *mut c_void;
+    pub fn cfg_running_function() -> *const ZendStr;
     pub fn cfg_calling_class(frame: *mut ExecuteData, depth: u32) -> *const ZendStr;
     pub fn cfg_phpinfo_without_variables(frame: *mut ExecuteData, result: *mut Zval);
     pub safe fn cfg_handles_sigterm() -> bool;
