@@ -115,8 +115,11 @@ def test_the_files_of_tenants_are_named(site):
         site.write(name, "HOST=tenant\nOWN=1\n")
     said = site.host.try_ctl("env", "link", ENV, site.dir).stderr
     assert re.findall(r"loads \S+/shop/(\S+) itself now gets HOST from", said) == list(files)
-    site.write("tenant.php", "<?php file('.env.acme');")
-    assert "outranks it for HOST " in site.sh("php tenant.php 2>&1")
+    site.write(".env", "HOST=old")
+    site.write("tenant.php", "<?php file($argv[1]);")
+    assert [it for it in (".env", *files) if "it for HOST " in site.sh(f"php tenant.php {it} 2>&1")] == [*files]
+    site.write("staging.php", "<?php putenv('APP_ENV=staging'); file('.env');")
+    assert "has set APP_ENV=staging" in site.sh("php staging.php 2>&1")
 
 
 def test_the_list_of_running_commands_follows_the_decision(site):

@@ -489,3 +489,13 @@ def test_a_new_name_or_key_of_a_laravel_application_warns_but_passes_strict(site
     assert "for SESSION_COOKIE," in said("APP_NAME=A", "REDIS_PREFIX=a", "CACHE_PREFIX=b", "SESSION_COOKIE=${APP_NAME}")
     assert said("APP_NAME=B", "SESSION_COOKIE=c") == ""
     assert "APP_PREVIOUS_KEYS" in said("APP_KEY=second")
+
+
+@pytest.mark.fetches(*FETCH)
+@pytest.mark.parametrize("library", LOADERS)
+def test_a_script_that_loads_the_file_of_the_tests_stops(site, library):
+    site.linked().write(".env.testing", "APP_ENV=testing\nHOST=scratch")
+    load = LOADERS[library].replace("'.env'", "'.env.testing'").replace("'.'", "'.', '.env.testing'")
+    site.write("reset.php", f"<?php require '{LIBRARIES}/autoload.php'; require '{library}/autoload.php'; {load}")
+    site.write("lint.php", "<?php file('.env.testing');")
+    assert site.sh("for it in reset lint; do php $it.php >/dev/null; echo $?; done").split() == ["255", "0"]

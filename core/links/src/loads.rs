@@ -13,7 +13,10 @@ use crate::decision::for_loaded_site;
 use crate::deployment::is_same;
 use crate::frameworks::{self, composer, symfony};
 use crate::sites::{is_in_other_site, is_own, place_of, site_of};
-use crate::{Command, Decision, Facts, Link, Links, Reason, SWITCH, Switch, dotenv, is_in, log_line, tools};
+use crate::{
+    Command, Decision, Facts, Link, Links, Reason, SWITCH, Switch, dotenv, is_application, is_in, log_line,
+    tools,
+};
 
 /// These functions do not hand a file's text to the script. Backups and deployments use them.
 const COPYING: &[&str] = &[
@@ -165,8 +168,18 @@ impl Loads {
         let environment = link.environment();
         let remedy =
             format!("run it with {SWITCH}=off to use the files, or with {SWITCH}=on to keep the link");
+        let is_usual =
+            dotenv::is_named_for(file, stored) && !is_below_other_dotenv(file, running.facts.links);
         let mut chosen = running.app_envs.to_vec();
-        chosen.retain(|it| app_env::differs(it, stored));
+        // A script can also choose by loading `.env.testing` first. A console loads its usual files before any other.
+        if !is_usual
+            && self.first_dotenv.is_none()
+            && frameworks::is_dotenv_library(running.class)
+            && !frameworks::is_console(running.command)
+        {
+            chosen.extend(dotenv::assignments(file).remove(APP_ENV));
+        }
+        chosen.retain(|it| !it.is_empty() && app_env::differs(it, stored));
         let has_set = |value| {
             let cause =
                 format!("this script has set APP_ENV={value}, but still has the variables of {environment}");
@@ -175,8 +188,10 @@ impl Loads {
         if let Some(value) = chosen.iter().find(|it| app_env::is_for_tests(it)) {
             return Loaded::Stop(has_set(value));
         }
-        if dotenv::is_named_for(file, stored) {
-            return Loaded::Proceed;
+        if is_usual {
+            return chosen
+                .first()
+                .map_or(Loaded::Proceed, |it| Loaded::Log(has_set(it)));
         }
         match listed(outranked(file, running)).as_str() {
             "" => Loaded::Proceed,
@@ -209,6 +224,15 @@ impl Loads {
             _ => Loaded::Decide(for_loaded_site(command, site, facts)),
         }
     }
+}
+
+/// Returns whether a file such as `tenants/acme/.env` lies in an application that has another `.env` as its own.
+fn is_below_other_dotenv(file: &Path, links: &Links) -> bool {
+    let depth = place_of(file, links).map_or(0, |it| it.rest.iter().count());
+    let has_other = |folder: &Path| {
+        is_application(folder) && folder.join(".env").is_file() && !is_same(&folder.join(".env"), file)
+    };
+    !file.parent().is_some_and(is_application) && file.ancestors().skip(2).take(depth).any(has_other)
 }
 
 /// Returns the names for which a dotenv file has other values than the command's link.

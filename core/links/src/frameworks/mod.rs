@@ -72,6 +72,11 @@ pub(crate) fn dotenv_files(application: &Path, app_env: Option<&str>) -> Vec<Str
     }
 }
 
+/// Returns whether a class belongs to phpdotenv or Symfony's Dotenv.
+pub(crate) fn is_dotenv_library(class: &[u8]) -> bool {
+    class.starts_with(laravel::DOTENV_NAMESPACE) || class == symfony::DOTENV_CLASS
+}
+
 /// Returns whether the script is Laravel's or Symfony's console.
 pub fn is_console(command: &Command) -> bool {
     is_in(&[laravel::CONSOLE, symfony::CONSOLE_NAME], command.name())

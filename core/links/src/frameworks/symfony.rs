@@ -13,6 +13,7 @@ pub const CONSOLE_NAME: &str = "console";
 pub const LOCAL: &str = ".env.local";
 /// What `composer dump-env` writes. While it exists, Symfony reads no other dotenv file.
 pub const DUMP: &str = ".env.local.php";
+pub(super) const DOTENV_CLASS: &[u8] = br"Symfony\Component\Dotenv\Dotenv";
 /// Symfony's own list of the variables that it has loaded from files, and may overwrite.
 pub(crate) const FROM_FILES: &str = "SYMFONY_DOTENV_VARS";
 
