@@ -97,17 +97,24 @@ pub fn named_path(command: &Command) -> Option<PathBuf> {
     Some(command.directory.join(values.last()?))
 }
 
+/// Returns whether an argument such as `@staging` chooses the site.
+pub fn has_alias(command: &Command) -> bool {
+    known(command).is_some_and(|tool| tool.has_aliases) && command.subcommand().starts_with('@')
+}
+
 /// Returns a path in the site on which a tool is going to work, or `None` if only the files that it loads can tell.
 pub(crate) fn site(command: &Command, process: &Process, links: &Links) -> Option<PathBuf> {
-    let is_in_site = |path: &Path| links.around(path).is_some() || is_in_any_site(path);
-    if let Some(tool) = known(command) {
-        let is_in_vendor = command.script.iter().any(|it| it == VENDOR);
-        if tool.loads_own_project && is_in_vendor && is_in_site(&command.script) {
-            return Some(command.script.clone());
-        }
-        if tool.has_aliases && command.subcommand().starts_with('@') {
-            return None;
-        }
+    let is_in_site = |path: &Path| {
+        links.around(path).is_some_and(|it| !it.link.is_of_everything()) || is_in_any_site(path)
+    };
+    // Of a tool that we do not know, we must assume that it runs the code of the project in which it lies.
+    let is_in_vendor = command.script.iter().any(|it| it == VENDOR);
+    let loads_own_project = known(command).is_none_or(|tool| tool.loads_own_project && is_in_vendor);
+    if loads_own_project && is_in_site(&command.script) {
+        return Some(command.script.clone());
+    }
+    if has_alias(command) {
+        return None;
     }
     if let Some(named) = named_path(command) {
         // The tool may expand a `~` itself, and the path would then only seem to lie in the working directory.
