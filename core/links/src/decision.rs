@@ -240,7 +240,10 @@ fn for_tool(command: &Command, own: Option<&Place>, facts: &Facts<'_>) -> Option
     let path = tools::site(command, facts.process, facts.links);
     match path.as_ref().and_then(|it| facts.links.covering(it)) {
         Some(site) if tools::is_listed(command, &site.link) => {
-            Some(Decision::new(Reason::Tool(name()), Some(site)))
+            // drush loads its own project first, and since version 12 it ignores a `--root` that names another.
+            let reason = tools::other_named_site(command, &site.link, facts.links)
+                .map_or_else(|| Reason::Tool(name()), Reason::NamesOtherSite);
+            Some(Decision::new(reason, Some(site)))
         }
         // The script's own link names no such tool, and another link's option must not change its meaning.
         _ if own.is_some() && !is_listed_at_home => None,

@@ -1,5 +1,7 @@
 //! The possible results of the decision. `wording` has their sentences.
 
+use std::path::PathBuf;
+
 use cfgstore_client::Error;
 
 /// What a program gets.
@@ -38,6 +40,8 @@ pub enum Reason {
     Composer,
     /// The link of its site names it.
     Tool(String),
+    /// It is one site's copy of such a tool, and an option names this path in another site.
+    NamesOtherSite(PathBuf),
     /// Such a tool has started it.
     ChildOfTool,
     /// A link names it, but only the files that it loads will show its site.
@@ -77,6 +81,7 @@ impl Reason {
             Reason::LooksLikeTest => "looks_like_test",
             Reason::Composer => "composer",
             Reason::Tool(_) => "tool",
+            Reason::NamesOtherSite(_) => "names_other_site",
             Reason::ChildOfTool => "child_of_tool",
             Reason::ToolWithoutSite(_) => "tool_without_site",
             Reason::UnlistedTool(_) => "unlisted_tool",
@@ -102,7 +107,9 @@ impl Reason {
             Documents | Composer | ToolWithoutSite(_) | UnlistedTool(_) | UnlinkedChild | NoLink | Nested => {
                 Outcome::Untouched
             }
-            UnreadableLinks(_) | ParentHasSetting(_) | ContainerAppEnv(_) => Outcome::Stopped,
+            UnreadableLinks(_) | NamesOtherSite(_) | ParentHasSetting(_) | ContainerAppEnv(_) => {
+                Outcome::Stopped
+            }
         }
     }
 

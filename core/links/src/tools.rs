@@ -89,12 +89,22 @@ pub(crate) fn unlisted(application: &Path, link: &Link) -> Vec<&'static str> {
 }
 
 /// Returns the path that an option such as wp's `--path` names.
-pub fn named_path(command: &Command) -> Option<PathBuf> {
+pub(crate) fn named_path(command: &Command) -> Option<PathBuf> {
     let values = known(command)?
         .site_options
         .iter()
         .flat_map(|it| command.values_of(it));
     Some(command.directory.join(values.last()?))
+}
+
+/// Returns that path if it lies in a site that lacks the environment of this link.
+pub fn other_named_site(command: &Command, link: &Link, links: &Links) -> Option<PathBuf> {
+    let named = named_path(command)?;
+    let is_other = match links.covering(&named) {
+        Some(place) => !place.link.has_environment_of(link),
+        None => is_in_any_site(&named.canonicalize().ok()?),
+    };
+    is_other.then_some(named)
 }
 
 /// Returns whether an argument such as `@staging` chooses the site.

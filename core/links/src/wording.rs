@@ -74,6 +74,10 @@ impl Decision {
                 "it is Composer; the application's commands that it starts do get them".into()
             }
             Reason::Tool(name) => format!("the link names {name} as a tool"),
+            Reason::NamesOtherSite(path) => format!(
+                "it would work on the project in which it is installed, and not on {}",
+                path.display()
+            ),
             Reason::ChildOfTool => "a tool of the link has started it".into(),
             Reason::ToolWithoutSite(name) => format!(
                 "neither its directory nor its options lead to a linked site; \
@@ -124,6 +128,7 @@ impl Decision {
             }
             Reason::SwitchedOff | Reason::ServerSwitchedOff => format!("start it without {SWITCH}=off"),
             Reason::LooksLikeTest => format!("if it is none, set {SWITCH}=on"),
+            Reason::NamesOtherSite(_) => "run that site's own copy of the tool".into(),
             Reason::Composer => with_env_run(),
             Reason::NoLink if self.place.is_some() => with_env_run(),
             Reason::NoLink => "link its directory with `sudo cfgctl env link ENVIRONMENT DIR`".into(),

@@ -8,8 +8,6 @@ mod command_line;
 mod site;
 mod sources;
 
-use std::path::Path;
-
 use cfgstore_client::environment::check_name;
 use cfgstore_client::{Error, cause};
 use cfgstore_links::frameworks::symfony;
@@ -258,15 +256,9 @@ fn remarks(question: &Question, decision: &Decision, links: &Links) -> Vec<Strin
     let (Subject::Command(command), Some(place)) = (&question.subject, decision.granted()) else {
         return remarks;
     };
-    let is_elsewhere = |path: &Path| {
-        links
-            .covering(path)
-            .is_none_or(|it| !it.link.has_environment_of(&place.link))
-    };
-    if let Some(named) = tools::named_path(command).filter(|it| is_elsewhere(it)) {
+    if tools::has_alias(command) || tools::other_named_site(command, &place.link, links).is_some() {
         remarks.push(format!(
-            "{} does not belong to {}, so the command stops once it loads that site's settings",
-            named.display(),
+            "the site that it names does not change that: it keeps {}, and stops if it loads another site's settings",
             place.link.environment()
         ));
     }
