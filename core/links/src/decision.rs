@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use crate::frameworks::composer::is_composer;
 use crate::frameworks::{self, test_runners};
-use crate::{Command, Links, Outcome, Place, Process, Reason, Switch, app_env, sites, tools};
+use crate::{Command, Links, NO_CHILDREN, Outcome, Place, Process, Reason, Switch, app_env, sites, tools};
 
 /// What is known of a program when it starts.
 #[derive(Clone, Copy)]
@@ -258,7 +258,7 @@ fn for_child_of_tool(command: &Command, own: Option<&Place>, facts: &Facts<'_>) 
         Some(own) => own.nested.is_some() || !own.link.has_environment_of(&site.link),
         None => command.script.is_file() && sites::is_in_any_site(&command.script),
     };
-    if is_of_other_site || test_runners::may_be_test(command, Path::new("")) {
+    if is_of_other_site || site.link.has(NO_CHILDREN) || test_runners::may_be_test(command, Path::new("")) {
         return None;
     }
     Some(Decision::new(Reason::ChildOfTool, Some(site)))

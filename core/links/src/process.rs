@@ -104,7 +104,7 @@ impl Process {
             // shows that the parent had the real variables.
             has_linked_parent: text(MARK).is_some_and(|it| it.contains(',')),
             run_environment: text(RUN_ENVIRONMENT).unwrap_or_default().into(),
-            tool_site: inherited.get(OsStr::new(TOOL_SITE)).map(PathBuf::from),
+            tool_site: variables.get(OsStr::new(TOOL_SITE)).map(PathBuf::from),
             ..Process::default()
         };
         variables.retain(|name, _| !inherited.contains_key(name));

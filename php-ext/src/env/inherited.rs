@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 
 use cfgstore_links::frameworks::laravel::DOTENV_NAMESPACE;
 use cfgstore_links::mark::{MARK, hash};
-use cfgstore_links::process::PARENT_LINK;
+use cfgstore_links::process::{PARENT_LINK, TOOL_SITE};
 use ext_php_rs::ffi;
 use ext_php_rs::types::ZendHashTable;
 use ext_php_rs::zend::ExecuteData;
@@ -26,6 +26,8 @@ pub fn startup() {
         return;
     }
     drop_marked(false);
+    // SAFETY: only one thread runs. This command sets the name again if it is a tool itself.
+    unsafe { env::remove_var(TOOL_SITE) };
     if let Some(link) = &AT_START.parent_link {
         // SAFETY: only one thread runs. The name stays for the commands that a tool such as Composer starts.
         unsafe { env::set_var(PARENT_LINK, &link.target) };

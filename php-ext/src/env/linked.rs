@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::{env, ptr};
 
 use cfgstore_links::frameworks::{self, laravel, symfony};
+use cfgstore_links::process::TOOL_SITE;
 use cfgstore_links::{
     Command, Decision, NO_CHILDREN, Outcome, Place, Program, Reason, SWITCH, decide, dotenv, log_line, mark,
 };
@@ -97,6 +98,11 @@ impl Environment {
             return self.without_variables(&self.keep(other));
         }
         if let Some(command) = command {
+            if let Some(site) = purpose.tool_site {
+                // Even a child that gets no variables from its parent must not take those of another site.
+                // SAFETY: a command has one thread.
+                unsafe { env::set_var(TOOL_SITE, site) };
+            }
             report_unused_edits(&command, place, &variant)?;
             self.worker.watch(place, &command, !variant.canaries.is_empty())?;
             self.opened.variant.replace(Some(variant.clone()));
