@@ -93,7 +93,7 @@ impl Command {
     }
 
     /// Returns each argument before `--`, together with the one after it.
-    pub(crate) fn options(&self) -> impl Iterator<Item = (&str, Option<&str>)> {
+    fn options(&self) -> impl Iterator<Item = (&str, Option<&str>)> {
         let before_end = self.arguments.iter().take_while(|it| *it != "--");
         before_end
             .enumerate()
@@ -102,12 +102,22 @@ impl Command {
 
     /// Returns the values of an option, as in `--root DIR`, `--root=DIR` and `-rDIR`.
     pub(crate) fn values_of(&self, option: &str) -> impl Iterator<Item = &str> {
-        self.options()
-            .filter_map(move |(word, next)| match word.strip_prefix(option)? {
+        self.options().filter_map(move |(word, next)| {
+            if option.starts_with("--") {
+                let rest = word.strip_prefix(option)?;
+                return if rest.is_empty() {
+                    next
+                } else {
+                    rest.strip_prefix('=')
+                };
+            }
+            // Symfony's Console, on which the tools are built, lets these flags share the dash.
+            let letters = word.strip_prefix('-')?.trim_start_matches(['n', 'q', 'v']);
+            match letters.strip_prefix(option.trim_start_matches('-'))? {
                 "" => next,
-                rest if option.starts_with("--") => rest.strip_prefix('='),
-                rest => Some(rest.trim_start_matches('=')),
-            })
+                value => Some(value.trim_start_matches('=')),
+            }
+        })
     }
 
     /// Returns whether the script is one of these programs, as `composer2` and `phpunit-nightly.phar` are.

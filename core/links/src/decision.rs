@@ -4,7 +4,7 @@ use std::path::Path;
 use std::rc::Rc;
 
 use crate::frameworks::composer::is_composer;
-use crate::frameworks::{self, test_runners};
+use crate::frameworks::{self, phinx, test_runners};
 use crate::{Command, Links, NO_CHILDREN, Outcome, Place, Process, Reason, Switch, app_env, sites, tools};
 
 /// What is known of a program when it starts.
@@ -93,6 +93,7 @@ fn for_command(command: &Command, facts: &Facts<'_>) -> Decision {
     // 3. What looks like a test gets nothing, unless the link is switched on.
     let looks_like_test = test_runners::may_start_runner(command)
         || could_get_variables && asks_for_tests(command, facts)
+        || tool.is_some() && phinx::asks_for_tests(command)
         || own
             .as_ref()
             .is_some_and(|it| test_runners::may_be_test(command, &it.rest));
@@ -170,7 +171,9 @@ fn for_container(facts: &Facts<'_>) -> Decision {
 pub(crate) fn for_loaded_site(command: &Command, site: Rc<Place>, facts: &Facts<'_>) -> Decision {
     let reason = if let Some(reason) = exclusion(command, true, facts) {
         reason
-    } else if facts.process.switch != Switch::On && asks_for_tests(command, facts) {
+    } else if facts.process.switch != Switch::On
+        && (asks_for_tests(command, facts) || phinx::asks_for_tests(command))
+    {
         Reason::LooksLikeTest
     } else {
         Reason::Tool(tools::name(command).into())

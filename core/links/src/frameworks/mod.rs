@@ -4,7 +4,7 @@ pub mod composer;
 mod doctrine;
 mod drupal;
 pub mod laravel;
-mod phinx;
+pub(crate) mod phinx;
 pub mod symfony;
 pub mod test_runners;
 mod wordpress;
@@ -108,6 +108,8 @@ pub fn applies_dotenv(command: &Command) -> bool {
 /// Returns the values of `--env`, and of `-e` where it means the same. `artisan optimize -e views` skips a task.
 pub fn app_env_options(command: &Command) -> impl Iterator<Item = &str> {
     let is_symfony = command.name().contains(symfony::CONSOLE_NAME);
-    let short = symfony::short_env_options(command).filter(move |it| is_symfony || app_env::is_for_tests(it));
+    let short = command
+        .values_of("-e")
+        .filter(move |it| is_symfony || app_env::is_for_tests(it));
     command.values_of("--env").chain(short)
 }

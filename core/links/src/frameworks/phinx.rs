@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use super::Tool;
+use crate::{Command, app_env};
 
 pub(super) const PHINX: Tool = Tool {
     name: "phinx",
@@ -18,4 +19,9 @@ pub(super) const PHINX: Tool = Tool {
 /// Returns whether a file is the part of Phinx itself that is named like its configuration.
 pub(super) fn is_own_code(file: &Path) -> bool {
     file.ends_with("app/phinx.php") && file.with_file_name("../src/Phinx").is_dir()
+}
+
+/// Returns whether a command chooses the database for tests with the long form of `-e`.
+pub(crate) fn asks_for_tests(command: &Command) -> bool {
+    command.values_of("--environment").any(app_env::is_for_tests)
 }

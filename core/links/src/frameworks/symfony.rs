@@ -85,14 +85,3 @@ pub fn dumps_variables(command: &Command) -> bool {
             .trim_start_matches("symfony:")
             .starts_with("dump-e")
 }
-
-/// Returns the values of `-e`, which may follow other short options, as in `-vedev`.
-pub(super) fn short_env_options(command: &Command) -> impl Iterator<Item = &str> {
-    command.options().filter_map(|(word, next)| {
-        let letters = word.strip_prefix('-')?.trim_start_matches(['n', 'q', 'v']);
-        match letters.strip_prefix('e')? {
-            "" => next,
-            value => Some(value.trim_start_matches('=')),
-        }
-    })
-}
