@@ -53,3 +53,8 @@ def test_a_star_must_not_cover_another_site(site):
     install(site, "sites/blog", password="other")
     done = site.host.try_ctl("env", "link", ENV, site.dir / "sites/*")
     assert done.returncode and f"would cover {site.dir}/sites/blog," in done.stderr and not site.links.exists()
+    expanded = "env", "link", ENV, site.dir / "sites/blog", site.dir / "sites/shop"
+    assert "blog have other secrets" in site.host.try_ctl(*expanded).stderr and not site.links.exists()
+    install(site, "sites/blog")
+    site.links.write_text(line := f"{site.dir}/sites/blog = blog/prod")
+    assert "different sites" in site.host.try_ctl(*expanded).stderr and site.links.read_text() == line

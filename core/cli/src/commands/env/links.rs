@@ -58,6 +58,9 @@ async fn link(
         let mut kept = file.links();
         kept.retain(|it| !lines.replaced.contains(it));
         let all = Links::new([lines.new.clone(), kept].concat());
+        if lines.new.len() > 1 {
+            neighbours::examine_together(&lines, &variables, &mut verdict);
+        }
         for link in &lines.new {
             let mut own = (examiner.link)(link, &all, &arguments.pools, seconds(connection.timeout));
             application::examine(link, &variables, &mut own);

@@ -5,11 +5,12 @@ use std::path::{Path, PathBuf};
 use cfgstore_common::listed;
 use cfgstore_import::{Seen, Values};
 use cfgstore_links::deployment::{
-    CURRENT, Pointer, RELEASES, copies, fixed_part, is_named_for_releases, is_pattern,
+    CURRENT, Pointer, RELEASES, copies, fixed_part, is_named_for_releases, is_pattern, live_first,
 };
 use cfgstore_links::{Link, Links, after_switch};
 use cfgstore_local::environment::Resolved;
 
+use super::lines::NewLines;
 use crate::commands::env::import::own_values;
 use crate::views::links::Verdict;
 
@@ -111,4 +112,32 @@ fn examine_pattern(link: &Link, all: &Links, variables: &Resolved, verdict: &mut
     verdict.failing.push(format!(
         "the * would cover {names}, whose files have other secrets or another database; if those are other sites, name each directory instead"
     ));
+}
+
+/// A shell expands an unquoted `/var/www/*` to every site of the host. Copies of one application agree with each other.
+pub fn examine_together(lines: &NewLines, variables: &Resolved, verdict: &mut Verdict) {
+    let first = &lines.new[0];
+    let earlier = |link| {
+        lines
+            .predecessor(link)
+            .filter(|it| !it.has_environment_of(first))
+            .map(Link::environment)
+    };
+    let applications = Vec::from_iter(lines.new.iter().filter_map(|it| live_first(&it.directory).next()));
+    let model = applications.iter().max_by_key(|it| agrees(it, &[], variables));
+    let values = Vec::from_iter(model.and_then(|it| own_values(it, None)));
+    let problem = if lines.new.iter().any(|it| earlier(it) != earlier(first)) {
+        "only some of them are linked to another environment".to_owned()
+    } else if let Some(other) = applications
+        .iter()
+        .find(|it| agrees(it, &values, variables) == Some(false))
+    {
+        format!(
+            "the files of {} have other secrets or another database",
+            other.display()
+        )
+    } else {
+        return;
+    };
+    verdict.failing.push(format!("these directories may be different sites, because {problem}; link each on its own, and put a * in quotes"));
 }
