@@ -39,7 +39,7 @@ def test_link_names_the_tools_that_it_leaves_out(site):
 def test_several_directories_are_checked_and_written_together(site):
     install(site, "left", "right", "out/1", "out/2")
     (site.dir / "current").symlink_to("left")
-    for wrong in "missing", "out/v*", "out/*/*", "out/*/..", "current/*", "/*":
+    for wrong in "missing", "out/v*", "out/*/*", "out/*/..", "current/*", "*/current", "/*":
         assert "cannot link" in site.refusal(site.dir / wrong)
     named = [str(site.dir / it) for it in ("left", "right", "out/*")]
     assert f"covers {site.dir}/out/1, {site.dir}/out/2." in site.host.ctl("env", "link", ENV, *named)

@@ -60,6 +60,11 @@ impl Directory {
                 "a * below current would cover only the present release",
             ));
         }
+        if rest.iter().any(|it| it == CURRENT) {
+            return Err(io::Error::other(
+                "PHP follows no symbolic link after a *, so each current must be named",
+            ));
+        }
         check_name(&rest)?;
         Ok(Directory {
             path: real_directory(&fixed)?.join("*").iter().chain(&rest).collect(),
