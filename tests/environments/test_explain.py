@@ -69,16 +69,20 @@ def test_a_stranger_learns_the_link_but_compares_nothing(site):
 def test_a_php_without_the_extension_or_with_an_old_one_is_named(site):
     assert explain(site, "-- php -n artisan")["reason"] == "no_extension"
     site.linked("tool:phinx").write("vendor/bin/phinx")
-    site.write("../old/php", '#!/bin/sh\nphp "$@" | sed "s/^Version => .*/Version => 0.4.0/"').chmod(0o755)
-    answer = explain(site, f"-- {site.world.dir}/old/php vendor/bin/phinx")
+    older = f'#!/bin/sh\n{shutil.which("php")} "$@" | sed "s/^Version => .*/Version => 0.4.0/"'
+    site.write("../old/php", older).chmod(0o755)
+    answer = explain(site, f"-- PATH={site.world.dir}/old php vendor/bin/phinx")
     assert answer["outcome"] == "none" and "0.4.0, which is too old" in answer["text"]
 
 
 def test_a_script_is_found_by_its_name_and_a_wrong_question_is_refused(site):
     site.write("job", "#!/usr/bin/env php\n<?php")
     assert explain(site, "-- ./job")["environment"] == ENV
-    assert explain(site, "-- ls")["reason"] == "not_php"
-    for words in "missing", "-- php missing", "-- sh -c x", "-- A=1", ". a=b", ". --pool=missing", "/ -- php artisan":
+    for name, reason in ("bin/php", "linked"), ("bin/ea-php82", "linked"), ("./001", "not_php"):
+        site.write(name, f"#!/bin/sh\ntouch {site.dir}/ran").chmod(0o755)
+        assert explain(site, f"-- {name} artisan")["reason"] == reason and not (site.dir / "ran").exists()
+    assert explain(site, "-- php -f artisan -- --env=ci")["reason"] == "other_app_env"
+    for words in "missing", "-- php missing", "-- sh -c x", "-- PHPRC=/ php", ". a=b", ". --pool=missing", "/ -- php":
         assert site.sh(f"{CTL} env explain {words}; echo $?") == "2\n", words
 
 

@@ -33,7 +33,7 @@ pub struct Invocation {
 impl Invocation {
     /// Returns `None` if the words call another program.
     pub fn parse(line: &[&str], directory: &Path) -> Option<Invocation> {
-        let mut rest = line.iter().copied();
+        let mut rest = line.iter().copied().peekable();
         let program = name_of(Path::new(rest.next()?));
         let is_php = words(program).all(|it| ["php", "phpdbg", ""].contains(&it));
         if !(is_php || program == "frankenphp" && rest.next() == Some("php-cli")) {
@@ -42,6 +42,14 @@ impl Invocation {
         let mut invocation = Invocation::default();
         while let Some(word) = rest.next() {
             if !word.starts_with('-') {
+                // After `php -f SCRIPT`, a `--` still belongs to PHP.
+                if invocation
+                    .options
+                    .last()
+                    .is_some_and(|(option, _)| option == "-f")
+                {
+                    rest.next_if_eq(&"--");
+                }
                 invocation.command = Some(Command {
                     script: directory.join(word),
                     arguments: rest.map(str::to_owned).collect(),

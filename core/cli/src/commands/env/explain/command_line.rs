@@ -25,6 +25,14 @@ const MAX_SHEBANG_BYTES: u64 = 256;
 const WRAPPERS: [&str; 12] = [
     "bash", "doas", "env", "flock", "nice", "nohup", "runuser", "setpriv", "sh", "su", "sudo", "timeout",
 ];
+/// These choose PHP's links, store and settings, which cfgctl looks up with its own variables.
+const READ_BY_CFGCTL: [&str; 5] = [
+    "CFGSTORE_CONFIG",
+    "CFGSTORE_DATA_DIR",
+    "CFGSTORE_LINKS",
+    "PHPRC",
+    "PHP_INI_SCAN_DIR",
+];
 
 pub fn question(line: &[String], examiner: Examiner, timeout: Duration) -> Result<Question, Failure> {
     let directory = env::current_dir()?;
@@ -35,6 +43,16 @@ pub fn question(line: &[String], examiner: Examiner, timeout: Duration) -> Resul
             cause!("the command names no program").hint("add one, as in `-- php artisan migrate`"),
         ));
     };
+    let is_new = |name: &&&str| {
+        variables
+            .get(OsStr::new(name))
+            .is_some_and(|it| Some(it) != env::var_os(name).as_ref())
+    };
+    if let Some(name) = READ_BY_CFGCTL.iter().find(is_new) {
+        return Err(Failure::invalid(
+            cause!("{name} must also apply to cfgctl").hint("put it before `cfgctl env explain`"),
+        ));
+    }
     let path = find(program, &variables)?;
     if WRAPPERS.iter().any(|it| path.ends_with(it)) {
         return Err(Failure::invalid(
@@ -64,13 +82,29 @@ pub fn question(line: &[String], examiner: Examiner, timeout: Duration) -> Resul
     );
     words.push(&path);
     words.extend(arguments);
+    // A host's PHP may have any name, such as cPanel's `ea-php82`.
+    let php = words[0];
+    if has_php_in_name(php) {
+        words[0] = "php";
+    } else if !php.ends_with("frankenphp") {
+        return Ok(question);
+    }
     let Some(invocation) = Invocation::parse(&words, &directory) else {
         return Ok(question);
     };
 
     let options = php_options(&invocation, &directory);
     let options = Vec::from_iter(options.iter().map(String::as_str));
-    match (examiner.command_line)(&find(words[0], &variables)?, &options, timeout) {
+    let php = find(php, &variables)?;
+    // A project's own wrapper, such as `bin/php`, is code of the application. FrankenPHP cannot be asked.
+    let is_installed =
+        start_of(&php).starts_with("\x7fELF") || find("php", &variables).is_ok_and(|it| it == php);
+    let asked = if is_installed && words[0] == "php" {
+        (examiner.command_line)(&php, &options, timeout)
+    } else {
+        Err(format!("{} was not run", php.display()))
+    };
+    match asked {
         Ok(php) => question.php = php,
         Err(why) => question.notes.push(format!(
             "the answer assumes that PHP loads the extension, and sets no environment itself: {why}"
@@ -139,11 +173,21 @@ fn missing(name: &str) -> Failure {
     )
 }
 
+fn has_php_in_name(program: &str) -> bool {
+    let name = program.rsplit('/').next().unwrap_or_default();
+    let mut words = name.split(|it: char| !it.is_ascii_alphabetic());
+    !name.contains("fpm") && !name.ends_with(".php") && words.any(|it| it == "php" || it == "phpdbg")
+}
+
+fn start_of(file: &Path) -> String {
+    let mut start = Vec::new();
+    let _ = File::open(file).and_then(|it| it.take(MAX_SHEBANG_BYTES).read_to_end(&mut start));
+    String::from_utf8_lossy(&start).into()
+}
+
 /// Returns the words that come before a script when it is run by its name, or nothing unless that is PHP.
 fn interpreter(script: &Path) -> String {
-    let mut start = Vec::new();
-    let _ = File::open(script).and_then(|it| it.take(MAX_SHEBANG_BYTES).read_to_end(&mut start));
-    let start = String::from_utf8_lossy(&start);
+    let start = start_of(script);
     let command = Command {
         script: script.into(),
         ..Command::default()
