@@ -136,3 +136,10 @@ def test_the_list_of_running_commands_follows_the_decision(site):
     eventually(lambda: all("ready" in it.log() for it in started))
     listing = site.host.ctl("env", "links")
     assert [f"(process {it.pid})" in listing for it in started] == list(is_listed.values())
+
+
+def test_the_last_line_of_a_key_is_not_taken_for_a_name(site):
+    site.write(".env", 'KEY="first\nTail=="\nmal formed')
+    assert explain(site, "")["from_files"] == ["KEY"]
+    site.write(".env.local.php", "<?php return array (\n'DUMPED' => 'first\nTail=x',\n);")
+    assert explain(site, "")["from_files"] == ["DUMPED"]

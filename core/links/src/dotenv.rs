@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use cfgstore_client::environment::{MAX_VARIABLE_BYTES, check_name};
 use cfgstore_common::listed;
-use cfgstore_documents::{Dialect, Piece, env_entries};
+use cfgstore_documents::{Dialect, Format, Piece, Value, env_entries};
 
 use crate::app_env::{self, APP_ENV};
 use crate::frameworks::{self, laravel, symfony};
@@ -114,6 +114,16 @@ pub fn lines(files: &[PathBuf], existing: &Values) -> BTreeMap<String, Line> {
 }
 
 fn entries(file: &Path) -> Vec<(String, Vec<Piece>)> {
+    let literal = |name, text| (name, vec![Piece::Text(text)]);
+    if file.ends_with(symfony::DUMP)
+        && let Ok(Value::Object(members)) = Format::Php.parse(text_of(file).as_bytes())
+    {
+        let entry = |(name, value)| match value {
+            Value::String(text) => Some(literal(name, text)),
+            _ => None,
+        };
+        return members.into_iter().filter_map(entry).collect();
+    }
     let dialect = if is_of_symfony(file) {
         Dialect::Symfony
     } else {
@@ -124,9 +134,11 @@ fn entries(file: &Path) -> Vec<(String, Vec<Piece>)> {
             .into_iter()
             .filter_map(|it| Some((it.name, it.pieces?)))
             .collect(),
+        // The last line of a key in base64 ends with `=`, and must not be taken for a name.
         Err(_) => assignments(file)
             .into_iter()
-            .map(|(name, value)| (name, vec![Piece::Text(value)]))
+            .filter(|(_, value)| !value.trim_matches('=').is_empty())
+            .map(|(name, value)| literal(name, value))
             .collect(),
     }
 }
