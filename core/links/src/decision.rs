@@ -251,6 +251,7 @@ fn for_tool(command: &Command, own: Option<&Place>, facts: &Facts<'_>) -> Option
         // The script's own link names no such tool, and another link's option must not change its meaning.
         _ if own.is_some() && !is_listed_at_home => None,
         Some(site) => Some(Decision::new(Reason::UnlistedTool(name()), Some(site))),
+        None if tools::has_alias(command) => Some(Decision::new(Reason::ToolWithAlias(name()), None)),
         None => Some(Decision::new(Reason::ToolWithoutSite(name()), None)),
     }
 }
@@ -274,6 +275,9 @@ fn without_link(command: &Command, facts: &Facts<'_>) -> Decision {
         && !script.ancestors().any(|it| it.join(".env").is_file())
     {
         return Decision::new(Reason::UnlinkedChild, None);
+    }
+    if tools::has_alias(command) {
+        return Decision::new(Reason::ToolWithAlias(tools::name(command).into()), None);
     }
     if tools::is_known(command)
         && let Some(path) = tools::site(command, facts.process, facts.links)

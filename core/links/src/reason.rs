@@ -46,6 +46,8 @@ pub enum Reason {
     ChildOfTool,
     /// A link names it, but only the files that it loads will show its site.
     ToolWithoutSite(String),
+    /// An alias such as `@staging` chooses its site, which the files that it loads will show.
+    ToolWithAlias(String),
     /// It is a tool from elsewhere, which the link of its site does not name.
     UnlistedTool(String),
     /// It has a linked parent, but neither a link nor a `.env`. That parent may have meant it to get a variable.
@@ -84,6 +86,7 @@ impl Reason {
             Reason::NamesOtherSite(_) => "names_other_site",
             Reason::ChildOfTool => "child_of_tool",
             Reason::ToolWithoutSite(_) => "tool_without_site",
+            Reason::ToolWithAlias(_) => "tool_with_alias",
             Reason::UnlistedTool(_) => "unlisted_tool",
             Reason::UnlinkedChild => "unlinked_child",
             Reason::NoLink => "no_link",
@@ -104,9 +107,8 @@ impl Reason {
             Linked | SwitchedOnTool | Tool(_) | ChildOfTool => Outcome::Variables,
             TestRunner | UnderTestRunner | EnvRun(_) | SwitchedOff | ServerSwitchedOff | LooksLikeTest
             | LooksLikeTool(_) | OtherAppEnv(_) => Outcome::Withheld,
-            Documents | Composer | ToolWithoutSite(_) | UnlistedTool(_) | UnlinkedChild | NoLink | Nested => {
-                Outcome::Untouched
-            }
+            Documents | Composer | ToolWithoutSite(_) | ToolWithAlias(_) | UnlistedTool(_)
+            | UnlinkedChild | NoLink | Nested => Outcome::Untouched,
             UnreadableLinks(_) | NamesOtherSite(_) | ParentHasSetting(_) | ContainerAppEnv(_) => {
                 Outcome::Stopped
             }

@@ -86,6 +86,9 @@ impl Decision {
             Reason::UnlistedTool(name) => {
                 format!("it lies outside the link, which does not name {name} as a tool")
             }
+            Reason::ToolWithAlias(name) => format!(
+                "only {name} knows where the alias leads; it gets that site's variables if its link names {name}"
+            ),
             Reason::UnlinkedChild => "it has no link, so it drops the variables of its linked parent".into(),
             Reason::NoLink => "no link covers it".into(),
             Reason::Nested => format!(
@@ -132,6 +135,9 @@ impl Decision {
             Reason::Composer => with_env_run(),
             Reason::NoLink if self.place.is_some() => with_env_run(),
             Reason::NoLink => "link its directory with `sudo cfgctl env link ENVIRONMENT DIR`".into(),
+            Reason::ToolWithAlias(_) => {
+                "to see them, ask again in that site's directory, without the alias".into()
+            }
             Reason::ToolWithoutSite(_) => "run it in the directory of a linked site".into(),
             Reason::LooksLikeTool(name) | Reason::UnlistedTool(name) => match self.link()? {
                 _ if tools::check_name(name).is_err() => with_env_run(),

@@ -176,6 +176,8 @@ fn verdict(question: &Question, decision: &Decision, stored: &Stored) -> Answer 
         answer.documents = question.setting("env").map(String::from);
     } else if decision.outcome() == Outcome::Stopped && obeys_links {
         answer.outcome = Gets::Fails;
+    } else if matches!(decision.reason, Reason::ToolWithAlias(_)) && obeys_links {
+        answer.outcome = Gets::Unknown;
     } else if let Some(environment) = run {
         // `cfgctl env run` needs neither a link nor the extension.
         answer.restate(

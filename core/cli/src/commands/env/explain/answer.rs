@@ -17,7 +17,7 @@ pub enum Gets {
     /// It is not PHP, and has the variables of a linked parent.
     Inherited,
     Fails,
-    /// It is linked, but the caller cannot tell whether PHP can read the environment.
+    /// An alias chooses the site, or the caller cannot tell whether PHP can read the environment.
     Unknown,
 }
 
@@ -120,6 +120,7 @@ impl Answer {
             Gets::Documents => format!("from {}", self.documents.as_deref().unwrap_or_default()),
             Gets::Inherited => "inherited".into(),
             Gets::Fails => "none, and it fails".into(),
+            Gets::Unknown if environment.is_empty() => "not known yet".into(),
             Gets::Unknown => format!("from {environment} if PHP can read it"),
         }
     }
