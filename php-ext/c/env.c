@@ -159,9 +159,9 @@ void cfg_watch_reads(bool (*may_read)(const char *path))
 	php_plain_files_wrapper.wops = &watched;
 }
 
-bool cfg_reports_fatal_errors(void)
+bool cfg_prints_fatal_errors(void)
 {
-	return (EG(error_reporting) & E_ERROR) && (PG(display_errors) || PG(log_errors));
+	return (EG(error_reporting) & E_ERROR) && (PG(display_errors) || (PG(log_errors) && !PG(error_log)));
 }
 
 const zend_string *cfg_file_name(const zend_file_handle *file)

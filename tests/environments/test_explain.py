@@ -96,7 +96,7 @@ def test_an_edited_line_is_named(site, command, saved):
     assert site.sh(f"php {command} 2>&1") == URL and explain(site, "")["ignored"] == []
     (site.dir / ".env").write_text("\r\n".join([*lines, "HOST=edited"]), saved)
     assert explain(site, "")["ignored"] == [{"file": f"{site.dir}/.env", "names": ["HOST"]}]
-    for said in site.sh(f"php {command} 2>&1"), site.host.try_ctl("doctor").stdout:
+    for said in site.sh(f"php -d error_log=log {command} 2>&1"), site.host.try_ctl("doctor").stdout:
         assert said.count("has other values: HOST ") == 1 and "edited" not in said
 
 

@@ -209,6 +209,9 @@ pub fn describe_ignored(
     stored: &Values,
     secrets: &BTreeSet<String>,
 ) -> Vec<String> {
+    if !overwriting(application, |it| stored.contains_key(it)).is_empty() {
+        return Vec::new();
+    }
     let files = files(application, stored.get(APP_ENV).map(String::as_str));
     let sentence = |(file, names): (PathBuf, Vec<String>)| {
         format!(

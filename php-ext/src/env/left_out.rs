@@ -2,6 +2,7 @@
 
 use std::ffi::CString;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::io::Write;
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
@@ -53,11 +54,16 @@ pub fn log_hourly(lines: &[String]) -> Result {
 pub fn stop(message: String) -> Result {
     // With display_errors, PHP would answer with 200.
     sys::cfg_set_response_code(500);
-    // A tool may have turned PHP's errors off, and would then end without a word.
-    if *SAPI == Sapi::CommandLine && !sys::cfg_reports_fatal_errors() {
-        write(message.clone())?;
+    // A tool may have turned PHP's errors off or sent them to a file, and would then end without a word.
+    if *SAPI == Sapi::CommandLine && !sys::cfg_prints_fatal_errors() {
+        tell_user(&message);
     }
     engine::warn(ffi::E_ERROR, message)
+}
+
+/// Writes a line to a command's standard error, even if PHP's log is a file.
+pub fn tell_user(line: &str) {
+    let _ = writeln!(std::io::stderr(), "{line}");
 }
 
 /// Writes a line to PHP's error log.

@@ -144,7 +144,7 @@ fn report_unused_edits(command: &Command, place: &Place, variant: &Variant) -> R
         && let Some(application) = frameworks::application_of_console(&command.script)
     {
         for cause in dotenv::describe_ignored(application, environment, &variant.values(), &variant.secrets) {
-            left_out::write(log_line(&cause, dotenv::IGNORED_ADVICE))?;
+            left_out::tell_user(&log_line(&cause, dotenv::IGNORED_ADVICE));
         }
     }
     Ok(())
