@@ -10,7 +10,7 @@ use cfgstore_links::process::own_ancestors;
 use cfgstore_links::{Command, Decision, Facts, Links, Process, Program, Request, SWITCH, decide};
 
 use super::sys;
-use crate::engine::{protect, sapi_name};
+use crate::engine::sapi_name;
 
 /// What PHP was started with. php-fpm clears the variables of its workers, so its master reads them.
 pub static AT_START: LazyLock<Process> = LazyLock::new(Process::current);
@@ -56,8 +56,8 @@ pub fn of<'a>(program: Program<'a>, links: &'a Links) -> Facts<'a> {
 pub fn script<'a>() -> Option<&'a Path> {
     let path = match *SAPI {
         // FrankenPHP uses PHP's usual field for PATH_INFO, which the client chooses.
-        // SAFETY: a request is starting.
-        Sapi::FrankenPhp => protect(|| unsafe { sys::cfg_script_filename() }).ok()?,
+        // SAFETY: a request is starting, and the callers own nothing yet that a bailout could leak.
+        Sapi::FrankenPhp => unsafe { sys::cfg_script_filename() },
         _ => sys::cfg_script_path(),
     };
     if path.is_null() {
