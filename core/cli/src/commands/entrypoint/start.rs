@@ -1,13 +1,12 @@
 //! Waits until the application can read its keys and variables.
 
-use std::env;
 use std::time::{Duration, Instant};
 
 use cfgstore_client::blocking::{Client, Mode};
 use cfgstore_client::container::{self, ENVIRONMENT_VARIABLE};
 use cfgstore_client::environment::{Name, Stored};
 use cfgstore_client::{Address, Error, ErrorKind, Message, Options, cause, join_token};
-use cfgstore_links::Link;
+use cfgstore_links::{Link, Process};
 use cfgstore_local::Source;
 use cfgstore_local::environment::entries;
 
@@ -115,10 +114,9 @@ fn read(options: &Options, name: Option<&Name>, is_current: bool) -> Result<Vari
             .hint("keep /var/lib/cfgstore on a volume, so that only the first start needs the cluster");
         return Err(Error::new(ErrorKind::Unavailable, message));
     }
+    let container = Process::current();
     Ok(source
-        .resolve(name, &stored, |it, _| {
-            env::var(it).ok().filter(|_| it != "APP_ENV")
-        })?
+        .resolve(name, &stored, |it, _| container.of_shell(it))?
         .values)
 }
 
