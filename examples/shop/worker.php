@@ -7,6 +7,7 @@ declare(strict_types=1);
 $config = new Cfgstore\Client(prefix: '/shop/');
 $changes = $config->watch();
 printf("working with the database %s\n", (string) getenv('DB_HOST'));
+/** @var Cfgstore\Change $change */
 foreach ($changes as $change) {
     // A process keeps its variables. The queue workers of Laravel and Symfony exit without such code.
     if (str_contains($change->key, '/env/')) {

@@ -20,7 +20,7 @@ final class RepositoryCopy
     public function __construct(private readonly Repository $kept)
     {
         $this->items = new \ReflectionProperty(Repository::class, 'items');
-        $this->known = (array) $this->items->getValue($kept);
+        $this->known = $this->read();
     }
 
     /** @param array<array-key, mixed> $items */
@@ -32,8 +32,15 @@ final class RepositoryCopy
     /** @return array<array-key, mixed> What its holder has set since, by path. */
     public function takeChanges(): array
     {
-        [$old, $this->known] = [$this->known, (array) $this->items->getValue($this->kept)];
+        [$old, $this->known] = [$this->known, $this->read()];
         return $old === $this->known ? [] : self::changes($old, $this->known);
+    }
+
+    /** @return array<array-key, mixed> */
+    private function read(): array
+    {
+        // @mago-expect analysis:invalid-type-cast The property has no type, so a subclass may put anything there.
+        return (array) $this->items->getValue($this->kept);
     }
 
     /**
@@ -45,6 +52,7 @@ final class RepositoryCopy
     private static function changes(array $old, array $new, string $prefix = ''): array
     {
         $changes = [];
+        /** @var mixed $value */
         foreach ($new as $name => $value) {
             if (array_key_exists($name, $old) && $old[$name] === $value) {
                 continue;
@@ -53,6 +61,7 @@ final class RepositoryCopy
             if ($prefix !== '' && str_contains("$name", '.')) {
                 return [substr($prefix, 0, -1) => $new];
             }
+            /** @var scalar|array<array-key, mixed>|object|resource $was */
             $was = $old[$name] ?? [];
             $isExtended = is_array($was) && is_array($value) && !array_is_list($value) && !array_diff_key($was, $value);
             $changes += $isExtended ? self::changes($was, $value, "$prefix$name.") : ["$prefix$name" => $value];
