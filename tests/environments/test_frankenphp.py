@@ -44,6 +44,8 @@ php_server
 PAGE = """<?php $name = $_GET['name'];
 $forms = [getenv($name), getenv($name, true)];
 foreach ([getenv(), $_ENV, $_SERVER] as $all) { $forms[] = array_key_exists($name, $all) ? "$all[$name]" : false; }
+// The server uses a further thread only while the others are busy.
+usleep(20_000);
 echo json_encode([readlink('/proc/thread-self'), $forms]);"""
 
 
