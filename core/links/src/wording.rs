@@ -132,13 +132,17 @@ impl Decision {
             Reason::SwitchedOff | Reason::ServerSwitchedOff => format!("start it without {SWITCH}=off"),
             Reason::LooksLikeTest => format!("if it is none, set {SWITCH}=on"),
             Reason::NamesOtherSite(_) => "run that site's own copy of the tool".into(),
-            Reason::Composer => with_env_run(),
+            Reason::Composer => {
+                "to see what one of its scripts gets, explain the command in that script".into()
+            }
             Reason::NoLink if self.place.is_some() => with_env_run(),
             Reason::NoLink => "link its directory with `sudo cfgctl env link ENVIRONMENT DIR`".into(),
             Reason::ToolWithAlias(_) => {
                 "to see them, ask again in that site's directory, without the alias".into()
             }
-            Reason::ToolWithoutSite(_) => "run it in the directory of a linked site".into(),
+            Reason::ToolWithoutSite(name) => {
+                format!("link its site with --tool {name}, or run it in the directory of such a site")
+            }
             Reason::LooksLikeTool(name) | Reason::UnlistedTool(name) => match self.link()? {
                 _ if tools::check_name(name).is_err() => with_env_run(),
                 link if link.is_of_everything() => format!(

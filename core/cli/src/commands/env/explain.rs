@@ -260,7 +260,7 @@ fn remarks(question: &Question, decision: &Decision, links: &Links) -> Vec<Strin
     };
     if tools::has_alias(command) || tools::other_named_site(command, &place.link, links).is_some() {
         remarks.push(format!(
-            "the site that it names does not change that: it keeps {}, and stops if it loads another site's settings",
+            "it starts with {}, whichever site it names; it stops if it loads another site's settings, but may start that site's own copy of itself, which follows its own link",
             place.link.environment()
         ));
     }
