@@ -63,7 +63,8 @@ def test_a_stranger_learns_the_link_but_compares_nothing(site):
     stranger = f"setpriv --reuid=nobody --regid=nogroup --clear-groups {shutil.copy(CTL, site.world.dir)}"
     answer = json.loads(site.sh(f"{stranger} --json env explain . DB_PASSWORD"))
     assert (answer["outcome"], answer["environment"]) == ("unknown", ENV)
-    assert [it["equals_stored"] for it in answer["variable"]["sources"]] == [None]
+    assert [it["equals_stored"] for it in answer["variable"]["sources"]] == [None, None]
+    assert "(used)" not in site.sh(f"{stranger} env explain . DB_PASSWORD")
 
 
 def test_a_php_without_the_extension_or_with_an_old_one_is_named(site):

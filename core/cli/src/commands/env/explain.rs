@@ -228,7 +228,7 @@ fn apply_obstacle(answer: &mut Answer, obstacle: &Obstacle, question: &Question)
                 answer.outcome = Gets::Unknown;
             }
             answer.notes.push(
-                "this user finds no copy of the store on this host, and a linked script fails without one; run `sudo cfgctl doctor`".into(),
+                "this user cannot read this host's copy of the store, and neither can its PHP; ask again with sudo, and then run `sudo cfgctl doctor`".into(),
             );
         }
     }

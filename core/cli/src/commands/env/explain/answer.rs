@@ -155,18 +155,23 @@ impl Answer {
         if sources.is_empty() {
             return vec![(name, "none of the examined sources has it".into())];
         }
+        let is_uncertain = self.outcome == Gets::Unknown
+            || self.environment.is_some() && self.names.is_empty() && self.from_shell.is_empty();
         let row = |(index, source): (usize, &Source)| {
             let value = match (&source.value, source.equals_stored) {
                 (Some(value), _) => format!(": {value}"),
                 (None, Some(true)) => ": the stored value".into(),
                 (None, Some(false)) => ": not the stored value".into(),
-                (None, None) if self.environment.as_ref() == Some(&source.source) => ": a secret".into(),
+                (None, None) if !is_uncertain && self.environment.as_ref() == Some(&source.source) => {
+                    ": a secret".into()
+                }
                 (None, None) => String::new(),
             };
-            let (title, effect) = if index == 0 {
-                (name.as_str(), "used")
-            } else {
-                ("", "ignored")
+            let title = if index == 0 { name.as_str() } else { "" };
+            let effect = match index {
+                _ if is_uncertain => "may be used",
+                0 => "used",
+                _ => "ignored",
             };
             (
                 title,

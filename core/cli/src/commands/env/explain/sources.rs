@@ -93,7 +93,9 @@ fn add_variable(
             .map(|(own, stored)| own == stored),
     };
     let mut sources = Vec::from_iter(cache.map(|it| source(it.display().to_string(), None)));
-    let is_from_store = answer.environment.is_some() && stored.names.contains(&name);
+    // An environment that the caller cannot read may have any name.
+    let is_from_store =
+        answer.environment.is_some() && (stored.names.contains(&name) || stored.names.is_empty());
     if let Some(value) = of_shell(question, &name)
         && (!is_from_store || answer.from_shell.contains(&name))
     {
