@@ -92,7 +92,7 @@ pub fn script(named: &Path) -> Result<PathBuf, Failure> {
             .map(|it| format!(": {it}"))
             .unwrap_or_default();
         return Err(Failure::invalid(cause!("cannot examine {}{why}", path.display()).hint(
-            "name a site's directory, or put a command after --, as in `cfgctl env explain -- php artisan migrate`",
+            "name a site's directory, as in `cfgctl env explain . DB_HOST`, or put a command after --, as in `cfgctl env explain -- php artisan migrate`",
         )));
     };
     Ok(front_page(&live).unwrap_or(live))
