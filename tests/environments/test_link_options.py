@@ -58,3 +58,10 @@ def test_a_star_must_not_cover_another_site(site):
     install(site, "sites/blog")
     site.links.write_text(line := f"{site.dir}/sites/blog = blog/prod")
     assert "different sites" in site.host.try_ctl(*expanded).stderr and site.links.read_text() == line
+
+
+def test_link_names_what_it_replaces_in_the_local_file_of_bedrock(site):
+    site.write("composer.json", '{"require": {"vlucas/phpdotenv": "^5"}}')
+    site.write(".env", "HOST=db1")
+    site.write(".env.local", "HOST=local")
+    assert ".env.local itself now gets HOST" in site.host.try_ctl("env", "link", ENV, site.dir).stderr

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use cfgstore_common::listed;
 use cfgstore_import::{DUMP, Seen, Values};
 use cfgstore_links::deployment::{children, copies, live_first};
-use cfgstore_links::frameworks::laravel;
+use cfgstore_links::frameworks::{laravel, symfony};
 use cfgstore_links::{KEEP_CONFIG_CACHE, Link, Links, dotenv};
 use cfgstore_local::environment::Resolved;
 
@@ -80,6 +80,8 @@ pub fn of_other_files(link: &Link, all: &Links, variables: &Resolved, verdict: &
         return;
     };
     let mut usual = dotenv::files(&application, variables.values.get("APP_ENV").map(String::as_str));
+    // The comparison above reads what an import reads, and so misses Bedrock's `.env.local`.
+    usual.retain(|it| symfony::is_in_use(&application) || !it.ends_with(symfony::LOCAL));
     usual.extend([application.join(".env"), application.join(DUMP)]);
     let mut replaced = BTreeMap::new();
     search([application], |folder| {
