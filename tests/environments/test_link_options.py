@@ -32,8 +32,11 @@ def test_a_test_runner_or_a_name_that_would_spoil_the_line_is_refused(site):
 def test_link_names_the_tools_that_it_leaves_out(site):
     for name in "vendor/bin/drush", "vendor/bin/doctrine-migrations", "web/wp-config.php":
         site.write(name)
-    assert "--tool wp --tool drush`" in site.host.try_ctl("env", "link", ENV, site.dir).stderr
-    assert "--tool" not in site.host.try_ctl("env", "link", ENV, site.dir, "--tool=wp", "--tool=drush").stderr
+    install(site, ".")
+    said = site.host.try_ctl("env", "link", ENV, site.dir).stderr
+    assert "--tool wp --tool drush`" in said and "can delete" not in said
+    said = site.host.try_ctl("env", "link", ENV, site.dir, "--tool=wp", "--tool=drush").stderr
+    assert "--tool" not in said and "can delete" in said
 
 
 def test_several_directories_are_checked_and_written_together(site):

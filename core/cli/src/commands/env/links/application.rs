@@ -7,11 +7,11 @@ use cfgstore_check::is_secret_variable;
 use cfgstore_client::environment::Text;
 use cfgstore_common::listed;
 use cfgstore_import::Seen;
-use cfgstore_links::deployment::{children, copies};
+use cfgstore_links::deployment::{children, copies, live_first};
 use cfgstore_links::dotenv::{self, assignments, displaced_by_laravel, text_of};
 use cfgstore_links::frameworks::laravel::{self, is_for_build};
 use cfgstore_links::frameworks::symfony;
-use cfgstore_links::{KEEP_CONFIG_CACHE, Link, document_roots};
+use cfgstore_links::{KEEP_CONFIG_CACHE, Link, describe_unlisted_tools, document_roots};
 use cfgstore_local::environment::Resolved;
 
 use crate::commands::env::import::own_values;
@@ -60,6 +60,9 @@ pub fn examine(link: &Link, variables: &Resolved, verdict: &mut Verdict) {
     }
     // Symfony's dump resolves references without the stored secrets.
     let needed = referred_to(&dumped, variables);
+    let lacks_tools = live_first(&link.directory)
+        .next()
+        .is_some_and(|it| describe_unlisted_tools(&it, link).is_some());
     for (file, is_loaded) in dotenv_files {
         let is_credential = |(name, value): &(String, String)| {
             let text = Text::parse(value).unwrap_or_else(|_| Text::literal(value));
@@ -87,11 +90,12 @@ pub fn examine(link: &Link, variables: &Resolved, verdict: &mut Verdict) {
         // A harmless default may have the name of a stored secret.
         different.retain(|it| is_secret_variable(it, &Text::literal(&lines[it])));
         let (kept, same): (Vec<_>, _) = same.into_iter().partition(|it| needed.contains(it));
-        let deletion = match is_loaded {
-            true => "you can delete those lines",
-            false => {
-                "another APP_ENV gets no linked variables, so delete those only if nothing loads this file"
-            }
+        let deletion = if !is_loaded {
+            "another APP_ENV gets no linked variables, so delete those only if nothing loads this file"
+        } else if lacks_tools {
+            "keep those until the link names your tools"
+        } else {
+            "you can delete those lines"
         };
         for (names, advice) in [
             (same, deletion),
