@@ -68,3 +68,8 @@ def test_link_names_what_it_replaces_in_the_local_file_of_bedrock(site):
     site.write(".env", "HOST=db1")
     site.write(".env.local", "HOST=local")
     assert ".env.local itself now gets HOST" in site.host.try_ctl("env", "link", ENV, site.dir).stderr
+
+
+def test_an_inner_link_without_the_new_tool_is_named(site):
+    site.links.write_text(f"{site.dir}/releases/* = {ENV}")
+    assert "releases/* has its own link" in site.host.try_ctl("env", "link", ENV, site.dir, "--tool=wp").stderr

@@ -80,6 +80,7 @@ async fn link(
         ));
     }
     let all = file.replace(|it| lines.replaced.contains(it), &lines.new)?;
+    verdict.warnings.extend(lines.inner_without_tools(&all));
     let mut commands = running(&all);
     commands.retain(|it| lines.new.contains(&it.link) && lines.predecessor(&it.link).is_none());
     if !commands.is_empty() {

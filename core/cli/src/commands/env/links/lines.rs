@@ -64,6 +64,27 @@ impl NewLines {
             .find(|it| is_same(&it.directory, &new.directory))
     }
 
+    /// The innermost link decides. So a tool that is added to `shop` does not reach `shop/releases/*`.
+    pub fn inner_without_tools(&self, all: &Links) -> Vec<String> {
+        let hides_tool = |inner: &Link, new: &Link| {
+            inner.directory.starts_with(&new.directory)
+                && inner.has_environment_of(new)
+                && new.tools().any(|tool| inner.tools().all(|it| it != tool))
+        };
+        let hiding = all
+            .lines()
+            .iter()
+            .filter(|inner| self.new.iter().any(|new| hides_tool(inner, new)));
+        hiding
+            .map(|it| {
+                format!(
+                    "{} has its own link, without these tools; name that directory too",
+                    it.directory.display()
+                )
+            })
+            .collect()
+    }
+
     /// `all` has the new lines among the others.
     pub fn describe(&self, all: &Links) -> String {
         let mut sentences = Vec::new();
