@@ -49,12 +49,18 @@ usleep(20_000);
 echo json_encode([readlink('/proc/thread-self'), $forms]);"""
 
 
+def wait_for_start(server):
+    """The port opens before PHP is ready, and FrankenPHP never answers a request from that moment."""
+    eventually(lambda: "serving initial configuration" in server.log())
+
+
 def seen(port, name, path="index.php"):
     """Returns the values that a variable has in all of its forms, once every thread has answered."""
     threads, values = set(), set()
 
     def ask(_):
-        with urllib.request.urlopen(f"http://127.0.0.1:{port}/{path}?name={name}") as response:
+        url = f"http://127.0.0.1:{port}/{path}?name={name}"
+        with urllib.request.urlopen(url, timeout=harness.PATIENCE_SECS) as response:
             thread, forms = json.load(response)
         threads.add(thread)
         values.update(forms)
@@ -82,7 +88,7 @@ def test_all_threads_follow_a_link_and_its_changes(world):
     ini = site.write("../zts/cfgstore.ini", f"extension={EXTENSION}\ncfgstore.timeout=60\n")
     config = site.write("../Caddyfile", CADDYFILE % (THREADS, port, world.dir))
     env = site.host.env(PHP_INI_SCAN_DIR=ini.parent, XDG_DATA_HOME=world.dir)
-    world.spawn(SERVER, "run", "--config", config, env=env)
+    wait_for_start(world.spawn(SERVER, "run", "--config", config, env=env))
     assert seen(port, "URL", "shop/index.php") == {False}
     assert "frankenphp" not in site.host.try_ctl("env", "link", ENV, site.dir).stderr
     assert seen(port, "URL", "shop/index.php") == {URL}
@@ -92,7 +98,7 @@ def test_all_threads_follow_a_link_and_its_changes(world):
         assert seen(port, "URL", "other.php/shop/a") == {False}
 
     config.write_text(CADDYFILE % (THREADS, (port := harness.free_port()), world.dir))
-    world.spawn(SERVER, "run", "--config", config, env=env | {"PHP_INI_SCAN_DIR": ""})
+    wait_for_start(world.spawn(SERVER, "run", "--config", config, env=env | {"PHP_INI_SCAN_DIR": ""}))
     assert seen(port, "URL", "shop/index.php") == {False}
     assert site.host.try_ctl("doctor").stdout.count("has not loaded a thread-safe build") == 1
 
@@ -106,7 +112,7 @@ def test_a_container_keeps_no_value_of_its_start(world):
     app_file(world, "zts.ini", f"extension={APP}/cfgstore.so\ncfgstore.timeout=60\n")
     shutil.copy(EXTENSION, world.dir / "app/cfgstore.so")
     config = app_file(world, "Caddyfile", CADDYFILE % (THREADS, port, APP))
-    start(world, SERVER, "run", "--config", config, env=member.settings | {"PHP_INI_SCAN_DIR": APP})
+    wait_for_start(start(world, SERVER, "run", "--config", config, env=member.settings | {"PHP_INI_SCAN_DIR": APP}))
     assert seen(port, "DB_PASSWORD") == {"swordfish"}
     member.ctl("env", "set", ENV, "DB_PASSWORD=second", "--wait")
     assert seen(port, "DB_PASSWORD") == {"second"}
