@@ -4,7 +4,7 @@
 //! dotenv file, `wp-config.php` or the like before it connects to a database. Web requests are not checked.
 
 use std::collections::BTreeSet;
-use std::path::{Component, Path, PathBuf};
+use std::path::{Path, PathBuf};
 
 use cfgstore_common::listed;
 
@@ -12,7 +12,7 @@ use crate::app_env::{self, APP_ENV};
 use crate::decision::for_loaded_site;
 use crate::deployment::is_same;
 use crate::frameworks::{self, composer, symfony};
-use crate::sites::{is_in_other_site, is_own, place_of, site_of};
+use crate::sites::{is_in_other_site, is_own, place_of, site_of, without_parent_parts};
 use crate::{
     Command, Decision, Facts, Link, Links, Reason, SWITCH, Switch, dotenv, is_application, is_in, log_line,
     tools,
@@ -254,15 +254,4 @@ fn mixes_sites(command: &Command, link: &Link, file: &Path, links: &Links) -> Lo
         remedy += &format!("; if the file belongs to {environment}, link its directory too");
     }
     Loaded::Stop(log_line(&cause, &remedy))
-}
-
-/// Resolves a path such as `public/../.env` up to its last `..`. A link matches no path that has one.
-fn without_parent_parts(file: &Path) -> PathBuf {
-    let ends_with_parent = |it: &&Path| it.components().next_back() == Some(Component::ParentDir);
-    if let Some(start) = file.ancestors().find(ends_with_parent)
-        && let (Ok(real), Ok(rest)) = (start.canonicalize(), file.strip_prefix(start))
-    {
-        return real.join(rest);
-    }
-    file.into()
 }

@@ -1,6 +1,6 @@
 //! Finds the site to which a settings file or a folder belongs, also outside of the linked directories.
 
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 use std::rc::Rc;
 
 use crate::deployment::{CURRENT, SHARED, copies, is_same};
@@ -22,7 +22,7 @@ fn all_site_files(application: &Path) -> impl Iterator<Item = PathBuf> {
 
 /// Returns whether a folder around a path has a site's own settings, whether or not it is linked.
 pub fn is_in_any_site(path: &Path) -> bool {
-    path.ancestors().any(|folder| {
+    without_parent_parts(path).ancestors().any(|folder| {
         let has = |name: &str| folder.join(name).is_file();
         if has(".env") && is_application(folder) {
             true
@@ -99,4 +99,15 @@ pub fn is_in_other_site(file: &Path, link: &Link, links: &Links) -> bool {
     let serves_pages =
         || file.parent() == Some(site) && document_roots(site).any(|it| it.join("index.php").is_file());
     file.exists() && (!link.directory.starts_with(site) || serves_pages())
+}
+
+/// Resolves a path such as `public/../.env` up to its last `..`. A link matches no path that has one.
+pub fn without_parent_parts(file: &Path) -> PathBuf {
+    let ends_with_parent = |it: &&Path| it.components().next_back() == Some(Component::ParentDir);
+    if let Some(start) = file.ancestors().find(ends_with_parent)
+        && let (Ok(real), Ok(rest)) = (start.canonicalize(), file.strip_prefix(start))
+    {
+        return real.join(rest);
+    }
+    file.into()
 }

@@ -102,7 +102,7 @@ pub fn other_named_site(command: &Command, link: &Link, links: &Links) -> Option
     let named = named_path(command)?;
     let is_other = match links.covering(&named) {
         Some(place) => !place.link.has_environment_of(link),
-        None => is_in_any_site(&named.canonicalize().ok()?),
+        None => is_in_any_site(&named),
     };
     is_other.then_some(named)
 }
