@@ -985,6 +985,7 @@
    <file name="core/links/src/place.rs" role="src"/>
    <file name="core/links/src/process.rs" role="src"/>
    <file name="core/links/src/reason.rs" role="src"/>
+   <file name="core/links/src/sites.rs" role="src"/>
    <file name="core/links/src/switched.rs" role="src"/>
    <file name="core/links/src/tools.rs" role="src"/>
    <file name="core/links/src/wording.rs" role="src"/>
