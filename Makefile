@@ -51,7 +51,7 @@ help:
 	@echo "make fuzz               Fuzzes the parser of each file format, and the compiler of flags, for ten minutes."
 	@echo "make bench              Measures the store, the log and the mirror."
 	@echo "make bench-php          Measures get, put, watch and lock in PHP beside opcache, APCu and Redis (about 8 minutes)."
-	@echo "make bench-links        Counts the instructions that a linked environment adds to a request."
+	@echo "make bench-links        Measures what a link adds to a plain request, and to Laravel beside config:cache."
 	@echo "make bench-musl         Measures reads in a PHP with musl beside one with glibc."
 	@echo "make bench-languages    Measures reads in C and Python beside a dictionary, Redis and flagd."
 	@echo "make bench-cluster      Measures three members beside etcd and ZooKeeper (MODE: see scripts/bench/README.md)."
@@ -225,8 +225,12 @@ bench-php: setup-test build
 	@$(BENCH) tests/reads/bench.py
 	@php-ext/bench/bench.sh
 
+# The newest Laravel needs PHP 8.4. In a shared target directory, each run would compile the extension twice.
 bench-links: setup-test build
 	@scripts/setup.sh bench-php
+	@config=$$(scripts/get-php.sh 8.4) && PHP_CONFIG=$$config CARGO_TARGET_DIR=$${CARGO_TARGET_DIR:-target}/bench-php-8.4 \
+		scripts/build.sh $(BUILD)/php-8.4 php
+	@$(BENCH) tests/environments/bench_laravel.py
 	@$(BENCH) tests/environments/bench.py
 
 bench-musl: MUSL := $(shell uname -m)-musl

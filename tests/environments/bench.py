@@ -11,7 +11,6 @@ import sys
 from pathlib import Path
 
 import harness
-from environments.frameworks import FETCH, LARAVEL
 from harness import fpm
 
 WARM_UP, REQUESTS, TARGET_PER_VARIABLE, SECRETS = 4, 9, 500, 10
@@ -83,23 +82,7 @@ def plain_page(world):
     return is_met
 
 
-def laravel(world):
-    harness.fetch(*FETCH)
-    (host, lines), root = store_with(world, 50), world.dir / "shop"
-    LARAVEL.install(root)
-    report = "<?php namespace App; class Report { function __invoke() { return config('app.name'); } }"
-    (root / "app/Report.php").write_text(report)
-    (root / ".env").write_text("\n".join(lines))
-    harness.run("php", root / "artisan", "optimize")
-    page, link = root / "public/index.php", f"{root} = shop/prod"
-    print(f"Instructions of a Laravel request with 50 variables\n  with config:cache: {count(host, page, 'Shop'):,}")
-    print(f"  linked, with all of them in .env too: {count(host, page, 'Shop', link):,}")
-    (root / ".env").write_text("")
-    print(f"  linked, with an empty .env: {count(host, page, 'Shop', link):,}")
-
-
 if __name__ == "__main__":
     with harness.World() as shared:
         are_targets_met = plain_page(shared)
-        laravel(shared)
     sys.exit(not are_targets_met)

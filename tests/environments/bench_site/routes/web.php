@@ -1,0 +1,3 @@
+<?php
+
+Illuminate\Support\Facades\Route::get('/', fn () => view('home'));
