@@ -91,6 +91,7 @@ need_for() {
             chromium | faketime | openssl | strace | valgrind) need "$name:$name" ;;
             dig) need dig:bind9-dnsutils ;;
             etcd) need etcd:etcd-server etcdctl:etcd-client ;;
+            fcgi) need cgi-fcgi:libfcgi-bin ;;
             gevent | yaml) need "$python/$name:python3-$name" ;;
             go) need go:golang-go ;;
             hosts) need mount:mount setpriv:util-linux ip:iproute2 systemd-analyze:systemd ;;
