@@ -398,7 +398,8 @@ fn every_command_that_a_message_advises_is_accepted() {
             _ if word.starts_with(|c: char| c == '{' || c.is_ascii_uppercase()) => "1",
             _ => word,
         });
-        let words = Vec::from_iter(filled);
+        // What follows `--` is another program's command line, which would also take the --help.
+        let words = Vec::from_iter(filled.take_while(|word| *word != "--"));
         let help = Command::new(env!("CARGO_BIN_EXE_cfgctl"))
             .args(&words)
             .arg("--help")
