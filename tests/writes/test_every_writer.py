@@ -177,7 +177,26 @@ def host(world):
 
 def test_the_table_has_every_kind():
     variants = re.findall(r"^    (\w+),$", (harness.ROOT / "core/check/src/warning.rs").read_text(), re.MULTILINE)
-    assert {it.lower() for it in variants} == {case.kind.replace("_", "") for case in CASES}
+    # The next test has the kind that needs a declared environment, and that --strict accepts.
+    kinds = [case.kind for case in CASES] + ["laravel_identity"]
+    assert {it.lower() for it in variants} == {it.replace("_", "") for it in kinds}
+
+
+def test_the_writers_of_variables_warn_of_a_new_name_for_laravel(world, host):
+    key = "/shop/prod/env/APP_NAME"
+    for name in "staging", "prod":
+        host.ctl("env", "create", f"shop/{name}")
+        revision = host.ctl("env", "set", f"shop/{name}", f"APP_NAME={name}", "QUEUE_CONNECTION=redis").split()[-1]
+    (file := world.dir / ".env").write_text("APP_NAME=imported")
+    for command in (
+        "env set shop/prod APP_NAME=set",
+        f"env import shop/prod {file} --overwrite",
+        f'put {key} "put"',
+        f"rollback {key} --to {revision}",
+        "promote /shop/staging/ /shop/prod/ --only=env/APP_NAME --comment=x",
+    ):
+        done = host.try_ctl(*command.split(), "--strict")
+        assert done.returncode == 0 and "strand queued jobs" in done.stderr, (command, done.stderr)
 
 
 @pytest.mark.parametrize("case", CASES, ids=lambda case: case.kind)
