@@ -4,6 +4,7 @@ use std::path::{Component, Path, PathBuf};
 use std::rc::Rc;
 
 use crate::deployment::{CURRENT, SHARED, copies, is_same};
+use crate::dotenv::is_dotenv;
 use crate::frameworks::{TOOLS, Tool, composer};
 use crate::nested::{document_roots, is_application, is_document_root};
 use crate::{Link, Links, Place};
@@ -72,12 +73,13 @@ fn copy_that_uses(file: &Path, link: &Link) -> Option<PathBuf> {
     let folder = file.parent()?.canonicalize().ok()?;
     copies(&link.directory).into_iter().find(|copy| {
         let is_above_root = is_document_root(copy) && copy.parent() == Some(&folder);
-        let mut own_files = all_site_files(copy).chain([copy.join(name)]);
-        // A copy lies in its deployment's folder, or in `releases` there.
+        let site_files = (!is_dotenv(file)).then(|| all_site_files(copy));
+        let mut own_files = site_files.into_iter().flatten().chain([copy.join(name)]);
+        // A copy lies in its deployment's folder, or in `releases` there. But so may another site, as `shop/staging`.
         let mut deployments = copy.ancestors().skip(1).take(2).filter(|it| is_deployment(it));
         is_above_root
             || own_files.any(|it| is_same(&it, file))
-            || deployments.any(|it| folder.starts_with(it.join(SHARED)))
+            || deployments.any(|it| folder.starts_with(it.join(SHARED)) && copies(it).contains(copy))
     })
 }
 
