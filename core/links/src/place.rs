@@ -9,6 +9,7 @@ use std::rc::Rc;
 use cfgstore_client::Error;
 use foldhash::fast::RandomState;
 
+use crate::deployment::fixed_part;
 use crate::{Link, SYMLINK, after_switch, file, nested};
 
 const MAX_REMEMBERED_SCRIPTS: usize = 1_024;
@@ -41,6 +42,10 @@ impl Place {
 #[derive(Default)]
 pub struct Links {
     lines: Vec<Link>,
+    /// The positions of the lines by their directory, up to a `*`. A look-up then takes no longer with more sites.
+    by_directory: HashMap<PathBuf, Vec<usize>, RandomState>,
+    /// The positions of those that have [`SYMLINK`].
+    symlinked: Vec<usize>,
     /// The text from which [`Links::read`] took the lines.
     text: Option<String>,
     /// Why the file cannot be read, if no line is known. Any script might be linked then.
@@ -54,10 +59,24 @@ pub struct Links {
 impl Links {
     /// Of two lines for one directory, the first counts.
     pub fn new(lines: Vec<Link>) -> Links {
-        Links {
-            lines,
-            ..Links::default()
+        let mut links = Links::default();
+        links.set_lines(lines);
+        links
+    }
+
+    fn set_lines(&mut self, lines: Vec<Link>) {
+        self.by_directory.clear();
+        self.symlinked.clear();
+        for (position, link) in lines.iter().enumerate() {
+            self.by_directory
+                .entry(fixed_part(&link.directory))
+                .or_default()
+                .push(position);
+            if link.has(SYMLINK) {
+                self.symlinked.push(position);
+            }
         }
+        self.lines = lines;
     }
 
     /// Reads the file again. If that fails, the known lines stay.
@@ -66,7 +85,7 @@ impl Links {
         self.requested.get_mut().clear();
         match file::read(path) {
             Ok(text) if self.text.as_ref() != Some(&text) => {
-                self.lines = file::parse(&text);
+                self.set_lines(file::parse(&text));
                 self.text = Some(text);
                 self.error = None;
             }
@@ -148,8 +167,12 @@ impl Links {
         let by_real_path = self.around_real(&real);
         let is_real = by_real_path.is_some();
         let Match { link, rest } = by_real_path
-            .or_else(|| self.innermost(|link| below(&link.directory, typed)))
-            .or_else(|| self.innermost(|link| link.is_of_everything().then(|| typed.into())))?;
+            .or_else(|| self.innermost_around(typed))
+            .or_else(|| {
+                self.innermost(self.positions_at(Path::new("/")), |link| {
+                    link.is_of_everything().then(|| typed.into())
+                })
+            })?;
         let depth = rest.iter().count();
         let nested = if link.is_of_everything() {
             None
@@ -167,10 +190,10 @@ impl Links {
     }
 
     fn around_real(&self, real: &Path) -> Option<Match<'_>> {
-        let plain = self.innermost(|link| below(&link.directory, real));
+        let plain = self.innermost_around(real);
         let through_symlink = |resolve: &dyn Fn(&Path) -> Option<PathBuf>| {
-            self.innermost(|link| {
-                if link.has(SYMLINK) && plain.as_ref().is_none_or(|outer| is_inner(link, outer, real)) {
+            self.innermost(&self.symlinked, |link| {
+                if plain.as_ref().is_none_or(|outer| is_inner(link, outer, real)) {
                     below(&resolve(&link.directory)?, real)
                 } else {
                     None
@@ -182,10 +205,24 @@ impl Links {
             .or(plain)
     }
 
-    fn innermost(&self, rest_below: impl Fn(&Link) -> Option<PathBuf>) -> Option<Match<'_>> {
-        let matches = self
-            .lines
+    fn positions_at(&self, directory: &Path) -> &[usize] {
+        self.by_directory.get(directory).map_or(&[], Vec::as_slice)
+    }
+
+    fn innermost_around(&self, path: &Path) -> Option<Match<'_>> {
+        let mut positions = Vec::from_iter(path.ancestors().flat_map(|it| self.positions_at(it)).copied());
+        positions.sort_unstable();
+        self.innermost(&positions, |link| below(&link.directory, path))
+    }
+
+    fn innermost(
+        &self,
+        positions: &[usize],
+        rest_below: impl Fn(&Link) -> Option<PathBuf>,
+    ) -> Option<Match<'_>> {
+        let matches = positions
             .iter()
+            .map(|it| &self.lines[*it])
             .filter_map(|link| rest_below(link).map(|rest| Match { link, rest }));
         matches.min_by_key(|it| it.rest.as_os_str().len())
     }

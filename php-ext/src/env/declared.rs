@@ -1,7 +1,7 @@
 //! Reads a declared environment for each request, and decrypts and resolves it once per change.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::path::Path;
 use std::rc::{Rc, Weak};
 use std::sync::atomic::Ordering;
@@ -13,6 +13,7 @@ use cfgstore_links::frameworks::laravel::CONFIG_CACHE_VARIABLE;
 use cfgstore_links::process::{PARENT_LINK, TOOL_SITE};
 use cfgstore_links::{KEEP_CONFIG_CACHE, Link, dotenv, mark};
 use cfgstore_local::environment::{Resolved, digest};
+use foldhash::fast::RandomState;
 
 use super::{cache, config_cache, facts, inherited, left_out};
 use crate::engine::zval;
@@ -25,12 +26,14 @@ const MAX_ENVIRONMENTS: usize = 256;
 const MAX_VARIANTS: usize = 8;
 
 #[derive(Default)]
-pub struct Cache(RefCell<VecDeque<Rc<Known>>>);
+pub struct Cache {
+    by_target: RefCell<HashMap<String, Vec<Rc<Known>>, RandomState>>,
+    oldest_first: RefCell<VecDeque<Rc<Known>>>,
+}
 
 struct Known {
     /// A virtual host with another login has another store, and must not get these values.
     store: Weak<Store>,
-    target: String,
     is_of_everything: bool,
     allowed: String,
     name: Name,
@@ -137,28 +140,36 @@ impl Cache {
     }
 
     fn known(&self, store: &Rc<Store>, link: &Link, allowed: &str) -> Result<Rc<Known>> {
-        let mut all = self.0.borrow_mut();
+        let mut all = self.by_target.borrow_mut();
         let is_wanted = |it: &&Rc<Known>| {
             it.store.as_ptr() == Rc::as_ptr(store)
-                && it.target == link.target
                 && it.is_of_everything == link.is_of_everything()
                 && it.allowed == allowed
         };
-        if let Some(known) = all.iter().find(is_wanted) {
+        if let Some(known) = all.get(&link.target).and_then(|it| it.iter().find(is_wanted)) {
             return Ok(known.clone());
         }
         let name: Name = link.environment().parse().map_err(Error::from)?;
-        all.truncate(MAX_ENVIRONMENTS - 1);
-        all.push_front(Rc::new(Known {
+        let mut order = self.oldest_first.borrow_mut();
+        if order.len() >= MAX_ENVIRONMENTS
+            && let Some(oldest) = order.pop_front()
+        {
+            all.retain(|_, same_target| {
+                same_target.retain(|it| !Rc::ptr_eq(it, &oldest));
+                !same_target.is_empty()
+            });
+        }
+        let known = Rc::new(Known {
             store: Rc::downgrade(store),
-            target: link.target.clone(),
             is_of_everything: link.is_of_everything(),
             allowed: allowed.into(),
             folder: name.folder(),
             name,
             variants: RefCell::default(),
-        }));
-        Ok(all[0].clone())
+        });
+        all.entry(link.target.clone()).or_default().push(known.clone());
+        order.push_back(known.clone());
+        Ok(known)
     }
 }
 
