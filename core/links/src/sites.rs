@@ -79,8 +79,14 @@ fn copy_that_uses(file: &Path, link: &Link) -> Option<PathBuf> {
         let mut deployments = copy.ancestors().skip(1).take(2).filter(|it| is_deployment(it));
         is_above_root
             || own_files.any(|it| is_same(&it, file))
-            || deployments.any(|it| folder.starts_with(it.join(SHARED)) && copies(it).contains(copy))
+            || deployments.any(|it| folder.starts_with(it.join(SHARED)) && is_copy_of(it, copy))
     })
+}
+
+fn is_copy_of(deployment: &Path, folder: &Path) -> bool {
+    copies(deployment)
+        .iter()
+        .any(|it| it != deployment && folder.starts_with(it))
 }
 
 fn is_deployment(folder: &Path) -> bool {
