@@ -42,7 +42,10 @@ final class Connection
         $arguments = self::arguments($options);
         $fake = self::option($options, 'fake', 'array', 'string');
         if ($fake === null) {
-            return self::client($options, ...$arguments);
+            // These two are late parameters of Client, and PHP would parse the default of each one before them.
+            return $arguments['layers'] === null && !$arguments['merge']
+                ? self::client($options, prefix: $arguments['prefix'])
+                : self::client($options, ...$arguments);
         }
         $arguments['store'] = self::option($options, 'fake_store', Store::class);
         return match (true) {
@@ -153,12 +156,15 @@ final class Connection
     public static function requireEndpoints(#[\SensitiveParameter] array $options): bool
     {
         $wanted = $options['require_endpoints'] ?? '';
-        $wanted = is_string($wanted) ? $wanted : (string) (int) $wanted;
-        $current = ini_get('cfgstore.require_endpoints');
-        if ($wanted === '' || self::strength($wanted) <= ($current === false ? 0 : self::strength($current))) {
+        $wanted = \is_string($wanted) ? $wanted : (string) (int) $wanted;
+        $current = \ini_get('cfgstore.require_endpoints');
+        if ($wanted === '' || $wanted === $current) {
             return true;
         }
-        return (\function_exists('ini_set') && ini_set('cfgstore.require_endpoints', $wanted) !== false)
+        if (self::strength($wanted) <= ($current === false ? 0 : self::strength($current))) {
+            return true;
+        }
+        return (\function_exists('ini_set') && \ini_set('cfgstore.require_endpoints', $wanted) !== false)
             || self::strength($wanted) < self::strength('on');
     }
 
@@ -218,14 +224,14 @@ final class Connection
         if ($prefix !== null && $layers !== null) {
             throw new InvalidArgumentException('The cfgstore options "prefix" and "layers" are both set. Remove one.');
         }
-        $merge = filter_var($options['merge'] ?? false, FILTER_VALIDATE_BOOL, FILTER_NULL_ON_FAILURE)
+        $merge = \filter_var($options['merge'] ?? false, \FILTER_VALIDATE_BOOL, \FILTER_NULL_ON_FAILURE)
             ?? throw new InvalidArgumentException('The cfgstore option "merge" must be true or false.');
         return ['prefix' => $prefix, 'layers' => $layers, 'merge' => $merge];
     }
 
     private static function strength(string $requireEndpoints): int
     {
-        return match (strtolower(trim($requireEndpoints))) {
+        return match (\strtolower(\trim($requireEndpoints))) {
             'auto' => 0,
             'warn' => 1,
             '', '0', 'off', 'no', 'false' => 2,
@@ -242,14 +248,14 @@ final class Connection
     /** @param array<string, mixed> $options */
     private static function client(#[\SensitiveParameter] array $options, mixed ...$arguments): ClientInterface
     {
-        if (!extension_loaded('cfgstore')) {
+        if (!\extension_loaded('cfgstore')) {
             throw new UnavailableException(
                 'The PHP extension cfgstore is not loaded. Install it and add "extension=cfgstore.so" to php.ini. '
                 . 'For tests and development without it, set the option "fake" to an array of values or a directory. '
                 . 'In Laravel and Symfony, the variable CFGSTORE_FAKE does that.',
             );
         }
-        if (!is_subclass_of(Client::class, ClientInterface::class)) {
+        if (!\is_subclass_of(Client::class, ClientInterface::class)) {
             throw new UnavailableException('The PHP extension cfgstore is older than this package. Upgrade it.');
         }
         if (!self::requireEndpoints($options)) {
@@ -268,8 +274,11 @@ final class Connection
      */
     private static function layers(#[\SensitiveParameter] array $options): ?array
     {
+        if (!isset($options['layers'])) {
+            return null;
+        }
         $layers = self::option($options, 'layers', 'array', 'string') ?? [];
-        return array_values(is_string($layers) ? array_map(trim(...), explode(',', $layers)) : $layers) ?: null;
+        return \array_values(\is_string($layers) ? array_map(trim(...), explode(',', $layers)) : $layers) ?: null;
     }
 
     /** @param array<string, mixed> $options */
@@ -280,8 +289,8 @@ final class Connection
         if ($value === '' || $value === false) {
             return null;
         }
-        $type = get_debug_type($value);
-        return in_array($type, $types, true) ? $value : throw new InvalidArgumentException(
+        $type = \get_debug_type($value);
+        return \in_array($type, $types, true) ? $value : throw new InvalidArgumentException(
             "The cfgstore option \"$name\" must be of type " . implode(' or ', $types) . ", not $type.",
         );
     }
