@@ -30,14 +30,6 @@ final class Caller
             || self::isInside(ConfigCacheCommand::class, RouteCacheCommand::class);
     }
 
-    /** Whether a provider is adding its package's defaults, which belong below the store like the files. */
-    public static function isMergingDefaults(): bool
-    {
-        // The frames are this method, at most three of the repository or its facade, and the provider's.
-        $functions = array_column(debug_backtrace(DEBUG_BACKTRACE_IGNORE_ARGS, 5), 'function');
-        return array_intersect($functions, ['mergeConfigFrom', 'replaceConfigRecursivelyFrom']) !== [];
-    }
-
     public static function isInside(string ...$classes): bool
     {
         foreach (array_column(debug_backtrace(DEBUG_BACKTRACE_IGNORE_ARGS), 'class') as $caller) {

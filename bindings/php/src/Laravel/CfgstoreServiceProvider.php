@@ -38,7 +38,7 @@ final class CfgstoreServiceProvider extends ServiceProvider
         });
         Facade::clearResolvedInstance('config');
         // The old repository still exists only if an earlier provider has kept it.
-        $isKept = $old?->get() !== null && $old->get() !== $new;
+        $isKept = ($old?->get() ?? $new) !== $new;
         if ($isKept && ReplacedRepository::connect($this->app, $old->get(), $new)) {
             Warning::log(
                 'A package has kept the config repository from before CfgstoreServiceProvider, so its all() returns '

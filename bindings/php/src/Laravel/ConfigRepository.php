@@ -39,6 +39,8 @@ class ConfigRepository extends Repository
 
     /** @var array<array-key, array<array-key, mixed>> By name: `[name => value]`, or `[]` if there is no value. */
     private array $sections = [];
+    /** @var array<array-key, true> Those of $sections that have only the files, and so suit every caller. */
+    private array $unstored = [];
     /** @var array<array-key, mixed> Results by key. Arrays are left out, because they depend on the caller. */
     private array $results = [];
     /** @var array<array-key, array<array-key, true>> The keys that were given to set(), by section. */
@@ -79,7 +81,9 @@ class ConfigRepository extends Repository
     /** @return array<string, mixed> */
     public function all()
     {
-        $this->adoptChanges();
+        if ($this->copy !== null) {
+            $this->adoptChanges();
+        }
         return $this->items;
     }
 
@@ -100,7 +104,8 @@ class ConfigRepository extends Repository
      */
     public function readFrom(Source $source): self
     {
-        [$this->source, $this->overridden] = [$source, []];
+        $this->source = $source;
+        $this->overridden = [];
         $source->attach($this);
         $this->forgetReads();
         return $this;
@@ -152,10 +157,10 @@ class ConfigRepository extends Repository
         $this->adoptChanges();
         parent::set($key, $value);
         $this->results = [];
-        $overrides = !\is_array($value) || !Caller::isMergingDefaults();
+        $overrides = !\is_array($value) || !self::isMergingDefaults();
         foreach (\is_array($key) ? array_keys($key) : [$key] as $path) {
             $name = explode('.', (string) $path, 2)[0];
-            unset($this->sections[$name]);
+            unset($this->sections[$name], $this->unstored[$name]);
             if ($overrides) {
                 $this->overridden[$name][(string) $path] = true;
             }
@@ -176,7 +181,7 @@ class ConfigRepository extends Repository
     /** @internal */
     public function forgetReads(): void
     {
-        $this->sections = $this->results = [];
+        $this->sections = $this->unstored = $this->results = [];
         if ($this->copy !== null) {
             $this->copiedNames = $this->source->sectionNames(array_keys($this->items));
             $this->adoptChanges();
@@ -193,6 +198,15 @@ class ConfigRepository extends Repository
     {
         $this->copy = new RepositoryCopy($kept);
         $this->forgetReads();
+    }
+
+    /** Whether a provider is adding its package's defaults, which belong below the store like the files. */
+    private static function isMergingDefaults(): bool
+    {
+        // The frames are this method, at most three of the repository or its facade, and the provider's.
+        $callers = \array_column(\debug_backtrace(\DEBUG_BACKTRACE_IGNORE_ARGS, 5), 'function');
+        return \in_array('mergeConfigFrom', $callers, true)
+            || \in_array('replaceConfigRecursivelyFrom', $callers, true);
     }
 
     private function adoptChanges(): void
@@ -220,20 +234,24 @@ class ConfigRepository extends Repository
     private function find(string $key, mixed $default): mixed
     {
         // The copy can change at any time, so no result is remembered.
-        if ($isCopied = $this->copy !== null) {
+        if ($isVolatile = $this->copy !== null) {
             $this->adoptChanges();
         }
+        $path = \explode('.', $key);
         // mergeConfigFrom() writes back what it reads, and always passes this default.
-        if ($default === [] && Caller::isMergingDefaults()) {
+        if (\is_array($default) && !$default && !isset($this->unstored[$path[0]]) && self::isMergingDefaults()) {
             return parent::get($key, $default);
         }
-        $path = \explode('.', $key);
         $value = $this->sections[$path[0]] ?? $this->combine($path[0]);
         // Laravel prefers an item whose own name has dots.
-        if ($value === null || (isset($path[1]) && \array_key_exists($key, $this->items))) {
+        if (isset($path[1]) && \array_key_exists($key, $this->items)) {
             return parent::get($key, $default);
         }
-        if ($this->hasEnvelopes && $this->needsKeyring($value, $path)) {
+        if ($value === null) {
+            // This caller gets only the files, but the next one may get the store.
+            $value = $this->items;
+            $isVolatile = true;
+        } elseif ($this->hasEnvelopes && $this->needsKeyring($value, $path)) {
             Failure::raise(Envelope::error($key));
             return parent::get($key, $default);
         }
@@ -247,7 +265,7 @@ class ConfigRepository extends Repository
                 return $default instanceof \Closure ? $default() : $default;
             }
         }
-        if (!$isCopied && \is_scalar($value) && \count($this->results) < self::MAX_REMEMBERED) {
+        if (!$isVolatile && \is_scalar($value) && \count($this->results) < self::MAX_REMEMBERED) {
             $this->results[$key] = $value;
         }
         return $value;
@@ -283,7 +301,7 @@ class ConfigRepository extends Repository
             return null;
         }
         $section = \array_key_exists($name, $this->items) ? [$name => $this->items[$name]] : [];
-        if ($stored !== []) {
+        if ($stored) {
             $section = $this->overlay($section, $name, $stored);
             foreach ($this->overridden[$name] ?? [] as $key => $true) {
                 // A later set() of a parent may have removed it.
@@ -293,7 +311,10 @@ class ConfigRepository extends Repository
             }
         }
         if (\count($this->sections) >= self::MAX_REMEMBERED) {
-            $this->sections = [];
+            $this->sections = $this->unstored = [];
+        }
+        if (!$stored) {
+            $this->unstored[$name] = true;
         }
         return $this->sections[$name] = $section;
     }

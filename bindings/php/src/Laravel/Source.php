@@ -29,8 +29,8 @@ final class Source
     /** Why there is no view. A unit of work keeps it, so that it waits for an absent store only once. */
     private ?ExceptionInterface $failure = null;
     private bool $suspended = false;
-    /** @var \WeakMap<ConfigRepository, true> */
-    private \WeakMap $repositories;
+    /** @var \WeakMap<ConfigRepository, true>|null */
+    private ?\WeakMap $repositories = null;
 
     /**
      * @param array<string, mixed> $settings See config/cfgstore.php. Without any, config() gets only the files.
@@ -38,7 +38,6 @@ final class Source
      */
     public function __construct(#[\SensitiveParameter] private array $settings, public bool $held)
     {
-        $this->repositories = new \WeakMap();
         if (isset($settings['fake'])) {
             $this->settings['fake_store'] = new Store();
         }
@@ -71,7 +70,11 @@ final class Source
 
     public function attach(ConfigRepository $repository): void
     {
-        $this->repositories[$repository] = true;
+        // Without settings, a repository reads nothing that it would have to forget.
+        if ($this->settings) {
+            $this->repositories ??= new \WeakMap();
+            $this->repositories[$repository] = true;
+        }
     }
 
     /** Hides the store for as long as config:cache runs, so that no provider can copy a value into its file. */
@@ -107,7 +110,7 @@ final class Source
      */
     public function read(string $name): ?array
     {
-        if ($this->isHidden()) {
+        if (!$this->settings || ($this->suspended && $this->isHidden())) {
             return null;
         }
         try {
@@ -216,7 +219,7 @@ final class Source
     private function reset(): void
     {
         $this->view = $this->failure = null;
-        foreach ($this->repositories as $repository => $attached) {
+        foreach ($this->repositories ?? [] as $repository => $attached) {
             $repository->forgetReads();
         }
     }
