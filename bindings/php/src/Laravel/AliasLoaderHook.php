@@ -22,17 +22,20 @@ final class AliasLoaderHook extends AliasLoader
         $this->registered = &$original->registered;
     }
 
-    public static function install(): void
+    /** Returns false if Laravel's alias loader has been replaced already. */
+    public static function install(): bool
     {
         $loader = AliasLoader::getInstance();
-        if ($loader::class === AliasLoader::class) {
-            AliasLoader::setInstance(new self($loader));
+        if ($loader::class !== AliasLoader::class) {
+            return false;
         }
+        AliasLoader::setInstance(new self($loader));
+        return true;
     }
 
     public function register(): void
     {
-        parent::register();
         EarlyRepository::install(Container::getInstance());
+        parent::register();
     }
 }

@@ -9,6 +9,9 @@ use Illuminate\Contracts\Container\Container;
 use Illuminate\Events\Dispatcher;
 use Illuminate\Foundation\Application;
 use Illuminate\Foundation\Bootstrap\LoadConfiguration;
+use Illuminate\Foundation\Bootstrap\RegisterFacades;
+use Illuminate\Foundation\PackageManifest;
+use Illuminate\Foundation\ProviderRepository;
 use Illuminate\Support\Facades\Facade;
 
 /**
@@ -24,33 +27,67 @@ final class EarlyRepository
     }
 
     /**
-     * A callback of any bootstrapper may keep the repository too, and Laravel has no way to listen before it.
+     * Does the work of the autoloader of before-providers.php, and registers it again if the bootstrap is unusual.
+     * Unlike a listener or a resolving() callback, an extender costs the other events and services nothing.
+     *
+     * @param \Closure(string): void $autoloader
      *
      * @internal
      */
-    public static function precedeListeners(Container $app): void
+    public static function followBootstrap(Application $app, \Closure $autoloader): void
+    {
+        $app->extend(LoadConfiguration::class, static function (object $step) use ($app, $autoloader): object {
+            // A listener may yet replace the repository, and a manifest that exists already calls no extender.
+            if (self::precedeListeners($app) || \class_exists(PackageManifest::class, false)) {
+                self::resume($autoloader);
+            }
+            return $step;
+        });
+        // Every application needs the manifest before its providers. Laravel's own RegisterFacades asks for it just
+        // before it registers the alias loader.
+        $app->extend(PackageManifest::class, static function (object $manifest) use ($app, $autoloader): object {
+            $isUsual = $app->resolved(RegisterFacades::class) && !$app->bound(RegisterFacades::class);
+            if (!$isUsual || !AliasLoaderHook::install()) {
+                self::resume($autoloader);
+            }
+            return $manifest;
+        });
+    }
+
+    /**
+     * A callback of any bootstrapper may keep the repository too, and Laravel has no way to listen before it.
+     * Returns whether there is such a callback.
+     *
+     * @internal
+     */
+    public static function precedeListeners(Container $app): bool
     {
         $event = 'bootstrapped: ' . LoadConfiguration::class;
-        /** @var object|null $events */
-        $events = $app->bound('events') ? $app->make('events') : null;
-        if ($events instanceof Dispatcher) {
-            $property = new \ReflectionProperty(Dispatcher::class, 'listeners');
-            /** @var array<string, list<mixed>> $listeners */
-            $listeners = $property->getValue($events);
-            if (preg_grep('/^bootstrapp(ed|ing): /', array_keys($listeners)) || $events->hasListeners($event)) {
-                $listeners[$event] = [static fn () => self::install($app), ...$listeners[$event] ?? []];
-                $property->setValue($events, $listeners);
-            }
+        $events = self::service($app, 'events');
+        if (!$events instanceof Dispatcher) {
+            return false;
         }
+        $property = new \ReflectionProperty(Dispatcher::class, 'listeners');
+        /** @var array<string, list<mixed>> $listeners */
+        $listeners = $property->getValue($events);
+        if (!\preg_grep('/^bootstrapp(ed|ing): /', \array_keys($listeners)) && !$events->hasListeners($event)) {
+            return false;
+        }
+        $listeners[$event] = [static fn () => self::install($app), ...$listeners[$event] ?? []];
+        $property->setValue($events, $listeners);
+        return true;
     }
 
     /** @internal */
     public static function install(Container $app): void
     {
-        if ($app->bound('config') && !$app->bound(Source::class) && self::current($app)::class === Repository::class) {
+        $config = $app->bound(Source::class) ? null : self::service($app, 'config');
+        if ($config instanceof Repository && $config::class === Repository::class) {
             /** @var array<string, mixed> $items */
-            $items = self::current($app)->all();
-            self::replaceUnlessKept($app, new ConfigRepository($items, new Source([], held: true)));
+            $items = $config->all();
+            $old = \WeakReference::create($config);
+            unset($config);
+            self::replaceUnlessKept($app, $old, new ConfigRepository($items, new Source([], held: true)));
         }
     }
 
@@ -61,21 +98,40 @@ final class EarlyRepository
      */
     public static function remove(Container $app): void
     {
-        self::replaceUnlessKept($app, new Repository(self::current($app)->all()));
+        /** @var Repository $config */
+        $config = self::service($app, 'config');
+        [$old, $new] = [\WeakReference::create($config), new Repository($config->all())];
+        unset($config);
+        self::replaceUnlessKept($app, $old, $new);
     }
 
-    private static function replaceUnlessKept(Container $app, Repository $new): void
+    /** @param \Closure(string): void $autoloader */
+    private static function resume(\Closure $autoloader): void
     {
-        $old = \WeakReference::create(self::current($app));
+        if (\class_exists(ProviderRepository::class, false)) {
+            AliasLoaderHook::install();
+        } else {
+            \spl_autoload_register($autoloader, prepend: true);
+        }
+    }
+
+    /** @param \WeakReference<Repository> $old A variable of the caller would count as keeping it. */
+    private static function replaceUnlessKept(Container $app, \WeakReference $old, Repository $new): void
+    {
         Facade::clearResolvedInstance('config');
         $app->extend('config', static fn (): object => $new);
-        $app->extend('config', static fn (): object => $old->get() ?? $new);
+        $kept = $old->get();
+        if ($kept !== null) {
+            $app->extend('config', static fn (): object => $kept);
+        }
     }
 
-    /** @return \Illuminate\Contracts\Config\Repository */
-    private static function current(Container $app): object
+    /** The service usually exists already, and make() takes several times as long to find it. */
+    private static function service(Container $app, string $name): ?object
     {
-        /** @var \Illuminate\Contracts\Config\Repository */
-        return $app->make('config');
+        /** @var array<string, object> $instances */
+        $instances = $app instanceof Application ? (new \ReflectionProperty($app, 'instances'))->getValue($app) : [];
+        /** @var object|null */
+        return $instances[$name] ?? ($app->bound($name) ? $app->make($name) : null);
     }
 }

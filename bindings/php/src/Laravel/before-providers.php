@@ -4,6 +4,9 @@
  * Laravel gives a package no way to run before the providers of other packages. But it loads ProviderRepository just
  * before it registers them, and an autoloader can notice that. AliasLoaderHook serves the applications that find the
  * class already loaded.
+ *
+ * An autoloader adds about 600 instructions to each of a request's hundreds of classes. So in a web request, this one
+ * hands over to the application, whose constructor loads EventServiceProvider.
  */
 
 declare(strict_types=1);
@@ -11,19 +14,35 @@ declare(strict_types=1);
 use Cfgstore\Laravel\AliasLoaderHook;
 use Cfgstore\Laravel\EarlyRepository;
 use Illuminate\Container\Container;
+use Illuminate\Events\EventServiceProvider;
 use Illuminate\Foundation\AliasLoader;
+use Illuminate\Foundation\Application;
 use Illuminate\Foundation\Bootstrap\LoadConfiguration;
 use Illuminate\Foundation\ProviderRepository;
 
 if (class_exists(ProviderRepository::class, false) && class_exists(AliasLoader::class)) {
     AliasLoaderHook::install();
-} else {
-    spl_autoload_register(static function (string $class): void {
+    return;
+}
+
+// Without Composer, a variable of this file would be global.
+(static function (): void {
+    $loader = static function (string $class) use (&$loader): void {
         if ($class === ProviderRepository::class && class_exists(AliasLoader::class)) {
             EarlyRepository::install(Container::getInstance());
             AliasLoaderHook::install();
         } elseif ($class === LoadConfiguration::class && class_exists(Container::class, false)) {
             EarlyRepository::precedeListeners(Container::getInstance());
+        } elseif ($class === EventServiceProvider::class && class_exists(Application::class, false)) {
+            // A test may create an application and never bootstrap it, so the console keeps this loader for the next.
+            $app = PHP_SAPI === 'cli' || PHP_SAPI === 'phpdbg' ? null : Container::getInstance();
+            /** @var Closure(string): void $loader */
+            if ($app instanceof Application && spl_autoload_unregister($loader)) {
+                EarlyRepository::followBootstrap($app, $loader);
+                // PHP skips the autoloader after one that removes itself, so the lookup must start again.
+                spl_autoload_call($class);
+            }
         }
-    }, prepend: true);
-}
+    };
+    spl_autoload_register($loader, true, true);
+})();

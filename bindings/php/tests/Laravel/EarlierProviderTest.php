@@ -222,9 +222,95 @@ final class EarlierProviderTest extends ShopTestCase
         }
     }
 
+    public function testAWebRequestDropsOurAutoloaderAndSkipsNoOther(): void
+    {
+        $shop = self::needingAnArray($this->shop);
+        // Only the loader right after ours can load the class at which ours is removed.
+        $oneLoader = '$others = array_filter(spl_autoload_functions(), fn ($loader) => !$isOurs($loader));
+            array_map("spl_autoload_unregister", $others);
+            spl_autoload_register(function ($class) use ($others) {
+                foreach ($others as $loader) {
+                    class_exists($class, false) || interface_exists($class, false) || trait_exists($class, false)
+                        || $loader($class);
+                }
+            });';
+        $expected = ['isShared' => true, 'hasAutoloader' => false];
+        $this->assertSame($expected, self::bootInARequest($shop, beforeCreation: $oneLoader));
+        $shop->artisan('config:cache');
+        $this->assertSame($expected, self::bootInARequest($shop));
+    }
+
+    public function testAWebRequestWorksWithWrappedAutoloaders(): void
+    {
+        $wrap = 'foreach (spl_autoload_functions() as $loader) {
+            spl_autoload_unregister($loader);
+            spl_autoload_register(fn ($class) => $loader($class));
+        }';
+        $this->assertTrue(self::bootInARequest(self::needingAnArray($this->shop), beforeCreation: $wrap)['isShared']);
+    }
+
+    public function testAnUnusualWebBootstrapGetsOurRepositoryFirst(): void
+    {
+        $shop = self::needingAnArray($this->shop);
+        $cases = [
+            '$app->make(Foundation\PackageManifest::class);',
+            '$app->instance(Foundation\PackageManifest::class, new Foundation\PackageManifest(
+                new Illuminate\Filesystem\Filesystem(), $app->basePath(), $app->getCachedPackagesPath()));',
+            'class_exists(Foundation\ProviderRepository::class); $app->make(Foundation\PackageManifest::class);',
+            'class Own extends Foundation\AliasLoader { function __construct() { $this->aliases = []; } }
+                Own::getInstance();',
+            '$app->bind(Bootstrap\RegisterFacades::class, fn () => new class {
+                function bootstrap($app) { Illuminate\Support\Facades\Facade::setFacadeApplication($app); } });',
+            '$app->afterLoadingEnvironment(fn () => $app->afterBootstrapping(Bootstrap\LoadConfiguration::class,
+                fn () => $GLOBALS["kept"] = $app["config"]));',
+            '$app->beforeBootstrapping(Bootstrap\RegisterProviders::class,
+                fn () => $app->instance("config", new Illuminate\Config\Repository($app["config"]->all())));',
+            '$app->make(Kernel::class)->bootstrap(); $app = require "bootstrap/app.php";',
+        ];
+        foreach ($cases as $code) {
+            $this->assertTrue(self::bootInARequest($shop, afterCreation: $code)['isShared'], $code);
+        }
+    }
+
+    public function testAnUnusedApplicationInTheConsoleLeavesTheHookToTheNext(): void
+    {
+        $shop = self::needingAnArray($this->shop);
+        $code = str_replace('$app = new', 'new Foundation\Application(); $app = new', $shop->read('bootstrap/app.php'));
+        file_put_contents("$shop->path/bootstrap/app.php", $code);
+        $this->assertTrue($shop->run('return app("held")() === config();'));
+    }
+
+    public function testDefaultsAreMergedWithoutTheStoreAfterASectionGetsItsFirstKey(): void
+    {
+        $this->assertSame([[], ['a' => 1], []], $this->shop->run('
+            function mergeConfigFrom() { return config()->get("late", []); }
+            $before = config("late", []);
+            Cfgstore::put("late/a", 1);
+            return [$before, config("late", []), mergeConfigFrom()];'));
+    }
+
     public function testWithoutAHolderNobodyIsSearched(): void
     {
         $this->assertFalse($this->shop->run('return class_exists("Cfgstore\Laravel\ReplacedRepository", false);'));
+    }
+
+    /** @return array{isShared: bool, hasAutoloader: bool} The first says whether the holder has our repository. */
+    private static function bootInARequest(Shop $shop, string $beforeCreation = '', string $afterCreation = ''): array
+    {
+        $script = "$shop->path/" . uniqid('boot') . '.php';
+        file_put_contents($script, '<?php
+            use Illuminate\{Contracts\Http\Kernel, Foundation, Foundation\Bootstrap};
+            require "vendor/autoload.php";
+            $isOurs = fn ($loader) => str_contains(new ReflectionFunction($loader(...)), "before-providers.php");
+            ' . $beforeCreation . '
+            $app = require "bootstrap/app.php";
+            ' . $afterCreation . '
+            $app->make(Kernel::class)->bootstrap();
+            echo json_encode([
+                "isShared" => app("held")() === config(),
+                "hasAutoloader" => array_filter(spl_autoload_functions(), $isOurs) !== [],
+            ]);');
+        return $shop->get('/', ['SCRIPT_FILENAME' => $script])->json();
     }
 
     /** Neither the autoloader nor the alias loader notices when the providers are registered. */
