@@ -20,10 +20,17 @@ pub(crate) struct Starter(Child);
 impl Starter {
     /// Starts `command` as a daemon in a new session. See [`inherited::reset`] for its state.
     pub fn spawn(command: &mut Command, user: Option<User>) -> io::Result<Starter> {
+        Starter::with_reset(command, move || inherited::reset(user))
+    }
+
+    fn with_reset(
+        command: &mut Command,
+        reset: impl Fn() -> io::Result<()> + Send + Sync + 'static,
+    ) -> io::Result<Starter> {
         reap_adopted();
         let client = std::process::id().cast_signed();
-        // SAFETY: `detach` makes nothing but async-signal-safe calls and allocates nothing.
-        unsafe { command.pre_exec(move || detach(client, user)) };
+        // SAFETY: both functions make nothing but async-signal-safe calls and allocate nothing.
+        unsafe { command.pre_exec(move || detach(client).and_then(|()| reset())) };
         command.spawn().map(Starter)
     }
 
@@ -51,6 +58,11 @@ impl Drop for Starter {
     }
 }
 
+/// Starts a job that outlasts this process, and that nobody must wait for. It has only the descriptors 0 to 2.
+pub fn start_in_background(command: &mut Command) -> io::Result<()> {
+    Starter::with_reset(command, inherited::reset_for_job).map(drop)
+}
+
 fn reap_adopted() {
     for slot in &ADOPTED {
         let group = slot.load(Ordering::Relaxed);
@@ -73,7 +85,7 @@ fn has_child_after_reaping(group: libc::pid_t) -> bool {
 }
 
 /// Runs in the forked child, and returns only in the daemon.
-fn detach(client: libc::pid_t, user: Option<User>) -> io::Result<()> {
+fn detach(client: libc::pid_t) -> io::Result<()> {
     // The program's handlers must not run in its copies.
     cfgstore_os::block_all_signals();
     // SAFETY: the calls take no pointers, and `clone` without flags copies the process as `fork` does.
@@ -88,7 +100,7 @@ fn detach(client: libc::pid_t, user: Option<User>) -> io::Result<()> {
         check(libc::syscall(libc::SYS_clone, flags, none, none, none, none) as libc::pid_t)?
     };
     if daemon == 0 {
-        return inherited::reset(user);
+        return Ok(());
     }
     // `Command::spawn` and the reader of the daemon's output wait until all copies of their pipes are closed.
     inherited::close_descriptors(0, Closing::Now);

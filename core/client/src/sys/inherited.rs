@@ -11,6 +11,22 @@ use super::{User, check};
 /// Resets signals, umask, resource limits and priorities, and keeps only the descriptors 0 to 2 across `exec`.
 /// Passing a `user` to run as requires root.
 pub(super) fn reset(user: Option<User>) -> io::Result<()> {
+    reset_signals_and_descriptors();
+    // SAFETY: the call has no precondition.
+    unsafe { libc::umask(0o027) };
+    raise_limits();
+    reset_scheduling();
+    reset_oom_score(user.is_some());
+    user.map_or_else(keep_effective_ids, become_user)
+}
+
+/// The same for a job that works for this program alone, and so keeps its umask, limits and priorities.
+pub(super) fn reset_for_job() -> io::Result<()> {
+    reset_signals_and_descriptors();
+    keep_effective_ids()
+}
+
+fn reset_signals_and_descriptors() {
     // SAFETY: `none` is filled before it is read, and the other calls take no pointers.
     unsafe {
         for signal in 1..=64 {
@@ -19,14 +35,9 @@ pub(super) fn reset(user: Option<User>) -> io::Result<()> {
         let mut none = std::mem::zeroed();
         libc::sigemptyset(&mut none);
         libc::pthread_sigmask(libc::SIG_SETMASK, &none, ptr::null_mut());
-        libc::umask(0o027);
     }
     // The descriptors stay open until `exec`, because one of them reports its failure to the parent.
     close_descriptors(3, Closing::AtExec);
-    raise_limits();
-    reset_scheduling();
-    reset_oom_score(user.is_some());
-    user.map_or_else(keep_effective_ids, become_user)
 }
 
 /// Lifts inherited limits on time, memory, file size and threads. Limits meant for a short job would kill the

@@ -8,6 +8,7 @@ mod poll;
 mod process;
 
 pub(crate) use daemon::Starter;
+pub use daemon::start_in_background;
 pub(crate) use fork_local::ForkLocal;
 pub(crate) use library::current_object_path;
 pub(crate) use poll::Timer;
