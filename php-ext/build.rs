@@ -6,7 +6,8 @@ use std::env;
 use std::error::Error;
 use std::process::Command;
 
-const C_FILES: [&str; 8] = [
+const C_FILES: [&str; 9] = [
+    "c/config_cache.c",
     "c/encode.c",
     "c/engine.c",
     "c/env.c",

@@ -169,18 +169,6 @@ const zend_string *cfg_file_name(const zend_file_handle *file)
 	return file->filename;
 }
 
-zend_op_array *cfg_compile_empty_array(void)
-{
-	zend_string *code = zend_string_init(ZEND_STRL("return [];"), false);
-#if PHP_VERSION_ID >= 80200
-	zend_op_array *compiled = zend_compile_string(code, "cfgstore", ZEND_COMPILE_POSITION_AFTER_OPEN_TAG);
-#else
-	zend_op_array *compiled = zend_compile_string(code, "cfgstore");
-#endif
-	zend_string_release(code);
-	return compiled;
-}
-
 /* Returns NULL unless one of PHP's own functions or methods is running. */
 const zend_string *cfg_running_function(void)
 {

@@ -54,8 +54,10 @@ BASELINE = Row("config:cache, without cfgstore", None, is_cached=True)
 ROWS = [
     Row("linked", "", is_cached=False),
     Row("linked, no variables in .env", "", is_cached=False, has_short_dotenv=True),
+    Row("cache-config", "cache-config", is_cached=True),
     Row("keep-config-cache", "keep-config-cache", is_cached=True),
     Row("package, linked", "", is_cached=False, has_package=True),
+    Row("package, cache-config", "cache-config", is_cached=True, has_package=True),
     Row("package, keep-config-cache", "keep-config-cache", is_cached=True, has_package=True),
 ]
 
@@ -132,7 +134,9 @@ class Worker:
 
     def cpu_ms(self) -> float:
         """Returns the CPU time so far. Laravel works on after its response, so this waits until the worker sleeps."""
+        deadline = time.monotonic() + harness.PATIENCE_SECS
         while re.search(r"State:\s+[RD]", Path(f"/proc/{self.pid}/status").read_text()):
+            assert time.monotonic() < deadline, "the worker does not come to rest"
             time.sleep(0.0005)
         return int(Path(f"/proc/{self.pid}/schedstat").read_text().split()[0]) / 1e6
 
@@ -143,6 +147,8 @@ def count_instructions(site: Site) -> dict[str, float]:
         pipes = f"--vgdb-prefix={world.dir}/vgdb"
         # php-fpm may be a wrapper script. Compiling Laravel is several times quicker without instrumentation.
         callgrind = ["valgrind", "--tool=callgrind", "--trace-children=yes", "--instr-atstart=no", pipes]
+        # The build of cache-config is no part of a request.
+        callgrind += [f"--trace-children-skip={site.php}"]
         callgrind += ["--dump-before=php_request_startup", f"--callgrind-out-file={world.dir}/out.%p"]
         worker = Worker(world, site, *callgrind)
         # With this option, vgdb needs no ptrace, but only a busy worker notices its command.

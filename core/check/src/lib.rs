@@ -36,7 +36,7 @@ pub use exposed::{SealedParts, hide_likely_secrets, is_exposed_variable};
 pub use facts::{Facts, Store, documents, may_read};
 pub use flags::SEALED_RULE;
 pub use likely_secrets::{HIDDEN, mark, without_likely_secrets};
-pub use older_readers::{is_recent, older_readers};
+pub use older_readers::{is_at_least, is_recent, older_readers};
 pub use secret_variables::is_secret_variable;
 pub use secrets::unseals;
 pub use timeline::{over_time, utc};

@@ -7,10 +7,15 @@ use cfgstore_common::listed;
 
 /// Returns whether an extension or agent of this version knows environments.
 pub fn is_recent(version: &str) -> bool {
+    is_at_least(version, [0, 4])
+}
+
+/// Compares a version with the major and minor number of a release.
+pub fn is_at_least(version: &str, release: [u32; 2]) -> bool {
     version
         .split('.')
         .map_while(|it| it.parse::<u32>().ok())
-        .ge([0, 4])
+        .ge(release)
 }
 
 /// Versions before 0.4 take variables for ordinary keys, so a read of their whole prefix can fail on a secret. Refuses a

@@ -34,7 +34,7 @@ mod wording;
 
 pub use command::{Command, Invocation};
 pub use decision::{Decision, Facts, Program, Request, decide};
-pub use link::{KEEP_CONFIG_CACHE, Link, NO_CHILDREN, NO_RESTART, SYMLINK, TOOL_PREFIX};
+pub use link::{CACHE_CONFIG, KEEP_CONFIG_CACHE, Link, NO_CHILDREN, NO_RESTART, SYMLINK, TOOL_PREFIX};
 pub use loads::{Loaded, Loads, Running};
 pub use nested::{document_roots, is_application};
 pub use place::{Links, Place};

@@ -12,6 +12,8 @@ use std::path::PathBuf;
 
 /// The option with which Laravel uses its configuration cache.
 pub const KEEP_CONFIG_CACHE: &str = "keep-config-cache";
+/// The option with which the extension caches Laravel's configuration in memory, once for each set of values.
+pub const CACHE_CONFIG: &str = "cache-config";
 /// The option with which workers keep running after a change.
 pub const NO_RESTART: &str = "no-restart";
 /// The option with which `exec()` and its relatives do not pass the variables on.
@@ -73,6 +75,11 @@ impl Link {
     /// Returns whether it has an option.
     pub fn has(&self, option: &str) -> bool {
         self.options().any(|it| it == option)
+    }
+
+    /// Returns whether [`CACHE_CONFIG`] applies. Older versions know only [`KEEP_CONFIG_CACHE`], so that one wins.
+    pub fn caches_config(&self) -> bool {
+        self.has(CACHE_CONFIG) && !self.has(KEEP_CONFIG_CACHE)
     }
 
     /// Returns the names of the tools that get the variables.

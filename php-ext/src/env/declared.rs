@@ -50,6 +50,36 @@ pub struct Variant {
     pub variables: Value,
     pub app_env: Option<String>,
     pub secrets: BTreeSet<String>,
+    /// `None` unless its requests may use `cache-config`.
+    pub origin: Option<Origin>,
+}
+
+/// Where a variant comes from.
+pub struct Origin {
+    pub store: Weak<Store>,
+    pub name: Name,
+    pub cluster_id: u64,
+    pub revision: i64,
+    /// A number that changes with the published variables.
+    pub published: u64,
+}
+
+impl Origin {
+    #[cold]
+    fn new(store: &Rc<Store>, known: &Known, link: &Link) -> Result<Option<Origin>> {
+        // A shell's variables outrank the stored ones, so each command could need another cache.
+        if !link.caches_config() || facts::has_shell() {
+            return Ok(None);
+        }
+        let snapshot = store.snapshot()?;
+        Ok(Some(Origin {
+            store: Rc::downgrade(store),
+            name: known.name.clone(),
+            cluster_id: snapshot.cluster_id(),
+            revision: snapshot.revision(),
+            published: digest(&snapshot, &known.folder, false)?,
+        }))
+    }
 }
 
 impl Variant {
@@ -120,6 +150,7 @@ impl Cache {
                 let app_env = resolved.values.get(APP_ENV).cloned();
                 let secrets = std::mem::take(&mut resolved.secrets);
                 let variables = convert(resolved, link, purpose)?;
+                let origin = Origin::new(store, &known, link)?;
                 let mut variants = known.variants.borrow_mut();
                 variants.retain(|it| it.canaries != canaries);
                 variants.truncate(MAX_VARIANTS - 1);
@@ -130,6 +161,7 @@ impl Cache {
                     variables,
                     app_env,
                     secrets,
+                    origin,
                 }));
                 variants[0].clone()
             }

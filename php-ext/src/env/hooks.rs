@@ -77,6 +77,7 @@ static IS_COMPILER_WRAPPED: Mutex<bool> = Mutex::new(false);
 /// Threads copy the engine's tables, and the JIT puts a function's address into code that all pools share. So functions
 /// are wrapped now, whatever the setting, and never if only one pool loads the extension.
 pub fn startup() {
+    globals().env.config_cache.startup();
     super::left_out::startup();
     inherited::startup();
     globals().env.links.read();
@@ -131,7 +132,7 @@ unsafe extern "C" fn compile_file(file: *mut c_void, kind: c_int) -> *mut c_void
     // SAFETY: the arguments are the engine's.
     with_variables(|| unsafe {
         match sys::cfg_file_name(file).as_ref() {
-            Some(name) if config_cache::is_cache(name) => sys::cfg_compile_empty_array(),
+            Some(name) if config_cache::is_cache(name) => compile_config_cache(name),
             Some(name)
                 if starts_phpunit(zval::bytes(name))
                     && boundary(|| globals().env.refuse_tests()).is_none() =>
@@ -144,6 +145,12 @@ unsafe extern "C" fn compile_file(file: *mut c_void, kind: c_int) -> *mut c_void
             _ => COMPILE_FILE.get()(file, kind),
         }
     })
+}
+
+/// The wrapper above runs for every script, and must stay small.
+#[inline(never)]
+fn compile_config_cache(name: &ZendStr) -> *mut c_void {
+    boundary(|| globals().env.config_cache.compile(name)).unwrap_or(ptr::null_mut())
 }
 
 unsafe extern "C" fn compile_string(code: *mut ZendStr, name: *const c_char, position: c_int) -> *mut c_void {

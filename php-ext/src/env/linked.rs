@@ -107,6 +107,9 @@ impl Environment {
             self.worker.watch(place, &command, !variant.canaries.is_empty())?;
             self.opened.variant.replace(Some(variant.clone()));
         }
+        if variant.origin.is_some() {
+            self.config_cache.offer(&variant);
+        }
         cache::array_of(&variant.variables)
     }
 

@@ -66,6 +66,7 @@ pub struct Environment {
     links: links::HostLinks,
     opened: opened::Opened,
     declared: declared::Cache,
+    config_cache: config_cache::ConfigCache,
     worker: worker::Worker,
     cache: cache::Cache,
     children: children::Children,
@@ -74,6 +75,10 @@ pub struct Environment {
 impl Environment {
     #[inline]
     pub fn begin_request(&self) {
+        if self.config_cache.builder().is_some() {
+            self.is_pending.set(true);
+            return hooks::install();
+        }
         let has_documents = !self.keys.borrow().is_empty() || self.has_fastcgi_setting.get();
         // All pools would inherit what a preload script reads.
         if !(has_documents || self.may_be_linked()) || cfg_is_preload_request() {
@@ -103,7 +108,9 @@ impl Environment {
         self.is_pending.set(false);
         self.has_fastcgi_setting.set(false);
         self.has_own_store.set(false);
-        self.decision.take();
+        if self.decision.take().is_some() {
+            self.config_cache.end_request();
+        }
         self.drop_table();
     }
 
@@ -186,9 +193,10 @@ impl Environment {
         if self.table.get().is_null() {
             let (keys, allowed) = (self.keys.borrow().clone(), self.allowed.borrow().clone());
             let decision = self.decision.borrow().clone();
-            self.table.set(match decision {
-                Some(decision) => self.read_linked(&decision, &allowed)?,
-                None => self.cache.read(&keys, &allowed)?,
+            self.table.set(match (decision, self.config_cache.builder()) {
+                (Some(decision), _) => self.read_linked(&decision, &allowed)?,
+                (None, Some(builder)) => builder.variables()?,
+                (None, None) => self.cache.read(&keys, &allowed)?,
             });
             if inherited::must_hide() && !self.table.get().is_null() {
                 // SAFETY: these are the request's variables.

@@ -36,7 +36,6 @@ unsafe extern "C" {
     pub fn cfg_watch_reads(may_read: unsafe extern "C" fn(*const c_char) -> bool);
     pub safe fn cfg_prints_fatal_errors() -> bool;
     pub fn cfg_file_name(file: *mut c_void) -> *const ZendStr;
-    pub fn cfg_compile_empty_array() -> *mut c_void;
     pub fn cfg_running_function() -> *const ZendStr;
     pub fn cfg_calling_class(frame: *mut ExecuteData, depth: u32) -> *const ZendStr;
     pub fn cfg_phpinfo_without_variables(frame: *mut ExecuteData, result: *mut Zval);

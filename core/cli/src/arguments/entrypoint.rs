@@ -8,7 +8,7 @@ use clap::Args;
 pub struct Entrypoint {
     /// Give this environment to the command and to all PHP scripts, such as shop/prod
     ///
-    /// The words keep-config-cache, no-restart and no-children may follow the name [env: CFGSTORE_ENVIRONMENT]
+    /// The words cache-config, keep-config-cache, no-restart and no-children may follow the name [env: CFGSTORE_ENVIRONMENT]
     #[arg(
         long = "env",
         env = "CFGSTORE_ENVIRONMENT",

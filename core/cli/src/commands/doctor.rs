@@ -5,6 +5,7 @@
 //! kernel decides on permissions, and a probe that hangs can be killed. The probe for cfgctl is a thread.
 
 mod cluster;
+mod config_cache;
 mod environment;
 mod external;
 mod files;
@@ -103,6 +104,7 @@ fn examine(connection: &Connection, options: Option<Result<Options, String>>) ->
     report.extend(answer.unwrap_or_else(|why| failed_probe("cfgctl", &why)));
     others.into_iter().for_each(|other| report.extend(other));
     links::examine_all(&programs, timeout, &mut report);
+    config_cache::examine(&programs, &mut report);
     compare_stores(&mut report);
     versions::compare(&mut report);
     report

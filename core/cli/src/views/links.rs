@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use cfgstore_check::is_recent;
+use cfgstore_check::{is_at_least, is_recent};
 use cfgstore_client::blocking::Mode;
 use cfgstore_client::environment::Name;
 use cfgstore_client::{Address, Error, ErrorKind, Options, Result, cause};
@@ -40,6 +40,8 @@ pub struct Php {
     pub obstacle: Option<String>,
     /// The version of its extension, if that is known.
     pub version: Option<String>,
+    /// Whether a running server has an extension from before [`knows_new_options`].
+    pub lacks_new_options: bool,
     /// Its settings, without the prefix `cfgstore.`.
     pub settings: BTreeMap<String, String>,
     /// What a pool sets with `env[NAME]`.
@@ -48,12 +50,13 @@ pub struct Php {
     pub store: Option<Options>,
 }
 
-/// Returns whether an extension of this version obeys `tool:NAME`.
-pub fn knows_tools(version: &str) -> bool {
-    version
-        .split('.')
-        .map_while(|it| it.parse::<u32>().ok())
-        .ge([0, 5])
+/// Returns whether an extension of this version obeys `tool:NAME` and `cache-config`.
+pub fn knows_new_options(version: &str) -> bool {
+    is_at_least(version, [0, 5])
+}
+
+pub fn ignores_cache_config(program: &str) -> String {
+    format!("{program} has an extension that is too old for cache-config, and ignores it")
 }
 
 /// Returns the names and values of Apache's `SetEnv NAME value` in a file.

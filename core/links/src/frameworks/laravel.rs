@@ -10,6 +10,10 @@ pub const CONSOLE: &str = "artisan";
 pub const CONFIG_CACHE: &str = "bootstrap/cache/config.php";
 /// The variable that gives [`CONFIG_CACHE`] another path.
 pub const CONFIG_CACHE_VARIABLE: &str = "APP_CONFIG_CACHE";
+/// The list of packages, which each `composer install` writes again.
+pub const PACKAGE_MANIFEST: &str = "bootstrap/cache/packages.php";
+/// The start of the names of the classes that look for the configuration cache.
+pub const FOUNDATION_NAMESPACE: &[u8] = br"Illuminate\Foundation\";
 /// The start of the names of phpdotenv's classes.
 pub const DOTENV_NAMESPACE: &[u8] = br"Dotenv\";
 

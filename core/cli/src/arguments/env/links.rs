@@ -47,6 +47,13 @@ pub struct NewLink {
     /// Check only this pool of php-fpm, because the others serve other sites. It may be repeated
     #[arg(long = "pool", value_name = "NAME")]
     pub pools: Vec<String>,
+    /// Give Laravel the speed of config:cache, with live values. After each change, the web server runs that command
+    /// in the background, and keeps the result in memory. Linking to the same environment again keeps this option
+    #[arg(long, conflicts_with_all = ["no_cache_config", "keep_config_cache"])]
+    pub cache_config: bool,
+    /// Remove --cache-config from the link
+    #[arg(long)]
+    pub no_cache_config: bool,
     /// Let Laravel's config:cache write the values, with the secrets, to disk. A change then needs that command again
     #[arg(long)]
     pub keep_config_cache: bool,

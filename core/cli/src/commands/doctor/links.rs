@@ -20,7 +20,7 @@ use super::servers::{self, is_for_host};
 use super::{START_TIME, fpm, php, run_probe, service};
 use crate::failure::is_outage;
 use crate::sys::host::Account;
-use crate::views::links::{Verdict, inner_applications, knows_tools, not_following, read, running};
+use crate::views::links::{Verdict, inner_applications, knows_new_options, not_following, read, running};
 
 pub fn examine_new(link: &Link, all: &Links, pools: &[String], timeout: Duration) -> Verdict {
     let (runner, mut report) = (Runner::new(timeout.saturating_add(START_TIME)), Report::default());
@@ -142,7 +142,7 @@ fn try_link(
     }));
     match found.versions.get(php::COMMAND_LINE) {
         Some(version) if is_recent(version) => {
-            if link.tools().next().is_some() && !knows_tools(version) {
+            if link.tools().next().is_some() && !knows_new_options(version) {
                 verdict.warnings.push(format!(
                     "php has the extension {version}, which ignores the link's tools; upgrade it"
                 ));

@@ -30,11 +30,10 @@ pub fn obstacle(server: &Process) -> Option<String> {
         FRANKENPHP => (RUN_VARIABLES, "a thread-safe build of the extension"),
         _ => ("cfgstore.environment\0", "the extension"),
     };
-    let is_new_enough = |code: Vec<u8>| code.windows(needed.len()).any(|it| it == needed.as_bytes());
     let why = match php::loaded_file(server)? {
         None => &format!("has not loaded {extension}; add it to php.ini, and"),
         Some(file) if file.ends_with(" (deleted)") => "still runs an extension that was replaced;",
-        Some(file) if is_new_enough(fs::read(&file).ok()?) => return None,
+        Some(file) if contains(&file, needed)? => return None,
         Some(_) => "runs an extension that is too old for links; upgrade it, and",
     };
     let Process { name, id, .. } = server;
@@ -44,7 +43,23 @@ pub fn obstacle(server: &Process) -> Option<String> {
     ))
 }
 
-/// Says why a pool would.
+/// Returns whether a running server has an extension from before 0.5, which introduced this name.
+pub fn lacks_new_options(server: &Process) -> bool {
+    php::loaded_file(server)
+        .flatten()
+        .is_some_and(|it| contains(&it, RUN_VARIABLES) == Some(false))
+}
+
+fn contains(file: &str, text: &str) -> Option<bool> {
+    Some(
+        fs::read(file)
+            .ok()?
+            .windows(text.len())
+            .any(|it| it == text.as_bytes()),
+    )
+}
+
+/// Says why a pool would ignore links.
 pub fn obstacle_of_pool(name: &str, pool: &Directives) -> Option<String> {
     has_chroot(pool).then(|| format!("{name} runs in a chroot, where it sees no links"))
 }
@@ -107,6 +122,7 @@ pub fn running(wanted_pool: Option<&str>, timeout: Duration) -> Vec<Php> {
     let mut all = Vec::new();
     let mut without_pools = frankenphp();
     for server in report.servers {
+        let lacks_new_options = lacks_new_options(&server.process);
         for (pool, directives) in &server.pools {
             if wanted_pool.is_some_and(|it| it != pool) {
                 continue;
@@ -115,6 +131,7 @@ pub fn running(wanted_pool: Option<&str>, timeout: Duration) -> Vec<Php> {
             let program = programs.iter().find(|it| it.name.starts_with(&name));
             all.push(Php {
                 obstacle: obstacle(&server.process).or_else(|| obstacle_of_pool(&name, directives)),
+                lacks_new_options,
                 variables: variables_of_pool(directives),
                 name,
                 ..program.map(with_settings).unwrap_or_default()
@@ -128,6 +145,7 @@ pub fn running(wanted_pool: Option<&str>, timeout: Duration) -> Vec<Php> {
         all.extend(without_pools.iter().map(|server| Php {
             name: server.name.clone(),
             obstacle: obstacle(server),
+            lacks_new_options: lacks_new_options(server),
             ..Php::default()
         }));
     }

@@ -11,14 +11,14 @@ use cfgstore_join::Token;
 use cfgstore_links::dotenv::{displaced_by_laravel, overwriting};
 use cfgstore_links::frameworks::application_of_console;
 use cfgstore_links::{
-    Facts, KEEP_CONFIG_CACHE, Link, Links, NO_CHILDREN, NO_RESTART, Outcome, Process, Program, TOOL_PREFIX,
-    decide, mark, tools,
+    CACHE_CONFIG, Facts, KEEP_CONFIG_CACHE, Link, Links, NO_CHILDREN, NO_RESTART, Outcome, Process, Program,
+    TOOL_PREFIX, decide, mark, tools,
 };
 
 use crate::failure::Failure;
 use crate::stderr;
 
-const OPTIONS: [&str; 3] = [KEEP_CONFIG_CACHE, NO_CHILDREN, NO_RESTART];
+const OPTIONS: [&str; 4] = [CACHE_CONFIG, KEEP_CONFIG_CACHE, NO_CHILDREN, NO_RESTART];
 
 pub type Variables = BTreeMap<String, String>;
 

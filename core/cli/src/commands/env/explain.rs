@@ -23,7 +23,7 @@ use crate::clients;
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::time::seconds;
-use crate::views::links::{Examiner, knows_tools};
+use crate::views::links::{Examiner, knows_new_options};
 use answer::{Answer, Gets, Origin};
 use question::{Question, Subject};
 use stored::{Obstacle, Stored};
@@ -103,7 +103,7 @@ fn links_of(question: &mut Question) -> Links {
     let mut setting = question.setting("environment").unwrap_or_default().to_owned();
     let has_tools =
         setting.contains(TOOL_PREFIX) || links.lines().iter().any(|it| it.tools().next().is_some());
-    if has_tools && let Some(version) = question.php.version.as_ref().filter(|it| !knows_tools(it)) {
+    if has_tools && let Some(version) = question.php.version.as_ref().filter(|it| !knows_new_options(it)) {
         let without_tools = |target: &str| {
             Vec::from_iter(
                 target

@@ -1,6 +1,7 @@
 //! `cfgctl env link`, `unlink` and `links`.
 
 mod application;
+mod config_cache;
 mod file;
 mod lines;
 mod neighbours;
@@ -79,7 +80,9 @@ async fn link(
             ),
         ));
     }
+    let earlier = Links::new(file.links());
     let all = file.replace(|it| lines.replaced.contains(it), &lines.new)?;
+    config_cache::remove_unused(&earlier, &all);
     verdict.warnings.extend(lines.inner_without_tools(&all));
     let mut commands = running(&all);
     commands.retain(|it| lines.new.contains(&it.link) && lines.predecessor(&it.link).is_none());
@@ -104,6 +107,12 @@ async fn link(
         .warnings
         .iter()
         .for_each(|it| output.warn(&format!("warning: {it}")));
+    if !arguments.no_cache_config
+        && !arguments.force
+        && let Some(advice) = lines.new.iter().find_map(config_cache::advice)
+    {
+        output.warn(&advice);
+    }
     Ok(())
 }
 
@@ -195,7 +204,9 @@ fn unlink(
                 .hint("correct that, or add --force"),
         ));
     }
+    let earlier = Links::new(file.links());
     let all = file.replace(is_meant, &[])?;
+    config_cache::remove_unused(&earlier, &all);
     verdict
         .warnings
         .iter()

@@ -64,6 +64,8 @@ pub struct Answer {
     pub because: String,
     /// Whether Laravel would use a configuration cache.
     pub allows_config_cache: bool,
+    /// The state of `cache-config` for web requests.
+    pub cache_config: Vec<cfgstore_config_cache::Report>,
     pub names: Vec<String>,
     pub from_shell: Vec<String>,
     pub files: Vec<String>,
@@ -107,6 +109,14 @@ impl Answer {
             Some(variable) => self.rows_of(variable),
             None => self.rows_of_all(),
         });
+        for report in &self.cache_config {
+            let remedy = report
+                .remedy
+                .as_ref()
+                .map(|it| format!("; {it}"))
+                .unwrap_or_default();
+            rows.push(("config", format!("{}{remedy}", report.text)));
+        }
         rows.extend(self.notes.iter().map(|it| ("note", it.clone())));
         rows.extend(self.to_change.clone().map(|it| ("to change", it)));
         Ok(output.table("", rows.into_iter().map(|(title, text)| [title.to_owned(), text]))?)

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
+use cfgstore_config_cache::Reports;
 use cfgstore_links::app_env::APP_ENV;
 use cfgstore_links::dotenv::{self, Line, Values};
 use cfgstore_links::frameworks::composer::VENDOR;
@@ -13,6 +14,7 @@ use cfgstore_links::{Decision, describe_unlisted_tools};
 use super::answer::{Answer, Gets, Ignored, Source, Variable};
 use super::question::{Question, Subject};
 use super::stored::Stored;
+use crate::views::links::ignores_cache_config;
 
 pub fn add(
     answer: &mut Answer,
@@ -35,6 +37,7 @@ pub fn add(
             .filter(|it| answer.allows_config_cache && it.is_file());
         if has_variables {
             examine_application(answer, &application, question, decision, stored);
+            examine_cache_config(answer, &application, question, decision);
         }
     }
     for file in files.iter().filter(|it| File::open(it).is_err()) {
@@ -59,6 +62,12 @@ pub fn add(
     let lines = dotenv::lines(&files, existing);
     if has_variables {
         add_names(answer, &lines, question, decision, stored);
+        if !answer.cache_config.is_empty() && !answer.from_files.is_empty() {
+            answer.notes.push(
+                "a cached request reads no dotenv file, so only config/ sees the names that are not stored"
+                    .into(),
+            );
+        }
     } else if answer.outcome == Gets::None && !files.is_empty() {
         compare(answer, &lines, question, stored);
     }
@@ -189,6 +198,21 @@ fn examine_application(
                 .link()
                 .and_then(|it| describe_unlisted_tools(application, it)),
         );
+    }
+}
+
+fn examine_cache_config(answer: &mut Answer, application: &Path, question: &Question, decision: &Decision) {
+    let Some(link) = decision.link().filter(|it| it.caches_config()) else {
+        return;
+    };
+    if question.has_shell() || !laravel::is_in_use(application) {
+        return;
+    }
+    if question.php.lacks_new_options {
+        let cause = ignores_cache_config(&question.php.name);
+        answer.notes.push(format!("{cause}; upgrade and restart it"));
+    } else {
+        answer.cache_config = Reports::read().about(link.environment(), Some(application));
     }
 }
 

@@ -123,6 +123,9 @@ pub fn examine(link: &Link, variables: &Resolved, verdict: &mut Verdict) {
             true => {
                 "run `php artisan config:cache` now and after each change, and then `queue:restart` or `horizon:terminate`"
             }
+            false if link.caches_config() => {
+                "it is no longer used, so run `php artisan config:cache`, which deletes it"
+            }
             false => "it is no longer used, so run `php artisan config:clear`",
         };
         verdict.warnings.push(format!(

@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use cfgstore_client::cause;
 use cfgstore_common::listed;
 use cfgstore_links::deployment::{Directory, copies, is_pattern, is_same};
-use cfgstore_links::{KEEP_CONFIG_CACHE, Link, Links, NO_CHILDREN, NO_RESTART, SYMLINK, TOOL_PREFIX, tools};
+use cfgstore_links::{
+    CACHE_CONFIG, KEEP_CONFIG_CACHE, Link, Links, NO_CHILDREN, NO_RESTART, SYMLINK, TOOL_PREFIX, tools,
+};
 
 use crate::arguments::env::NewLink;
 use crate::failure::Failure;
@@ -34,9 +36,16 @@ impl NewLines {
         let mut replaced = present.to_vec();
         replaced.retain(|old| directories.iter().any(|it| is_same(&old.directory, &it.path)));
 
-        let tools = tools_of(arguments, &replaced)?;
+        // A deployment's script may repeat a `link` that is older than these options, and must not remove them.
+        let environment = Link::of_everything(arguments.environment.as_str());
+        let repeated = Vec::from_iter(replaced.iter().filter(|it| it.has_environment_of(&environment)));
+        let tools = tools_of(arguments, &repeated)?;
+        let caches_config = (arguments.cache_config || repeated.iter().any(|it| it.caches_config()))
+            && !arguments.no_cache_config
+            && !arguments.keep_config_cache;
         let line = |Directory { path, is_symlink }| {
             let options = [
+                caches_config.then_some(CACHE_CONFIG),
                 arguments.keep_config_cache.then_some(KEEP_CONFIG_CACHE),
                 arguments.no_restart.then_some(NO_RESTART),
                 arguments.no_children.then_some(NO_CHILDREN),
@@ -117,11 +126,8 @@ impl NewLines {
     }
 }
 
-/// A deployment's script may repeat a `link` that is older than the tools, and must not remove them.
-fn tools_of(arguments: &NewLink, replaced: &[Link]) -> Result<BTreeSet<String>, Failure> {
-    let environment = Link::of_everything(arguments.environment.as_str());
-    let kept = replaced.iter().filter(|it| it.has_environment_of(&environment));
-    let mut names = BTreeSet::from_iter(kept.flat_map(Link::tools).map(tools::plain_name));
+fn tools_of(arguments: &NewLink, repeated: &[&Link]) -> Result<BTreeSet<String>, Failure> {
+    let mut names = BTreeSet::from_iter(repeated.iter().flat_map(|it| it.tools()).map(tools::plain_name));
     names.extend(arguments.tools.iter().map(String::as_str));
     for removed in &arguments.removed_tools {
         let name = tools::check_name(removed).unwrap_or_else(|_| removed.clone());

@@ -1,0 +1,137 @@
+//! Runs `php artisan config:cache` within limits.
+
+use std::fs::File;
+use std::io::{self, PipeReader, Read, Seek};
+use std::os::fd::AsRawFd;
+use std::os::unix::process::CommandExt;
+use std::process::{Command, ExitStatus};
+use std::time::{Duration, Instant};
+
+use cfgstore_links::frameworks::laravel;
+use rustix::fs::MemfdFlags;
+use rustix::process::{self, Pid, Signal};
+
+use crate::error::{Error, Result, cannot};
+use crate::job::{BuilderInput, Job, Role, as_input, memory_file};
+use crate::record::MAX_CONFIGURATION_MIB;
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+const POLL: Duration = Duration::from_millis(5);
+const MAX_OUTPUT_BYTES: u64 = 64 << 10;
+
+/// Returns the serialized configuration. `output` receives the start of what the builder prints.
+pub fn build(job: &Job, output: &mut Vec<u8>) -> Result<Vec<u8>> {
+    let failed = cannot("run `php artisan config:cache`");
+    let mut result = memory_file(&[], MemfdFlags::empty()).map_err(&failed)?;
+    let ini = memory_file(&job.ini, MemfdFlags::empty()).map_err(&failed)?;
+    let command = command(job, &ini, &result).map_err(&failed)?;
+    match run(command, TIMEOUT, output).map_err(&failed)? {
+        None => return Err(Error::TimedOut(TIMEOUT.as_secs())),
+        Some(status) if !status.success() => return Err(Error::Failed(status.to_string())),
+        Some(_) => {}
+    }
+    let max_bytes = MAX_CONFIGURATION_MIB << 20;
+    let mut configuration = Vec::new();
+    result.rewind().map_err(&failed)?;
+    match result
+        .take(max_bytes + 1)
+        .read_to_end(&mut configuration)
+        .map_err(&failed)? as u64
+    {
+        0 => Err(Error::NoResult),
+        length if length > max_bytes => Err(Error::TooLarge(MAX_CONFIGURATION_MIB)),
+        _ => Ok(configuration),
+    }
+}
+
+fn command(job: &Job, ini: &File, result: &File) -> io::Result<Command> {
+    let ini_path = format!("/proc/self/fd/{}", ini.as_raw_fd());
+    // PHP ignores a missing php.ini, and would run the application without the extension and the pool's limits.
+    File::open(&ini_path)?;
+    let input = BuilderInput {
+        variables: job.variables.clone(),
+        result: result.as_raw_fd(),
+    };
+    let mut command = Command::new(&job.php);
+    command
+        .args(["-n", "-c", &ini_path, laravel::CONSOLE, "config:cache"])
+        .current_dir(&job.application)
+        // The console would start `stty` to learn these, and could wrap a secret that must be found in its output.
+        .envs([("COLUMNS", "8000"), ("LINES", "50")])
+        .stdin(as_input(&input)?);
+    Role::Builder.give_to(&mut command);
+    Ok(command)
+}
+
+/// Returns `None` after the timeout. The command's children end with it.
+fn run(mut command: Command, timeout: Duration, output: &mut Vec<u8>) -> io::Result<Option<ExitStatus>> {
+    let (reader, writer) = io::pipe()?;
+    rustix::io::ioctl_fionbio(&reader, true)?;
+    command
+        .stdout(writer.try_clone()?)
+        .stderr(writer)
+        .process_group(0);
+    let supervisor = process::getpid();
+    // SAFETY: the function makes only system calls.
+    unsafe { command.pre_exec(move || end_with(supervisor)) };
+    let mut child = command.spawn()?;
+    let deadline = Instant::now() + timeout;
+    let mut status = None;
+    while status.is_none() && Instant::now() < deadline {
+        std::thread::sleep(POLL);
+        status = child.try_wait()?;
+        drain(&reader, output);
+    }
+    // The group no longer exists if all its processes have ended.
+    let _ = process::kill_process_group(Pid::from_child(&child), Signal::KILL);
+    child.kill()?;
+    child.wait()?;
+    Ok(status)
+}
+
+/// Nobody would limit or count a builder whose supervisor was killed.
+fn end_with(supervisor: Pid) -> io::Result<()> {
+    process::set_parent_process_death_signal(Some(Signal::KILL))?;
+    if process::getppid() != Some(supervisor) {
+        return Err(rustix::io::Errno::SRCH.into());
+    }
+    Ok(())
+}
+
+fn drain(pipe: &PipeReader, output: &mut Vec<u8>) {
+    // An empty pipe gives an error, after the bytes that it had.
+    let _ = pipe.take(MAX_OUTPUT_BYTES).read_to_end(output);
+    output.truncate(MAX_OUTPUT_BYTES as usize);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn shell(script: &str) -> Command {
+        let mut command = Command::new("sh");
+        command.args(["-c", script]);
+        command
+    }
+
+    #[test]
+    fn a_hanging_builder_is_killed_with_its_children() {
+        let (mut reader, writer) = io::pipe().unwrap();
+        let mut command = shell("sleep 100000 | sleep 100000");
+        command.stdin(writer);
+        assert_eq!(
+            run(command, Duration::from_millis(100), &mut Vec::new()).unwrap(),
+            None
+        );
+        // The pipe ends only when the first `sleep` does.
+        assert_eq!(reader.read(&mut [0]).unwrap(), 0);
+    }
+
+    #[test]
+    fn long_output_is_cut_and_does_not_block_the_builder() {
+        let mut output = Vec::new();
+        let status = run(shell("head -c 1000000 /dev/zero; exit 3"), TIMEOUT, &mut output).unwrap();
+        assert_eq!(status.unwrap().code(), Some(3));
+        assert_eq!(output.len() as u64, MAX_OUTPUT_BYTES);
+    }
+}

@@ -1,0 +1,68 @@
+//! Why a configuration is not cached.
+
+use std::io;
+
+use serde::{Deserialize, Serialize};
+
+/// The text of an error never has a value, so PHP may log it.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, thiserror::Error)]
+#[expect(missing_docs, reason = "each variant has its text")]
+pub enum Error {
+    #[error("this user lacks the environment's encryption key")]
+    NoKey,
+    #[error("{0} does not exist")]
+    NoPhp(String),
+    #[error("the build was killed, or {0} cannot load the web server's cfgstore extension")]
+    Interrupted(String),
+    #[error("`php artisan config:cache` failed in the background ({0})")]
+    Failed(String),
+    #[error("`php artisan config:cache` took more than {0} seconds")]
+    TimedOut(u64),
+    #[error("`php artisan config:cache` wrote no configuration")]
+    NoResult,
+    #[error("the configuration has more than {0} MiB")]
+    TooLarge(u64),
+    #[error("the web server cannot restore the configuration's objects")]
+    NotRestored,
+    #[error("its file in /dev/shm is damaged")]
+    Damaged,
+    #[error("more than half of /dev/shm is in use, and the rest is kept for the mirror")]
+    NoRoom,
+    #[error("this user's caches have reached their share of /dev/shm")]
+    OverShare,
+    #[error("{0} is not a private folder of its user")]
+    NotPrivate(String),
+    #[error("{0}")]
+    System(String),
+}
+
+pub(crate) type Result<T = ()> = std::result::Result<T, Error>;
+
+impl Error {
+    /// Says what to do.
+    pub fn remedy(&self) -> &'static str {
+        match self {
+            Error::NoKey => "give it to this host with `cfgctl env grant`",
+            Error::NoPhp(_) => "install the command line of the web server's PHP version",
+            Error::Interrupted(_) => {
+                "if this lasts, give both the same PHP version, and restart the web server"
+            }
+            Error::Failed(_) | Error::TimedOut(_) | Error::NoResult => {
+                "make it work with the web server's user and settings, and then run `php artisan config:cache`"
+            }
+            Error::TooLarge(_) => "move large data out of config/",
+            Error::NotRestored => "let Composer load their classes, and reload the web server",
+            Error::Damaged => "a later request builds it again",
+            Error::NoRoom | Error::OverShare => "give /dev/shm more space",
+            Error::NotPrivate(_) => "delete it",
+            Error::System(_) => {
+                "let the web server start programs and write to /dev/shm, also under SELinux or AppArmor"
+            }
+        }
+    }
+}
+
+/// Returns a function for `map_err`. `action` continues "PHP cannot".
+pub(crate) fn cannot<E: Into<io::Error>>(action: &str) -> impl Fn(E) -> Error {
+    move |error| Error::System(format!("PHP cannot {action}: {}", error.into()))
+}

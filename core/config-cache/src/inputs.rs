@@ -1,0 +1,75 @@
+//! The files of an application whose change outdates its cache. As with the real cache, those in `config/` do not.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use cfgstore_links::frameworks::laravel;
+use serde::{Deserialize, Serialize};
+
+/// The empty file that `config:cache` leaves, and `config:clear` deletes.
+pub const STAMP: &str = "bootstrap/cache/config.cfgstore";
+
+/// The paths of those files.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Inputs {
+    stamp: PathBuf,
+    /// It counts as a stamp, because an image or a pool's deployment runs `config:cache` without a link.
+    real_cache: PathBuf,
+    packages: PathBuf,
+    dotenv: PathBuf,
+}
+
+/// Identifies the content of the stamp, the list of packages and the dotenv file.
+#[derive(Clone, Copy, PartialEq, Hash, Serialize, Deserialize)]
+pub struct Versions([Option<Version>; 3]);
+
+#[derive(Clone, Copy, PartialEq, Hash, Serialize, Deserialize)]
+struct Version {
+    inode: u64,
+    size_bytes: u64,
+    changed: (i64, i64),
+}
+
+impl Inputs {
+    /// `app_env` is the stored `APP_ENV`.
+    pub fn of(application: &Path, app_env: Option<&str>) -> Inputs {
+        let own_dotenv = laravel::own_dotenv(app_env, |name| application.join(name).is_file());
+        Inputs {
+            stamp: application.join(STAMP),
+            real_cache: application.join(laravel::CONFIG_CACHE),
+            packages: application.join(laravel::PACKAGE_MANIFEST),
+            dotenv: application.join(own_dotenv.as_deref().unwrap_or(".env")),
+        }
+    }
+
+    /// Returns `None` if nobody has asked for a cache. Every request calls this.
+    pub fn versions(&self) -> Option<Versions> {
+        let stamp = version(&self.stamp).or_else(|| version(&self.real_cache))?;
+        Some(Versions([
+            Some(stamp),
+            version(&self.packages),
+            version(&self.dotenv),
+        ]))
+    }
+}
+
+fn version(file: &Path) -> Option<Version> {
+    let found = file.metadata().ok()?;
+    Some(Version {
+        inode: found.ino(),
+        size_bytes: found.size(),
+        changed: (found.ctime(), found.ctime_nsec()),
+    })
+}
+
+/// Asks for a new cache of an application.
+pub fn write_stamp(application: &Path) -> io::Result<()> {
+    let stamp = application.join(STAMP);
+    // The old one may belong to another user, or be a symbolic link that root must not follow.
+    match fs::remove_file(&stamp) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        _ => File::create_new(stamp).map(drop),
+    }
+}

@@ -1,0 +1,93 @@
+//! What a worker hands to the supervisor, and that to the builder.
+//!
+//! Other users can see a process's arguments, and PHP obeys some of its variables before any limit applies. So values
+//! and settings travel in files that have no name.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, Seek, Write};
+use std::os::fd::RawFd;
+use std::path::PathBuf;
+use std::process::Command;
+
+use rustix::fs::{MemfdFlags, memfd_create};
+use serde::{Deserialize, Serialize};
+
+const ROLE_VARIABLE: &str = "CFGSTORE_CONFIG_CACHE_ROLE";
+
+/// The part that a command-line PHP plays in a build.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Role {
+    /// It must call [`crate::supervise`].
+    Supervisor,
+    /// It must apply its [`BuilderInput`].
+    Builder,
+}
+
+impl Role {
+    /// An upgrade may have replaced the extension's file since the web server has loaded it.
+    fn word(self) -> &'static str {
+        match self {
+            Role::Supervisor => concat!("supervisor ", env!("CARGO_PKG_VERSION")),
+            Role::Builder => concat!("builder ", env!("CARGO_PKG_VERSION")),
+        }
+    }
+
+    pub(crate) fn give_to(self, command: &mut Command) {
+        command.env(ROLE_VARIABLE, self.word());
+    }
+
+    /// Returns the role of this process, and keeps it from the children.
+    ///
+    /// # Safety
+    /// Only one thread may run.
+    pub unsafe fn take() -> Option<Role> {
+        let word = std::env::var_os(ROLE_VARIABLE)?;
+        // SAFETY: the caller guarantees this.
+        unsafe { std::env::remove_var(ROLE_VARIABLE) };
+        [Role::Supervisor, Role::Builder]
+            .into_iter()
+            .find(|it| it.word() == word)
+    }
+}
+
+/// The supervisor's standard input. Its standard output is the record, and its standard error the claimed folder.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Job {
+    pub record: String,
+    pub keys: String,
+    pub php: PathBuf,
+    pub ini: Vec<u8>,
+    pub application: PathBuf,
+    pub variables: BTreeMap<String, String>,
+    pub secrets: std::collections::BTreeSet<String>,
+}
+
+/// The builder's standard input.
+#[derive(Serialize, Deserialize)]
+pub struct BuilderInput {
+    /// The variables of the request.
+    pub variables: BTreeMap<String, String>,
+    /// The descriptor to which it writes the configuration.
+    pub result: RawFd,
+}
+
+impl BuilderInput {
+    /// Reads it.
+    pub fn read() -> io::Result<BuilderInput> {
+        Ok(serde_json::from_reader(io::stdin().lock())?)
+    }
+}
+
+/// Returns a file that lives in memory until it is closed.
+pub(crate) fn memory_file(content: &[u8], flags: MemfdFlags) -> io::Result<File> {
+    let mut file = File::from(memfd_create("cfgstore", flags)?);
+    file.write_all(content)?;
+    file.rewind()?;
+    Ok(file)
+}
+
+/// Returns such a file for a process's standard input.
+pub(crate) fn as_input(value: &impl Serialize) -> io::Result<File> {
+    memory_file(&serde_json::to_vec(value)?, MemfdFlags::CLOEXEC)
+}

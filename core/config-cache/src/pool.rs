@@ -1,0 +1,106 @@
+//! What a builder takes over from the web server's PHP.
+//!
+//! It reads no php.ini of the machine. That of the command line lacks the pool's limits, store and extensions.
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStrExt;
+use std::path::PathBuf;
+
+use crate::error::{Error, Result};
+
+/// These replace the pool's settings.
+const OWN_SETTINGS: [(&str, &str); 16] = [
+    ("auto_append_file", ""),
+    ("auto_prepend_file", ""),
+    ("cfgstore.autostart", "0"),
+    ("cfgstore.stats", "0"),
+    // The supervisor reads the errors from the output. The web server has logged those of PHP's startup.
+    ("display_startup_errors", "0"),
+    ("log_errors", "0"),
+    // Only the command line has dl().
+    ("enable_dl", "0"),
+    // Without opcache, the application's code counts too.
+    ("memory_limit", "512M"),
+    ("opcache.enable", "0"),
+    ("opcache.enable_cli", "0"),
+    ("opcache.preload", ""),
+    ("output_handler", ""),
+    ("serialize_precision", "-1"),
+    ("session.auto_start", "0"),
+    ("zend.exception_ignore_args", "1"),
+    ("zlib.output_compression", "0"),
+];
+
+/// A web server's PHP, as a request finds it.
+pub struct Pool {
+    /// PHP's major and minor version.
+    pub version: [u32; 2],
+    /// The folders in which this installation may have its command line. No site chooses them.
+    pub program_folders: Vec<PathBuf>,
+    /// The variables of its process.
+    pub process: Vec<(OsString, OsString)>,
+    /// The file of the cfgstore extension.
+    pub own_extension: PathBuf,
+    /// The file of each extension, after the directive that loads it.
+    pub extensions: Vec<(&'static str, PathBuf)>,
+    /// All its settings.
+    pub settings: BTreeMap<String, Vec<u8>>,
+}
+
+impl Pool {
+    /// Returns the command line of the same installation.
+    pub(crate) fn php(&self) -> Result<PathBuf> {
+        let [major, minor] = self.version;
+        let names = [
+            format!("php{major}.{minor}"),
+            format!("php{major}{minor}"),
+            "php".into(),
+        ];
+        let mut paths = self
+            .program_folders
+            .iter()
+            .flat_map(|folder| names.iter().map(|it| folder.join(it)));
+        paths.find(|it| it.is_file()).ok_or_else(|| {
+            let folder = self.program_folders.last().cloned().unwrap_or_default();
+            Error::NoPhp(folder.join(&names[0]).display().to_string())
+        })
+    }
+
+    /// Returns what two pools must have in common to share a cache.
+    pub(crate) fn identity(&self) -> impl std::hash::Hash {
+        let matters = |name: &str| {
+            name.starts_with("cfgstore.") || matches!(name, "open_basedir" | "disable_functions")
+        };
+        let settings = Vec::from_iter(self.settings.iter().filter(|it| matters(it.0)));
+        (self.version, &self.process, &self.extensions, settings)
+    }
+
+    /// Returns the builder's php.ini.
+    pub(crate) fn ini(&self) -> Vec<u8> {
+        let mut text = Vec::new();
+        for (directive, file) in &self.extensions {
+            text.extend(ini_line(directive, file.as_os_str().as_bytes()));
+        }
+        for (name, value) in &self.settings {
+            // This default refuses FFI to requests, but allows it on the command line.
+            let is_for_command_line = name == "ffi.enable" && value.eq_ignore_ascii_case(b"preload");
+            text.extend(ini_line(name, if is_for_command_line { b"0" } else { value }));
+        }
+        for (name, value) in OWN_SETTINGS {
+            text.extend(ini_line(name, value.as_bytes()));
+        }
+        text
+    }
+}
+
+/// Between single quotes, PHP interprets nothing. They cannot be empty, so `it's` becomes `'it'"'"'s'`.
+pub(crate) fn ini_line(name: &str, value: &[u8]) -> Vec<u8> {
+    let quoted = |part: &[u8]| match part {
+        [] => Vec::new(),
+        _ => [b"'", part, b"'"].concat(),
+    };
+    let value = value.split(|it| *it == 0).next().unwrap_or_default();
+    let parts = Vec::from_iter(value.split(|it| *it == b'\'').map(quoted));
+    [name.as_bytes(), b"=", &parts.join(&b"\"'\""[..]), b"\n"].concat()
+}

@@ -1,0 +1,156 @@
+//! The file of one build: a [`Header`], and then its [`Outcome`], each as a line of JSON.
+//!
+//! A record is only appended to, and a line counts once it is complete. It is no stored data: its name depends on the
+//! extension's version, and a missing one is built again.
+
+use std::fs::File;
+use std::hash::{Hash, Hasher};
+use std::io::{BufRead, BufReader, Read, Write};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use ring::hmac;
+use serde::{Deserialize, Serialize};
+
+use crate::error::{Error, Result, cannot};
+use crate::inputs::{Inputs, Versions};
+
+/// The limit for a serialized configuration. That of a large application has about 60 KB.
+pub const MAX_CONFIGURATION_MIB: u64 = 2;
+const MAX_RECORD_BYTES: u64 = (2 * MAX_CONFIGURATION_MIB) << 20;
+
+/// The name of a record, which consists of hashes.
+#[derive(Clone, Copy, PartialEq)]
+pub struct Name {
+    pub application: u64,
+    /// The cluster and the environment.
+    pub environment: u64,
+    /// The environment's published values, by their revisions.
+    pub published: u64,
+    /// The application, the pool, the link and the canaries. A slot has one record, and one builder at a time.
+    pub slot: u64,
+    /// The values and the [`Versions`].
+    pub content: u64,
+}
+
+impl Name {
+    pub fn parse(text: &str) -> Option<Name> {
+        let mut parts = text.split('-').map(|it| u64::from_str_radix(it, 16).ok());
+        let name = Name {
+            application: parts.next()??,
+            environment: parts.next()??,
+            published: parts.next()??,
+            slot: parts.next()??,
+            content: parts.next()??,
+        };
+        (name.text() == text).then_some(name)
+    }
+
+    pub fn text(&self) -> String {
+        let parts = [
+            self.application,
+            self.environment,
+            self.published,
+            self.slot,
+            self.content,
+        ];
+        parts.map(|it| format!("{it:x}")).join("-")
+    }
+
+    pub fn of_application(application: &Path) -> u64 {
+        hash(&[], application.as_os_str())
+    }
+}
+
+/// With a secret key, the result does not help to guess a password in `value`.
+pub fn hash(key: &[u8], value: impl Hash) -> u64 {
+    struct Keyed(hmac::Context);
+    impl Hasher for Keyed {
+        fn write(&mut self, bytes: &[u8]) {
+            self.0.update(bytes);
+        }
+
+        fn finish(&self) -> u64 {
+            let tag = self.0.clone().sign();
+            u64::from_le_bytes(*tag.as_ref().first_chunk().expect("SHA-256 has 32 bytes"))
+        }
+    }
+    let mut hasher = Keyed(hmac::Context::with_key(&hmac::Key::new(hmac::HMAC_SHA256, key)));
+    value.hash(&mut hasher);
+    hasher.finish()
+}
+
+/// What the worker knew when it started the build.
+#[derive(Serialize, Deserialize)]
+pub struct Header {
+    pub application: PathBuf,
+    pub environment: String,
+    /// A revision of the store at which the values were current.
+    pub revision: i64,
+    pub is_canary: bool,
+    pub inputs: Inputs,
+    pub versions: Versions,
+    /// The command-line PHP.
+    pub php: String,
+    /// The number of earlier builds of the same content, which have all failed.
+    pub failures: u32,
+}
+
+impl Header {
+    /// Returns whether the application still has the files from which it was built.
+    pub fn is_current(&self) -> bool {
+        self.inputs.versions() == Some(self.versions)
+    }
+}
+
+/// A worker that cannot use a built configuration appends a failure, so the last outcome counts.
+#[derive(Serialize, Deserialize)]
+pub enum Outcome {
+    /// The configuration, sealed with the environment's key for the record's name.
+    Built(String),
+    /// The reason, and the start of the builder's output without the values of variables.
+    Failed(Error, String),
+}
+
+/// An open record.
+pub struct Record {
+    pub header: Header,
+    /// The time since its last line was written.
+    pub age: Duration,
+    rest: BufReader<std::io::Take<File>>,
+}
+
+impl Record {
+    /// Returns `None` unless the file has a complete header.
+    pub fn read(file: File) -> Option<Record> {
+        let changed = file.metadata().ok().filter(|it| it.is_file())?.modified().ok()?;
+        let mut rest = BufReader::new(file.take(MAX_RECORD_BYTES));
+        let mut line = String::new();
+        rest.read_line(&mut line).ok()?;
+        Some(Record {
+            header: serde_json::from_str(&line).ok()?,
+            // A clock that was set back must not delay the next attempt.
+            age: changed.elapsed().unwrap_or_else(|it| it.duration()),
+            rest,
+        })
+    }
+
+    /// Returns `None` while the build runs. `is_building` must have been found out before, because it may end any time.
+    pub fn outcome(&mut self, is_building: bool) -> Option<Outcome> {
+        let lines = self.rest.by_ref().split(b'\n').map_while(|it| it.ok());
+        match lines.filter_map(|it| serde_json::from_slice(&it).ok()).last() {
+            None if !is_building => Some(Outcome::Failed(
+                Error::Interrupted(self.header.php.clone()),
+                String::new(),
+            )),
+            outcome => outcome,
+        }
+    }
+}
+
+/// Appends a header or an outcome.
+pub fn append(mut record: &File, line: &impl Serialize) -> Result {
+    let mut bytes = serde_json::to_vec(line).map_err(cannot("describe the build"))?;
+    bytes.push(b'\n');
+    record.write_all(&bytes).map_err(cannot("write to /dev/shm"))
+}

@@ -1,0 +1,194 @@
+//! Tells `doctor` and `env explain` whether an application is cached, and why not.
+
+use std::path::Path;
+use std::time::Duration;
+
+use cfgstore_common::printable;
+use cfgstore_links::deployment::is_same;
+use cfgstore_os::{User, effective_user_id};
+use serde::{Deserialize, Serialize};
+
+use crate::error::Error;
+use crate::folder::{Folder, check_room_for_mirror, users};
+use crate::inputs::{Inputs, STAMP};
+use crate::record::{Header, Name, Outcome};
+
+/// The state of a cache.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum State {
+    /// Requests use it.
+    Cached,
+    /// It is being built, or no request has needed it yet.
+    Pending,
+    /// No `config:cache` has asked for it.
+    Off,
+    /// It cannot be built.
+    Failed,
+    /// It may belong to another user.
+    Unknown,
+}
+
+/// What is known of one cache.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub struct Report {
+    /// Its state.
+    pub state: State,
+    /// Continues "Laravel's configuration is".
+    pub text: String,
+    /// What to do, if anything.
+    pub remedy: Option<String>,
+}
+
+impl Report {
+    fn new(state: State, text: &str, remedy: Option<&str>) -> Report {
+        Report {
+            state,
+            // The site's user can write anything into a record.
+            text: printable(text).into(),
+            remedy: remedy.map(String::from),
+        }
+    }
+
+    fn of_error(whose: &str, error: &Error, output: &str) -> Report {
+        let separator = if output.is_empty() { "" } else { ": " };
+        let text = format!("not cached{whose}, because {error}{separator}{output}");
+        Report::new(State::Failed, &text, Some(error.remedy()))
+    }
+}
+
+struct Found {
+    user: u32,
+    header: Header,
+    age: Duration,
+    report: Report,
+}
+
+/// The records that the caller can read.
+#[derive(Default)]
+pub struct Reports {
+    newest_first: Vec<Found>,
+    /// What may explain a missing record.
+    obstacles: Vec<Report>,
+}
+
+impl Reports {
+    /// Reads them.
+    pub fn read() -> Reports {
+        let mut all = Reports::default();
+        all.obstacles.extend(
+            check_room_for_mirror(0)
+                .err()
+                .map(|it| Report::of_error("", &it, "")),
+        );
+        for user in users() {
+            let whose = format!(
+                " for user {}",
+                User::with_id(user).map_or_else(|| user.to_string(), |it| it.name)
+            );
+            match Folder::of(user) {
+                Ok(folder) => {
+                    all.newest_first.extend(
+                        folder
+                            .names()
+                            .iter()
+                            .filter_map(|it| examine(&folder, it, user, &whose)),
+                    );
+                    all.obstacles.extend(
+                        folder
+                            .check_share(0)
+                            .err()
+                            .map(|it| Report::of_error(&whose, &it, "")),
+                    );
+                }
+                Err(error @ Error::NotPrivate(_)) => all.obstacles.push(Report::of_error(&whose, &error, "")),
+                Err(_) => {}
+            }
+        }
+        all.newest_first.sort_by_key(|it| it.age);
+        all
+    }
+
+    /// Returns at least one report. `application` is unknown for the link of a pool or a container.
+    pub fn about(&self, environment: &str, application: Option<&Path>) -> Vec<Report> {
+        if let Some(application) = application
+            && application.join(STAMP).try_exists().is_ok()
+            && Inputs::of(application, None).versions().is_none()
+        {
+            let remedy = format!(
+                "run `php artisan config:cache` in {}, and in each deployment",
+                application.display()
+            );
+            return vec![Report::new(
+                State::Off,
+                "not cached, because no `config:cache` has asked for that",
+                Some(&remedy),
+            )];
+        }
+        let is_meant = |header: &Header| {
+            header.environment == environment.trim_matches('/')
+                && application.is_none_or(|it| is_same(it, &header.application))
+                && header.is_current()
+        };
+        // A pool leaves a record behind when its settings are corrected, so each user's newest one counts.
+        let mut newest: Vec<&Found> = Vec::new();
+        for found in self.newest_first.iter().filter(|it| is_meant(&it.header)) {
+            if !newest
+                .iter()
+                .any(|it| it.user == found.user && it.header.is_canary == found.header.is_canary)
+            {
+                newest.push(found);
+            }
+        }
+        if !newest.is_empty() {
+            return newest.iter().map(|it| it.report.clone()).collect();
+        }
+        if !self.obstacles.is_empty() {
+            return self.obstacles.clone();
+        }
+        vec![
+            if effective_user_id() != 0 && users().any(|it| it != effective_user_id()) {
+                Report::new(
+                    State::Unknown,
+                    "perhaps cached for another user",
+                    Some("ask again with sudo"),
+                )
+            } else if application.is_some() {
+                Report::new(
+                    State::Pending,
+                    "not cached yet; the next request starts the build",
+                    None,
+                )
+            } else {
+                Report::new(
+                    State::Pending,
+                    "not cached yet; the first request after `php artisan config:cache` starts the build",
+                    None,
+                )
+            },
+        ]
+    }
+}
+
+fn examine(folder: &Folder, name: &Name, user: u32, whose: &str) -> Option<Found> {
+    let mut record = folder.read(name)?;
+    let whose = format!(
+        "{whose}{}",
+        if record.header.is_canary {
+            " in the canary"
+        } else {
+            ""
+        }
+    );
+    let report = match record.outcome(folder.is_building(name)) {
+        Some(Outcome::Built(_)) => Report::new(State::Cached, &format!("cached in memory{whose}"), None),
+        Some(Outcome::Failed(error, output)) => Report::of_error(&whose, &error, &output),
+        None => Report::new(State::Pending, &format!("being cached{whose}"), None),
+    };
+    Some(Found {
+        user,
+        header: record.header,
+        age: record.age,
+        report,
+    })
+}

@@ -1,0 +1,212 @@
+//! A worker's side: finds the record for a request, or starts its build.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsStr;
+use std::fs::File;
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use cfgstore_client::seal::Keyring;
+use cfgstore_client::start_in_background;
+use cfgstore_links::Link;
+
+use crate::error::{Error, Result, cannot};
+use crate::folder::Folder;
+use crate::inputs::{Inputs, Versions};
+use crate::job::{Job, Role, as_input};
+use crate::pool::{Pool, ini_line};
+use crate::record::{Header, Name, Outcome, append, hash};
+
+/// A failing build may report its exception to the team each time.
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(3_600);
+
+/// The variables of a request.
+pub struct Values<'a> {
+    /// All that the link adds.
+    pub variables: BTreeMap<String, String>,
+    /// The names of the secrets.
+    pub secrets: &'a BTreeSet<String>,
+    /// The releases whose candidates are among them.
+    pub canaries: &'a [i64],
+    /// The id of their store.
+    pub cluster_id: u64,
+    /// A revision at which they were current.
+    pub revision: i64,
+    /// A number that changes with the published values.
+    pub published: u64,
+    /// The environment's encryption keys.
+    pub keys: Option<Keyring>,
+}
+
+/// The configuration that a request needs.
+pub struct Wanted<'a> {
+    /// The application's directory.
+    pub application: &'a Path,
+    /// Its link.
+    pub link: &'a Link,
+    /// Its files.
+    pub inputs: &'a Inputs,
+    /// Their present content.
+    pub versions: Versions,
+    /// Its variables.
+    pub values: Values<'a>,
+    /// Its PHP.
+    pub pool: Pool,
+}
+
+/// A finished configuration.
+pub struct Built {
+    /// What the builder has written.
+    pub serialized: Vec<u8>,
+    /// The name of its record.
+    pub record: String,
+}
+
+impl Wanted<'_> {
+    /// Returns `None` if the configuration is being built, or waits for a builder. This call itself never waits.
+    pub fn fetch(&self) -> Result<Option<Built>> {
+        let folder = Folder::own()?;
+        let name = self.name();
+        let Some(mut record) = folder.read(&name) else {
+            self.remove_old_values(&folder, &name);
+            return self.start(folder, &name, 0).map(|()| None);
+        };
+        let failures = record.header.failures;
+        match record.outcome(folder.is_building(&name)) {
+            None => Ok(None),
+            Some(Outcome::Built(sealed)) => self.open(&name, &sealed).map(Some),
+            Some(Outcome::Failed(error, _)) => {
+                if record.age >= retry_delay(failures) {
+                    self.start(folder, &name, failures.saturating_add(1))?;
+                }
+                Err(error)
+            }
+        }
+    }
+
+    /// Records that a built configuration is of no use, and returns the error.
+    pub fn reject(&self, error: Error) -> Error {
+        if let Ok(record) = Folder::own().and_then(|it| it.reopen(&self.name())) {
+            // If this fails, the next request comes to the same result.
+            let _ = append(&record, &Outcome::Failed(error.clone(), String::new()));
+        }
+        error
+    }
+
+    fn environment(&self) -> &str {
+        self.link.environment().trim_matches('/')
+    }
+
+    fn name(&self) -> Name {
+        let Values {
+            cluster_id,
+            canaries,
+            variables,
+            keys,
+            ..
+        } = &self.values;
+        let keys = keys.as_ref().map(Keyring::to_line).unwrap_or_default();
+        Name {
+            application: Name::of_application(self.application),
+            environment: hash(&[], (cluster_id, self.environment())),
+            published: self.values.published,
+            slot: hash(
+                &[],
+                (
+                    self.application,
+                    self.pool.identity(),
+                    &self.link.target,
+                    canaries,
+                ),
+            ),
+            content: hash(
+                keys.as_bytes(),
+                (env!("CARGO_PKG_VERSION"), self.versions, variables),
+            ),
+        }
+    }
+
+    fn open(&self, name: &Name, sealed: &str) -> Result<Built> {
+        let record = name.text();
+        let keys = self.values.keys.as_ref().ok_or(Error::NoKey)?;
+        match keys.open(record.as_bytes(), sealed.as_bytes()) {
+            Ok(serialized) => Ok(Built { serialized, record }),
+            Err(_) => Err(self.reject(Error::Damaged)),
+        }
+    }
+
+    /// Earlier releases and other pools may get no further request, and their records hold the old passwords too.
+    fn remove_old_values(&self, folder: &Folder, own: &Name) {
+        folder.remove(|name| {
+            name.environment == own.environment
+                && name.published != own.published
+                && folder
+                    .read(name)
+                    .is_none_or(|it| it.header.revision < self.values.revision)
+        });
+    }
+
+    fn start(&self, folder: Folder, name: &Name, failures: u32) -> Result {
+        // Another worker may have made this attempt since the record was read.
+        if !folder.claim(name)? || folder.read(name).is_some_and(|it| it.header.failures >= failures) {
+            return Ok(());
+        }
+        folder.remove(|it| it.slot == name.slot);
+        folder.make_room(0)?;
+        let php = self.pool.php();
+        let header = Header {
+            application: self.application.into(),
+            environment: self.environment().into(),
+            revision: self.values.revision,
+            is_canary: !self.values.canaries.is_empty(),
+            inputs: self.inputs.clone(),
+            versions: self.versions,
+            php: php.clone().unwrap_or_default().display().to_string(),
+            failures,
+        };
+        let record = folder.create(name)?;
+        append(&record, &header)?;
+        php.and_then(|php| self.start_supervisor(&php, name, record, &folder))
+            .map_err(|it| self.reject(it))
+    }
+
+    fn start_supervisor(&self, php: &Path, name: &Name, record: File, folder: &Folder) -> Result {
+        let action = format!("start {}", php.display());
+        let job = Job {
+            record: name.text(),
+            keys: self
+                .values
+                .keys
+                .as_ref()
+                .ok_or(Error::NoKey)?
+                .to_line()
+                .to_string(),
+            php: php.into(),
+            ini: self.pool.ini(),
+            application: self.application.into(),
+            variables: self.values.variables.clone(),
+            secrets: self.values.secrets.clone(),
+        };
+        let extension = ini_line("extension", self.pool.own_extension.as_os_str().as_bytes());
+        let mut command = Command::new(php);
+        command
+            .args(["-n", "-d"])
+            .arg(OsStr::from_bytes(extension.trim_ascii_end()))
+            .args(["-r", "/* cfgstore supervises config:cache */"])
+            .current_dir("/")
+            .env_clear()
+            .envs(self.pool.process.iter().cloned())
+            .stdin(as_input(&job).map_err(cannot(&action))?)
+            .stdout(record)
+            .stderr(folder.0.try_clone().map_err(cannot(&action))?);
+        Role::Supervisor.give_to(&mut command);
+        start_in_background(&mut command).map_err(cannot(&action))
+    }
+}
+
+/// The first retry comes soon, because a deployment or a kill is the usual cause.
+fn retry_delay(earlier_failures: u32) -> Duration {
+    MAX_RETRY_DELAY.min(Duration::from_secs(4_u64.saturating_pow(earlier_failures)))
+}

@@ -1,0 +1,104 @@
+//! Wraps the functions with which Laravel looks for its cache, writes it and deletes it.
+
+use cfgstore_links::frameworks::laravel::FOUNDATION_NAMESPACE;
+use ext_php_rs::types::{ZendStr, Zval};
+use ext_php_rs::zend::ExecuteData;
+
+use super::{application_of, is_cache};
+use crate::engine::{arguments, zval};
+use crate::env::hooks::Original;
+use crate::env::sys::{self, Handler};
+use crate::failure::boundary;
+use crate::module::globals;
+
+/// What [`super::PATH`] adds to Laravel's own.
+const SUFFIX: &str = ".cfgstore/disabled.php";
+
+static EXISTS: [Original<Handler>; 2] = [const { Original::new() }; 2];
+static WRITE: Original<Handler> = Original::new();
+static UNLINK: Original<Handler> = Original::new();
+
+/// # Safety
+/// It may be called only once for an engine.
+pub unsafe fn wrap_functions() {
+    // SAFETY: the names are C strings.
+    unsafe {
+        EXISTS[0].wrap(sys::cfg_function_handler(c"is_file".as_ptr()), exists::<0>);
+        EXISTS[1].wrap(sys::cfg_function_handler(c"file_exists".as_ptr()), exists::<1>);
+        WRITE.wrap(sys::cfg_function_handler(c"file_put_contents".as_ptr()), write);
+        UNLINK.wrap(sys::cfg_function_handler(c"unlink".as_ptr()), unlink);
+    }
+}
+
+#[inline]
+fn as_cache(argument: &Zval) -> Option<&ZendStr> {
+    zval::as_string(argument).filter(|it| is_cache(it))
+}
+
+unsafe extern "C" fn exists<const INDEX: usize>(frame: *mut ExecuteData, result: *mut Zval) {
+    // SAFETY: the arguments are the engine's.
+    unsafe {
+        if let Some(path) = arguments::of_frame(&mut *frame).first().and_then(as_cache)
+            && is_served(frame, path)
+        {
+            return (*result).set_bool(true);
+        }
+        EXISTS[INDEX].get()(frame, result);
+    }
+}
+
+/// # Safety
+/// `frame` must be that of the running function. This function can bail out.
+#[inline(never)]
+unsafe fn is_served(frame: *mut ExecuteData, path: &ZendStr) -> bool {
+    let cache = &globals().env.config_cache;
+    // SAFETY: the caller guarantees the frame.
+    let caller = unsafe { sys::cfg_calling_class(frame, 1).as_ref() };
+    // A build runs the `artisan` at this path, and other code may be testing a path that a visitor has chosen.
+    let is_laravel = caller.is_some_and(|it| zval::bytes(it).starts_with(FOUNDATION_NAMESPACE));
+    let answer = || {
+        if is_laravel {
+            cache.choose(application_of(path))?;
+        }
+        Ok(cache.chosen_for(application_of(path)).is_some())
+    };
+    boundary(answer) == Some(true)
+}
+
+unsafe extern "C" fn write(frame: *mut ExecuteData, result: *mut Zval) {
+    // SAFETY: the arguments are the engine's.
+    unsafe {
+        if let [path, content, ..] = &*arguments::of_frame(&mut *frame)
+            && let Some(path) = as_cache(path)
+            && let Some(content) = zval::as_string(content)
+        {
+            boundary(|| {
+                globals()
+                    .env
+                    .config_cache
+                    .write(application_of(path), zval::bytes(content))
+            });
+            return zval::copy(&mut *result, &zval::integer(content.len as i64));
+        }
+        WRITE.get()(frame, result);
+    }
+}
+
+/// Also deletes a cache from before the link, as `config:clear` and `config:cache` always did.
+unsafe extern "C" fn unlink(frame: *mut ExecuteData, result: *mut Zval) {
+    // SAFETY: the arguments are the engine's. The frame owns the path, which is copied before it is released.
+    unsafe {
+        if let Some(argument) = arguments::of_frame(&mut *frame).first_mut()
+            && let Some(path) = as_cache(argument)
+        {
+            let cache = &globals().env.config_cache;
+            if cache.builder().is_some() {
+                return (*result).set_bool(true);
+            }
+            boundary(|| cache.clear(application_of(path)));
+            let (bytes, length) = (zval::bytes(path).as_ptr(), path.len - SUFFIX.len());
+            sys::cfg_replace_with_string(argument, bytes, length);
+        }
+        UNLINK.get()(frame, result);
+    }
+}

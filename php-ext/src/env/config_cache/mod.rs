@@ -1,0 +1,173 @@
+//! Keeps Laravel's `config:cache` from freezing the variables, and from writing secrets to disk.
+//!
+//! Laravel evaluates `config/` unless the file in `APP_CONFIG_CACHE` exists. The command deletes, writes and then
+//! requires that file, and this module pretends the last two steps. Unlike a temporary file, this also holds for
+//! `Artisan::call()` in a request, and for a command that is killed.
+//!
+//! With the option `cache-config`, it also pretends to a web request that the file exists, and has the configuration
+//! for that request's values. [`cfgstore_config_cache`] builds it.
+
+mod builder;
+mod configuration;
+mod fetch;
+mod functions;
+mod memory;
+mod pool;
+mod sys;
+
+use std::cell::{OnceCell, RefCell};
+use std::ffi::{CString, OsStr, c_void};
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
+use std::rc::Rc;
+use std::sync::LazyLock;
+
+use cfgstore_config_cache::{STAMP, remove_of_application, write_stamp};
+use cfgstore_links::frameworks::laravel;
+use cfgstore_links::log_line;
+use ext_php_rs::types::ZendStr;
+
+use super::declared::Variant;
+use super::facts::{SAPI, Sapi};
+use super::left_out;
+use crate::engine::sys::php_check_open_basedir_ex;
+use crate::engine::{protect, zval};
+use crate::failure::Result;
+use crate::module::globals;
+use builder::Builder;
+pub use functions::wrap_functions;
+use memory::{Entry, Memory};
+
+/// It is relative to the application, and so within `open_basedir`. Its folder does not exist, so any other way of
+/// writing it fails.
+pub const PATH: &str = "bootstrap/cache/config.php.cfgstore/disabled.php";
+
+#[derive(Default)]
+pub struct ConfigCache {
+    /// The variables of a request that may use a cache, until Laravel first asks for one.
+    offered: RefCell<Option<Rc<Variant>>>,
+    /// Laravel asks several times, and would fail if the answer changed.
+    chosen: RefCell<Option<Rc<Entry>>>,
+    memory: Memory,
+    builder: OnceCell<Builder>,
+}
+
+#[inline]
+pub fn is_cache(path: &ZendStr) -> bool {
+    zval::bytes(path).ends_with(PATH.as_bytes())
+}
+
+fn application_of(cache: &ZendStr) -> &Path {
+    let folder = &zval::bytes(cache)[..cache.len - PATH.len()];
+    Path::new(OsStr::from_bytes(folder.strip_suffix(b"/").unwrap_or(folder)))
+}
+
+/// A script has named the path, so `open_basedir` applies.
+fn may_use(file: &Path) -> Result<bool> {
+    match CString::new(file.as_os_str().as_bytes()) {
+        // SAFETY: the path is a C string.
+        Ok(path) if file.is_absolute() => {
+            protect(|| unsafe { php_check_open_basedir_ex(path.as_ptr(), 0) } == 0)
+        }
+        _ => Ok(false),
+    }
+}
+
+impl ConfigCache {
+    /// Runs at module startup.
+    pub fn startup(&self) {
+        if *SAPI != Sapi::CommandLine {
+            return;
+        }
+        // SAFETY: a command has one thread.
+        if let Some(builder) = unsafe { Builder::of_process() } {
+            self.builder.get_or_init(|| builder);
+        }
+    }
+
+    #[inline]
+    pub fn builder(&self) -> Option<&Builder> {
+        self.builder.get()
+    }
+
+    /// Lets the request use a cache. Its first script has not run yet.
+    pub fn offer(&self, variant: &Rc<Variant>) {
+        LazyLock::force(&pool::PROCESS);
+        self.offered.replace(Some(variant.clone()));
+    }
+
+    #[inline]
+    pub fn end_request(&self) {
+        self.offered.take();
+        self.chosen.take();
+    }
+
+    fn choose(&self, application: &Path) -> Result {
+        let Some(variant) = self.offered.take() else {
+            return Ok(());
+        };
+        let mut entry = self.memory.find(application, &variant);
+        if entry.is_none()
+            && let Some(place) = globals().env.granted()
+            && may_use(&application.join(laravel::CONSOLE))?
+        {
+            entry = fetch::entry(application, &place.link, &variant)?.map(|it| self.memory.keep(it));
+        }
+        self.chosen.replace(entry.filter(|it| it.configuration.is_some()));
+        Ok(())
+    }
+
+    fn chosen_for(&self, application: &Path) -> Option<Rc<Entry>> {
+        self.chosen
+            .borrow()
+            .clone()
+            .filter(|it| it.application == application.as_os_str())
+    }
+
+    /// Compiles the script that takes the place of the cache.
+    pub fn compile(&self, cache: &ZendStr) -> Result<*mut c_void> {
+        if let Some(builder) = self.builder() {
+            return builder.compile();
+        }
+        let entry = self.chosen_for(application_of(cache));
+        match entry.as_ref().and_then(|it| it.configuration.as_ref()) {
+            Some(configuration) => configuration.compile(),
+            None => configuration::compile_empty(),
+        }
+    }
+
+    fn write(&self, application: &Path, text: &[u8]) -> Result {
+        if let Some(builder) = self.builder() {
+            builder.text.replace(text.into());
+            return Ok(());
+        }
+        // The link counts even if this command has none of its variables, as under `cfgctl env run`.
+        let decision = globals().env.decision.borrow().clone();
+        let has_option = decision.is_some_and(|it| it.link().is_some_and(|link| link.caches_config()));
+        let stamp = application.join(STAMP);
+        if has_option
+            && may_use(&stamp)?
+            && let Err(error) = write_stamp(application)
+        {
+            let cause = format!(
+                "Laravel's configuration is not cached anew, because {} cannot be written: {error}",
+                stamp.display()
+            );
+            left_out::tell_user(&log_line(
+                &cause,
+                "run this command as a user who may write there",
+            ));
+        }
+        Ok(())
+    }
+
+    fn clear(&self, application: &Path) -> Result {
+        // `Artisan::call('config:cache')` goes on to boot another application, which must read `config/`.
+        self.end_request();
+        let stamp = application.join(STAMP);
+        if may_use(&stamp)? && std::fs::remove_file(stamp).is_ok() {
+            remove_of_application(application);
+        }
+        Ok(())
+    }
+}

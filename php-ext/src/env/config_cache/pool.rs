@@ -1,0 +1,142 @@
+//! Describes this PHP for a builder.
+
+use std::collections::BTreeMap;
+use std::ffi::{CStr, OsStr, OsString, c_char, c_void};
+use std::os::unix::ffi::{OsStrExt, OsStringExt};
+use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
+
+use cfgstore_client::{PASSWORD_VARIABLE, SecuritySettings};
+use cfgstore_config_cache::Pool;
+use ext_php_rs::types::Zval;
+
+use super::sys::{self, Visitor};
+use crate::engine::sys::php_ini_get_configuration_hash;
+use crate::engine::zval;
+use crate::env::facts::AT_START;
+use crate::env::sys::cfg_function_handler;
+use crate::failure::Result;
+use crate::module::globals;
+
+/// php-fpm clears these in its workers, after its master has used them.
+const OF_THE_MASTER: [&str; 3] = ["CFGSTORE_CONFIG", "CFGSTORE_LINKS", "LD_LIBRARY_PATH"];
+/// Only the command line has pcntl, so a pool's `disable_functions` need not name these.
+const OF_THE_COMMAND_LINE: [&CStr; 2] = [c"pcntl_exec", c"pcntl_fork"];
+
+/// The variables of this process. They are read before any script runs, which could `putenv()` an `LD_PRELOAD`.
+pub static PROCESS: LazyLock<Vec<(OsString, OsString)>> = LazyLock::new(|| {
+    let mut variables = AT_START.own.clone();
+    // With threads, they also have what the scripts of other threads have set.
+    if !ext_php_rs::PHP_ZTS {
+        variables.retain(|name, _| OF_THE_MASTER.iter().any(|it| name == it));
+        variables.extend(std::env::vars_os());
+    }
+    variables.remove(OsStr::new(PASSWORD_VARIABLE));
+    variables.into_iter().collect()
+});
+
+pub fn current() -> Result<Pool> {
+    let path = |bytes: &[u8]| PathBuf::from(OsStr::from_bytes(bytes));
+    let text = |name| {
+        constant(name)
+            .and_then(zval::as_string)
+            .map_or(&[][..], zval::bytes)
+    };
+    let number = |name| constant(name).and_then(Zval::long).unwrap_or_default() as u32;
+
+    let server = path(text(c"PHP_BINARY"));
+    let mut program_folders = Vec::from_iter(server.parent().map(Path::to_owned));
+    program_folders.push(path(text(c"PHP_BINDIR")));
+    program_folders.retain(|it| it.is_absolute());
+
+    let modules = list(sys::cfg_each_module);
+    let own_extension = modules.iter().find(|it| it.0 == "cfgstore").map(|it| path(&it.1));
+    let mut extensions = Vec::from_iter(
+        list(sys::cfg_each_zend_extension)
+            .iter()
+            .map(|it| ("zend_extension", path(&it.1))),
+    );
+    extensions.extend(modules.iter().map(|it| ("extension", path(&it.1))));
+    Ok(Pool {
+        version: [number(c"PHP_MAJOR_VERSION"), number(c"PHP_MINOR_VERSION")],
+        program_folders,
+        process: PROCESS.clone(),
+        own_extension: own_extension.unwrap_or_default(),
+        extensions,
+        settings: settings()?,
+    })
+}
+
+fn settings() -> Result<BTreeMap<String, Vec<u8>>> {
+    let mut settings = BTreeMap::from_iter(list(sys::cfg_each_setting));
+    let mut disable = |name: &str, more: &[u8]| {
+        settings
+            .entry(name.into())
+            .or_default()
+            .extend([b",", more].concat())
+    };
+    // A pool's list adds to that of php.ini, but the setting then shows only the pool's.
+    for name in ["disable_functions", "disable_classes"] {
+        // SAFETY: the parsed php.ini no longer changes.
+        let configured = zval::find(unsafe { &*php_ini_get_configuration_hash() }, name.as_bytes());
+        disable(
+            name,
+            configured.and_then(zval::as_string).map_or(&[], zval::bytes),
+        );
+    }
+    for function in OF_THE_COMMAND_LINE {
+        // SAFETY: the name is a C string.
+        if unsafe { cfg_function_handler(function.as_ptr()) }.is_null() {
+            disable("disable_functions", function.to_bytes());
+        }
+    }
+    let reaches_children = !ext_php_rs::PHP_ZTS && globals().env.reaches_children();
+    settings.insert(
+        "cfgstore.env_children".into(),
+        reaches_children.to_string().into(),
+    );
+
+    // The login may come from variables that the pool no longer has, and the setting hides its password.
+    let login = globals()
+        .settings
+        .security
+        .complete(SecuritySettings::default())?;
+    let of_file = |file: Option<PathBuf>| file.map(|it| it.into_os_string().into_vec());
+    for (name, value) in [
+        ("user", login.user.map(Vec::from)),
+        ("password", login.password.map(|it| it.expose().into())),
+        ("password_file", of_file(login.password_file)),
+        ("ca_file", of_file(login.ca_file)),
+        ("cert_file", of_file(login.cert_file)),
+        ("key_file", of_file(login.key_file)),
+        ("server_name", login.server_name.map(Vec::from)),
+    ] {
+        settings.insert(format!("cfgstore.{name}"), value.unwrap_or_default());
+    }
+    Ok(settings)
+}
+
+fn constant(name: &CStr) -> Option<&Zval> {
+    // SAFETY: the name is a C string, and PHP's own constants outlast every request.
+    unsafe { sys::cfg_constant(name.as_ptr()).as_ref() }
+}
+
+type Pairs = Vec<(String, Vec<u8>)>;
+
+fn list(each: unsafe extern "C" fn(Visitor, *mut c_void)) -> Pairs {
+    unsafe extern "C" fn add(pairs: *mut c_void, name: *const c_char, value: *const c_char) {
+        // SAFETY: the context is the list below, and the others are C strings.
+        let (pairs, name, value) = unsafe {
+            (
+                &mut *pairs.cast::<Pairs>(),
+                CStr::from_ptr(name),
+                CStr::from_ptr(value),
+            )
+        };
+        pairs.push((name.to_string_lossy().into(), value.to_bytes().into()));
+    }
+    let mut pairs = Pairs::new();
+    // SAFETY: the function uses the context only during the call.
+    unsafe { each(add, (&raw mut pairs).cast()) };
+    pairs
+}
