@@ -15,7 +15,7 @@ from harness import eventually, fpm, run
 
 ENV, PASSWORD = "shop/prod", "correct-horse-4711"
 USER, USER_ID = "www-data", 33
-EXTENSIONS = "ctype dom fileinfo iconv mbstring pdo tokenizer xml".split()
+EXTENSIONS = "ctype dom fileinfo iconv intl mbstring pdo tokenizer xml".split()
 CONFIG = r"""<?php return [
     'slug' => Illuminate\Support\Str::slug(env('TITLE')),
     'hosts' => explode(',', env('HOSTS')),
@@ -100,14 +100,15 @@ class CachedSite:
         world.callback(remove_records)
         self.world, self.installed, self.top = world, installed, world.dir / "shop"
         self.links, self.current, self.log = world.dir / "links", self.top / "current", self.top / "php.log"
-        variables = {"CFGSTORE_LINKS": str(self.links), "PHPRC": str(world.dir), "PHP_INI_SCAN_DIR": ""}
+        (ini := world.dir / "etc").mkdir()
+        variables = {"CFGSTORE_LINKS": str(self.links), "PHPRC": str(ini), "PHP_INI_SCAN_DIR": ""}
         run("install", "-d", "-m750", "-g", USER, world.dir / "store")
         in_group = "setpriv", f"--regid={USER}", "--clear-groups", harness.BUILD / "cfgstored"
         self.host = world.host("store", variables=variables, program=in_group).start()
         self.settings = [f"extension={it}" for it in EXTENSIONS]
         self.settings += ["zend_extension=opcache", "opcache.file_update_protection=0", "cfgstore.timeout=60"]
         self.settings += [f"cfgstore.data_dir={self.host.dir}", f"error_log={self.log}"]
-        (world.dir / "php.ini").write_text("\n".join([f"extension={installed}/cfgstore.so", *self.settings]))
+        (ini / "php.ini").write_text("\n".join([f"extension={installed}/cfgstore.so", *self.settings]))
         self.host.ctl("env", "create", ENV)
         self.set("APP_ENV=production", "TITLE=My Shop", "HOSTS=a,b", f"DB_PASSWORD={PASSWORD}")
         self.links.write_text(f"{self.top}/releases/* = {ENV} cache-config\n")

@@ -158,7 +158,7 @@ def test_a_pool_has_the_option_and_a_real_cache_only_asks_for_it(site):
     site.serve(config=f"php_admin_value[cfgstore.environment] = {ENV} cache-config\nenv[FROM_FILE] = pool")
     assert site.cached_page()["digest"] == site.real_digest(FROM_FILE="pool")
     assert "cached in memory" in findings(site)
-    assert "'image'" in (site.root / "bootstrap/cache/config.php").read_text()
+    assert b"'image'" in (site.root / "bootstrap/cache/config.php").read_bytes()
 
 
 def test_the_builder_has_the_pools_limits_store_and_extensions(site):
@@ -185,6 +185,7 @@ def test_only_laravel_starts_a_build(site):
 FAILURES = {
     "closure": ("return [fn () => 1];", "serializ"),
     "exception": (f"return {IN_BUILDER} ? throw new Error('bad ' . env('DB_PASSWORD')) : [];", "bad ${DB_PASSWORD}"),
+    "fatal": (f"return {IN_BUILDER} ? eval('function strlen() {{}}') : [];", "Cannot redeclare"),
     "exit": (f"return {IN_BUILDER} ? exit : [];", "wrote no configuration"),
     "size": ("return [str_repeat('x', 3 << 20)];", "more than 2 MiB"),
     "class": ("if (!enum_exists('Own')) { enum Own { case A; } } return [Own::A];", "cannot restore"),
@@ -195,10 +196,15 @@ FAILURES = {
 def test_a_failed_build_costs_only_speed_and_is_explained(site, kind):
     code, reason = FAILURES[kind]
     site.add_config(code)
-    site.serve("opcache.enable=0")
+    site.serve("opcache.enable=0", "display_errors=0")
     eventually(lambda: site.page()["slug"] == "my-shop" and "is not cached" in site.logged(), pause=0.2)
-    eventually(lambda: not processes("config:cache") and site.page() and reason in site.explained())
-    assert reason in findings(site) and not site.page()["is_cached"]
+
+    def is_explained():
+        assert not site.page()["is_cached"]
+        for text in site.explained(), findings(site):
+            assert reason in text, text
+
+    eventually(is_explained)
     assert site.logged().count("is not cached") == 1 and PASSWORD not in site.logged()
     site.add_config("return [];")
     site.artisan("config:cache")

@@ -10,14 +10,15 @@ use std::path::PathBuf;
 use crate::error::{Error, Result};
 
 /// These replace the pool's settings.
-const OWN_SETTINGS: [(&str, &str); 16] = [
+const OWN_SETTINGS: &[(&str, &str)] = &[
     ("auto_append_file", ""),
     ("auto_prepend_file", ""),
     ("cfgstore.autostart", "0"),
     ("cfgstore.stats", "0"),
-    // The supervisor reads the errors from the output. The web server has logged those of PHP's startup.
-    ("display_startup_errors", "0"),
-    ("log_errors", "0"),
+    // The supervisor reads the errors from the output, and Laravel turns their display off.
+    ("display_errors", "0"),
+    ("error_log", ""),
+    ("log_errors", "1"),
     // Only the command line has dl().
     ("enable_dl", "0"),
     // Without opcache, the application's code counts too.
