@@ -176,6 +176,16 @@ def test_the_builder_has_the_pools_limits_store_and_extensions(site):
     assert page["result"] == [["posix_getuid"], False, USER_ID, 2, 7, text]
 
 
+def test_a_new_dotenv_file_and_a_real_cache_beside_the_stamp_are_noticed(site):
+    site.serve()
+    site.cached_page()
+    (site.root / ".env.production").write_text("FROM_FILE=production")
+    assert site.cached_page()["from_file"] == "production"
+    site.add_config("return [2];")
+    site.artisan("config:cache", CFGSTORE_LINKS="/dev/null", TITLE="", HOSTS="")
+    assert site.cached_page(AFTER="return config('extra');")["result"] == [2]
+
+
 def test_only_laravel_starts_a_build(site):
     site.serve()
     assert site.respond(BEFORE=f"exit(json_encode(is_file('{site.root}/' . getenv('APP_CONFIG_CACHE'))));")[1] == "false"

@@ -18,12 +18,14 @@ pub struct Inputs {
     /// It counts as a stamp, because an image or a pool's deployment runs `config:cache` without a link.
     real_cache: PathBuf,
     packages: PathBuf,
+    /// Laravel prefers this one, such as `.env.production`, if it exists.
+    own_dotenv: Option<PathBuf>,
     dotenv: PathBuf,
 }
 
-/// Identifies the content of the stamp, the list of packages and the dotenv file.
+/// Identifies the content of the stamp, the real cache, the list of packages and the dotenv file.
 #[derive(Clone, Copy, PartialEq, Hash, Serialize, Deserialize)]
-pub struct Versions([Option<Version>; 3]);
+pub struct Versions([Option<Version>; 4]);
 
 #[derive(Clone, Copy, PartialEq, Hash, Serialize, Deserialize)]
 struct Version {
@@ -33,25 +35,27 @@ struct Version {
 }
 
 impl Inputs {
-    /// `app_env` is the stored `APP_ENV`.
+    /// `app_env` is the request's `APP_ENV`.
     pub fn of(application: &Path, app_env: Option<&str>) -> Inputs {
-        let own_dotenv = laravel::own_dotenv(app_env, |name| application.join(name).is_file());
         Inputs {
             stamp: application.join(STAMP),
             real_cache: application.join(laravel::CONFIG_CACHE),
             packages: application.join(laravel::PACKAGE_MANIFEST),
-            dotenv: application.join(own_dotenv.as_deref().unwrap_or(".env")),
+            own_dotenv: laravel::own_dotenv(app_env, |_| true).map(|it| application.join(it)),
+            dotenv: application.join(".env"),
         }
     }
 
     /// Returns `None` if nobody has asked for a cache. Every request calls this.
     pub fn versions(&self) -> Option<Versions> {
-        let stamp = version(&self.stamp).or_else(|| version(&self.real_cache))?;
-        Some(Versions([
-            Some(stamp),
-            version(&self.packages),
-            version(&self.dotenv),
-        ]))
+        let (stamp, real_cache) = (version(&self.stamp), version(&self.real_cache));
+        stamp.or(real_cache)?;
+        let dotenv = self
+            .own_dotenv
+            .as_deref()
+            .and_then(version)
+            .or_else(|| version(&self.dotenv));
+        Some(Versions([stamp, real_cache, version(&self.packages), dotenv]))
     }
 }
 
