@@ -44,6 +44,8 @@ class Row:
     has_package: bool = False
     # Otherwise, a linked site's .env has everything but the secrets.
     has_short_dotenv: bool = False
+    # The number of sites that its worker serves, each with its own link, environment and cache.
+    sites: int = 1
 
     @property
     def is_linked(self) -> bool:
@@ -55,11 +57,19 @@ ROWS = [
     Row("linked", "", is_cached=False),
     Row("linked, no variables in .env", "", is_cached=False, has_short_dotenv=True),
     Row("cache-config", "cache-config", is_cached=True),
+    Row("cache-config, 5 sites", "cache-config", is_cached=True, sites=5),
+    Row("cache-config, 50 sites", "cache-config", is_cached=True, sites=50),
     Row("keep-config-cache", "keep-config-cache", is_cached=True),
     Row("package, linked", "", is_cached=False, has_package=True),
     Row("package, cache-config", "cache-config", is_cached=True, has_package=True),
     Row("package, keep-config-cache", "keep-config-cache", is_cached=True, has_package=True),
 ]
+
+
+def remove_caches(folder: Path) -> None:
+    for record in Path(f"/dev/shm/cfgstore.config.{os.geteuid()}").glob("*"):
+        if f'"{folder}/' in record.read_text():
+            record.unlink()
 
 
 class Site:
@@ -72,6 +82,7 @@ class Site:
         self.root = folder / "shop"
         shutil.copytree(installed, self.root, copy_function=os.link)
         applications.create_database(self.root)
+        self.env = harness.environment(PHPRC=str(folder), PHP_INI_SCAN_DIR="", CFGSTORE_LINKS=str(folder / "links"))
         settings = list(SETTINGS)
         if row.is_linked or row.has_package:
             host = world.store()
@@ -81,6 +92,7 @@ class Site:
             host.ctl("env", "create", "shop/prod")
             host.ctl("env", "set", "shop/prod", "ONLY_IN_STORE=1", *lines)
             (folder / "links").write_text(f"{self.root} = shop/prod {row.link_options}\n")
+            world.callback(remove_caches, folder)
             lines = [line for line in lines if line.partition("=")[0] not in applications.SECRETS]
         if row.has_short_dotenv:
             lines = ["# See cfgctl env."]
@@ -88,8 +100,18 @@ class Site:
             lines.append("CFGSTORE_PREFIX=/shop/settings/")
         (self.root / ".env").write_text("\n".join(lines))
         (folder / "php.ini").write_text("\n".join(settings))
-        self.env = harness.environment(PHPRC=str(folder), PHP_INI_SCAN_DIR="", CFGSTORE_LINKS=str(folder / "links"))
         self.artisan("optimize")
+        self.neighbours = [self.add_neighbour(host, folder / f"other{it}") for it in range(row.sites - 1)]
+
+    def add_neighbour(self, host: harness.Host, root: Path) -> Path:
+        """It shares this site's vendor/, because more scripts in opcache would also slow a site without cfgstore."""
+        shutil.copytree(self.root, root, ignore=shutil.ignore_patterns("vendor"))
+        (root / "vendor").symlink_to(self.root / "vendor")
+        host.ctl("env", "create", environment := f"{root.name}/prod")
+        host.ctl("env", "set", environment, "APP_ENV=production")
+        with open(root.parent / "links", "a") as links:
+            print(root, "=", environment, self.row.link_options, file=links)
+        return root
 
     def artisan(self, command: str) -> str:
         return harness.run(self.php, self.root / "artisan", command, cwd=self.root, env=self.env).stdout.strip()
@@ -110,12 +132,14 @@ class Worker:
             program = Path(f"/usr/sbin/php-fpm{PHP_VERSION}")
         world.spawn(*launcher, program, "-FRy", config, env=site.env)
         self.pid = harness.eventually(self.checked_pid, "php-fpm")
+        for root in site.neighbours:
+            harness.eventually(lambda root=root: json.loads(self.respond("/api/state", root))["is_cached"], pause=0.2)
         for path in list(ROUTES.values()) * WARM_UP_REQUESTS:
             self.request(path)
 
-    def respond(self, path: str) -> str:
+    def respond(self, path: str, root: Path | None = None) -> str:
         fields = {"REQUEST_URI": path, "SCRIPT_NAME": "/index.php", "HTTP_HOST": "localhost"}
-        head, body = fpm.receive(fpm.send(self.address, self.site.root / "public/index.php", **fields))
+        head, body = fpm.receive(fpm.send(self.address, (root or self.site.root) / "public/index.php", **fields))
         assert body and "Status:" not in head, f"{self.site.row.name}: {path} failed: {head}\n{body[:1000]}"
         return body
 

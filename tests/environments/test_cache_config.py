@@ -37,7 +37,7 @@ def findings(site):
 
 def test_each_change_arrives_at_once_and_is_then_cached(site):
     site.serve(f"open_basedir={site.top}:{site.installed}:/usr/share/php")
-    assert "the next request starts the build" in site.explained()
+    assert "no build is recorded" in site.explained()
     assert site.cached_page()["digest"] == site.real_digest()
     assert f"cached in memory for user {USER}" in findings(site)
     old = records()
@@ -99,8 +99,9 @@ def test_deployments_and_rollbacks_have_their_own_configuration(site):
     assert site.cached_page(AFTER="return config('app.edited');")["result"] == 1 and len(records()) == 1
 
 
-def test_a_canary_has_its_own_cache_until_it_is_withdrawn(site):
-    site.serve()
+@pytest.mark.parametrize("max_requests", [0, 1])
+def test_a_canary_has_its_own_cache_until_it_is_withdrawn(site, max_requests):
+    site.serve(config=f"pm.max_requests = {max_requests}")
     canary, cached = site.start_canary("TITLE=Trial"), set()
 
     def has_both():
@@ -184,6 +185,24 @@ def test_a_new_dotenv_file_and_a_real_cache_beside_the_stamp_are_noticed(site):
     site.add_config("return [2];")
     site.artisan("config:cache", CFGSTORE_LINKS="/dev/null", TITLE="", HOSTS="")
     assert site.cached_page(AFTER="return config('extra');")["result"] == [2]
+
+
+def test_the_web_servers_app_env_chooses_the_dotenv_file(site):
+    site.host.ctl("env", "unset", ENV, "APP_ENV")
+    site.serve(config="env[APP_ENV] = blue")
+    for text in "old", "new":
+        for name, fields in {"blue": {}, "green": {"APP_ENV": "green"}}.items():
+            (site.root / f".env.{name}").write_text(f"FROM_FILE={text}-{name}")
+            assert site.page(**fields)["from_file"] == site.cached_page(**fields)["from_file"] == f"{text}-{name}"
+
+
+def test_a_working_pool_does_not_hide_one_that_cannot_build(site):
+    parts = [str(it) for it in site.root.iterdir() if it.name != "artisan"] + [f"{site.root}/.env.production"]
+    site.serve(f"open_basedir={':'.join(parts)}:{site.installed}:/usr/share/php", "display_errors=0")
+    site.respond()
+    site.serve()
+    site.cached_page()
+    assert all(it in findings(site) for it in ("artisan lies outside of open_basedir", "cached in memory"))
 
 
 def test_only_laravel_starts_a_build(site):

@@ -10,6 +10,8 @@ use serde::{Deserialize, Serialize};
 pub enum Error {
     #[error("this user lacks the environment's encryption key")]
     NoKey,
+    #[error("artisan lies outside of open_basedir")]
+    OutsideBasedir,
     #[error("{0} does not exist")]
     NoPhp(String),
     #[error("the build was killed, or {0} cannot load the web server's cfgstore extension")]
@@ -43,6 +45,9 @@ impl Error {
     pub fn remedy(&self) -> &'static str {
         match self {
             Error::NoKey => "give it to this host with `cfgctl env grant`",
+            Error::OutsideBasedir => {
+                "add the application's directory to that setting, and then run `php artisan config:cache`"
+            }
             Error::NoPhp(_) => "install the command line of the web server's PHP version",
             Error::Interrupted(_) => {
                 "if this lasts, give both the same PHP version, and restart the web server"
@@ -51,7 +56,9 @@ impl Error {
                 "make it work with the web server's user and settings, and then run `php artisan config:cache`"
             }
             Error::TooLarge(_) => "move large data out of config/",
-            Error::NotRestored => "let Composer load their classes, and reload the web server",
+            Error::NotRestored => {
+                "let Composer load their classes, reload the web server, and run `php artisan config:cache`"
+            }
             Error::Damaged => "a later request builds it again",
             Error::NoRoom | Error::OverShare => "give /dev/shm more space",
             Error::NotPrivate(_) => "delete it",

@@ -184,10 +184,11 @@ fn byte_of(name: &Name) -> u64 {
     MAX_BUILDERS + (name.slot >> 2)
 }
 
-/// Deletes one of this user's records.
-pub fn remove_record(name: &str) {
+/// Deletes this user's records of an environment's canaries.
+pub fn remove_canaries(cluster_id: u64, environment: &str) {
     if let Ok(folder) = Folder::of(effective_user_id()) {
-        folder.remove(|it| it.text() == name);
+        let environment = Name::of_environment(cluster_id, environment);
+        folder.remove(|it| it.environment == environment && it.canaries > 0);
     }
 }
 

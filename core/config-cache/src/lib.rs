@@ -26,10 +26,10 @@ mod supervisor;
 mod wanted;
 
 pub use error::Error;
-pub use folder::{remove_for_all_users, remove_of_application, remove_record};
+pub use folder::{remove_canaries, remove_for_all_users, remove_of_application};
 pub use inputs::{Inputs, STAMP, Versions, write_stamp};
 pub use job::{BuilderInput, Role};
 pub use pool::Pool;
 pub use report::{Report, Reports, State};
 pub use supervisor::supervise;
-pub use wanted::{Built, Values, Wanted};
+pub use wanted::{Values, Wanted};

@@ -19,7 +19,7 @@ use crate::inputs::{Inputs, Versions};
 pub const MAX_CONFIGURATION_MIB: u64 = 2;
 const MAX_RECORD_BYTES: u64 = (2 * MAX_CONFIGURATION_MIB) << 20;
 
-/// The name of a record, which consists of hashes.
+/// The name of a record, which lets a worker judge it without opening it. Most parts are hashes.
 #[derive(Clone, Copy, PartialEq)]
 pub struct Name {
     pub application: u64,
@@ -27,7 +27,9 @@ pub struct Name {
     pub environment: u64,
     /// The environment's published values, by their revisions.
     pub published: u64,
-    /// The application, the pool, the link and the canaries. A slot has one record, and one builder at a time.
+    /// The number of releases whose candidates it has.
+    pub canaries: u64,
+    /// The application, the pool, the link, `APP_ENV` and the canaries. A slot has one record, and one builder at a time.
     pub slot: u64,
     /// The values and the [`Versions`].
     pub content: u64,
@@ -40,6 +42,7 @@ impl Name {
             application: parts.next()??,
             environment: parts.next()??,
             published: parts.next()??,
+            canaries: parts.next()??,
             slot: parts.next()??,
             content: parts.next()??,
         };
@@ -51,10 +54,15 @@ impl Name {
             self.application,
             self.environment,
             self.published,
+            self.canaries,
             self.slot,
             self.content,
         ];
         parts.map(|it| format!("{it:x}")).join("-")
+    }
+
+    pub fn of_environment(cluster_id: u64, environment: &str) -> u64 {
+        hash(&[], (cluster_id, environment.trim_matches('/')))
     }
 
     pub fn of_application(application: &Path) -> u64 {
@@ -87,7 +95,6 @@ pub struct Header {
     pub environment: String,
     /// A revision of the store at which the values were current.
     pub revision: i64,
-    pub is_canary: bool,
     pub inputs: Inputs,
     pub versions: Versions,
     /// The command-line PHP.

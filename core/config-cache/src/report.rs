@@ -1,7 +1,6 @@
 //! Tells `doctor` and `env explain` whether an application is cached, and why not.
 
 use std::path::Path;
-use std::time::Duration;
 
 use cfgstore_common::printable;
 use cfgstore_links::deployment::is_same;
@@ -57,17 +56,10 @@ impl Report {
     }
 }
 
-struct Found {
-    user: u32,
-    header: Header,
-    age: Duration,
-    report: Report,
-}
-
 /// The records that the caller can read.
 #[derive(Default)]
 pub struct Reports {
-    newest_first: Vec<Found>,
+    records: Vec<(Header, Report)>,
     /// What may explain a missing record.
     obstacles: Vec<Report>,
 }
@@ -88,11 +80,11 @@ impl Reports {
             );
             match Folder::of(user) {
                 Ok(folder) => {
-                    all.newest_first.extend(
+                    all.records.extend(
                         folder
                             .names()
                             .iter()
-                            .filter_map(|it| examine(&folder, it, user, &whose)),
+                            .filter_map(|it| examine(&folder, it, &whose)),
                     );
                     all.obstacles.extend(
                         folder
@@ -105,7 +97,7 @@ impl Reports {
                 Err(_) => {}
             }
         }
-        all.newest_first.sort_by_key(|it| it.age);
+
         all
     }
 
@@ -130,18 +122,16 @@ impl Reports {
                 && application.is_none_or(|it| is_same(it, &header.application))
                 && header.is_current()
         };
-        // A pool leaves a record behind when its settings are corrected, so each user's newest one counts.
-        let mut newest: Vec<&Found> = Vec::new();
-        for found in self.newest_first.iter().filter(|it| is_meant(&it.header)) {
-            if !newest
+        let mut found = Vec::from_iter(
+            self.records
                 .iter()
-                .any(|it| it.user == found.user && it.header.is_canary == found.header.is_canary)
-            {
-                newest.push(found);
-            }
-        }
-        if !newest.is_empty() {
-            return newest.iter().map(|it| it.report.clone()).collect();
+                .filter(|it| is_meant(&it.0))
+                .map(|it| it.1.clone()),
+        );
+        found.sort_by(|one, other| one.text.cmp(&other.text));
+        found.dedup();
+        if !found.is_empty() {
+            return found;
         }
         if !self.obstacles.is_empty() {
             return self.obstacles.clone();
@@ -153,42 +143,30 @@ impl Reports {
                     "perhaps cached for another user",
                     Some("ask again with sudo"),
                 )
-            } else if application.is_some() {
-                Report::new(
-                    State::Pending,
-                    "not cached yet; the next request starts the build",
-                    None,
-                )
             } else {
+                let when = if application.is_some() {
+                    ""
+                } else {
+                    " after `php artisan config:cache`"
+                };
+                let remedy = format!("request a page{when}; if this answer stays, see PHP's log");
                 Report::new(
                     State::Pending,
-                    "not cached yet; the first request after `php artisan config:cache` starts the build",
-                    None,
+                    "not known to be cached, because no build is recorded",
+                    Some(&remedy),
                 )
             },
         ]
     }
 }
 
-fn examine(folder: &Folder, name: &Name, user: u32, whose: &str) -> Option<Found> {
+fn examine(folder: &Folder, name: &Name, whose: &str) -> Option<(Header, Report)> {
     let mut record = folder.read(name)?;
-    let whose = format!(
-        "{whose}{}",
-        if record.header.is_canary {
-            " in the canary"
-        } else {
-            ""
-        }
-    );
+    let whose = format!("{whose}{}", if name.canaries > 0 { " in the canary" } else { "" });
     let report = match record.outcome(folder.is_building(name)) {
         Some(Outcome::Built(_)) => Report::new(State::Cached, &format!("cached in memory{whose}"), None),
         Some(Outcome::Failed(error, output)) => Report::of_error(&whose, &error, &output),
         None => Report::new(State::Pending, &format!("being cached{whose}"), None),
     };
-    Some(Found {
-        user,
-        header: record.header,
-        age: record.age,
-        report,
-    })
+    Some((record.header, report))
 }

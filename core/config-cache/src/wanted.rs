@@ -11,6 +11,7 @@ use std::time::Duration;
 use cfgstore_client::seal::Keyring;
 use cfgstore_client::start_in_background;
 use cfgstore_links::Link;
+use cfgstore_links::app_env::APP_ENV;
 
 use crate::error::{Error, Result, cannot};
 use crate::folder::Folder;
@@ -54,19 +55,13 @@ pub struct Wanted<'a> {
     pub values: Values<'a>,
     /// Its PHP.
     pub pool: Pool,
-}
-
-/// A finished configuration.
-pub struct Built {
-    /// What the builder has written.
-    pub serialized: Vec<u8>,
-    /// The name of its record.
-    pub record: String,
+    /// Whether `open_basedir` covers its `artisan`.
+    pub may_run: bool,
 }
 
 impl Wanted<'_> {
-    /// Returns `None` if the configuration is being built, or waits for a builder. This call itself never waits.
-    pub fn fetch(&self) -> Result<Option<Built>> {
+    /// Returns what the builder has written, or `None` until a build has ended. It never waits.
+    pub fn fetch(&self) -> Result<Option<Vec<u8>>> {
         let folder = Folder::own()?;
         let name = self.name();
         let Some(mut record) = folder.read(&name) else {
@@ -95,10 +90,6 @@ impl Wanted<'_> {
         error
     }
 
-    fn environment(&self) -> &str {
-        self.link.environment().trim_matches('/')
-    }
-
     fn name(&self) -> Name {
         let Values {
             cluster_id,
@@ -110,14 +101,16 @@ impl Wanted<'_> {
         let keys = keys.as_ref().map(Keyring::to_line).unwrap_or_default();
         Name {
             application: Name::of_application(self.application),
-            environment: hash(&[], (cluster_id, self.environment())),
+            environment: Name::of_environment(*cluster_id, self.link.environment()),
             published: self.values.published,
+            canaries: canaries.len() as u64,
             slot: hash(
                 &[],
                 (
                     self.application,
                     self.pool.identity(),
                     &self.link.target,
+                    variables.get(APP_ENV),
                     canaries,
                 ),
             ),
@@ -128,13 +121,10 @@ impl Wanted<'_> {
         }
     }
 
-    fn open(&self, name: &Name, sealed: &str) -> Result<Built> {
-        let record = name.text();
+    fn open(&self, name: &Name, sealed: &str) -> Result<Vec<u8>> {
         let keys = self.values.keys.as_ref().ok_or(Error::NoKey)?;
-        match keys.open(record.as_bytes(), sealed.as_bytes()) {
-            Ok(serialized) => Ok(Built { serialized, record }),
-            Err(_) => Err(self.reject(Error::Damaged)),
-        }
+        keys.open(name.text().as_bytes(), sealed.as_bytes())
+            .map_err(|_| self.reject(Error::Damaged))
     }
 
     /// Earlier releases and other pools may get no further request, and their records hold the old passwords too.
@@ -153,14 +143,29 @@ impl Wanted<'_> {
         if !folder.claim(name)? || folder.read(name).is_some_and(|it| it.header.failures >= failures) {
             return Ok(());
         }
+        // A slow request may still have the values from before a change.
+        let is_newer = |other: &Name| {
+            (other.slot, other.environment) == (name.slot, name.environment)
+                && other.published != name.published
+                && folder
+                    .read(other)
+                    .is_some_and(|it| it.header.revision > self.values.revision)
+        };
+        if folder.names().iter().any(is_newer) {
+            return Ok(());
+        }
         folder.remove(|it| it.slot == name.slot);
         folder.make_room(0)?;
-        let php = self.pool.php();
+        let php = if self.may_run {
+            self.pool.php()
+        } else {
+            Err(Error::OutsideBasedir)
+        };
         let header = Header {
             application: self.application.into(),
-            environment: self.environment().into(),
+            environment: self.link.environment().trim_matches('/').into(),
             revision: self.values.revision,
-            is_canary: !self.values.canaries.is_empty(),
+
             inputs: self.inputs.clone(),
             versions: self.versions,
             php: php.clone().unwrap_or_default().display().to_string(),

@@ -15,6 +15,7 @@ use cfgstore_links::{KEEP_CONFIG_CACHE, Link, dotenv, mark};
 use cfgstore_local::environment::{Resolved, digest};
 use foldhash::fast::RandomState;
 
+use super::config_cache::Origin;
 use super::{cache, config_cache, facts, inherited, left_out};
 use crate::engine::zval;
 use crate::failure::{Result, invalid};
@@ -54,34 +55,6 @@ pub struct Variant {
     pub origin: Option<Origin>,
 }
 
-/// Where a variant comes from.
-pub struct Origin {
-    pub store: Weak<Store>,
-    pub name: Name,
-    pub cluster_id: u64,
-    pub revision: i64,
-    /// A number that changes with the published variables.
-    pub published: u64,
-}
-
-impl Origin {
-    #[cold]
-    fn new(store: &Rc<Store>, known: &Known, link: &Link) -> Result<Option<Origin>> {
-        // A shell's variables outrank the stored ones, so each command could need another cache.
-        if !link.caches_config() || facts::has_shell() {
-            return Ok(None);
-        }
-        let snapshot = store.snapshot()?;
-        Ok(Some(Origin {
-            store: Rc::downgrade(store),
-            name: known.name.clone(),
-            cluster_id: snapshot.cluster_id(),
-            revision: snapshot.revision(),
-            published: digest(&snapshot, &known.folder, false)?,
-        }))
-    }
-}
-
 impl Variant {
     pub fn values(&self) -> dotenv::Values {
         let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
@@ -119,7 +92,9 @@ impl Cache {
         let reader = Reader::of(globals().registry.default_scope()?)?;
         let store = &reader.scope.store;
         let known = self.known(store, link, allowed)?;
-        let canaries = reader.canaries(&known.folder)?.unwrap_or_else(|| {
+        let canaries = reader.canaries(&known.folder)?;
+        let has_release = canaries.is_some();
+        let canaries = canaries.unwrap_or_else(|| {
             known.variants.borrow_mut().retain(|it| it.canaries.is_empty());
             Vec::new()
         });
@@ -150,7 +125,7 @@ impl Cache {
                 let app_env = resolved.values.get(APP_ENV).cloned();
                 let secrets = std::mem::take(&mut resolved.secrets);
                 let variables = convert(resolved, link, purpose)?;
-                let origin = Origin::new(store, &known, link)?;
+                let origin = Origin::new(store, &known.name, link)?;
                 let mut variants = known.variants.borrow_mut();
                 variants.retain(|it| it.canaries != canaries);
                 variants.truncate(MAX_VARIANTS - 1);
@@ -167,6 +142,9 @@ impl Cache {
             }
         };
         variant.view.set(store.view());
+        if let Some(origin) = &variant.origin {
+            origin.follow_releases(has_release);
+        }
         store.stats.count_read(true);
         Ok(variant)
     }

@@ -5,70 +5,87 @@ use std::path::Path;
 use std::rc::Rc;
 
 use cfgstore_config_cache::{Error, Inputs, Values, Wanted, remove_of_application};
+use cfgstore_links::app_env::APP_ENV;
+use cfgstore_links::frameworks::laravel;
 use cfgstore_links::{Link, log_line};
 
 use super::configuration::Configuration;
-use super::memory::Entry;
-use super::pool;
-use crate::env::declared::Variant;
+use super::memory::{Entry, Offer};
+use super::{Origin, may_use, pool};
 use crate::env::left_out;
 use crate::failure::Result;
 use crate::read::now_ms;
 
-/// Returns `None` if the next request must ask again.
+/// A look at the records costs a part of an uncached request, so a worker remembers a miss for a moment.
+const RECHECK_BUILD_MS: u64 = 50;
+const RECHECK_FAILURE_MS: u64 = 1_000;
+
 #[cold]
-pub fn entry(application: &Path, link: &Link, variant: &Rc<Variant>) -> Result<Option<Entry>> {
-    let inputs = Inputs::of(application, variant.app_env.as_deref());
+pub fn entry(application: &Path, link: &Link, offer: &Offer) -> Result<Entry> {
+    let variant = &offer.variant;
+    let inputs = Inputs::of(
+        application,
+        variant.app_env.as_deref().or(offer.server_app_env.as_deref()),
+    );
     let mut entry = Entry {
         application: application.into(),
         variant: Rc::downgrade(variant),
+        server_app_env: offer.server_app_env.clone(),
         versions: inputs.versions(),
         inputs,
         configuration: None,
-        record_of_canary: None,
+        until_ms: u64::MAX,
         used_ms: Cell::new(now_ms()),
     };
-    let Some(versions) = entry.versions else {
+    let (Some(versions), Some(origin)) = (entry.versions, &variant.origin) else {
         remove_of_application(application);
-        return Ok(Some(entry));
+        return Ok(entry);
     };
-    let Some(origin) = &variant.origin else {
-        return Ok(None);
-    };
-    let keys = origin
-        .store
-        .upgrade()
-        .and_then(|it| it.source().environment_keyring(&origin.name).ok()?);
     let wanted = Wanted {
         application,
         link,
         inputs: &entry.inputs,
         versions,
-        values: Values {
-            variables: variant.values(),
-            secrets: &variant.secrets,
-            canaries: &variant.canaries,
-            cluster_id: origin.cluster_id,
-            revision: origin.revision,
-            published: origin.published,
-            keys,
-        },
+        values: values(offer, origin),
         pool: pool::current()?,
+        may_run: may_use(&application.join(laravel::CONSOLE))?,
     };
-    let built = match wanted.fetch() {
-        Ok(Some(built)) => built,
-        Ok(None) => return Ok(None),
-        Err(error) => return log(application, &error).map(|()| None),
+    let fetched = match wanted.fetch() {
+        Ok(Some(serialized)) => {
+            // After a fatal error too, the next request must not try the same.
+            let reject = || wanted.reject(Error::NotRestored);
+            let restored = Configuration::restore(serialized).inspect_err(|_| _ = reject())?;
+            restored.map(Some).ok_or_else(reject)
+        }
+        Ok(None) => Ok(None),
+        Err(error) => Err(error),
     };
-    let restored = Configuration::restore(built.serialized);
-    let Ok(Some(configuration)) = restored else {
-        let error = wanted.reject(Error::NotRestored);
-        restored?;
-        return log(application, &error).map(|()| None);
-    };
-    entry.configuration = Some(configuration);
-    entry.record_of_canary = (!variant.canaries.is_empty()).then_some(built.record);
-    Ok(Some(entry))
+    match fetched {
+        Ok(Some(configuration)) => entry.configuration = Some(configuration),
+        Ok(None) => entry.until_ms = now_ms() + RECHECK_BUILD_MS,
+        Err(error) => {
+            log(application, &error)?;
+            entry.until_ms = now_ms() + RECHECK_FAILURE_MS;
+        }
+    }
+    Ok(entry)
+}
+
+fn values<'a>(offer: &'a Offer, origin: &Origin) -> Values<'a> {
+    let mut variables = offer.variant.values();
+    variables.extend(offer.server_app_env.clone().map(|it| (APP_ENV.into(), it)));
+    Values {
+        variables,
+        secrets: &offer.variant.secrets,
+        canaries: &offer.variant.canaries,
+        cluster_id: origin.cluster_id,
+        revision: origin.revision,
+        published: origin.published,
+        keys: origin
+            .store
+            .upgrade()
+            .and_then(|it| it.source().environment_keyring(&origin.name).ok()?),
+    }
 }
 
 fn log(application: &Path, error: &Error) -> Result {

@@ -6,7 +6,7 @@ use std::ffi::OsString;
 use std::path::Path;
 use std::rc::{Rc, Weak};
 
-use cfgstore_config_cache::{Inputs, Versions, remove_record};
+use cfgstore_config_cache::{Inputs, Versions};
 use foldhash::fast::RandomState;
 
 use super::configuration::Configuration;
@@ -16,16 +16,23 @@ use crate::read::now_ms;
 const MAX_ENTRIES: usize = 512;
 const MAX_BYTES: usize = 32 << 20;
 
+/// What decides a request's configuration, apart from the application.
+pub struct Offer {
+    pub variant: Rc<Variant>,
+    /// If no `APP_ENV` is stored, that of the web server chooses the dotenv file.
+    pub server_app_env: Option<String>,
+}
+
 /// The answer for one application and one set of values.
 pub struct Entry {
     pub application: OsString,
     pub variant: Weak<Variant>,
+    pub server_app_env: Option<String>,
     pub inputs: Inputs,
-    /// Both are `None` if nobody has asked for a cache.
     pub versions: Option<Versions>,
     pub configuration: Option<Configuration>,
-    /// A withdrawn canary causes no new build, which would delete its record.
-    pub record_of_canary: Option<String>,
+    /// When to look again for a configuration that was missing.
+    pub until_ms: u64,
     pub used_ms: Cell<u64>,
 }
 
@@ -39,12 +46,14 @@ impl Entry {
 pub struct Memory(RefCell<HashMap<OsString, Vec<Rc<Entry>>, RandomState>>);
 
 impl Memory {
-    pub fn find(&self, application: &Path, variant: &Rc<Variant>) -> Option<Rc<Entry>> {
+    pub fn find(&self, application: &Path, offer: &Offer) -> Option<Rc<Entry>> {
         let all = self.0.borrow();
         let entries = all.get(application.as_os_str())?;
         let found = entries
             .iter()
-            .find(|it| it.variant.as_ptr() == Rc::as_ptr(variant))
+            .find(|it| {
+                it.variant.as_ptr() == Rc::as_ptr(&offer.variant) && it.server_app_env == offer.server_app_env
+            })
             .cloned();
         let has_old_values = entries.iter().any(|it| it.has_old_values());
         drop(all);
@@ -52,7 +61,7 @@ impl Memory {
             self.remove(Entry::has_old_values);
         }
         let found = found?;
-        if found.inputs.versions() != found.versions {
+        if now_ms() >= found.until_ms || found.inputs.versions() != found.versions {
             self.remove(|it| std::ptr::eq(it, &*found));
             return None;
         }
@@ -94,11 +103,7 @@ impl Memory {
     #[cold]
     fn remove(&self, is_meant: impl Fn(&Entry) -> bool) {
         self.0.borrow_mut().retain(|_, entries| {
-            for removed in entries.extract_if(.., |it| is_meant(it)) {
-                if let Some(record) = &removed.record_of_canary {
-                    remove_record(record);
-                }
-            }
+            entries.retain(|it| !is_meant(it));
             !entries.is_empty()
         });
     }

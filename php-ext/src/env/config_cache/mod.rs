@@ -12,6 +12,7 @@ mod configuration;
 mod fetch;
 mod functions;
 mod memory;
+mod origin;
 mod pool;
 mod sys;
 
@@ -23,12 +24,12 @@ use std::rc::Rc;
 use std::sync::LazyLock;
 
 use cfgstore_config_cache::{STAMP, remove_of_application, write_stamp};
-use cfgstore_links::frameworks::laravel;
+use cfgstore_links::app_env::APP_ENV;
 use cfgstore_links::log_line;
 use ext_php_rs::types::ZendStr;
 
 use super::declared::Variant;
-use super::facts::{SAPI, Sapi};
+use super::facts::{SAPI, Sapi, server_variable};
 use super::left_out;
 use crate::engine::sys::php_check_open_basedir_ex;
 use crate::engine::{protect, zval};
@@ -36,7 +37,8 @@ use crate::failure::Result;
 use crate::module::globals;
 use builder::Builder;
 pub use functions::wrap_functions;
-use memory::{Entry, Memory};
+use memory::{Entry, Memory, Offer};
+pub use origin::Origin;
 
 /// It is relative to the application, and so within `open_basedir`. Its folder does not exist, so any other way of
 /// writing it fails.
@@ -45,7 +47,7 @@ pub const PATH: &str = "bootstrap/cache/config.php.cfgstore/disabled.php";
 #[derive(Default)]
 pub struct ConfigCache {
     /// The variables of a request that may use a cache, until Laravel first asks for one.
-    offered: RefCell<Option<Rc<Variant>>>,
+    offered: RefCell<Option<Offer>>,
     /// Laravel asks several times, and would fail if the answer changed.
     chosen: RefCell<Option<Rc<Entry>>>,
     memory: Memory,
@@ -92,8 +94,17 @@ impl ConfigCache {
 
     /// Lets the request use a cache. Its first script has not run yet.
     pub fn offer(&self, variant: &Rc<Variant>) {
-        LazyLock::force(&pool::PROCESS);
-        self.offered.replace(Some(variant.clone()));
+        let process = LazyLock::force(&pool::PROCESS);
+        let server_app_env = match variant.app_env {
+            Some(_) => None,
+            None => server_variable(c"APP_ENV")
+                .map(|it| it.to_string_lossy())
+                .or_else(|| Some(process.iter().find(|it| it.0 == APP_ENV)?.1.to_string_lossy())),
+        };
+        self.offered.replace(Some(Offer {
+            variant: variant.clone(),
+            server_app_env: server_app_env.map(String::from),
+        }));
     }
 
     #[inline]
@@ -103,15 +114,14 @@ impl ConfigCache {
     }
 
     fn choose(&self, application: &Path) -> Result {
-        let Some(variant) = self.offered.take() else {
+        let Some(offer) = self.offered.take() else {
             return Ok(());
         };
-        let mut entry = self.memory.find(application, &variant);
+        let mut entry = self.memory.find(application, &offer);
         if entry.is_none()
             && let Some(place) = globals().env.granted()
-            && may_use(&application.join(laravel::CONSOLE))?
         {
-            entry = fetch::entry(application, &place.link, &variant)?.map(|it| self.memory.keep(it));
+            entry = Some(self.memory.keep(fetch::entry(application, &place.link, &offer)?));
         }
         self.chosen.replace(entry.filter(|it| it.configuration.is_some()));
         Ok(())

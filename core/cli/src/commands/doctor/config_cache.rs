@@ -43,6 +43,7 @@ pub fn examine(programs: &[Program], report: &mut Report) {
             let message = format!("{owner}: Laravel's configuration is {}", found.text);
             let remedy = found.remedy.unwrap_or_default();
             match found.state {
+                State::Pending if !remedy.is_empty() => report.unexamined(Check::Php, message, &remedy),
                 State::Cached | State::Pending => report.ok(Check::Php, message),
                 State::Off | State::Failed => report.warning(Check::Php, message, &remedy),
                 State::Unknown => report.unexamined(Check::Php, message, &remedy),
