@@ -158,7 +158,7 @@ def test_a_pool_has_the_option_and_a_real_cache_only_asks_for_it(site):
     site.artisan("config:cache", TITLE="Image", HOSTS="none")
     site.serve(config=f"php_admin_value[cfgstore.environment] = {ENV} cache-config\nenv[FROM_FILE] = pool")
     assert site.cached_page()["digest"] == site.real_digest(FROM_FILE="pool")
-    assert "cached in memory" in findings(site)
+    assert "cached in memory" in findings(site) and "cached in memory" in site.explained("--pool=shop")
     assert b"'image'" in (site.root / "bootstrap/cache/config.php").read_bytes()
 
 

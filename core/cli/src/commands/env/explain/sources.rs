@@ -24,7 +24,9 @@ pub fn add(
     name: Option<String>,
 ) {
     let has_variables = answer.environment.is_some();
-    let path = decision.place.as_ref().map_or(question.script(), |it| &it.path);
+    let path = decision.place.as_ref().map(|it| it.path.as_path());
+    // Under `cfgstore.environment`, all requests share one place, which has no path.
+    let path = path.filter(|it| it.is_absolute()).unwrap_or(question.script());
     let mut files = Vec::new();
     let mut cache = None;
     if let Some(application) = application_around(path, question) {
