@@ -205,6 +205,18 @@ def test_a_working_pool_does_not_hide_one_that_cannot_build(site):
     assert all(it in findings(site) for it in ("artisan lies outside of open_basedir", "cached in memory"))
 
 
+def test_link_and_doctor_name_what_a_closed_dotenv_file_loses(site):
+    site.serve()
+    (dotenv := site.root / ".env").chmod(0)
+    link, lost = ("env", "link", ENV, site.current, "--pool=shop"), ".env, and so lacks FROM_FILE"
+    for option, is_refused in ("--cache-config", True), ("--no-cache-config", False):
+        done = site.host.try_ctl(*link, option)
+        assert lost in done.stderr and bool(done.returncode) == is_refused
+    assert lost in site.host.try_ctl("doctor").stdout
+    dotenv.write_text("TITLE=stored\n")
+    site.host.ctl(*link, "--cache-config")
+
+
 def test_only_laravel_starts_a_build(site):
     site.serve()
     assert site.respond(BEFORE=f"exit(json_encode(is_file('{site.root}/' . getenv('APP_CONFIG_CACHE'))));")[1] == "false"

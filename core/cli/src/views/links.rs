@@ -82,6 +82,8 @@ pub struct Verdict {
     pub ignored: Vec<String>,
     /// Each program with a dotenv file that it may not read, which matters once the link is gone.
     pub unreadable: Vec<(String, String)>,
+    /// The names that a program gets from the environment, and its `APP_ENV`.
+    pub stored: Option<(Vec<String>, Option<String>)>,
     /// The pools and files of the web server, with the variables that each sets. A link outranks them.
     #[serde(skip)]
     pub overridden: Vec<(String, BTreeMap<String, String>)>,

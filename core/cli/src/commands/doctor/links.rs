@@ -7,8 +7,10 @@ use std::time::Duration;
 use cfgstore_check::is_recent;
 use cfgstore_client::{Address, Error, ErrorKind, Options, Result};
 use cfgstore_common::listed;
+use cfgstore_links::app_env::APP_ENV;
 use cfgstore_links::deployment::{children, copies, fixed_part, live_first};
-use cfgstore_links::{Link, Links, describe_unlisted_tools, dotenv, file};
+use cfgstore_links::frameworks::laravel;
+use cfgstore_links::{KEEP_CONFIG_CACHE, Link, Links, describe_unlisted_tools, dotenv, file};
 use cfgstore_local::environment::Resolved;
 use cfgstore_os::{User, effective_user_id};
 use rustix::fs::{Access, access};
@@ -173,6 +175,13 @@ fn try_link(
         });
         match run_probe(&program, timeout).verdict {
             Some(own) => {
+                // Without the option, `link` has always succeeded here.
+                let list = if is_new && link.caches_config() {
+                    &mut verdict.failing
+                } else {
+                    &mut verdict.warnings
+                };
+                list.extend(describe_closed_dotenv(link, &own));
                 verdict.working.extend(own.working);
                 verdict.failing.extend(own.failing);
                 verdict.warnings.extend(own.warnings);
@@ -187,6 +196,29 @@ fn try_link(
         }
     }
     verdict
+}
+
+/// With Laravel's own cache, only the user of the deployments has had to read `.env`. Laravel ignores a closed one.
+fn describe_closed_dotenv(link: &Link, tried: &Verdict) -> Option<String> {
+    let (stored, app_env) = tried.stored.as_ref()?;
+    if tried.unreadable.is_empty() || link.has(KEEP_CONFIG_CACHE) {
+        return None;
+    }
+    let application = live_first(&link.directory)
+        .next()
+        .filter(|it| laravel::is_in_use(it))?;
+    let loaded = dotenv::files(&application, app_env.as_deref());
+    let (program, file) = tried
+        .unreadable
+        .iter()
+        .find(|it| loaded.iter().any(|file| file == Path::new(&it.1)))?;
+    let lost = listed(
+        dotenv::assignments(file.as_ref())
+            .into_keys()
+            .filter(|it| !stored.contains(it)),
+    );
+    (!lost.is_empty())
+        .then(|| format!("{program} cannot read {file}, and so lacks {lost}; let its user read that file"))
 }
 
 /// Returns `php` as the directory's owner, who runs deployments and cron jobs, and as the users of servers whose
@@ -264,6 +296,7 @@ impl Trial {
             match options.and_then(|it| variables_of(program, it, link.environment(), self.is_new)) {
                 Ok(Resolved { values, secrets, .. }) => {
                     let environment = link.environment();
+                    verdict.stored = Some((values.keys().cloned().collect(), values.get(APP_ENV).cloned()));
                     verdict
                         .working
                         .push(format!("{name} gets the variables of {environment}"));
