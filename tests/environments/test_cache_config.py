@@ -185,6 +185,7 @@ def test_a_new_dotenv_file_and_a_real_cache_beside_the_stamp_are_noticed(site):
     site.add_config("return [2];")
     site.artisan("config:cache", CFGSTORE_LINKS="/dev/null", TITLE="", HOSTS="")
     assert site.cached_page(AFTER="return config('extra');")["result"] == [2]
+    assert f"is still in {site.root}/bootstrap/cache/config.php" in findings(site)
 
 
 def test_the_web_servers_app_env_chooses_the_dotenv_file(site):

@@ -2,8 +2,9 @@
 
 use std::path::Path;
 
+use cfgstore_common::listed;
 use cfgstore_config_cache::{Reports, State};
-use cfgstore_links::deployment::live_first;
+use cfgstore_links::deployment::{copies, live_first};
 use cfgstore_links::frameworks::laravel;
 use cfgstore_links::{Link, file};
 
@@ -39,6 +40,24 @@ pub fn examine(programs: &[Program], report: &mut Report) {
     }
     let reports = Reports::read();
     for (owner, link, application) in links {
+        let on_disk = copies(&link.directory)
+            .into_iter()
+            .map(|it| it.join(laravel::CONFIG_CACHE));
+        let on_disk = listed(
+            on_disk
+                .filter(|it| it.is_file())
+                .map(|it| it.display().to_string()),
+        );
+        if !on_disk.is_empty() {
+            let message = format!(
+                "{owner}: Laravel's configuration from before the link is still in {on_disk}, with its secrets"
+            );
+            report.warning(
+                Check::Php,
+                message,
+                "run `php artisan config:cache` in each of these releases",
+            );
+        }
         for found in reports.about(link.environment(), application.as_deref()) {
             let message = format!("{owner}: Laravel's configuration is {}", found.text);
             let remedy = found.remedy.unwrap_or_default();

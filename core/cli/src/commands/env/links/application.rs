@@ -124,12 +124,17 @@ pub fn examine(link: &Link, variables: &Resolved, verdict: &mut Verdict) {
                 "run `php artisan config:cache` now and after each change, and then `queue:restart` or `horizon:terminate`"
             }
             false if link.caches_config() => {
-                "it is no longer used, so run `php artisan config:cache`, which deletes it"
+                "it is no longer used, so delete it with `php artisan config:cache`"
             }
             false => "it is no longer used, so run `php artisan config:clear`",
         };
+        let place = if caches.len() > 1 && !link.has(KEEP_CONFIG_CACHE) {
+            " in each of these releases"
+        } else {
+            ""
+        };
         verdict.warnings.push(format!(
-            "Laravel's cache still holds credentials, in {}; {advice}",
+            "Laravel's cache still holds credentials, in {}; {advice}{place}",
             listed(caches)
         ));
     }
