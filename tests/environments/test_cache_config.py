@@ -148,7 +148,7 @@ def test_link_offers_keeps_and_removes_the_option(site):
     link("--cache-config")
     site.artisan("config:cache")
     site.cached_page()
-    site.host.ctl("env", "unlink", site.current, "--force")
+    assert "run `php artisan config:cache`" in site.host.try_ctl("env", "unlink", site.current, "--force").stderr
     assert records() == []
 
 

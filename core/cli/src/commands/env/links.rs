@@ -212,6 +212,9 @@ fn unlink(
         .iter()
         .for_each(|it| output.warn(&format!("warning: {it}")));
     let outer = all.covering(&typed);
+    if link.caches_config() && outer.is_none() {
+        output.warn("run `php artisan config:cache`, so that Laravel has its own cache again");
+    }
     let source = outer.as_ref().map_or("its own files", |it| it.link.environment());
     output.print(
         format!(
