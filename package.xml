@@ -115,6 +115,7 @@
    <file name="core/cli/src/commands/console.rs" role="src"/>
    <file name="core/cli/src/commands/doctor.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/cluster.rs" role="src"/>
+   <file name="core/cli/src/commands/doctor/config_cache.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/environment.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/external.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/files.rs" role="src"/>
@@ -165,6 +166,7 @@
    <file name="core/cli/src/commands/env/links.rs" role="src"/>
    <file name="core/cli/src/commands/env/links/application.rs" role="src"/>
    <file name="core/cli/src/commands/env/links/changes.rs" role="src"/>
+   <file name="core/cli/src/commands/env/links/config_cache.rs" role="src"/>
    <file name="core/cli/src/commands/env/links/file.rs" role="src"/>
    <file name="core/cli/src/commands/env/links/lines.rs" role="src"/>
    <file name="core/cli/src/commands/env/links/neighbours.rs" role="src"/>
@@ -451,6 +453,18 @@
    <file name="core/common/src/spelling.rs" role="src"/>
    <file name="core/common/src/stat.rs" role="src"/>
    <file name="core/common/src/text.rs" role="src"/>
+   <file name="core/config-cache/Cargo.toml" role="src"/>
+   <file name="core/config-cache/src/builder.rs" role="src"/>
+   <file name="core/config-cache/src/error.rs" role="src"/>
+   <file name="core/config-cache/src/folder.rs" role="src"/>
+   <file name="core/config-cache/src/inputs.rs" role="src"/>
+   <file name="core/config-cache/src/job.rs" role="src"/>
+   <file name="core/config-cache/src/lib.rs" role="src"/>
+   <file name="core/config-cache/src/pool.rs" role="src"/>
+   <file name="core/config-cache/src/record.rs" role="src"/>
+   <file name="core/config-cache/src/report.rs" role="src"/>
+   <file name="core/config-cache/src/supervisor.rs" role="src"/>
+   <file name="core/config-cache/src/wanted.rs" role="src"/>
    <file name="core/console/.gitignore" role="src"/>
    <file name="core/console/Cargo.toml" role="src"/>
    <file name="core/console/build.rs" role="src"/>
@@ -1788,6 +1802,7 @@
    <file name="php-ext/Cargo.toml" role="src"/>
    <file name="php-ext/Makefile.frag" role="src"/>
    <file name="php-ext/build.rs" role="src"/>
+   <file name="php-ext/c/config_cache.c" role="src"/>
    <file name="php-ext/c/encode.c" role="src"/>
    <file name="php-ext/c/engine.c" role="src"/>
    <file name="php-ext/c/env.c" role="src"/>
@@ -1839,7 +1854,16 @@
    <file name="php-ext/src/engine/zval.rs" role="src"/>
    <file name="php-ext/src/env/cache.rs" role="src"/>
    <file name="php-ext/src/env/children.rs" role="src"/>
-   <file name="php-ext/src/env/config_cache.rs" role="src"/>
+   <file name="php-ext/src/env/config_cache/builder.rs" role="src"/>
+   <file name="php-ext/src/env/config_cache/configuration.rs" role="src"/>
+   <file name="php-ext/src/env/config_cache/fetch.rs" role="src"/>
+   <file name="php-ext/src/env/config_cache/functions.rs" role="src"/>
+   <file name="php-ext/src/env/config_cache/memory.rs" role="src"/>
+   <file name="php-ext/src/env/config_cache/mod.rs" role="src"/>
+   <file name="php-ext/src/env/config_cache/origin.rs" role="src"/>
+   <file name="php-ext/src/env/config_cache/pool.rs" role="src"/>
+   <file name="php-ext/src/env/config_cache/serialize.php" role="src"/>
+   <file name="php-ext/src/env/config_cache/sys.rs" role="src"/>
    <file name="php-ext/src/env/declared.rs" role="src"/>
    <file name="php-ext/src/env/facts.rs" role="src"/>
    <file name="php-ext/src/env/hooks.rs" role="src"/>

@@ -220,7 +220,8 @@ def test_link_and_doctor_name_what_a_closed_dotenv_file_loses(site):
 
 def test_only_laravel_starts_a_build(site):
     site.serve()
-    assert site.respond(BEFORE=f"exit(json_encode(is_file('{site.root}/' . getenv('APP_CONFIG_CACHE'))));")[1] == "false"
+    code = f"exit(json_encode(is_file('{site.root}/' . getenv('APP_CONFIG_CACHE'))));"
+    assert site.respond(BEFORE=code)[1] == "false"
     assert records() == []
 
 

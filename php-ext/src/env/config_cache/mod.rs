@@ -66,13 +66,12 @@ fn application_of(cache: &ZendStr) -> &Path {
 
 /// A script has named the path, so `open_basedir` applies.
 fn may_use(file: &Path) -> Result<bool> {
-    match CString::new(file.as_os_str().as_bytes()) {
-        // SAFETY: the path is a C string.
-        Ok(path) if file.is_absolute() => {
-            protect(|| unsafe { php_check_open_basedir_ex(path.as_ptr(), 0) } == 0)
-        }
-        _ => Ok(false),
-    }
+    let path = CString::new(file.as_os_str().as_bytes()).ok();
+    let Some(path) = path.filter(|_| file.is_absolute()) else {
+        return Ok(false);
+    };
+    // SAFETY: the path is a C string.
+    protect(|| unsafe { php_check_open_basedir_ex(path.as_ptr(), 0) } == 0)
 }
 
 impl ConfigCache {
