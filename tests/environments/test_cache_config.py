@@ -36,7 +36,7 @@ def findings(site):
 
 
 def test_each_change_arrives_at_once_and_is_then_cached(site):
-    site.serve(f"open_basedir={site.top}:{site.installed}:/usr/share/php")
+    site.serve(f"open_basedir={site.top}:{site.installed}:/usr/share/php", "register_argc_argv=0")
     assert "no build is recorded" in site.explained()
     assert site.cached_page()["digest"] == site.real_digest()
     assert f"cached in memory for user {USER}" in findings(site)
@@ -320,10 +320,13 @@ def test_the_mirror_keeps_its_room(site):
 
 
 def follows_changes(site, page):
+    def is_cached():
+        assert page()["is_cached"], site.logged() + site.explained()
+
     for title in "First", "Second":
         site.set(f"TITLE={title}")
         assert eventually(page)["slug"] == title.lower()
-        eventually(lambda: page()["is_cached"], pause=0.2)
+        eventually(is_cached, pause=0.2)
         digest = site.real_digest(TITLE=title)
         assert {(it["is_cached"], it["digest"]) for it in (page() for _ in range(10))} == {(True, digest)}
 
@@ -337,7 +340,7 @@ def test_apache(site):
 def test_threads(site):
     port, config = harness.free_port(), site.world.dir / "Caddyfile"
     config.write_text(frankenphp.CADDYFILE % (frankenphp.THREADS, port, site.root / "public"))
-    (site.top / "php.ini").write_text(f"extension={frankenphp.EXTENSION}\ncfgstore.timeout=60\n")
+    (site.top / "php.ini").write_text(f"extension={frankenphp.EXTENSION}\ncfgstore.timeout=60\nerror_log={site.log}\n")
     env = site.host.env(PHPRC=site.top, XDG_DATA_HOME=site.world.dir)
     frankenphp.wait_for_start(site.world.spawn(frankenphp.SERVER, "run", "--config", config, env=env))
     follows_changes(site, lambda: harness.request("GET", f"http://127.0.0.1:{port}/index.php").json())

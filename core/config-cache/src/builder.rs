@@ -23,8 +23,7 @@ const MAX_OUTPUT_BYTES: u64 = 64 << 10;
 pub fn build(job: &Job, output: &mut Vec<u8>) -> Result<Vec<u8>> {
     let failed = cannot("run `php artisan config:cache`");
     let mut result = memory_file(&[], MemfdFlags::empty()).map_err(&failed)?;
-    let ini = memory_file(&job.ini, MemfdFlags::empty()).map_err(&failed)?;
-    let command = command(job, &ini, &result).map_err(&failed)?;
+    let command = command(job, &result).map_err(&failed)?;
     match run(command, TIMEOUT, output).map_err(&failed)? {
         None => return Err(Error::TimedOut(TIMEOUT.as_secs())),
         Some(status) if !status.success() => return Err(Error::Failed(status.to_string())),
@@ -44,22 +43,21 @@ pub fn build(job: &Job, output: &mut Vec<u8>) -> Result<Vec<u8>> {
     }
 }
 
-fn command(job: &Job, ini: &File, result: &File) -> io::Result<Command> {
-    let ini_path = format!("/proc/self/fd/{}", ini.as_raw_fd());
-    // PHP ignores a missing php.ini, and would run the application without the extension and the pool's limits.
-    File::open(&ini_path)?;
+fn command(job: &Job, result: &File) -> io::Result<Command> {
     let input = BuilderInput {
         variables: job.variables.clone(),
         result: result.as_raw_fd(),
     };
     let mut command = Command::new(&job.php);
+    Role::Builder.give_to(&mut command, &job.settings);
     command
-        .args(["-n", "-c", &ini_path, laravel::CONSOLE, "config:cache"])
+        .args([laravel::CONSOLE, "config:cache"])
         .current_dir(&job.application)
-        // The console would start `stty` to learn these, and could wrap a secret that must be found in its output.
-        .envs([("COLUMNS", "8000"), ("LINES", "50")])
+        // A narrow console would wrap a secret, which must be found in its output.
+        .env("COLUMNS", "8000")
+        // Even without the extension, Laravel can then write no real cache.
+        .envs(job.variables.get_key_value(laravel::CONFIG_CACHE_VARIABLE))
         .stdin(as_input(&input)?);
-    Role::Builder.give_to(&mut command);
     Ok(command)
 }
 

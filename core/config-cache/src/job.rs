@@ -1,9 +1,10 @@
 //! What a worker hands to the supervisor, and that to the builder.
 //!
-//! Other users can see a process's arguments, and PHP obeys some of its variables before any limit applies. So values
-//! and settings travel in files that have no name.
+//! Other users can see a process's arguments, so those only name the variables that hold its settings. PHP obeys some
+//! variables before any limit applies, so the stored ones travel in files that have no name.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsString;
 use std::fs::File;
 use std::io::{self, Seek, Write};
 use std::os::fd::RawFd;
@@ -14,6 +15,7 @@ use rustix::fs::{MemfdFlags, memfd_create};
 use serde::{Deserialize, Serialize};
 
 const ROLE_VARIABLE: &str = "CFGSTORE_CONFIG_CACHE_ROLE";
+const SETTING_PREFIX: &str = "CFGSTORE_INI_";
 
 /// The part that a command-line PHP plays in a build.
 #[derive(Clone, Copy, PartialEq)]
@@ -33,18 +35,29 @@ impl Role {
         }
     }
 
-    pub(crate) fn give_to(self, command: &mut Command) {
-        command.env(ROLE_VARIABLE, self.word());
+    /// Gives this role and these settings to a PHP. A thread-safe one cannot open a php.ini that has no name.
+    pub(crate) fn give_to(self, php: &mut Command, settings: &[(String, OsString)]) {
+        php.env(ROLE_VARIABLE, self.word()).arg("-n");
+        for (number, (name, value)) in settings.iter().enumerate() {
+            let variable = format!("{SETTING_PREFIX}{number}");
+            php.arg("-d")
+                .arg(format!("{name}=\"${{{variable}}}\""))
+                .env(variable, value);
+        }
     }
 
-    /// Returns the role of this process, and keeps it from the children.
+    /// Returns the role of this process, and keeps it and the settings from scripts and children.
     ///
     /// # Safety
     /// Only one thread may run.
     pub unsafe fn take() -> Option<Role> {
         let word = std::env::var_os(ROLE_VARIABLE)?;
-        // SAFETY: the caller guarantees this.
-        unsafe { std::env::remove_var(ROLE_VARIABLE) };
+        for (name, _) in std::env::vars_os() {
+            if name == ROLE_VARIABLE || name.as_encoded_bytes().starts_with(SETTING_PREFIX.as_bytes()) {
+                // SAFETY: the caller guarantees this.
+                unsafe { std::env::remove_var(name) };
+            }
+        }
         [Role::Supervisor, Role::Builder]
             .into_iter()
             .find(|it| it.word() == word)
@@ -57,10 +70,10 @@ pub(crate) struct Job {
     pub record: String,
     pub keys: String,
     pub php: PathBuf,
-    pub ini: Vec<u8>,
+    pub settings: Vec<(String, OsString)>,
     pub application: PathBuf,
     pub variables: BTreeMap<String, String>,
-    pub secrets: std::collections::BTreeSet<String>,
+    pub secrets: BTreeSet<String>,
 }
 
 /// The builder's standard input.

@@ -3,7 +3,7 @@
 //! It reads no php.ini of the machine. That of the command line lacks the pool's limits, store and extensions.
 
 use std::collections::BTreeMap;
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
 
@@ -11,6 +11,14 @@ use crate::error::{Error, Result};
 
 /// These replace the pool's settings.
 const OWN_SETTINGS: &[(&str, &str)] = &[
+    // Every command has these.
+    ("html_errors", "0"),
+    ("implicit_flush", "1"),
+    ("max_execution_time", "0"),
+    ("max_input_time", "-1"),
+    ("output_buffering", "0"),
+    ("register_argc_argv", "1"),
+    // These serve only web requests.
     ("auto_append_file", ""),
     ("auto_prepend_file", ""),
     ("cfgstore.autostart", "0"),
@@ -77,31 +85,26 @@ impl Pool {
         (self.version, &self.process, &self.extensions, settings)
     }
 
-    /// Returns the builder's php.ini.
-    pub(crate) fn ini(&self) -> Vec<u8> {
-        let mut text = Vec::new();
-        for (directive, file) in &self.extensions {
-            text.extend(ini_line(directive, file.as_os_str().as_bytes()));
-        }
+    /// Returns the builder's settings. Of two with one name, the later counts, except for extensions.
+    pub(crate) fn builder_settings(&self) -> Vec<(String, OsString)> {
+        let mut all = Vec::from_iter(
+            self.extensions
+                .iter()
+                .map(|(directive, file)| (directive.to_string(), file.into())),
+        );
         for (name, value) in &self.settings {
             // This default refuses FFI to requests, but allows it on the command line.
             let is_for_command_line = name == "ffi.enable" && value.eq_ignore_ascii_case(b"preload");
-            text.extend(ini_line(name, if is_for_command_line { b"0" } else { value }));
+            all.push((
+                name.clone(),
+                OsStr::from_bytes(if is_for_command_line { b"0" } else { value }).into(),
+            ));
         }
-        for (name, value) in OWN_SETTINGS {
-            text.extend(ini_line(name, value.as_bytes()));
-        }
-        text
+        all.extend(
+            OWN_SETTINGS
+                .iter()
+                .map(|(name, value)| (name.to_string(), value.into())),
+        );
+        all
     }
-}
-
-/// Between single quotes, PHP interprets nothing. They cannot be empty, so `it's` becomes `'it'"'"'s'`.
-pub(crate) fn ini_line(name: &str, value: &[u8]) -> Vec<u8> {
-    let quoted = |part: &[u8]| match part {
-        [] => Vec::new(),
-        _ => [b"'", part, b"'"].concat(),
-    };
-    let value = value.split(|it| *it == 0).next().unwrap_or_default();
-    let parts = Vec::from_iter(value.split(|it| *it == b'\'').map(quoted));
-    [name.as_bytes(), b"=", &parts.join(&b"\"'\""[..]), b"\n"].concat()
 }

@@ -1,9 +1,7 @@
 //! A worker's side: finds the record for a request, or starts its build.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ffi::OsStr;
 use std::fs::File;
-use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
@@ -17,7 +15,7 @@ use crate::error::{Error, Result, cannot};
 use crate::folder::Folder;
 use crate::inputs::{Inputs, Versions};
 use crate::job::{Job, Role, as_input};
-use crate::pool::{Pool, ini_line};
+use crate::pool::Pool;
 use crate::record::{Header, Name, Outcome, append, hash};
 
 /// A failing build may report its exception to the team each time.
@@ -189,24 +187,23 @@ impl Wanted<'_> {
                 .to_line()
                 .to_string(),
             php: php.into(),
-            ini: self.pool.ini(),
+            settings: self.pool.builder_settings(),
             application: self.application.into(),
             variables: self.values.variables.clone(),
             secrets: self.values.secrets.clone(),
         };
-        let extension = ini_line("extension", self.pool.own_extension.as_os_str().as_bytes());
         let mut command = Command::new(php);
+        command.env_clear().envs(self.pool.process.iter().cloned());
+        Role::Supervisor.give_to(
+            &mut command,
+            &[("extension".into(), self.pool.own_extension.clone().into())],
+        );
         command
-            .args(["-n", "-d"])
-            .arg(OsStr::from_bytes(extension.trim_ascii_end()))
             .args(["-r", "/* cfgstore supervises config:cache */"])
             .current_dir("/")
-            .env_clear()
-            .envs(self.pool.process.iter().cloned())
             .stdin(as_input(&job).map_err(cannot(&action))?)
             .stdout(record)
             .stderr(folder.0.try_clone().map_err(cannot(&action))?);
-        Role::Supervisor.give_to(&mut command);
         start_in_background(&mut command).map_err(cannot(&action))
     }
 }
