@@ -1806,6 +1806,7 @@
    <file name="php-ext/c/encode.c" role="src"/>
    <file name="php-ext/c/engine.c" role="src"/>
    <file name="php-ext/c/env.c" role="src"/>
+   <file name="php-ext/c/environ.c" role="src"/>
    <file name="php-ext/c/outcome.c" role="src"/>
    <file name="php-ext/c/secrets.c" role="src"/>
    <file name="php-ext/c/stream.c" role="src"/>

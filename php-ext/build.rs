@@ -6,11 +6,12 @@ use std::env;
 use std::error::Error;
 use std::process::Command;
 
-const C_FILES: [&str; 9] = [
+const C_FILES: [&str; 10] = [
     "c/config_cache.c",
     "c/encode.c",
     "c/engine.c",
     "c/env.c",
+    "c/environ.c",
     "c/outcome.c",
     "c/secrets.c",
     "c/stream.c",

@@ -71,6 +71,8 @@ const DEPENDENCIES: &[_zend_module_dep] = &[required(c"json"), required(c"spl"),
 pub extern "C" fn get_module() -> *mut ModuleEntry {
     static ENTRY: StaticModuleEntry = StaticModuleEntry::new();
     ENTRY.get_or_init(|| {
+        // SAFETY: no other code of this library has run yet.
+        unsafe { sys::cfg_bind_environ() };
         let (mut entry, _, allocations): (ModuleEntry, _, _) =
             ModuleBuilder::new("cfgstore", env!("CARGO_PKG_VERSION"))
                 .globals(&GLOBALS)

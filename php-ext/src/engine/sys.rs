@@ -31,6 +31,7 @@ unsafe extern "C" {
     pub safe fn cfg_has_request_method() -> bool;
     pub safe fn cfg_cookie_header() -> *const c_char;
     pub safe fn cfg_is_list(array: &ZendHashTable) -> bool;
+    pub fn cfg_bind_environ();
     pub fn cfg_outcome_startup();
     pub fn cfg_outcome_shutdown();
     pub safe fn cfg_take_failed_status() -> bool;
