@@ -16,7 +16,7 @@ PLATFORM :=
 TEST_BUILD :=
 # What `make test-long` runs: one or more of SUITES. Each is also a target of its own, test-NAME.
 SUITE :=
-SUITES := applications console consul containers flags frameworks join monitoring packages php-debug php-memory \
+SUITES := applications cache-config console consul containers flags frameworks join monitoring packages php-debug php-memory \
 	php-types php-versions platforms previous reads releases situations sso upgrade zookeeper
 # What `make test-previous` runs, as arguments of pytest in the last release's source. Default: all of that suite.
 TESTS :=
@@ -26,7 +26,7 @@ export GIT_OPTIONAL_LOCKS := 0
 .PHONY: help setup setup-test build demo demo-stop check audit test test-full test-all test-php-debug test-php-memory test-php-types test-php-versions test-monitoring
 .PHONY: install uninstall packages test-packages lint test-flags test-frameworks test-zookeeper test-consul test-platforms test-releases test-situations test-join test-reads test-previous test-upgrade freeze-release soak fuzz
 .PHONY: bench bench-php bench-links bench-musl bench-languages bench-cluster bench-monitoring bench-cfgctl bench-discovery bench-releases fmt clean
-.PHONY: generate test-long docs test-containers bench-entrypoint test-applications console demo-console test-console test-sso bench-console screenshot
+.PHONY: generate test-cache-config test-long docs test-containers bench-entrypoint test-applications console demo-console test-console test-sso bench-console screenshot
 
 help:
 	@echo "make demo               Runs a PHP shop on cfgstore with php-fpm and nginx."
@@ -65,6 +65,7 @@ help:
 	@echo
 	@echo "Suites of make test-long:"
 	@echo "  applications  Runs WordPress, MediaWiki, Roundcube, phpMyAdmin and DokuWiki on the store (needs root)."
+	@echo "  cache-config  Takes a cached Laravel through 200 changes under traffic, and kills its processes (needs root)."
 	@echo "  console       Runs all tests of the console in Chromium; make test-full runs the quick ones."
 	@echo "  consul        Runs the discovery tests with HAProxy, Traefik, Prometheus and Patroni (needs micromamba)."
 	@echo "  containers    Replaces containers under traffic during a canary, and runs hundreds of jobs (needs root)."
@@ -191,6 +192,9 @@ test-sso:
 
 test-frameworks:
 	@tests/run --long -n 4 bindings/php
+
+test-cache-config:
+	@tests/run --long -rP tests/environments/test_cache_config*.py
 
 test-applications:
 	@tests/run --long tests/applications
