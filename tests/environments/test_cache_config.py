@@ -119,6 +119,7 @@ def test_a_canary_has_its_own_cache_until_it_is_withdrawn(site, max_requests):
 def test_config_clear_turns_it_off_and_commands_never_use_it(site):
     site.serve()
     site.cached_page()
+    assert site.page(AFTER="return getenv('CFGSTORE_CACHE_CONFIG');")["result"] == "1"
     assert "shell" in site.artisan("config:show", "shop.slug", TITLE="Shell").stdout
     site.artisan("config:clear")
     assert not site.page()["is_cached"] and records() == []

@@ -207,6 +207,9 @@ fn convert(resolved: Resolved, link: &Link, purpose: &Purpose<'_>) -> Result<Val
     if !link.has(KEEP_CONFIG_CACHE) {
         values.insert(CONFIG_CACHE_VARIABLE.into(), config_cache::PATH.into());
     }
+    if link.caches_config() && !facts::has_shell() {
+        values.insert(config_cache::VARIABLE.into(), "1".into());
+    }
     if globals().env.links.has_setting() {
         values.insert(PARENT_LINK.into(), link.target.clone());
     }

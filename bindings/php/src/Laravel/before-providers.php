@@ -5,8 +5,9 @@
  * before it registers them, and an autoloader can notice that. AliasLoaderHook serves the applications that find the
  * class already loaded.
  *
- * An autoloader adds about 600 instructions to each of a request's hundreds of classes. So in a web request, this one
- * hands over to the application, whose constructor loads EventServiceProvider.
+ * An autoloader adds about 600 instructions to each of a request's hundreds of classes. So under a link with
+ * cache-config, this one hands over to the application, whose constructor loads EventServiceProvider. That is not the
+ * default, because a program that discards its first application would lose the hook.
  */
 
 declare(strict_types=1);
@@ -34,8 +35,8 @@ if (class_exists(ProviderRepository::class, false) && class_exists(AliasLoader::
         } elseif ($class === LoadConfiguration::class && class_exists(Container::class, false)) {
             EarlyRepository::precedeListeners(Container::getInstance());
         } elseif ($class === EventServiceProvider::class && class_exists(Application::class, false)) {
-            // A test may create an application and never bootstrap it, so the console keeps this loader for the next.
-            $app = PHP_SAPI === 'cli' || PHP_SAPI === 'phpdbg' ? null : Container::getInstance();
+            $isWanted = function_exists('getenv') && getenv('CFGSTORE_CACHE_CONFIG') === '1';
+            $app = $isWanted ? Container::getInstance() : null;
             /** @var Closure(string): void $loader */
             if ($app instanceof Application && spl_autoload_unregister($loader)) {
                 EarlyRepository::followBootstrap($app, $loader);

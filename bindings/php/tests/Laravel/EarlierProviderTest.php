@@ -272,12 +272,13 @@ final class EarlierProviderTest extends ShopTestCase
         }
     }
 
-    public function testAnUnusedApplicationInTheConsoleLeavesTheHookToTheNext(): void
+    public function testWithoutCacheConfigAnUnusedApplicationLeavesTheHookToTheNext(): void
     {
         $shop = self::needingAnArray($this->shop);
         $code = str_replace('$app = new', 'new Foundation\Application(); $app = new', $shop->read('bootstrap/app.php'));
         file_put_contents("$shop->path/bootstrap/app.php", $code);
         $this->assertTrue($shop->run('return app("held")() === config();'));
+        $this->assertTrue(self::bootInARequest($shop, beforeCreation: 'putenv("CFGSTORE_CACHE_CONFIG");')['isShared']);
     }
 
     public function testDefaultsAreMergedWithoutTheStoreAfterASectionGetsItsFirstKey(): void
@@ -300,6 +301,7 @@ final class EarlierProviderTest extends ShopTestCase
         $script = "$shop->path/" . uniqid('boot') . '.php';
         file_put_contents($script, '<?php
             use Illuminate\{Contracts\Http\Kernel, Foundation, Foundation\Bootstrap};
+            putenv("CFGSTORE_CACHE_CONFIG=1");
             require "vendor/autoload.php";
             $isOurs = fn ($loader) => str_contains(new ReflectionFunction($loader(...)), "before-providers.php");
             ' . $beforeCreation . '

@@ -43,6 +43,8 @@ pub use origin::Origin;
 /// It is relative to the application, and so within `open_basedir`. Its folder does not exist, so any other way of
 /// writing it fails.
 pub const PATH: &str = "bootstrap/cache/config.php.cfgstore/disabled.php";
+/// Tells the Composer package that the link has `cache-config`.
+pub const VARIABLE: &str = "CFGSTORE_CACHE_CONFIG";
 
 #[derive(Default)]
 pub struct ConfigCache {
