@@ -1,5 +1,6 @@
 """`link --cache-config` with a real Laravel."""
 
+import fcntl
 import json
 import os
 import shutil
@@ -261,10 +262,11 @@ def test_no_request_waits_and_builders_are_limited_and_replaced(site, victim):
     for _ in range(2):
         site.deploy()
         roots.append(site.root)
-    site.world.callback(gate.touch)
+    lock = site.world.enter_context(gate.open("w"))
+    fcntl.flock(lock, fcntl.LOCK_EX)
     site.serve()
     for root in roots:
-        site.add_config(f"while ({IN_BUILDER} && !file_exists('{gate}')) usleep(20000); return [];", root)
+        site.add_config(f"if ({IN_BUILDER}) flock(fopen('{gate}', 'r'), LOCK_SH); return [];", root)
     assert [site.page(root=it)["is_cached"] for it in roots * 2] == [False] * 6
     eventually(lambda: len(processes("artisan config:cache")) == len(processes("supervises")) == 2)
     for pid in processes("config:cache"):
@@ -272,7 +274,7 @@ def test_no_request_waits_and_builders_are_limited_and_replaced(site, victim):
     for pid in processes(victim):
         os.kill(pid, signal.SIGKILL)
     eventually(lambda: not processes("config:cache"))
-    gate.touch()
+    lock.close()
     assert [site.cached_page(root=it)["slug"] for it in roots] == ["my-shop"] * 3
 
 

@@ -41,6 +41,10 @@ class Traffic:
             assert int(page["title"]) >= oldest
             self.seen[page["root"], page["title"], page["result"], page["digest"], page["is_cached"]] += 1
 
+    def wait_for_responses(self, count):
+        wanted = self.seen.total() + count
+        eventually(lambda: self.seen.total() >= wanted, "further responses")
+
     def wait_for_cache(self, hosts="a,b"):
         wanted = str(self.site.root), str(self.acknowledged), hosts
         eventually(lambda: any(it[:3] == wanted and it[-1] for it in list(self.seen)), f"a cache of {wanted}")
@@ -70,7 +74,7 @@ def test_every_response_has_the_real_configuration_of_its_values(world, shared_w
         for number in range(1, changes + 1):
             site.set(f"TITLE={number}")
             traffic.acknowledged = number
-            time.sleep(chance.uniform(0.05, 0.2))
+            traffic.wait_for_responses(chance.randint(CLIENTS + 1, 4 * CLIENTS))
             # Workers that are killed cannot show a leak, so the last half spares them.
             victims = ["artisan config:cache", "supervises", *[WORKER] * 2 * (number <= changes // 2)]
             if chance.random() < 0.4:
