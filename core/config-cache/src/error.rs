@@ -42,7 +42,7 @@ pub(crate) type Result<T = ()> = std::result::Result<T, Error>;
 
 impl Error {
     /// Says what to do.
-    pub fn remedy(&self) -> &'static str {
+    pub fn hint(&self) -> &'static str {
         match self {
             Error::NoKey => "give it to this host with `cfgctl env grant`",
             Error::OutsideBasedir => {

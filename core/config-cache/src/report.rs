@@ -36,23 +36,23 @@ pub struct Report {
     /// Continues "Laravel's configuration is".
     pub text: String,
     /// What to do, if anything.
-    pub remedy: Option<String>,
+    pub hint: Option<String>,
 }
 
 impl Report {
-    fn new(state: State, text: &str, remedy: Option<&str>) -> Report {
+    fn new(state: State, text: &str, hint: Option<&str>) -> Report {
         Report {
             state,
             // The site's user can write anything into a record.
             text: printable(text).into(),
-            remedy: remedy.map(String::from),
+            hint: hint.map(String::from),
         }
     }
 
     fn of_error(whose: &str, error: &Error, output: &str) -> Report {
         let separator = if output.is_empty() { "" } else { ": " };
         let text = format!("not cached{whose}, because {error}{separator}{output}");
-        Report::new(State::Failed, &text, Some(error.remedy()))
+        Report::new(State::Failed, &text, Some(error.hint()))
     }
 }
 
@@ -107,14 +107,14 @@ impl Reports {
             && application.join(STAMP).try_exists().is_ok()
             && Inputs::of(application, None).versions().is_none()
         {
-            let remedy = format!(
+            let hint = format!(
                 "run `php artisan config:cache` in {}, and in each deployment",
                 application.display()
             );
             return vec![Report::new(
                 State::Off,
                 "not cached, because no `config:cache` has asked for that",
-                Some(&remedy),
+                Some(&hint),
             )];
         }
         let is_meant = |header: &Header| {
@@ -149,11 +149,11 @@ impl Reports {
                 } else {
                     " after `php artisan config:cache`"
                 };
-                let remedy = format!("request a page{when}; if this answer stays, see PHP's log");
+                let hint = format!("request a page{when}; if this answer stays, see PHP's log");
                 Report::new(
                     State::Pending,
                     "not known to be cached, because no build is recorded",
-                    Some(&remedy),
+                    Some(&hint),
                 )
             },
         ]

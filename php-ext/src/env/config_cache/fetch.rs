@@ -93,5 +93,5 @@ fn log(application: &Path, error: &Error) -> Result {
         "Laravel's configuration in {} is not cached, because {error}",
         application.display()
     );
-    left_out::log_hourly(&[log_line(&cause, error.remedy())])
+    left_out::log_hourly(&[log_line(&cause, error.hint())])
 }

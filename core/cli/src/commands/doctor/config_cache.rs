@@ -60,12 +60,12 @@ pub fn examine(programs: &[Program], report: &mut Report) {
         }
         for found in reports.about(link.environment(), application.as_deref()) {
             let message = format!("{owner}: Laravel's configuration is {}", found.text);
-            let remedy = found.remedy.unwrap_or_default();
+            let hint = found.hint.unwrap_or_default();
             match found.state {
-                State::Pending if !remedy.is_empty() => report.unexamined(Check::Php, message, &remedy),
+                State::Pending if !hint.is_empty() => report.unexamined(Check::Php, message, &hint),
                 State::Cached | State::Pending => report.ok(Check::Php, message),
-                State::Off | State::Failed => report.warning(Check::Php, message, &remedy),
-                State::Unknown => report.unexamined(Check::Php, message, &remedy),
+                State::Off | State::Failed => report.warning(Check::Php, message, &hint),
+                State::Unknown => report.unexamined(Check::Php, message, &hint),
             }
         }
     }

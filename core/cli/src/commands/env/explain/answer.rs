@@ -110,12 +110,12 @@ impl Answer {
             None => self.rows_of_all(),
         });
         for report in &self.cache_config {
-            let remedy = report
-                .remedy
+            let hint = report
+                .hint
                 .as_ref()
                 .map(|it| format!("; {it}"))
                 .unwrap_or_default();
-            rows.push(("config", format!("{}{remedy}", report.text)));
+            rows.push(("config", format!("{}{hint}", report.text)));
         }
         rows.extend(self.notes.iter().map(|it| ("note", it.clone())));
         rows.extend(self.to_change.clone().map(|it| ("to change", it)));
