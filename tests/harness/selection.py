@@ -9,7 +9,8 @@ from . import ROOT, suites
 
 NEEDS_ROOT = "it needs root"
 PHP_LACKS = "this PHP lacks"
-MAY_SKIP = NEEDS_ROOT, PHP_LACKS, "micromamba"
+# No registry has FrankenPHP.
+MAY_SKIP = NEEDS_ROOT, PHP_LACKS, "micromamba", "CFGSTORE_TEST_FRANKENPHP"
 LIST = "tests/needs-root.txt"
 
 
