@@ -1,8 +1,8 @@
 //! The keys that a cluster manages. Master keys are files on the members, and the store holds each environment's data
 //! keys in envelopes that they open.
 //!
-//! A store has one master key, and a further one for each time that it was lost. A file has a key in base64 on each
-//! line, and `#` begins a comment. The recovery key is a copy of such a file.
+//! A store has one master key, and a further one for each time that it was replaced or lost. A file has a key in base64
+//! on each line, and `#` begins a comment. The recovery key is a copy of such a file.
 
 use std::fs::{self, File};
 use std::io::{self, Read};
@@ -46,11 +46,9 @@ impl MasterKeys {
                 .unwrap_or_default()
                 .into_owned(),
         );
-        let lines = text
+        let keys: Option<Vec<_>> = text
             .lines()
-            .map(str::trim)
-            .filter(|it| !it.is_empty() && !it.starts_with('#'));
-        let keys: Option<Vec<_>> = lines
+            .flat_map(keys_in)
             .take(MAX_KEYS + 1)
             .map(|it| Keyring::of_keys([(ID, it)]))
             .collect();
@@ -116,6 +114,11 @@ impl MasterKeys {
         self.0.is_empty()
     }
 
+    /// Returns the number of keys.
+    pub fn len(&self) -> usize {
+        self.0.len()
+    }
+
     /// Adds further keys.
     pub fn extend(&mut self, others: MasterKeys) {
         self.0.extend(others.0);
@@ -134,6 +137,12 @@ impl MasterKeys {
                 .find(|it| it.open(CHECKS_KEY.as_bytes(), check).is_ok())
         };
         MasterKeys(lines(checks).filter_map(key_of).cloned().collect())
+    }
+
+    /// Returns the keys that belong to none of some checks.
+    pub fn except(&self, checks: &[u8]) -> MasterKeys {
+        let is_new = |key: &&Keyring| lines(checks).all(|it| key.open(CHECKS_KEY.as_bytes(), it).is_err());
+        MasterKeys(self.0.iter().filter(is_new).cloned().collect())
     }
 
     /// Returns the envelope of a new data key for the record at `key`.
@@ -155,6 +164,14 @@ impl MasterKeys {
         let first = self.0.first().ok_or(io::ErrorKind::NotFound)?;
         first.seal(key, plain).map_err(io::Error::other::<SealError>)
     }
+}
+
+/// Splits a line. A password manager's field may have replaced the line breaks with spaces, or dropped them.
+fn keys_in(line: &str) -> impl Iterator<Item = &str> {
+    let line = line.trim();
+    let rest = line.strip_prefix(HEADING.trim_end()).unwrap_or(line);
+    let keys = if rest.starts_with('#') { "" } else { rest };
+    keys.split_whitespace().flat_map(|it| it.split_inclusive('='))
 }
 
 fn random() -> io::Result<u64> {
