@@ -177,8 +177,8 @@ def host(world):
 
 def test_the_table_has_every_kind():
     variants = re.findall(r"^    (\w+),$", (harness.ROOT / "core/check/src/warning.rs").read_text(), re.MULTILINE)
-    # The next test has the kind that needs a declared environment, and that --strict accepts.
-    kinds = [case.kind for case in CASES] + ["laravel_identity"]
+    # Other tests have the kinds that need a declared environment, and that --strict accepts.
+    kinds = [case.kind for case in CASES] + ["laravel_identity", "hidden_from_review"]
     assert {it.lower() for it in variants} == {it.replace("_", "") for it in kinds}
 
 

@@ -54,6 +54,8 @@ pub struct Facts {
     pub temporary: Vec<(i64, Bytes)>,
     /// The latest writes of each key, newest first, if the new values come from files.
     pub edits: HashMap<Bytes, Vec<Edit>>,
+    /// Whether the writes are a proposal, which somebody else reviews.
+    pub is_change_set: bool,
 }
 
 impl Facts {

@@ -58,6 +58,7 @@ pub fn check(writes: &[Write], facts: &Facts, keyring: Option<&Keyring>) -> Vec<
         let change = &Change::new(write, facts.value(&write.key), None);
         warnings.extend(types::declared_variable(change));
         warnings.extend(laravel::check(change, declared, facts));
+        warnings.extend(secrets::hidden_from_review(change).filter(|_| facts.is_change_set));
     }
     for write in writes {
         let change = &Change::new(write, facts.value(&write.key), keyring);

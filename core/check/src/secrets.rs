@@ -1,12 +1,36 @@
 //! Secrets that are disclosed, lost or damaged.
 
+use cfgstore_client::environment::{Name, Stored, Text};
 use cfgstore_client::seal::{Keyring, SealError, is_envelope, key_id_of};
 use cfgstore_common::listed;
 use cfgstore_documents::Value;
 
 use crate::change::Change;
 use crate::likely_secrets::is_likely;
+use crate::secret_variables::is_secret_variable;
 use crate::warning::{Kind, Warning};
+
+/// An encrypted `DB_HOST` could send the password to the proposer's own server.
+pub(crate) fn hidden_from_review(change: &Change<'_>) -> Option<Warning> {
+    let name = str::from_utf8(Name::of_key(&change.write.key)?.1).ok()?;
+    let value = change
+        .write
+        .value
+        .as_ref()
+        .filter(|it| change.stored != Some(it))?;
+    Stored::parse(value)
+        .ok()
+        .filter(|it| it.is_secret() && !it.is_empty())?;
+    if is_secret_variable(name, &Text::literal("text")) {
+        return None;
+    }
+    let cause = format!(
+        "the new value of {name} is encrypted, so a reviewer cannot see where it would send the application"
+    );
+    let hint =
+        "have it proposed with --plain if it is no secret, or let somebody who may reveal it review it";
+    Some(change.warning(Kind::HiddenFromReview, cause).with_hint(hint))
+}
 
 pub(crate) fn check(change: &Change<'_>, keyring: Option<&Keyring>) -> impl Iterator<Item = Warning> {
     let (name, was_sealed) = (&change.name, change.stored.is_some_and(|it| is_envelope(it)));

@@ -64,12 +64,14 @@ pub enum Kind {
     BreaksSchedule,
     /// A Laravel application loses its jobs, sessions or encrypted data with the old value.
     LaravelIdentity,
+    /// A proposal encrypts what its reviewer would expect to read.
+    HiddenFromReview,
 }
 
 impl Kind {
     /// Returns whether `--strict` refuses the write. A new kind must not, because released scripts use that option.
     pub fn is_strict(self) -> bool {
-        self != Kind::LaravelIdentity
+        !matches!(self, Kind::LaravelIdentity | Kind::HiddenFromReview)
     }
 }
 

@@ -141,6 +141,7 @@ impl UserStore<'_> {
 
     pub async fn facts(&self, writes: &[Write], is_change_set: bool) -> Result<Facts, Status> {
         let mut facts = Facts::read(self, writes, 0).await?;
+        facts.is_change_set = is_change_set;
         if !is_change_set && !writes.is_empty() {
             facts.timelines = self.timelines(writes).await?;
         }

@@ -146,6 +146,7 @@ impl<'a> Check<'a> {
         };
         let (mut facts, timelines) = tokio::try_join!(Facts::read(self, &self.writes, revision), timelines)?;
         (facts.timelines, facts.edits) = (timelines.unwrap_or_default(), self.edits.clone());
+        facts.is_change_set = self.is_change_set;
         facts.temporary = self.temporary.clone();
         // A rollback of plain values must not wait for a keyring that a program supplies.
         let needs_keyring = self
