@@ -112,7 +112,7 @@ def test_each_pool_has_its_own_store_user_and_files(store):
             r"ok store pool variable .* /srv/own/v, by \$CFGSTORE_DATA_DIR",
             r"warning php pool variable .*env\[CFGSTORE_ENDPOINTS\], which the extension ignores",
             r"warning store the programs use different stores: .*cfgstore \(cfgctl, php.*own/admin \(pool admin",
-            "problem permissions pool stranger .* may not use .*add user nobody to the group www-data",
+            "problem permissions pool stranger .* may not use .*add --unix-user nobody",
             "problem permissions pool sealed .* cannot read its keyring /srv/ring.*chgrp",
             "unexamined store pool sealed .* clear_env",
             "problem store pool login .* has no store",

@@ -50,6 +50,8 @@ pub enum Problem {
     Undecryptable,
     #[error("is a secret, and its encryption key is not available here")]
     NoKey,
+    #[error("is locked, because this member lacks the master key of its value")]
+    Locked,
     #[error("is an environment variable, and this would delete it")]
     Deletion,
     #[error("is an environment variable, and cannot have a lease")]
@@ -92,6 +94,9 @@ impl Problem {
             }
             Self::NoKey => {
                 "an administrator gives it to this host with `cfgctl env grant`, and with --role to an access rule, unless `cfgctl status` reports locked secrets or an outdated server"
+            }
+            Self::Locked => {
+                "run `cfgctl env unlock FILE` with the recovery key of that time, or set it again"
             }
             Self::Deletion => "if that is meant, first run `cfgctl env unset`",
             Self::Declaration => {

@@ -17,6 +17,7 @@ pub mod file;
 pub mod frameworks;
 pub mod mark;
 pub mod process;
+pub mod site_users;
 
 pub mod deployment;
 pub mod dotenv;
@@ -34,7 +35,10 @@ mod wording;
 
 pub use command::{Command, Invocation};
 pub use decision::{Decision, Facts, Program, Request, decide};
-pub use link::{CACHE_CONFIG, KEEP_CONFIG_CACHE, Link, NO_CHILDREN, NO_RESTART, SYMLINK, TOOL_PREFIX};
+pub use link::{
+    CACHE_CONFIG, KEEP_CONFIG_CACHE, Link, NO_CHILDREN, NO_RESTART, SYMLINK, TOOL_PREFIX, USER_PREFIX,
+    WRITER_PREFIX,
+};
 pub use loads::{Loaded, Loads, Running};
 pub use nested::{document_roots, is_application};
 pub use place::{Links, Place};

@@ -1,7 +1,7 @@
 //! One link from a directory to an environment.
 //!
 //! ```text
-//! /var/www/blog = blog/prod tool:wp
+//! /var/www/blog = blog/prod tool:wp user:blog
 //! /srv/shop/releases/* = shop/prod keep-config-cache no-restart
 //! ```
 //!
@@ -22,6 +22,10 @@ pub const NO_CHILDREN: &str = "no-children";
 pub const SYMLINK: &str = "symlink";
 /// The start of an option that names a tool, as in `tool:wp`.
 pub const TOOL_PREFIX: &str = "tool:";
+/// The start of an option that names a unix user of the site. The server has [its own list](crate::site_users).
+pub const USER_PREFIX: &str = "user:";
+/// Likewise for a user that may also change the variables.
+pub const WRITER_PREFIX: &str = "writer:";
 
 /// One line of the file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -85,6 +89,15 @@ impl Link {
     /// Returns the names of the tools that get the variables.
     pub fn tools(&self) -> impl Iterator<Item = &str> {
         self.options().filter_map(|it| it.strip_prefix(TOOL_PREFIX))
+    }
+
+    /// Returns the site's unix users, and whether each may change the variables.
+    pub fn users(&self) -> impl Iterator<Item = (&str, bool)> {
+        self.options()
+            .filter_map(|option| match option.strip_prefix(WRITER_PREFIX) {
+                Some(name) => Some((name, true)),
+                None => Some((option.strip_prefix(USER_PREFIX)?, false)),
+            })
     }
 
     /// Returns whether both give the same variables, whatever their directories and options.

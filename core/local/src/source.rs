@@ -252,7 +252,7 @@ impl Source {
                 // An agent's socket and the links to its mirrors are in the same directory.
                 let paths = HostPaths::new(self.socket.with_file_name(""));
                 paths
-                    .own_rule_link()
+                    .own_link(self.options.mirror_dir.as_deref())
                     .or_else(|| rule_link_beside(self.options.mirror_dir.as_deref()?))
                     .or_else(|| self.options.mirror_dir.clone())
                     .unwrap_or_else(|| paths.mirror_link())
@@ -466,7 +466,7 @@ impl Source {
 /// Searches for the link of this process's rule, if `mirror` is the main link of a data directory.
 fn rule_link_beside(mirror: &Path) -> Option<PathBuf> {
     let paths = HostPaths::new(mirror.parent()?);
-    (paths.mirror_link() == mirror).then(|| paths.own_rule_link())?
+    (paths.mirror_link() == mirror).then(|| paths.own_link(None))?
 }
 
 /// Opens a mirror, unless an untrusted user could have created it.

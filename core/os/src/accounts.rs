@@ -31,6 +31,16 @@ impl User {
         )
     }
 
+    /// Returns the name of a user, or its id if it has none.
+    pub fn name_of(uid: u32) -> String {
+        User::with_id(uid).map_or_else(|| uid.to_string(), |it| it.name)
+    }
+
+    /// Finds the id of a user that is given by its name or id.
+    pub fn id_of(name: &str) -> Option<u32> {
+        name.parse().ok().or_else(|| Some(User::named(name)?.uid))
+    }
+
     fn of_entry(entry: &libc::passwd) -> User {
         User {
             uid: entry.pw_uid,
@@ -55,6 +65,17 @@ pub fn group_id(name: &str) -> Option<u32> {
 /// Returns the name of a group, or its id if it has none.
 pub fn group_name(gid: u32) -> String {
     look_up(gid, libc::getgrgid_r, |group| text(group.gr_name)).unwrap_or_else(|| gid.to_string())
+}
+
+/// Returns the users who have a group as a supplementary one.
+pub fn group_members(gid: u32) -> Vec<String> {
+    let members = |group: &libc::group| {
+        let indexes = (0..).take_while(|_| !group.gr_mem.is_null());
+        // SAFETY: `look_up` has filled the entry, whose list ends with a null pointer.
+        let names = indexes.map(|index| unsafe { group.gr_mem.add(index).read_unaligned() });
+        names.take_while(|it| !it.is_null()).map(text).collect()
+    };
+    look_up(gid, libc::getgrgid_r, members).unwrap_or_default()
 }
 
 fn text(field: *mut c_char) -> String {

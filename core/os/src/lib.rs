@@ -10,7 +10,7 @@ mod files;
 mod poll;
 mod process;
 
-pub use accounts::{User, effective_user_id, group_id, group_name};
+pub use accounts::{User, effective_user_id, group_id, group_members, group_name};
 pub use durable::{StagedFile, create_dirs, replace_file, write_files};
 pub use files::{ByteLock, free_bytes, is_byte_locked, is_out_of_space, set_byte_lock, try_lock, unlock};
 pub use poll::{Epoll, Event, is_readable};

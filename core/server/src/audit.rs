@@ -19,6 +19,8 @@ use crate::metrics::{Collector, Samples, catalog};
 
 /// Maximum length of a field that a client controls.
 const MAX_FIELD_CHARS: usize = 512;
+/// The same for what a permitted call has changed or revealed. It stays below the 48 KiB of a line in the journal.
+const MAX_OBJECT_CHARS: usize = 32 << 10;
 
 /// The kinds of audited events.
 #[derive(Clone, Copy, Debug)]
@@ -69,6 +71,12 @@ impl AuditLog {
     /// Records that `caller` made `call`. `object` names what the call refers to and must contain no secret.
     pub fn record(&self, event: Event, caller: &Caller, call: &str, object: &str, error: Option<&Status>) {
         let Some(omitted) = self.count(event) else { return };
+        let is_done = matches!(event, Event::Admin) && error.is_none();
+        let object = if is_done {
+            cut(object, MAX_OBJECT_CHARS)
+        } else {
+            shortened(object)
+        };
         // Both log formats quote and escape string fields, so a client cannot forge a line.
         tracing::info!(
             target: "audit",
@@ -78,7 +86,7 @@ impl AuditLog {
             address = caller.address.as_deref(),
             client = caller.client.as_deref(),
             call = shortened(call),
-            object = (!object.is_empty()).then(|| shortened(object)),
+            object = (!object.is_empty()).then_some(object),
             result = error.map_or("ok", result),
             omitted_before = (omitted > 0).then_some(omitted),
         );
@@ -115,8 +123,12 @@ fn result(error: &Status) -> &str {
 }
 
 fn shortened(text: &str) -> &str {
+    cut(text, MAX_FIELD_CHARS)
+}
+
+fn cut(text: &str, max_chars: usize) -> &str {
     text.char_indices()
-        .nth(MAX_FIELD_CHARS)
+        .nth(max_chars)
         .map_or(text, |(end, _)| &text[..end])
 }
 

@@ -96,7 +96,7 @@ impl Server {
             ));
         }
         let lock = crate::supervisor::lock(config.supervisor.as_ref(), &config.paths())?;
-        let rules = Rules::load(&config.local_access, &config.paths())?;
+        let rules = Rules::load(&config)?;
         let listeners = Listeners::bind(&mut config, &rules, listeners).await?;
         for warning in config.transport_warnings() {
             tracing::warn!("{warning}");

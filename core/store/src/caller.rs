@@ -19,7 +19,8 @@ pub struct Caller {
     /// The [`Auth::revision`](crate::Auth::revision) at which the user's password was verified, or 0 if the
     /// identity does not depend on a password. A later change of the password invalidates the caller.
     pub auth_revision: u64,
-    /// Narrows the caller to these roles. Each must exist, and the user must have it or have the root role.
+    /// Narrows the caller to these roles. Each must exist, and the user must have it or have the root role, unless it
+    /// is a [`SiteRole`](crate::SiteRole).
     pub roles: Option<Vec<String>>,
     /// The local process for which an agent or a member makes the call, or the name of a person from single
     /// sign-on. It affects only the author.

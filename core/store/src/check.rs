@@ -73,6 +73,7 @@ pub fn check(command: &Command, limits: &CheckLimits) -> Result<(), CommandError
         | Command::Auth(_)
         | Command::SetRetention(_)
         | Command::EnableFairHistory
+        | Command::ReportReveals(_)
         | Command::NotificationProgress(_) => Ok(()),
     }
 }

@@ -11,6 +11,8 @@ use crate::alarm::Alarm;
 use crate::auth::AuthCommand;
 use crate::change_log::Retention;
 use crate::error::CommandError;
+use crate::redact::Redacting;
+use crate::reveals::RevealReport;
 use crate::rules::{DeadLetter, SchemaRule};
 use crate::tree::TreeCommand;
 
@@ -61,6 +63,8 @@ pub enum Command {
     EnableFairHistory,
     /// Changes the server's keys together with users and roles.
     AuthTxn(AuthTxn),
+    /// Adds to the record of reveals. It also works in a full store.
+    ReportReveals(Box<RevealReport>),
 }
 
 /// Replaces the old values of keys with [placeholders](cfgstore_common::redacted).
@@ -70,6 +74,8 @@ pub struct Redaction {
     pub txn: Txn,
     /// The keys. Their current values stay.
     pub keys: Vec<Bytes>,
+    /// Which of their old values go.
+    pub values: Redacting,
 }
 
 /// A transaction on the server's own keys, with changes of users and roles. If one of those fails, nothing changes.
@@ -274,6 +280,7 @@ impl Command {
             | Command::Redact(_)
             | Command::AuthTxn(_)
             | Command::EnableFairHistory
+            | Command::ReportReveals(_)
             | Command::Compact(_)
             | Command::LeaseRevoke(_)
             | Command::Alarm(_)
@@ -297,6 +304,7 @@ impl Command {
             | Command::Redact(_)
             | Command::AuthTxn(_)
             | Command::EnableFairHistory
+            | Command::ReportReveals(_)
             | Command::Compact(_)
             | Command::LeaseGrant(_)
             | Command::LeaseRevoke(_)

@@ -189,6 +189,9 @@ impl State {
                 .ok()
         });
         let all = BTreeMap::from_iter(names.map(|it: Name| (Bytes::from(it.folder()), it)));
+        if !self.environments().eq(all.values()) {
+            self.auth = self.auth.with_environments(all.values());
+        }
         self.environments = (!all.is_empty()).then(|| all.into_iter().collect());
     }
 }

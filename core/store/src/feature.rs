@@ -28,6 +28,8 @@
 //! 13. A write while the history is more than half full. The write succeeds even if the level cannot rise: while a
 //!     member is older or down, or while clients have keys that the rise would delete.
 //! 14. The first invitation or use of a ready role, and the first protection rule with a kill switch.
+//! 15. The first `link --unix-user` or `redact --secrets`, and a write that is narrowed to a site's role. The first
+//!     reveal of a secret or of the recovery key, which succeeds even if the level cannot rise, as for level 13.
 //!
 //! Restoring a backup raises the level to that of the features which its store has had.
 //!
@@ -59,9 +61,10 @@
 #![deny(clippy::wildcard_enum_match_arm)]
 
 use crate::alarm::AlarmKind;
-use crate::auth::AuthCommand;
+use crate::auth::{AuthCommand, SiteRole};
 use crate::caller::Caller;
 use crate::command::{Command, Publication, Txn, TxnOp};
+use crate::redact::Redacting;
 use crate::tree::{Op, TreeCommand};
 
 /// A set of commands and encodings. Each level includes the levels below it.
@@ -99,11 +102,13 @@ pub enum FeatureLevel {
     FairHistory = 13,
     /// Invitations, and rules with a kill switch, which an older member would not read as rules at all.
     Teams = 14,
+    /// The roles of sites, the record of reveals, and redactions of encrypted values.
+    Sites = 15,
 }
 
 impl FeatureLevel {
     /// All levels, each at the index of its number.
-    pub(crate) const ALL: [FeatureLevel; 15] = [
+    pub(crate) const ALL: [FeatureLevel; 16] = [
         FeatureLevel::Keys,
         FeatureLevel::Users,
         FeatureLevel::Tree,
@@ -119,6 +124,7 @@ impl FeatureLevel {
         FeatureLevel::Environments,
         FeatureLevel::FairHistory,
         FeatureLevel::Teams,
+        FeatureLevel::Sites,
     ];
 
     /// The highest level that this program supports.
@@ -174,6 +180,9 @@ fn of_caller(caller: &Caller) -> FeatureLevel {
         roles,
         internal,
     } = caller;
+    if roles.as_deref().is_some_and(SiteRole::is_among) {
+        return FeatureLevel::Sites;
+    }
     match *internal || *auth_revision != 0 || roles.is_some() || local_user.is_some() {
         true => FeatureLevel::Users,
         false => FeatureLevel::Keys,
@@ -194,7 +203,11 @@ fn of_command(command: &Command) -> FeatureLevel {
         | Command::NotificationProgress(_) => FeatureLevel::Keys,
         Command::Rollback(_) => FeatureLevel::Users,
         Command::AuthTxn(_) => FeatureLevel::Teams,
-        Command::Redact(_) => FeatureLevel::Environments,
+        Command::Redact(redaction) => match redaction.values {
+            Redacting::Plaintext => FeatureLevel::Environments,
+            Redacting::SecretsToo => FeatureLevel::Sites,
+        },
+        Command::ReportReveals(_) => FeatureLevel::Sites,
         Command::EnableFairHistory => FeatureLevel::FairHistory,
         Command::Txn(txn) => of_txn(txn),
         Command::Publish(publication) | Command::Release(publication) if publication.is_kill_switch => {

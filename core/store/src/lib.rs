@@ -56,6 +56,7 @@ mod range;
 mod record;
 mod redact;
 mod relocate;
+mod reveals;
 mod rollback;
 mod rules;
 mod server_keys;
@@ -72,7 +73,7 @@ mod written;
 pub use alarm::{Alarm, AlarmKind, MAX_ALARMS};
 pub use auth::{
     Access, Auth, AuthCommand, AuthError, AuthItem, KeySet, MAX_AUTH_BYTES, MAX_NAME_BYTES,
-    MAX_ROLE_PERMISSIONS, MAX_USER_ROLES, Permission, PermissionKind, ROOT, Role, Secret, User,
+    MAX_ROLE_PERMISSIONS, MAX_USER_ROLES, Permission, PermissionKind, ROOT, Role, Secret, SiteRole, User,
 };
 pub use budget::MAX_TXN_KEYS;
 pub use bump::{BumpTooLarge, REVISION_BUMP};
@@ -102,7 +103,9 @@ pub use outcome::{
 pub use prefetch::Prefetch;
 pub use protection::{APPROVER_PREFIX, MAX_PROTECTIONS, PROTECT_PREFIX, Protection, ProtectionError};
 pub use record::{MAX_RECORDS_PER_REVISION, Record, RecordMeta};
+pub use redact::Redacting;
 pub use relocate::Relocation;
+pub use reveals::{GapCause, Occurrences, Reveal, RevealAccount, RevealGap, RevealReport, Reveals};
 pub use rollback::RollbackPlan;
 pub use rules::{
     DeadLetter, MAX_DEAD_LETTERS, MAX_NOTIFICATION_BYTES, MAX_NOTIFICATIONS, MAX_REASON_BYTES,

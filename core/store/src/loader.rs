@@ -345,6 +345,14 @@ impl StateLoader {
                 }
                 Ok(())
             }
+            RuleItem::RevealAccount(name, account) => {
+                state.reveals_mut().insert(&name, account);
+                Ok(())
+            }
+            RuleItem::RevealGap(gap) => {
+                state.reveals_mut().add_gap(gap);
+                Ok(())
+            }
             RuleItem::Ancestor(ancestor) => {
                 state.lineage.push(ancestor);
                 Ok(())

@@ -17,6 +17,16 @@ use crate::state::State;
 use crate::txn::{self, Authority};
 use crate::write::{Origin, Writer, expiring_cost_bytes, record_cost_bytes};
 
+/// Which old values a redaction removes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Redacting {
+    /// The secrets of an environment stay for a rollback.
+    #[default]
+    Plaintext,
+    /// All go.
+    SecretsToo,
+}
+
 impl State {
     /// Returns the revision of the last redaction, if there was one.
     pub fn last_redaction(&self) -> Option<i64> {
@@ -30,21 +40,24 @@ impl State {
         self.is_placeholder(record.value()) && self.is_superseded(record)
     }
 
-    /// Returns whether a redaction removes such a value. The secrets of an environment stay for a rollback.
-    pub fn is_redactable(&self, key: &[u8], value: &[u8]) -> bool {
-        let is_secret = self.environment_of(KeyRange::Single(key)).is_some()
+    /// Returns whether a redaction removes such a value.
+    pub fn is_redactable(&self, key: &[u8], value: &[u8], values: Redacting) -> bool {
+        let is_kept = values == Redacting::Plaintext
+            && self.environment_of(KeyRange::Single(key)).is_some()
             && Stored::parse(value).is_ok_and(|it| it.is_secret());
-        !is_secret && !is_placeholder(value)
+        !is_kept && !is_placeholder(value)
     }
 
-    /// Returns the number of old values that the redaction of a key would remove.
-    pub fn count_redactable(&self, key: &[u8]) -> usize {
+    /// Returns the key and the revision of each old value that a redaction of these keys would remove.
+    pub fn redactable(&self, keys: KeyRange<'_>, values: Redacting) -> BTreeSet<(&[u8], i64)> {
         let logged = self
             .all_logged_changes()
             .map(|it| &it.record)
-            .filter(|it| it.key() == key);
-        let all = logged.chain(self.retained_puts(KeyRange::Single(key)));
-        BTreeSet::from_iter(all.filter(|it| self.loses_value(it)).map(Record::mod_revision)).len()
+            .filter(|it| keys.contains(it.key()));
+        let all = logged.chain(self.retained_puts(keys));
+        all.filter(|it| self.loses_value(it, values))
+            .map(|it| (it.key(), it.mod_revision()))
+            .collect()
     }
 
     /// Checks that a value may be written.
@@ -70,10 +83,10 @@ impl State {
         self.get(record.key()).map(Record::mod_revision) != Some(record.mod_revision())
     }
 
-    fn loses_value(&self, record: &Record) -> bool {
+    fn loses_value(&self, record: &Record, values: Redacting) -> bool {
         !record.is_tombstone()
             && self.is_superseded(record)
-            && self.is_redactable(record.key(), record.value())
+            && self.is_redactable(record.key(), record.value(), values)
     }
 
     pub(crate) fn redact(&mut self, by: Origin<'_>, redaction: &Redaction) -> Result<(), CommandError> {
@@ -89,7 +102,10 @@ impl State {
         );
         let versions = |key: &&[u8]| successors(before.newest(key), |it| before.predecessor(it));
         for successor in keys.iter().flat_map(versions) {
-            if let Some(old) = before.previous(successor).filter(|it| before.loses_value(it)) {
+            if let Some(old) = before
+                .previous(successor)
+                .filter(|it| before.loses_value(it, redaction.values))
+            {
                 let new = without_value(old);
                 self.size_bytes = self.size_bytes + record_cost_bytes(&new) - record_cost_bytes(old);
                 self.expiring_bytes =
@@ -98,7 +114,7 @@ impl State {
             }
         }
         let logged = before.all_logged_changes().map(|it| &it.record);
-        let old = logged.filter(|it| keys.contains(it.key()) && before.loses_value(it));
+        let old = logged.filter(|it| keys.contains(it.key()) && before.loses_value(it, redaction.values));
         self.change_log
             .replace_values(old.map(without_value), self.feature_level);
         Ok(())

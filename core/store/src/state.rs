@@ -18,6 +18,7 @@ use crate::map::Map;
 use crate::protection::Protections;
 use crate::queues::Queues;
 use crate::record::{Record, RecordMap};
+use crate::reveals::Reveals;
 use crate::rules::{NotificationRule, Rules, SchemaRule};
 use crate::tree::Tree;
 use crate::written::Written;
@@ -50,6 +51,7 @@ pub struct State {
     pub(crate) environments: Option<crate::environments::Environments>,
     /// Whether a release runs.
     pub(crate) has_frozen_keys: bool,
+    pub(crate) reveals: Option<Arc<Reveals>>,
     pub(crate) auth: Arc<Auth>,
     pub(crate) feature_level: FeatureLevel,
     pub(crate) lineage: Lineage,
@@ -81,6 +83,7 @@ impl State {
             protections: None,
             environments: None,
             has_frozen_keys: false,
+            reveals: None,
             auth: Arc::default(),
             feature_level: FeatureLevel::default(),
             lineage: Lineage::default(),

@@ -73,6 +73,9 @@ impl Store {
         let level = FeatureLevel::raised_by(caller, command);
         if level >= FeatureLevel::ServerKeys && self.state.feature_level < level {
             self.state.clear_server_keys(level, time_unix_ms);
+            if level >= FeatureLevel::Sites && self.state.reveals.is_none() {
+                self.state.start_reveals(time_unix_ms);
+            }
         }
         self.state.feature_level = self.state.feature_level.max(level);
         if level >= FeatureLevel::Releases {
@@ -112,6 +115,10 @@ impl Store {
             Command::AuthTxn(command) => self.auth_txn(by, command),
             Command::SetSchema(set) => self.set_schema(set),
             Command::EnableFairHistory => Ok(Outcome::Rules),
+            Command::ReportReveals(report) => {
+                self.state.reveals_mut().apply(time_unix_ms, report);
+                Ok(Outcome::Rules)
+            }
             Command::SetRetention(set) => self.set_retention(set),
             Command::SetNotification(set) => {
                 let revision = self.state.revision;

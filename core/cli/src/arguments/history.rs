@@ -40,8 +40,7 @@ pub enum HistoryCommand {
     Rollback(Rollback),
     /// Remove a key's old values, such as a leaked password
     ///
-    /// Change or delete the key first, because its current value stays. So do authors, times, comments, and the
-    /// encrypted values of an environment's variable. No rollback or revert can restore a redacted value.
+    /// Change or delete the key first, because its current value stays. So do authors, times and comments. No rollback or revert can restore a redacted value.
     ///
     /// The command needs the root role, and says where copies remain. `cfgctl history /_cfgstore/redact/last` lists
     /// the redactions.
@@ -129,6 +128,10 @@ pub struct Rollback {
 pub struct Redact {
     /// The key, which may be deleted or protected
     pub key: String,
+    /// Also destroy a variable's old encrypted values. With an environment's folder, such as /shop/staging/env/, destroy
+    /// those of all its secrets
+    #[arg(long)]
+    pub secrets: bool,
     /// Only show what would be removed
     #[arg(long)]
     pub dry_run: bool,

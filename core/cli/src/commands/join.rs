@@ -19,11 +19,17 @@ use crate::{clients, input, question};
 const ROTATION_POLLS: usize = 15;
 const TWO_MEMBERS: &str = "\nOnly one of the two remaining members votes, so add a third soon.";
 const FORMER_MEMBER: &str = "\nIts disk still has the data and the CA's key. Unless you erase it, run `cfgctl cluster rotate-ca`.\n\
-     They are in set-aside/ in its data directory, which may also have the master key of the secrets, and in its backups.";
+     They are in set-aside/ in its data directory, and in its backups. That folder may also have the master key of the\n\
+     secrets, which `cfgctl env rotate --master FILE` replaces.";
 
-fn known_secrets(environments: &[String]) -> Option<String> {
+/// A member has the master key, which also opens the data keys that `env rotate ENV` adds.
+fn known_secrets(environments: &[String], was_member: bool) -> Option<String> {
+    let rotation = match was_member {
+        true => "`cfgctl env rotate --master FILE` after the rotation of the CA",
+        false => "`cfgctl env rotate` for each",
+    };
     (!environments.is_empty()).then(|| format!(
-        "\nIt could decrypt the secrets of {}. Unless you erase its disk, run `cfgctl env rotate` for each, and then change the passwords.",
+        "\nIt could decrypt the secrets of {}. Unless you erase its disk, run {rotation}, and then change the passwords.",
         environments.join(", ")
     ))
 }
@@ -124,7 +130,7 @@ pub async fn join(connection: &Connection, join: Join, output: &mut Output) -> R
         .iter()
         .filter_map(|it| it.strip_prefix("cfgstore:decrypt:"));
     let lost = Vec::from_iter(lost.map(str::to_owned));
-    text.extend(known_secrets(&lost));
+    text.extend(known_secrets(&lost, was_member && node.kind == Kind::Host));
     if was_member && node.kind == Kind::Host {
         text.push_str(FORMER_MEMBER);
     }
@@ -175,7 +181,7 @@ pub async fn leave(connection: &Connection, force: bool, output: &mut Output) ->
         local::commit_leave(paths.data_dir())?;
         // The server of a retired machine never starts again to replace them.
         for link in paths
-            .rule_links()
+            .filtered_links()
             .into_iter()
             .chain([paths.mirror_link()])
             .filter(|it| it.exists())
@@ -210,7 +216,7 @@ pub async fn leave(connection: &Connection, force: bool, output: &mut Output) ->
         text.push_str(FORMER_MEMBER);
     }
     text.extend((!force && node.kind == Kind::Member && node.members.len() == 3).then_some(TWO_MEMBERS));
-    text.extend(known_secrets(&changed.environments));
+    text.extend(known_secrets(&changed.environments, node.kind == Kind::Member));
     output.print(text, json!({ "left": true, "name": node.name }))
 }
 
@@ -235,7 +241,7 @@ pub async fn remove(client: &Client, name: String, output: &mut Output) -> Resul
     if removed.was_member && members == 3 {
         text.push_str(TWO_MEMBERS);
     }
-    text.extend(known_secrets(&removed.environments));
+    text.extend(known_secrets(&removed.environments, removed.was_member));
     if !removed.usable_token.is_empty() {
         text.push_str(&format!(
             "\nIts token still works. To revoke it, run `cfgctl token revoke {}`.",

@@ -296,19 +296,13 @@ impl Client {
     }
 
     /// Removes the old values of a key for good, and keeps their authors, times and comments. It needs root.
-    pub async fn redact(
-        &self,
-        key: impl AsRef<[u8]>,
-        dry_run: bool,
-        comment: &str,
-    ) -> Result<pb::RedactResponse> {
-        let key = key.as_ref();
+    pub async fn redact(&self, asked: &pb::RedactRequest, comment: &str) -> Result<pb::RedactResponse> {
         let request = pb::RedactRequest {
-            key: self.keyspace().key(key)?,
-            dry_run,
+            key: self.keyspace().key(&asked.key)?,
+            ..*asked
         };
         let comment = Comment::new(comment)?;
-        let call = Call::new("redaction", key, !dry_run);
+        let call = Call::new("redaction", &asked.key, !asked.dry_run);
         send!(self, call, HistoryClient, redact, request, comment).await
     }
 

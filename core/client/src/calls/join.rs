@@ -5,6 +5,7 @@ use pb::access_client::AccessClient;
 use pb::enrollment_client::EnrollmentClient;
 use pb::invitations_client::InvitationsClient;
 use pb::nodes_client::NodesClient;
+use pb::readers_client::ReadersClient;
 use pb::secrets_client::SecretsClient;
 use pb::tokens_client::TokensClient;
 
@@ -46,6 +47,11 @@ calls! {
     master_keys(MasterKeysRequest) -> MasterKeysFile = EnrollmentClient.master_keys, read "reading the master key";
     grant_secrets(GrantSecretsRequest) -> GrantSecretsResponse = SecretsClient.grant, write "changing the grants";
     rotate_data_key(RotateDataKeyRequest) -> SecretsResponse = SecretsClient.rotate, write "rotating the key";
+    propose_master_key(MasterKeysRequest) -> MasterKeysFile = SecretsClient.propose_master_key, read "creating a master key";
+    rotate_master_key(MasterKeysFile) -> SecretsResponse = SecretsClient.rotate_master_key, write "replacing the master key";
+    secret_readers(ListReadersRequest) -> SecretReaders = ReadersClient.list, read "listing the readers";
+    reveals(ListRevealsRequest) -> ListRevealsResponse = ReadersClient.reveals, read "listing the reveals";
+    enable_sites(EnableSitesRequest) -> EnableSitesResponse = ReadersClient.enable_sites, read "admitting unix users";
     recovery_key(MasterKeysRequest) -> MasterKeysFile = SecretsClient.get_recovery_key, read "reading the recovery key";
     unlock_secrets(MasterKeysFile) -> SecretsResponse = SecretsClient.unlock, write "checking the recovery key";
 }

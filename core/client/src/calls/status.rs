@@ -125,6 +125,10 @@ pub struct AgentStatus {
     /// Whether the last publish failed, so that the mirror is stuck at its revision. Excludes failures that
     /// the next full copy fixes, such as a removed mirror directory.
     pub publish_failed: bool,
+    /// Identifies the list of the sites' unix users that it has read. Only root and the server's user get it.
+    pub site_users_digest: Option<u64>,
+    /// Why that list is not in effect yet, or empty.
+    pub site_users_error: String,
 }
 
 impl Client {
@@ -185,6 +189,8 @@ impl Client {
                 },
                 last_error: response.last_error,
                 publish_failed: response.publish_failed,
+                site_users_digest: response.site_users_digest,
+                site_users_error: response.site_users_error,
             })),
             Err(error) if error.kind == ErrorKind::Unsupported => Ok(None),
             Err(error) => Err(error),

@@ -7,7 +7,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use cfgstore_os::data_dir::{self, RULE_MIRROR};
+use cfgstore_os::data_dir::{self, RULE_MIRROR, SITE_MIRROR};
 use cfgstore_os::effective_user_id;
 
 use crate::settings::address::MemberAddress;
@@ -212,19 +212,63 @@ impl HostPaths {
             .collect()
     }
 
-    /// Returns whether a path has the name of an access rule's link. It need not exist.
-    pub fn is_rule_link(path: &Path) -> bool {
+    fn is_rule_link(path: &Path) -> bool {
         (path.file_name()).is_some_and(|name| name.as_bytes().starts_with(RULE_MIRROR.as_bytes()))
     }
 
-    /// Searches for the link of the access rule that applies to this process.
-    pub fn own_rule_link(&self) -> Option<PathBuf> {
-        let server_uid = self.lock().metadata().ok()?.uid();
-        let subjects = Process::current().subjects(server_uid);
+    /// Searches for the link of the access rule that applies to this process, or else for that of its sites. The
+    /// latter only adds rights, so a process takes it only if it may not enter the `main` mirror.
+    pub fn own_link(&self, main: Option<&Path>) -> Option<PathBuf> {
+        let process = Process::current();
+        self.rule_link_of(&process).or_else(|| {
+            let link = self.site_link(process.uid);
+            let main = main.map_or_else(|| self.mirror_link(), Path::to_owned);
+            let is_denied = || {
+                main.join(".")
+                    .metadata()
+                    .is_err_and(|it| it.kind() == std::io::ErrorKind::PermissionDenied)
+            };
+            (link.exists() && is_denied()).then_some(link)
+        })
+    }
+
+    /// Searches for the link of the access rule that applies to a process.
+    pub fn rule_link_of(&self, process: &Process) -> Option<PathBuf> {
+        let subjects = process.subjects(self.lock().metadata().ok()?.uid());
         subjects
             .iter()
             .map(|subject| self.rule_link(subject))
             .find(|link| link.is_symlink())
+    }
+
+    /// Symbolic link to the mirror of a site's unix user.
+    pub fn site_link(&self, uid: u32) -> PathBuf {
+        self.data_dir.join(format!("{SITE_MIRROR}{uid}"))
+    }
+
+    /// Lists those links with their users, if this process may list the directory.
+    pub fn site_links(&self) -> Vec<(u32, PathBuf)> {
+        let entries = self.data_dir.read_dir().into_iter().flatten().flatten();
+        entries
+            .filter_map(|it| Some((user_of_site_link(&it.path())?, it.path())))
+            .collect()
+    }
+
+    /// Lists the links to all mirrors but the main one.
+    pub fn filtered_links(&self) -> Vec<PathBuf> {
+        let mut links = self.rule_links();
+        links.extend(self.site_links().into_iter().map(|(_, link)| link));
+        links
+    }
+
+    /// Returns whether a path has the name of such a link. It need not exist.
+    pub fn is_filtered_link(path: &Path) -> bool {
+        Self::is_rule_link(path) || user_of_site_link(path).is_some()
+    }
+
+    /// The list of the unix users of linked sites.
+    pub fn site_users(&self) -> PathBuf {
+        self.data_dir.join(data_dir::SITE_USERS)
     }
 
     /// Optional file with access rules, one on each line.
@@ -251,6 +295,14 @@ impl HostPaths {
     pub fn last_copy(&self) -> PathBuf {
         self.data_dir.join(data_dir::LAST_COPY)
     }
+}
+
+fn user_of_site_link(link: &Path) -> Option<u32> {
+    link.file_name()?
+        .to_str()?
+        .strip_prefix(SITE_MIRROR)?
+        .parse()
+        .ok()
 }
 
 #[cfg(test)]

@@ -30,6 +30,7 @@ files! {
     Store REPAIR "repair-" "Restricts the vote of a member whose log was damaged.";
     Store HOSTS "hosts" "The hosts that have reported to the members.";
     Store MASTER_KEYS "master-keys" "The keys that protect the secrets of environments.";
+    Store UNRECORDED_REVEALS "unrecorded-reveals" "Marks a member that still has to report a gap in the record of reveals.";
     Store CLUSTER "cluster" "The role, key and certificates of a host that has joined.";
     Store LAST_COPY "last.snap" "The last copy of the mirror.";
     Store LAST_KEYS "last.keys" "The data keys that an agent was granted.";
@@ -48,6 +49,8 @@ files! {
     Host MIRROR "mirror" "The link to the mirror.";
     Host RULE_MIRROR "mirror-for-" "The link to the mirror of an access rule.";
     Host RULES "local-access" "The access rules.";
+    Host SITE_MIRROR "mirror-of-user-" "The link to the mirror of a site's unix user.";
+    Host SITE_USERS "site-users" "The unix users of linked sites.";
     Host FLAGS "cfgstored.yaml" "The flags of a server that a client starts.";
     Host LOG "cfgstored.log" "The log of such a server.";
     Host OLD_LOG "cfgstored.log.old" "Its previous log.";

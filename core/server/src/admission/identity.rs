@@ -144,7 +144,7 @@ fn identify(
             Some(LocalAccess::Owner) => caller.internal = token(headers).is_none(),
             Some(LocalAccess::Rule(rule)) => {
                 caller.internal = true;
-                caller.roles = Some(rule.roles.clone());
+                caller.roles = Some(rule.all_roles());
                 caller.local_user = Some(rule.name.clone());
             }
             Some(LocalAccess::Refused) => return Err(Status::permission_denied(NO_RULE)),

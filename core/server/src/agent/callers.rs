@@ -84,7 +84,7 @@ impl Callers {
         if let Some(reason) = rights.refusal_of(rule) {
             return Err(refuse(&reason));
         }
-        headers.insert(ROLES, list(&rule.roles));
+        headers.insert(ROLES, list(&rights.roles_of(rule)));
         headers.insert(LOCAL_USER, list(std::slice::from_ref(&rule.name)));
         Ok(Admission::Unconditional)
     }

@@ -1,7 +1,7 @@
 //! The data keys that the members have granted to this host. A file keeps them for a reboot during an outage.
 
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use cfgstore_client::environment::Name;
 use cfgstore_client::seal::{Keyring, key_id_of};
@@ -12,9 +12,7 @@ use prost::Message;
 
 use super::backlog::Backlog;
 use crate::host::mirrors::Mirrors;
-
-/// A member that lacks the master key must not stop the whole mirror for good.
-const MAX_WAIT: Duration = Duration::from_secs(30);
+use crate::secrets::MAX_KEY_WAIT;
 
 pub(super) struct Keys {
     path: PathBuf,
@@ -74,6 +72,13 @@ impl Keys {
         mirrors.offer_keys(&self.held);
     }
 
+    /// Without a report, saved or new, the mirrors keep their keys.
+    pub fn offer_again(&self, mirrors: &mut Mirrors) {
+        if self.held.revision != 0 {
+            mirrors.offer_keys(&self.held);
+        }
+    }
+
     /// Writes the file unless it is current.
     pub fn save(&mut self) -> std::io::Result<()> {
         if !self.is_saved || !(self.held.environments.is_empty() || self.path.exists()) {
@@ -96,7 +101,7 @@ impl Keys {
                 revision > self.held.revision && self.opens(key, value) == Some(false)
             })
         {
-            return self.waiting_since.get_or_insert_with(Instant::now).elapsed() < MAX_WAIT;
+            return self.waiting_since.get_or_insert_with(Instant::now).elapsed() < MAX_KEY_WAIT;
         }
         self.waiting_since = None;
         false

@@ -123,7 +123,7 @@ impl Agent {
         config.validate()?;
         let lock = crate::supervisor::lock(config.supervisor.as_ref(), &config.paths())?;
         config.check_data_dir()?;
-        let rules = Rules::load(&config.local_access, &config.paths())?;
+        let rules = Rules::load(&config)?;
         let mut listening = config.host.clone();
         let mut listeners = Listeners::bind(&mut listening, &rules, listeners).await?;
         let certificates = Certificates {

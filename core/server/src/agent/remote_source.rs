@@ -43,9 +43,10 @@ use super::monitor::Upstream;
 use super::reporter::{Reporter, Reporting};
 use super::rights::{self, Standing};
 use super::stored_copy::StoredCopies;
+use crate::host::layout::Layout;
 use crate::host::mirror::{MirrorThread, Source};
 use crate::host::mirror_writer::{MirrorProgress, MirrorWriter};
-use crate::host::mirrors::{Layout, Mirrors, Rights};
+use crate::host::mirrors::{Mirrors, Rights};
 use crate::host::report::HostIdentity;
 use crate::host::rules::Rules;
 use crate::start_error::StartError;
@@ -110,8 +111,8 @@ pub(super) async fn start(
 ) -> Result<(MirrorThread, Reporting), StartError> {
     let layout = Layout::new(config, rules);
     let stored = StoredCopies::new(config.paths().last_copy(), config.seed.clone());
-    let (mut roles, rights_path) = (rules.roles(), config.paths().last_rights());
-    roles.extend(config.services.role.clone());
+    let rights_path = config.paths().last_rights();
+    let (rules, service_role) = (rules.clone(), config.services.role.clone());
     let client = config.client(&shared.cluster)?;
     let keys_path = config.data_dir.join(cfgstore_os::data_dir::LAST_KEYS);
     let members = MemberList::load(config, &shared.cluster);
@@ -153,7 +154,8 @@ pub(super) async fn start(
         let standing = shared.standing.subscribe();
         tokio::spawn(rights::follow(
             client.clone(),
-            roles,
+            rules,
+            service_role,
             shared.standing.clone(),
             key_reports,
         ));
@@ -189,7 +191,7 @@ pub(super) async fn start(
     let (client, shared) = for_reports;
     let reporter = Reporter {
         client,
-        identity: HostIdentity::new(&config.data_dir, config.node.as_ref()),
+        identity: HostIdentity::new(&config.data_dir, config.node.as_ref(), ""),
         mirror: thread.mirror().clone(),
         shared,
     };
@@ -370,6 +372,14 @@ impl Source for RemoteSource {
             );
         } else if let Some(error) = watch.last_error() {
             self.report_failure(error.to_owned(), mirrors);
+        }
+    }
+
+    /// This applies withdrawals, even during an outage. The members' next report brings the new roles.
+    fn sites_changed(&mut self, mirrors: &mut Mirrors) {
+        self.keys.offer_again(mirrors);
+        if self.shared.last_rights.borrow().is_some() {
+            mirrors.set_rights(&self.rights, true);
         }
     }
 

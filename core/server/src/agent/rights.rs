@@ -18,6 +18,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
 use crate::host::mirrors::{Rights, key_ranges};
+use crate::host::rules::Rules;
 
 /// Bounds of the interval between attempts to reach the members.
 const MIN_BACKOFF: Duration = Duration::from_millis(50);
@@ -40,7 +41,8 @@ pub(super) enum Standing {
 /// Keeps `standing` and `keys` current. Never returns.
 pub(super) async fn follow(
     client: Client,
-    roles: Vec<String>,
+    rules: Rules,
+    service_role: Option<String>,
     standing: watch::Sender<Standing>,
     keys: watch::Sender<HostKeys>,
 ) {
@@ -49,12 +51,19 @@ pub(super) async fn follow(
     };
     let mut backoff = MIN_BACKOFF;
     loop {
+        let mut site_changes = rules.sites.changes.subscribe();
+        let mut roles = rules.roles_with_sites();
+        roles.extend(service_role.clone());
         let began = Instant::now();
         let report = |mut response: WatchAccessResponse| {
             keys.send_replace(response.keys.take().unwrap_or_default());
             set(Standing::Admitted(Arc::new(from_wire(response))));
         };
-        backoff = match client.follow_readable(&roles, true, report).await {
+        let followed = tokio::select! {
+            followed = client.follow_readable(&roles, true, report) => followed,
+            _ = site_changes.changed() => continue,
+        };
+        backoff = match followed {
             Ok(()) => MIN_BACKOFF,
             Err(Error {
                 kind: ErrorKind::Unauthenticated | ErrorKind::Denied,

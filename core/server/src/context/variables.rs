@@ -21,6 +21,7 @@ use tonic::{Code, Status};
 use super::Context;
 use crate::errors;
 use crate::secrets::grants::may_reveal;
+use crate::secrets::{Lacking, locked};
 
 pub(crate) fn refusal(error: Error) -> Status {
     errors::of_command(error.into())
@@ -48,6 +49,7 @@ pub(crate) struct Writer<'a> {
     pub environment: &'a Name,
     /// Plain variables can be written while the secrets are locked.
     pub keyring: Result<Arc<Keyring>, Status>,
+    pub lacking: Lacking,
     /// The reserved names that will be allowed before the writes.
     pub to_allow: Vec<String>,
 }
@@ -68,16 +70,20 @@ impl Writer<'_> {
     pub fn open(&self, name: &str, value: Stored) -> Result<Text, Status> {
         let keyring = value.is_secret().then(|| self.keyring.clone()).transpose()?;
         let opened = value.open(self.environment.key(name).as_bytes(), keyring.as_deref());
-        opened.map_err(|it| {
-            refusal(
-                if it == Problem::NoKey {
-                    Problem::Undecryptable
-                } else {
-                    it
-                }
-                .of(name),
-            )
+        opened.map_err(|problem| match problem {
+            Problem::NoKey if self.lacking != Lacking::Nothing => refusal(Problem::Locked.of(name)),
+            Problem::NoKey => refusal(Problem::Undecryptable.of(name)),
+            other => refusal(other.of(name)),
         })
+    }
+
+    /// Returns the keys if they may encrypt.
+    pub fn sealing_keys(&self) -> Result<Arc<Keyring>, Status> {
+        if self.lacking == Lacking::Newest {
+            Err(locked())
+        } else {
+            self.keyring.clone()
+        }
     }
 
     pub fn stored(&self, name: &str) -> Option<Stored> {
@@ -269,11 +275,13 @@ impl Context {
         caller: &'a Caller,
         environment: &'a Name,
     ) -> Writer<'a> {
+        let (keyring, lacking) = self.secrets.data_keys(state, environment);
         Writer {
             state,
             caller,
             environment,
-            keyring: self.secrets.keyring(state, environment),
+            keyring,
+            lacking,
             to_allow: Vec::new(),
         }
     }
@@ -304,12 +312,13 @@ impl Context {
                 .by_environment(writes)
                 .iter()
                 .try_for_each(|(environment, writes)| {
-                    let keyring = secrets.keyring(&state, environment);
+                    let (keyring, lacking) = secrets.data_keys(&state, environment);
                     let writer = Writer {
                         state: &state,
                         caller: &caller,
                         environment,
                         keyring,
+                        lacking,
                         to_allow: Vec::new(),
                     };
                     writer.check_puts(writes, Intent::Ordinary)?;

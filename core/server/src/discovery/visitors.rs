@@ -22,7 +22,8 @@ use crate::admission::TOKEN;
 use crate::errors;
 use crate::grpc::request::decode;
 use crate::host::member_source::keys_of_role;
-use crate::host::rules::{LocalAccess, Rule};
+use crate::host::rule::Rule;
+use crate::host::rules::LocalAccess;
 use crate::net::caller::Peer;
 use crate::role::Role;
 
@@ -45,10 +46,12 @@ impl Port {
                 ..Peer::clone(&peer)
             })
         };
-        let rule = |role: &String| Rule {
-            subject: Subject::User(cfgstore_os::effective_user_id()),
-            name: protocol.to_owned(),
-            roles: vec![role.clone()],
+        let rule = |role: &String| {
+            Rule::new(
+                Subject::User(cfgstore_os::effective_user_id()),
+                protocol.to_owned(),
+                vec![role.clone()],
+            )
         };
         let rule = host.role.config().services.role.as_ref().map(rule);
         Port(Arc::new(Stranger {

@@ -33,7 +33,7 @@ impl Inherited {
         files.extend(mirror_dir.map(real));
         files.extend(
             HostPaths::new(&data_dir)
-                .rule_links()
+                .filtered_links()
                 .iter()
                 .map(|link| real(link)),
         );

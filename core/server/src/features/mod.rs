@@ -18,6 +18,7 @@ mod protection;
 pub(crate) mod ready_roles;
 mod redaction;
 mod releases;
+mod reveals;
 mod schedules;
 mod schemas;
 pub(crate) mod secrets;
@@ -44,6 +45,7 @@ pub(crate) struct Features {
     pub protection: protection::ProtectionService,
     pub redaction: redaction::Redactions,
     pub releases: Arc<releases::Releases>,
+    pub reveals: Arc<reveals::Reveals>,
     pub schedules: Arc<schedules::Schedules>,
     pub schemas: schemas::SchemaService,
     pub secrets: secrets::SecretsService,
@@ -55,11 +57,14 @@ pub(crate) fn start(ctx: &Arc<Context>, mirror: &Mirror, tasks: &mut Tasks) -> A
     let (change_sets, hosts) = (change_sets::start(ctx, mirror), hosts::start(ctx, mirror, tasks));
     let releases = releases::start(ctx, mirror, (&change_sets, &hosts), tasks);
     let join = join::start(ctx, mirror, &hosts, tasks);
+    let reveals = reveals::start(ctx, tasks);
     Arc::new(Features {
+        secrets: secrets::start(ctx, mirror, (&hosts, &reveals), tasks),
         schedules: schedules::start(ctx, (&change_sets, &releases), tasks),
         releases,
         kill_switch: kill_switch::start(ctx, mirror, (&change_sets, &hosts)),
-        environments: environments::start(ctx, mirror, &change_sets),
+        environments: environments::start(ctx, mirror, &change_sets, &reveals),
+        reveals,
         change_sets,
         history: history::start(ctx, mirror, tasks),
         status: status::start(ctx, mirror, &hosts, tasks),
@@ -71,6 +76,5 @@ pub(crate) fn start(ctx: &Arc<Context>, mirror: &Mirror, tasks: &mut Tasks) -> A
         protection: protection::start(ctx),
         redaction: redaction::start(ctx),
         schemas: schemas::start(ctx),
-        secrets: secrets::start(ctx, mirror, tasks),
     })
 }

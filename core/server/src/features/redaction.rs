@@ -6,17 +6,21 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cfgstore_client::cause;
-use cfgstore_client::seal::is_envelope;
+use cfgstore_client::environment::Name;
+use cfgstore_client::seal::{is_envelope, is_managed};
 use cfgstore_common::namespace::{CHANGE_PREFIX, REDACTION_KEY, is_reserved};
 use cfgstore_common::quoted_key;
 use cfgstore_common::redacted::placeholder;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_releases::canary_key;
-use cfgstore_store::{CheckLimits, Command, KeyRange, Record, Redaction, State, prefix_range_end};
+use cfgstore_store::{
+    Caller, CheckLimits, Command, KeyRange, Record, Redacting, Redaction, State, prefix_range_end,
+};
 use prost::Message;
 use tonic::{Code, Response, Status};
 
 use super::change_sets::records;
+use super::environments::import;
 use crate::context::Context;
 use crate::errors;
 use crate::grpc::{Reply, Request};
@@ -33,16 +37,30 @@ pub(super) fn start(ctx: &Arc<Context>) -> Redactions {
 impl Redactions {
     pub async fn redact(&self, request: Request<pb::RedactRequest>) -> Reply<pb::RedactResponse> {
         let (ctx, caller) = (&self.0, request.caller());
-        let pb::RedactRequest { key, dry_run } = request.get_ref().clone();
+        let pb::RedactRequest {
+            key,
+            dry_run,
+            secrets,
+        } = request.get_ref().clone();
         request.describe(|_| {
             format!(
-                "key {}{}",
+                "key {}{}{}",
                 quoted_key(&key),
+                if secrets { ", with secrets" } else { "" },
                 if dry_run { ", dry run" } else { "" }
             )
         });
-        let (state, max_bytes) = (ctx.read_as_root(&caller).await?, ctx.config.max_request_bytes);
-        let (commands, mut response) = ctx.short_work.run(move || plan(&state, key, max_bytes)).await??;
+        let (state, planner) = (ctx.read_as_root(&caller).await?, ctx.clone());
+        ctx.secrets.catch_up(&state).await;
+        let values = if secrets {
+            Redacting::SecretsToo
+        } else {
+            Redacting::Plaintext
+        };
+        let (commands, mut response) = ctx
+            .short_work
+            .run(move || plan(&planner, &state, key, values))
+            .await??;
         if !dry_run {
             for command in commands.into_iter().map(Command::Redact) {
                 let done = ctx
@@ -58,7 +76,12 @@ impl Redactions {
 }
 
 /// Change sets can exceed one log entry, so there may be several commands. A repeated call completes them.
-fn plan(state: &State, key: Bytes, max_bytes: usize) -> Result<(Vec<Redaction>, pb::RedactResponse), Status> {
+fn plan(
+    ctx: &Context,
+    state: &State,
+    key: Bytes,
+    values: Redacting,
+) -> Result<(Vec<Redaction>, pb::RedactResponse), Status> {
     if key.is_empty() {
         return Err(errors::empty_key());
     }
@@ -67,12 +90,26 @@ fn plan(state: &State, key: Bytes, max_bytes: usize) -> Result<(Vec<Redaction>, 
             "cfgstore: the keys below /_cfgstore/ are cfgstore's own; name the key that had the value",
         ));
     }
-    let (current, copies) = (state.get(&key), change_sets_with(state, &key));
+    let variable = Name::of_key(&key).filter(|_| values == Redacting::SecretsToo);
+    let is_folder = variable.as_ref().is_some_and(|(_, name)| name.is_empty());
+    let (keys, end) = match is_folder {
+        true => (secrets_in(state, &key), prefix_range_end(&key)),
+        false => (BTreeSet::from([key.clone()]), Bytes::new()),
+    };
+    let count = |values| {
+        let all = state.redactable(KeyRange::new(&key, &end), values);
+        all.iter().filter(|(key, _)| keys.contains(*key)).count() as u64
+    };
+    let (current, copies) = (state.get(&key), change_sets_with(state, |it| keys.contains(it)));
     let mut response = pb::RedactResponse {
-        values: state.count_redactable(&key) as u64,
-        is_plaintext: current.is_some_and(|it| !is_envelope(it.value())),
+        values: count(values),
+        is_plaintext: keys
+            .iter()
+            .filter_map(|it| state.get(it))
+            .any(|it| !is_envelope(it.value())),
         ..pb::RedactResponse::default()
     };
+    response.kept_secrets = Some(count(Redacting::SecretsToo) - response.values);
     if current.is_none() && response.values == 0 && copies.is_empty() && state.last_change(&key).is_none() {
         return Err(cause!(
             "cfgstore: no key {} is known, now or in the history",
@@ -85,10 +122,13 @@ fn plan(state: &State, key: Bytes, max_bytes: usize) -> Result<(Vec<Redaction>, 
     let (mut commands, mut last, mut bytes) = (Vec::new(), Redaction::default(), 0);
     for (id, record) in copies {
         let is_live = state.get(record.key()) == Some(record);
-        match is_live.then(|| without_values(state, record, &key)).flatten() {
+        match is_live
+            .then(|| without_values(state, record, &keys, values))
+            .flatten()
+        {
             Some(_) if needed.contains(&id) => response.kept_change_sets.push(id),
             Some(entries) => {
-                if bytes > 0 && bytes + entries.len() > max_bytes {
+                if bytes > 0 && bytes + entries.len() > ctx.config.max_request_bytes {
                     commands.push(std::mem::take(&mut last));
                     bytes = 0;
                 }
@@ -109,19 +149,71 @@ fn plan(state: &State, key: Bytes, max_bytes: usize) -> Result<(Vec<Redaction>, 
     last.txn
         .success
         .push(records::write(REDACTION_KEY.into(), Some(name.into())));
-    last.keys.extend([Bytes::copy_from_slice(&canary_key(&key)), key]);
+    if let Some((environment, _)) = variable {
+        forget_imported(ctx, state, &environment, &keys, is_folder, &mut last)?;
+    }
+    for key in keys {
+        last.keys.extend([Bytes::copy_from_slice(&canary_key(&key)), key]);
+    }
     commands.push(last);
+    commands.iter_mut().for_each(|it| it.values = values);
     Ok((commands, response))
 }
 
+/// Returns the variables below an environment's folder that are secrets, were secrets, or were proposed as such.
+fn secrets_in(state: &State, folder: &[u8]) -> BTreeSet<Bytes> {
+    let end = prefix_range_end(folder);
+    let logged = state
+        .all_logged_changes()
+        .map(|it| &it.record)
+        .filter(|it| it.key().starts_with(folder));
+    let stored = logged.chain(state.retained_puts(KeyRange::new(folder, &end)));
+    let mut keys = BTreeSet::from_iter(stored.filter(|it| is_managed(it.value())).map(Record::key_bytes));
+    let sets = change_sets_with(state, |key| key.starts_with(folder));
+    for entry in sets
+        .iter()
+        .filter_map(|(_, it)| records::decode_entries(it))
+        .flatten()
+    {
+        if entry.key.starts_with(folder) && entry.base.iter().chain(&entry.proposed).any(|it| is_managed(it))
+        {
+            keys.insert(entry.key);
+        }
+    }
+    keys
+}
+
+/// The record of the last import has its values too, and so do the earlier versions of that record.
+fn forget_imported(
+    ctx: &Context,
+    state: &State,
+    environment: &Name,
+    keys: &BTreeSet<Bytes>,
+    takes_all_secrets: bool,
+    command: &mut Redaction,
+) -> Result<(), Status> {
+    let (caller, record) = (Caller::internal(), import::record_key(environment));
+    let write = import::redaction(&ctx.writer(state, &caller, environment), |name, line| {
+        keys.contains(environment.key(name).as_bytes()) || takes_all_secrets && line.is_secret
+    })?;
+    let revision = state.get(&record).map_or(0, Record::mod_revision);
+    command
+        .txn
+        .compare
+        .push(records::unchanged(record.clone(), revision));
+    command.txn.success.extend(write);
+    command.keys.push(record);
+    Ok(())
+}
+
 /// Returns the id and the entries of each change set with a key, including erased ones and earlier versions.
-fn change_sets_with<'a>(state: &'a State, key: &[u8]) -> Vec<(i64, &'a Record)> {
+fn change_sets_with<'a>(state: &'a State, is_meant: impl Fn(&Bytes) -> bool) -> Vec<(i64, &'a Record)> {
     let all = state.retained_puts(KeyRange::new(CHANGE_PREFIX, &prefix_range_end(CHANGE_PREFIX)));
     let with_id = |record: &'a Record| {
         let id = records::id_of_entries(record.key()).filter(|_| state.is_server_key(record.key()))?;
         records::decode_entries(record)?
             .iter()
-            .any(|it| it.key == key)
+            .any(|it| is_meant(&it.key))
             .then_some((id, record))
     };
     all.into_iter().filter_map(with_id).collect()
@@ -149,18 +241,24 @@ fn needed(state: &State, copies: &[(i64, &Record)]) -> BTreeSet<i64> {
 }
 
 /// Returns the entries of a change set with placeholders, or `None` if they have no old value of the key.
-fn without_values(state: &State, record: &Record, key: &[u8]) -> Option<Bytes> {
+fn without_values(
+    state: &State,
+    record: &Record,
+    keys: &BTreeSet<Bytes>,
+    values: Redacting,
+) -> Option<Bytes> {
     let mut entries = pb::ChangeSet::decode(record.value_bytes()).ok()?;
-    let (current, mut has_changed) = (state.get(key).map(Record::value), false);
+    let mut has_changed = false;
     let all = entries.differences.iter_mut().chain(&mut entries.as_proposed);
-    for it in all.filter(|it| it.key == key) {
+    for it in all.filter(|it| keys.contains(&it.key)) {
+        let (key, current) = (&it.key, state.get(&it.key).map(Record::value));
         for (value, revision) in [
             (&mut it.base, it.base_revision),
             (&mut it.proposed, record.mod_revision()),
         ] {
             if value
                 .as_deref()
-                .is_some_and(|it| Some(it) != current && state.is_redactable(key, it))
+                .is_some_and(|it| Some(it) != current && state.is_redactable(key, it, values))
             {
                 (*value, has_changed) = (Some(placeholder(revision).into()), true);
             }

@@ -22,9 +22,11 @@ use tonic::codegen::http::{HeaderMap, Response};
 use tonic::{Code, Status};
 
 pub(crate) use crate::framing::{Streaming, is_grpc};
+use crate::host::rules::LocalAccess;
 use crate::metrics::Calls;
 use crate::net::budget::MemoryBudget;
 use crate::net::caller::Peer;
+use crate::net::interruptible::Interruptible;
 use crate::rpc::{RPCS, Rpc};
 use crate::trace::Tracer;
 pub use channel::Channel;
@@ -72,11 +74,15 @@ impl Server {
         let running = row.map(|row| self.calls.start(row, &mut body));
         let trace = self.tracer.trace(head);
         let deadline = Deadline::of(&head.headers, row.is_some_and(|row| RPCS[row].long_running));
+        let withdrawal = row.and_then(|row| withdrawal(&RPCS[row], peer));
         let responding = self.backend.call(row, head, body, peer);
         let mut response = match trace {
             None => deadline.limit(responding).await,
             Some(trace) => trace.run(deadline.limit(responding).boxed()).await,
         };
+        if withdrawal.is_some() {
+            response = response.map(|body| Body::new(Interruptible::new(body, None).until(withdrawal)));
+        }
         if let Some(running) = running {
             running.end_with(&mut response);
         }
@@ -93,4 +99,17 @@ impl Server {
         }
         refusal
     }
+}
+
+/// A stream keeps the roles with which it began, so it must end when its unix user loses a site. The client then opens
+/// it again. A held lock sends no data, and may be that of the user's other site, so it stays.
+fn withdrawal(rpc: &Rpc, peer: &Peer) -> Option<futures_util::future::BoxFuture<'static, Status>> {
+    let Some(LocalAccess::Rule(rule)) = &peer.local else {
+        return None;
+    };
+    let ended = |()| {
+        Status::unavailable("cfgstore: the environments of this unix user have changed; repeat the call")
+    };
+    (rpc.long_running && !rpc.path.starts_with("/cfgstore.v1.Agent/"))
+        .then(|| rule.withdrawal().map(ended).boxed())
 }

@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::SystemTime;
+use std::time::{Instant, SystemTime};
 
 use cfgstore_join::Node;
 use cfgstore_mirror::{Change, Entry, KeyRanges, Origin};
@@ -15,13 +15,14 @@ use futures_util::future::{BoxFuture, OptionFuture};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::watch;
 
+use super::layout::Layout;
 use super::mirror::{MirrorThread, Source};
 use super::mirror_writer::{self, MirrorWriter};
-use super::mirrors::{Layout, Mirrors, Rights};
+use super::mirrors::{Mirrors, Rights};
 use super::rules::Rules;
 use crate::config::{Config, MirrorUse};
-use crate::secrets::grants::Grant;
-use crate::secrets::{Secrets, Seen};
+use crate::secrets::grants::{group_may_read, member_decrypts};
+use crate::secrets::{MAX_KEY_WAIT, Secrets, Seen};
 use crate::start_error::StartError;
 
 /// Starts the mirror thread of a member. Returns after the first publish, unless the mirror is kept on
@@ -36,12 +37,12 @@ pub(crate) async fn start(
     // A mirror left by an earlier process has readers, which may be unable to request it again.
     let on_demand = config.mirror_use == MirrorUse::OnDemand
         && config.mirror_dir.is_none()
-        && rules.is_empty()
+        && rules.with_sites().is_empty()
         && paths.mirror_link().symlink_metadata().is_err();
     let layout = Layout::new(config, rules);
-    let (roles, node) = (rules.roles(), config.node.clone());
+    let (rules, node) = (rules.clone(), config.node.clone());
     MirrorThread::start(layout, on_demand, |mirrors| {
-        MemberSource::new(member, secrets, roles, node, mirrors)
+        MemberSource::new(member, secrets, rules, node, mirrors)
     })
     .await
 }
@@ -52,8 +53,9 @@ struct MemberSource {
     secrets: Arc<Secrets>,
     key_changes: watch::Receiver<()>,
     seen_keys: Seen,
-    /// The roles that the rules name.
-    roles: Vec<String>,
+    rules: Rules,
+    /// Since when the state has data keys whose new master key this member has not fetched.
+    awaits_master_since: Option<Instant>,
     node: Option<Node>,
     /// The users and roles that the mirrors reflect, and whether the server's group could read.
     auth: Option<(Arc<Auth>, bool)>,
@@ -94,8 +96,11 @@ impl Source for MemberSource {
             Event::Applied if !mirrors.main.may_try() => self.update_rights(&self.member.state(), mirrors),
             Event::Applied => self.publish(mirrors, false),
             Event::KeysChanged => {
-                self.auth = None;
-                self.update_rights(&self.member.state(), mirrors);
+                let has_waited = self.awaits_master_since.is_some();
+                self.renew_rights(mirrors);
+                if has_waited {
+                    self.publish(mirrors, false);
+                }
             }
             Event::CaughtUp => {
                 self.catching_up = None;
@@ -105,13 +110,18 @@ impl Source for MemberSource {
     }
 
     fn is_current(&self) -> bool {
-        self.catching_up.is_none() && self.member.is_current()
+        self.catching_up.is_none() && !self.awaits_master() && self.member.is_current()
     }
 
     fn after_heartbeat(&mut self, was_removed: bool, mirrors: &mut Mirrors) {
-        if was_removed || (mirrors.main.is_failing() && mirrors.main.may_try()) {
+        let is_behind = mirrors.main.is_failing() || self.awaits_master_since.is_some();
+        if was_removed || (is_behind && mirrors.main.may_try()) {
             self.publish(mirrors, was_removed);
         }
+    }
+
+    fn sites_changed(&mut self, mirrors: &mut Mirrors) {
+        self.renew_rights(mirrors);
     }
 
     fn finish(mut self, mirrors: &mut Mirrors) {
@@ -123,14 +133,15 @@ impl MemberSource {
     fn new(
         member: Member,
         secrets: Arc<Secrets>,
-        roles: Vec<String>,
+        rules: Rules,
         node: Option<Node>,
         mirrors: &mut Mirrors,
     ) -> MemberSource {
         let mut source = MemberSource {
             applied: member.applied(),
             catching_up: catching_up(&member, node.as_ref(), &mirrors.main),
-            roles,
+            rules,
+            awaits_master_since: None,
             node,
             auth: None,
             key_changes: secrets.changes.subscribe(),
@@ -154,13 +165,30 @@ impl MemberSource {
         self.catching_up = None;
         let state = self.member.state();
         self.update_rights(&state, mirrors);
-        publish(mirrors, self.member.cluster_id(), &state, full);
+        // The sites keep their last values, instead of failing on a secret that they cannot decrypt yet.
+        let has_copy = mirrors
+            .main
+            .current()
+            .is_some_and(|it| it.cluster_id() == self.member.cluster_id());
+        if !(has_copy && self.awaits_master()) {
+            publish(mirrors, self.member.cluster_id(), &state, full);
+        }
+    }
+
+    fn awaits_master(&self) -> bool {
+        self.awaits_master_since
+            .is_some_and(|it| it.elapsed() < MAX_KEY_WAIT)
+    }
+
+    fn renew_rights(&mut self, mirrors: &mut Mirrors) {
+        self.auth = None;
+        self.update_rights(&self.member.state(), mirrors);
     }
 
     fn update_rights(&mut self, state: &State, mirrors: &mut Mirrors) {
         let auth = state.auth();
-        let is_open =
-            group_may_read(auth, self.node.as_ref()) && (auth.is_enabled() || !self.member.is_outdated(auth));
+        let is_open = group_may_read(auth, self.node.as_ref().map(Node::host_user).as_deref())
+            && (auth.is_enabled() || !self.member.is_outdated(auth));
         let is_reflected = |known: &(Arc<Auth>, bool)| Arc::ptr_eq(&known.0, auth) && known.1 == is_open;
         // The rights of a member that is catching up are older than the data in its mirrors.
         if self.catching_up.is_some()
@@ -168,11 +196,18 @@ impl MemberSource {
         {
             return;
         }
+        let since = self.awaits_master_since.unwrap_or_else(Instant::now);
+        self.awaits_master_since = self.secrets.awaits_master(state).then_some(since);
         let readable = |role: &String| Some((role.clone(), keys_of_role(auth, role)?));
         let rights = Rights {
             is_etcd: false,
             readable: KeyRanges::all(),
-            roles: self.roles.iter().filter_map(readable).collect(),
+            roles: self
+                .rules
+                .roles_with_sites()
+                .iter()
+                .filter_map(readable)
+                .collect(),
             auth_enabled: auth.is_enabled(),
             has_releases: auth.has_releases(),
             redacted_before: 0,
@@ -192,26 +227,16 @@ impl MemberSource {
         let (auth, node) = (state.auth(), self.node.as_ref());
         // A member that joins replays the time before authentication.
         let needs_grants = auth.is_enabled() || node.is_some_and(|it| !it.is_founding);
-        // Root and the server's user can read the master key anyway.
-        let is_private = !is_open || !self.roles.is_empty();
-        let own = node
-            .and_then(|it| auth.user(&it.host_user()))
-            .map_or(&[][..], |it| &it.roles);
-        self.secrets.for_host(state, &self.roles, needs_grants, |it| {
-            Some(!needs_grants || is_private || Grant::Decrypt.is_held(auth, own, it))
-        })
+        let user = node.map(Node::host_user);
+        self.secrets
+            .for_host(state, &self.rules.roles_with_sites(), needs_grants, |it| {
+                Some(
+                    !needs_grants
+                        || !is_open
+                        || member_decrypts(auth, user.as_deref(), !self.rules.is_empty(), it),
+                )
+            })
     }
-}
-
-/// Returns whether the server's group may read the main mirror, which has all keys. On a host that has joined, the group
-/// acts as the host's user.
-pub(crate) fn group_may_read(auth: &Auth, node: Option<&Node>) -> bool {
-    let caller = Caller {
-        user: node.map(Node::host_user),
-        ..Caller::default()
-    };
-    auth.access(&caller)
-        .is_ok_and(|access| access.may_read(cfgstore_store::KeyRange::From(b"\0")))
 }
 
 /// Returns the keys that a role may read, or `None` if it does not exist.
@@ -381,7 +406,7 @@ mod tests {
         let paths = HostPaths::new(dir.path());
         let mut config = crate::config::HostConfig::new(paths.data_dir());
         config.mirror_dir = Some(paths.mirror_link());
-        let layout = Layout::new(&config, &Rules::default());
+        let layout = Arc::new(Layout::new(&config, &Rules::load(&config).unwrap()));
         let mut mirrors = Mirrors::open(&layout).unwrap();
         let (old, new) = (store_with(&["old"]), store_with(&["new", "newer"]));
         publish(&mut mirrors, 1, &old.state(), true);

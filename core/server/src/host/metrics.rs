@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use cfgstore_mirror::boot_ms;
 
-use super::mirrors::Layout;
+use super::layout::Layout;
 use crate::metrics::{Collector, Durations, Page, Samples, catalog};
 
 /// See the [`catalog`] for the meaning of the counters.

@@ -12,16 +12,17 @@ use std::time::{Duration, Instant};
 
 use cfgstore_common::IgnorePoison;
 use cfgstore_mirror::{PublishError, Reader};
-use cfgstore_proto::cfgstore::v1::{ReleaseCounts, StatusResponse};
+use cfgstore_proto::cfgstore::v1::{LocalReaders, ReleaseCounts, StatusResponse};
 use cfgstore_proto::etcdserverpb::ResponseHeader;
 use cfgstore_releases::Host;
 use tokio::runtime::Runtime;
 use tokio::sync::{mpsc, oneshot, watch};
 use tonic::Status;
 
+use super::layout::Layout;
 use super::metrics::HostMetrics;
 use super::mirror_writer::MirrorProgress;
-use super::mirrors::{Layout, Mirrors};
+use super::mirrors::Mirrors;
 use super::pools::{self, PoolStatus};
 use super::releases;
 use super::rules::{LocalAccess, NO_RULE};
@@ -54,6 +55,9 @@ pub(crate) trait Source {
     /// Does periodic work, such as retrying a failed publish. If `was_removed` is true, the mirror directory
     /// has disappeared and the source must publish a full copy.
     fn after_heartbeat(&mut self, was_removed: bool, mirrors: &mut Mirrors);
+
+    /// Sets the keys and the rights again, because the users of sites have changed.
+    fn sites_changed(&mut self, mirrors: &mut Mirrors);
 
     /// Completes pending work before the mirror is closed.
     fn finish(self, mirrors: &mut Mirrors);
@@ -100,11 +104,17 @@ impl Mirror {
 
     /// Returns the roles of the host's access rules.
     pub fn rule_roles(&self) -> Vec<String> {
-        self.layout
-            .rules
-            .iter()
-            .flat_map(|it| it.0.roles.clone())
-            .collect()
+        self.layout.rules.roles()
+    }
+
+    /// Returns who may use the socket and the mirrors. This does no I/O, and the groups may be a few seconds old.
+    pub fn local_readers(&self) -> Option<LocalReaders> {
+        self.layout.local_readers()
+    }
+
+    /// Brings those groups up to date. This blocks.
+    pub fn look_up_accounts(&self) {
+        self.layout.look_up_accounts();
     }
 
     /// Returns what distinguishes this host in a release.
@@ -231,12 +241,12 @@ impl Mirror {
     pub fn status(&self, data_dir: &Path, access: &LocalAccess) -> StatusResponse {
         let version = env!("CARGO_PKG_VERSION").to_owned();
         let reports = match access {
-            LocalAccess::Owner | LocalAccess::Group => Some(&self.layout.main),
+            LocalAccess::Owner | LocalAccess::Group => Some(self.layout.main.clone()),
             LocalAccess::Rule(rule) => self
                 .layout
-                .rules
-                .iter()
-                .find_map(|(known, reports)| (known == rule).then_some(reports)),
+                .rule_mirrors()
+                .into_iter()
+                .find_map(|(known, reports)| (known == *rule).then_some(reports)),
             LocalAccess::Refused => None,
         };
         let Some(reports) = reports else {
@@ -251,7 +261,11 @@ impl Mirror {
             reports.directory.borrow().clone(),
             reports.refusal.borrow().clone(),
         );
+        let sites =
+            (*access == LocalAccess::Owner).then(|| self.layout.site_status.lock().ignore_poison().clone());
         StatusResponse {
+            site_users_digest: sites.as_ref().map(|it| it.0),
+            site_users_error: sites.and_then(|it| it.1).unwrap_or_default(),
             version,
             data_dir: data_dir.display().to_string(),
             mirror_dir: dir.unwrap_or_default().display().to_string(),
@@ -369,7 +383,12 @@ async fn run<S: Source>(
         match inbox.next(source.next_event(), heartbeat_due).await {
             Wakeup::Event(event) => source.handle(event, &mut mirrors),
             Wakeup::Heartbeat if mirrors.is_displaced() => break,
-            Wakeup::Heartbeat => heartbeat_due = heartbeat(&mut source, &mut mirrors),
+            Wakeup::Heartbeat => {
+                if mirrors.follow_sites() {
+                    source.sites_changed(&mut mirrors);
+                }
+                heartbeat_due = heartbeat(&mut source, &mut mirrors);
+            }
             // The request arrived while the mirror was being opened, or there is no space for the mirror.
             Wakeup::OpenRequest(request) => respond(request, &mirrors),
             Wakeup::Stop => break,

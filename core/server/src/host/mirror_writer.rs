@@ -100,7 +100,7 @@ pub(crate) fn publisher_options(paths: &HostPaths, mirror_dir: Option<&Path>) ->
 
 /// Withdraws the mirrors that a stopped server has left. The data directory must be locked.
 pub fn remove_mirrors(paths: &HostPaths, mirror_dir: Option<&Path>) -> Result<(), PublishError> {
-    for link in paths.rule_links() {
+    for link in paths.filtered_links() {
         Publisher::open(PublisherOptions::linked(link))?.remove()?;
     }
     let mut options = publisher_options(paths, mirror_dir);
@@ -423,6 +423,14 @@ impl MirrorWriter {
                 true
             }
         }
+    }
+
+    /// Withdraws the mirror with its keys, and removes it.
+    pub fn remove(mut self) -> Result<(), PublishError> {
+        self.publisher
+            .take()
+            .map_or_else(|| self.open_publisher(), Ok)?
+            .remove()
     }
 
     /// Closes the mirror. Readers keep the published data, and the next process reuses the directory.

@@ -13,29 +13,19 @@
 //! later withdrawals until it is refreshed, but receives no new values.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
-use cfgstore_client::host::HostPaths;
 use cfgstore_common::IgnorePoison;
 use cfgstore_mirror::releases::HostSteps;
-use cfgstore_mirror::{
-    Change, Entry, KeyRanges, Location, Origin, PublishError, Publisher, PublisherOptions, Reader, acl,
-    boot_ms,
-};
-use cfgstore_proto::cfgstore::v1::{EnvironmentKeys, HostKeys, ReadableRange, ReleaseCounts};
-use cfgstore_releases::Host;
-use tokio::sync::{Notify, watch};
+use cfgstore_mirror::{Change, Entry, KeyRanges, Origin, PublishError, Publisher, boot_ms};
+use cfgstore_proto::cfgstore::v1::{EnvironmentKeys, HostKeys, ReadableRange};
 
-use super::decryption::Decryption;
+use super::layout::Layout;
 use super::metrics::HostMetrics;
-use super::mirror_writer::{self, MirrorProgress, MirrorWriter, Reports, dir_mode};
-use super::report::{data_dir_name, host_name};
-use super::rules::{Rule, Rules};
-use crate::config::HostConfig;
-use crate::placed::Placed;
+use super::mirror_writer::{MirrorWriter, Reports};
+use super::rule::Rule;
 
 /// What the readers of a host may read. By default, that is nothing.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -55,8 +45,23 @@ pub(crate) struct Rights {
 }
 
 impl Rights {
+    /// Returns the roles of a rule, without those of sites that the members have not confirmed.
+    pub fn roles_of(&self, rule: &Rule) -> Vec<String> {
+        let of_sites = rule
+            .site_roles()
+            .into_iter()
+            .filter(|it| self.roles.contains_key(it));
+        rule.roles.iter().cloned().chain(of_sites).collect()
+    }
+
     /// Explains why a rule grants nothing, if one of its roles is unavailable.
     pub fn refusal_of(&self, rule: &Rule) -> Option<String> {
+        if rule.roles.is_empty() && self.roles_of(rule).is_empty() {
+            return Some(format!(
+                "cfgstore: the user {} has no environment that the members have confirmed",
+                rule.name
+            ));
+        }
         let role = rule.roles.iter().find(|role| !self.roles.contains_key(*role))?;
         Some(format!(
             "cfgstore: the rule for {} grants nothing, because the role {role:?} is unavailable: it must exist in \
@@ -71,135 +76,14 @@ pub(crate) fn key_ranges(ranges: Vec<ReadableRange>) -> KeyRanges {
     KeyRanges::from_pairs(ranges.into_iter().map(|range| (range.key, range.range_end)))
 }
 
-/// The modes with which an administrator admits the server's group.
-#[derive(Clone)]
-struct GroupAccess {
-    has_rules: bool,
-    socket_dir: PathBuf,
-    /// The mode of `--mirror-dir` counts only at the start, because the server sets it afterwards.
-    by_mirror_dir: bool,
-}
-
-impl GroupAccess {
-    fn is_admitted(&self) -> bool {
-        !self.has_rules && (self.by_mirror_dir || acl::group_may_search(&self.socket_dir))
-    }
-}
-
-/// The settings of a host's mirrors, and the channels on which each one reports its state.
-pub(crate) struct Layout {
-    paths: HostPaths,
-    options: PublisherOptions,
-    lock: Placed,
-    group: GroupAccess,
-    pub main: Reports,
-    pub rules: Vec<(Arc<Rule>, Reports)>,
-    pub metrics: Arc<HostMetrics>,
-    pub host: Host,
-    pub links_file: PathBuf,
-    pub decryption: Arc<Mutex<Decryption>>,
-    /// The requests in the running releases, as of the last scan.
-    pub release_counts: watch::Sender<Vec<ReleaseCounts>>,
-    /// Signals that the members should get a report before the next regular one.
-    pub news: watch::Sender<()>,
-    /// Signals that a mirror has its first PHP worker.
-    pub first_worker: Arc<Notify>,
-    pub missing_role: Arc<Mutex<String>>,
-}
-
-impl Layout {
-    pub fn new(config: &HostConfig, rules: &Rules) -> Layout {
-        let (paths, mirror_dir) = (config.paths(), config.mirror_dir.as_deref());
-        let mut options = mirror_writer::publisher_options(&paths, mirror_dir);
-        if config.admits_all_users {
-            options.file_mode = 0o644;
-        }
-        Layout {
-            host: Host::new(
-                &host_name(),
-                &data_dir_name(paths.data_dir()),
-                config.labels.clone(),
-            ),
-            links_file: cfgstore_links::file::path(),
-            decryption: Arc::default(),
-            release_counts: watch::Sender::default(),
-            news: watch::Sender::default(),
-            first_worker: Arc::default(),
-            missing_role: Arc::default(),
-            options,
-            lock: Placed::at(paths.lock()),
-            paths,
-            group: GroupAccess {
-                has_rules: !rules.is_empty(),
-                socket_dir: config.socket_path().with_file_name("."),
-                by_mirror_dir: mirror_dir.is_some_and(acl::group_may_search),
-            },
-            main: Reports::default(),
-            metrics: Arc::default(),
-            rules: rules
-                .iter()
-                .map(|rule| (rule.clone(), Reports::default()))
-                .collect(),
-        }
-    }
-
-    /// Returns the channels of every mirror.
-    pub fn mirrors(&self) -> impl Iterator<Item = &Reports> {
-        self.rules.iter().map(|(_, reports)| reports).chain([&self.main])
-    }
-
-    /// Returns the progress of every mirror.
-    pub fn progress(&self) -> impl Iterator<Item = MirrorProgress> {
-        self.mirrors().map(|reports| *reports.progress.borrow())
-    }
-
-    /// Returns when a process last confirmed the main mirror, so that a restart does not reset its age.
-    fn confirmed_boot_ms(&self) -> Option<u64> {
-        let reader = Reader::open(self.main.directory.borrow().as_ref()?).ok()?;
-        Some(reader.heartbeat_boot_ms()).filter(|time| (1..=boot_ms()).contains(time))
-    }
-
-    fn main_options(&self) -> PublisherOptions {
-        let (Location::Linked { link: dir, .. } | Location::Directory(dir)) = &self.options.location;
-        // An existing mirror keeps its readers until the rights are known.
-        let is_shared = if dir.exists() {
-            acl::group_may_search(dir)
-        } else {
-            self.group.is_admitted()
-        };
-        PublisherOptions {
-            dir_mode: dir_mode(&self.options, is_shared),
-            ..self.options.clone()
-        }
-    }
-
-    fn rule_options(&self, link: PathBuf, rule: Option<&Rule>) -> PublisherOptions {
-        let root = match &self.options.location {
-            Location::Linked { root, .. } => root.clone(),
-            Location::Directory(dir) => std::path::absolute(dir).unwrap_or_default().with_file_name(""),
-        };
-        PublisherOptions {
-            location: Location::Linked { link, root },
-            // The directory alone decides who reads, so that a publish sets no access control list.
-            dir_mode: 0o700,
-            file_mode: 0o644,
-            reader: rule.map(Rule::grantee),
-            ..self.options.clone()
-        }
-    }
-}
-
 /// The write side of all mirrors. Only the mirror thread uses it.
 pub(crate) struct Mirrors {
     pub main: MirrorWriter,
     pub metrics: Arc<HostMetrics>,
     rules: Vec<RuleMirror>,
-    decryption: Arc<Mutex<Decryption>>,
-    host: Host,
-    first_worker: Arc<Notify>,
-    missing_role: Arc<Mutex<String>>,
-    lock: Placed,
-    group: GroupAccess,
+    layout: Arc<Layout>,
+    /// Why the mirror of a site's user is missing.
+    site_error: Option<String>,
     /// Whether the store lets an admitted group read. `None` until the rights are known.
     group_may_read: Option<bool>,
 }
@@ -207,6 +91,8 @@ pub(crate) struct Mirrors {
 struct RuleMirror {
     rule: Arc<Rule>,
     writer: MirrorWriter,
+    /// The roles that `readable` reflects.
+    roles: Vec<String>,
     /// `None` until the rights are known.
     readable: Option<KeyRanges>,
     /// Whether it has received every change since its last full copy.
@@ -216,46 +102,139 @@ struct RuleMirror {
     is_ahead: bool,
 }
 
+impl RuleMirror {
+    fn open(layout: &Layout, rule: Arc<Rule>, main: &MirrorWriter) -> Result<RuleMirror, PublishError> {
+        let options = layout.rule_options(layout.link_of(&rule), Some(&rule));
+        let writer = MirrorWriter::open(options, layout.lock.clone(), Reports::default())?;
+        let both = writer.current().zip(main.current());
+        let is_ahead = both.is_some_and(|(own, main)| own.revision() > main.revision());
+        Ok(RuleMirror {
+            rule,
+            writer,
+            is_ahead,
+            roles: Vec::new(),
+            readable: None,
+            is_synced: false,
+        })
+    }
+
+    /// Says why the mirror does not reflect the sites of its user yet.
+    fn site_delay(&self) -> Option<String> {
+        let roles = self.rule.all_roles();
+        if roles == self.rule.roles && self.roles.len() <= roles.len() {
+            None
+        } else if self.roles != roles {
+            Some(format!(
+                "no member has confirmed the rights of {}",
+                self.rule.name
+            ))
+        } else if self.is_synced {
+            None
+        } else {
+            Some(
+                self.writer
+                    .last_error()
+                    .unwrap_or_else(|| "the host has no copy of the store yet".to_owned()),
+            )
+        }
+    }
+}
+
 impl Mirrors {
     /// Opens all mirrors, and removes those of rules that no longer exist.
-    pub fn open(layout: &Layout) -> Result<Mirrors, PublishError> {
+    pub fn open(layout: &Arc<Layout>) -> Result<Mirrors, PublishError> {
         let main = MirrorWriter::open(layout.main_options(), layout.lock.clone(), layout.main.clone())?;
-        let mut obsolete = layout.paths.rule_links();
-        let mut rules = Vec::new();
-        for (rule, reports) in &layout.rules {
-            let link = layout.paths.rule_link(&rule.subject);
-            obsolete.retain(|other| *other != link);
-            let options = layout.rule_options(link, Some(rule));
-            let writer = MirrorWriter::open(options, layout.lock.clone(), reports.clone())?;
-            let is_ahead = writer
-                .current()
-                .zip(main.current())
-                .is_some_and(|(own, main)| own.revision() > main.revision());
-            rules.push(RuleMirror {
-                rule: rule.clone(),
-                writer,
-                is_ahead,
-                readable: None,
-                is_synced: false,
-            });
-        }
-        for link in obsolete {
-            Publisher::open(layout.rule_options(link, None))?.remove()?;
+        let rules = layout
+            .rules
+            .iter()
+            .map(|rule| RuleMirror::open(layout, rule.clone(), &main));
+        let rules = rules.collect::<Result<_, _>>()?;
+        let wanted = Vec::from_iter(layout.rules.with_sites().iter().map(|it| layout.link_of(it)));
+        let remove = |link| Publisher::open(layout.rule_options(link, None))?.remove();
+        layout
+            .paths
+            .rule_links()
+            .into_iter()
+            .filter(|it| !wanted.contains(it))
+            .try_for_each(remove)?;
+        for (_, link) in layout
+            .paths
+            .site_links()
+            .into_iter()
+            .filter(|it| !wanted.contains(&it.1))
+        {
+            log_unremoved(remove(link));
         }
         let confirmed_boot_ms = layout.confirmed_boot_ms().unwrap_or_else(boot_ms);
         layout.metrics.confirmed_boot_ms.store(confirmed_boot_ms, Relaxed);
-        Ok(Mirrors {
+        let mut mirrors = Mirrors {
             main,
             metrics: layout.metrics.clone(),
             rules,
-            decryption: layout.decryption.clone(),
-            host: layout.host.clone(),
-            first_worker: layout.first_worker.clone(),
-            missing_role: layout.missing_role.clone(),
-            lock: layout.lock.clone(),
-            group: layout.group.clone(),
+            layout: layout.clone(),
+            site_error: None,
             group_may_read: None,
-        })
+        };
+        mirrors.open_sites();
+        Ok(mirrors)
+    }
+
+    /// Follows the list of the sites' users. If this returns `true`, the caller must set the keys and rights again.
+    pub fn follow_sites(&mut self) -> bool {
+        let has_changed = self.layout.rules.sites.refresh();
+        if has_changed {
+            self.layout.news.send_replace(());
+        } else if self.site_error.is_none() {
+            return false;
+        }
+        self.open_sites();
+        true
+    }
+
+    fn open_sites(&mut self) {
+        for former in self.rules.extract_if(.., |it| it.rule.all_roles().is_empty()) {
+            log_unremoved(former.writer.remove());
+        }
+        let was_failing = self.site_error.take().is_some();
+        for rule in self.layout.rules.sites.rules() {
+            if self.rules.iter().all(|it| it.rule != rule) {
+                match RuleMirror::open(&self.layout, rule, &self.main) {
+                    Ok(mirror) => self.rules.push(mirror),
+                    Err(error) => self.site_error = Some(error.to_string()),
+                }
+            }
+        }
+        if let Some(reason) = self.site_error.as_ref().filter(|_| !was_failing) {
+            tracing::error!(
+                reason,
+                "cannot open the mirror of a site's unix user; it will be retried"
+            );
+        }
+        let open = self
+            .rules
+            .iter()
+            .map(|it| (it.rule.clone(), it.writer.reports().clone()));
+        *self.layout.filtered.lock().ignore_poison() = open.collect();
+    }
+
+    /// Tells `cfgctl env link` whether it may go on.
+    fn report_sites(&self) {
+        let sites = &self.layout.rules.sites;
+        let delay = sites
+            .error()
+            .or_else(|| self.site_error.clone())
+            .or_else(|| self.rules.iter().find_map(RuleMirror::site_delay));
+        *self.layout.site_status.lock().ignore_poison() = (sites.digest(), delay);
+    }
+
+    fn share_with_group(&mut self, may_read: bool) {
+        let is_shared = may_read && self.layout.group.is_admitted();
+        self.layout
+            .rules
+            .sites
+            .is_group_admitted
+            .store(is_shared, Relaxed);
+        self.main.share_with_group(is_shared);
     }
 
     /// Takes from each mirror what its readers may no longer read, and extends the mirrors of the rules. The
@@ -263,11 +242,12 @@ impl Mirrors {
     pub fn set_rights(&mut self, rights: &Rights, group_may_read: bool) {
         let mut named = self.rules.iter().flat_map(|it| &it.rule.roles);
         let missing = named.find(|it| rights.auth_enabled && !rights.roles.contains_key(*it));
-        *self.missing_role.lock().ignore_poison() =
+        *self.layout.missing_role.lock().ignore_poison() =
             missing.map(|it| format!("{it:.200}")).unwrap_or_default();
         for mirror in &mut self.rules {
             let refusal = rights.refusal_of(&mirror.rule);
-            let roles = mirror.rule.roles.iter().filter(|_| refusal.is_none());
+            mirror.roles = rights.roles_of(&mirror.rule);
+            let roles = mirror.roles.iter().filter(|_| refusal.is_none());
             let readable = KeyRanges::from_pairs(roles.flat_map(|role| rights.roles[role].pairs()))
                 .intersection(&rights.readable);
             if mirror.readable.as_ref() != Some(&readable) {
@@ -281,8 +261,8 @@ impl Mirrors {
         // Readers that lose the main mirror to a new rule must find that rule's mirror filled.
         self.sync_rules();
         self.group_may_read = Some(group_may_read);
-        self.main
-            .share_with_group(group_may_read && self.group.is_admitted());
+        self.share_with_group(group_may_read);
+        self.report_sites();
     }
 
     /// Gives the readers of each mirror their data keys.
@@ -315,28 +295,29 @@ impl Mirrors {
                 .collect()
         };
         for RuleMirror { rule, writer, .. } in &mut self.rules {
+            let roles = rule.all_roles();
             offer(
                 writer,
-                select(&|it| rule.roles.iter().any(|role| it.roles.contains(role))),
+                select(&|it| roles.iter().any(|role| it.roles.contains(role))),
             );
         }
         offer(&mut self.main, select(&|it| it.without_rule));
         let all = keys.environments.iter();
         let granted = all.filter(|it| it.without_rule || !it.roles.is_empty());
-        self.decryption.lock().ignore_poison().offered =
+        self.layout.decryption.lock().ignore_poison().offered =
             Some(granted.map(|it| it.environment.clone()).collect());
     }
 
     /// Returns whether the data directory was taken from this server.
     pub fn is_displaced(&self) -> bool {
-        self.lock.is_displaced()
+        self.layout.lock.is_displaced()
     }
 
     /// Publishes a full copy of `ranges`. Returns whether that succeeded for the main mirror.
     pub fn publish_full(&mut self, origin: Origin, ranges: &KeyRanges, entries: &[Entry<'_>]) -> bool {
         let began = Instant::now();
         self.metrics.known_revision.store(origin.revision, Relaxed);
-        let steps = HostSteps::new(&self.host, origin.cluster_id, entries.iter().copied());
+        let steps = HostSteps::new(&self.layout.host, origin.cluster_id, entries.iter().copied());
         let publish = |writer: &mut MirrorWriter, ranges: &KeyRanges| {
             let entries = entries.iter().filter_map(|entry| steps.entry(*entry));
             writer.publish(|publisher| publisher.publish_ranges(origin, ranges, entries))
@@ -362,7 +343,7 @@ impl Mirrors {
             Change::Put(entry) => Some(*entry),
             Change::Delete { .. } => None,
         });
-        let steps = HostSteps::new(&self.host, self.main.progress().borrow().cluster_id, puts);
+        let steps = HostSteps::new(&self.layout.host, self.main.progress().borrow().cluster_id, puts);
         let changes = &Vec::from_iter(changes.iter().map(|change| steps.change(*change)));
         for mirror in self.rules.iter_mut().filter(|mirror| mirror.is_synced) {
             mirror.is_synced = mirror.writer.publish_changes(revision, changes);
@@ -394,8 +375,11 @@ impl Mirrors {
     /// See [`MirrorWriter::heartbeat`]. The result is that of the main mirror.
     pub fn heartbeat(&mut self, is_current: bool) -> bool {
         // This follows a changed mode. A directory that is missing has none.
-        if let Some(may_read) = self.group_may_read.filter(|_| self.group.socket_dir.exists()) {
-            self.main.share_with_group(may_read && self.group.is_admitted());
+        if let Some(may_read) = self
+            .group_may_read
+            .filter(|_| self.layout.group.socket_dir.exists())
+        {
+            self.share_with_group(may_read);
         }
         let is_current = is_current && !self.main.is_failing();
         if is_current {
@@ -405,9 +389,10 @@ impl Mirrors {
             mirror.is_synced &= mirror.writer.heartbeat(is_current && mirror.is_synced);
         }
         self.sync_rules();
+        self.report_sites();
         let has_first_worker = |writer: &MirrorWriter| writer.reports().pools.has_first_worker();
         if has_first_worker(&self.main) || self.rules.iter().any(|mirror| has_first_worker(&mirror.writer)) {
-            self.first_worker.notify_one();
+            self.layout.first_worker.notify_one();
         }
         self.main.heartbeat(is_current)
     }
@@ -416,5 +401,11 @@ impl Mirrors {
     pub fn close(self) {
         self.rules.into_iter().for_each(|mirror| mirror.writer.close());
         self.main.close();
+    }
+}
+
+fn log_unremoved(result: Result<(), PublishError>) {
+    if let Err(error) = result {
+        tracing::error!(%error, "cannot remove the mirror of a site's former unix user");
     }
 }

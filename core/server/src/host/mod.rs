@@ -3,8 +3,8 @@
 //! - [`guard`] stops the server when its data directory is taken away.
 //! - [`mirror`] runs the thread that publishes the shared-memory mirror through a [`mirror_writer`]. The data
 //!   comes from the local member ([`member_source`]) or, in an [`agent`](crate::agent), from remote members.
-//! - [`rules`] give roles to local processes, and [`mirrors`] keeps a mirror for each rule.
-//! - [`report`] describes the host for `cfgctl hosts`.
+//! - [`rules`] and [`site_users`] give roles to local processes, and [`mirrors`] keeps a mirror for each rule.
+//! - [`report`] describes the host for `cfgctl hosts`, and [`readers`] its unix users.
 //! - [`pools`] adds up what the PHP workers of each mirror count.
 //! - [`releases`] converts the steps of releases for this host, and counts its requests in them.
 //! - [`last_copy`] saves an agent's mirror to disk, so that the host can start without the members.
@@ -19,12 +19,16 @@ pub(crate) mod guard;
 pub(crate) mod handover;
 pub(crate) mod hold;
 pub(crate) mod last_copy;
+pub(crate) mod layout;
 pub(crate) mod member_source;
 pub(crate) mod metrics;
 pub(crate) mod mirror;
 pub(crate) mod mirror_writer;
 pub(crate) mod mirrors;
 pub(crate) mod pools;
+mod readers;
 pub(crate) mod releases;
 pub(crate) mod report;
+pub(crate) mod rule;
 pub(crate) mod rules;
+mod site_users;

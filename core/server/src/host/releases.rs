@@ -18,7 +18,7 @@ use cfgstore_releases::subjects::{Mark, Marks};
 use cfgstore_releases::{Group, MAX_RELEASES};
 use tokio::sync::watch;
 
-use super::mirrors::Layout;
+use super::layout::Layout;
 
 /// These three add to the time until a withdrawal. The pause limits what a fleet with many failures costs the members.
 const SCAN_INTERVAL: Duration = Duration::from_millis(100);

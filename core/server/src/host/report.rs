@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use cfgstore_links::file::readable_links;
 use cfgstore_mirror::boot_ms;
-use cfgstore_proto::cfgstore::v1::{HostReport, PoolReport, ReleaseCounts};
+use cfgstore_proto::cfgstore::v1::{HostReport, LocalReaders, PoolReport, ReleaseCounts};
 use prost::Message;
 
 use super::mirror::Mirror;
@@ -27,7 +27,7 @@ pub fn host_name() -> String {
 
 /// Returns the roles of this host's access rules, and the environments that it links.
 pub fn needs_of_programs(config: &HostConfig) -> Result<(Vec<String>, Vec<String>), StartError> {
-    let mut roles = Rules::load(&config.local_access, &config.paths())?.roles();
+    let mut roles = Rules::load(config)?.roles();
     roles.extend(config.services.role.clone());
     let links = readable_links();
     let linked = std::collections::BTreeSet::from_iter(links.iter().map(|it| it.environment().to_owned()));
@@ -63,6 +63,8 @@ fn drop_responses(releases: &mut [ReleaseCounts]) -> bool {
 pub(crate) struct HostIdentity {
     pub instance: u64,
     pub has_moved: AtomicBool,
+    /// Empty for an agent.
+    member: String,
     machine: u64,
     container: u64,
     name: String,
@@ -71,8 +73,9 @@ pub(crate) struct HostIdentity {
 }
 
 impl HostIdentity {
-    pub fn new(data_dir: &Path, node: Option<&cfgstore_join::Node>) -> HostIdentity {
+    pub fn new(data_dir: &Path, node: Option<&cfgstore_join::Node>, member: &str) -> HostIdentity {
         HostIdentity {
+            member: member.to_owned(),
             instance: rand::random(),
             has_moved: AtomicBool::new(false),
             machine: machine(data_dir).unwrap_or(0),
@@ -100,6 +103,7 @@ impl HostIdentity {
                 || cfgstore_os::data_dir::check_room(self.data_dir.as_ref()).is_err(),
             keyless_links,
             missing_role: mirror.missing_role(),
+            local_readers: None,
             name: self.name.clone(),
             data_dir: self.data_dir.clone(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -127,7 +131,25 @@ impl HostIdentity {
                 break;
             }
         }
+        report.local_readers = self.local_readers(mirror);
+        while report.encoded_len() > MAX_REPORT_BYTES
+            && let Some(local) = &mut report.local_readers
+        {
+            local.is_cut = true;
+            if local.readers.pop().is_none() {
+                report.local_readers = None;
+            }
+        }
         report
+    }
+
+    /// Returns all readers, of which a report may have only some.
+    pub fn local_readers(&self, mirror: &Mirror) -> Option<LocalReaders> {
+        let member = self.member.clone();
+        Some(LocalReaders {
+            member,
+            ..mirror.local_readers()?
+        })
     }
 }
 

@@ -1,5 +1,6 @@
 //! The rules that give roles to the processes of this host: `--local-access SUBJECT=ROLE,…`.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -8,88 +9,16 @@ use cfgstore_client::host::{HostPaths, Process, Subject};
 use cfgstore_mirror::acl::{self, Grantee};
 use cfgstore_os::effective_user_id;
 
+use super::rule::Rule;
+use super::site_users::Sites;
+use crate::config::HostConfig;
 use crate::start_error::StartError;
 
 /// Each rule has a mirror, which every write updates.
 const MAX_RULES: usize = 64;
-const MAX_ROLES_PER_RULE: usize = 16;
-const MAX_SUBJECT_BYTES: usize = 100;
 
 /// Explains to a process why it is refused.
 pub(crate) const NO_RULE: &str = "cfgstore: no --local-access rule applies to this process";
-
-/// One rule.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Rule {
-    pub subject: Subject,
-    /// The subject's name in the change log and the audit log.
-    pub name: String,
-    pub roles: Vec<String>,
-}
-
-impl Rule {
-    fn parse(text: &str) -> Result<Rule, String> {
-        let syntax = "use user:NAME=ROLES, group:NAME=ROLES or pool:NAME@USER=ROLES";
-        let (subject, roles) = text.split_once('=').ok_or(syntax)?;
-        let is_plain = |byte: u8| byte.is_ascii_graphic() && byte != b'/';
-        if subject.len() > MAX_SUBJECT_BYTES || !subject.bytes().all(is_plain) {
-            return Err(format!(
-                "the part before = must be at most {MAX_SUBJECT_BYTES} ASCII characters, without spaces or slashes"
-            ));
-        }
-        let uid = |name: &str| {
-            name.parse()
-                .ok()
-                .or_else(|| Some(cfgstore_os::User::named(name)?.uid))
-                .ok_or("the unix user does not exist")
-        };
-        let (subject, name) = match subject.split_once(':').ok_or(syntax)? {
-            ("user", name) => (Subject::User(uid(name)?), name),
-            ("group", name) => {
-                let gid = cfgstore_os::group_id(name);
-                (
-                    Subject::Group(gid.ok_or("the unix group does not exist")?),
-                    subject,
-                )
-            }
-            ("pool", both) => {
-                let (name, user) = both.split_once('@').ok_or(syntax)?;
-                (
-                    Subject::Pool {
-                        name: name.to_owned(),
-                        uid: uid(user)?,
-                    },
-                    both,
-                )
-            }
-            _ => return Err(syntax.to_owned()),
-        };
-        if [0, effective_user_id()].map(Subject::User).contains(&subject) {
-            return Err(
-                "root and the user of cfgstored can read all its files; run the program as another user"
-                    .to_owned(),
-            );
-        }
-        let roles: Vec<String> = roles.split(',').map(|role| role.trim().to_owned()).collect();
-        if roles.len() > MAX_ROLES_PER_RULE || roles.iter().any(String::is_empty) {
-            return Err(format!(
-                "name 1 to {MAX_ROLES_PER_RULE} roles, separated by commas"
-            ));
-        }
-        Ok(Rule {
-            subject,
-            name: name.to_owned(),
-            roles,
-        })
-    }
-
-    pub fn grantee(&self) -> Grantee {
-        match self.subject {
-            Subject::Pool { uid, .. } | Subject::User(uid) => Grantee::User(uid),
-            Subject::Group(gid) => Grantee::Group(gid),
-        }
-    }
-}
 
 /// What a process on the host's socket may do without credentials.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -106,12 +35,16 @@ pub(crate) enum LocalAccess {
 }
 
 /// All rules of a host. Cheap to clone.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Rules(Arc<[Arc<Rule>]>);
+#[derive(Clone, Debug)]
+pub(crate) struct Rules {
+    fixed: Arc<[Arc<Rule>]>,
+    pub sites: Arc<Sites>,
+}
 
 impl Rules {
     /// Parses the rules of the flags and those in the data directory, which also apply after an autostart.
-    pub fn load(flags: &[String], paths: &HostPaths) -> Result<Rules, StartError> {
+    pub fn load(config: &HostConfig) -> Result<Rules, StartError> {
+        let (flags, paths) = (&config.local_access, config.paths());
         let file = match std::fs::read(paths.rules()) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 // A client that starts the server passes no rules. The server's group could then read all keys.
@@ -153,15 +86,18 @@ impl Rules {
             }
             rules.push(Arc::new(rule));
         }
-        Ok(Rules(rules.into()))
+        let fixed: Arc<[_]> = rules.into();
+        let sites = Arc::new(Sites::load(config, fixed.clone()));
+        Ok(Rules { fixed, sites })
     }
 
+    /// Returns whether the host has no access rules. The users of sites do not count, here and in the next two methods.
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.fixed.is_empty()
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &Arc<Rule>> {
-        self.0.iter()
+        self.fixed.iter()
     }
 
     /// Returns the distinct roles of all rules.
@@ -170,6 +106,17 @@ impl Rules {
         roles.sort_unstable();
         roles.dedup();
         roles
+    }
+
+    /// Returns the access rules, and then those of the sites' users.
+    pub fn with_sites(&self) -> Vec<Arc<Rule>> {
+        self.iter().cloned().chain(self.sites.rules()).collect()
+    }
+
+    /// Returns their distinct roles.
+    pub fn roles_with_sites(&self) -> Vec<String> {
+        let roles = BTreeSet::from_iter(self.with_sites().iter().flat_map(|rule| rule.all_roles()));
+        roles.into_iter().collect()
     }
 
     /// Lets the subjects of all rules connect to `socket` and follow the links to their mirrors. The subjects
@@ -183,6 +130,7 @@ impl Rules {
                 acl::revoke(dir, &former, acl::SEARCH).map_err(|error| failed(dir, error))?;
             }
         }
+        self.sites.open_paths(socket);
         if self.is_empty() {
             return Ok(());
         }
@@ -239,8 +187,11 @@ impl Rules {
         {
             Some(rule) => LocalAccess::Rule(rule.clone()),
             None if process.is_owner(effective_user_id()) => LocalAccess::Owner,
-            None if self.is_empty() => LocalAccess::Group,
-            None => LocalAccess::Refused,
+            None => match self.sites.rule_of(process) {
+                Some(rule) => LocalAccess::Rule(rule),
+                None if self.is_empty() => LocalAccess::Group,
+                None => LocalAccess::Refused,
+            },
         }
     }
 }
@@ -253,7 +204,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let paths = HostPaths::new(dir.path());
         std::fs::write(paths.rules(), text).unwrap();
-        Rules::load(&[], &paths)
+        Rules::load(&HostConfig::new(dir.path()))
     }
 
     #[test]

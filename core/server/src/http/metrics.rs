@@ -18,7 +18,7 @@ use crate::net::caller::Peer;
 
 const TEXT_FORMAT: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-const CONFINED: &str = "this host has --local-access rules, so its socket shows metrics only to root and to the \
+const CONFINED: &str = "this host has --local-access rules or links with unix users, so its socket shows metrics only to root and to the \
                         server's user: use an address of --listen-metrics-urls\n";
 
 /// A page that counts as unread until the connection has sent it.

@@ -33,7 +33,11 @@ pub(super) async fn run(
     rules: Rules,
     local: Arc<Endpoint>,
 ) {
-    let access = match rules.iter().find(|rule| Some(&rule.name) == lock.rule.as_ref()) {
+    let access = match rules
+        .with_sites()
+        .iter()
+        .find(|rule| Some(&rule.name) == lock.rule.as_ref())
+    {
         Some(rule) => LocalAccess::Rule(rule.clone()),
         None if lock.rule.is_none() || rules.is_empty() => LocalAccess::Owner,
         None => LocalAccess::Refused,

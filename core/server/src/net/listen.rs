@@ -147,12 +147,10 @@ impl Listener {
                     repair: Repair::default(),
                     is_failing: false,
                 };
-                // The processes of a host without rules trust each other, and often have one user.
-                let limits_users = !socket.rules.as_ref().is_some_and(Rules::is_empty);
                 (
                     Acceptor::Unix(UnixAcceptor {
                         listening: Box::new(listening.into()),
-                        limits_users,
+                        rules: socket.rules.clone(),
                     }),
                     Some(socket),
                 )
@@ -188,8 +186,14 @@ pub(crate) enum Acceptor {
 /// A unix socket that accepts connections.
 pub(crate) struct UnixAcceptor {
     listening: Box<tokio::sync::Mutex<Listening>>,
-    /// Whether the limit [per user](super::per_user) applies. Root and the server's user are always exempt.
-    limits_users: bool,
+    rules: Option<Rules>,
+}
+
+/// Returns whether the limit [per user](super::per_user) applies. The processes of a host without rules trust each other,
+/// and often have one user.
+fn is_limited(rules: Option<&Rules>, uid: u32) -> bool {
+    ![0, effective_user_id()].contains(&uid)
+        && rules.is_none_or(|it| !it.is_empty() || it.sites.has_user(uid))
 }
 
 /// A listener that binds its path again if the file is removed, because no new client could reach it.
@@ -244,17 +248,14 @@ impl Acceptor {
                     break Connection::tcp(stream, from, slot);
                 }
             },
-            Acceptor::Unix(UnixAcceptor {
-                listening,
-                limits_users,
-            }) => loop {
+            Acceptor::Unix(UnixAcceptor { listening, rules }) => loop {
                 let stream = retry(|| async {
                     let (stream, address) = listening.lock().await.accept().await?;
                     LocalStream::new(stream).map(|stream| (stream, address))
                 })
                 .await;
-                let uid = stream.peer.filter(|_| *limits_users).map(|peer| peer.uid());
-                if uid.is_none_or(|uid| [0, effective_user_id()].contains(&uid) || slot.assign_to(uid)) {
+                let uid = stream.peer.map(|peer| peer.uid());
+                if uid.is_none_or(|uid| !is_limited(rules.as_ref(), uid) || slot.assign_to(uid)) {
                     break Connection::unix(stream, slot);
                 }
             },

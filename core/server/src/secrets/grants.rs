@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use cfgstore_client::environment::Name;
-use cfgstore_store::{Auth, Caller, KeyRange, State, prefix_range_end};
+use cfgstore_store::{Auth, Caller, KeyRange, SiteRole, State, prefix_range_end};
 
 #[derive(Clone, Copy)]
 pub(crate) enum Grant {
@@ -39,6 +39,7 @@ impl Grant {
         let key = self.key(environment);
         let mut permissions = roles
             .iter()
+            .filter(|it| SiteRole::parse(it.as_ref()).is_none())
             .filter_map(|it| auth.role(it.as_ref()))
             .flat_map(|it| it.permissions());
         permissions.any(|it| it.range_end.is_empty() && it.key == key)
@@ -75,6 +76,9 @@ pub(crate) fn is_local(caller: &Caller) -> bool {
 
 /// Returns whether an access rule with this role gets the keys that its host has.
 pub(crate) fn is_offered(auth: &Auth, role: &str, environment: &Name, needs_grant: bool) -> bool {
+    if let Some(site) = SiteRole::parse(role) {
+        return site.environment == environment.as_str();
+    }
     if needs_grant {
         return [Grant::Offer, Grant::Decrypt]
             .iter()
@@ -85,6 +89,32 @@ pub(crate) fn is_offered(auth: &Auth, role: &str, environment: &Name, needs_gran
         ..Caller::internal()
     };
     may_read(auth, &caller, environment)
+}
+
+/// Returns whether the server's group may read a member's main mirror, which has all keys. On a host that has joined, the
+/// group acts as the host's user.
+pub(crate) fn group_may_read(auth: &Auth, host_user: Option<&str>) -> bool {
+    let caller = Caller {
+        user: host_user.map(str::to_owned),
+        ..Caller::default()
+    };
+    auth.access(&caller)
+        .is_ok_and(|access| access.may_read(KeyRange::From(b"\0")))
+}
+
+/// Returns whether that mirror has an environment's keys, where grants are needed.
+pub(crate) fn member_decrypts(
+    auth: &Auth,
+    host_user: Option<&str>,
+    has_rules: bool,
+    environment: &Name,
+) -> bool {
+    // Root and the server's user can read the master key anyway.
+    let is_private = has_rules || !group_may_read(auth, host_user);
+    is_private
+        || host_user
+            .and_then(|it| auth.user(it))
+            .is_some_and(|it| Grant::Decrypt.is_held(auth, &it.roles, environment))
 }
 
 fn may_read(auth: &Auth, caller: &Caller, environment: &Name) -> bool {

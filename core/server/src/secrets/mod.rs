@@ -5,6 +5,7 @@ pub(crate) mod grants;
 use std::collections::HashMap;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use cfgstore_client::environment::{Name, describe_locked};
 use cfgstore_client::seal::Keyring;
@@ -12,7 +13,7 @@ use cfgstore_client::seal::master::{CHECKS_KEY, DATA_KEYS_PREFIX, MasterKeys, li
 use cfgstore_client::{ErrorCode, cause};
 use cfgstore_common::{IgnorePoison, listed};
 use cfgstore_proto::cfgstore::v1 as pb;
-use cfgstore_store::{FeatureLevel, Record, State};
+use cfgstore_store::{FeatureLevel, Range, Record, SiteRole, State, prefix_range_end};
 use tokio::sync::watch;
 use tonic::{Code, Status};
 
@@ -23,6 +24,11 @@ use crate::errors;
 pub(crate) const VERSION_KEY: &str = "/_cfgstore/env/version";
 /// Holds the check of the master key that an administrator has saved.
 pub(crate) const SAVED_KEY: &str = "/_cfgstore/env/saved";
+
+/// How long a mirror waits for the key of a secret. A member that lacks the master key must not stop it for good.
+pub(crate) const MAX_KEY_WAIT: Duration = Duration::from_secs(30);
+/// How long a call waits for a new master key.
+const FETCH_WAIT: Duration = Duration::from_secs(2);
 
 const UNLOCK: &str = "run `cfgctl env unlock FILE` with the recovery key. If that is lost, run `cfgctl env rotate ENV \
     --recovery-key-lost`, and set the secrets again";
@@ -45,6 +51,25 @@ pub(crate) fn current_check(state: &State) -> &[u8] {
     lines(value(state, CHECKS_KEY)).next_back().unwrap_or_default()
 }
 
+fn has_replaced_master(state: &State) -> bool {
+    lines(value(state, CHECKS_KEY)).nth(1).is_some()
+}
+
+/// Those of deleted environments are included.
+fn data_key_records(state: &State) -> Vec<Record> {
+    let range = Range {
+        key: DATA_KEYS_PREFIX.into(),
+        range_end: prefix_range_end(DATA_KEYS_PREFIX.as_bytes()),
+        ..Range::default()
+    };
+    state.range(&range).map(|it| it.records).unwrap_or_default()
+}
+
+fn opens_newest(masters: &MasterKeys, record: &Record) -> bool {
+    let newest = lines(record.value()).next_back().unwrap_or_default();
+    masters.data_keys(record.key(), newest).is_some()
+}
+
 pub(crate) fn locked() -> Status {
     let message = cause!("the secrets are locked, because this member lacks their master key").hint(UNLOCK);
     ErrorCode::SecretsLocked.attach(errors::refusal(Code::FailedPrecondition, message))
@@ -63,8 +88,23 @@ struct Held {
     opened: Mutex<HashMap<Name, Opened>>,
 }
 
-/// The revision of a record, and its data keys.
-type Opened = (i64, Option<Arc<Keyring>>);
+/// The data keys in one revision of a record.
+#[derive(Clone, Default)]
+struct Opened {
+    revision: i64,
+    keyring: Option<Arc<Keyring>>,
+    lacking: Lacking,
+}
+
+/// The data keys of an environment for which a member has no master key.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Lacking {
+    #[default]
+    Nothing,
+    Earlier,
+    /// The member must not encrypt, because a replaced master key opens the data keys that it has.
+    Newest,
+}
 
 impl Held {
     fn new(masters: MasterKeys) -> Arc<Held> {
@@ -133,21 +173,78 @@ impl Secrets {
             .map_err(|_| errors::stopped())?
     }
 
-    /// Returns those data keys of an environment that this member can decrypt.
-    pub fn keyring(&self, state: &State, environment: &Name) -> Result<Arc<Keyring>, Status> {
-        let (held, key) = (self.held(), data_keys_key(environment));
-        let record = record(state, &key).ok_or_else(|| {
-            errors::refusal(
-                Code::NotFound,
-                cfgstore_client::environments::undeclared(environment, []),
-            )
-        })?;
-        let mut opened = held.opened.lock().ignore_poison();
-        let (revision, keyring) = opened.entry(environment.clone()).or_default();
-        if std::mem::replace(revision, record.mod_revision()) != record.mod_revision() {
-            *keyring = held.masters.data_keys(record.key(), record.value()).map(Arc::new);
+    fn opened(&self, state: &State, environment: &Name) -> Option<Opened> {
+        let (held, record) = (self.held(), record(state, &data_keys_key(environment))?);
+        let mut all = held.opened.lock().ignore_poison();
+        let known = all.entry(environment.clone()).or_default();
+        if known.revision != record.mod_revision() {
+            let keyring = held.masters.data_keys(record.key(), record.value());
+            let lacking = match &keyring {
+                Some(it) if it.ids().count() == lines(record.value()).count() => Lacking::Nothing,
+                _ if opens_newest(&held.masters, record) => Lacking::Earlier,
+                _ => Lacking::Newest,
+            };
+            *known = Opened {
+                revision: record.mod_revision(),
+                keyring: keyring.map(Arc::new),
+                lacking,
+            };
         }
-        keyring.clone().ok_or_else(locked)
+        Some(known.clone())
+    }
+
+    /// Returns those data keys of an environment that this member can decrypt, and which others there are.
+    pub fn data_keys(&self, state: &State, environment: &Name) -> (Result<Arc<Keyring>, Status>, Lacking) {
+        let Some(opened) = self.opened(state, environment) else {
+            let message = cfgstore_client::environments::undeclared(environment, []);
+            return (Err(errors::refusal(Code::NotFound, message)), Lacking::Nothing);
+        };
+        (opened.keyring.ok_or_else(locked), opened.lacking)
+    }
+
+    pub fn keyring(&self, state: &State, environment: &Name) -> Result<Arc<Keyring>, Status> {
+        self.data_keys(state, environment).0
+    }
+
+    /// Returns whether data keys use a master key that has replaced this member's, as after it was down in a rotation.
+    pub fn awaits_master(&self, state: &State) -> bool {
+        let is_behind = |it: Opened| it.keyring.is_some() && it.lacking == Lacking::Newest;
+        has_replaced_master(state)
+            && self.masters(current_check(state)).is_empty()
+            && state
+                .environments()
+                .filter_map(|it| self.opened(state, it))
+                .any(is_behind)
+    }
+
+    /// Gives such a member a moment to fetch the key.
+    pub async fn catch_up(&self, state: &State) {
+        let mut changes = self.changes.subscribe();
+        let fetched = async { while self.awaits_master(state) && changes.changed().await.is_ok() {} };
+        let _ = tokio::time::timeout(FETCH_WAIT, fetched).await;
+    }
+
+    /// Returns the keys of the records whose newest data key the current master key does not encrypt.
+    pub fn outdated_data_keys(&self, state: &State) -> Vec<String> {
+        let current = self.masters(current_check(state));
+        let outdated = data_key_records(state)
+            .into_iter()
+            .filter(|it| !opens_newest(&current, it));
+        outdated
+            .map(|it| String::from_utf8_lossy(it.key()).into_owned())
+            .collect()
+    }
+
+    /// Returns a message for the status if a replaced master key would still open new secrets.
+    pub fn rotation_warning(&self, state: &State) -> Option<&'static str> {
+        if !has_replaced_master(state) {
+            return None;
+        }
+        let current = self.masters(current_check(state));
+        let is_exposed = |it: &Record| !opens_newest(&current, it) && opens_newest(&self.held().masters, it);
+        data_key_records(state).iter().any(is_exposed).then_some(
+            "an earlier master key still opens new secrets; run `cfgctl env rotate --master FILE` with the newest recovery key",
+        )
     }
 
     /// Returns a host's keys. `decide` says whether it gets an environment's, and then whether also without a rule.
@@ -159,10 +256,13 @@ impl Secrets {
         decide: impl Fn(&Name) -> Option<bool>,
     ) -> pb::HostKeys {
         let offer = |environment: &Name| {
-            let is_offered =
-                |role: &&String| grants::is_offered(state.auth(), role, environment, needs_grants);
+            let without_rule = decide(environment)?;
+            let is_offered = |role: &&String| {
+                grants::is_offered(state.auth(), role, environment, needs_grants)
+                    && (without_rule || SiteRole::parse(role).is_none())
+            };
             Some(pb::EnvironmentKeys {
-                without_rule: decide(environment)?,
+                without_rule,
                 environment: environment.to_string(),
                 keyring: self
                     .keyring(state, environment)
@@ -171,8 +271,10 @@ impl Secrets {
                 roles: roles.iter().filter(is_offered).cloned().collect(),
             })
         };
+        // An agent holds back the later secrets that it cannot open.
+        let rotation = record(state, CHECKS_KEY).filter(|_| self.awaits_master(state));
         pb::HostKeys {
-            revision: state.revision(),
+            revision: rotation.map_or(state.revision(), Record::mod_revision),
             withheld: false,
             environments: state.environments().filter_map(offer).collect(),
         }

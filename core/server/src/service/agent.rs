@@ -15,9 +15,9 @@ use crate::context::Context;
 use crate::errors;
 use crate::grpc::{Reply, Request, Streaming};
 use crate::host::hold::{self, Abandoned, Claim, HoldEnd, HoldResponses, HoldStream, Holder};
-use crate::host::member_source::group_may_read;
 use crate::host::mirror::Mirror;
 use crate::host::rules::LocalAccess;
+use crate::secrets::grants::group_may_read;
 use crate::service::lock_queue::{self, QueueEntry};
 use crate::service::session;
 
@@ -34,7 +34,10 @@ impl AgentService {
     pub async fn status(&self, request: Request<pb::StatusRequest>) -> Reply<pb::StatusResponse> {
         let access = match request.peer.local.clone().unwrap_or(LocalAccess::Group) {
             LocalAccess::Group
-                if !group_may_read(self.ctx.member.state().auth(), self.ctx.config.node.as_ref()) =>
+                if !group_may_read(
+                    self.ctx.member.state().auth(),
+                    self.ctx.config.node.as_ref().map(|it| it.host_user()).as_deref(),
+                ) =>
             {
                 LocalAccess::Refused
             }

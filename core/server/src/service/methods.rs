@@ -255,6 +255,9 @@ pub(super) fn of(rpc: &Rpc) -> Method {
         "/cfgstore.v1.Protection/Set" => method!(features.protection.set, single => single),
         "/cfgstore.v1.Protection/Remove" => method!(features.protection.remove, single => single),
         "/cfgstore.v1.Protection/List" => method!(features.protection.list, single => single),
+        "/cfgstore.v1.Readers/List" => method!(features.secrets.readers, single => single),
+        "/cfgstore.v1.Readers/Reveals" => method!(features.reveals.list, single => single),
+        "/cfgstore.v1.Readers/EnableSites" => method!(features.reveals.enable_sites, single => single),
         "/cfgstore.v1.Releases/Start" => method!(features.releases.start, single => single),
         "/cfgstore.v1.Releases/Status" => method!(features.releases.status, single => single),
         "/cfgstore.v1.Releases/Advance" => method!(features.releases.advance, single => single),
@@ -266,6 +269,12 @@ pub(super) fn of(rpc: &Rpc) -> Method {
         "/cfgstore.v1.Schemas/Check" => method!(features.schemas.check, single => single),
         "/cfgstore.v1.Secrets/Grant" => method!(features.secrets.grant, single => single),
         "/cfgstore.v1.Secrets/Rotate" => method!(features.secrets.rotate, single => single),
+        "/cfgstore.v1.Secrets/ProposeMasterKey" => {
+            method!(features.secrets.propose_master_key, single => single)
+        }
+        "/cfgstore.v1.Secrets/RotateMasterKey" => {
+            method!(features.secrets.rotate_master_key, single => single)
+        }
         "/cfgstore.v1.Secrets/GetRecoveryKey" => method!(features.secrets.get_recovery_key, single => single),
         "/cfgstore.v1.Secrets/Unlock" => method!(features.secrets.unlock, single => single),
         "/cfgstore.v1.Tokens/Create" => method!(features.join.create_token, single => single),

@@ -4,7 +4,7 @@ use std::ops::Bound;
 
 use super::error::require;
 use super::key_set::{End, is_covered};
-use super::{Auth, AuthError, KeySet, MAX_USER_ROLES, ROOT, Role};
+use super::{Auth, AuthError, KeySet, MAX_USER_ROLES, ROOT, Role, SiteRole};
 use crate::caller::Caller;
 use crate::key::KeyRange;
 use crate::lease::Lease;
@@ -15,6 +15,15 @@ pub struct Access<'a> {
     auth: &'a Auth,
     kind: Kind,
     roles: &'a [String],
+    site_limit: SiteLimit<'a>,
+}
+
+/// The rights within which a caller's [`SiteRole`]s apply: those that it had before it was narrowed.
+#[derive(Clone, Copy, Debug)]
+enum SiteLimit<'a> {
+    NoSiteRole,
+    AllKeys,
+    Roles(&'a [String]),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,6 +57,7 @@ impl Auth {
             auth: self,
             kind,
             roles,
+            site_limit: SiteLimit::NoSiteRole,
         };
         match &caller.roles {
             Some(roles) => access.narrowed(roles),
@@ -79,6 +89,7 @@ impl<'a> Access<'a> {
     /// Narrows the rights of a user, whose own roles are sorted.
     fn narrowed(self, roles: &'a [String]) -> Result<Access<'a>, AuthError> {
         let is_held = |role: &String| match self.kind {
+            _ if SiteRole::parse(role).is_some() => true,
             Kind::Root => self.auth.can_be_granted(role),
             _ => self.roles.binary_search(role).is_ok(),
         };
@@ -86,7 +97,17 @@ impl<'a> Access<'a> {
         require(is_valid, AuthError::PermissionDenied)?;
         let has_root = roles.iter().any(|role| role == ROOT);
         let kind = if has_root { Kind::Root } else { Kind::Narrowed };
-        Ok(Access { kind, roles, ..self })
+        let site_limit = match self.kind {
+            _ if !SiteRole::is_among(roles) => SiteLimit::NoSiteRole,
+            Kind::Root => SiteLimit::AllKeys,
+            _ => SiteLimit::Roles(self.roles),
+        };
+        Ok(Access {
+            kind,
+            roles,
+            site_limit,
+            ..self
+        })
     }
 
     /// Returns whether the caller has all rights.
@@ -99,9 +120,9 @@ impl<'a> Access<'a> {
         self.roles
     }
 
-    /// Returns whether the caller acts with this role.
+    /// Returns whether the caller acts with this role. Everybody may name a [`SiteRole`], so that does not count.
     pub fn has_role(&self, role: &str) -> bool {
-        self.roles.iter().any(|own| own == role)
+        self.is_stored(role) && self.roles.iter().any(|own| own == role)
     }
 
     /// Members of all versions must agree on permissions, so those on releases begin with their feature level.
@@ -131,7 +152,11 @@ impl<'a> Access<'a> {
         if self.is_root() {
             return KeySet::all();
         }
-        self.key_sets(right).flat_map(KeySet::ranges).collect()
+        let of_sites = self.site_keys(right);
+        self.key_sets(right)
+            .flat_map(KeySet::ranges)
+            .chain(of_sites.ranges())
+            .collect()
     }
 
     /// Checks that the caller may administer the cluster.
@@ -192,6 +217,7 @@ impl<'a> Access<'a> {
     fn check_lease(&self, right: Right, lease: &Lease) -> Result<(), AuthError> {
         let may_use = match self.kind {
             Kind::Root => return Ok(()),
+            Kind::Narrowed if self.shares_site_with(lease) => true,
             Kind::Narrowed => self.lease_owner().as_deref() == lease.owner(),
             Kind::User | Kind::UnknownUser => {
                 let owner = lease.owner().unwrap_or_default();
@@ -215,7 +241,9 @@ impl<'a> Access<'a> {
 
     /// Returns whether the caller has a right to at least one key of a range that is not empty.
     pub(crate) fn reaches(&self, right: Right, keys: KeyRange<'_>) -> bool {
-        self.is_root() || self.key_sets(right).any(|set| set.intersects(keys))
+        self.is_root()
+            || self.key_sets(right).any(|set| set.intersects(keys))
+            || self.site_keys(right).intersects(keys)
     }
 
     /// Returns whether the caller may read or write at least one key of a range that is not empty.
@@ -228,13 +256,70 @@ impl<'a> Access<'a> {
     }
 
     fn end_of(&self, right: Right, key: &[u8]) -> Option<&'a End> {
-        self.key_sets(right).find_map(|keys| keys.end_of(key))
+        self.key_sets(right)
+            .find_map(|keys| keys.end_of(key))
+            .or_else(|| self.site_end_of(right, key))
     }
 
     fn key_sets(self, right: Right) -> impl Iterator<Item = &'a KeySet> {
         self.roles
             .iter()
+            .filter(move |name| self.is_stored(name))
             .filter_map(move |name| self.auth.role(name))
             .map(right)
+    }
+}
+
+/// The rights from [`SiteRole`]s.
+impl<'a> Access<'a> {
+    fn has_site_role(&self) -> bool {
+        !matches!(self.site_limit, SiteLimit::NoSiteRole)
+    }
+
+    fn is_stored(&self, role: &str) -> bool {
+        !self.has_site_role() || SiteRole::parse(role).is_none()
+    }
+
+    /// Returns `None` if nothing limits them.
+    fn before_narrowing(self) -> Option<Access<'a>> {
+        let SiteLimit::Roles(roles) = self.site_limit else {
+            return None;
+        };
+        Some(Access {
+            kind: Kind::User,
+            roles,
+            site_limit: SiteLimit::NoSiteRole,
+            ..self
+        })
+    }
+
+    fn site_key_sets(self, right: Right) -> impl Iterator<Item = &'a KeySet> {
+        let roles = if self.has_site_role() { self.roles } else { &[] };
+        roles
+            .iter()
+            .filter_map(move |name| self.auth.sites.role(SiteRole::parse(name)?))
+            .map(right)
+    }
+
+    fn site_keys(&self, right: Right) -> KeySet {
+        let keys: KeySet = self.site_key_sets(right).flat_map(KeySet::ranges).collect();
+        match self.before_narrowing() {
+            Some(user) => keys.intersection(&user.keys(right)),
+            None => keys,
+        }
+    }
+
+    fn site_end_of(&self, right: Right, key: &[u8]) -> Option<&'a End> {
+        let end = self.site_key_sets(right).find_map(|keys| keys.end_of(key))?;
+        match self.before_narrowing() {
+            Some(user) => Some(end.min(user.end_of(right, key)?)),
+            None => Some(end),
+        }
+    }
+
+    /// The users of one site have different roles, which also change with each link. So the keys of a lease decide.
+    fn shares_site_with(&self, lease: &Lease) -> bool {
+        let has_roles = |owner: &[String]| owner.iter().all(|role| self.roles.contains(role));
+        self.has_site_role() && (lease.keys().next().is_some() || lease.owner().is_some_and(has_roles))
     }
 }

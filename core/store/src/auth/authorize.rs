@@ -98,6 +98,7 @@ impl<'a> Checker<'a> {
             | Command::Redact(_)
             | Command::AuthTxn(_)
             | Command::EnableFairHistory
+            | Command::ReportReveals(_)
             | Command::Compact(_)
             | Command::Alarm(_)
             | Command::Auth(_) => self.access.check_root(),

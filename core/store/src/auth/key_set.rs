@@ -41,6 +41,26 @@ impl KeySet {
         self.0.iter().map(pair).collect()
     }
 
+    /// Returns the keys that are in both sets.
+    pub(super) fn intersection(&self, other: &KeySet) -> KeySet {
+        let mut both = Vec::new();
+        let (mut ours, mut theirs) = (self.0.iter().peekable(), other.0.iter().peekable());
+        while let Some(((our_start, our_end), (their_start, their_end))) =
+            ours.peek().copied().zip(theirs.peek().copied())
+        {
+            let (start, end) = (our_start.max(their_start), our_end.min(their_end));
+            if End::Before(start.clone()) < *end {
+                both.push((start.clone(), end.clone()));
+            }
+            if our_end < their_end {
+                ours.next();
+            } else {
+                theirs.next();
+            }
+        }
+        KeySet(both)
+    }
+
     /// Returns whether the set has a key of a range that is not empty.
     pub(super) fn intersects(&self, keys: KeyRange<'_>) -> bool {
         let after = self.0.partition_point(|(start, _)| &start[..] <= keys.start());

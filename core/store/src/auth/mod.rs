@@ -9,6 +9,7 @@ mod command;
 mod error;
 mod key_set;
 mod role;
+mod site;
 mod user;
 
 pub use access::Access;
@@ -16,12 +17,16 @@ pub use command::AuthCommand;
 pub use error::AuthError;
 pub use key_set::KeySet;
 pub use role::{Permission, PermissionKind, Role};
+pub use site::SiteRole;
 pub use user::{Secret, User};
 
 use std::fmt;
 use std::sync::Arc;
 
+use cfgstore_environment::Name;
+
 use crate::map::Map;
+use site::Sites;
 
 /// The name of the role that has all rights, and of the user that must have it while authentication is
 /// enabled. The role can be granted without being added first.
@@ -53,6 +58,8 @@ pub struct Auth {
     size_bytes: usize,
     /// A copy of whether the store has reached the level of releases.
     has_releases: bool,
+    /// Derived from the declared environments.
+    sites: Arc<Sites>,
 }
 
 /// A part of [`Auth`] in a snapshot, a checkpoint or a backup.
@@ -83,6 +90,7 @@ impl Default for Auth {
             roles: Map::default(),
             size_bytes: 0,
             has_releases: false,
+            sites: Arc::default(),
         }
     }
 }
@@ -96,6 +104,13 @@ impl Auth {
     pub(crate) fn with_releases(&self) -> Arc<Auth> {
         Arc::new(Auth {
             has_releases: true,
+            ..self.clone()
+        })
+    }
+
+    pub(crate) fn with_environments<'a>(&self, environments: impl Iterator<Item = &'a Name>) -> Arc<Auth> {
+        Arc::new(Auth {
+            sites: Arc::new(Sites::new(environments)),
             ..self.clone()
         })
     }

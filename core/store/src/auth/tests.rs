@@ -198,6 +198,7 @@ fn rules_rollbacks_and_wrapped_commands_are_checked() {
         Command::AuthTxn(crate::AuthTxn::default()),
         Command::Redact(crate::Redaction::default()),
         Command::EnableFairHistory,
+        Command::ReportReveals(crate::RevealReport::Start.into()),
         Command::SetRetention(SetRetention::default()),
         Command::SetNotification(SetNotification::default()),
         Command::NotificationProgress(NotificationProgress::default()),
@@ -322,4 +323,99 @@ fn a_reset_wins_over_a_change_of_the_own_password() {
         };
         assert_eq!(run(&mut store, &caller, Command::AuthTxn(own)), expected);
     }
+}
+
+/// The host `web` may use `/shop/`, and only read `/blog/`.
+fn with_sites() -> Store {
+    let mut store = Store::new();
+    for command in [
+        add_user(ROOT),
+        grant(ROOT, ROOT),
+        add_user("web"),
+        add_role("host"),
+        grant("web", "host"),
+        permit("host", PermissionKind::ReadWrite, "/shop/"),
+        permit("host", PermissionKind::Read, "/blog/"),
+        add_role("cfgstore:site:shop"),
+        permit("cfgstore:site:shop", PermissionKind::ReadWrite, "/"),
+        AuthCommand::Enable,
+    ] {
+        administer(&mut store, command).unwrap();
+    }
+    let declare = |name| TxnOp::Put(Put::new(format!("{DECLARED_PREFIX}{name}").into(), "1".into()));
+    let txn = Txn {
+        success: [
+            "shop",
+            "shop/staging",
+            "shop/staging/eu",
+            "shop/staging-2",
+            "blog",
+            "crm",
+        ]
+        .map(declare)
+        .into(),
+        ..Txn::default()
+    };
+    run(
+        &mut store,
+        &Caller::internal(),
+        Command::Publish(Publication::of_environments(txn)),
+    )
+    .unwrap();
+    store
+}
+
+#[test]
+fn a_site_has_its_own_prefix_within_the_rights_of_its_host() {
+    let state = with_sites().state();
+    for (role, key, expected) in [
+        ("site:shop", "/shop/flags/a", [true, true]),
+        ("site:shop", "/shop/z", [true, true]),
+        ("site:shop", "/_cfgstore/lock//shop/export/1", [true, true]),
+        ("site:shop", "/shop/env/A", [true, false]),
+        ("site:shop", "/_cfgstore/canary//shop/env/A", [true, false]),
+        ("site-writer:shop", "/shop/env/A", [true, true]),
+        ("site-writer:shop", "/shop/staging/flags/a", [false, false]),
+        ("site-writer:shop", "/shop/staging-2/env/A", [false, false]),
+        ("site:shop", "/blog/env/A", [false, false]),
+        ("site:shop", "/_cfgstore/env/keys/shop", [false, false]),
+        ("site-writer:blog", "/blog/env/A", [true, false]),
+        ("site:crm", "/crm/env/A", [false, false]),
+        ("site:shop/undeclared", "/shop/undeclared/a", [false, false]),
+    ] {
+        let (caller, keys) = (
+            pool(&format!("cfgstore:{role}")),
+            KeyRange::Single(key.as_bytes()),
+        );
+        let access = state.auth().access(&caller).unwrap();
+        assert_eq!(
+            [access.may_read(keys), access.check_write(keys).is_ok()],
+            expected,
+            "{role} {key}"
+        );
+        assert_eq!(
+            [access.readable(), access.writable()].map(|it| it.intersects(keys)),
+            expected,
+            "{role} {key}"
+        );
+    }
+}
+
+#[test]
+fn the_users_of_a_site_share_its_leases() {
+    let mut store = with_sites();
+    let [web, deploy, other] =
+        ["site:shop", "site-writer:shop", "site:shop/staging"].map(|it| pool(&format!("cfgstore:{it}")));
+    let revoke = || Command::LeaseRevoke(LeaseRevoke { id: 1 });
+    run(
+        &mut store,
+        &web,
+        Command::LeaseGrant(LeaseGrant { id: 1, ttl_secs: 9 }),
+    )
+    .unwrap();
+    assert_eq!(store.state().feature_level(), FeatureLevel::Sites);
+    assert_eq!(run(&mut store, &other, put("/shop/staging/a", 1)), DENIED);
+    run(&mut store, &web, put("/shop/a", 1)).unwrap();
+    assert_eq!(run(&mut store, &other, revoke()), DENIED);
+    assert_eq!(run(&mut store, &deploy, revoke()), Ok(()));
 }

@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use super::auth::put_auth_command;
 use super::input::{DecodeError, DecodeReason, Input};
+use super::reveals::put_report;
 use super::rules::{put_caller, put_dead_letter};
 use super::tree::put_tree_command;
 use super::{FORMAT_VERSION, flags, put_bytes, put_count, put_i64};
@@ -16,6 +17,7 @@ use crate::command::{
     LeaseGrant, LeaseRevoke, NotificationProgress, Publication, Put, PutViolation, Range, Redaction,
     Rollback, SetNotification, SetRetention, SetSchema, SortOrder, SortTarget, Txn, TxnOp, Validated,
 };
+use crate::redact::Redacting;
 use crate::rules::SchemaRule;
 
 const KIND_PUT: u8 = 1;
@@ -40,6 +42,8 @@ const KIND_RELEASE: u8 = 20;
 const KIND_REDACT: u8 = 21;
 const KIND_ENABLE_FAIR_HISTORY: u8 = 22;
 const KIND_AUTH_TXN: u8 = 23;
+const KIND_REDACT_SECRETS: u8 = 24;
+const KIND_REPORT_REVEALS: u8 = 25;
 
 const TARGET_VERSION: u8 = 0;
 const TARGET_CREATE: u8 = 1;
@@ -111,10 +115,18 @@ fn encode_body(command: &Command, out: &mut Vec<u8>) {
             put_count(out, changes.len());
             changes.iter().for_each(|change| put_auth_command(change, out));
         }
-        Command::Redact(Redaction { txn, keys }) => {
-            encode_txn(KIND_REDACT, txn, out);
+        Command::Redact(Redaction { txn, keys, values }) => {
+            let kind = match values {
+                Redacting::Plaintext => KIND_REDACT,
+                Redacting::SecretsToo => KIND_REDACT_SECRETS,
+            };
+            encode_txn(kind, txn, out);
             put_count(out, keys.len());
             keys.iter().for_each(|key| put_bytes(out, key));
+        }
+        Command::ReportReveals(report) => {
+            out.push(KIND_REPORT_REVEALS);
+            put_report(report, out);
         }
         Command::EnableFairHistory => out.push(KIND_ENABLE_FAIR_HISTORY),
         Command::Compact(compact) => {
@@ -377,10 +389,16 @@ impl Decoder<'_> {
                 txn: self.txn(1)?,
                 changes: self.list(|decoder| decoder.input.auth_command())?,
             }),
-            KIND_REDACT => Command::Redact(Redaction {
+            kind @ (KIND_REDACT | KIND_REDACT_SECRETS) => Command::Redact(Redaction {
                 txn: self.txn(1)?,
                 keys: self.list(|decoder| decoder.bytes())?,
+                values: if kind == KIND_REDACT {
+                    Redacting::Plaintext
+                } else {
+                    Redacting::SecretsToo
+                },
             }),
+            KIND_REPORT_REVEALS => Command::ReportReveals(Box::new(self.input.reveal_report()?)),
             KIND_ENABLE_FAIR_HISTORY => Command::EnableFairHistory,
             KIND_COMPACT => Command::Compact(Compact {
                 revision: self.input.i64()?,

@@ -21,7 +21,7 @@
 //! |--------------|----------|-----------------------------------------------------------------------|
 //! | version      | `u8`     | 1                                                                     |
 //! | caller       |          | see below                                                             |
-//! | kind         | `u8`     | 1 put, 2 delete range, 3 transaction, 4 compact, 5 lease grant, 6 lease revoke, 8 alarm, 9 validated, 10 set schema, 11 set retention, 12 set notification, 13 notification progress, 15 rollback, 16 auth, 17 tree, 18 the server's transaction, 19 publish, 20 release, 21 redact, 22 enable fair history, 24 auth transaction, 23 enable teams |
+//! | kind         | `u8`     | 1 put, 2 delete range, 3 transaction, 4 compact, 5 lease grant, 6 lease revoke, 8 alarm, 9 validated, 10 set schema, 11 set retention, 12 set notification, 13 notification progress, 15 rollback, 16 auth, 17 tree, 18 the server's transaction, 19 publish, 20 release, 21 redact, 22 enable fair history, 23 auth transaction, 24 redact with secrets, 25 report of reveals |
 //! | body         |          | by kind, see below                                                    |
 //!
 //! Caller: `u8` flags, then a `string` for each that is set, in this order: bit 0 user, bit 1 client name,
@@ -50,10 +50,14 @@
 //! [`FeatureLevel::Environments`](crate::FeatureLevel::Environments).
 //!
 //! Enable fair history: no body. It needs [`FeatureLevel::FairHistory`](crate::FeatureLevel::FairHistory).
-//! Enable teams: no body. It needs [`FeatureLevel::Teams`](crate::FeatureLevel::Teams).
 //!
 //! Auth transaction: a transaction, a `u32` count and as many bodies of auth commands. It needs
 //! [`FeatureLevel::Teams`](crate::FeatureLevel::Teams).
+//!
+//! Kinds 24 and 25 and rule kinds 16 and 17 need [`FeatureLevel::Sites`](crate::FeatureLevel::Sites). Kind 24 has the
+//! body of a redaction. A report of reveals is a `u8` number and its fields: 0 none, 1 `string` account and a reveal, 2 a
+//! gap. A reveal is `string` 4 person, place, environment, names, and an `i64` revision. A gap is a `u8` cause (0 not
+//! started, 1 unwritten, 2 restored, 3 full), `string` member, and `i64` 2 start and end in milliseconds since 1970.
 //!
 //! Compact: `i64` revision. Lease grant: `i64` id, `i64` ttl_secs. Lease revoke: `i64` id.
 //!
@@ -161,6 +165,8 @@
 //! | 13   | a session      | `i64` lease id, `u64` owner, `u32` timeout in milliseconds, 32 bytes password hash |
 //! | 14   | a deleted node | `bytes` path, ACL |
 //! | 15   | the changes selected for eviction, if any | a `u32` count, and for each `i64` revision, `u32` sub-revision |
+//! | 16   | the reveals of an account | `string` account, the occurrences of dropped ones, a `u32` count, and for each a reveal and its occurrences. Occurrences are a `u64` count and `i64` 2 first and last time |
+//! | 17   | a gap in the reveals | a gap |
 //!
 //! # Tree
 //!
@@ -202,6 +208,7 @@ mod command;
 mod input;
 mod node;
 mod record;
+mod reveals;
 mod rule_kind;
 mod rules;
 mod tree;

@@ -22,6 +22,8 @@ pub(super) enum RuleKind {
     Session = 13,
     DeletedNode = 14,
     Evictions = 15,
+    RevealAccount = 16,
+    RevealGap = 17,
 }
 
 impl RuleKind {
@@ -43,6 +45,8 @@ impl RuleKind {
             Session,
             DeletedNode,
             Evictions,
+            RevealAccount,
+            RevealGap,
         ];
         all.into_iter().find(|kind| *kind as u8 == number)
     }
@@ -61,6 +65,7 @@ impl RuleKind {
             | RuleKind::Role => FeatureLevel::Users,
             RuleKind::Tree | RuleKind::Session | RuleKind::DeletedNode => FeatureLevel::Tree,
             RuleKind::Evictions => FeatureLevel::FairHistory,
+            RuleKind::RevealAccount | RuleKind::RevealGap => FeatureLevel::Sites,
         }
     }
 }

@@ -6,6 +6,7 @@ use super::auth::{put_auth_status, put_role, put_user};
 use super::input::{DecodeError, DecodeReason, Input};
 use super::node::{put_acl, put_session, put_tree_header};
 use super::record::{RecordView, decode_record, encode_record};
+use super::reveals::{put_account, put_gap};
 use super::rule_kind::{RuleKind, snapshot_level};
 use super::{FORMAT_VERSION, flags, put_bytes, put_i64, put_strings};
 use crate::auth::AuthItem;
@@ -13,6 +14,7 @@ use crate::caller::Caller;
 use crate::change_log::{LoggedChange, PruningProgress, Retention, StoreTime};
 use crate::feature::FeatureLevel;
 use crate::lineage::Ancestor;
+use crate::reveals::{RevealAccount, RevealGap};
 use crate::rules::{DeadLetter, NotificationRule, SchemaRule};
 use crate::state::State;
 use crate::tree::{Acl, Session, TreeHeader};
@@ -220,6 +222,10 @@ pub enum RuleItem {
     },
     /// The revisions and sub-revisions of the changes that a full change log evicts next.
     Evictions(Vec<(i64, u32)>),
+    /// The name of a user, and its reveals.
+    RevealAccount(String, RevealAccount),
+    /// A gap in the record of reveals. Gaps are listed oldest first.
+    RevealGap(RevealGap),
 }
 
 /// Returns a function that encodes an item from its kind and a writer of its fields, and passes it to `each`.
@@ -340,6 +346,14 @@ pub fn encode_rules_without_auth<E>(
             put_strings(out, roles);
         })?;
     }
+    if let Some(reveals) = state.reveals() {
+        for gap in reveals.gaps() {
+            item(RuleKind::RevealGap, &|out| put_gap(gap, out))?;
+        }
+        for (name, account) in reveals.accounts() {
+            item(RuleKind::RevealAccount, &|out| put_account(name, account, out))?;
+        }
+    }
     if let Some(tree) = &state.tree {
         item(RuleKind::Tree, &|out| put_tree_header(&tree.header(), out))?;
         for (path, acl) in tree.deleted.iter() {
@@ -431,6 +445,8 @@ pub fn decode_rule(input: &[u8]) -> Result<RuleItem, DecodeError> {
             id: input.i64()?,
             session: input.session()?,
         },
+        RuleKind::RevealAccount => RuleItem::RevealAccount(input.string()?, input.reveal_account()?),
+        RuleKind::RevealGap => RuleItem::RevealGap(input.reveal_gap()?),
         RuleKind::AuthStatus => RuleItem::Auth(input.auth_status()?),
         RuleKind::User => RuleItem::Auth(input.user()?),
         RuleKind::Role => RuleItem::Auth(input.role()?),

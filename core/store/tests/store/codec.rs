@@ -362,6 +362,32 @@ fn caller() -> impl Strategy<Value = Caller> {
 }
 
 /// Generates the commands that `generate::command` leaves out.
+fn reveal_report() -> impl Strategy<Value = RevealReport> {
+    prop_oneof![
+        Just(RevealReport::Start),
+        any::<([String; 5], i64)>().prop_map(|([account, person, place, environment, names], revision)| {
+            let reveal = Reveal {
+                person,
+                place,
+                environment,
+                revision,
+                names,
+            };
+            RevealReport::Reveal { account, reveal }
+        }),
+        (0..GapCause::ALL.len(), any::<(String, i64, i64)>()).prop_map(
+            |(cause, (member, from_unix_ms, until_unix_ms))| {
+                RevealReport::Gap(RevealGap {
+                    cause: GapCause::ALL[cause],
+                    member,
+                    from_unix_ms,
+                    until_unix_ms,
+                })
+            }
+        ),
+    ]
+}
+
 fn rule_command() -> impl Strategy<Value = Command> {
     let bytes = || proptest::collection::vec(any::<u8>(), 0..9).prop_map(Bytes::from);
     let option = || proptest::option::of(bytes());
@@ -396,8 +422,14 @@ fn rule_command() -> impl Strategy<Value = Command> {
             .prop_map(|(txn, changes)| Command::AuthTxn(cfgstore_store::AuthTxn { txn, changes })),
         generate::txn().prop_map(Command::ServerTxn),
         Just(Command::EnableFairHistory),
-        (generate::txn(), proptest::collection::vec(bytes(), 0..3))
-            .prop_map(|(txn, keys)| Command::Redact(Redaction { txn, keys })),
+        (generate::txn(), proptest::collection::vec(bytes(), 0..3)).prop_map(|(txn, keys)| Command::Redact(
+            Redaction {
+                txn,
+                values: [Redacting::Plaintext, Redacting::SecretsToo][keys.len() % 2],
+                keys
+            }
+        )),
+        reveal_report().prop_map(|it| Command::ReportReveals(it.into())),
         generate::txn().prop_map(publication).prop_map(Command::Publish),
         release(),
         validated.prop_map(|(schema_revision, violations, command)| {

@@ -186,7 +186,7 @@ fn mirror_of(options: &Options, paths: &HostPaths, reported: Option<&Path>) -> P
         .clone()
         .filter(|_| !options.has_private_agent());
     let link = paths
-        .own_rule_link()
+        .own_link(configured.as_deref())
         .or(configured)
         .unwrap_or_else(|| paths.mirror_link());
     match reported {

@@ -1,7 +1,8 @@
 //! `cfgctl redact`.
 
-use cfgstore_client::Client;
+use cfgstore_client::{Client, cause};
 use cfgstore_common::listed;
+use cfgstore_join::pb::{RedactRequest, RedactResponse};
 use serde_json::json;
 
 use crate::arguments::Redact;
@@ -12,10 +13,27 @@ use crate::value::to_line;
 pub async fn run(client: &Client, arguments: &Redact, output: &mut Output) -> Result<(), Failure> {
     let Redact {
         key,
+        secrets,
         dry_run,
         comment,
     } = arguments;
-    let done = client.redact(key, *dry_run, comment).await?;
+    let request = |dry_run| RedactRequest {
+        key: key.clone().into(),
+        dry_run,
+        secrets: *secrets,
+    };
+    // An older member ignores the option.
+    let is_obeyed = |done: &RedactResponse| match done.kept_secrets {
+        None if *secrets => Err(Failure::invalid(
+            cause!("this member is too old for --secrets").hint("upgrade all members"),
+        )),
+        _ => Ok(()),
+    };
+    if *secrets && !dry_run {
+        is_obeyed(&client.redact(&request(true), comment).await?)?;
+    }
+    let done = client.redact(&request(*dry_run), comment).await?;
+    is_obeyed(&done)?;
     let plural = |count: u64| if count == 1 { "" } else { "s" };
     let sets = |ids: &[i64]| {
         format!(
@@ -35,6 +53,12 @@ pub async fn run(client: &Client, arguments: &Redact, output: &mut Output) -> Re
         summary += &format!(", and its values in {}", sets(&done.change_sets));
     }
     let mut copies = Vec::new();
+    if done.kept_secrets() > 0 {
+        copies.push(
+            "its old encrypted values, for whoever may reveal the secret: destroy them with --secrets"
+                .to_owned(),
+        );
+    }
     if done.is_plaintext {
         copies.push(
             "the current value, which is plaintext: if it has the secret, change it and redact again"
@@ -67,6 +91,7 @@ pub async fn run(client: &Client, arguments: &Redact, output: &mut Output) -> Re
             "values": done.values,
             "change_sets": done.change_sets,
             "kept_change_sets": done.kept_change_sets,
+            "kept_secrets": done.kept_secrets,
             "is_plaintext": done.is_plaintext,
             "files_replaced": done.files_replaced,
             "copies": copies,

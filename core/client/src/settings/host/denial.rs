@@ -11,7 +11,7 @@ use crate::sys;
 const GROUP_BITS: u32 = 0o070;
 
 /// Names the cause and the remedy after the system has denied access to `path`, which is a socket, a mirror's
-/// directory or the link to one.
+/// directory or the link to one. It never advises the server's group, whose members can read every site's secrets.
 pub fn explain_denial(path: &Path) -> String {
     explain_for_host(path) + cfgstore_os::container::entrypoint_advice()
 }
@@ -19,8 +19,9 @@ pub fn explain_denial(path: &Path) -> String {
 fn explain_for_host(path: &Path) -> String {
     let user = sys::user_name(effective_user_id());
     let rule = format!(
-        "create a role, give cfgstored a rule such as --local-access user:{user}=ROLE (also a line of the file \
-         local-access in its data directory), and restart it"
+        "for a site that this user runs, add --unix-user {user} to `sudo cfgctl env link`. For other keys, create a \
+         role, give cfgstored a rule such as --local-access user:{user}=ROLE (also a line of the file local-access in \
+         its data directory), and restart it. An administrator uses sudo"
     );
     let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     let is_denied = |dir: &Path| {
@@ -42,7 +43,6 @@ fn explain_for_host(path: &Path) -> String {
     let (owner, group) = (sys::user_name(found.uid()), cfgstore_os::group_name(found.gid()));
     let is_in_group = sys::group_ids().contains(&found.gid());
     let store = path.parent().unwrap_or(&path);
-    let join = format!("add user {user} to the group {group} and restart this program");
 
     if !closed.starts_with(store) || found.uid() == effective_user_id() {
         format!(
@@ -51,23 +51,23 @@ fn explain_for_host(path: &Path) -> String {
         )
     } else if sys::has_access_list(store) && mode & GROUP_BITS == 0 && closed == store {
         format!(
-            "the mode {mode:o} of {name} disables the --local-access rules of this host: restart cfgstored"
+            "the mode {mode:o} of {name} disables the --local-access rules and the unix users of this host: restart cfgstored"
         )
     } else if sys::has_access_list(store) {
-        format!("this host has access rules, and none grants access to user {user}: {rule}")
+        format!(
+            "this host has access rules or links with unix users, and none grants access to user {user}: {rule}"
+        )
     } else if closed == store && (found.uid(), found.gid()) == (0, 0) {
         format!(
             "{name} belongs to root, as it does when root uses the store first: run `cfgctl stop --data-dir {name}` \
              and `chown -R {user}: {name}` as root"
         )
     } else if mode & GROUP_BITS != 0 && !is_in_group {
-        format!("{name} is accessible only to user {owner} and the group {group}: {join}, or {rule}")
+        format!("{name} is accessible only to user {owner} and the group {group}: {rule}")
     } else if closed == store && is_in_group {
         format!("{name} has mode {mode:o}, which excludes the group {group}: run `chmod 750 {name}`")
     } else if closed == store {
-        format!(
-            "{name} has mode {mode:o}, which grants access only to user {owner}: run `chmod 750 {name}`, {join}; or {rule}"
-        )
+        format!("{name} has mode {mode:o}, which grants access only to user {owner}: {rule}")
     } else {
         format!(
             "cfgstored grants access to its group {group} only while authentication is disabled and the directory of its \

@@ -56,6 +56,8 @@ const NO_REVEAL: &str = "PermissionDenied: cfgstore: reading a secret needs the 
                          authentication, use a member's socket";
 const WRONG_KEY: &str = "InvalidArgument: cfgstore: this is not the recovery key of this store, and nothing was changed; \
                          use the file that `cfgctl env recovery-key` wrote for it";
+const NO_NEW_KEY: &str = "FailedPrecondition: cfgstore: the file exists, and is not the present recovery key with one \
+                          new key; nothing was changed; name a new file";
 const NO_MEMBER: &str = "NotFound: etcdserver: member not found";
 
 /// The method, its request, its refusals, and its result if it is admitted. Lease 1 has the key `a/e/1`.
@@ -162,6 +164,11 @@ const ROWS: &[(&str, &str, Refusals, &str)] = &[
     ("Secrets/Grant", "'environment':'shop'", ROOT, OK),
     ("Secrets/Rotate", "'environment':'shop'", ROOT, OK),
     ("Secrets/GetRecoveryKey", "", ROOT, OK),
+    ("Secrets/ProposeMasterKey", "", ROOT, OK),
+    ("Secrets/RotateMasterKey", "", ROOT, NO_NEW_KEY),
+    ("Readers/List", "'environment':'shop'", ROOT, OK),
+    ("Readers/Reveals", "", ROOT, OK),
+    ("Readers/EnableSites", "", ANY_USER, OK),
     ("Secrets/Unlock", "", ROOT, WRONG_KEY),
     ("Environments/Delete", "'environment':'shop'", ROOT, OK),
     ("History/Changes", "'key':<a/k>", OWNER, OK),

@@ -24,6 +24,8 @@ use crate::features::change_sets::records;
 const PRECEDENCE_OF_EDITS: u32 = precedence::DOTENV;
 /// Bounds the record. The value of a proposal before these counts as an edit.
 const MAX_EARLIER_PROPOSALS: usize = 8;
+/// No variable has this template.
+const REDACTED: &str = "${";
 
 pub fn record_key(environment: &Name) -> Bytes {
     format!("/_cfgstore/env/imported/{environment}").into()
@@ -106,6 +108,54 @@ impl Entry {
     }
 }
 
+/// Returns the write that takes the old values of some variables out of the record. They keep their precedence, and a
+/// file that still has such a value conflicts at its next import.
+pub fn redaction(
+    writer: &Writer<'_>,
+    is_redacted: impl Fn(&str, &Line) -> bool,
+) -> Result<Option<TxnOp>, Status> {
+    let key = record_key(writer.environment);
+    let Some(record) = writer.state.get(&key) else {
+        return Ok(None);
+    };
+    let keyring = writer.sealing_keys().ok();
+    let Some((mut entries, keyring)) = keyring.and_then(|it| Some((decode(&it, &key, record.value())?, it)))
+    else {
+        return Ok(Some(records::write(key, None)));
+    };
+    let before = entries.clone();
+    for (name, entry) in &mut entries {
+        let live = writer
+            .stored(name)
+            .and_then(|it| writer.open(name, it).ok())
+            .map(|it| it.template());
+        for line in entry
+            .imported
+            .iter_mut()
+            .chain(entry.proposed.as_mut().map(|it| &mut it.1))
+        {
+            if is_redacted(name, line) && live.as_ref() != Some(&line.template) {
+                line.template = REDACTED.to_owned();
+            }
+        }
+    }
+    (entries != before)
+        .then(|| encode(&keyring, &key, &entries))
+        .transpose()
+}
+
+fn decode(keyring: &Keyring, key: &[u8], sealed: &[u8]) -> Option<BTreeMap<String, Entry>> {
+    serde_json::from_slice(&keyring.open(key, sealed).ok()?).ok()
+}
+
+fn encode(keyring: &Keyring, key: &Bytes, entries: &BTreeMap<String, Entry>) -> Result<TxnOp, Status> {
+    let json = serde_json::to_vec(entries).expect("strings and numbers are JSON");
+    let sealed = keyring
+        .seal(key, &json)
+        .map_err(|it| Status::internal(it.to_string()))?;
+    Ok(records::write(key.clone(), Some(sealed.into())))
+}
+
 /// What an import does with one variable.
 pub enum Verdict {
     Take,
@@ -126,14 +176,12 @@ pub struct Base {
 
 impl Base {
     pub fn read(writer: &Writer<'_>, request: &pb::WriteVariablesRequest) -> Result<Base, Status> {
-        let (key, keyring) = (record_key(writer.environment), writer.keyring.clone()?);
+        let (key, keyring) = (record_key(writer.environment), writer.sealing_keys()?);
         // Without the record, every difference is a conflict.
-        let json = writer
+        let mut stored = writer
             .state
             .get(&key)
-            .and_then(|it| keyring.open(&key, it.value()).ok());
-        let mut stored: BTreeMap<String, Entry> = json
-            .and_then(|it| serde_json::from_slice(&it).ok())
+            .and_then(|it| decode(&keyring, &key, it.value()))
             .unwrap_or_default();
         stored.retain(|name, entry| {
             entry.left_out.is_some()
@@ -275,11 +323,6 @@ impl Base {
                 None => entry.import(line),
             }
         }
-        let json = serde_json::to_vec(&next).expect("strings and numbers are JSON");
-        let sealed = self
-            .keyring
-            .seal(&self.key, &json)
-            .map_err(|it| Status::internal(it.to_string()))?;
-        Ok(records::write(self.key.clone(), Some(sealed.into())))
+        encode(&self.keyring, &self.key, &next)
     }
 }

@@ -1,12 +1,13 @@
 //! The `cfgstore.v1.Environments` service. It encrypts and decrypts, and its writes then take the ordinary paths.
 
 mod declaration;
-mod import;
+pub(super) mod import;
 mod plan;
+mod reveal;
 
 use std::sync::Arc;
 
-use cfgstore_client::environment::{MAX_VARIABLES, Name, Problem, Stored, check_name};
+use cfgstore_client::environment::{MAX_VARIABLES, Name, Problem, check_name};
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_proto::etcdserverpb::ResponseHeader;
 use cfgstore_store::{Caller, Command, KeyRange, State, prefix_range_end};
@@ -14,6 +15,7 @@ use tonic::{Response, Status};
 
 use super::change_sets::ChangeSets;
 use super::history::edit;
+use super::reveals::Reveals;
 use crate::context::variables::{allowed_names, may_not_reveal, refusal};
 use crate::context::{Context, MAX_PROPOSAL_ATTEMPTS};
 use crate::grpc::unread::bounded;
@@ -27,13 +29,20 @@ pub(crate) struct Environments {
     ctx: Arc<Context>,
     mirror: Mirror,
     change_sets: Arc<ChangeSets>,
+    reveals: Arc<Reveals>,
 }
 
-pub(super) fn start(ctx: &Arc<Context>, mirror: &Mirror, change_sets: &Arc<ChangeSets>) -> Environments {
+pub(super) fn start(
+    ctx: &Arc<Context>,
+    mirror: &Mirror,
+    change_sets: &Arc<ChangeSets>,
+    reveals: &Arc<Reveals>,
+) -> Environments {
     Environments {
         ctx: ctx.clone(),
         mirror: mirror.clone(),
         change_sets: change_sets.clone(),
+        reveals: reveals.clone(),
     }
 }
 
@@ -122,6 +131,7 @@ impl Environments {
         for _ in 0..MAX_PROPOSAL_ATTEMPTS {
             self.ctx.linearizable().await?;
             let state = self.ctx.member.state();
+            self.ctx.secrets.catch_up(&state).await;
             let given = (
                 self.ctx.clone(),
                 state.clone(),
@@ -185,21 +195,19 @@ impl Environments {
         if !may_reveal(&state, &caller, &environment) {
             return Err(may_not_reveal("reading a secret", &environment));
         }
-        let reveal = move || {
-            let writer = ctx.writer(&state, &caller, &environment);
-            let open = |it: &pb::SealedVariable| {
-                let stored = Stored::parse(&it.stored).map_err(|problem| refusal(problem.of(&it.name)))?;
-                writer.open(&it.name, stored).map(|text| text.template())
-            };
-            let templates = request
-                .get_ref()
-                .variables
-                .iter()
-                .map(open)
-                .collect::<Result<_, _>>()?;
-            bounded(pb::RevealResponse { templates }, true)
+        ctx.secrets.catch_up(&state).await;
+        let call = request.call();
+        let open = move || {
+            reveal::open(
+                &ctx.writer(&state, &caller, &environment),
+                &request.get_ref().variables,
+            )
         };
-        self.ctx.short_work.run(reveal).await?
+        let (templates, revealed) = self.ctx.short_work.run(open).await??;
+        if !templates.is_empty() {
+            self.reveals.record(&call.caller, revealed).await;
+        }
+        bounded(pb::RevealResponse { templates }, true)
     }
 }
 

@@ -23,6 +23,7 @@ use crate::context::{Context, PUT_COST_BYTES};
 use crate::features::change_sets::forecast::Forecast;
 use crate::features::change_sets::proposal::{Draft, check_description};
 use crate::features::change_sets::{self, records};
+use crate::secrets::Lacking;
 use crate::{auth, errors};
 
 #[derive(Default)]
@@ -70,6 +71,7 @@ impl Plan {
             writer.keyring = Keyring::generate(&managed_id(0), Vec::new())
                 .map(Arc::new)
                 .map_err(Status::internal);
+            writer.lacking = Lacking::Nothing;
         }
         let (mut plan, mut keys) = (Plan::default(), vec![declaration::record_key(environment)]);
         if request.import {
@@ -213,7 +215,7 @@ impl Plan {
             true => Stored::seal(
                 writer.environment.key(name).as_bytes(),
                 text,
-                &*writer.keyring.clone()?,
+                &*writer.sealing_keys()?,
             )
             .map_err(|it| Status::internal(it.to_string()))?,
             false => Stored::Plain(text),

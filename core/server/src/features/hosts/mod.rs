@@ -59,7 +59,7 @@ pub(super) fn start(ctx: &Arc<Context>, mirror: &Mirror, tasks: &mut Tasks) -> A
     let hosts = Arc::new(Hosts {
         ctx: ctx.clone(),
         mirror: mirror.clone(),
-        own: HostIdentity::new(&ctx.config.data_dir, ctx.config.node.as_ref()),
+        own: HostIdentity::new(&ctx.config.data_dir, ctx.config.node.as_ref(), &ctx.config.name),
         table: Mutex::default(),
         traffic: Mutex::new(Traffic::new(last_step())),
         urgent: Urgent::default(),
@@ -151,6 +151,17 @@ impl Hosts {
             });
         }
         entries.extend(self.own_entry(now).map(Arc::new));
+        entries
+    }
+
+    /// Like [`Hosts::entries`], with all present readers of this member's own host. This blocks.
+    pub(super) fn with_local_readers(&self, now: Instant) -> Vec<Arc<Entry>> {
+        self.mirror.look_up_accounts();
+        let mut own = self.own.report(&self.mirror);
+        own.local_readers = self.own.local_readers(&self.mirror);
+        let mut entries = self.entries(now);
+        entries.retain(|it| it.user.is_some() || it.report.instance != own.instance);
+        entries.push(Arc::new(Entry::new(None, own, now)));
         entries
     }
 

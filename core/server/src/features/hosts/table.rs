@@ -60,7 +60,7 @@ impl Entry {
         }
     }
 
-    /// Returns the parts of the report that have a small bound: no pools, traffic, links, labels or releases.
+    /// Returns the parts of the report that have a small bound: no pools, traffic, links, readers, labels or releases.
     pub fn summary(&self) -> HostReport {
         HostReport {
             name: self.report.name.clone(),
@@ -68,6 +68,7 @@ impl Entry {
             version: self.report.version.clone(),
             keyless_links: String::new(),
             missing_role: String::new(),
+            local_readers: None,
             pools: Vec::new(),
             traffic: None,
             labels: Vec::new(),

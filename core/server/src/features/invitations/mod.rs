@@ -4,7 +4,7 @@
 //! record and adds the user with its roles, so no failure leaves half an account or a link that works twice.
 
 mod accept;
-mod records;
+pub(super) mod records;
 
 use std::sync::Arc;
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use cfgstore_common::IgnorePoison;
 use cfgstore_common::namespace::JOIN_PREFIX;
-use cfgstore_join::{Address, Authorities, HOST_USER_PREFIX, Kind, now};
+use cfgstore_join::{Address, Authorities, HOST_USER_PREFIX, Kind, now, pb};
 use cfgstore_store::{
     Caller, CheckLimits, Command, Compare, CompareResult, CompareTarget, DeleteRange, FeatureLevel, Outcome,
     Put, Range, State, Txn, TxnOp, prefix_range_end,
@@ -42,9 +42,25 @@ pub(crate) struct TokenRecord {
     /// The members' addresses that the token contains.
     #[serde(default)]
     pub endpoints: Vec<String>,
+    /// Versions before 0.5 neither note nor keep it.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub creator: String,
 }
 
 impl TokenRecord {
+    pub fn info(&self, id: &str) -> pb::TokenInfo {
+        pb::TokenInfo {
+            id: id.to_owned(),
+            kind: self.kind.name().to_owned(),
+            user: self.user.clone(),
+            roles: self.roles.clone(),
+            expires: self.expires,
+            max_uses: self.max_uses.unwrap_or(0),
+            uses: self.uses,
+            creator: self.creator.clone(),
+        }
+    }
+
     pub fn check_usable(&self) -> Result<(), Status> {
         let state = match self.max_uses {
             _ if self.expires <= now() => "has expired",

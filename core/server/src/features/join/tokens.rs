@@ -27,18 +27,6 @@ const MAX_NAME_BYTES: usize = 200;
 const PASSWORD_SIGN_IN_SECS: u64 = 8 * HOUR_SECS;
 pub(super) const ALL_KEYS_ROLE: &str = "cfgstore:all-keys";
 
-fn info(id: &str, token: &TokenRecord) -> pb::TokenInfo {
-    pb::TokenInfo {
-        id: id.to_owned(),
-        kind: token.kind.name().to_owned(),
-        user: token.user.clone(),
-        roles: token.roles.clone(),
-        expires: token.expires,
-        max_uses: token.max_uses.unwrap_or(0),
-        uses: token.uses,
-    }
-}
-
 fn missing() -> Status {
     Status::not_found("no token has this id; see `cfgctl token list`")
 }
@@ -188,7 +176,13 @@ impl Join {
         self.add_token(&request, record).await
     }
 
-    async fn add_token<T>(&self, request: &Request<T>, record: TokenRecord) -> Reply<pb::CreatedToken> {
+    async fn add_token<T>(&self, request: &Request<T>, mut record: TokenRecord) -> Reply<pb::CreatedToken> {
+        let caller = request.caller();
+        record.creator = caller
+            .author()
+            .map(String::from)
+            .or(caller.address)
+            .unwrap_or_default();
         let is_doubted = request.caller().auth_revision != 0 && self.doubts_sign_ins.load(SeqCst);
         let add = |records: &mut Records| {
             if !record.outlives_rotation() && (records.authorities.is_rotating || is_doubted) {
@@ -232,7 +226,7 @@ impl Join {
         };
         let token = self.update(add).await?;
         request.describe(|_| format!("token {} for {} {}", token.id(), record.kind.name(), record.user));
-        let info = Some(info(&token.id(), &record));
+        let info = Some(record.info(&token.id()));
         Ok(Response::new(pb::CreatedToken {
             token: token.expose(),
             info,
@@ -245,7 +239,7 @@ impl Join {
     ) -> Reply<pb::ListTokensResponse> {
         self.ctx.read_as_root(&request.caller()).await?;
         let (records, _) = self.records().await?;
-        let tokens = records.tokens.iter().map(|(id, token)| info(id, token)).collect();
+        let tokens = records.tokens.iter().map(|(id, token)| token.info(id)).collect();
         Ok(Response::new(pb::ListTokensResponse { tokens }))
     }
 
@@ -261,7 +255,7 @@ impl Join {
             } else {
                 token.expires = token.expires.max(now() + ttl_secs);
                 token.logins_end = token.logins_end.and(Some(token.expires));
-                return token.check_usable().map(|()| info(id, token));
+                return token.check_usable().map(|()| token.info(id));
             };
             Err(Status::invalid_argument(refusal))
         };

@@ -25,7 +25,7 @@ use tonic::{Code, Status};
 use crate::context::{Context, MAX_PROPOSAL_ATTEMPTS};
 use crate::errors;
 use crate::features::status::probe;
-use crate::secrets::{SAVED_KEY, VERSION_KEY, current_check, data_keys_key, locked, record, value};
+use crate::secrets::{Lacking, SAVED_KEY, VERSION_KEY, current_check, data_keys_key, locked, record, value};
 
 /// Weekly rotations reach this after 19 years.
 const MAX_DATA_KEYS: usize = 1_000;
@@ -71,16 +71,16 @@ pub async fn commit(ctx: &Context, state: &State, puts: Vec<(&str, Vec<u8>)>) ->
     Ok(matches!(done.outcome, Outcome::Txn(txn) if txn.succeeded))
 }
 
-fn appended<'a>(state: &State, key: &'a str, line: &[u8]) -> (&'a str, Vec<u8>) {
+pub fn appended<'a>(state: &State, key: &'a str, line: &[u8]) -> (&'a str, Vec<u8>) {
     (key, [value(state, key), line, b"\n"].concat())
 }
 
 impl Context {
     /// Creates a data key for an environment, unless it has a usable one.
     pub(crate) async fn ensure_data_key(&self, environment: &Name) -> Result<(), Status> {
-        match self.secrets.keyring(&self.member.state(), environment) {
-            Ok(_) => Ok(()),
-            Err(_) => add_data_key(self, environment, false).await,
+        match self.secrets.data_keys(&self.member.state(), environment) {
+            (Ok(_), Lacking::Nothing | Lacking::Earlier) => Ok(()),
+            _ => add_data_key(self, environment, false).await,
         }
     }
 }
@@ -117,7 +117,9 @@ pub async fn ensure_master(ctx: &Context, is_lost: bool) -> Result<Arc<State>, S
             fetch(ctx).await?;
         }
         if is_held() {
-            return await_majority(ctx, current_check(&state)).await.map(|()| state);
+            return await_holders(ctx, current_check(&state), Holders::Majority)
+                .await
+                .map(|()| state);
         } else if !is_lost && state.environments().next().is_some() {
             return Err(locked());
         }
@@ -131,7 +133,8 @@ async fn create_master(ctx: &Context, state: &State) -> Result<(), Status> {
     let puts = if !named.is_empty() {
         let check = named.check()?;
         vec![appended(state, CHECKS_KEY, &check), (SAVED_KEY, check)]
-    } else if ctx.config.node.is_some() || ctx.member.members().len() == 1 {
+    } else {
+        check_distribution(ctx)?;
         // Older members refuse this, and each attempt would otherwise leave a file.
         if record(state, VERSION_KEY).is_none() {
             return commit(ctx, state, Vec::new()).await.map(drop);
@@ -139,18 +142,31 @@ async fn create_master(ctx: &Context, state: &State) -> Result<(), Status> {
         let new = MasterKeys::generate()?;
         ctx.secrets.add(new.clone()).await?;
         vec![appended(state, CHECKS_KEY, &new.check()?)]
-    } else {
-        let message =
-            cause!("environments need a master key, which a cluster without join tokens cannot distribute");
-        return Err(errors::refusal(
-            Code::FailedPrecondition,
-            message.hint(NAME_A_FILE),
-        ));
     };
     commit(ctx, state, puts).await.map(drop)
 }
 
-async fn await_majority(ctx: &Context, check: &[u8]) -> Result<(), Status> {
+/// Fails unless the other members can fetch a key that this one creates.
+pub fn check_distribution(ctx: &Context) -> Result<(), Status> {
+    if ctx.config.node.is_some() || ctx.member.members().len() == 1 {
+        return Ok(());
+    }
+    let message =
+        cause!("environments need a master key, which a cluster without join tokens cannot distribute");
+    Err(errors::refusal(
+        Code::FailedPrecondition,
+        message.hint(NAME_A_FILE),
+    ))
+}
+
+/// The members that must have a master key.
+#[derive(Clone, Copy)]
+pub enum Holders {
+    Majority,
+    All,
+}
+
+pub async fn await_holders(ctx: &Context, check: &[u8], wanted: Holders) -> Result<(), Status> {
     let is_listed = |report: pb::MemberReport| report.master_checks.iter().any(|it| it == check);
     let once_held = |member: MemberInfo| async move {
         while member.id != ctx.member_id && !probe::ask_other(ctx, member.id).await.is_some_and(is_listed) {
@@ -166,10 +182,15 @@ async fn await_majority(ctx: &Context, check: &[u8]) -> Result<(), Status> {
         None => (ANSWER_TIMEOUT, NAME_A_FILE),
     };
     let (members, mut deadline) = (ctx.member.members(), Instant::now() + patience);
-    let mut needed = members.iter().filter(|it| !it.is_learner).count() / 2 + 1;
+    let counts = |member: &MemberInfo| matches!(wanted, Holders::All) || !member.is_learner;
+    let total = members.iter().filter(|it| counts(it)).count();
+    let (mut needed, lack) = match wanted {
+        Holders::Majority => (total / 2 + 1, "no majority of the members has the master key"),
+        Holders::All => (total, "not every member runs with the new master key"),
+    };
     let mut holders = FuturesUnordered::from_iter(members.into_iter().map(once_held));
     while let Ok(Some(member)) = timeout_at(deadline, holders.next()).await {
-        needed = needed.saturating_sub((!member.is_learner).into());
+        needed = needed.saturating_sub(counts(&member).into());
         if needed == 0 {
             deadline = deadline.min(Instant::now() + GRACE);
         }
@@ -178,7 +199,7 @@ async fn await_majority(ctx: &Context, check: &[u8]) -> Result<(), Status> {
         0 => Ok(()),
         _ => Err(errors::refusal(
             Code::FailedPrecondition,
-            cause!("no majority of the members has the master key").hint(hint),
+            cause!("{lack}").hint(hint),
         )),
     }
 }

@@ -2,22 +2,27 @@
 
 pub(crate) mod grants;
 mod keys;
+mod master;
+mod readers;
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use cfgstore_client::cause;
 use cfgstore_client::environment::Name;
 use cfgstore_client::seal::master::{CHECKS_KEY, MasterKeys, lines};
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_proto::etcdserverpb::ResponseHeader;
-use cfgstore_store::State;
+use cfgstore_store::{Reveal, State};
 use tokio::time::sleep;
 use tonic::{Code, Response, Status};
 
+use super::hosts::Hosts;
+use super::reveals::Reveals;
 use crate::context::Context;
 use crate::context::variables::refusal;
 use crate::errors;
+use crate::grpc::unread::bounded;
 use crate::grpc::{Reply, Request};
 use crate::host::mirror::Mirror;
 use crate::secrets::grants::is_local;
@@ -30,9 +35,16 @@ const ANNOUNCE_PAUSE: Duration = Duration::from_millis(10);
 pub(crate) struct SecretsService {
     ctx: Arc<Context>,
     mirror: Mirror,
+    hosts: Arc<Hosts>,
+    reveals: Arc<Reveals>,
 }
 
-pub(super) fn start(ctx: &Arc<Context>, mirror: &Mirror, tasks: &mut Tasks) -> SecretsService {
+pub(super) fn start(
+    ctx: &Arc<Context>,
+    mirror: &Mirror,
+    (hosts, reveals): (&Arc<Hosts>, &Arc<Reveals>),
+    tasks: &mut Tasks,
+) -> SecretsService {
     tasks.spawn(announce(ctx.clone()));
     if ctx.config.node.is_some() {
         tasks.spawn(keys::keep_complete(ctx.clone()));
@@ -40,6 +52,8 @@ pub(super) fn start(ctx: &Arc<Context>, mirror: &Mirror, tasks: &mut Tasks) -> S
     SecretsService {
         ctx: ctx.clone(),
         mirror: mirror.clone(),
+        hosts: hosts.clone(),
+        reveals: reveals.clone(),
     }
 }
 
@@ -94,10 +108,11 @@ impl SecretsService {
     }
 
     pub async fn rotate(&self, request: Request<pb::RotateDataKeyRequest>) -> Reply<pb::SecretsResponse> {
-        let environment = declared(&*self.admit(&request).await?, &request.get_ref().environment)?;
+        let state = self.admit(&request).await?;
+        let environment = declared(&state, &request.get_ref().environment)?;
         request.describe(|_| format!("environment {environment}"));
         keys::add_data_key(&self.ctx, &environment, request.get_ref().recovery_key_lost).await?;
-        self.respond(&request).await
+        self.respond(&request, &state).await
     }
 
     pub async fn get_recovery_key(
@@ -109,7 +124,44 @@ impl SecretsService {
             .ctx
             .secrets
             .export(&*keys::ensure_master(&self.ctx, false).await?);
-        Ok(Response::new(pb::MasterKeysFile { content }))
+        self.hand_out(&request, content).await
+    }
+
+    pub async fn propose_master_key(
+        &self,
+        request: Request<pb::MasterKeysRequest>,
+    ) -> Reply<pb::MasterKeysFile> {
+        self.admit(&request).await?;
+        let content = master::propose(&self.ctx).await?.to_text().to_string();
+        self.hand_out(&request, content).await
+    }
+
+    pub async fn rotate_master_key(
+        &self,
+        request: Request<pb::MasterKeysFile>,
+    ) -> Reply<pb::SecretsResponse> {
+        let state = self.admit(&request).await?;
+        let saved = MasterKeys::parse(request.get_ref().content.as_bytes()).unwrap_or_default();
+        master::replace(&self.ctx, &state, saved).await?;
+        self.respond(&request, &state).await
+    }
+
+    pub async fn readers(&self, request: Request<pb::ListReadersRequest>) -> Reply<pb::SecretReaders> {
+        let state = self.admit(&request).await?;
+        let environment = declared(&state, &request.get_ref().environment)?;
+        let (ctx, hosts) = (self.ctx.clone(), self.hosts.clone());
+        let list = move || {
+            bounded(
+                readers::list(
+                    &ctx,
+                    &state,
+                    &environment,
+                    &hosts.with_local_readers(Instant::now()),
+                ),
+                true,
+            )
+        };
+        self.ctx.short_work.run(list).await?
     }
 
     pub async fn unlock(&self, request: Request<pb::MasterKeysFile>) -> Reply<pb::SecretsResponse> {
@@ -133,7 +185,7 @@ impl SecretsService {
         if !keys::commit(ctx, &state, Vec::from_iter(saved)).await? {
             return Err(keys::contention());
         }
-        self.respond(&request).await
+        self.respond(&request, &state).await
     }
 }
 
@@ -149,6 +201,21 @@ impl SecretsService {
         Err(errors::refusal(Code::PermissionDenied, message))
     }
 
+    /// The recovery key opens every secret, so it counts as a reveal.
+    async fn hand_out<T>(&self, request: &Request<T>, content: String) -> Reply<pb::MasterKeysFile> {
+        let revision = self.ctx.member.state().revision();
+        self.reveals
+            .record(
+                &request.caller(),
+                Reveal {
+                    revision,
+                    ..Reveal::default()
+                },
+            )
+            .await;
+        Ok(Response::new(pb::MasterKeysFile { content }))
+    }
+
     /// A host has the keys when a call over its socket returns.
     async fn header<T>(&self, request: &Request<T>) -> Option<ResponseHeader> {
         let header = self.ctx.current_header();
@@ -158,9 +225,10 @@ impl SecretsService {
         Some(header)
     }
 
-    async fn respond<T>(&self, request: &Request<T>) -> Reply<pb::SecretsResponse> {
+    async fn respond<T>(&self, request: &Request<T>, before: &State) -> Reply<pb::SecretsResponse> {
         Ok(Response::new(pb::SecretsResponse {
             header: self.header(request).await,
+            has_new_master_key: Some(current_check(before) != current_check(&self.ctx.member.state())),
             locked: self.ctx.secrets.locked(&self.ctx.member.state()),
         }))
     }

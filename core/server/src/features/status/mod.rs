@@ -153,6 +153,10 @@ impl StatusService {
         status
             .findings
             .extend(unsaved.map(|it| probe::finding(RecoveryKeyUnsaved, it, "")));
+        let rotation = ctx.secrets.rotation_warning(&state);
+        status
+            .findings
+            .extend(rotation.map(|it| Topic::Secrets.warning(it, "see docs/secrets.md")));
         // The other findings would advise repairs of a cluster that is about to be given up.
         if let Some(finding) = ctx.superseded_finding().or_else(|| ctx.membership_finding()) {
             status.findings = vec![finding];

@@ -8,7 +8,7 @@ use cfgstore_replica::Histogram;
 
 use super::Scope;
 use super::totals::Pool;
-use crate::host::mirrors::Layout;
+use crate::host::layout::Layout;
 use crate::metrics::{Samples, catalog};
 
 static DURATION_BOUNDS: LazyLock<Vec<f64>> = LazyLock::new(|| DURATION_BOUNDS_US.map(seconds).into());

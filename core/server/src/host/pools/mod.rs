@@ -20,8 +20,8 @@ use cfgstore_proto::cfgstore::v1::Traffic;
 pub(super) use self::metrics::collect;
 use self::series::{REPORTED_STEPS, STEP_SECS, Series, last_step};
 use self::totals::Totals;
+use super::layout::Layout;
 use super::mirror_writer::Reports;
-use super::mirrors::Layout;
 
 /// Limits on the named pools of a page. That of a rule is lower, because receivers cut off a long list of
 /// metrics, and one rule must not displace the others.
@@ -66,18 +66,18 @@ impl Pools {
 
 /// A mirror and the name of its rule.
 struct Scope<'a> {
-    rule: Option<&'a str>,
-    reports: &'a Reports,
+    rule: Option<String>,
+    reports: Reports,
     layout: &'a Layout,
 }
 
 impl Scope<'_> {
     fn all(layout: &Layout) -> impl Iterator<Item = Scope<'_>> {
         let rules = layout
-            .rules
-            .iter()
-            .map(|(rule, reports)| (Some(rule.name.as_str()), reports));
-        std::iter::once((None, &layout.main))
+            .rule_mirrors()
+            .into_iter()
+            .map(|(rule, reports)| (Some(rule.name.clone()), reports));
+        std::iter::once((None, layout.main.clone()))
             .chain(rules)
             .map(move |(rule, reports)| Scope {
                 rule,
@@ -88,6 +88,7 @@ impl Scope<'_> {
 
     fn full_name(&self, pool: &str) -> String {
         self.rule
+            .as_ref()
             .map_or_else(|| pool.to_owned(), |rule| format!("{rule}/{pool}"))
     }
 
@@ -95,7 +96,10 @@ impl Scope<'_> {
     fn scan(&self) -> MutexGuard<'_, Totals> {
         let mut totals = self.reports.pools.totals.lock().ignore_poison();
         let mirror = *self.reports.progress.borrow();
-        totals.scan(&mirror, self.rule.map_or(MAX_POOLS, |_| MAX_POOLS_OF_RULE));
+        totals.scan(
+            &mirror,
+            self.rule.as_ref().map_or(MAX_POOLS, |_| MAX_POOLS_OF_RULE),
+        );
         let status = totals.pools.iter().filter_map(|(name, pool)| {
             Some(PoolStatus {
                 revision: pool.usage.revision()?,
@@ -136,6 +140,7 @@ fn end_step(layout: &Layout, mut series: Series, step: u64) -> Series {
             failures = failures.wrapping_add(sealed.map_or(0, |at| pool.counters[counter::EXCEPTIONS][at]));
         }
     }
+    layout.look_up_accounts();
     let links = file::parse(&file::read(&layout.links_file).unwrap_or_default());
     layout.decryption.lock().ignore_poison().observe(&links, failures);
     *layout.main.pools.traffic.lock().ignore_poison() = series.to_wire(first, step);
@@ -146,6 +151,8 @@ fn end_step(layout: &Layout, mut series: Series, step: u64) -> Series {
 pub(super) async fn scan_periodically(layout: Arc<Layout>) {
     // A member may never open its mirror.
     let _ = layout.main.directory.subscribe().wait_for(Option::is_some).await;
+    let opened = layout.clone();
+    tokio::task::spawn_blocking(move || opened.look_up_accounts());
     tokio::join!(end_steps(&layout), find_first_pools(&layout));
 }
 

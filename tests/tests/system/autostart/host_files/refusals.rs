@@ -40,7 +40,7 @@ fn a_changed_mode_admits_and_excludes_the_group() {
     assert_advises(&host, BIN, WWW_DATA, "run `chmod 750");
     chmod(0o750);
     wait_until("the group reads", || php_as(&host, BIN, WWW_DATA, READ) == "1");
-    assert_advises(&host, BIN, BIN, "add user bin to the group www-data");
+    assert_advises(&host, BIN, BIN, "add --unix-user bin");
 
     chmod(0o700);
     let mirror = host.data_dir().join("mirror");

@@ -62,7 +62,8 @@ fn kind(command: &Command) -> usize {
         | Command::Release(_)
         | Command::Redact(_)
         | Command::AuthTxn(_)
-        | Command::EnableFairHistory => {
+        | Command::EnableFairHistory
+        | Command::ReportReveals(_) => {
             unreachable!("no client sends it")
         }
     }

@@ -1,0 +1,138 @@
+//! The list of the unix users to which a host's server gives single environments.
+//!
+//! `cfgctl env link` derives it from the links, and writes it into the server's data directory. The server does not
+//! read the links for this, because a user needs access before its link exists, and other servers on the host must not
+//! admit it. Each line has a user's id and name, an environment, and `read` or `write`:
+//!
+//! ```text
+//! 1001 shop shop/prod read
+//! ```
+//!
+//! As with the owner of a file, only the id counts. So a start needs no user database.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::Path;
+
+use cfgstore_client::environment::Name;
+use cfgstore_common::{fnv1a, text};
+
+/// Each user has a mirror, which every write updates.
+const MAX_USERS: usize = 100;
+/// A call names at most 64 roles, and an access rule may have 16.
+const MAX_ENVIRONMENTS_OF_USER: usize = 48;
+const MAX_ENTRIES: usize = 256;
+const MAX_NAME_BYTES: usize = 100;
+const MAX_FILE_BYTES: u64 = 256 << 10;
+const HEADING: &str = "# `cfgctl env link --unix-user` writes this file.\n";
+
+/// One user's access to one environment.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct SiteUser {
+    /// The user id.
+    pub uid: u32,
+    /// The user's name when it was admitted.
+    pub name: String,
+    /// The environment.
+    pub environment: Name,
+    /// Whether it may change the variables.
+    pub writes_variables: bool,
+}
+
+impl SiteUser {
+    fn parse(line: &str) -> Option<SiteUser> {
+        let mut words = line.split_ascii_whitespace();
+        Some(SiteUser {
+            uid: words.next()?.parse().ok().filter(|it| *it != u32::MAX)?,
+            name: check_name(words.next()?).ok()?,
+            environment: words.next()?.parse().ok()?,
+            writes_variables: words.next()? == "write",
+        })
+    }
+}
+
+/// Checks that a link and the list can hold a user's name.
+pub fn check_name(name: &str) -> Result<String, String> {
+    let is_plain = |byte: u8| byte.is_ascii_graphic() && !b"=/:,".contains(&byte);
+    match (1..=MAX_NAME_BYTES).contains(&name.len()) && name.bytes().all(is_plain) {
+        true => Ok(name.to_owned()),
+        false => Err("give one user's name or id, and repeat the option for further users".to_owned()),
+    }
+}
+
+/// The whole list. It has one entry for each user and environment, and is within the limits.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SiteUsers(BTreeMap<(u32, Name), SiteUser>);
+
+impl SiteUsers {
+    /// A missing file is an empty list. A wrong or surplus line affects no other.
+    pub fn read(path: &Path) -> io::Result<SiteUsers> {
+        let mut bytes = Vec::new();
+        match File::open(path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(SiteUsers::default()),
+            opened => opened?.take(MAX_FILE_BYTES).read_to_end(&mut bytes)?,
+        };
+        let text = text::decode(&bytes).unwrap_or_else(|_| String::from_utf8_lossy(&bytes));
+        let mut list = SiteUsers::default();
+        for user in text.lines().filter_map(SiteUser::parse) {
+            let _ = list.add(user);
+        }
+        Ok(list)
+    }
+
+    /// Takes no right away. The error names the limit that the entry would exceed.
+    pub fn add(&mut self, mut user: SiteUser) -> Result<(), String> {
+        let key = (user.uid, user.environment.clone());
+        let of_user = self.iter().filter(|it| it.uid == user.uid).count();
+        match self.0.get(&key) {
+            Some(known) => user.writes_variables |= known.writes_variables,
+            None if of_user == 0 && self.user_ids().len() == MAX_USERS => {
+                return Err(format!("the links of a host have at most {MAX_USERS} unix users"));
+            }
+            None if of_user == MAX_ENVIRONMENTS_OF_USER => {
+                return Err(format!(
+                    "a unix user has at most {MAX_ENVIRONMENTS_OF_USER} environments"
+                ));
+            }
+            None if self.0.len() == MAX_ENTRIES => {
+                return Err(format!(
+                    "a host has at most {MAX_ENTRIES} pairs of a unix user and an environment"
+                ));
+            }
+            None => {}
+        }
+        self.0.insert(key, user);
+        Ok(())
+    }
+
+    /// Removes the other entries.
+    pub fn retain(&mut self, keeps: impl Fn(&SiteUser) -> bool) {
+        self.0.retain(|_, user| keeps(user));
+    }
+
+    /// Returns the entries by user and environment.
+    pub fn iter(&self) -> impl Iterator<Item = &SiteUser> {
+        self.0.values()
+    }
+
+    /// Returns the users.
+    pub fn user_ids(&self) -> BTreeSet<u32> {
+        self.iter().map(|it| it.uid).collect()
+    }
+
+    /// Returns the content of the file.
+    pub fn to_text(&self) -> String {
+        let mut text = HEADING.to_owned();
+        for user in self.iter() {
+            let right = if user.writes_variables { "write" } else { "read" };
+            text += &format!("{} {} {} {right}\n", user.uid, user.name, user.environment);
+        }
+        text
+    }
+
+    /// Returns the number by which a server says that it has this list.
+    pub fn digest(&self) -> u64 {
+        fnv1a(self.to_text().as_bytes())
+    }
+}

@@ -1,0 +1,239 @@
+//! Reports reveals to the store's [record](cfgstore_store::Reveals), and lists them.
+//!
+//! A reveal never fails for its record. If that cannot be written in time, the member reports a gap as soon as it can.
+//! An empty file, which fits on a full disk, remembers that through a restart.
+
+use std::fs::File;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
+
+use cfgstore_client::cause;
+use cfgstore_os::User;
+use cfgstore_os::data_dir::{UNRECORDED_REVEALS, set_mark};
+use cfgstore_proto::cfgstore::v1 as pb;
+use cfgstore_store::{Caller, Command, FeatureLevel, GapCause, Reveal, RevealGap, RevealReport, State};
+use tokio::sync::{Mutex, Notify};
+use tokio::task::spawn_blocking;
+use tokio::time::{sleep, timeout};
+use tonic::{Code, Response, Status};
+
+use crate::context::Context;
+use crate::errors;
+use crate::grpc::unread::bounded;
+use crate::grpc::{Reply, Request};
+use crate::tasks::Tasks;
+
+/// How long a reveal waits for its record, and then for the mark. Both stay below the clients' default timeout.
+const RECORD_TIMEOUT: Duration = Duration::from_secs(2);
+const MARK_TIMEOUT: Duration = Duration::from_millis(500);
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+pub(crate) struct Reveals {
+    ctx: Arc<Context>,
+    mark: PathBuf,
+    /// The times of the first and the last reveal that the store may lack.
+    unreported: Mutex<Option<(i64, i64)>>,
+    has_unreported: Notify,
+}
+
+pub(super) fn start(ctx: &Arc<Context>, tasks: &mut Tasks) -> Arc<Reveals> {
+    let mark = ctx.config.data_dir.join(UNRECORDED_REVEALS);
+    let marked = mark.metadata().and_then(|it| it.modified()).ok();
+    let since = marked.map(|it| it.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64);
+    let reveals = Arc::new(Reveals {
+        ctx: ctx.clone(),
+        mark,
+        unreported: Mutex::new(since.map(|it| (it, now_ms()))),
+        has_unreported: Notify::new(),
+    });
+    tasks.spawn(reveals.clone().report_gaps());
+    reveals
+}
+
+fn now_ms() -> i64 {
+    cfgstore_os::now_unix_ms() as i64
+}
+
+impl Reveals {
+    /// Adds the caller to a reveal, and returns once the store or this member's disk knows of it.
+    pub async fn record(&self, caller: &Caller, reveal: Reveal) {
+        let (caller, member) = (caller.clone(), self.ctx.config.name.clone());
+        let recording = async {
+            let report = spawn_blocking(move || attribute(&caller, &member, reveal)).await;
+            self.report(report.map_err(|_| errors::stopped())?).await
+        };
+        let is_recorded = matches!(timeout(RECORD_TIMEOUT, recording).await, Ok(Ok(())));
+        // The record will show the whole time before its start as a gap.
+        if is_recorded || self.ctx.member.state().reveals().is_none() {
+            return;
+        }
+        let mut unreported = self.unreported.lock().await;
+        *unreported = Some((unreported.map_or_else(now_ms, |it| it.0), now_ms()));
+        self.has_unreported.notify_one();
+        self.set_mark(true).await;
+    }
+
+    async fn set_mark(&self, is_set: bool) {
+        let mark = self.mark.clone();
+        let write = move || {
+            set_mark(&mark, is_set);
+            File::open(mark.with_file_name("."))?.sync_all()
+        };
+        // While this process runs, its memory has the gap too.
+        let _ = timeout(MARK_TIMEOUT, spawn_blocking(write)).await;
+    }
+
+    async fn report(&self, report: RevealReport) -> Result<(), Status> {
+        if self.ctx.member.state().has_client_keys_in_server_namespaces() {
+            let message =
+                cause!("feature level 15 would delete keys that clients have written below /_cfgstore/")
+                    .hint("move them; see docs/upgrade.md");
+            return Err(errors::refusal(Code::FailedPrecondition, message));
+        }
+        self.ctx
+            .propose(Caller::internal(), Command::ReportReveals(report.into()))
+            .await
+            .map(drop)
+    }
+
+    async fn report_gaps(self: Arc<Self>) {
+        self.ctx.member.ready().await;
+        loop {
+            let pending = *self.unreported.lock().await;
+            let Some((from_unix_ms, until_unix_ms)) = pending else {
+                self.has_unreported.notified().await;
+                continue;
+            };
+            let gap = RevealGap {
+                cause: GapCause::Unwritten,
+                member: self.ctx.config.name.clone(),
+                from_unix_ms,
+                until_unix_ms,
+            };
+            if self.report(RevealReport::Gap(gap)).await.is_ok() {
+                let mut unreported = self.unreported.lock().await;
+                if unreported.take_if(|it| Some(*it) == pending).is_some() {
+                    self.set_mark(false).await;
+                }
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+}
+
+/// The gRPC methods.
+impl Reveals {
+    pub async fn enable_sites(&self, _: Request<pb::EnableSitesRequest>) -> Reply<pb::EnableSitesResponse> {
+        if self.ctx.member.state().feature_level() < FeatureLevel::Sites {
+            self.report(RevealReport::Start).await?;
+        }
+        Ok(Response::new(pb::EnableSitesResponse {}))
+    }
+
+    pub async fn list(&self, request: Request<pb::ListRevealsRequest>) -> Reply<pb::ListRevealsResponse> {
+        let state = self.ctx.read_as_root(&request.caller()).await?;
+        let asked = request.into_inner();
+        self.ctx
+            .short_work
+            .run(move || bounded(select(&state, &asked), true))
+            .await?
+    }
+}
+
+/// Looks up a unix user, which may block.
+fn attribute(caller: &Caller, member: &str, reveal: Reveal) -> RevealReport {
+    let address = caller.address.as_deref().unwrap_or(member);
+    let unix_user = address
+        .strip_prefix("unix:uid=")
+        .and_then(|it| it.parse().ok())
+        .map(User::name_of);
+    let mut place = match (&unix_user, address.parse::<SocketAddr>()) {
+        (Some(user), _) => format!("{user}@{member}"),
+        // Each connection has another port, and repeats would not merge.
+        (None, Ok(remote)) => remote.ip().to_string(),
+        (None, Err(_)) => address.to_owned(),
+    };
+    place.extend(caller.client.as_ref().map(|it| format!(" ({it})")));
+    // A client chooses its name and its local user, so neither may open another account.
+    let account = caller
+        .user
+        .clone()
+        .unwrap_or_else(|| format!("unix:{}", unix_user.unwrap_or_default()));
+    let person = caller.author().map_or_else(|| account.clone(), Into::into);
+    RevealReport::Reveal {
+        account,
+        reveal: Reveal {
+            person,
+            place,
+            ..reveal
+        },
+    }
+}
+
+/// `anna` also finds `unix:anna`, `host:web1/anna` and `oidc:7/anna`.
+fn is_named(person: &str, wanted: &str) -> bool {
+    wanted.is_empty()
+        || person
+            .strip_suffix(wanted)
+            .is_some_and(|it| it.is_empty() || it.ends_with([':', '/']))
+}
+
+fn select(state: &State, asked: &pb::ListRevealsRequest) -> pb::ListRevealsResponse {
+    let mut found = pb::ListRevealsResponse::default();
+    let Some(record) = state.reveals() else {
+        return found;
+    };
+    for gap in record.gaps() {
+        let cause = match gap.cause {
+            GapCause::NotStarted => {
+                found.since_unix_ms = gap.until_unix_ms;
+                continue;
+            }
+            GapCause::Unwritten => "unwritten",
+            GapCause::Restored => "restored",
+            GapCause::Full => "full",
+        };
+        found.gaps.push(pb::RevealGap {
+            cause: cause.to_owned(),
+            from_unix_ms: gap.from_unix_ms,
+            until_unix_ms: gap.until_unix_ms,
+            member: gap.member.clone(),
+            ..pb::RevealGap::default()
+        });
+    }
+    for (user, account) in record.accounts() {
+        // The dropped reveals may be of any environment, and of any person behind this user.
+        found
+            .gaps
+            .extend((account.dropped.count > 0).then(|| pb::RevealGap {
+                cause: "dropped".to_owned(),
+                from_unix_ms: account.dropped.first_unix_ms,
+                until_unix_ms: account.dropped.last_unix_ms,
+                user: user.to_owned(),
+                count: account.dropped.count,
+                member: String::new(),
+            }));
+        let wanted = account.reveals.iter().filter(|(it, _)| {
+            (is_named(user, &asked.person) || is_named(&it.person, &asked.person))
+                && (asked.environment.is_empty()
+                    || it.environment.is_empty()
+                    || it.environment == asked.environment)
+        });
+        found
+            .reveals
+            .extend(wanted.map(|(reveal, when)| pb::RecordedReveal {
+                person: reveal.person.clone(),
+                place: reveal.place.clone(),
+                environment: reveal.environment.clone(),
+                revision: reveal.revision,
+                names: reveal.names.split_whitespace().map(String::from).collect(),
+                first_unix_ms: when.first_unix_ms,
+                last_unix_ms: when.last_unix_ms,
+                count: when.count,
+            }));
+    }
+    found.reveals.sort_by_key(|it| it.first_unix_ms);
+    found
+}

@@ -1,0 +1,143 @@
+//! Replaces the master key. The administrator has saved the new one before the first step, and a repeated call goes on:
+//!
+//! 1. This member saves the key, and commits its check. New data keys use it from then on.
+//! 2. A majority fetches it, as [for the first key](super::keys).
+//! 3. Each environment gets a new data key. So does a deleted one, because it uses its keys again if its name returns.
+//!
+//! No key is ever removed, so no step can make a secret unreadable.
+
+use cfgstore_client::seal::MAX_KEYS;
+use cfgstore_client::seal::master::{CHECKS_KEY, MasterKeys, lines};
+use cfgstore_client::{Message, cause};
+use cfgstore_store::State;
+use tonic::{Code, Status};
+
+use super::keys::{Holders, appended, await_holders, check_distribution, commit, contention, ensure_master};
+use crate::context::{Context, MAX_PROPOSAL_ATTEMPTS};
+use crate::errors;
+use crate::secrets::{SAVED_KEY, current_check, value};
+
+/// The data keys of many environments would exceed one log entry.
+const MAX_BATCH_BYTES: usize = 256 << 10;
+
+fn refusal(message: Message) -> Status {
+    errors::refusal(Code::FailedPrecondition, message)
+}
+
+fn under_key_file() -> Status {
+    refusal(cause!("this member takes its master key from --master-key-file, and nothing was changed").hint(
+        "add a line from `openssl rand -base64 32` to that file, keep its other lines, and copy it to every member. \
+         Restart them one by one, and repeat this command with that file",
+    ))
+}
+
+fn check_limit(state: &State) -> Result<(), Status> {
+    if lines(value(state, CHECKS_KEY)).count() < MAX_KEYS {
+        return Ok(());
+    }
+    Err(refusal(
+        cause!("the store has had {MAX_KEYS} master keys, which is the limit")
+            .hint("move the environments to a new cluster with `cfgctl env export`"),
+    ))
+}
+
+/// Returns the present keys and a new one, which no member keeps yet.
+pub async fn propose(ctx: &Context) -> Result<MasterKeys, Status> {
+    if !ctx.config.auth.master_keys.is_empty() {
+        return Err(under_key_file());
+    }
+    check_distribution(ctx)?;
+    let state = ensure_master(ctx, false).await?;
+    check_limit(&state)?;
+    let mut all = ctx.secrets.masters(value(&state, CHECKS_KEY));
+    all.extend(MasterKeys::generate()?);
+    Ok(all)
+}
+
+/// Runs the remaining steps for the keys of a saved file.
+pub async fn replace(ctx: &Context, state: &State, saved: MasterKeys) -> Result<(), Status> {
+    let checks = value(state, CHECKS_KEY);
+    let lacks_key =
+        lines(checks).any(|it| saved.matching(it).is_empty() && !ctx.secrets.masters(it).is_empty());
+    let new = saved.except(checks);
+    if lacks_key || saved.matching(current_check(state)).is_empty() || new.len() > 1 {
+        return Err(refusal(
+            cause!(
+                "the file exists, and is not the present recovery key with one new key; nothing was changed"
+            )
+            .hint("name a new file"),
+        ));
+    }
+    // The member that began an earlier attempt may be gone.
+    ctx.secrets
+        .add(saved.matching(&ctx.secrets.missing(state)))
+        .await?;
+    let puts = if !new.is_empty() {
+        let check = adopt(ctx, state, new).await?;
+        vec![appended(state, CHECKS_KEY, &check), (SAVED_KEY, check)]
+    } else if !ctx.secrets.outdated_data_keys(state).is_empty() {
+        // The new version alone makes the other members fetch the key.
+        Vec::new()
+    } else if ctx.config.auth.master_keys.is_empty() {
+        return Err(refusal(
+            cause!("the file is the present recovery key, and no rotation is left to finish")
+                .hint("to replace the key, name a new file"),
+        ));
+    } else {
+        return Err(under_key_file());
+    };
+    if !commit(ctx, state, puts).await? {
+        return Err(contention());
+    }
+    renew_data_keys(ctx).await
+}
+
+/// Makes sure that this member has a new key, and returns its check.
+async fn adopt(ctx: &Context, state: &State, new: MasterKeys) -> Result<Vec<u8>, Status> {
+    check_limit(state)?;
+    let check = new.check()?;
+    ctx.check_quota(check.len()).await?;
+    if ctx.secrets.masters(&check).is_empty() {
+        if !ctx.config.auth.master_keys.is_empty() {
+            return Err(under_key_file());
+        }
+        check_distribution(ctx)?;
+        ctx.secrets.add(new).await?;
+    }
+    Ok(check)
+}
+
+async fn renew_data_keys(ctx: &Context) -> Result<(), Status> {
+    let check = current_check(&ctx.member.state()).to_vec();
+    // Without tokens, a member cannot fetch the key later, and its sites would fail with the next secret.
+    let holders = if ctx.config.node.is_some() {
+        Holders::Majority
+    } else {
+        Holders::All
+    };
+    await_holders(ctx, &check, holders).await?;
+    let mut conflicts = 0;
+    loop {
+        let state = ctx.member.state();
+        if current_check(&state) != check || conflicts == MAX_PROPOSAL_ATTEMPTS {
+            return Err(contention());
+        }
+        let outdated = ctx.secrets.outdated_data_keys(&state);
+        let master = ctx.secrets.masters(&check);
+        let (mut puts, mut bytes) = (Vec::new(), 0);
+        for key in &outdated {
+            let put = appended(&state, key, &master.new_data_key(key.as_bytes())?);
+            bytes += key.len() + put.1.len();
+            puts.push(put);
+            if bytes > MAX_BATCH_BYTES {
+                break;
+            }
+        }
+        if puts.is_empty() {
+            return Ok(());
+        }
+        if !commit(ctx, &state, puts).await? {
+            conflicts += 1;
+        }
+    }
+}

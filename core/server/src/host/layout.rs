@@ -1,0 +1,179 @@
+//! The settings of a host's mirrors, and what other threads see of them.
+
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex};
+
+use cfgstore_client::host::{HostPaths, Subject};
+use cfgstore_common::IgnorePoison;
+use cfgstore_mirror::{Location, PublisherOptions, Reader, acl, boot_ms};
+use cfgstore_proto::cfgstore::v1::local_reader::Kind;
+use cfgstore_proto::cfgstore::v1::{LocalReaders, ReleaseCounts};
+use cfgstore_releases::Host;
+use tokio::sync::{Notify, watch};
+
+use super::decryption::Decryption;
+use super::metrics::HostMetrics;
+use super::mirror_writer::{self, MirrorProgress, Reports, dir_mode};
+use super::readers::Accounts;
+use super::report::{data_dir_name, host_name};
+use super::rule::Rule;
+use super::rules::Rules;
+use crate::config::HostConfig;
+use crate::placed::Placed;
+
+/// The modes with which an administrator admits the server's group.
+pub(super) struct GroupAccess {
+    has_rules: bool,
+    admits_all_users: bool,
+    pub socket_dir: PathBuf,
+    /// The mode of `--mirror-dir` counts only at the start, because the server sets it afterwards.
+    by_mirror_dir: bool,
+}
+
+impl GroupAccess {
+    pub fn is_admitted(&self) -> bool {
+        !self.has_rules && (self.by_mirror_dir || acl::group_may_search(&self.socket_dir))
+    }
+}
+
+/// The settings of a host's mirrors, and the channels on which each one reports its state.
+pub(crate) struct Layout {
+    pub(super) paths: HostPaths,
+    options: PublisherOptions,
+    pub(super) lock: Placed,
+    pub(super) group: GroupAccess,
+    pub main: Reports,
+    pub rules: Rules,
+    /// The open mirrors of the rules.
+    pub(super) filtered: Mutex<Vec<(Arc<Rule>, Reports)>>,
+    /// The digest of the list of the sites' users, and why the mirrors do not follow it yet.
+    pub(super) site_status: Mutex<(u64, Option<String>)>,
+    accounts: Accounts,
+    pub metrics: Arc<HostMetrics>,
+    pub host: Host,
+    pub links_file: PathBuf,
+    pub decryption: Mutex<Decryption>,
+    /// The requests in the running releases, as of the last scan.
+    pub release_counts: watch::Sender<Vec<ReleaseCounts>>,
+    /// Signals that the members should get a report before the next regular one.
+    pub news: watch::Sender<()>,
+    /// Signals that a mirror has its first PHP worker.
+    pub first_worker: Notify,
+    pub missing_role: Mutex<String>,
+}
+
+impl Layout {
+    pub fn new(config: &HostConfig, rules: &Rules) -> Layout {
+        let (paths, mirror_dir) = (config.paths(), config.mirror_dir.as_deref());
+        let mut options = mirror_writer::publisher_options(&paths, mirror_dir);
+        if config.admits_all_users {
+            options.file_mode = 0o644;
+        }
+        Layout {
+            host: Host::new(
+                &host_name(),
+                &data_dir_name(paths.data_dir()),
+                config.labels.clone(),
+            ),
+            links_file: cfgstore_links::file::path(),
+            decryption: Mutex::default(),
+            release_counts: watch::Sender::default(),
+            news: watch::Sender::default(),
+            first_worker: Notify::default(),
+            missing_role: Mutex::default(),
+            options,
+            lock: Placed::at(paths.lock()),
+            paths,
+            group: GroupAccess {
+                admits_all_users: config.admits_all_users,
+                has_rules: !rules.is_empty(),
+                socket_dir: config.socket_path().with_file_name("."),
+                by_mirror_dir: mirror_dir.is_some_and(acl::group_may_search),
+            },
+            main: Reports::default(),
+            metrics: Arc::default(),
+            rules: rules.clone(),
+            filtered: Mutex::default(),
+            site_status: Mutex::default(),
+            accounts: Accounts::default(),
+        }
+    }
+
+    pub fn rule_mirrors(&self) -> Vec<(Arc<Rule>, Reports)> {
+        self.filtered.lock().ignore_poison().clone()
+    }
+
+    /// Returns the channels of every mirror.
+    pub fn mirrors(&self) -> impl Iterator<Item = Reports> {
+        self.rule_mirrors()
+            .into_iter()
+            .map(|(_, reports)| reports)
+            .chain([self.main.clone()])
+    }
+
+    /// Asks the user database for [`Layout::local_readers`]. This blocks.
+    pub fn look_up_accounts(&self) {
+        let group = if self.group.admits_all_users {
+            Kind::Everybody
+        } else {
+            Kind::Group
+        };
+        if self
+            .accounts
+            .look_up(&self.rules, self.group.is_admitted().then_some(group))
+        {
+            self.news.send_replace(());
+        }
+    }
+
+    pub fn local_readers(&self) -> Option<LocalReaders> {
+        self.accounts.readers(&self.rules)
+    }
+
+    /// Returns the progress of every mirror.
+    pub fn progress(&self) -> impl Iterator<Item = MirrorProgress> {
+        self.mirrors().map(|reports| *reports.progress.borrow())
+    }
+
+    /// Returns when a process last confirmed the main mirror, so that a restart does not reset its age.
+    pub(super) fn confirmed_boot_ms(&self) -> Option<u64> {
+        let reader = Reader::open(self.main.directory.borrow().as_ref()?).ok()?;
+        Some(reader.heartbeat_boot_ms()).filter(|time| (1..=boot_ms()).contains(time))
+    }
+
+    pub(super) fn main_options(&self) -> PublisherOptions {
+        let (Location::Linked { link: dir, .. } | Location::Directory(dir)) = &self.options.location;
+        // An existing mirror keeps its readers until the rights are known.
+        let is_shared = if dir.exists() {
+            acl::group_may_search(dir)
+        } else {
+            self.group.is_admitted()
+        };
+        PublisherOptions {
+            dir_mode: dir_mode(&self.options, is_shared),
+            ..self.options.clone()
+        }
+    }
+
+    pub(super) fn link_of(&self, rule: &Rule) -> PathBuf {
+        match rule.subject {
+            Subject::User(uid) if rule.roles.is_empty() => self.paths.site_link(uid),
+            _ => self.paths.rule_link(&rule.subject),
+        }
+    }
+
+    pub(super) fn rule_options(&self, link: PathBuf, rule: Option<&Rule>) -> PublisherOptions {
+        let root = match &self.options.location {
+            Location::Linked { root, .. } => root.clone(),
+            Location::Directory(dir) => std::path::absolute(dir).unwrap_or_default().with_file_name(""),
+        };
+        PublisherOptions {
+            location: Location::Linked { link, root },
+            // The directory alone decides who reads, so that a publish sets no access control list.
+            dir_mode: 0o700,
+            file_mode: 0o644,
+            reader: rule.map(Rule::grantee),
+            ..self.options.clone()
+        }
+    }
+}

@@ -1,0 +1,125 @@
+//! The roles to which a host narrows the unix users of a site.
+//!
+//! Nobody adds or grants them. Every caller may narrow itself to one, and then has what both that role and its own
+//! roles allow. So a host needs no administrator for them, and they never outlast the host's own rights.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::ops::Bound;
+use std::sync::OnceLock;
+
+use bytes::Bytes;
+use cfgstore_environment::Name;
+
+use super::{Permission, PermissionKind, Role};
+use crate::key::prefix_range_end;
+
+const READER_PREFIX: &str = "cfgstore:site:";
+const WRITER_PREFIX: &str = "cfgstore:site-writer:";
+
+/// The role that reads an environment, and uses the rest of its prefix for flags, settings and locks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SiteRole<'a> {
+    /// The environment. The role covers no key while that does not exist.
+    pub environment: &'a str,
+    /// Whether it may also change the variables.
+    pub writes_variables: bool,
+}
+
+impl SiteRole<'_> {
+    /// Returns `None` for the name of any other role.
+    pub fn parse(role: &str) -> Option<SiteRole<'_>> {
+        let written = role.strip_prefix(WRITER_PREFIX);
+        Some(SiteRole {
+            environment: written.or_else(|| role.strip_prefix(READER_PREFIX))?,
+            writes_variables: written.is_some(),
+        })
+    }
+
+    /// Returns whether a list has such a role.
+    pub fn is_among(roles: &[String]) -> bool {
+        roles.iter().any(|it| SiteRole::parse(it).is_some())
+    }
+}
+
+impl fmt::Display for SiteRole<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let prefix = if self.writes_variables {
+            WRITER_PREFIX
+        } else {
+            READER_PREFIX
+        };
+        write!(f, "{prefix}{}", self.environment)
+    }
+}
+
+/// The roles of the declared environments. Most are never used, so each is computed on demand.
+#[derive(Default)]
+pub(super) struct Sites(BTreeMap<String, Site>);
+
+struct Site {
+    environment: Name,
+    reader: OnceLock<Role>,
+    writer: OnceLock<Role>,
+}
+
+impl Sites {
+    pub fn new<'a>(environments: impl Iterator<Item = &'a Name>) -> Sites {
+        let site = |environment: &Name| Site {
+            environment: environment.clone(),
+            reader: OnceLock::new(),
+            writer: OnceLock::new(),
+        };
+        Sites(environments.map(|it| (it.to_string(), site(it))).collect())
+    }
+
+    pub fn role(&self, role: SiteRole<'_>) -> Option<&Role> {
+        let site = self.0.get(role.environment)?;
+        let known = if role.writes_variables {
+            &site.writer
+        } else {
+            &site.reader
+        };
+        Some(known.get_or_init(|| {
+            let prefix = site.environment.prefix();
+            let mut excluded = self.prefixes_inside(&site.environment);
+            let mut permissions = permit(PermissionKind::Read, &prefix, excluded.clone());
+            if !role.writes_variables {
+                excluded.push(site.environment.folder());
+            }
+            permissions.extend(permit(PermissionKind::Write, &prefix, excluded));
+            Role::new(permissions)
+        }))
+    }
+
+    /// The prefix of `shop` contains that of `shop/staging`, which belongs to another site.
+    fn prefixes_inside(&self, outer: &Name) -> Vec<String> {
+        let start = format!("{outer}/");
+        self.0
+            .range::<str, _>((Bound::Included(start.as_str()), Bound::Unbounded))
+            .take_while(|(name, _)| name.starts_with(&start))
+            .map(|(_, site)| site.environment.prefix())
+            .collect()
+    }
+}
+
+/// Returns the permissions on a prefix without some longer prefixes.
+fn permit(kind: PermissionKind, prefix: &str, mut excluded: Vec<String>) -> Vec<Permission> {
+    excluded.sort_unstable();
+    let mut key = Bytes::from(prefix.to_owned());
+    let mut permissions = Vec::new();
+    for inner in excluded.into_iter().map(Bytes::from) {
+        let after = prefix_range_end(&inner);
+        if key < inner {
+            permissions.push(Permission {
+                kind,
+                key: key.clone(),
+                range_end: inner,
+            });
+        }
+        key = key.max(after);
+    }
+    let range_end = prefix_range_end(prefix.as_bytes());
+    permissions.push(Permission { kind, key, range_end });
+    permissions
+}

@@ -1,0 +1,108 @@
+//! Encodes and decodes the record of reveals. The parent module documents the format.
+
+use super::input::{DecodeError, Input};
+use super::{put_bytes, put_count, put_i64};
+use crate::reveals::{GapCause, Occurrences, Reveal, RevealAccount, RevealGap, RevealReport};
+
+#[derive(Clone, Copy)]
+enum Kind {
+    Start = 0,
+    Reveal = 1,
+    Gap = 2,
+}
+
+pub(super) fn put_report(report: &RevealReport, out: &mut Vec<u8>) {
+    match report {
+        RevealReport::Start => out.push(Kind::Start as u8),
+        RevealReport::Reveal { account, reveal } => {
+            out.push(Kind::Reveal as u8);
+            put_bytes(out, account.as_bytes());
+            put_reveal(reveal, out);
+        }
+        RevealReport::Gap(gap) => {
+            out.push(Kind::Gap as u8);
+            put_gap(gap, out);
+        }
+    }
+}
+
+pub(super) fn put_account(name: &str, account: &RevealAccount, out: &mut Vec<u8>) {
+    put_bytes(out, name.as_bytes());
+    put_occurrences(account.dropped, out);
+    put_count(out, account.reveals.len());
+    for (reveal, when) in &account.reveals {
+        put_reveal(reveal, out);
+        put_occurrences(*when, out);
+    }
+}
+
+pub(super) fn put_gap(gap: &RevealGap, out: &mut Vec<u8>) {
+    out.push(gap.cause as u8);
+    put_bytes(out, gap.member.as_bytes());
+    put_i64(out, gap.from_unix_ms);
+    put_i64(out, gap.until_unix_ms);
+}
+
+fn put_reveal(reveal: &Reveal, out: &mut Vec<u8>) {
+    for text in [&reveal.person, &reveal.place, &reveal.environment, &reveal.names] {
+        put_bytes(out, text.as_bytes());
+    }
+    put_i64(out, reveal.revision);
+}
+
+fn put_occurrences(when: Occurrences, out: &mut Vec<u8>) {
+    out.extend_from_slice(&when.count.to_le_bytes());
+    put_i64(out, when.first_unix_ms);
+    put_i64(out, when.last_unix_ms);
+}
+
+impl Input<'_> {
+    pub(super) fn reveal_report(&mut self) -> Result<RevealReport, DecodeError> {
+        Ok(
+            match self.one_of("report of reveals", &[Kind::Start, Kind::Reveal, Kind::Gap])? {
+                Kind::Start => RevealReport::Start,
+                Kind::Reveal => RevealReport::Reveal {
+                    account: self.string()?,
+                    reveal: self.reveal()?,
+                },
+                Kind::Gap => RevealReport::Gap(self.reveal_gap()?),
+            },
+        )
+    }
+
+    pub(super) fn reveal_account(&mut self) -> Result<RevealAccount, DecodeError> {
+        Ok(RevealAccount {
+            dropped: self.occurrences()?,
+            reveals: self
+                .list(|it| Ok((it.reveal()?.into(), it.occurrences()?)))?
+                .into(),
+        })
+    }
+
+    pub(super) fn reveal_gap(&mut self) -> Result<RevealGap, DecodeError> {
+        Ok(RevealGap {
+            cause: self.one_of("cause of a gap", &GapCause::ALL)?,
+            member: self.string()?,
+            from_unix_ms: self.i64()?,
+            until_unix_ms: self.i64()?,
+        })
+    }
+
+    fn reveal(&mut self) -> Result<Reveal, DecodeError> {
+        Ok(Reveal {
+            person: self.string()?,
+            place: self.string()?,
+            environment: self.string()?,
+            names: self.string()?,
+            revision: self.i64()?,
+        })
+    }
+
+    fn occurrences(&mut self) -> Result<Occurrences, DecodeError> {
+        Ok(Occurrences {
+            count: self.u64()?,
+            first_unix_ms: self.i64()?,
+            last_unix_ms: self.i64()?,
+        })
+    }
+}

@@ -1,0 +1,371 @@
+//! The record of who has revealed which secrets.
+//!
+//! It is no key, so it advances no revision, wakes no watch and does not count towards the quota. Its limits drop the
+//! oldest reveals of whoever has the most, and each loss is recorded in their place.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use crate::map::Map;
+use crate::state::State;
+
+/// The limit for the reveals of one account. The largest single reveal has half of this.
+const MAX_ACCOUNT_BYTES: usize = 256 << 10;
+const MAX_TOTAL_BYTES: usize = 8 << 20;
+const MAX_ACCOUNTS: usize = 2_000;
+const MAX_GAPS: usize = 100;
+/// What a reveal costs beside its texts.
+const ENTRY_BYTES: usize = 192;
+/// A repeat counts towards a reveal that began this recently.
+const MERGE_MS: i64 = 24 * 3_600_000;
+
+/// What a member reports about reveals.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RevealReport {
+    /// Only raises the store to [`FeatureLevel::Sites`](crate::FeatureLevel::Sites).
+    Start,
+    /// The member has decrypted secrets for somebody.
+    Reveal {
+        /// The verified user whose limit it counts against.
+        account: String,
+        /// What was revealed.
+        reveal: Reveal,
+    },
+    /// It has failed to report some.
+    Gap(RevealGap),
+}
+
+/// One reading of secrets.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Reveal {
+    /// The reader, named like an author.
+    pub person: String,
+    /// Where the call came from.
+    pub place: String,
+    /// Empty for the recovery key, which opens every environment.
+    pub environment: String,
+    /// The revision that wrote the newest of the values.
+    pub revision: i64,
+    /// The sorted names, separated by spaces.
+    pub names: String,
+}
+
+/// How often and when something happened. Times are milliseconds since 1970.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Occurrences {
+    /// The number, or 0 if it never happened.
+    pub count: u64,
+    /// The earliest time.
+    pub first_unix_ms: i64,
+    /// The latest time.
+    pub last_unix_ms: i64,
+}
+
+impl Occurrences {
+    fn add(&mut self, more: Occurrences) {
+        if self.count == 0 {
+            *self = more;
+        } else if more.count > 0 {
+            self.count = self.count.saturating_add(more.count);
+            self.first_unix_ms = self.first_unix_ms.min(more.first_unix_ms);
+            self.last_unix_ms = self.last_unix_ms.max(more.last_unix_ms);
+        }
+    }
+}
+
+/// A time in which anybody's reveals may be missing.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RevealGap {
+    /// The reason.
+    pub cause: GapCause,
+    /// The member whose audit log has them, or empty.
+    pub member: String,
+    /// The start, or 0 for the beginning of the store.
+    pub from_unix_ms: i64,
+    /// The end, or 0 for the time of a restore, which the store does not know.
+    pub until_unix_ms: i64,
+}
+
+/// Why reveals are missing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum GapCause {
+    /// The store was below the feature level.
+    NotStarted = 0,
+    /// A member could not write them.
+    Unwritten = 1,
+    /// The store was restored from a backup.
+    Restored = 2,
+    /// The record had too many accounts or gaps.
+    Full = 3,
+}
+
+impl GapCause {
+    /// All causes, each at the index of its number.
+    pub const ALL: [GapCause; 4] = [
+        GapCause::NotStarted,
+        GapCause::Unwritten,
+        GapCause::Restored,
+        GapCause::Full,
+    ];
+}
+
+/// The reveals of one user.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RevealAccount {
+    /// The oldest first.
+    pub reveals: VecDeque<(Arc<Reveal>, Occurrences)>,
+    /// Those that a limit has removed.
+    pub dropped: Occurrences,
+}
+
+impl RevealAccount {
+    fn size_bytes(&self) -> usize {
+        self.reveals.iter().map(|(reveal, _)| cost_bytes(reveal)).sum()
+    }
+
+    fn shrink_to(&mut self, max_bytes: usize) {
+        let mut bytes = self.size_bytes();
+        while bytes > max_bytes
+            && let Some((reveal, when)) = self.reveals.pop_front()
+        {
+            bytes -= cost_bytes(&reveal);
+            self.dropped.add(when);
+        }
+    }
+
+    fn total(&self) -> Occurrences {
+        let mut total = self.dropped;
+        self.reveals.iter().for_each(|(_, when)| total.add(*when));
+        total
+    }
+}
+
+fn cost_bytes(reveal: &Reveal) -> usize {
+    ENTRY_BYTES + reveal.person.len() + reveal.place.len() + reveal.environment.len() + reveal.names.len()
+}
+
+/// An account with the figures that the limits compare.
+#[derive(Clone)]
+struct Measured {
+    account: Arc<RevealAccount>,
+    size_bytes: usize,
+    total: Occurrences,
+}
+
+/// The whole record.
+#[derive(Clone, Default)]
+pub struct Reveals {
+    accounts: Map<Arc<str>, Measured>,
+    size_bytes: usize,
+    gaps: Vec<RevealGap>,
+}
+
+impl State {
+    /// Returns the record of reveals, unless the store is below its feature level.
+    pub fn reveals(&self) -> Option<&Reveals> {
+        self.reveals.as_deref()
+    }
+
+    pub(crate) fn reveals_mut(&mut self) -> &mut Reveals {
+        Arc::make_mut(self.reveals.get_or_insert_default())
+    }
+
+    /// Runs when the store reaches the feature level.
+    pub(crate) fn start_reveals(&mut self, time_unix_ms: i64) {
+        self.reveals_mut().add_gap(RevealGap {
+            cause: GapCause::NotStarted,
+            member: String::new(),
+            from_unix_ms: 0,
+            until_unix_ms: time_unix_ms,
+        });
+    }
+
+    /// A restored store lacks what was revealed after the last event that it knows.
+    pub(crate) fn interrupt_reveals(&mut self) {
+        let Some(reveals) = self.reveals() else { return };
+        let times = reveals.accounts.iter().map(|(_, it)| it.total.last_unix_ms);
+        let from_unix_ms = times.fold(self.time().unix_ms, i64::max);
+        self.reveals_mut().add_gap(RevealGap {
+            cause: GapCause::Restored,
+            member: String::new(),
+            from_unix_ms,
+            until_unix_ms: 0,
+        });
+    }
+}
+
+impl Reveals {
+    /// Returns the accounts by name.
+    pub fn accounts(&self) -> impl Iterator<Item = (&str, &RevealAccount)> {
+        self.accounts.iter().map(|(name, it)| (&**name, &*it.account))
+    }
+
+    /// Returns the gaps that may concern every account, the oldest first.
+    pub fn gaps(&self) -> &[RevealGap] {
+        &self.gaps
+    }
+
+    pub(crate) fn apply(&mut self, time_unix_ms: i64, report: &RevealReport) {
+        match report {
+            RevealReport::Start => {}
+            RevealReport::Reveal { account, reveal } => self.add_reveal(time_unix_ms, account, reveal),
+            RevealReport::Gap(gap) => self.add_gap(gap.clone()),
+        }
+    }
+
+    fn add_reveal(&mut self, time_unix_ms: i64, name: &str, reveal: &Reveal) {
+        let now = Occurrences {
+            count: 1,
+            first_unix_ms: time_unix_ms,
+            last_unix_ms: time_unix_ms,
+        };
+        let mut account = self.take(name);
+        let repeated = account
+            .reveals
+            .iter_mut()
+            .rev()
+            .find(|(earlier, _)| **earlier == *reveal);
+        match repeated {
+            Some((_, when)) if time_unix_ms.saturating_sub(when.first_unix_ms) < MERGE_MS => when.add(now),
+            _ => account.reveals.push_back((Arc::new(reveal.clone()), now)),
+        }
+        account.shrink_to(MAX_ACCOUNT_BYTES);
+        if self.accounts.len() >= MAX_ACCOUNTS {
+            self.drop_idlest();
+        }
+        self.insert(name, account);
+        while self.size_bytes > MAX_TOTAL_BYTES
+            && let Some((name, largest)) = self.accounts.iter().max_by_key(|(_, it)| it.size_bytes)
+        {
+            let (name, size_bytes) = (name.clone(), largest.size_bytes);
+            let mut account = self.take(&name);
+            // A larger step keeps the number of these searches small.
+            account.shrink_to(size_bytes * 7 / 8);
+            self.insert(&name, account);
+        }
+    }
+
+    fn drop_idlest(&mut self) {
+        let Some((name, _)) = self.accounts.iter().min_by_key(|(_, it)| it.total.last_unix_ms) else {
+            return;
+        };
+        let total = self.take(&name.clone()).total();
+        self.widen_full_gap(total.first_unix_ms, total.last_unix_ms);
+    }
+
+    pub(crate) fn add_gap(&mut self, gap: RevealGap) {
+        if !self.gaps.contains(&gap) {
+            self.gaps.push(gap);
+        }
+        let mut events = (0..self.gaps.len())
+            .filter(|it| matches!(self.gaps[*it].cause, GapCause::Unwritten | GapCause::Restored));
+        if events.clone().count() > MAX_GAPS
+            && let Some((oldest, next)) = events.next().zip(events.next())
+        {
+            // A restore has no end of its own.
+            let until_unix_ms = self.gaps[oldest].until_unix_ms.max(self.gaps[next].from_unix_ms);
+            let from_unix_ms = self.gaps.remove(oldest).from_unix_ms;
+            self.widen_full_gap(from_unix_ms, until_unix_ms);
+        }
+    }
+
+    /// One gap stands for everything that did not fit.
+    fn widen_full_gap(&mut self, from_unix_ms: i64, until_unix_ms: i64) {
+        match self.gaps.iter_mut().find(|it| it.cause == GapCause::Full) {
+            Some(gap) => {
+                gap.from_unix_ms = gap.from_unix_ms.min(from_unix_ms);
+                gap.until_unix_ms = gap.until_unix_ms.max(until_unix_ms);
+            }
+            None => self.gaps.push(RevealGap {
+                cause: GapCause::Full,
+                member: String::new(),
+                from_unix_ms,
+                until_unix_ms,
+            }),
+        }
+    }
+
+    fn take(&mut self, name: &str) -> RevealAccount {
+        let Some(removed) = self.accounts.remove(name) else {
+            return RevealAccount::default();
+        };
+        self.size_bytes -= removed.size_bytes;
+        Arc::unwrap_or_clone(removed.account)
+    }
+
+    pub(crate) fn insert(&mut self, name: &str, account: RevealAccount) {
+        let measured = Measured {
+            size_bytes: account.size_bytes(),
+            total: account.total(),
+            account: Arc::new(account),
+        };
+        self.size_bytes += measured.size_bytes;
+        let replaced = self.accounts.insert(name.into(), measured);
+        self.size_bytes -= replaced.map_or(0, |it| it.size_bytes);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn reveal(revision: i64, name_bytes: usize) -> Reveal {
+        Reveal {
+            revision,
+            names: "N".repeat(name_bytes),
+            ..Reveal::default()
+        }
+    }
+
+    fn account<'a>(record: &'a Reveals, name: &str) -> &'a RevealAccount {
+        &record.accounts.get(name).unwrap().account
+    }
+
+    #[test]
+    fn repeats_merge_for_a_day_unless_the_value_is_new() {
+        let mut record = Reveals::default();
+        for (time, revision) in [(1, 5), (2, 6), (MERGE_MS, 5), (MERGE_MS + 1, 5)] {
+            record.add_reveal(time, "ci", &reveal(revision, 1));
+        }
+        let found = account(&record, "ci").reveals.iter();
+        let found = Vec::from_iter(found.map(|(it, when)| (it.revision, when.count, when.last_unix_ms)));
+        assert_eq!(found, [(5, 2, MERGE_MS), (6, 1, 2), (5, 1, MERGE_MS + 1)]);
+    }
+
+    #[test]
+    fn floods_displace_only_their_own_reveals_and_are_counted() {
+        let mut record = Reveals::default();
+        record.add_reveal(1, "quiet", &reveal(1, 1_000));
+        for number in 0..5_000 {
+            record.add_reveal(
+                2 + number,
+                &format!("flood{}", number % 50),
+                &reveal(number, 10_000),
+            );
+            assert!(record.size_bytes <= MAX_TOTAL_BYTES);
+        }
+        assert_eq!(account(&record, "quiet").reveals.len(), 1);
+        let flood = account(&record, "flood0");
+        assert!(flood.size_bytes() <= MAX_ACCOUNT_BYTES);
+        assert_eq!((flood.total().count, flood.dropped.first_unix_ms), (100, 2));
+    }
+
+    #[test]
+    fn surplus_accounts_and_gaps_leave_one_gap() {
+        let mut record = Reveals::default();
+        for number in 1..=MAX_ACCOUNTS + 2 {
+            record.add_reveal(number as i64, &number.to_string(), &reveal(1, 1));
+        }
+        let full = |record: &Reveals| (record.gaps[0].from_unix_ms, record.gaps[0].until_unix_ms);
+        assert_eq!((record.accounts.len(), full(&record)), (MAX_ACCOUNTS, (1, 2)));
+        for from_unix_ms in 10..=10 + MAX_GAPS as i64 {
+            record.add_gap(RevealGap {
+                cause: GapCause::Restored,
+                member: String::new(),
+                from_unix_ms,
+                until_unix_ms: 0,
+            });
+        }
+        assert_eq!((record.gaps.len(), full(&record)), (MAX_GAPS + 1, (1, 11)));
+    }
+}
