@@ -85,7 +85,8 @@ set_up() {
     fi
     install -d -m 755 $AGENTS
     for name in root $(web_users); do
-        [ "$name" = root ] || usermod --append --groups cfgstore "$name"
+        # A reinstallation finds the store of sites that have their own users, and must not open it to one of them.
+        [ "$name" = root ] || grep -qs '^[0-9]' $STORE/site-users || usermod --append --groups cfgstore "$name"
         install -d -m 700 -o "$name" -g "$(id -g "$name")" "$AGENTS/$(id -u "$name")"
     done
     name=$(web_users | head -n 1)

@@ -35,7 +35,7 @@ cfgctl env set shop/prod DB_HOST=db2 'CACHE_URL=redis://${DB_HOST}'
 # Show production beside staging
 cfgctl env list shop
 # Give the variables to an application's requests, commands and workers, as root
-cfgctl env link shop/prod /var/www/shop
+cfgctl env link shop/prod /var/www/shop --unix-user shop
 # Link exactly two copies of a site, and give wp-cli the variables too
 cfgctl env link blog/prod /srv/blog/left /srv/blog/right --tool wp
 # Ask where a site's web requests get a value

@@ -20,7 +20,9 @@ mod program;
 mod python;
 mod servers;
 mod service;
+mod site_users;
 mod start;
+mod trial;
 mod versions;
 
 use std::io::{self, IsTerminal};
@@ -48,7 +50,7 @@ const START_TIME: Duration = Duration::from_secs(10);
 const PARALLEL_PROBES: usize = 16;
 
 pub const EXAMINER: Examiner = Examiner {
-    link: links::examine_new,
+    links: links::examine_new,
     command_line: servers::command_line,
     servers: servers::running,
 };
@@ -81,6 +83,7 @@ fn examine(connection: &Connection, options: Option<Result<Options, String>>) ->
     programs.extend(fpm::pools(&runner, &mut report));
     php::examine_apache(&mut report);
     programs.extend(python::module(&runner, &mut report));
+    site_users::mark_other_pools(&mut programs);
     versions::examine_installed(&programs, &runner, &mut report);
 
     let connection = connection.clone();
@@ -90,18 +93,15 @@ fn examine(connection: &Connection, options: Option<Result<Options, String>>) ->
         let runtime = runtime.map_err(|error| format!("cannot be started: {error}"))?;
         Ok(runtime.block_on(probe::examine(Program::cfgctl(), &connection, options, true)))
     });
-    let (began, mut others) = (Instant::now(), Vec::new());
-    for programs in programs.chunks(PARALLEL_PROBES) {
-        thread::scope(|scope| {
-            let start = |program| scope.spawn(move || run_probe(program, timeout));
-            for probe in programs.iter().map(start).collect::<Vec<_>>() {
-                others.push(probe.join().expect("running a probe does not panic"));
-            }
-        });
-    }
+    let began = Instant::now();
+    let others = run_probes(&programs, timeout);
     let answer = own.recv_timeout(probe_limit(timeout).saturating_sub(began.elapsed()));
     let answer = answer.unwrap_or_else(|_| Err("did not finish in time".to_owned()));
-    report.extend(answer.unwrap_or_else(|why| failed_probe("cfgctl", &why)));
+    let mut own = answer.unwrap_or_else(|why| failed_probe("cfgctl", &why));
+    if let Some(server) = &own.local_server.take() {
+        site_users::examine(server, &programs, &mut own);
+    }
+    report.extend(own);
     others.into_iter().for_each(|other| report.extend(other));
     links::examine_all(&programs, timeout, &mut report);
     config_cache::examine(&programs, &mut report);
@@ -112,6 +112,19 @@ fn examine(connection: &Connection, options: Option<Result<Options, String>>) ->
 
 fn probe_limit(timeout: Duration) -> Duration {
     timeout.saturating_mul(CALLS_PER_PROBE).saturating_add(START_TIME)
+}
+
+fn run_probes(programs: &[Program], timeout: Duration) -> Vec<Report> {
+    let mut reports = Vec::new();
+    for programs in programs.chunks(PARALLEL_PROBES) {
+        thread::scope(|scope| {
+            let start = |program| scope.spawn(move || run_probe(program, timeout));
+            for probe in programs.iter().map(start).collect::<Vec<_>>() {
+                reports.push(probe.join().expect("running a probe does not panic"));
+            }
+        });
+    }
+    reports
 }
 
 fn run_probe(program: &Program, timeout: Duration) -> Report {

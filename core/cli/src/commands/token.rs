@@ -8,7 +8,7 @@ use crate::arguments::{CreateToken, TokenCommand};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::prefixes::is_open_ended;
-use crate::time::utc;
+use crate::views::tokens::{creator, expiry, to_json};
 
 pub async fn run(client: &Client, command: TokenCommand, output: &mut Output) -> Result<(), Failure> {
     match command {
@@ -19,7 +19,7 @@ pub async fn run(client: &Client, command: TokenCommand, output: &mut Output) ->
             if output.is_json() {
                 return Ok(output.json(&json!({ "tokens": Value::from_iter(tokens.iter().map(to_json)) }))?);
             }
-            let head = ["ID", "FOR", "ROLES", "USES", "EXPIRES"].map(str::to_owned);
+            let head = ["ID", "FOR", "ROLES", "USES", "EXPIRES", "CREATOR"].map(str::to_owned);
             Ok(output.table("", [head].into_iter().chain(tokens.iter().map(row)))?)
         }
         TokenCommand::Extend { id, ttl: ttl_secs } => {
@@ -88,11 +88,7 @@ async fn create(client: &Client, asked: CreateToken, output: &mut Output) -> Res
     Ok(())
 }
 
-fn expiry(token: &pb::TokenInfo) -> String {
-    utc(token.expires.cast_signed().saturating_mul(1_000))
-}
-
-fn row(token: &pb::TokenInfo) -> [String; 5] {
+fn row(token: &pb::TokenInfo) -> [String; 6] {
     let uses = match token.max_uses {
         0 => token.uses.to_string(),
         max => format!("{} of {max}", token.uses),
@@ -108,17 +104,6 @@ fn row(token: &pb::TokenInfo) -> [String; 5] {
         token.roles.join(","),
         uses,
         expires,
+        creator(token).to_owned(),
     ]
-}
-
-fn to_json(token: &pb::TokenInfo) -> Value {
-    json!({
-        "id": token.id,
-        "kind": token.kind,
-        "user": token.user,
-        "roles": token.roles,
-        "expires": expiry(token),
-        "uses": token.uses,
-        "max_uses": (token.max_uses > 0).then_some(token.max_uses),
-    })
 }

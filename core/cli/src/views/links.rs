@@ -1,6 +1,7 @@
 //! What `cfgctl env link`, `env explain` and `doctor` find out about links.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -8,24 +9,27 @@ use cfgstore_check::{is_at_least, is_recent};
 use cfgstore_client::blocking::Mode;
 use cfgstore_client::environment::Name;
 use cfgstore_client::{Address, Error, ErrorKind, Options, Result, cause};
-use cfgstore_links::deployment::copies;
+use cfgstore_links::deployment::{copies, fixed_part};
 use cfgstore_links::{
     Command, Facts, Link, Links, NO_RESTART, Process, Program, Reason, decide, dotenv, frameworks,
     is_application, process,
 };
 use cfgstore_local::Source;
 use cfgstore_local::environment::Resolved;
+use cfgstore_os::User;
 use serde::{Deserialize, Serialize};
 
 /// A search in an application skips these folders, and reads at most so many others.
 const WITHOUT_APPLICATIONS: [&str; 6] = [".git", "node_modules", "storage", "tests", "var", "vendor"];
 const MAX_SEARCHED_FOLDERS: usize = 5_000;
 
+type TryLinks = fn(&[Link], &Links, &[String], Duration) -> Vec<Verdict>;
+
 /// The ways to examine this host's PHP. `doctor` implements them, and no other command may import it.
 #[derive(Clone, Copy)]
 pub struct Examiner {
-    /// Tries one of some links as the host's PHP programs, or as the named pools.
-    pub link: fn(&Link, &Links, &[String], Duration) -> Verdict,
+    /// Tries some of the links as the host's PHP programs, or as the named pools, and returns a verdict for each.
+    pub links: TryLinks,
     /// Asks a command-line PHP, with these options, for its settings. The error says why it could not be asked.
     pub command_line: fn(&Path, &[&str], Duration) -> std::result::Result<Php, String>,
     /// Returns the running web servers and their pools, or only the named pool.
@@ -50,7 +54,7 @@ pub struct Php {
     pub store: Option<Options>,
 }
 
-/// Returns whether an extension of this version obeys `tool:NAME` and `cache-config`.
+/// Returns whether an extension of this version obeys `tool:NAME` and `cache-config`, and finds the mirror of a site's user.
 pub fn knows_new_options(version: &str) -> bool {
     is_at_least(version, [0, 5])
 }
@@ -78,6 +82,11 @@ pub struct Verdict {
     pub working: Vec<String>,
     pub failing: Vec<String>,
     pub warnings: Vec<String>,
+    /// Whether the store refuses a program.
+    pub is_denied: bool,
+    /// The users of all running pools.
+    #[serde(skip)]
+    pub pool_users: BTreeSet<u32>,
     /// The lines of dotenv files that an existing link outranks.
     pub ignored: Vec<String>,
     /// Each program with a dotenv file that it may not read, which matters once the link is gone.
@@ -87,6 +96,16 @@ pub struct Verdict {
     /// The pools and files of the web server, with the variables that each sets. A link outranks them.
     #[serde(skip)]
     pub overridden: Vec<(String, BTreeMap<String, String>)>,
+}
+
+/// Returns the existing users that a link names.
+pub fn named_users(link: &Link) -> BTreeSet<u32> {
+    link.users().filter_map(|(name, _)| User::id_of(name)).collect()
+}
+
+/// Returns the owner of a link's directory, who runs deployments and cron jobs.
+pub fn owner(link: &Link) -> Option<u32> {
+    fixed_part(&link.directory).metadata().ok().map(|it| it.uid())
 }
 
 /// Reads an environment as PHP does. It also demands the encryption key, which the first secret will need.
@@ -122,7 +141,7 @@ pub fn read(mut options: Options, name: &Name) -> Result<Resolved> {
         };
         if lacks_grant {
             let hint = format!(
-                "an administrator runs `cfgctl env grant {name} --host NAME`, with --role for an access rule"
+                "an administrator runs `cfgctl env grant {name} --host NAME`, with --role for an access rule, or names a site's user with `cfgctl env link --unix-user`"
             );
             return Err(Error::new(
                 ErrorKind::Denied,

@@ -17,8 +17,10 @@ pub mod restart;
 pub mod restore;
 pub mod rules;
 pub mod show;
+pub mod tokens;
 
 pub mod change_set;
+pub mod exposure;
 pub mod paths;
 pub mod program;
 pub mod wait;

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use cfgstore_client::environment::Name;
-use cfgstore_links::tools;
+use cfgstore_links::{site_users, tools};
 use clap::{Args, Subcommand};
 
 #[derive(Debug, Subcommand)]
@@ -37,6 +37,17 @@ pub struct NewLink {
     /// folder, as in '/srv/shop/builds/*'
     #[arg(value_name = "DIR", required = true)]
     pub directories: Vec<PathBuf>,
+    /// Let this unix user read the environment with its secrets, and use the rest of its prefix, but no other key. Name
+    /// the users of the site's pool, cron jobs and deployments. It may be repeated. Linking to the same environment again
+    /// keeps the users
+    #[arg(long = "unix-user", value_name = "USER", value_parser = site_users::check_name)]
+    pub users: Vec<String>,
+    /// Like --unix-user, for a user that may also change the variables, as a deployment that imports does
+    #[arg(long = "unix-writer", value_name = "USER", value_parser = site_users::check_name)]
+    pub writers: Vec<String>,
+    /// Remove a user from the link. It may be repeated
+    #[arg(long = "no-unix-user", value_name = "USER")]
+    pub removed_users: Vec<String>,
     /// Also give the variables to this program, such as wp, drush, phinx or doctrine-migrations, wherever it is
     /// installed. It may be repeated. Linking to the same environment again keeps the tools
     #[arg(long = "tool", value_name = "NAME", value_parser = tools::check_name)]

@@ -70,7 +70,7 @@ fn examine_declared(program: &Program, options: Option<Options>, report: &mut Re
     let name = program.setting("environment").and_then(|it| it.split(' ').next());
     match name
         .zip(options)
-        .map(|(name, options)| super::links::variables_of(program, options, name, false).map(|_| name))
+        .map(|(name, options)| super::trial::variables_of(program, options, name, false).map(|_| name))
     {
         None => {}
         Some(Ok(name)) => report.ok(

@@ -11,6 +11,7 @@ use super::pools::Directives;
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::server_process::Process;
+use crate::views::exposure::LocalServer;
 use crate::views::links::Verdict;
 
 /// The topics, in the order of the output.
@@ -71,8 +72,11 @@ pub struct Report {
     pub versions: BTreeMap<String, String>,
     #[serde(skip)]
     pub servers: Vec<Server>,
-    /// The answer of a probe that has tried a link.
-    pub verdict: Option<Verdict>,
+    /// The answers of a probe that has tried links.
+    pub verdicts: Vec<Option<Verdict>>,
+    /// What the probe for cfgctl has found.
+    #[serde(skip)]
+    pub local_server: Option<LocalServer>,
 }
 
 impl Report {

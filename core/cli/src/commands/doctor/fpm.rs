@@ -275,7 +275,7 @@ impl Master {
             account: Some(account),
             has_root_master: self.account.uid == 0,
             private_dirs: service::private_dirs(&self.process),
-            trial: None,
+            ..Program::default()
         })
     }
 

@@ -5,6 +5,8 @@ use std::path::Path;
 
 use cfgstore_client::{Address, Options, RequireEndpoints, Selection};
 use cfgstore_os::effective_user_id;
+use rustix::fs::{Access, access};
+use rustix::io::Errno;
 
 use super::finding::{Check, Report, Store};
 use super::php::AS_ROOT;
@@ -14,6 +16,7 @@ use crate::arguments::Connection;
 use crate::clients::with_host_settings;
 use crate::failure::Failure;
 use crate::time::seconds;
+use crate::views::exposure::LocalServer;
 
 /// Examines the program that standard input describes.
 pub async fn run(connection: &Connection) -> Result<Report, Failure> {
@@ -34,10 +37,15 @@ pub async fn run(connection: &Connection) -> Result<Report, Failure> {
         return Ok(report);
     }
     let options = program.options(read_by_master.unwrap_or_else(Selection::of_host));
-    if let Some(trial) = &program.trial {
+    if !program.trials.is_empty() {
         let (call_timeout, mut report) = (seconds(connection.timeout), Report::default());
         if is_its_user {
-            report.verdict = trial.run(&program, options.map(|it| Options { call_timeout, ..it }));
+            let options = options.map(|it| Options { call_timeout, ..it });
+            report.verdicts = program
+                .trials
+                .iter()
+                .map(|it| it.run(&program, options.clone()))
+                .collect();
         }
         return Ok(report);
     }
@@ -100,6 +108,13 @@ pub async fn examine(
     if !is_its_user {
         let message = format!("only root or its own user can examine the files and the server of {name}");
         report.unexamined(Check::Permissions, message, AS_ROOT);
+    } else if program.needs_no_access
+        && access(host_server::paths(&options).socket(), Access::WRITE_OK) == Err(Errno::ACCESS)
+    {
+        report.ok(
+            Check::Permissions,
+            format!("{name} has no access to the store, and no link names its user"),
+        );
     } else if check_visible(&program, &options, &mut report) {
         let keyring = if program.is_cfgctl() {
             connection.keyring.as_deref()
@@ -114,6 +129,9 @@ pub async fn examine(
                 report.unexamined(Check::Cluster, message, "use cfgstore.password_file");
             } else if is_running || matches!(options.address, Address::Members(_) | Address::Agent(_)) {
                 cluster_id = cluster::examine(name, &store, options.clone(), &mut report).await;
+            }
+            if is_running && program.is_cfgctl() {
+                report.local_server = LocalServer::of(&options).await;
             }
             if is_running {
                 files::examine_sealed(&program, keyring, &options, &mut report).await;

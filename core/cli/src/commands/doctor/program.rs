@@ -30,7 +30,9 @@ pub struct Program {
     pub has_root_master: bool,
     /// The directories in which it sees other files than the rest of the host.
     pub private_dirs: Vec<PathBuf>,
-    pub trial: Option<Trial>,
+    pub trials: Vec<Trial>,
+    /// Whether the store may well refuse it, because the host gives access only to the users of its sites.
+    pub needs_no_access: bool,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -63,6 +65,10 @@ impl Program {
             environment: Some(own_variables()),
             ..Program::default()
         }
+    }
+
+    pub fn uid(&self) -> Option<u32> {
+        self.account.as_ref().map(|it| it.uid)
     }
 
     pub fn is_cfgctl(&self) -> bool {

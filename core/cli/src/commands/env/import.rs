@@ -5,13 +5,17 @@ mod files;
 
 mod surprises;
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::path::Path;
 
+use cfgstore_client::environment::Name;
 use cfgstore_client::environments::Variables;
-use cfgstore_client::{ErrorKind, cause};
+use cfgstore_client::{Client, ErrorKind, cause};
 use cfgstore_common::listed;
 use cfgstore_import::{Choices, Plan, Reader, Reading, Seen, Tool, Values};
+use cfgstore_links::Link;
+use cfgstore_links::deployment::Directory;
+use cfgstore_links::file::readable_links;
 use serde_json::json;
 
 use super::write::write;
@@ -23,6 +27,7 @@ use crate::output::Output;
 use crate::stderr;
 use crate::value::quoted;
 use crate::views::check;
+use crate::views::exposure::LocalServer;
 
 pub async fn run(
     connection: &Connection,
@@ -104,6 +109,9 @@ pub async fn run(
     }
     let results = write(client, environment, request, &arguments.writing, &sources, output).await?;
     check::print(&warnings);
+    if results.iter().any(|it| it.secret) {
+        warn_of_other_users(client, environment, path, output).await;
+    }
     if stored.is_empty() && !arguments.writing.dry_run && !output.is_json() {
         let dir = dir
             .and_then(|it| std::path::absolute(it).ok())
@@ -124,6 +132,26 @@ pub async fn run(
         }
     }
     Ok(())
+}
+
+/// The secrets are readable from now on, even before the directory has its link.
+async fn warn_of_other_users(client: &Client, environment: &Name, path: &Path, output: &mut Output) {
+    let Some(server) = LocalServer::of(client.options()).await else {
+        return;
+    };
+    let mut links = readable_links();
+    if links.iter().all(|it| it.environment() != environment.as_str())
+        && let Ok(path) = std::path::absolute(path)
+        && let Ok(directory) = Directory::named(path.parent().filter(|_| path.is_file()).unwrap_or(&path))
+    {
+        links.push(Link {
+            directory: directory.path,
+            target: environment.to_string(),
+        });
+    }
+    for warning in server.warnings(&links, &BTreeSet::new(), Some(environment)) {
+        output.warn(&format!("warning: {warning}"));
+    }
 }
 
 /// Returns what an application gets from a file, or from those that `app_env` chooses in a directory, if they can be read.

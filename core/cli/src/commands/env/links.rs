@@ -3,10 +3,11 @@
 mod application;
 mod config_cache;
 mod file;
-mod lines;
 mod neighbours;
+mod users;
 
 mod changes;
+mod lines;
 
 use std::path::Path;
 
@@ -27,9 +28,11 @@ use crate::failure::{Failure, is_outage};
 use crate::joined::Joined;
 use crate::output::Output;
 use crate::time::seconds;
+use crate::views::exposure::LocalServer;
 use crate::views::links::{Examiner, Verdict, not_following, read, running};
 use file::LinksFile;
 use lines::{NewLines, covered};
+use users::Admissions;
 
 pub async fn run(
     connection: &Connection,
@@ -39,7 +42,9 @@ pub async fn run(
 ) -> Result<(), Failure> {
     match command {
         LinksCommand::Link(new) => link(connection, &new, examiner, output).await,
-        LinksCommand::Unlink { directory, force } => unlink(connection, &directory, force, examiner, output),
+        LinksCommand::Unlink { directory, force } => {
+            unlink(connection, &directory, force, examiner, output).await
+        }
         LinksCommand::Links => list(output),
     }
 }
@@ -53,35 +58,37 @@ async fn link(
     let name = &arguments.environment;
     let file = LinksFile::lock()?;
     let lines = NewLines::plan(arguments, &file.links())?;
-    let mut verdict = Verdict::default();
-    if !arguments.force {
-        let variables = read_with_grant(connection, name, output).await?;
-        let mut kept = file.links();
-        kept.retain(|it| !lines.replaced.contains(it));
-        let all = Links::new([lines.new.clone(), kept].concat());
-        if lines.new.len() > 1 {
-            neighbours::examine_together(&lines, &variables, &mut verdict);
+    let variables = match arguments.force {
+        true => None,
+        false => Some(read_with_grant(connection, name, output).await?),
+    };
+    let admissions = Admissions::of(connection, lines.new.iter().chain(&lines.replaced)).await?;
+    // The users of both links have access until running requests follow the new one.
+    let both = [file.links(), lines.new.clone()].concat();
+    let checking = async {
+        let Some(variables) = &variables else {
+            admissions.iter().try_for_each(|it| it.write(&both).map(drop))?;
+            return Ok(Verdict::default());
+        };
+        if let Some(admissions) = &admissions {
+            admissions.prepare(&both).await?;
+            admissions.apply(&both).await?;
         }
-        for link in &lines.new {
-            let mut own = (examiner.link)(link, &all, &arguments.pools, seconds(connection.timeout));
-            application::examine(link, &variables, &mut own);
-            neighbours::examine(link, &all, &variables, &mut own);
-            changes::of_link(link, &variables, &mut own);
-            changes::of_other_files(link, &all, &variables, &mut own);
-            add_new(&mut verdict.failing, own.failing);
-            add_new(&mut verdict.warnings, own.warnings);
+        let verdict = examine(connection, arguments, &lines, file.links(), variables, examiner)?;
+        refuse_if_failing(verdict, output)
+    };
+    let mut verdict = match checking.await {
+        Ok(verdict) => verdict,
+        Err(failure) => {
+            drop(file);
+            settle_users(admissions.as_ref(), output).await;
+            return Err(failure);
         }
-    }
-    if !verdict.failing.is_empty() {
-        verdict.failing.iter().for_each(|it| output.warn(it));
-        return Err(Failure::invalid(
-            cause!("nothing was linked, because the application could fail").hint(
-                "correct that; if it concerns other sites, name this one's pool with --pool, or add --force",
-            ),
-        ));
-    }
+    };
     let earlier = Links::new(file.links());
-    let all = file.replace(|it| lines.replaced.contains(it), &lines.new)?;
+    let replaced = file.replace(|it| lines.replaced.contains(it), &lines.new);
+    settle_users(admissions.as_ref(), output).await;
+    let all = replaced?;
     config_cache::remove_unused(&earlier, &all);
     verdict.warnings.extend(lines.inner_without_tools(&all));
     let mut commands = running(&all);
@@ -92,6 +99,16 @@ async fn link(
             "restart the commands that began before the link: {commands}"
         ));
     }
+    if !arguments.force
+        && let Some(server) = LocalServer::find(connection).await
+    {
+        verdict
+            .warnings
+            .extend(server.warnings(all.lines(), &verdict.pool_users, None));
+        if let Some(admissions) = &admissions {
+            verdict.warnings.extend(admissions.open_port().await);
+        }
+    }
     output.print(
         lines.describe(&all),
         json!({
@@ -101,6 +118,7 @@ async fn link(
             "directories": Vec::from_iter(lines.new.iter().map(|it| &it.directory)),
             "covers": Vec::from_iter(lines.new.iter().flat_map(|it| covered(it, &all))),
             "tools": Vec::from_iter(lines.new[0].tools()),
+            "unix_users": Vec::from_iter(lines.new[0].users().map(|(name, writes)| json!({"name": name, "writes": writes}))),
         }),
     )?;
     verdict
@@ -114,6 +132,72 @@ async fn link(
         output.warn(&advice);
     }
     Ok(())
+}
+
+/// `present` are the links before the change.
+fn examine(
+    connection: &Connection,
+    arguments: &NewLink,
+    lines: &NewLines,
+    mut present: Vec<Link>,
+    variables: &Resolved,
+    examiner: Examiner,
+) -> Result<Verdict, Failure> {
+    present.retain(|it| !lines.replaced.contains(it));
+    let all = Links::new([lines.new.clone(), present].concat());
+    let mut verdict = Verdict::default();
+    if lines.new.len() > 1 {
+        neighbours::examine_together(lines, variables, &mut verdict);
+    }
+    let tried = (examiner.links)(&lines.new, &all, &arguments.pools, seconds(connection.timeout));
+    for (link, mut own) in lines.new.iter().zip(tried) {
+        application::examine(link, variables, &mut own);
+        neighbours::examine(link, &all, variables, &mut own);
+        changes::of_link(link, variables, &mut own);
+        changes::of_other_files(link, &all, variables, &mut own);
+        if let Some(old) = lines.predecessor(link).filter(|it| !it.has_environment_of(link))
+            && let Ok(name) = old.environment().parse()
+            && let Ok(had) = read(clients::options(connection, false)?, &name)
+        {
+            changes::of_replacement(old, &had, link, variables, &mut own);
+        }
+        add_new(&mut verdict.failing, own.failing);
+        add_new(&mut verdict.warnings, own.warnings);
+        verdict.is_denied |= own.is_denied;
+        verdict.pool_users = own.pool_users;
+    }
+    Ok(verdict)
+}
+
+fn refuse_if_failing(verdict: Verdict, output: &mut Output) -> Result<Verdict, Failure> {
+    if verdict.failing.is_empty() {
+        return Ok(verdict);
+    }
+    verdict.failing.iter().for_each(|it| output.warn(it));
+    let hint = match verdict.is_denied {
+        true => {
+            "name only this site's own users with --unix-user, or its pool with --pool. The other pools are then left out"
+        }
+        false => "correct that; if it concerns other sites, name this one's pool with --pool, or add --force",
+    };
+    Err(Failure::invalid(
+        cause!("nothing was linked, because the application could fail").hint(hint),
+    ))
+}
+
+/// Takes their access from the users that no link names.
+async fn settle_users(admissions: Option<&Admissions>, output: &mut Output) {
+    let Some(admissions) = admissions else { return };
+    let settling = async {
+        let file = LinksFile::lock()?;
+        admissions.apply(&file.links()).await
+    };
+    if let Err(failure) = settling.await {
+        output.warn(&format!(
+            "warning: a unix user may have kept its access: {}",
+            failure.message()
+        ));
+    }
 }
 
 /// Several directories of one application have many findings in common.
@@ -163,7 +247,7 @@ async fn read_with_grant(
     Ok(read(options, name)?)
 }
 
-fn unlink(
+async fn unlink(
     connection: &Connection,
     directory: &Path,
     is_forced: bool,
@@ -183,9 +267,13 @@ fn unlink(
         let others = Links::new(file.links().into_iter().filter(|it| !is_meant(it)).collect());
         match read(clients::options(connection, false)?, &name) {
             Ok(variables) => {
-                let tried =
-                    (examiner.link)(&link, &Links::new(file.links()), &[], seconds(connection.timeout));
-                verdict = changes::of_unlink(&link, &others, &variables, &tried);
+                let tried = (examiner.links)(
+                    std::slice::from_ref(&link),
+                    &Links::new(file.links()),
+                    &[],
+                    seconds(connection.timeout),
+                );
+                verdict = changes::of_unlink(&link, &others, &variables, &tried[0]);
             }
             // The application outlasts an outage, on the host's copy.
             Err(error) if is_outage(&error) => {
@@ -205,7 +293,15 @@ fn unlink(
         ));
     }
     let earlier = Links::new(file.links());
+    let admissions = Admissions::of(connection, [&link]).await;
     let all = file.replace(is_meant, &[])?;
+    match admissions {
+        Ok(admissions) => settle_users(admissions.as_ref(), output).await,
+        Err(failure) => output.warn(&format!(
+            "warning: its unix users keep their access, because {}",
+            failure.message()
+        )),
+    }
     config_cache::remove_unused(&earlier, &all);
     verdict
         .warnings

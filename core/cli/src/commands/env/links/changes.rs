@@ -74,6 +74,25 @@ pub fn of_link(link: &Link, variables: &Resolved, verdict: &mut Verdict) {
     });
 }
 
+/// After a move, the files are often empty, and the application has had its values from the earlier link.
+pub fn of_replacement(old: &Link, had: &Resolved, new: &Link, gets: &Resolved, verdict: &mut Verdict) {
+    let (old, new) = (old.environment(), new.environment());
+    let changed = had
+        .values
+        .keys()
+        .filter(|it| gets.values.get(*it) != had.values.get(*it));
+    let (lost, changed): (Vec<_>, Vec<_>) =
+        changed.partition(|it| gets.values.get(*it).is_none_or(String::is_empty));
+    note(&mut verdict.warnings, lost.into_iter(), |it| {
+        format!(
+            "the application had these variables from {old}, and they are empty or missing in {new}: {it}; set them, or link {old} again"
+        )
+    });
+    note(&mut verdict.warnings, changed.into_iter(), |it| {
+        format!("{new} has other values than {old} for {it}")
+    });
+}
+
 /// A script may choose a dotenv file itself, such as a tenant's. The link outranks that one too.
 pub fn of_other_files(link: &Link, all: &Links, variables: &Resolved, verdict: &mut Verdict) {
     let Some(application) = live_first(&link.directory).next() else {

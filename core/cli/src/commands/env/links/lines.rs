@@ -6,14 +6,16 @@ use cfgstore_client::cause;
 use cfgstore_common::listed;
 use cfgstore_links::deployment::{Directory, copies, is_pattern, is_same};
 use cfgstore_links::{
-    CACHE_CONFIG, KEEP_CONFIG_CACHE, Link, Links, NO_CHILDREN, NO_RESTART, SYMLINK, TOOL_PREFIX, tools,
+    CACHE_CONFIG, KEEP_CONFIG_CACHE, Link, Links, NO_CHILDREN, NO_RESTART, SYMLINK, TOOL_PREFIX, USER_PREFIX,
+    WRITER_PREFIX, tools,
 };
 
+use super::users;
 use crate::arguments::env::NewLink;
 use crate::failure::Failure;
 
 pub struct NewLines {
-    /// One for each directory, and so at least one. All have the same tools.
+    /// One for each directory, and so at least one. All have the same tools and users.
     pub new: Vec<Link>,
     /// The present lines for these directories.
     pub replaced: Vec<Link>,
@@ -40,6 +42,7 @@ impl NewLines {
         let environment = Link::of_everything(arguments.environment.as_str());
         let repeated = Vec::from_iter(replaced.iter().filter(|it| it.has_environment_of(&environment)));
         let tools = tools_of(arguments, &repeated)?;
+        let users = users::of_arguments(arguments, &repeated)?;
         let caches_config = (arguments.cache_config || repeated.iter().any(|it| it.caches_config()))
             && !arguments.no_cache_config
             && !arguments.keep_config_cache;
@@ -54,6 +57,12 @@ impl NewLines {
             let mut words = vec![arguments.environment.to_string()];
             words.extend(options.into_iter().flatten().map(String::from));
             words.extend(tools.iter().map(|it| format!("{TOOL_PREFIX}{it}")));
+            for (name, writes) in &users {
+                words.push(format!(
+                    "{}{name}",
+                    if *writes { WRITER_PREFIX } else { USER_PREFIX }
+                ));
+            }
             Link {
                 directory: path,
                 target: words.join(" "),
@@ -120,6 +129,14 @@ impl NewLines {
             sentences.push(format!(
                 "These tools get the variables too: {}.",
                 tools.join(", ")
+            ));
+        }
+        let user = |(name, writes)| format!("{name}{}", if writes { " (may change them)" } else { "" });
+        let users = Vec::from_iter(self.new[0].users().map(user));
+        if !users.is_empty() {
+            sentences.push(format!(
+                "These unix users can read the variables: {}.",
+                users.join(", ")
             ));
         }
         sentences.join("\n")

@@ -1,0 +1,31 @@
+//! How commands show tokens.
+
+use cfgstore_join::pb::TokenInfo;
+use serde_json::{Value, json};
+
+use crate::time::utc;
+
+pub fn expiry(token: &TokenInfo) -> String {
+    utc(token.expires.cast_signed().saturating_mul(1_000))
+}
+
+pub fn creator(token: &TokenInfo) -> &str {
+    match token.creator.as_str() {
+        "" => "unknown",
+        "unix:uid=0" => "unix:root",
+        name => name,
+    }
+}
+
+pub fn to_json(token: &TokenInfo) -> Value {
+    json!({
+        "id": token.id,
+        "kind": token.kind,
+        "user": token.user,
+        "roles": token.roles,
+        "expires": expiry(token),
+        "uses": token.uses,
+        "max_uses": (token.max_uses > 0).then_some(token.max_uses),
+        "creator": (!token.creator.is_empty()).then(|| creator(token)),
+    })
+}
