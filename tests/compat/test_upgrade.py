@@ -26,7 +26,7 @@ from harness.jobs import Job, leases, locks_held
 OLD = os.environ.get("CFGSTORE_OLD_COMMIT") or list(RELEASES)[-1]
 # The kinds of write for which a release has no command. While it runs, a new member must either do without that
 # command or refuse the write. A release that is not listed must serve every kind.
-LACKS = {"f9d479b4": {"amendments", "environments", "redaction", "kill_switches", "invitations"}}
+LACKS = {"f9d479b4": {"amendments", "environments", "redaction", "kill_switches", "invitations", "reveals"}}
 LACKS["9c63514c"] = LACKS["f9d479b4"] | {"periods"}
 LACKS["194d852a"] = LACKS["9c63514c"] | {"sticky", "set_times"}
 LACKS["df00768"] = LACKS["194d852a"] | {"expiring", "services", "drafts", "change_sets", "releases"}

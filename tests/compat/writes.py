@@ -26,6 +26,7 @@ class Writes:
         *("membership", "rollback", "expiring", "services"),
         *("users", "logins", "queues", "zookeeper", "drafts", "change_sets", "releases", "sticky"),
         *("set_times", "periods", "amendments", "environments", "redaction", "kill_switches", "invitations"),
+        "reveals",
     )
 
     def __init__(self, member, clients, members, expected):
@@ -281,6 +282,12 @@ class Writes:
             self.cfgctl("--user", f"{user}:invited-example", "get", self.prefix + "invited")
         finally:
             self.cfgctl(*root, "auth", "disable")
+
+    def reveals(self):
+        variables = [{"name": "DB_PASSWORD", "template": "example"}]
+        self.v3("environments/write", environment=self.name, create=True, variables=variables)
+        # It raises the feature level if it can, and works even if it cannot.
+        require(self.cfgctl("env", "get", self.name, "DB_PASSWORD").stdout == b"example\n", "the secret is revealed")
 
     def redaction(self):
         for value in "12":

@@ -46,6 +46,16 @@ def decrypt(host, secret, uid=None):
     return run("php", "-n", "-r", DECRYPT, *secret, *files, user=uid, group=uid, extra_groups=[]).stdout
 
 
+def opens(host, master_file, environment=PROD):
+    """Returns the password that the holder of a master key gets from a copy of the store, or nothing."""
+    key = f"/_cfgstore/env/keys/{environment}"
+    (found,) = host.call("kv/range", {"key": base64.b64encode(key.encode()).decode()})["kvs"]
+    sealed = (json.loads(it)["$sealed"] for it in base64.b64decode(found["value"]).splitlines())
+    as_text = DECRYPT.replace("json_decode($plain)", "$plain")
+    data_keys = " ".join(run("php", "-n", "-r", as_text, key, it, master_file).stdout for it in sealed)
+    return run("php", "-n", "-r", DECRYPT, *envelope(host, environment), "php://stdin", stdin=data_keys).stdout
+
+
 def master_keys(host):
     return {file.read_text().split()[-1] for file in host.dir.glob("master-keys/*.key")}
 

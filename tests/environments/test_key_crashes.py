@@ -5,9 +5,9 @@ import itertools
 import harness
 import pytest
 from harness import eventually, run
-from join.joining import add_host, add_member, create, three_members
+from join.joining import add_host, add_member, create, three_members, voters
 
-from environments.keys import PROD, decrypt, envelope, switch_off
+from environments.keys import PROD, decrypt, envelope, master_keys, opens, switch_off
 
 # Key files use the first two calls, and the log the third. A key's second fsync follows its rename.
 CALLS = "fsync", "/^rename", "fdatasync"
@@ -66,6 +66,62 @@ def test_the_leader_is_lost_for_good(call, usual_step):
     at_each_step(attempt, usual_step)
 
 
+def rotate_until_crash(world, writer, victim, call, step):
+    """Replaces the master key and writes a secret. Returns the acknowledged secrets, and whether the victim died."""
+    acknowledged = {"A_PASSWORD": "a"}
+    options = f"--trace={call}", f"--inject={call}:signal=KILL:when={step}", f"--attach={victim.process.pid}"
+    tracer = world.spawn("strace", "--follow-forks", *options)
+    eventually(lambda: "attached" in tracer.log())
+    for command in ("rotate", "--master", world.dir / "new.key"), ("set", PROD, "B_PASSWORD=b"):
+        typed = world.spawn(harness.BUILD / "cfgctl", f"--endpoints={writer.socket}", "--timeout=60", "env", *command)
+        eventually(lambda typed=typed: typed.poll() is not None or victim.process.poll() is not None)
+        harness.kill_group(typed)
+        if typed.returncode:
+            eventually(lambda: victim.process.poll() is not None, f"the death that explains this: {typed.log()}")
+            break
+    else:
+        acknowledged["B_PASSWORD"] = "b"
+    harness.kill_group(tracer)
+    return acknowledged, victim.process.poll() is not None
+
+
+def before_rotation(world, members):
+    members[0].ctl("env", "import", PROD, "-", stdin="A_PASSWORD=a")
+    members[0].ctl("env", "recovery-key", world.dir / "old.key")
+    eventually(lambda: all(map(master_keys, members)))
+    return sorted(members, key=lambda it: not it.leads())
+
+
+def check_rotation(world, members, acknowledged):
+    """The secrets must be readable before anybody supplies a key. Then the repeated command finishes the rotation."""
+    for member in members:
+        eventually(lambda at=member: {it: at.ctl("env", "get", PROD, it).strip() for it in acknowledged} == acknowledged)
+    repeated = members[0].try_ctl("env", "rotate", "--master", world.dir / "new.key")
+    assert repeated.returncode == 0 or "no rotation is left" in repeated.stderr, repeated.stderr
+    members[-1].ctl("env", "set", PROD, "DB_PASSWORD=later")
+    assert [opens(members[0], world.dir / it) for it in ("old.key", "new.key")] == ["", "later"]
+
+
+@pytest.mark.parametrize("call, usual_step, is_one_down", [
+    ("fdatasync", 3, True),
+    *(pytest.param(call, 1, is_down, marks=pytest.mark.long)
+      for call, is_down in itertools.product(CALLS, [False, True]) if (call, is_down) != ("fdatasync", True)),
+])
+def test_the_leader_is_lost_while_it_replaces_the_master_key(call, usual_step, is_one_down):
+    def attempt(world, step):
+        leader, second, third = before_rotation(world, three_members(world))
+        if is_one_down:
+            third.kill()
+        acknowledged, has_died = rotate_until_crash(world, leader, leader, call, step)
+        leader.kill()
+        if is_one_down:
+            third.start()
+        check_rotation(world, [second, third], acknowledged)
+        return has_died
+
+    at_each_step(attempt, usual_step)
+
+
 class Disk:
     """A host on a file system of its own, whose image has only what was synced."""
 
@@ -111,6 +167,28 @@ class TestPowerCut:
             check(harness.Cluster([leader, second]).start(), acknowledged)
             leader.ctl("env", "grant", PROD, "--host=web")
             eventually(lambda: decrypt(web, envelope(leader)) == "later")
+            return has_died
+
+        at_each_step(attempt)
+
+    @pytest.mark.parametrize("victim, call, is_one_down", [
+        *((0, it, True) for it in CALLS), (1, "fsync", True), (0, "fdatasync", False),
+    ])
+    def test_all_machines_lose_power_while_the_master_key_is_replaced(self, victim, call, is_one_down):
+        def attempt(world, step):
+            disks = [Disk(world, name) for name in "abc"]
+            first = create(disks[0].host)
+            members = [first, *(add_member(first, it.host) for it in disks[1:])]
+            eventually(lambda: len(voters(first)) == 3)
+            members = before_rotation(world, members)
+            if is_one_down:
+                members[2].kill()
+            acknowledged, has_died = rotate_until_crash(world, members[0], members[victim], call, step)
+            harness.Cluster(members).kill()
+            for disk in disks:
+                disk.cut_power()
+            # The member that created the key never returns.
+            check_rotation(world, harness.Cluster(members[1:]).start(), acknowledged)
             return has_died
 
         at_each_step(attempt)

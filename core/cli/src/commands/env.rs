@@ -1,11 +1,13 @@
 //! `cfgctl env`: an application's variables and secrets.
 
+mod access;
 mod explain;
 mod export;
 mod import;
 mod keys;
 mod links;
 mod list;
+mod reveals;
 mod run;
 mod variables;
 mod write;

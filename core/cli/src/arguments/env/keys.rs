@@ -13,24 +13,36 @@ pub enum SecretsCommand {
     Grant(Grants),
     /// Take back what `env grant` or a token's --env gave
     Revoke(Grants),
-    /// List who may decrypt or reveal an environment's secrets
+    /// List who may decrypt or reveal an environment's secrets, or who has revealed them
     Access {
         /// The environment, such as shop/prod
-        environment: Name,
+        #[arg(required_unless_present = "reveals")]
+        environment: Option<Name>,
+        /// List the recorded reveals and exports instead, of all environments unless one is named
+        #[arg(long)]
+        reveals: bool,
+        /// Only those of this user, which may be deleted
+        #[arg(long, value_name = "USER", requires = "reveals")]
+        person: Option<String>,
     },
-    /// Encrypt an environment's future secrets with a new key
+    /// Encrypt future secrets with a new key, or replace the master key
     ///
     /// No value changes. The earlier keys still decrypt, so rollbacks keep working.
     Rotate {
         /// The environment, such as shop/prod
-        environment: Name,
+        #[arg(required_unless_present = "master")]
+        environment: Option<Name>,
+        /// Replace the master key and the keys of all environments, and first save the new recovery key in this new
+        /// file. Repeat the command if it is interrupted
+        #[arg(long, value_name = "FILE", conflicts_with_all = ["environment", "recovery_key_lost"])]
+        master: Option<PathBuf>,
         /// Go on after a restore without the recovery key. You must then set each secret again
         #[arg(long)]
         recovery_key_lost: bool,
     },
     /// Save the key without which no backup restores secrets on a new machine
     ///
-    /// It covers all environments, also future ones, and stays valid after rotations.
+    /// It covers all environments, also future ones, until `env rotate --master` replaces it.
     RecoveryKey {
         /// The file to create
         file: PathBuf,

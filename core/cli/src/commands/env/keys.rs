@@ -1,39 +1,60 @@
-//! The commands for encryption keys and their grants.
+//! The commands for encryption keys.
 
 use std::io::{ErrorKind, Write};
 use std::path::Path;
 
 use cfgstore_backup::read_recovery_key;
-use cfgstore_client::environment::Name;
 use cfgstore_client::{Client, cause};
-use cfgstore_join::{HOST_USER_PREFIX, pb};
+use cfgstore_join::pb;
 use cfgstore_os::StagedFile;
 use serde_json::json;
 
-use crate::arguments::env::{Grants, SecretsCommand};
+use super::{access, reveals};
+use crate::arguments::env::SecretsCommand;
 use crate::failure::Failure;
-use crate::joined::Joined;
 use crate::output::Output;
 
 pub async fn run(client: &Client, command: SecretsCommand, output: &mut Output) -> Result<(), Failure> {
     match command {
-        SecretsCommand::Grant(grants) => change(client, grants, false, output).await,
-        SecretsCommand::Revoke(grants) => change(client, grants, true, output).await,
-        SecretsCommand::Access { environment } => access(client, &environment, None, false, output).await,
+        SecretsCommand::Grant(grants) => access::change(client, grants, false, output).await,
+        SecretsCommand::Revoke(grants) => access::change(client, grants, true, output).await,
+        SecretsCommand::Access {
+            environment: Some(environment),
+            reveals: false,
+            ..
+        } => access::list(client, &environment, output).await,
+        SecretsCommand::Access {
+            environment, person, ..
+        } => reveals::run(client, environment, person, output).await,
         SecretsCommand::Rotate {
-            environment,
+            environment: None,
+            master,
+            ..
+        } => rotate_master(client, &master.unwrap_or_default(), output).await,
+        SecretsCommand::Rotate {
+            environment: Some(environment),
             recovery_key_lost,
+            ..
         } => {
             let request = pb::RotateDataKeyRequest {
                 environment: environment.to_string(),
                 recovery_key_lost,
             };
-            let locked = client.rotate_data_key(&request).await?.locked;
+            let pb::SecretsResponse {
+                locked,
+                has_new_master_key,
+                ..
+            } = client.rotate_data_key(&request).await?;
             let mut text = format!(
                 "{environment} has a new encryption key. Each secret keeps its old one until you change it."
             );
             if recovery_key_lost {
-                text.push_str("\nSave the new recovery key with `cfgctl env recovery-key FILE`.");
+                text.push_str(match has_new_master_key {
+ Some(true) => "\nSave the new recovery key with `cfgctl env recovery-key FILE`.",
+ Some(false) => "\nThe members have the recovery key, so it has not changed. `cfgctl env recovery-key FILE` saves it again.\n\
+                        If somebody may have found it, replace it with `cfgctl env rotate --master FILE`.",
+ None => "\nSave the recovery key with `cfgctl env recovery-key FILE`. It has changed only if no member had it.",
+});
             }
             output.print(
                 text + &still_locked(&locked),
@@ -101,85 +122,40 @@ fn save(file: &Path, content: &str) -> Result<(), Failure> {
     })
 }
 
-async fn change(client: &Client, asked: Grants, revoke: bool, output: &mut Output) -> Result<(), Failure> {
-    let hosts = asked.host.iter().map(|it| format!("{HOST_USER_PREFIX}{it}"));
-    let mut grants = pb::SecretGrants {
-        agents: hosts.chain(asked.agent).collect(),
-        rule_roles: asked.role,
-        reveal_users: asked.reveal,
-        reveal_roles: asked.reveal_role,
+/// A file that exists continues an earlier attempt. The members check that it has their keys.
+async fn rotate_master(client: &Client, file: &Path, output: &mut Output) -> Result<(), Failure> {
+    let is_new = file.symlink_metadata().is_err();
+    if is_new {
+        save(
+            file,
+            &client
+                .propose_master_key(&pb::MasterKeysRequest {})
+                .await?
+                .content,
+        )?;
+    }
+    // The members get what the disk has, so they never use a key that was not saved.
+    let saved = read_recovery_key(file).map_err(|it| it.with_hint("name a new file"))?;
+    let request = pb::MasterKeysFile {
+        content: saved.to_text().to_string(),
     };
-    if grants == pb::SecretGrants::default() {
-        let node = Joined::of(client)
-            .await
-            .filter(Joined::is_member)
-            .and_then(|it| it.folder.node().ok());
-        let nobody = || {
-            let hint = "add --host, --role or --reveal; a single host's programs need no grant unless they have an access rule";
-            Failure::invalid(cause!("the grant names nobody").hint(hint))
-        };
-        grants.agents.push(node.ok_or_else(nobody)?.host_user());
-    }
-    let (environment, had_keys) = (
-        &asked.environment,
-        grants.agents.len() + grants.rule_roles.len() > 0,
+    let done = client.rotate_master_key(&request).await.inspect_err(|_| {
+        if is_new {
+            output.warn(&format!(
+                "keep {}, whose key may be in use already, and repeat this command to finish the rotation",
+                file.display()
+            ));
+        }
+    })?;
+    let text = format!(
+        "The store has a new master key, and every environment a new encryption key.\n\
+         {} is the recovery key, also for earlier backups. Keep it off this machine, and apart from the backups.\n\
+         The old key still opens each secret until you give that a new value.{}",
+        file.display(),
+        still_locked(&done.locked)
     );
-    access(client, environment, Some(grants), revoke, output).await?;
-    if revoke && had_keys {
-        output.warn(&format!(
-            "warning: a program may have kept the keys. Run `cfgctl env rotate {environment}`, change the passwords, and \
-             check `cfgctl token list` for tokens that still grant them"
-        ));
-    }
-    Ok(())
-}
-
-/// Makes a change, if there is one, and prints all grants.
-async fn access(
-    client: &Client,
-    environment: &Name,
-    grants: Option<pb::SecretGrants>,
-    revoke: bool,
-    output: &mut Output,
-) -> Result<(), Failure> {
-    let request = pb::GrantSecretsRequest {
-        environment: environment.to_string(),
-        grants,
-        revoke,
-    };
-    let all = client.grant_secrets(&request).await?.grants.unwrap_or_default();
-    let hosts = Vec::from_iter(
-        all.agents
-            .iter()
-            .filter_map(|it| Some(it.strip_prefix(HOST_USER_PREFIX)?.to_owned())),
-    );
-    let agents = Vec::from_iter(
-        all.agents
-            .into_iter()
-            .filter(|it| !it.starts_with(HOST_USER_PREFIX)),
-    );
-    let kinds = [
-        ("hosts", "decrypt", "host", hosts),
-        ("agents", "decrypt", "agents of the user", agents),
-        ("roles", "decrypt", "access rules with the role", all.rule_roles),
-        ("reveal_users", "reveal", "user", all.reveal_users),
-        ("reveal_roles", "reveal", "role", all.reveal_roles),
-    ];
-    if output.is_json() {
-        return Ok(output.json(&serde_json::Value::from_iter(kinds.map(|it| (it.0, it.3))))?);
-    }
-    let mut rows = vec![["MAY", "WHO"].map(str::to_owned)];
-    for (_, right, kind, names) in kinds {
-        rows.extend(
-            names
-                .iter()
-                .map(|name| [right.to_owned(), format!("{kind} {name}")]),
-        );
-    }
-    rows.push(["reveal", "role root"].map(str::to_owned));
-    output.table("", rows)?;
-    if !client.identity().await?.auth_enabled {
-        output.warn("warning: authentication is disabled, so users of a member's socket need no grant, and others get no key");
-    }
-    Ok(())
+    output.print(
+        text,
+        json!({ "file": file.to_string_lossy(), "locked": done.locked }),
+    )
 }

@@ -1,0 +1,132 @@
+//! `cfgctl env access --reveals`.
+
+use cfgstore_client::Client;
+use cfgstore_client::environment::Name;
+use cfgstore_common::person::readable;
+use cfgstore_join::pb;
+use serde_json::{Value, json};
+
+use crate::failure::Failure;
+use crate::output::Output;
+use crate::stderr;
+use crate::time::utc;
+
+pub async fn run(
+    client: &Client,
+    environment: Option<Name>,
+    person: Option<String>,
+    output: &mut Output,
+) -> Result<(), Failure> {
+    let request = pb::ListRevealsRequest {
+        environment: environment.iter().map(Name::as_str).collect(),
+        person: person.unwrap_or_default(),
+    };
+    let found = client.reveals(&request).await?;
+    // A deleted environment has a record too, but a misspelt one must not look unread.
+    if let Some(name) =
+        environment.filter(|name| found.reveals.iter().all(|it| it.environment != name.as_str()))
+        && let Err(error) = client.environment(&name).await
+    {
+        output.warn(&format!("warning: {}", error.message));
+    }
+    if output.is_json() {
+        return Ok(output.json(&json!({
+            "since": time(found.since_unix_ms),
+            "reveals": Value::from_iter(found.reveals.iter().map(reveal_json)),
+            "gaps": Value::from_iter(found.gaps.iter().map(gap_json)),
+        }))?);
+    }
+    if found.reveals.is_empty() {
+        output.line("No such reveal is recorded.")?;
+    } else {
+        let head = [
+            "FIRST",
+            "LAST",
+            "TIMES",
+            "WHO",
+            "FROM",
+            "ENVIRONMENT",
+            "REVISION",
+            "SECRETS",
+        ]
+        .map(String::from);
+        output.table("", [head].into_iter().chain(found.reveals.iter().map(row)))?;
+    }
+    output.line(&match time(found.since_unix_ms) {
+        Some(since) => format!("The record began at {since}. Only the members' audit logs have earlier reveals."),
+        None => "The record begins with the first reveal while all members run version 0.5. Until then, see their audit logs.".to_owned(),
+    })?;
+    for gap in &found.gaps {
+        output.line(&format!("Gap: {}.", describe(gap)))?;
+    }
+    stderr::hint(
+        "programs that decrypt on their host leave no record; `cfgctl env access ENV` lists their unix users",
+    );
+    Ok(())
+}
+
+fn time(unix_ms: i64) -> Option<String> {
+    (unix_ms != 0).then(|| utc(unix_ms))
+}
+
+fn row(reveal: &pb::RecordedReveal) -> [String; 8] {
+    let (environment, names) = match reveal.environment.as_str() {
+        "" => ("all", "the recovery key".to_owned()),
+        name => (name, reveal.names.join(" ")),
+    };
+    [
+        utc(reveal.first_unix_ms),
+        if reveal.count > 1 {
+            utc(reveal.last_unix_ms)
+        } else {
+            "-".to_owned()
+        },
+        reveal.count.to_string(),
+        readable(&reveal.person).to_string(),
+        reveal.place.clone(),
+        environment.to_owned(),
+        reveal.revision.to_string(),
+        names,
+    ]
+}
+
+fn describe(gap: &pb::RevealGap) -> String {
+    let (from, until) = (utc(gap.from_unix_ms), utc(gap.until_unix_ms));
+    match gap.cause.as_str() {
+        "dropped" => format!(
+            "{} reveals by {} from {from} to {until} gave way to later ones",
+            gap.count, gap.user
+        ),
+        "unwritten" => format!(
+            "the member {} may have failed to record reveals from {from} to {until}; see its audit log",
+            gap.member
+        ),
+        "restored" => format!("the store was restored, and lacks any reveal between {from} and that restore"),
+        _ => format!("the record was full, and lacks some reveals from {from} to {until}"),
+    }
+}
+
+fn reveal_json(reveal: &pb::RecordedReveal) -> Value {
+    json!({
+        "person": reveal.person,
+        "from": reveal.place,
+        "environment": Some(&reveal.environment).filter(|it| !it.is_empty()),
+        "recovery_key": reveal.environment.is_empty(),
+        "revision": reveal.revision,
+        "names": reveal.names,
+        "first": utc(reveal.first_unix_ms),
+        "last": utc(reveal.last_unix_ms),
+        "count": reveal.count,
+    })
+}
+
+fn gap_json(gap: &pb::RevealGap) -> Value {
+    json!({
+        "cause": gap.cause,
+        "from": time(gap.from_unix_ms),
+        "until": time(gap.until_unix_ms),
+        "member": Some(&gap.member).filter(|it| !it.is_empty()),
+        "user": Some(&gap.user).filter(|it| !it.is_empty()),
+        "count": Some(gap.count).filter(|it| *it > 0),
+    })
+}
