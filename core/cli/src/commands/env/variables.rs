@@ -14,8 +14,8 @@ use cfgstore_client::{Client, Error, ErrorKind, cause};
 use cfgstore_common::{closest, listed};
 use serde_json::json;
 
-use super::list;
 use super::write::{check_older_readers, write};
+use super::{access, list};
 use crate::arguments::env::{SetVariables, VariablesCommand, Writing};
 use crate::failure::Failure;
 use crate::input::Input;
@@ -65,7 +65,12 @@ pub async fn run(client: &Client, command: VariablesCommand, output: &mut Output
         } => return copy(client, [&source, &target], with_secrets, &writing, output).await,
         VariablesCommand::Create { environment } => {
             check_older_readers(client, &environment, false).await?;
-            declare(environment, Vec::new(), Vec::new()).await?
+            let is_new = client.environment(&environment).await.is_err();
+            let revision = declare(environment.clone(), Vec::new(), Vec::new()).await?;
+            if is_new {
+                access::warn_of_inheritance(client, &environment).await;
+            }
+            revision
         }
         VariablesCommand::Allow {
             environment,
@@ -87,7 +92,9 @@ pub async fn run(client: &Client, command: VariablesCommand, output: &mut Output
                     ));
                 }
             }
-            client.delete_environment(&environment).await?
+            let revision = client.delete_environment(&environment).await?;
+            access::warn_of_old_secrets(client, &environment).await;
+            revision
         }
     };
     Ok(output.written(revision)?)
@@ -263,7 +270,19 @@ async fn copy(
 ) -> Result<(), Failure> {
     let mut missing = client.variables(source, 0).await?;
     match client.variables(target, 0).await {
-        Ok(present) => missing.retain(|name, _| !present.contains_key(name)),
+        Ok(present) => {
+            let is_unfilled = |name: &&String| {
+                missing[*name].is_secret()
+                    && !missing[*name].is_empty()
+                    && present.get(*name).is_some_and(|it| it.is_empty())
+            };
+            warn_of_empty(
+                source,
+                target,
+                &Vec::from_iter(missing.keys().filter(is_unfilled).cloned()),
+            );
+            missing.retain(|name, _| !present.contains_key(name));
+        }
         Err(error) if error.kind == ErrorKind::NotFound => {}
         Err(error) => return Err(error.into()),
     }
@@ -305,4 +324,15 @@ async fn copy(
         ));
     }
     Ok(())
+}
+
+/// A copy replaces no variable, because staging's secrets may be empty on purpose.
+fn warn_of_empty(source: &Name, target: &Name, secrets: &[String]) {
+    if !secrets.is_empty() {
+        let names = secrets.join(" ");
+        check::print(&[format!(
+            "these secrets stay empty in {target}, because a copy replaces no variable: {names}. Give each a value with `cfgctl env set {target} NAME`, or take those of {source}:\n    \
+             for name in {names}; do cfgctl env get {source} $name | cfgctl env set {target} $name --literal; done"
+        )]);
+    }
 }

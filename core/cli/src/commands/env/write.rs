@@ -11,6 +11,7 @@ use cfgstore_client::{Client, Range};
 use cfgstore_common::listed;
 use serde_json::json;
 
+use super::access::warn_of_inheritance;
 use crate::arguments::env::Writing;
 use crate::failure::Failure;
 use crate::output::Output;
@@ -81,6 +82,7 @@ pub async fn write(
     });
     check::refuse_if(intent.strict, skipped.as_slice())?;
     check::print(skipped.as_slice());
+    let is_new = request.create && !dry_run && client.environment(environment).await.is_err();
     if request.create {
         check_older_readers(client, environment, intent.strict).await?;
     }
@@ -96,6 +98,9 @@ pub async fn write(
         false => check.write(send(false)).await?,
     };
     let printed = report(&done, *dry_run, sources, output);
+    if is_new {
+        warn_of_inheritance(client, environment).await;
+    }
     for name in exposed.iter().filter(|_| !output.is_json()) {
         let key = environment.key(name);
         stderr::hint(&format!(
