@@ -51,6 +51,9 @@ User www-data
 Group www-data
 DocumentRoot {root}/public
 SetHandler application/x-httpd-php
+<Directory />
+AllowOverride None
+</Directory>
 """
 
 
