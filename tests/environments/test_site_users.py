@@ -31,7 +31,7 @@ def store(users):
 def host(request, users, store):
     if request.param == "single host":
         return store
-    return add_host(create(store), users.store(), "--env", PROD, "--env", STAGING)
+    return add_host(create(store), users.store(), "--prefix=/shop/", "--env", PROD, "--env", STAGING)
 
 
 def test_a_user_has_its_environment_and_nothing_else(users, store, host):
@@ -43,6 +43,8 @@ def test_a_user_has_its_environment_and_nothing_else(users, store, host):
     for user, command, code in [
         (SHOP, "put /shop/prod/limit 1 --ttl 60", 0),
         (DEPLOY, "del /shop/prod/limit", 0),
+        (SHOP, "put /shop/prod.state/maintenance 1", 0),
+        (SHOP, "put /shop/staging.state/maintenance 1", 5),
         (SHOP, "env run shop/prod -- true", 0),
         (DEPLOY, "env set shop/prod NAME=Deployed", 0),
         (SHOP, "env set shop/prod NAME=Defaced", 5),

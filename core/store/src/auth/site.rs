@@ -17,7 +17,7 @@ use crate::key::prefix_range_end;
 const READER_PREFIX: &str = "cfgstore:site:";
 const WRITER_PREFIX: &str = "cfgstore:site-writer:";
 
-/// The role that reads an environment, and uses the rest of its prefix for flags, settings and locks.
+/// The role that reads an environment, and uses the rest of its prefixes for flags, settings, locks and cached values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SiteRole<'a> {
     /// The environment. The role covers no key while that does not exist.
@@ -81,26 +81,37 @@ impl Sites {
             &site.reader
         };
         Some(known.get_or_init(|| {
-            let prefix = site.environment.prefix();
-            let mut excluded = self.prefixes_inside(&site.environment);
-            let mut permissions = permit(PermissionKind::Read, &prefix, excluded.clone());
-            if !role.writes_variables {
-                excluded.push(site.environment.folder());
+            let mut permissions = Vec::new();
+            for prefix in prefixes_of(&site.environment) {
+                let mut excluded = self.prefixes_inside(&prefix);
+                if prefix != site.environment.prefix() && self.0.contains_key(prefix.trim_matches('/')) {
+                    continue;
+                }
+                permissions.extend(permit(PermissionKind::Read, &prefix, excluded.clone()));
+                let variables = site.environment.folder();
+                if !role.writes_variables && variables.starts_with(&prefix) {
+                    excluded.push(variables);
+                }
+                permissions.extend(permit(PermissionKind::Write, &prefix, excluded));
             }
-            permissions.extend(permit(PermissionKind::Write, &prefix, excluded));
             Role::new(permissions)
         }))
     }
 
-    /// The prefix of `shop` contains that of `shop/staging`, which belongs to another site.
-    fn prefixes_inside(&self, outer: &Name) -> Vec<String> {
-        let start = format!("{outer}/");
+    /// The prefix of `shop` contains those of `shop/staging`, which belong to another site.
+    fn prefixes_inside(&self, prefix: &str) -> Vec<String> {
+        let start = prefix.trim_start_matches('/');
         self.0
-            .range::<str, _>((Bound::Included(start.as_str()), Bound::Unbounded))
-            .take_while(|(name, _)| name.starts_with(&start))
-            .map(|(_, site)| site.environment.prefix())
+            .range::<str, _>((Bound::Included(start), Bound::Unbounded))
+            .take_while(|(name, _)| name.starts_with(start))
+            .flat_map(|(_, site)| prefixes_of(&site.environment))
             .collect()
     }
+}
+
+/// The Composer package keeps its locks, cached values and maintenance mode under the second.
+fn prefixes_of(environment: &Name) -> [String; 2] {
+    [environment.prefix(), format!("/{environment}.state/")]
 }
 
 /// Returns the permissions on a prefix without some longer prefixes.

@@ -349,6 +349,7 @@ fn with_sites() -> Store {
             "shop/staging",
             "shop/staging/eu",
             "shop/staging-2",
+            "shop/staging-2.state",
             "blog",
             "crm",
         ]
@@ -371,6 +372,9 @@ fn a_site_has_its_own_prefix_within_the_rights_of_its_host() {
     for (role, key, expected) in [
         ("site:shop", "/shop/flags/a", [true, true]),
         ("site:shop", "/shop/z", [true, true]),
+        ("site:shop/staging", "/shop/staging.state/a", [true, true]),
+        ("site:shop", "/shop/staging.state/a", [false, false]),
+        ("site:shop/staging-2", "/shop/staging-2.state/a", [false, false]),
         ("site:shop", "/_cfgstore/lock//shop/export/1", [true, true]),
         ("site:shop", "/shop/env/A", [true, false]),
         ("site:shop", "/_cfgstore/canary//shop/env/A", [true, false]),
