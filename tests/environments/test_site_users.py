@@ -153,3 +153,16 @@ def test_a_refused_link_changes_nothing_and_no_list_prevents_a_start(users, stor
     assert "no longer belongs to the user deleted" in store.try_ctl("doctor").stdout
     users.link(store, STAGING, "--unix-user", BLOG)
     assert [users.password(store, BLOG, it) for it in (PROD, STAGING)] == [None, PASSWORD]
+
+
+@pytest.mark.parametrize("is_member", [True, False])
+def test_a_writer_imports_secrets_in_a_cluster_while_its_host_has_the_keys(users, store, is_member):
+    host = create(store) if is_member else add_host(create(store), users.store(), "--env", PROD, "--env", STAGING)
+    users.link(host, PROD, "--unix-writer", DEPLOY)
+    for token in "first", "second":
+        (users.directory(PROD) / ".env").write_text(f"API_TOKEN={token}")
+        users.ctl(host, DEPLOY, "env", "import", PROD, users.directory(PROD))
+        assert users.ctl(host, DEPLOY, "env", "get", PROD, "API_TOKEN").stdout == f"{token}\n"
+    assert users.ctl(host, DEPLOY, "env", "get", STAGING, "DB_PASSWORD").returncode
+    store.ctl("env", "revoke", PROD, *([] if is_member else ["--host", host.name]))
+    assert users.ctl(host, DEPLOY, "env", "get", PROD, "API_TOKEN").returncode == 5

@@ -20,7 +20,6 @@ use tonic::{Code, Status};
 
 use super::Context;
 use crate::errors;
-use crate::secrets::grants::may_reveal;
 use crate::secrets::{Lacking, locked};
 
 pub(crate) fn refusal(error: Error) -> Status {
@@ -50,6 +49,7 @@ pub(crate) struct Writer<'a> {
     /// Plain variables can be written while the secrets are locked.
     pub keyring: Result<Arc<Keyring>, Status>,
     pub lacking: Lacking,
+    pub may_reveal: bool,
     /// The reserved names that will be allowed before the writes.
     pub to_allow: Vec<String>,
 }
@@ -61,10 +61,6 @@ impl Writer<'_> {
         self.state
             .check_environment(self.environment, writes, intent)
             .map_err(refusal)
-    }
-
-    pub fn may_reveal(&self) -> bool {
-        may_reveal(self.state, self.caller, self.environment)
     }
 
     pub fn open(&self, name: &str, value: Stored) -> Result<Text, Status> {
@@ -183,7 +179,7 @@ impl Writer<'_> {
 
     /// `APP_NAME=${DB_PASSWORD}` would put the password on every page.
     fn check_references(&self, written: Vec<(&str, Stored)>) -> Result<(), Status> {
-        if self.may_reveal() {
+        if self.may_reveal {
             return Ok(());
         }
         let mut seen = BTreeSet::new();
@@ -282,6 +278,7 @@ impl Context {
             environment,
             keyring,
             lacking,
+            may_reveal: self.secrets.may_reveal(state, caller, environment),
             to_allow: Vec::new(),
         }
     }
@@ -319,6 +316,7 @@ impl Context {
                         environment,
                         keyring,
                         lacking,
+                        may_reveal: secrets.may_reveal(&state, &caller, environment),
                         to_allow: Vec::new(),
                     };
                     writer.check_puts(writes, Intent::Ordinary)?;

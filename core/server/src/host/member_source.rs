@@ -228,14 +228,17 @@ impl MemberSource {
         // A member that joins replays the time before authentication.
         let needs_grants = auth.is_enabled() || node.is_some_and(|it| !it.is_founding);
         let user = node.map(Node::host_user);
-        self.secrets
+        let keys = self
+            .secrets
             .for_host(state, &self.rules.roles_with_sites(), needs_grants, |it| {
                 Some(
                     !needs_grants
                         || !is_open
                         || member_decrypts(auth, user.as_deref(), !self.rules.is_empty(), it),
                 )
-            })
+            });
+        self.secrets.note_mirrored(&keys);
+        keys
     }
 }
 

@@ -56,8 +56,8 @@ impl Grant {
     }
 }
 
-/// Returns whether a caller may see an environment's secrets.
-pub(crate) fn may_reveal(state: &State, caller: &Caller, environment: &Name) -> bool {
+/// Returns whether a caller may see an environment's secrets without having its keys.
+pub(crate) fn is_granted_reveal(state: &State, caller: &Caller, environment: &Name) -> bool {
     let auth = state.auth();
     let is_identified = is_local(caller) || auth.is_enabled() && !caller.internal;
     is_identified

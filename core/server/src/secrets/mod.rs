@@ -2,7 +2,7 @@
 
 pub(crate) mod grants;
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -13,7 +13,7 @@ use cfgstore_client::seal::master::{CHECKS_KEY, DATA_KEYS_PREFIX, MasterKeys, li
 use cfgstore_client::{ErrorCode, cause};
 use cfgstore_common::{IgnorePoison, listed};
 use cfgstore_proto::cfgstore::v1 as pb;
-use cfgstore_store::{FeatureLevel, Range, Record, SiteRole, State, prefix_range_end};
+use cfgstore_store::{Caller, FeatureLevel, Range, Record, SiteRole, State, prefix_range_end};
 use tokio::sync::watch;
 use tonic::{Code, Status};
 
@@ -78,6 +78,8 @@ pub(crate) fn locked() -> Status {
 pub(crate) struct Secrets {
     data_dir: PathBuf,
     held: Mutex<Arc<Held>>,
+    /// The environments whose keys this member gives to the users of its own sites.
+    mirrored: Mutex<HashSet<String>>,
     /// Signals that the result of [`Secrets::for_host`] may have changed.
     pub changes: watch::Sender<()>,
 }
@@ -122,6 +124,7 @@ impl Secrets {
         Secrets {
             data_dir: config.data_dir.clone(),
             held: Held::new(masters).into(),
+            mirrored: Mutex::default(),
             changes: watch::Sender::default(),
         }
     }
@@ -245,6 +248,33 @@ impl Secrets {
         data_key_records(state).iter().any(is_exposed).then_some(
             "an earlier master key still opens new secrets; run `cfgctl env rotate --master FILE` with the newest recovery key",
         )
+    }
+
+    pub fn note_mirrored(&self, keys: &pb::HostKeys) {
+        let offered = keys.environments.iter().filter(|it| it.without_rule);
+        *self.mirrored.lock().ignore_poison() = offered.map(|it| it.environment.clone()).collect();
+    }
+
+    /// Returns whether a caller may see an environment's secrets. A site's user needs no grant while it has the keys.
+    pub fn may_reveal(&self, state: &State, caller: &Caller, environment: &Name) -> bool {
+        let mut sites = caller.roles.iter().flatten().filter_map(|it| SiteRole::parse(it));
+        let host_has_keys = || {
+            if caller.internal {
+                return grants::is_local(caller)
+                    && self
+                        .mirrored
+                        .lock()
+                        .ignore_poison()
+                        .contains(environment.as_str());
+            }
+            let host = Caller {
+                roles: None,
+                ..caller.clone()
+            };
+            grants::Grant::Decrypt.admits(state.auth(), &host, environment)
+        };
+        grants::is_granted_reveal(state, caller, environment)
+            || sites.any(|it| it.environment == environment.as_str()) && host_has_keys()
     }
 
     /// Returns a host's keys. `decide` says whether it gets an environment's, and then whether also without a rule.

@@ -21,7 +21,6 @@ use crate::context::{Context, MAX_PROPOSAL_ATTEMPTS};
 use crate::grpc::unread::bounded;
 use crate::grpc::{Reply, Request};
 use crate::host::mirror::Mirror;
-use crate::secrets::grants::may_reveal;
 use crate::{auth, errors};
 use plan::Plan;
 
@@ -103,12 +102,13 @@ impl Environments {
     ) -> Reply<pb::ListEnvironmentsResponse> {
         self.ctx.linearizable().await?;
         let (state, caller) = (self.ctx.member.state(), request.caller());
+        let secrets = self.ctx.secrets.clone();
         let list = move || {
             let environments =
                 Vec::from_iter(visible(&state, &caller)?.into_iter().map(|it| pb::Environment {
                     name: it.to_string(),
                     allowed: allowed_names(&state, it),
-                    may_reveal: may_reveal(&state, &caller, it),
+                    may_reveal: secrets.may_reveal(&state, &caller, it),
                 }));
             bounded(pb::ListEnvironmentsResponse { environments }, true)
         };
@@ -192,7 +192,7 @@ impl Environments {
         )?;
         self.ctx.linearizable().await?;
         let (ctx, state) = (self.ctx.clone(), self.ctx.member.state());
-        if !may_reveal(&state, &caller, &environment) {
+        if !ctx.secrets.may_reveal(&state, &caller, &environment) {
             return Err(may_not_reveal("reading a secret", &environment));
         }
         ctx.secrets.catch_up(&state).await;

@@ -163,7 +163,7 @@ impl Plan {
         };
         // The result of a comparison would let its caller test guesses.
         let is_hidden = was_secret || self.base.as_ref().is_some_and(|it| it.had_secret(name));
-        let may_compare = may_read && (!is_hidden || writer.may_reveal());
+        let may_compare = may_read && (!is_hidden || writer.may_reveal);
         let live = old
             .clone()
             .filter(|_| may_compare)
@@ -193,7 +193,7 @@ impl Plan {
                     if secret
                         && has_value
                         && variable.secrecy() == Secrecy::Automatic
-                        && !writer.may_reveal() =>
+                        && !writer.may_reveal =>
                 {
                     let message = cause!("nothing is imported, because {name} looks like a secret, and your later imports could not change it once it is encrypted")
                         .hint(format!("add --plain {name} or --secret {name}"));

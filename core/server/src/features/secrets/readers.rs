@@ -14,7 +14,7 @@ use crate::features::hosts::Entry;
 use crate::features::invitations::records::{self as invitations, Stage};
 use crate::features::join::records::Records;
 use crate::features::status::processes::Processes;
-use crate::secrets::grants::{Grant, group_may_read, is_offered, may_reveal, member_decrypts};
+use crate::secrets::grants::{Grant, group_may_read, is_granted_reveal, is_offered, member_decrypts};
 
 pub fn list(ctx: &Context, state: &State, environment: &Name, entries: &[Arc<Entry>]) -> pb::SecretReaders {
     let auth = state.auth();
@@ -160,7 +160,8 @@ impl<'a> Host<'a> {
     fn readers(&self) -> impl Iterator<Item = pb::UnixReader> {
         self.local.readers.iter().filter_map(|reader| {
             let decrypts = self.decrypts(reader);
-            let reads = decrypts || may_reveal(self.state, &self.caller(&reader.roles), self.environment);
+            let reads =
+                decrypts || is_granted_reveal(self.state, &self.caller(&reader.roles), self.environment);
             reads.then(|| pb::UnixReader {
                 host: self.name.clone(),
                 reader: Some(reader.clone()),
