@@ -22,10 +22,10 @@ use tonic::{Code, Response, Status};
 use crate::context::Context;
 use crate::errors;
 use crate::grpc::unread::bounded;
-use crate::grpc::{Reply, Request};
+use crate::grpc::{Reply, Request, client_timeout};
 use crate::tasks::Tasks;
 
-/// How long a reveal waits for its record, and then for the mark. Both stay below the clients' default timeout.
+/// How long a reveal waits for its record, and then for the mark.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(2);
 const MARK_TIMEOUT: Duration = Duration::from_millis(500);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -52,6 +52,11 @@ pub(super) fn start(ctx: &Arc<Context>, tasks: &mut Tasks) -> Arc<Reveals> {
     reveals
 }
 
+/// Two waits must leave the client time to get its answer.
+fn shortened(wait: Duration) -> Duration {
+    client_timeout().map_or(wait, |it| wait.min(it / 3))
+}
+
 fn now_ms() -> i64 {
     cfgstore_os::now_unix_ms() as i64
 }
@@ -64,7 +69,7 @@ impl Reveals {
             let report = spawn_blocking(move || attribute(&caller, &member, reveal)).await;
             self.report(report.map_err(|_| errors::stopped())?).await
         };
-        let is_recorded = matches!(timeout(RECORD_TIMEOUT, recording).await, Ok(Ok(())));
+        let is_recorded = matches!(timeout(shortened(RECORD_TIMEOUT), recording).await, Ok(Ok(())));
         // The record will show the whole time before its start as a gap.
         if is_recorded || self.ctx.member.state().reveals().is_none() {
             return;
@@ -82,7 +87,7 @@ impl Reveals {
             File::open(mark.with_file_name("."))?.sync_all()
         };
         // While this process runs, its memory has the gap too.
-        let _ = timeout(MARK_TIMEOUT, spawn_blocking(write)).await;
+        let _ = timeout(shortened(MARK_TIMEOUT), spawn_blocking(write)).await;
     }
 
     async fn report(&self, report: RevealReport) -> Result<(), Status> {

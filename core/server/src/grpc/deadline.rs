@@ -25,6 +25,18 @@ const EXCEEDED: &str = "context deadline exceeded";
 /// The protocol allows this many digits in a timeout.
 const MAX_DIGITS: usize = 8;
 
+tokio::task_local! {
+    static CURRENT: Deadline;
+}
+
+/// Returns how long the client of the running call waits in all, if it has said so.
+pub(crate) fn client_timeout() -> Option<Duration> {
+    match CURRENT.try_with(|it| *it) {
+        Ok(Deadline::Client(timeout)) => Some(timeout),
+        _ => None,
+    }
+}
+
 /// The earlier one of the client's and the server's time limit.
 #[derive(Clone, Copy)]
 pub(super) enum Deadline {
@@ -52,10 +64,12 @@ impl Deadline {
     /// Waits for a response until the deadline. A timer is started only if the call has to wait.
     pub async fn limit(self, mut responding: Responding<'_>) -> Response<Body> {
         let mut expired = pin!(self.expired());
-        let response = poll_fn(|cx| match responding.poll_unpin(cx) {
-            Poll::Ready(result) => Poll::Ready(result.unwrap_or_else(Status::into_http)),
-            Poll::Pending => expired.poll_unpin(cx).map(Status::into_http),
-        })
+        let response = poll_fn(
+            |cx| match CURRENT.sync_scope(self, || responding.poll_unpin(cx)) {
+                Poll::Ready(result) => Poll::Ready(result.unwrap_or_else(Status::into_http)),
+                Poll::Pending => expired.poll_unpin(cx).map(Status::into_http),
+            },
+        )
         .await;
         match self {
             Deadline::Stream(_) => {

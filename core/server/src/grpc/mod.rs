@@ -30,8 +30,8 @@ use crate::net::interruptible::Interruptible;
 use crate::rpc::{RPCS, Rpc};
 use crate::trace::Tracer;
 pub use channel::Channel;
-pub(crate) use deadline::CALL_TIMEOUT;
 use deadline::Deadline;
+pub(crate) use deadline::{CALL_TIMEOUT, client_timeout};
 pub(crate) use request::Request;
 
 /// The result of a service's method.
