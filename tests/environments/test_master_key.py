@@ -97,6 +97,7 @@ def test_a_key_file_is_replaced_as_the_refusal_says(world, old, new):
     named.write_text(first_line + second_line)
     assert "Restart them" in refusal(first, "env", "rotate", "--master", named)
     assert "not every member" in refusal(first.restart(), "env", "rotate", "--master", named)
+    assert "the rotation has begun" in refusal(first, "env", "rotate", PROD)
     assert "an earlier master key still opens" in first.try_ctl("cluster", "status").stdout
     members[1].restart().ctl("env", "rotate", "--master", named)
     first.ctl("env", "set", PROD, "DB_PASSWORD=later")

@@ -117,7 +117,11 @@ pub async fn ensure_master(ctx: &Context, is_lost: bool) -> Result<Arc<State>, S
             fetch(ctx).await?;
         }
         if is_held() {
-            return await_holders(ctx, current_check(&state), Holders::Majority)
+            let holders = match ctx.secrets.rotation_warning(&state) {
+                Some(_) => Holders::of_rotation(ctx),
+                None => Holders::Majority,
+            };
+            return await_holders(ctx, current_check(&state), holders)
                 .await
                 .map(|()| state);
         } else if !is_lost && state.environments().next().is_some() {
@@ -166,6 +170,17 @@ pub enum Holders {
     All,
 }
 
+impl Holders {
+    /// Without tokens, a member cannot fetch the key later, and its sites would fail with the next secret.
+    pub fn of_rotation(ctx: &Context) -> Holders {
+        if ctx.config.node.is_some() {
+            Holders::Majority
+        } else {
+            Holders::All
+        }
+    }
+}
+
 pub async fn await_holders(ctx: &Context, check: &[u8], wanted: Holders) -> Result<(), Status> {
     let is_listed = |report: pb::MemberReport| report.master_checks.iter().any(|it| it == check);
     let once_held = |member: MemberInfo| async move {
@@ -186,7 +201,10 @@ pub async fn await_holders(ctx: &Context, check: &[u8], wanted: Holders) -> Resu
     let total = members.iter().filter(|it| counts(it)).count();
     let (mut needed, lack) = match wanted {
         Holders::Majority => (total / 2 + 1, "no majority of the members has the master key"),
-        Holders::All => (total, "not every member runs with the new master key"),
+        Holders::All => (
+            total,
+            "the rotation has begun, but not every member runs with the new master key",
+        ),
     };
     let mut holders = FuturesUnordered::from_iter(members.into_iter().map(once_held));
     while let Ok(Some(member)) = timeout_at(deadline, holders.next()).await {

@@ -80,7 +80,7 @@ pub async fn replace(ctx: &Context, state: &State, saved: MasterKeys) -> Result<
         Vec::new()
     } else if ctx.config.auth.master_keys.is_empty() {
         return Err(refusal(
-            cause!("the file is the present recovery key, and no rotation is left to finish")
+            cause!("the file is already the recovery key, so any rotation to it has finished")
                 .hint("to replace the key, name a new file"),
         ));
     } else {
@@ -109,13 +109,7 @@ async fn adopt(ctx: &Context, state: &State, new: MasterKeys) -> Result<Vec<u8>,
 
 async fn renew_data_keys(ctx: &Context) -> Result<(), Status> {
     let check = current_check(&ctx.member.state()).to_vec();
-    // Without tokens, a member cannot fetch the key later, and its sites would fail with the next secret.
-    let holders = if ctx.config.node.is_some() {
-        Holders::Majority
-    } else {
-        Holders::All
-    };
-    await_holders(ctx, &check, holders).await?;
+    await_holders(ctx, &check, Holders::of_rotation(ctx)).await?;
     let mut conflicts = 0;
     loop {
         let state = ctx.member.state();
