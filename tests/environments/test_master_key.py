@@ -102,3 +102,15 @@ def test_a_key_file_is_replaced_as_the_refusal_says(world, old, new):
     members[1].restart().ctl("env", "rotate", "--master", named)
     first.ctl("env", "set", PROD, "DB_PASSWORD=later")
     assert [opens(first, it) for it in (old, named)] == ["", "later"] and not any(map(master_keys, members))
+
+
+def test_a_restore_says_when_it_brings_the_old_key_back(world, old, new):
+    store = declare(world.store())
+    store.ctl("env", "recovery-key", old)
+    restore = "backup", "restore", store.ctl("backup", "create").strip(), "--yes"
+    assert "rotate --master" not in store.try_ctl(*restore).stderr
+    store.ctl("env", "rotate", "--master", new)
+    assert "rotate --master" in store.try_ctl(*restore).stderr
+    store.ctl("env", "rotate", "--master", newer := world.dir / "newer.key")
+    store.ctl("env", "set", PROD, "DB_PASSWORD=later")
+    assert [opens(store, it) for it in (old, newer)] == ["", "later"]

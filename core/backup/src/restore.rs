@@ -37,6 +37,8 @@ pub struct Restore {
     pub loaded: Loaded,
     /// Those of its master keys that are available.
     pub masters: MasterKeys,
+    /// Whether there is also a key that it does not know, which may have replaced these.
+    pub lacks_master: bool,
 }
 
 impl Restore {
@@ -51,7 +53,12 @@ impl Restore {
         }
         present.extend(recovery_key.unwrap_or_default());
         let masters = present.matching(checks);
-        Ok(Restore { loaded, masters })
+        let lacks_master = !masters.is_empty() && !present.except(checks).is_empty();
+        Ok(Restore {
+            loaded,
+            masters,
+            lacks_master,
+        })
     }
 
     /// Writes the store and its master keys to `config.data_dir`, which must be missing or empty.

@@ -25,7 +25,7 @@ use crate::failure::{Failure, is_outage};
 use crate::output::Output;
 use crate::question;
 use crate::views::local::{LocalServer, become_owner, failed, host_paths, lock, lock_stopped};
-use crate::views::restore::warn_of_locked;
+use crate::views::restore::warn_of_keys;
 use crate::{clients, stderr, time};
 
 pub async fn run(
@@ -185,7 +185,7 @@ async fn restore(connection: &Connection, wish: BackupRestore, output: &mut Outp
     }
 
     let backup = format!("the backup of {}", time::utc(manifest.time_ms));
-    warn_of_locked(&restored, output);
+    warn_of_keys(&restored, output);
     warn_of_missing(&present, &restored.loaded.store.state(), output);
     // Only a store that nobody has written to is at revision 1.
     if !wish.yes && present.revision != 1 {

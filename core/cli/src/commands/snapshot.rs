@@ -16,7 +16,7 @@ use crate::clients::connect_running;
 use crate::failure::Failure;
 use crate::output::{Output, human_bytes};
 use crate::progress::Progress;
-use crate::views::restore::warn_of_locked;
+use crate::views::restore::warn_of_keys;
 
 pub async fn run(
     connection: &Connection,
@@ -135,7 +135,7 @@ fn restore(restore: &Restore, data_dir: &Path, output: &mut Output) -> Result<()
     let progress = Progress::spinner(output, "Writing the data directory");
     let member = restored.write(Jump::By(restore.bump_revision), &config)?;
     drop(progress);
-    warn_of_locked(&restored, output);
+    warn_of_keys(&restored, output);
     let state = restored.loaded.store.state();
     if restore.initial_cluster.is_some() && !state.auth().is_enabled() {
         output.warn(

@@ -54,7 +54,7 @@ pub async fn run(
     }
     output.line(&match time(found.since_unix_ms) {
         Some(since) => format!("The record began at {since}. Only the members' audit logs have earlier reveals."),
-        None => "The record begins with the first reveal while all members run version 0.5. Until then, see their audit logs.".to_owned(),
+        None => "The record has not begun, or was lost with the restore of an earlier backup. It begins with the next reveal while all members run version 0.5. See their audit logs.".to_owned(),
     })?;
     for gap in &found.gaps {
         output.line(&format!("Gap: {}.", describe(gap)))?;
