@@ -6,65 +6,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use cfgstore_client::environment::Name;
-use cfgstore_client::host::{HostPaths, Process};
-use cfgstore_client::{Address, AgentStatus, Client, Options};
+use cfgstore_client::host::Process;
 use cfgstore_common::listed;
 use cfgstore_links::deployment::{children, live_first};
 use cfgstore_links::{KEEP_CONFIG_CACHE, Link, NO_CHILDREN, NO_RESTART, dotenv};
 use cfgstore_mirror::{acl, all_offered_keys};
 use cfgstore_os::{User, group_members, group_name};
 
+use super::host_server::HostServer;
 use super::links::{named_users, owner};
-use crate::arguments::Connection;
-use crate::clients;
 use crate::value::quoted;
-
-/// A server that is restarting must not hold up a command that can do without it.
-const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// The server that the programs of this host share.
-pub struct LocalServer {
-    pub paths: HostPaths,
-    /// `None` if it does not answer.
-    pub status: Option<AgentStatus>,
-}
-
-impl LocalServer {
-    /// Returns `None` for a connection to members or through a private agent. It starts no server.
-    pub async fn find(connection: &Connection) -> Option<LocalServer> {
-        LocalServer::of(&clients::options(connection, false).ok()?).await
-    }
-
-    pub async fn of(options: &Options) -> Option<LocalServer> {
-        let (paths, socket) = match &options.address {
-            Address::Embedded => (options.host_paths(), options.host_paths().socket()),
-            Address::Unix(socket) => (HostPaths::new(socket.with_file_name("")), socket.clone()),
-            _ => return None,
-        };
-        let options = Options {
-            autostart: false,
-            call_timeout: options.call_timeout.min(STATUS_TIMEOUT),
-            ..options.clone()
-        };
-        let status = match socket.exists() {
-            true => Client::new(options).ok()?.agent_status().await.ok().flatten(),
-            false => None,
-        };
-        // The socket may be outside the data directory.
-        let reported = status
-            .as_ref()
-            .map(|it| HostPaths::new(&it.data_dir))
-            .filter(|it| it.data_dir().is_absolute());
-        let paths = [paths]
-            .into_iter()
-            .chain(reported)
-            .find(|it| it.lock().exists())?;
-        Some(LocalServer { paths, status })
-    }
-}
 
 /// One user's access to other sites.
 pub struct Exposure {
@@ -128,7 +81,7 @@ impl Site<'_> {
     }
 }
 
-impl LocalServer {
+impl HostServer {
     /// `pool_users` are known from php-fpm's settings. An idle pool may have no process.
     pub fn exposures(&self, links: &[Link], pool_users: &BTreeSet<u32>) -> Vec<Exposure> {
         let sites = Vec::from_iter(links.iter().filter(|it| !it.is_of_everything()).map(Site::of));

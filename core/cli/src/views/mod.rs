@@ -9,6 +9,7 @@ pub mod difference;
 pub mod health;
 pub mod hints;
 pub mod host_copy;
+pub mod host_server;
 pub mod hosts;
 pub mod leased;
 pub mod links;

@@ -11,7 +11,7 @@ use super::pools::Directives;
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::server_process::Process;
-use crate::views::exposure::LocalServer;
+use crate::views::host_server::HostServer;
 use crate::views::links::Verdict;
 
 /// The topics, in the order of the output.
@@ -76,7 +76,7 @@ pub struct Report {
     pub verdicts: Vec<Option<Verdict>>,
     /// What the probe for cfgctl has found.
     #[serde(skip)]
-    pub local_server: Option<LocalServer>,
+    pub local_server: Option<HostServer>,
 }
 
 impl Report {

@@ -16,7 +16,7 @@ use crate::arguments::Connection;
 use crate::clients::with_host_settings;
 use crate::failure::Failure;
 use crate::time::seconds;
-use crate::views::exposure::LocalServer;
+use crate::views::host_server::HostServer;
 
 /// Examines the program that standard input describes.
 pub async fn run(connection: &Connection) -> Result<Report, Failure> {
@@ -131,7 +131,7 @@ pub async fn examine(
                 cluster_id = cluster::examine(name, &store, options.clone(), &mut report).await;
             }
             if is_running && program.is_cfgctl() {
-                report.local_server = LocalServer::of(&options).await;
+                report.local_server = HostServer::of(&options).await;
             }
             if is_running {
                 files::examine_sealed(&program, keyring, &options, &mut report).await;

@@ -10,7 +10,7 @@ use super::finding::{Check, Report};
 use super::links::pool_users;
 use super::program::Program;
 use super::servers::is_for_host;
-use crate::views::exposure::LocalServer;
+use crate::views::host_server::HostServer;
 use crate::views::links::named_users;
 
 /// Where links name their users, the other pools are meant to be kept out, unless their settings ask for the store.
@@ -27,7 +27,7 @@ pub fn mark_other_pools(programs: &mut [Program]) {
     }
 }
 
-pub fn examine(server: &LocalServer, programs: &[Program], report: &mut Report) {
+pub fn examine(server: &HostServer, programs: &[Program], report: &mut Report) {
     let links = readable_links();
     for found in server.exposures(&links, &pool_users(programs)) {
         report.warning(Check::Permissions, found.cause, &found.steps);

@@ -14,7 +14,7 @@ use crate::arguments::env::Grants;
 use crate::failure::Failure;
 use crate::joined::Joined;
 use crate::output::Output;
-use crate::views::exposure::LocalServer;
+use crate::views::host_server::HostServer;
 use crate::views::{check, tokens};
 
 /// Who may do what, as a table and as JSON.
@@ -181,7 +181,7 @@ pub async fn list(client: &Client, environment: &Name, output: &mut Output) -> R
         readers => listing.add_readers(readers?),
     }
     listing.print(client, output).await?;
-    if let Some(server) = LocalServer::of(client.options()).await {
+    if let Some(server) = HostServer::of(client.options()).await {
         for warning in server.warnings(&readable_links(), &BTreeSet::new(), Some(environment)) {
             output.warn(&format!("warning: {warning}"));
         }

@@ -27,7 +27,7 @@ use crate::output::Output;
 use crate::stderr;
 use crate::value::quoted;
 use crate::views::check;
-use crate::views::exposure::LocalServer;
+use crate::views::host_server::HostServer;
 
 pub async fn run(
     connection: &Connection,
@@ -136,7 +136,7 @@ pub async fn run(
 
 /// The secrets are readable from now on, even before the directory has its link.
 async fn warn_of_other_users(client: &Client, environment: &Name, path: &Path, output: &mut Output) {
-    let Some(server) = LocalServer::of(client.options()).await else {
+    let Some(server) = HostServer::of(client.options()).await else {
         return;
     };
     let mut links = readable_links();

@@ -28,7 +28,7 @@ use crate::failure::{Failure, is_outage};
 use crate::joined::Joined;
 use crate::output::Output;
 use crate::time::seconds;
-use crate::views::exposure::LocalServer;
+use crate::views::host_server::HostServer;
 use crate::views::links::{Examiner, Verdict, not_following, read, running};
 use file::LinksFile;
 use lines::{NewLines, covered};
@@ -100,7 +100,7 @@ async fn link(
         ));
     }
     if !arguments.force
-        && let Some(server) = LocalServer::find(connection).await
+        && let Some(server) = HostServer::find(connection).await
     {
         verdict
             .warnings

@@ -18,7 +18,7 @@ use crate::arguments::env::NewLink;
 use crate::clients;
 use crate::failure::Failure;
 use crate::time::seconds;
-use crate::views::exposure::LocalServer;
+use crate::views::host_server::HostServer;
 
 const POLL_PAUSE: Duration = Duration::from_millis(50);
 /// The server reads the list once a second.
@@ -72,7 +72,7 @@ impl Admissions {
         if environments.is_empty() {
             return Ok(None);
         }
-        let Some(LocalServer { paths, status }) = LocalServer::find(connection).await else {
+        let Some(HostServer { paths, status }) = HostServer::find(connection).await else {
             return Err(Failure::invalid(
                 cause!("a link's unix users need this host's own cfgstored")
                     .hint("start it, and run the command without a login or the endpoints of members"),
