@@ -67,7 +67,8 @@ def test_running_programs_follow_the_links_of_their_user(world, users, store, ho
     worker = world.spawn(*users.php_command(SHOP, "-r", WORKER), env=host.env(), **pipes)
     calls = '(bool) $client->put("/shop/staging/limit", 7)', '$client->get("/shop/staging/limit")', "$lock->isHeld()"
     assert list(map(ask, calls)) == ["denied", "denied", "true"]
-    users.link(host, STAGING, "--unix-user", SHOP)
+    for environment in PROD, STAGING:
+        users.link(host, environment, "--unix-user=33")
     assert list(map(ask, calls)) == ["true", "7", "true"]
 
     own, other = (world.spawn(*users.ctl_command(host, SHOP, "watch", f"/{it}/a")) for it in (PROD, STAGING))

@@ -10,7 +10,7 @@ use cfgstore_client::host::HostPaths;
 use cfgstore_client::{Client, ErrorKind, cause};
 use cfgstore_join::pb;
 use cfgstore_links::Link;
-use cfgstore_links::site_users::{SiteUser, SiteUsers};
+use cfgstore_links::site_users::{SiteUser, SiteUsers, check_name};
 use cfgstore_os::{StagedFile, User};
 
 use crate::arguments::Connection;
@@ -46,7 +46,9 @@ pub fn of_arguments(arguments: &NewLink, repeated: &[&Link]) -> Result<BTreeMap<
                 ));
             }
             users.retain(|known, _| !is_same(known, name));
-            users.insert(name.clone(), writes);
+            // The server takes another name for another user, and cuts off the first one's connections.
+            let usual = User::id_of(name).and_then(|it| check_name(&User::name_of(it)).ok());
+            users.insert(usual.unwrap_or_else(|| name.clone()), writes);
         }
     }
     Ok(users)
