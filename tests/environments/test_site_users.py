@@ -167,3 +167,11 @@ def test_a_writer_imports_secrets_in_a_cluster_while_its_host_has_the_keys(users
     assert users.ctl(host, DEPLOY, "env", "get", STAGING, "DB_PASSWORD").returncode
     store.ctl("env", "revoke", PROD, *([] if is_member else ["--host", host.name]))
     assert users.ctl(host, DEPLOY, "env", "get", PROD, "API_TOKEN").returncode == 5
+
+
+@pytest.mark.parametrize("command", [["unlink", "--force"], ["link", PROD, "--no-unix-user", SHOP]])
+def test_a_user_that_only_the_list_names_can_be_removed(users, store, command):
+    users.link(store, PROD, "--unix-user", SHOP)
+    store.dir.with_suffix(".links").write_text(f"{users.directory(PROD)} = {PROD}")
+    store.ctl("env", *command, users.directory(PROD))
+    assert users.password(store, SHOP) is None

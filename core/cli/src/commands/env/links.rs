@@ -62,7 +62,12 @@ async fn link(
         true => None,
         false => Some(read_with_grant(connection, name, output).await?),
     };
-    let admissions = Admissions::of(connection, lines.new.iter().chain(&lines.replaced)).await?;
+    let admissions = Admissions::of(
+        connection,
+        lines.new.iter().chain(&lines.replaced),
+        !arguments.removed_users.is_empty(),
+    )
+    .await?;
     // The users of both links have access until running requests follow the new one.
     let both = [file.links(), lines.new.clone()].concat();
     let checking = async {
@@ -293,7 +298,7 @@ async fn unlink(
         ));
     }
     let earlier = Links::new(file.links());
-    let admissions = Admissions::of(connection, [&link]).await;
+    let admissions = Admissions::of(connection, [&link], true).await;
     let all = file.replace(is_meant, &[])?;
     match admissions {
         Ok(admissions) => settle_users(admissions.as_ref(), output).await,

@@ -18,7 +18,7 @@ use crate::arguments::env::NewLink;
 use crate::clients;
 use crate::failure::Failure;
 use crate::time::seconds;
-use crate::views::host_server::HostServer;
+use crate::views::host_server::{HostServer, expected_place};
 
 const POLL_PAUSE: Duration = Duration::from_millis(50);
 /// The server reads the list once a second.
@@ -64,12 +64,25 @@ pub struct Admissions {
 }
 
 impl Admissions {
-    /// Returns `None` if none of these links has users.
+    /// Returns `None` if none of these links has users. An interrupted or older `link` can leave users in the list that
+    /// no link names, so those count too if the command `removes` users.
     pub async fn of<'a>(
         connection: &Connection,
         links: impl IntoIterator<Item = &'a Link>,
+        removes: bool,
     ) -> Result<Option<Admissions>, Failure> {
-        let with_users = links.into_iter().filter(|it| it.users().next().is_some());
+        let options = clients::options(connection, false).ok().filter(|_| removes);
+        let listed = options
+            .and_then(|it| SiteUsers::read(&expected_place(&it)?.0.site_users()).ok())
+            .unwrap_or_default();
+        let is_listed = |link: &Link| {
+            listed
+                .iter()
+                .any(|it| it.environment.as_str() == link.environment())
+        };
+        let with_users = links
+            .into_iter()
+            .filter(|it| it.users().next().is_some() || is_listed(it));
         let environments = BTreeSet::from_iter(with_users.filter_map(|it| it.environment().parse().ok()));
         if environments.is_empty() {
             return Ok(None);
