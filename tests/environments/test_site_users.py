@@ -175,3 +175,16 @@ def test_a_user_that_only_the_list_names_can_be_removed(users, store, command):
     store.dir.with_suffix(".links").write_text(f"{users.directory(PROD)} = {PROD}")
     store.ctl("env", *command, users.directory(PROD))
     assert users.password(store, SHOP) is None
+
+
+def test_a_forced_link_waits_for_its_users_and_names_those_that_it_removes(users, store):
+    def link(environment, site, *options):
+        return store.try_ctl("env", "link", environment, users.directory(site), "--force", *options).stderr
+
+    assert link(PROD, PROD, "--unix-user", SHOP) == link(PROD, "copy", "--unix-user", SHOP) == ""
+    assert users.password(store, SHOP) == PASSWORD
+    assert "had no unix user wwwdata" in link(PROD, PROD, "--no-unix-user=wwwdata")
+    assert "keeps its access through" in link(PROD, "copy", "--no-unix-user", SHOP)
+    assert f"{SHOP} has lost its access to {PROD}" in link(STAGING, PROD, "--unix-user", BLOG)
+    store.stop()
+    assert "once cfgstored starts" in link(STAGING, PROD, "--no-unix-user", BLOG)

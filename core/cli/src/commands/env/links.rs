@@ -71,14 +71,16 @@ async fn link(
     // The users of both links have access until running requests follow the new one.
     let both = [file.links(), lines.new.clone()].concat();
     let checking = async {
-        let Some(variables) = &variables else {
-            admissions.iter().try_for_each(|it| it.write(&both).map(drop))?;
-            return Ok(Verdict::default());
+        let unconfirmed = match &admissions {
+            Some(admissions) => admissions.admit(&both, arguments.force).await?,
+            None => None,
         };
-        if let Some(admissions) = &admissions {
-            admissions.prepare(&both).await?;
-            admissions.apply(&both).await?;
-        }
+        let Some(variables) = &variables else {
+            return Ok(Verdict {
+                warnings: Vec::from_iter(unconfirmed),
+                ..Verdict::default()
+            });
+        };
         let verdict = examine(connection, arguments, &lines, file.links(), variables, examiner)?;
         refuse_if_failing(verdict, output)
     };
@@ -92,8 +94,13 @@ async fn link(
     };
     let earlier = Links::new(file.links());
     let replaced = file.replace(|it| lines.replaced.contains(it), &lines.new);
-    settle_users(admissions.as_ref(), output).await;
+    verdict
+        .warnings
+        .extend(settle_users(admissions.as_ref(), output).await);
     let all = replaced?;
+    verdict
+        .warnings
+        .extend(users::unremoved(arguments, &lines.replaced, all.lines()));
     config_cache::remove_unused(&earlier, &all);
     verdict.warnings.extend(lines.inner_without_tools(&all));
     let mut commands = running(&all);
@@ -190,19 +197,21 @@ fn refuse_if_failing(verdict: Verdict, output: &mut Output) -> Result<Verdict, F
     ))
 }
 
-/// Takes their access from the users that no link names.
-async fn settle_users(admissions: Option<&Admissions>, output: &mut Output) {
-    let Some(admissions) = admissions else { return };
+async fn settle_users(admissions: Option<&Admissions>, output: &mut Output) -> Vec<String> {
+    let Some(admissions) = admissions else {
+        return Vec::new();
+    };
     let settling = async {
         let file = LinksFile::lock()?;
-        admissions.apply(&file.links()).await
+        admissions.settle(&file.links()).await
     };
-    if let Err(failure) = settling.await {
+    settling.await.unwrap_or_else(|failure| {
         output.warn(&format!(
             "warning: a unix user may have kept its access: {}",
             failure.message()
         ));
-    }
+        Vec::new()
+    })
 }
 
 /// Several directories of one application have many findings in common.
@@ -301,7 +310,9 @@ async fn unlink(
     let admissions = Admissions::of(connection, [&link], true).await;
     let all = file.replace(is_meant, &[])?;
     match admissions {
-        Ok(admissions) => settle_users(admissions.as_ref(), output).await,
+        Ok(admissions) => verdict
+            .warnings
+            .extend(settle_users(admissions.as_ref(), output).await),
         Err(failure) => output.warn(&format!(
             "warning: its unix users keep their access, because {}",
             failure.message()

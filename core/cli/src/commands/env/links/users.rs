@@ -28,9 +28,6 @@ const READ_TIME: Duration = Duration::from_secs(2);
 pub fn of_arguments(arguments: &NewLink, repeated: &[&Link]) -> Result<BTreeMap<String, bool>, Failure> {
     let earlier = repeated.iter().flat_map(|it| it.users());
     let mut users = BTreeMap::from_iter(earlier.map(|(name, writes)| (name.to_owned(), writes)));
-    let is_same = |one: &str, other: &str| {
-        one == other || User::id_of(one).is_some_and(|it| Some(it) == User::id_of(other))
-    };
     users.retain(|name, _| !arguments.removed_users.iter().any(|it| is_same(it, name)));
     for (names, writes) in [(&arguments.users, false), (&arguments.writers, true)] {
         for name in names {
@@ -52,6 +49,28 @@ pub fn of_arguments(arguments: &NewLink, repeated: &[&Link]) -> Result<BTreeMap<
         }
     }
     Ok(users)
+}
+
+fn is_same(one: &str, other: &str) -> bool {
+    one == other || User::id_of(one).is_some_and(|it| Some(it) == User::id_of(other))
+}
+
+/// Says where `--no-unix-user` has had no effect. `all` are the links after the change.
+pub fn unremoved(arguments: &NewLink, replaced: &[Link], all: &[Link]) -> Vec<String> {
+    let describe = |name: &String| {
+        let has_user = |link: &Link| link.users().any(|(it, _)| is_same(it, name));
+        match all
+            .iter()
+            .find(|it| it.environment() == arguments.environment.as_str() && has_user(it))
+        {
+            Some(other) => Some(format!(
+                "the unix user {name} keeps its access through the link of {}",
+                other.directory.display()
+            )),
+            None => (!replaced.iter().any(has_user)).then(|| format!("the link had no unix user {name}")),
+        }
+    };
+    arguments.removed_users.iter().filter_map(describe).collect()
 }
 
 /// The entries of the environments that one command links or unlinks. The lock of the links also guards the list.
@@ -163,8 +182,51 @@ impl Admissions {
         Ok([present, wanted])
     }
 
+    /// Gives the users of `links` their access. A forced command goes on without the server's answer, and gets a warning.
+    pub async fn admit(&self, links: &[Link], is_forced: bool) -> Result<Option<String>, Failure> {
+        let admitting = async {
+            self.prepare(links).await?;
+            self.apply(links).await
+        };
+        match admitting.await {
+            Err(failure) if is_forced => {
+                self.write(links)?;
+                Ok(Some(format!(
+                    "the link's unix users may lack their access: {}",
+                    failure.message()
+                )))
+            }
+            result => result.map(|()| None),
+        }
+    }
+
+    /// Takes their access from the users that no link names, and returns a warning for each.
+    pub async fn settle(&self, links: &[Link]) -> Result<Vec<String>, Failure> {
+        let [present, wanted] = self.plan(links)?;
+        self.apply(links).await?;
+        let verb = if self.server.is_some() {
+            "has lost"
+        } else {
+            "loses, once cfgstored starts,"
+        };
+        let is_removed = |old: &&SiteUser| {
+            wanted
+                .iter()
+                .all(|it| it.uid != old.uid || it.environment != old.environment)
+        };
+        let describe = |SiteUser {
+                            name, environment, ..
+                        }: &SiteUser| {
+            format!(
+                "the unix user {name} {verb} its access to {environment}; if it may have kept the keys, run \
+                 `cfgctl env rotate {environment}`, and change the passwords"
+            )
+        };
+        Ok(present.iter().filter(is_removed).map(describe).collect())
+    }
+
     /// Fails if `links` exceed a limit, or add a user while a member would not know its role.
-    pub async fn prepare(&self, links: &[Link]) -> Result<(), Failure> {
+    async fn prepare(&self, links: &[Link]) -> Result<(), Failure> {
         let [present, wanted] = self.plan(links)?;
         let has_new = wanted.iter().any(|new| present.iter().all(|it| it != new));
         let Some(client) = self.server.as_ref().filter(|_| has_new) else {
@@ -179,7 +241,7 @@ impl Admissions {
     }
 
     /// Makes the list agree with `links`, and returns its digest if that has changed it.
-    pub fn write(&self, links: &[Link]) -> Result<Option<u64>, Failure> {
+    fn write(&self, links: &[Link]) -> Result<Option<u64>, Failure> {
         let [present, wanted] = self.plan(links)?;
         if present == wanted {
             return Ok(None);
@@ -196,7 +258,7 @@ impl Admissions {
     }
 
     /// Like [`Admissions::write`], and waits until a running server obeys the list.
-    pub async fn apply(&self, links: &[Link]) -> Result<(), Failure> {
+    async fn apply(&self, links: &[Link]) -> Result<(), Failure> {
         let (Some(digest), Some(client)) = (self.write(links)?, &self.server) else {
             return Ok(());
         };
