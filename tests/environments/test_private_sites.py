@@ -97,6 +97,7 @@ class Role:
                 # The first site keeps relying on the group, so the printed steps must name its user.
                 printed = host.run(f"{link} --pool shop" if site == "shop" else f"{link} --unix-user {user}")
                 host.run(f"echo DB_PASSWORD=removed >/var/www/{site}/.env")
+            assert "no running pool" in host.run(f"! {link} --no-unix-user {user} --unix-writer daemon")
             exposure = "www-data runs PHP and can read the secrets of blog/prod, crm/prod"
             assert exposure in printed and any(exposure in it for it in complaints(host))
             assert host != member or exposure in host.run("cfgctl env access blog/prod")

@@ -8,7 +8,7 @@ use cfgstore_check::is_recent;
 use cfgstore_common::listed;
 use cfgstore_links::deployment::{fixed_part, live_first};
 use cfgstore_links::frameworks::laravel;
-use cfgstore_links::{KEEP_CONFIG_CACHE, Link, Links, describe_unlisted_tools, dotenv, file};
+use cfgstore_links::{KEEP_CONFIG_CACHE, Link, Links, describe_unlisted_tools, document_roots, dotenv, file};
 use cfgstore_os::{User, effective_user_id};
 
 use super::external::Runner;
@@ -281,8 +281,16 @@ impl<'a> Host<'a> {
                 ));
             }
         }
-        if self.is_new && !is_served && !users.is_empty() && !self.servers.is_empty() {
-            verdict.warnings.push("no running pool has one of the link's users; if the site has pages, add the user of its pool with --unix-user".into());
+        if !is_served && !users.is_empty() && !self.servers.is_empty() && is_for_host() {
+            let application = live_first(&link.directory).next();
+            let has_page = application
+                .is_some_and(|it| document_roots(&it).any(|root| root.join("index.php").is_file()));
+            let text = "no running pool has one of the link's users; if this host serves the site's pages, add the user of its pool with --unix-user";
+            if self.is_new && has_page {
+                verdict.failing.push(text.into());
+            } else if self.is_new || has_page {
+                verdict.warnings.push(text.into());
+            }
         }
         verdict.warnings.extend(self.frankenphp.clone());
     }
