@@ -103,6 +103,7 @@ class Role:
             assert host != member or exposure in host.run("cfgctl env access blog/prod")
             steps = re.findall(r"^    sudo (.*)", printed, re.MULTILINE)
             assert len(steps) == 3, printed
+            assert steps == re.findall(r"^    sudo (.*)", host.run("cfgctl --timeout 60 doctor || true"), re.MULTILINE)
             host.run("\n".join([*steps, "truncate -s0 /var/www/*/.env"]))
             check_privacy(host, member)
             assert complaints(host) == []

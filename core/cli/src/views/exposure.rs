@@ -24,6 +24,7 @@ pub struct Exposure {
     environments: BTreeSet<String>,
     pub cause: String,
     pub steps: String,
+    pub commands: Vec<String>,
 }
 
 /// What the running PHP processes of a user show.
@@ -108,7 +109,10 @@ impl HostServer {
         found.retain(|it| of.is_none_or(|name| it.environments.contains(name.as_str())));
         found
             .iter()
-            .map(|it| format!("{}; {}", it.cause, it.steps))
+            .map(|it| {
+                let commands = it.commands.iter().map(|command| format!("\n    {command}"));
+                format!("{}; {}{}", it.cause, it.steps, String::from_iter(commands))
+            })
             .collect()
     }
 
@@ -122,6 +126,7 @@ impl HostServer {
         let has = |sites: &[&Site<'_>], name: &str| sites.iter().any(|it| it.link.environment() == name);
         environments.retain(|it| has(&others, it) && !has(&own, it));
         environments.first()?;
+        let mut commands = Vec::new();
         let (reason, steps) = match route {
             Route::Owner => (
                 "it runs cfgstored".to_owned(),
@@ -135,6 +140,7 @@ impl HostServer {
                 ),
             ),
             Route::Group(gid) => {
+                commands = leaving(gid, uid, &users[&uid], &own);
                 let who = if is_member(uid, gid) {
                     "it is"
                 } else {
@@ -142,7 +148,7 @@ impl HostServer {
                 };
                 (
                     format!("{who} in the group {}", group_name(gid)),
-                    leaving(gid, uid, &users[&uid], &own),
+                    describe_leaving(&commands, uid, &own),
                 )
             }
         };
@@ -155,6 +161,7 @@ impl HostServer {
             environments,
             cause,
             steps,
+            commands,
         })
     }
 
@@ -189,8 +196,8 @@ enum Route {
     Rule,
 }
 
-/// Returns the steps with which a user leaves the server's group, and keeps its `own` sites.
-fn leaving(gid: u32, uid: u32, user: &PhpUser, own: &[&Site<'_>]) -> String {
+/// Returns the commands with which a user leaves the server's group, and keeps its `own` sites.
+fn leaving(gid: u32, uid: u32, user: &PhpUser, own: &[&Site<'_>]) -> Vec<String> {
     let name = quoted(User::name_of(uid));
     let mut commands = Vec::from_iter(
         own.iter()
@@ -207,18 +214,22 @@ fn leaving(gid: u32, uid: u32, user: &PhpUser, own: &[&Site<'_>]) -> String {
     if user.runs_apache {
         commands.push("sudo apachectl graceful".to_owned());
     }
+    commands
+}
+
+fn describe_leaving(commands: &[String], uid: u32, own: &[&Site<'_>]) -> String {
+    let name = quoted(User::name_of(uid));
     if commands.is_empty() {
         return "restart them".to_owned();
     }
     let kept = match listed(BTreeSet::from_iter(
         own.iter().map(|it| it.link.environment().to_owned()),
     )) {
-        none if none.is_empty() => "no key of the store".to_owned(),
-        names => format!("only {names}"),
+        none if none.is_empty() => "no access to the store".to_owned(),
+        names => format!("access only to {names}"),
     };
     format!(
-        "these commands leave it {kept}, so first link any other site that it serves with --unix-user {name}. Afterwards, restart its queue workers:\n    {}",
-        commands.join("\n    ")
+        "after these commands it has {kept}, so first link any other site that it serves with --unix-user {name}. Restart its queue workers last:"
     )
 }
 

@@ -46,6 +46,9 @@ struct Finding {
     check: Check,
     message: String,
     remedy: Option<String>,
+    /// The commands to which the remedy refers.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    commands: Vec<String>,
 }
 
 /// The store that a program uses.
@@ -86,6 +89,7 @@ impl Report {
             check,
             message,
             remedy: None,
+            commands: Vec::new(),
         });
     }
 
@@ -95,6 +99,22 @@ impl Report {
 
     pub fn warning(&mut self, check: Check, message: String, remedy: &str) {
         self.add(Level::Warning, check, message, remedy);
+    }
+
+    pub fn warning_with_commands(
+        &mut self,
+        check: Check,
+        message: String,
+        remedy: String,
+        commands: Vec<String>,
+    ) {
+        self.findings.push(Finding {
+            level: Level::Warning,
+            check,
+            message,
+            remedy: Some(remedy),
+            commands,
+        });
     }
 
     pub fn problem(&mut self, check: Check, message: String, remedy: &str) {
@@ -107,6 +127,7 @@ impl Report {
             check,
             message,
             remedy: Some(remedy.to_owned()),
+            commands: Vec::new(),
         });
     }
 
@@ -177,6 +198,7 @@ impl Finding {
             self.message,
             remedy.unwrap_or_default()
         );
-        printable(&line).into_owned()
+        let commands = self.commands.iter().map(|it| format!("\n    {}", printable(it)));
+        printable(&line).into_owned() + &String::from_iter(commands)
     }
 }

@@ -30,7 +30,7 @@ pub fn mark_other_pools(programs: &mut [Program]) {
 pub fn examine(server: &HostServer, programs: &[Program], report: &mut Report) {
     let links = readable_links();
     for found in server.exposures(&links, &pool_users(programs)) {
-        report.warning(Check::Permissions, found.cause, &found.steps);
+        report.warning_with_commands(Check::Permissions, found.cause, found.steps, found.commands);
     }
     if let Some(status) = server
         .status
