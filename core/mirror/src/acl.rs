@@ -94,7 +94,10 @@ fn write(
         *entries.entry(grantee.key()).or_default() |= permissions;
     }
     let mask = masked(&mut entries).fold(0, |mask, granted| mask | *granted);
-    entries.insert(MASK, mask);
+    // Without a mask, the kernel turns the list back into a mode, so that `chmod` reaches the group again.
+    if entries.keys().any(|(tag, _)| [USER_TAG, GROUP_TAG].contains(tag)) {
+        entries.insert(MASK, mask);
+    }
     let mut bytes = VERSION.to_vec();
     for ((tag, id), granted) in entries {
         bytes.extend(tag.to_le_bytes());
@@ -157,6 +160,18 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     use super::*;
+
+    #[test]
+    fn the_last_revocation_removes_the_list() {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::set_permissions(&dir, PermissionsExt::from_mode(0o700)).unwrap();
+        grant(dir.path(), [Grantee::User(7)], SEARCH).unwrap();
+        revoke(dir.path(), &[Grantee::User(7)], SEARCH).unwrap();
+        assert_eq!(
+            getxattr(dir.path(), ATTRIBUTE, &mut [0_u8; 0][..]),
+            Err(Errno::NODATA)
+        );
+    }
 
     #[test]
     fn a_grant_widens_nothing_else() {
