@@ -151,6 +151,7 @@ def test_a_refused_link_changes_nothing_and_no_list_prevents_a_start(users, stor
     store.stop()
     files[0].write_bytes(f"{before[0]}65534 deleted {PROD} read\r\n7 gone no/such read\n".encode() + b"\xff\0 damage")
     assert users.password(store.start(), SHOP) == PASSWORD
+    eventually(lambda: f"unix user {BLOG}" in store.ctl("env", "access", PROD))
     assert "no longer belongs to the user deleted" in store.try_ctl("doctor").stdout
     users.link(store, STAGING, "--unix-user", BLOG)
     assert [users.password(store, BLOG, it) for it in (PROD, STAGING)] == [None, PASSWORD]

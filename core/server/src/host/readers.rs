@@ -20,6 +20,8 @@ struct Known {
     owner: String,
     without_rule: Option<Kind>,
     groups: BTreeMap<u32, (String, Vec<String>)>,
+    /// The present names of the sites' users. A new user may have the id of a deleted one.
+    users: BTreeMap<u32, String>,
 }
 
 impl Accounts {
@@ -30,11 +32,20 @@ impl Accounts {
             Subject::Pool { .. } | Subject::User(_) => None,
         });
         let ids = of_rules.chain(rules.sites.socket_group());
+        let users = rules
+            .sites
+            .rules()
+            .into_iter()
+            .filter_map(|rule| match rule.subject {
+                Subject::User(uid) => Some((uid, User::with_id(uid)?.name)),
+                Subject::Pool { .. } | Subject::Group(_) => None,
+            });
         let found = Known {
+            users: users.collect(),
             without_rule,
             owner: User::name_of(effective_user_id()),
             groups: ids
-                .map(|gid| (gid, (group_name(gid), group_members(gid))))
+                .map(|gid| (gid, (group_name(gid), all_members(gid))))
                 .collect(),
         };
         let mut known = self.0.lock().ignore_poison();
@@ -71,7 +82,7 @@ impl Accounts {
             let subject = match rule.subject {
                 Subject::Group(gid) => group(gid),
                 Subject::Pool { .. } => reader(Kind::Pool, &rule.name),
-                Subject::User(_) => reader(Kind::User, &rule.name),
+                Subject::User(uid) => reader(Kind::User, known.users.get(&uid).unwrap_or(&rule.name)),
             };
             readers.push(LocalReader {
                 roles: rule.all_roles(),
@@ -83,5 +94,30 @@ impl Accounts {
             has_rules: !rules.is_empty(),
             ..LocalReaders::default()
         })
+    }
+}
+
+/// A group's entry omits the users who have it as their primary group. A directory service may be too large to search
+/// for those, so this adds the local ones.
+fn all_members(gid: u32) -> Vec<String> {
+    let mut names = group_members(gid);
+    for line in String::from_utf8_lossy(&std::fs::read("/etc/passwd").unwrap_or_default()).lines() {
+        if let [name, _, uid, primary, ..] = Vec::from_iter(line.split(':'))[..]
+            && primary.parse() == Ok(gid)
+            && uid.parse() != Ok(effective_user_id())
+            && names.iter().all(|it| it != name)
+        {
+            names.push(name.to_owned());
+        }
+    }
+    names
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_primary_group_counts() {
+        let daemon = super::User::with_id(1).unwrap();
+        assert!(super::all_members(daemon.gid).contains(&daemon.name));
     }
 }
