@@ -37,7 +37,7 @@ pub async fn run(client: &Client, command: TokenCommand, output: &mut Output) ->
                 .await?;
             if !output.is_json() {
                 crate::stderr::hint(
-                    "hosts, logins and containers' volumes that have used it keep their access; `cfgctl cluster remove NAME` removes a host",
+                    "its logins end, but hosts and containers' volumes that have used it keep their access; `cfgctl cluster remove NAME` removes a host",
                 );
             }
             output.print(format!("Revoked the token {id}."), json!({ "revoked": id }))
