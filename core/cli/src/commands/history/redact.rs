@@ -53,7 +53,7 @@ pub async fn run(client: &Client, arguments: &Redact, output: &mut Output) -> Re
         summary += &format!(", and its values in {}", sets(&done.change_sets));
     }
     let mut copies = Vec::new();
-    if done.kept_secrets() > 0 {
+    if done.kept_secrets() > 0 && !output.is_json() {
         copies.push(
             "its old encrypted values, for whoever may reveal the secret: destroy them with --secrets"
                 .to_owned(),
