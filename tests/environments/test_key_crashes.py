@@ -95,9 +95,10 @@ def before_rotation(world, members):
 def check_rotation(world, members, acknowledged):
     """The secrets must be readable before anybody supplies a key. Then the repeated command finishes the rotation."""
     for member in members:
-        eventually(lambda at=member: {it: at.ctl("env", "get", PROD, it).strip() for it in acknowledged} == acknowledged)
+        for name, value in acknowledged.items():
+            eventually(lambda at=member, name=name, value=value: at.ctl("env", "get", PROD, name).strip() == value)
     repeated = members[0].try_ctl("env", "rotate", "--master", world.dir / "new.key")
-    assert repeated.returncode == 0 or "no rotation is left" in repeated.stderr, repeated.stderr
+    assert repeated.returncode == 0 or "has finished" in repeated.stderr, repeated.stderr
     members[-1].ctl("env", "set", PROD, "DB_PASSWORD=later")
     assert [opens(members[0], world.dir / it) for it in ("old.key", "new.key")] == ["", "later"]
 

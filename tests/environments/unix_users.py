@@ -42,7 +42,8 @@ class Users:
         return *self.become(user, groups), *cfgctl, *arguments
 
     def ctl(self, host, user, *arguments, groups=None):
-        return harness.run(*self.ctl_command(host, user, *arguments, groups=groups), env=host.env(), check=False, cwd="/")
+        command = self.ctl_command(host, user, *arguments, groups=groups)
+        return harness.run(*command, env=host.env(), check=False, cwd="/")
 
     def php_command(self, user, *arguments, groups=None):
         settings = f"-dextension={self.world.dir}/cfgstore.so", "-dcfgstore.autostart=0", "-dcfgstore.timeout=60"

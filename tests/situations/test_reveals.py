@@ -64,7 +64,8 @@ class Reveals(situations.Row):
         site.fill()
         self.assertEqual((reveal(site.leader), counts(site.leader)), (PASSWORD, [2]))
         alarm = {"alarm": "CORRUPT", "memberID": "1"}
-        (stored,) = site.leader.call("kv/range", {"key": base64.b64encode(b"/shop/prod/env/DB_PASSWORD").decode()})["kvs"]
+        key = base64.b64encode(b"/shop/prod/env/DB_PASSWORD").decode()
+        (stored,) = site.leader.call("kv/range", {"key": key})["kvs"]
         site.leader.call("maintenance/alarm", alarm | {"action": "ACTIVATE"})
         asked = {"environment": PROD, "variables": [{"name": "DB_PASSWORD", "stored": stored["value"]}]}
         self.assertEqual(site.leader.call("environments/reveal", asked)["templates"], [PASSWORD])
