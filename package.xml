@@ -130,7 +130,9 @@
    <file name="core/cli/src/commands/doctor/python.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/servers.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/service.rs" role="src"/>
+   <file name="core/cli/src/commands/doctor/site_users.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/start.rs" role="src"/>
+   <file name="core/cli/src/commands/doctor/trial.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/versions.rs" role="src"/>
    <file name="core/cli/src/commands/documents.rs" role="src"/>
    <file name="core/cli/src/commands/documents/apply.rs" role="src"/>
@@ -150,6 +152,7 @@
    <file name="core/cli/src/commands/entrypoint/store.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint/volume.rs" role="src"/>
    <file name="core/cli/src/commands/env.rs" role="src"/>
+   <file name="core/cli/src/commands/env/access.rs" role="src"/>
    <file name="core/cli/src/commands/env/explain.rs" role="src"/>
    <file name="core/cli/src/commands/env/explain/answer.rs" role="src"/>
    <file name="core/cli/src/commands/env/explain/command_line.rs" role="src"/>
@@ -170,7 +173,9 @@
    <file name="core/cli/src/commands/env/links/file.rs" role="src"/>
    <file name="core/cli/src/commands/env/links/lines.rs" role="src"/>
    <file name="core/cli/src/commands/env/links/neighbours.rs" role="src"/>
+   <file name="core/cli/src/commands/env/links/users.rs" role="src"/>
    <file name="core/cli/src/commands/env/list.rs" role="src"/>
+   <file name="core/cli/src/commands/env/reveals.rs" role="src"/>
    <file name="core/cli/src/commands/env/run.rs" role="src"/>
    <file name="core/cli/src/commands/env/variables.rs" role="src"/>
    <file name="core/cli/src/commands/env/write.rs" role="src"/>
@@ -272,9 +277,11 @@
    <file name="core/cli/src/views/change_set/text.rs" role="src"/>
    <file name="core/cli/src/views/check.rs" role="src"/>
    <file name="core/cli/src/views/difference.rs" role="src"/>
+   <file name="core/cli/src/views/exposure.rs" role="src"/>
    <file name="core/cli/src/views/health.rs" role="src"/>
    <file name="core/cli/src/views/hints.rs" role="src"/>
    <file name="core/cli/src/views/host_copy.rs" role="src"/>
+   <file name="core/cli/src/views/host_server.rs" role="src"/>
    <file name="core/cli/src/views/hosts.rs" role="src"/>
    <file name="core/cli/src/views/leased.rs" role="src"/>
    <file name="core/cli/src/views/links.rs" role="src"/>
@@ -289,6 +296,7 @@
    <file name="core/cli/src/views/sealed.rs" role="src"/>
    <file name="core/cli/src/views/secrets.rs" role="src"/>
    <file name="core/cli/src/views/show.rs" role="src"/>
+   <file name="core/cli/src/views/tokens.rs" role="src"/>
    <file name="core/cli/src/views/wait.rs" role="src"/>
    <file name="core/client/Cargo.toml" role="src"/>
    <file name="core/client/src/autostart/backoff.rs" role="src"/>
@@ -999,6 +1007,7 @@
    <file name="core/links/src/place.rs" role="src"/>
    <file name="core/links/src/process.rs" role="src"/>
    <file name="core/links/src/reason.rs" role="src"/>
+   <file name="core/links/src/site_users.rs" role="src"/>
    <file name="core/links/src/sites.rs" role="src"/>
    <file name="core/links/src/switched.rs" role="src"/>
    <file name="core/links/src/tools.rs" role="src"/>
@@ -1157,6 +1166,7 @@
    <file name="core/proto/proto/cfgstore/v1/keys.proto" role="src"/>
    <file name="core/proto/proto/cfgstore/v1/locks.proto" role="src"/>
    <file name="core/proto/proto/cfgstore/v1/notifications.proto" role="src"/>
+   <file name="core/proto/proto/cfgstore/v1/readers.proto" role="src"/>
    <file name="core/proto/proto/cfgstore/v1/releases.proto" role="src"/>
    <file name="core/proto/proto/cfgstore/v1/schemas.proto" role="src"/>
    <file name="core/proto/proto/cfgstore/v1/secrets.proto" role="src"/>
@@ -1436,6 +1446,7 @@
    <file name="core/server/src/features/environments/import.rs" role="src"/>
    <file name="core/server/src/features/environments/mod.rs" role="src"/>
    <file name="core/server/src/features/environments/plan.rs" role="src"/>
+   <file name="core/server/src/features/environments/reveal.rs" role="src"/>
    <file name="core/server/src/features/fields.rs" role="src"/>
    <file name="core/server/src/features/history/changes.rs" role="src"/>
    <file name="core/server/src/features/history/edit.rs" role="src"/>
@@ -1481,6 +1492,7 @@
    <file name="core/server/src/features/releases/mod.rs" role="src"/>
    <file name="core/server/src/features/releases/plan.rs" role="src"/>
    <file name="core/server/src/features/releases/steps.rs" role="src"/>
+   <file name="core/server/src/features/reveals.rs" role="src"/>
    <file name="core/server/src/features/schedules/end.rs" role="src"/>
    <file name="core/server/src/features/schedules/mod.rs" role="src"/>
    <file name="core/server/src/features/schedules/period.rs" role="src"/>
@@ -1488,7 +1500,9 @@
    <file name="core/server/src/features/schemas/mod.rs" role="src"/>
    <file name="core/server/src/features/secrets/grants.rs" role="src"/>
    <file name="core/server/src/features/secrets/keys.rs" role="src"/>
+   <file name="core/server/src/features/secrets/master.rs" role="src"/>
    <file name="core/server/src/features/secrets/mod.rs" role="src"/>
+   <file name="core/server/src/features/secrets/readers.rs" role="src"/>
    <file name="core/server/src/features/sign_on.rs" role="src"/>
    <file name="core/server/src/features/sign_on/names.rs" role="src"/>
    <file name="core/server/src/features/status/address.rs" role="src"/>
@@ -1511,6 +1525,7 @@
    <file name="core/server/src/host/handover.rs" role="src"/>
    <file name="core/server/src/host/hold.rs" role="src"/>
    <file name="core/server/src/host/last_copy.rs" role="src"/>
+   <file name="core/server/src/host/layout.rs" role="src"/>
    <file name="core/server/src/host/member_source.rs" role="src"/>
    <file name="core/server/src/host/metrics.rs" role="src"/>
    <file name="core/server/src/host/mirror.rs" role="src"/>
@@ -1521,9 +1536,12 @@
    <file name="core/server/src/host/pools/mod.rs" role="src"/>
    <file name="core/server/src/host/pools/series.rs" role="src"/>
    <file name="core/server/src/host/pools/totals.rs" role="src"/>
+   <file name="core/server/src/host/readers.rs" role="src"/>
    <file name="core/server/src/host/releases.rs" role="src"/>
    <file name="core/server/src/host/report.rs" role="src"/>
+   <file name="core/server/src/host/rule.rs" role="src"/>
    <file name="core/server/src/host/rules.rs" role="src"/>
+   <file name="core/server/src/host/site_users.rs" role="src"/>
    <file name="core/server/src/http/access.rs" role="src"/>
    <file name="core/server/src/http/gateway.rs" role="src"/>
    <file name="core/server/src/http/health.rs" role="src"/>
@@ -1665,6 +1683,7 @@
    <file name="core/store/src/auth/key_set.rs" role="src"/>
    <file name="core/store/src/auth/mod.rs" role="src"/>
    <file name="core/store/src/auth/role.rs" role="src"/>
+   <file name="core/store/src/auth/site.rs" role="src"/>
    <file name="core/store/src/auth/user.rs" role="src"/>
    <file name="core/store/src/btree/branch.rs" role="src"/>
    <file name="core/store/src/btree/finder.rs" role="src"/>
@@ -1692,6 +1711,7 @@
    <file name="core/store/src/codec/mod.rs" role="src"/>
    <file name="core/store/src/codec/node.rs" role="src"/>
    <file name="core/store/src/codec/record.rs" role="src"/>
+   <file name="core/store/src/codec/reveals.rs" role="src"/>
    <file name="core/store/src/codec/rule_kind.rs" role="src"/>
    <file name="core/store/src/codec/rules.rs" role="src"/>
    <file name="core/store/src/codec/tree.rs" role="src"/>
@@ -1724,6 +1744,7 @@
    <file name="core/store/src/record/packed.rs" role="src"/>
    <file name="core/store/src/redact.rs" role="src"/>
    <file name="core/store/src/relocate.rs" role="src"/>
+   <file name="core/store/src/reveals.rs" role="src"/>
    <file name="core/store/src/rollback.rs" role="src"/>
    <file name="core/store/src/rules.rs" role="src"/>
    <file name="core/store/src/server_keys.rs" role="src"/>
