@@ -337,10 +337,12 @@ impl<'a> Host<'a> {
                 .as_ref()
                 .filter(|it| own.is_denied && !users.contains(&it.uid));
             if let Some(Account { uid, name, .. }) = stranger {
+                if owner(link) == Some(*uid) {
+                    verdict.unreadable.extend(own.unreadable);
+                }
                 // The store keeps the pools of other sites out, as it should.
                 if self.is_new || !has_working_pool || owner(link) == Some(*uid) {
                     verdict.is_denied = true;
-                    verdict.unreadable.extend(own.unreadable);
                     verdict.failing.push(format!(
                         "{} cannot get the variables, because it has no access to {}; if it serves this site, link it with --unix-user {name}",
                         program.name,
