@@ -30,8 +30,10 @@ pub struct Program {
     pub has_root_master: bool,
     /// The directories in which it sees other files than the rest of the host.
     pub private_dirs: Vec<PathBuf>,
+    #[serde(default)]
     pub trials: Vec<Trial>,
     /// Whether the store may well refuse it, because the host gives access only to the users of its sites.
+    #[serde(default)]
     pub needs_no_access: bool,
 }
 
