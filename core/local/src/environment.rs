@@ -42,7 +42,7 @@ impl Resolved {
 pub fn entries<'a>(snapshot: &'a Snapshot, folder: &'a str) -> Result<Vec<Entry<'a>>> {
     if !snapshot.covers_prefix(folder.as_bytes()) {
         let message = cause!("this process has no permission to read {folder}")
-            .hint("an administrator gives it to a site's user with `cfgctl env link --unix-user`, and to this host with `cfgctl env grant`, unless `cfgctl cluster status` names another cause");
+            .hint("an administrator gives it to a site's user with `cfgctl env link ENV DIR --unix-user USER`, and to this host with `cfgctl env grant`, unless `cfgctl cluster status` names another cause");
         return Err(Error::new(ErrorKind::Denied, message));
     }
     let entries: std::result::Result<_, _> = snapshot.iter_prefix(folder.as_bytes()).collect();

@@ -141,7 +141,7 @@ pub fn read(mut options: Options, name: &Name) -> Result<Resolved> {
         };
         if lacks_grant {
             let hint = format!(
-                "an administrator runs `cfgctl env grant {name} --host NAME`, with --role for an access rule, or names a site's user with `cfgctl env link --unix-user`"
+                "an administrator runs `cfgctl env grant {name} --host NAME`, with --role for an access rule, or names a site's user with `cfgctl env link ENV DIR --unix-user USER`"
             );
             return Err(Error::new(
                 ErrorKind::Denied,
