@@ -12,6 +12,7 @@ from harness import eventually, fpm
 
 pytestmark = pytest.mark.isolated
 USERS = {"shop": "www-data", "blog": "anna", "crm": "bert"}
+# The page is slow, so that its workers are inside a request when the printed steps replace them. No test waits by it.
 PAGE = '<?php usleep(20000); echo getenv("DB_PASSWORD") ?: parse_ini_file(__DIR__ . "/.env")["DB_PASSWORD"];'
 POOL = "[{0}]\nuser = {1}\ngroup = {1}\nlisten = /run/php/{0}.sock\npm = static\npm.max_children = 2\n"
 ATTEMPTS = (
