@@ -72,7 +72,7 @@ fn choose(connection: &Connection, command: [&str; 2]) -> Result<Option<Login>, 
         ["cluster", "init"] | ["snapshot", "restore" | "status"] => Ok(None),
         ["join" | "leave" | "backup" | "stop" | "doctor" | "mirror", _]
         | ["ui", "enable" | "disable"]
-        | ["env", "link" | "unlink" | "links"]
+        | ["env", "link" | "unlink" | "links" | "override"]
         | ["cluster", "create"]
         | [
             "service",

@@ -1,14 +1,16 @@
-//! Reads the variables of a declared environment from the mirror.
+//! Reads the variables of a declared environment from the mirror or the saved copy, and applies the host's overrides.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use cfgstore_client::environment::{Declaration, Name, Stored, Text, resolve};
+use cfgstore_client::seal::Keyring;
 use cfgstore_client::variables::matches;
 use cfgstore_client::variables::php::{is_reserved, items};
 use cfgstore_client::{Error, ErrorKind, Result, cause};
 use cfgstore_mirror::{Entry, Snapshot};
 use cfgstore_releases::canary_key;
+use cfgstore_saved::{SavedCopy, SealedOverrides};
 
 use crate::sys::coarse_now_ms;
 use crate::{MinRevision, Source, from_mirror};
@@ -52,12 +54,7 @@ pub fn entries<'a>(snapshot: &'a Snapshot, folder: &'a str) -> Result<Vec<Entry<
 /// Returns a number that changes with the published variables below [`Name::folder`], and with their candidates if
 /// those count.
 pub fn digest(snapshot: &Snapshot, folder: &str, with_candidates: bool) -> Result<u64> {
-    // No name has this byte.
-    let below = |start: &[u8]| {
-        snapshot
-            .digest(start, &[start, &[u8::MAX]].concat())
-            .map_err(|it| from_mirror(&it))
-    };
+    let below = |start: &[u8]| cfgstore_saved::digest(snapshot, start).map_err(|it| from_mirror(&it));
     let candidates = with_candidates
         .then(|| below(&canary_key(folder.as_bytes())))
         .transpose()?;
@@ -82,56 +79,146 @@ impl Source {
         Ok(self.snapshot().expect("a view has a snapshot").clone())
     }
 
-    /// Advances, and returns the published variables. This works during an outage. `own` is as for [`Source::resolve`].
-    pub fn environment(
-        &mut self,
-        name: &Name,
-        own: impl Fn(&str, bool) -> Option<String>,
-    ) -> Result<Resolved> {
-        let snapshot = self.newest()?;
-        self.resolve(name, &entries(&snapshot, &name.folder())?, own)
+    /// Advances, and returns the copy from which a program gets an environment. This works during an outage.
+    pub fn basis_of(&mut self, name: &Name) -> Result<Basis> {
+        if let Some(saved) = self.saved_without_mirror(name)? {
+            return Ok(Basis::Saved(saved));
+        }
+        Ok(match self.newest() {
+            Ok(snapshot) => self
+                .saved_in_place_of(&snapshot, name)
+                .map_or(Basis::Mirror(snapshot), Basis::Saved),
+            Err(error) => Basis::Saved(self.saved_after(error, name)?),
+        })
     }
 
-    /// Decrypts and resolves [`entries`]. It returns all variables or none, because an application's default could
-    /// select another database. `own` gets each name and whether it is a secret. Its result replaces the stored value,
-    /// also in references.
-    pub fn resolve(
-        &self,
+    /// Returns the published variables in a copy.
+    pub fn variables_in(&self, copy: &Basis, name: &Name) -> Result<Variables> {
+        match copy {
+            Basis::Mirror(snapshot) => self.variables(name, &entries(snapshot, &name.folder())?),
+            Basis::Saved(saved) => Variables::of_saved(name, saved),
+        }
+    }
+
+    /// Reads [`entries`] of the open mirror.
+    pub fn variables(&self, name: &Name, entries: &[Entry<'_>]) -> Result<Variables> {
+        Variables::parse(
+            name,
+            entries.iter().map(|it| (it.key, it.value)),
+            self.environment_keyring(name)?,
+        )
+    }
+
+    /// Advances, and returns what a program gets, with its copy.
+    pub fn environment(&mut self, name: &Name) -> Result<(Variables, Basis)> {
+        let copy = self.basis_of(name)?;
+        Ok((
+            self.variables_in(&copy, name)?
+                .overridden_by(&self.overrides(name)?)?,
+            copy,
+        ))
+    }
+}
+
+/// Where a host has an environment.
+pub enum Basis {
+    /// In shared memory.
+    Mirror(Arc<Snapshot>),
+    /// On its disk.
+    Saved(SavedCopy),
+}
+
+impl Basis {
+    /// Like [`digest`]. It is the same for both copies of the same values.
+    pub fn digest(&self, name: &Name, with_candidates: bool) -> Result<u64> {
+        match self {
+            Basis::Mirror(snapshot) => digest(snapshot, &name.folder(), with_candidates),
+            Basis::Saved(saved) => Ok(saved.digest),
+        }
+    }
+}
+
+/// An environment before it is decrypted.
+pub struct Variables {
+    /// The values by their names.
+    pub stored: BTreeMap<String, Stored>,
+    /// The names of those that come from the host's overrides.
+    pub overridden: Vec<String>,
+    /// The keys that this process has.
+    pub keyring: Option<Keyring>,
+    name: Name,
+    declaration: Declaration,
+}
+
+fn missing(name: &Name, problem: &str) -> Error {
+    let hint = format!("compare the name with `cfgctl env list`, or run `cfgctl env import {name}`");
+    Error::new(
+        ErrorKind::NotFound,
+        cause!("the environment {name} {problem}").hint(hint),
+    )
+}
+
+impl Variables {
+    fn parse<'a>(
         name: &Name,
-        entries: &[Entry<'_>],
-        own: impl Fn(&str, bool) -> Option<String>,
-    ) -> Result<Resolved> {
+        mut entries: impl Iterator<Item = (&'a [u8], &'a [u8])>,
+        keyring: Option<Keyring>,
+    ) -> Result<Variables> {
         let folder = name.folder();
-        let missing = |problem| {
-            let hint = format!("compare the name with `cfgctl env list`, or run `cfgctl env import {name}`");
-            Error::new(
-                ErrorKind::NotFound,
-                cause!("the environment {name} {problem}").hint(hint),
-            )
+        let declaration = (entries.next().filter(|(key, _)| *key == folder.as_bytes()))
+            .and_then(|(_, value)| Declaration::parse(value))
+            .ok_or_else(|| missing(name, "does not exist"))?;
+        let mut stored = BTreeMap::new();
+        for (key, value) in entries {
+            let variable = String::from_utf8_lossy(&key[folder.len()..]).into_owned();
+            let value = Stored::parse(value).map_err(|it| it.of(&variable))?;
+            stored.insert(variable, value);
+        }
+        Ok(Variables {
+            stored,
+            overridden: Vec::new(),
+            keyring,
+            name: name.clone(),
+            declaration,
+        })
+    }
+
+    /// Reads a saved copy.
+    pub fn of_saved(name: &Name, saved: &SavedCopy) -> Result<Variables> {
+        Variables::parse(name, saved.entries(), saved.keyring())
+    }
+
+    /// Replaces the stored values with the host's.
+    pub fn overridden_by(mut self, sealed: &SealedOverrides) -> Result<Variables> {
+        let overrides = sealed.open(&self.name, self.keyring.as_ref())?;
+        self.overridden = overrides.keys().cloned().collect();
+        self.stored.extend(overrides);
+        Ok(self)
+    }
+
+    /// Decrypts one value.
+    pub fn open(&self, variable: &str, stored: Stored) -> Result<Text> {
+        let text = match stored {
+            Stored::Plain(text) => Ok(text),
+            secret => secret.open(self.name.key(variable).as_bytes(), self.keyring.as_ref()),
         };
-        let declaration = (entries.first().filter(|it| it.key == folder.as_bytes()))
-            .and_then(|it| Declaration::parse(it.value))
-            .ok_or_else(|| missing("does not exist"))?;
-        let (mut texts, mut secrets, mut keyring) = (BTreeMap::new(), BTreeSet::new(), None);
-        for entry in &entries[1..] {
-            let variable = String::from_utf8_lossy(&entry.key[folder.len()..]).into_owned();
-            let stored = Stored::parse(entry.value).map_err(|it| it.of(&variable))?;
-            if stored.is_secret() {
-                secrets.insert(variable.clone());
-                if keyring.is_none() {
-                    keyring = self.environment_keyring(name)?;
-                }
-            }
-            let text = stored
-                .open(entry.key, keyring.as_ref())
-                .map_err(|it| it.of(&variable))?;
+        Ok(text.map_err(|it| it.of(variable))?)
+    }
+
+    /// Returns all variables or none, because an application's default could select another database. `own` gets each
+    /// name and whether it is a secret. Its result replaces the stored value, also in references.
+    pub fn resolve(mut self, own: impl Fn(&str, bool) -> Option<String>) -> Result<Resolved> {
+        let (mut texts, mut secrets) = (BTreeMap::new(), BTreeSet::new());
+        for (variable, stored) in std::mem::take(&mut self.stored) {
+            secrets.extend(stored.is_secret().then(|| variable.clone()));
+            let text = self.open(&variable, stored)?;
             let text = own(&variable, secrets.contains(&variable)).map_or(text, Text::literal);
             texts.insert(variable, text);
         }
-        let (left_out, values): (BTreeMap<_, _>, _) =
-            (resolve(name, &texts)?.into_iter()).partition(|it| is_reserved(&it.0, &declaration.allowed));
+        let (left_out, values): (BTreeMap<_, _>, _) = (resolve(&self.name, &texts)?.into_iter())
+            .partition(|it| is_reserved(&it.0, &self.declaration.allowed));
         if values.is_empty() {
-            return Err(missing("has no variables"));
+            return Err(missing(&self.name, "has no variables"));
         }
         Ok(Resolved {
             values,

@@ -2,6 +2,7 @@
 
 mod follow;
 mod outage;
+mod saved;
 #[cfg(test)]
 mod tests;
 
@@ -80,6 +81,8 @@ pub struct Source {
     next_check_ms: u64,
     stale_ms: u64,
     restart_not_before: Option<Instant>,
+    /// When a process that reads a saved copy may ask the server again.
+    next_attempt: Option<Instant>,
     /// Why the newest generation could not be read.
     last_error: Option<String>,
     /// The error that the agent last reported, or the reason why it could not be restarted.
@@ -195,6 +198,7 @@ impl Source {
             next_check_ms: 0,
             stale_ms: 0,
             restart_not_before: None,
+            next_attempt: None,
             last_error: None,
             agent_error: None,
             outage: Outage::default(),

@@ -12,15 +12,17 @@ use cfgstore_links::app_env::APP_ENV;
 use cfgstore_links::frameworks::laravel::CONFIG_CACHE_VARIABLE;
 use cfgstore_links::process::{PARENT_LINK, TOOL_SITE};
 use cfgstore_links::{KEEP_CONFIG_CACHE, Link, dotenv, mark};
-use cfgstore_local::environment::{Resolved, digest};
+use cfgstore_local::environment::{Resolved, Variables, digest};
+use cfgstore_saved::SavedCopy;
 use foldhash::fast::RandomState;
 
 use super::config_cache::Origin;
+use super::host_files::HostFiles;
 use super::{cache, config_cache, facts, inherited, left_out};
 use crate::engine::zval;
 use crate::failure::{Result, invalid};
 use crate::module::globals;
-use crate::read::{Reader, Store, Value};
+use crate::read::{Reader, Scope, Store, Value};
 
 /// A worker alternates between applications, and between canary and baseline.
 const MAX_ENVIRONMENTS: usize = 256;
@@ -39,6 +41,7 @@ struct Known {
     allowed: String,
     name: Name,
     folder: String,
+    files: HostFiles,
     variants: RefCell<VecDeque<Rc<Variant>>>,
 }
 
@@ -48,6 +51,8 @@ pub struct Variant {
     /// The last view in which it was current.
     view: Cell<u64>,
     version: [u64; 3],
+    /// It changes with the stored values and with the overrides.
+    pub digest: u64,
     pub variables: Value,
     pub app_env: Option<String>,
     pub secrets: BTreeSet<String>,
@@ -89,64 +94,23 @@ fn version(store: &Store, folder: &str, is_canary: bool) -> Result<[u64; 3]> {
 
 impl Cache {
     pub fn read(&self, link: &Link, allowed: &str, purpose: &Purpose<'_>) -> Result<Rc<Variant>> {
-        let reader = Reader::of(globals().registry.default_scope()?)?;
-        let store = &reader.scope.store;
+        let scope = globals().registry.default_scope()?;
+        let store = &scope.store;
         let known = self.known(store, link, allowed)?;
-        let canaries = reader.canaries(&known.folder)?;
-        let has_release = canaries.is_some();
-        let canaries = canaries.unwrap_or_else(|| {
-            known.variants.borrow_mut().retain(|it| it.canaries.is_empty());
-            Vec::new()
-        });
-        let last = known
-            .variants
-            .borrow()
-            .iter()
-            .find(|it| it.canaries == canaries)
-            .cloned();
-        let version = || version(store, &known.folder, !canaries.is_empty());
-        let variant = match last {
-            Some(last)
-                if reader.is_folder_unchanged(last.view.get(), &known.folder)
-                    || last.version == version()? =>
-            {
-                last
-            }
-            _ => {
-                let version = version()?;
-                let own = |name: &str, is_secret| {
-                    inherited::of_shell(name)
-                        .or_else(|| (is_secret && purpose.empties_secrets).then(String::new))
-                };
-                let mut resolved = reader.with_folder(&known.folder, |it| {
-                    Ok(store.source().resolve(&known.name, it, own)?)
-                })?;
-                left_out::log_of_link(link, &resolved.keep_allowed(allowed))?;
-                let app_env = resolved.values.get(APP_ENV).cloned();
-                let secrets = std::mem::take(&mut resolved.secrets);
-                let variables = convert(resolved, link, purpose)?;
-                let origin = Origin::new(store, &known.name, link)?;
-                let mut variants = known.variants.borrow_mut();
-                variants.retain(|it| it.canaries != canaries);
-                variants.truncate(MAX_VARIANTS - 1);
-                variants.push_front(Rc::new(Variant {
-                    canaries,
-                    view: Cell::default(),
-                    version,
-                    variables,
-                    app_env,
-                    secrets,
-                    origin,
-                }));
-                variants[0].clone()
-            }
-        };
-        variant.view.set(store.view());
-        if let Some(origin) = &variant.origin {
-            origin.follow_releases(has_release);
+        if known.files.is_due() && known.files.check(store, &known.name)? {
+            known.variants.take();
         }
-        store.stats.count_read(true);
-        Ok(variant)
+        loop {
+            let saved = known.files.saved.borrow().clone();
+            if let Some(saved) = saved {
+                return known.of_saved(&saved, link, purpose);
+            }
+            match known.of_mirror(scope.clone(), link, purpose) {
+                Err(failure) => known.files.recover(failure, store, &known.name)?,
+                variant => return variant,
+            }
+            known.variants.take();
+        }
     }
 
     fn known(&self, store: &Rc<Store>, link: &Link, allowed: &str) -> Result<Rc<Known>> {
@@ -175,11 +139,106 @@ impl Cache {
             allowed: allowed.into(),
             folder: name.folder(),
             name,
+            files: HostFiles::default(),
             variants: RefCell::default(),
         });
         all.entry(link.target.clone()).or_default().push(known.clone());
         order.push_back(known.clone());
         Ok(known)
+    }
+}
+
+impl Known {
+    #[inline]
+    fn of_mirror(&self, scope: Rc<Scope>, link: &Link, purpose: &Purpose<'_>) -> Result<Rc<Variant>> {
+        let reader = Reader::of(scope)?;
+        let store = &reader.scope.store;
+        let canaries = reader.canaries(&self.folder)?;
+        let has_release = canaries.is_some();
+        let canaries = canaries.unwrap_or_else(|| {
+            self.variants.borrow_mut().retain(|it| it.canaries.is_empty());
+            Vec::new()
+        });
+        let last = self
+            .variants
+            .borrow()
+            .iter()
+            .find(|it| it.canaries == canaries)
+            .cloned();
+        let version = || version(store, &self.folder, !canaries.is_empty());
+        let variant = match last {
+            Some(last)
+                if reader.is_folder_unchanged(last.view.get(), &self.folder)
+                    || last.version == version()? =>
+            {
+                last
+            }
+            _ => {
+                let version = version()?;
+                let variables =
+                    reader.with_folder(&self.folder, |it| Ok(store.source().variables(&self.name, it)?))?;
+                let origin = Origin::is_needed(link)
+                    .then(|| Origin::of_mirror(store, &self.name))
+                    .transpose()?;
+                self.add(variables, canaries, version, origin, link, purpose)?
+            }
+        };
+        variant.view.set(store.view());
+        if let Some(origin) = &variant.origin {
+            origin.follow_releases(has_release);
+        }
+        store.stats.count_read(true);
+        Ok(variant)
+    }
+
+    #[cold]
+    fn of_saved(&self, saved: &Rc<SavedCopy>, link: &Link, purpose: &Purpose<'_>) -> Result<Rc<Variant>> {
+        if let Some(only) = self.variants.borrow().front() {
+            return Ok(only.clone());
+        }
+        let origin = Origin::is_needed(link).then(|| Origin::of_saved(saved, &self.name));
+        self.add(
+            Variables::of_saved(&self.name, saved)?,
+            Vec::new(),
+            [0, 0, saved.digest],
+            origin,
+            link,
+            purpose,
+        )
+    }
+
+    #[cold]
+    fn add(
+        &self,
+        variables: Variables,
+        canaries: Vec<i64>,
+        version: [u64; 3],
+        origin: Option<Origin>,
+        link: &Link,
+        purpose: &Purpose<'_>,
+    ) -> Result<Rc<Variant>> {
+        let own = |name: &str, is_secret| {
+            inherited::of_shell(name).or_else(|| (is_secret && purpose.empties_secrets).then(String::new))
+        };
+        let overrides = self.files.overrides.borrow().clone();
+        let mut resolved = variables.overridden_by(&overrides)?.resolve(own)?;
+        left_out::log_of_link(link, &resolved.keep_allowed(&self.allowed))?;
+        let [.., stored_digest] = version;
+        let variant = Rc::new(Variant {
+            canaries,
+            view: Cell::default(),
+            version,
+            digest: stored_digest ^ overrides.digest(),
+            app_env: resolved.values.get(APP_ENV).cloned(),
+            secrets: std::mem::take(&mut resolved.secrets),
+            variables: convert(resolved, link, purpose)?,
+            origin,
+        });
+        let mut variants = self.variants.borrow_mut();
+        variants.retain(|it| it.canaries != variant.canaries);
+        variants.truncate(MAX_VARIANTS - 1);
+        variants.push_front(variant.clone());
+        Ok(variant)
     }
 }
 
@@ -207,7 +266,7 @@ fn convert(resolved: Resolved, link: &Link, purpose: &Purpose<'_>) -> Result<Val
     if !link.has(KEEP_CONFIG_CACHE) {
         values.insert(CONFIG_CACHE_VARIABLE.into(), config_cache::PATH.into());
     }
-    if link.caches_config() && !facts::has_shell() {
+    if Origin::is_needed(link) {
         values.insert(config_cache::VARIABLE.into(), "1".into());
     }
     if globals().env.links.has_setting() {

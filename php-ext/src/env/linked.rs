@@ -104,7 +104,7 @@ impl Environment {
                 unsafe { env::set_var(TOOL_SITE, site) };
             }
             report_unused_edits(&command, place, &variant)?;
-            self.worker.watch(place, &command, !variant.canaries.is_empty())?;
+            self.worker.watch(place, &command, &variant)?;
             self.opened.variant.replace(Some(variant.clone()));
         }
         if variant.origin.is_some() {

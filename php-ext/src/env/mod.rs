@@ -12,6 +12,7 @@ mod config_cache;
 mod declared;
 mod facts;
 mod hooks;
+mod host_files;
 mod inherited;
 mod left_out;
 mod linked;

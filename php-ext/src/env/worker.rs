@@ -10,17 +10,17 @@ use std::rc::Rc;
 use std::sync::Once;
 use std::time::Duration;
 
+use cfgstore_client::Options;
 use cfgstore_client::blocking::Mode;
 use cfgstore_client::environment::Name;
-use cfgstore_client::{Error, Options};
 use cfgstore_links::file::CHECK_EVERY_MS;
 use cfgstore_links::frameworks::{self, laravel, symfony};
 use cfgstore_links::{Command, NO_RESTART, Place, log_line};
 use cfgstore_local::Source;
-use cfgstore_local::environment::{digest, entries};
 use ext_php_rs::types::Zval;
 use ext_php_rs::zend::ExecuteData;
 
+use super::declared::Variant;
 use super::facts::AT_START;
 use super::hooks::Original;
 use super::left_out;
@@ -64,10 +64,8 @@ struct Watch {
 }
 
 impl Worker {
-    /// Must follow the read of the command's variables.
-    pub fn watch(&self, place: &Rc<Place>, command: &Command, is_canary: bool) -> Result {
+    pub fn watch(&self, place: &Rc<Place>, command: &Command, variant: &Variant) -> Result {
         let store = &globals().registry.default_scope()?.store;
-        let name: Name = place.link.environment().parse().map_err(Error::from)?;
         let options = Options {
             call_timeout: TIMEOUT,
             ..store.source().options().clone()
@@ -75,8 +73,8 @@ impl Worker {
         self.0.set(Some(Box::new(Watch {
             place: place.clone(),
             source: Source::with_options(options, Mode::NoThread)?,
-            digest: digest(&*store.snapshot()?, &name.folder(), is_canary)?,
-            is_canary,
+            digest: variant.digest,
+            is_canary: !variant.canaries.is_empty(),
             next_check_ms: now_ms() + CHECK_EVERY_MS,
             has_waited: false,
             is_recognised: frameworks::follows_changes(command),
@@ -141,12 +139,14 @@ impl Watch {
             None => return Ok(true),
         }
         let name: Name = self.place.link.environment().parse()?;
-        let (snapshot, folder) = (self.source.newest()?, name.folder());
-        if digest(&snapshot, &folder, self.is_canary)? == self.digest {
+        let (basis, overrides) = (self.source.basis_of(&name)?, self.source.overrides(&name)?);
+        if basis.digest(&name, self.is_canary)? ^ overrides.digest() == self.digest {
             return Ok(false);
         }
-        self.source
-            .resolve(&name, &entries(&snapshot, &folder)?, |_, _| None)
+        let variables = self.source.variables_in(&basis, &name)?;
+        variables
+            .overridden_by(&overrides)?
+            .resolve(|_, _| None)
             .map(|_| true)
     }
 }

@@ -10,7 +10,7 @@ use clap::Subcommand;
 pub use files::{ExportVariables, FilesCommand, ImportVariables};
 pub use keys::{Grants, SecretsCommand};
 pub use links::{Explain, LinksCommand, NewLink};
-pub use variables::{SetVariables, VariablesCommand, Writing};
+pub use variables::{Override, SetVariables, VariablesCommand, Writing};
 
 #[derive(Debug, Subcommand)]
 pub enum EnvCommand {
@@ -28,4 +28,9 @@ pub enum EnvCommand {
     /// none of the application's code, and prints no secret. A command is judged with the user, the working directory
     /// and the variables of this shell. The exit code is 0 whatever the answer is.
     Explain(Explain),
+    /// Change variables on this host alone, even while the store is down
+    ///
+    /// An override outranks the store and canaries, and survives a reboot. `cfgctl cluster status` warns until you remove
+    /// it. Without variables, the command lists this host's overrides.
+    Override(Override),
 }

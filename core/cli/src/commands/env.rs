@@ -7,6 +7,8 @@ mod import;
 mod keys;
 mod links;
 mod list;
+mod overrides;
+mod reading;
 mod reveals;
 mod run;
 mod variables;
@@ -39,6 +41,7 @@ pub async fn run(
         }
         EnvCommand::Secrets(command) => keys::run(&connect(connection)?, command, output).await,
         EnvCommand::Links(command) => links::run(connection, command, examiner, output).await,
+        EnvCommand::Override(arguments) => overrides::run(connection, &arguments, examiner, output),
         EnvCommand::Explain(arguments) => explain::run(connection, &arguments, examiner, output),
         EnvCommand::Variables(command) => variables::run(&connect(connection)?, command, output).await,
     };

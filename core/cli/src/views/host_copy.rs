@@ -18,6 +18,25 @@ use crate::value::to_line;
 const SERVICE_SOCKET: &str = "/run/cfgstore/agent.sock";
 const SERVICE_MIRROR: &str = "/var/lib/cfgstore-agent/mirror";
 
+/// Returns `None` if the host cannot have a copy for these options. It starts no store.
+pub fn with_source<T: Send>(mut options: Options, read: impl FnOnce(&mut Source) -> T + Send) -> Option<T> {
+    if let Address::Members(members) = options.address {
+        options.address = Address::Agent(members);
+    }
+    // After a reboot, an agent publishes the copy on its disk. A new one would have nothing.
+    let has_agent = matches!(options.address, Address::Agent(_));
+    if has_agent && has_never_run(&options) {
+        return None;
+    }
+    options.autostart &= has_agent;
+    if matches!(&options.address, Address::Unix(socket) if socket == Path::new(SERVICE_SOCKET)) {
+        options.mirror_dir = Some(PathBuf::from(SERVICE_MIRROR)).filter(|link| link.is_symlink());
+    }
+    let open = || Some(read(&mut Source::with_options(options, Mode::NoThread).ok()?));
+    // A blocking client refuses to work on a runtime's thread.
+    std::thread::scope(|scope| scope.spawn(open).join().ok()?)
+}
+
 pub struct HostCopy {
     snapshot: Arc<Snapshot>,
     stale_ms: u64,
@@ -31,35 +50,20 @@ impl HostCopy {
     }
 
     /// Like [`HostCopy::open`], and also returns what `read` takes from the mirror.
-    pub fn open_and<T: Send + 'static>(
-        mut options: Options,
-        read: impl FnOnce(&mut Source) -> T + Send + 'static,
+    pub fn open_and<T: Send>(
+        options: Options,
+        read: impl FnOnce(&mut Source) -> T + Send,
     ) -> Option<(HostCopy, T)> {
-        if let Address::Members(members) = options.address {
-            options.address = Address::Agent(members);
-        }
-        // After a reboot, an agent publishes the copy on its disk. A new one would have nothing.
-        let has_agent = matches!(options.address, Address::Agent(_));
-        if has_agent && has_never_run(&options) {
-            return None;
-        }
-        options.autostart &= has_agent;
-        if matches!(&options.address, Address::Unix(socket) if socket == Path::new(SERVICE_SOCKET)) {
-            options.mirror_dir = Some(PathBuf::from(SERVICE_MIRROR)).filter(|link| link.is_symlink());
-        }
-        // A blocking client refuses to work on a runtime's thread.
-        let opening = std::thread::spawn(move || {
-            let (timeout, keyring) = (options.call_timeout, options.keyring.clone());
-            let mut source = Source::with_options(options, Mode::NoThread).ok()?;
+        let (timeout, keyring) = (options.call_timeout, options.keyring.clone());
+        with_source(options, |source| {
             let stale_ms = source.advance(0, MinRevision::default(), timeout).ok()?.stale_ms;
             let copy = HostCopy {
                 snapshot: source.snapshot()?.clone(),
                 stale_ms,
                 keyring,
             };
-            Some((copy, read(&mut source)))
-        });
-        opening.join().ok()?
+            Some((copy, read(source)))
+        })?
     }
 
     pub fn revision(&self) -> i64 {

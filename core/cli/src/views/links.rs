@@ -14,8 +14,8 @@ use cfgstore_links::{
     Command, Facts, Link, Links, NO_RESTART, Process, Program, Reason, decide, dotenv, frameworks,
     is_application, process,
 };
-use cfgstore_local::Source;
-use cfgstore_local::environment::Resolved;
+use cfgstore_local::environment::{Basis, Resolved, Variables};
+use cfgstore_local::{SILENT_MS, Source};
 use cfgstore_os::User;
 use serde::{Deserialize, Serialize};
 
@@ -82,6 +82,8 @@ pub struct Verdict {
     pub working: Vec<String>,
     pub failing: Vec<String>,
     pub warnings: Vec<String>,
+    /// The sentences of [`describe_basis`].
+    pub notes: Vec<String>,
     /// Whether the store refuses a program.
     pub is_denied: bool,
     /// The users of all running pools.
@@ -109,7 +111,30 @@ pub fn owner(link: &Link) -> Option<u32> {
 }
 
 /// Reads an environment as PHP does. It also demands the encryption key, which the first secret will need.
-pub fn read(mut options: Options, name: &Name) -> Result<Resolved> {
+pub fn read(options: Options, name: &Name) -> Result<Resolved> {
+    read_and_describe(options, name).map(|it| it.0)
+}
+
+/// Returns a sentence for each way in which a program's values may differ from the store's.
+pub fn describe_basis(name: &Name, basis: &Basis, variables: &Variables) -> Vec<String> {
+    let mut notes = Vec::new();
+    if let Basis::Saved(saved) = basis {
+        notes.push(match saved.was_brought {
+            true => format!("the values are this host's own from before it joined, because the cluster does not give it {name}"),
+            false => format!("the values come from this host's saved copy of revision {}, until cfgstored serves {name} again", saved.revision),
+        });
+    }
+    if !variables.overridden.is_empty() {
+        let names = cfgstore_common::listed(variables.overridden.clone());
+        notes.push(format!(
+            "this host overrides {names}, until you run `sudo cfgctl env override {name} --remove`"
+        ));
+    }
+    notes
+}
+
+/// Like [`read`], with the sentences of [`describe_basis`].
+pub fn read_and_describe(mut options: Options, name: &Name) -> Result<(Resolved, Vec<String>)> {
     if let Address::Members(members) = options.address {
         options.address = Address::Agent(members);
     }
@@ -118,11 +143,10 @@ pub fn read(mut options: Options, name: &Name) -> Result<Resolved> {
             options.call_timeout,
             Source::with_options(options, Mode::NoThread)?,
         );
-        source.newest()?;
-        if let Some(agent) = source
-            .client(timeout)?
-            .agent_status()?
-            .filter(|it| !is_recent(&it.version))
+        let basis = source.basis_of(name)?;
+        if source.heartbeat().silent_ms < SILENT_MS
+            && let Ok(Some(agent)) = source.client(timeout)?.agent_status()
+            && !is_recent(&agent.version)
         {
             let message = cause!(
                 "this host runs cfgstored {}, which is too old for links",
@@ -133,10 +157,9 @@ pub fn read(mut options: Options, name: &Name) -> Result<Resolved> {
                 message.hint("upgrade and restart it"),
             ));
         }
-        let resolved = source.environment(name, |_, _| None);
-        let lacks_grant = match &resolved {
-            Ok(_) => source.environment_keyring(name)?.is_none(),
-            Err(error) if error.kind == ErrorKind::Sealed => source.environment_keyring(name)?.is_none(),
+        let variables = source.variables_in(&basis, name);
+        let lacks_grant = match &variables {
+            Ok(variables) => variables.keyring.is_none(),
             Err(error) => error.kind == ErrorKind::Denied,
         };
         if lacks_grant {
@@ -148,7 +171,9 @@ pub fn read(mut options: Options, name: &Name) -> Result<Resolved> {
                 cause!("{name} is not granted here").hint(hint),
             ));
         }
-        resolved
+        let variables = variables?.overridden_by(&source.overrides(name)?)?;
+        let notes = describe_basis(name, &basis, &variables);
+        Ok((variables.resolve(|_, _| None)?, notes))
     };
     // A blocking client cannot run on the thread of a runtime.
     std::thread::scope(|scope| scope.spawn(read).join().expect("reading does not panic"))

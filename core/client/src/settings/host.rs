@@ -92,6 +92,9 @@ const SYSTEM_DATA_DIR: &str = "/var/lib/cfgstore";
 const AGENTS_DIR: &str = "/var/lib/cfgstore-agents";
 /// The runtime directory of `cfgstored.service`, which systemd keeps while the service restarts or is stopped.
 const SERVICE_DIR: &str = "/run/cfgstored";
+/// Early in a boot, only these show that the service is going to start.
+const ENABLED_UNIT: &str = "/etc/systemd/system/multi-user.target.wants/cfgstored.service";
+const SYSTEMD_DIR: &str = "/run/systemd/system";
 
 fn resolve_data_dir(variable: impl Fn(&str) -> Option<PathBuf>, use_system: bool) -> PathBuf {
     if let Some(dir) = variable(DATA_DIR_VARIABLE) {
@@ -161,7 +164,9 @@ impl HostPaths {
     /// Returns whether systemd runs the server of this directory. A client must then wait for it: a server that
     /// the client started during a restart would keep the service from starting.
     pub fn belongs_to_service(&self) -> bool {
-        self.data_dir == Path::new(SYSTEM_DATA_DIR) && Path::new(SERVICE_DIR).is_dir()
+        self.data_dir == Path::new(SYSTEM_DATA_DIR)
+            && (Path::new(SERVICE_DIR).is_dir()
+                || Path::new(ENABLED_UNIT).exists() && Path::new(SYSTEMD_DIR).is_dir())
     }
 
     /// Returns whether the host has created or joined a cluster.

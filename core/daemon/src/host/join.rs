@@ -270,8 +270,16 @@ impl Joining<'_> {
         self.cluster
             .join(&Folder::of_host(&staged), wish, checks_ports, &present)
             .await?;
+        let own_copies = ctx
+            .filter(|it| it.config.node.is_none())
+            .map(|it| it.config.paths());
         Ok(Box::new(move || {
             check_store()?;
+            for folder in own_copies.iter().flat_map(cfgstore_saved::Folder::all) {
+                folder.bring_along().map_err(|error| {
+                    refused(format!("cannot keep the values of the linked sites: {error}"))
+                })?;
+            }
             data_dir::commit(&staged, Replace::Store)?;
             // The log of a store that nobody has used has still reserved tens of megabytes.
             if let Some(ctx) = unused

@@ -51,6 +51,8 @@ files! {
     Host RULES "local-access" "The access rules.";
     Host SITE_MIRROR "mirror-of-user-" "The link to the mirror of a site's unix user.";
     Host SITE_USERS "site-users" "The unix users of linked sites.";
+    Host SAVED "saved" "The last values and the keys of the linked environments, for a start without the server.";
+    Host OVERRIDES "overrides" "The values of `cfgctl env override`.";
     Host FLAGS "cfgstored.yaml" "The flags of a server that a client starts.";
     Host LOG "cfgstored.log" "The log of such a server.";
     Host OLD_LOG "cfgstored.log.old" "Its previous log.";

@@ -49,6 +49,7 @@ use crate::host::mirror_writer::{MirrorProgress, MirrorWriter};
 use crate::host::mirrors::{Mirrors, Rights};
 use crate::host::report::HostIdentity;
 use crate::host::rules::Rules;
+use crate::host::saved::Authority;
 use crate::start_error::StartError;
 
 /// Bounds of the exponential backoff between loads.
@@ -493,6 +494,7 @@ impl RemoteSource {
     }
 
     fn set_rights(&mut self, rights: Arc<Rights>, mirrors: &mut Mirrors) {
+        mirrors.saved.authority = Authority::Members;
         mirrors.set_rights(&rights, true);
         if rights.readable.is_empty() && mirrors.main.current().is_none() {
             // Readers should be refused instead of waiting for a first copy.

@@ -63,7 +63,7 @@ pub(crate) fn start(ctx: &Arc<Context>, mirror: &Mirror, tasks: &mut Tasks) -> A
         schedules: schedules::start(ctx, (&change_sets, &releases), tasks),
         releases,
         kill_switch: kill_switch::start(ctx, mirror, (&change_sets, &hosts)),
-        environments: environments::start(ctx, mirror, &change_sets, &reveals),
+        environments: environments::start(ctx, mirror, &change_sets, &reveals, &hosts),
         reveals,
         change_sets,
         history: history::start(ctx, mirror, tasks),

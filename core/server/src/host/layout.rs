@@ -1,13 +1,14 @@
 //! The settings of a host's mirrors, and what other threads see of them.
 
 use std::path::PathBuf;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 
 use cfgstore_client::host::{HostPaths, Subject};
 use cfgstore_common::IgnorePoison;
 use cfgstore_mirror::{Location, PublisherOptions, Reader, acl, boot_ms};
 use cfgstore_proto::cfgstore::v1::local_reader::Kind;
-use cfgstore_proto::cfgstore::v1::{LocalReaders, ReleaseCounts};
+use cfgstore_proto::cfgstore::v1::{HostOverride, LocalReaders, ReleaseCounts};
 use cfgstore_releases::Host;
 use tokio::sync::{Notify, watch};
 
@@ -60,6 +61,8 @@ pub(crate) struct Layout {
     /// Signals that a mirror has its first PHP worker.
     pub first_worker: Notify,
     pub missing_role: Mutex<String>,
+    pub overrides: Mutex<Vec<HostOverride>>,
+    pub fails_to_save_copies: AtomicBool,
 }
 
 impl Layout {
@@ -81,6 +84,8 @@ impl Layout {
             news: watch::Sender::default(),
             first_worker: Notify::default(),
             missing_role: Mutex::default(),
+            overrides: Mutex::default(),
+            fails_to_save_copies: AtomicBool::default(),
             options,
             lock: Placed::at(paths.lock()),
             paths,

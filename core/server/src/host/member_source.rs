@@ -20,6 +20,7 @@ use super::mirror::{MirrorThread, Source};
 use super::mirror_writer::{self, MirrorWriter};
 use super::mirrors::{Mirrors, Rights};
 use super::rules::Rules;
+use super::saved::Authority;
 use crate::config::{Config, MirrorUse};
 use crate::secrets::grants::{group_may_read, member_decrypts};
 use crate::secrets::{MAX_KEY_WAIT, Secrets, Seen};
@@ -149,6 +150,7 @@ impl MemberSource {
             secrets,
             member,
         };
+        mirrors.saved.authority = Authority::OwnState;
         // Always start with a full copy. If the data directory was restored from a backup, its revision
         // numbers refer to a different history than those of the existing mirror.
         source.publish(mirrors, true);

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use cfgstore_common::IgnorePoison;
 use cfgstore_mirror::{PublishError, Reader};
-use cfgstore_proto::cfgstore::v1::{LocalReaders, ReleaseCounts, StatusResponse};
+use cfgstore_proto::cfgstore::v1::{HostOverride, LocalReaders, ReleaseCounts, StatusResponse};
 use cfgstore_proto::etcdserverpb::ResponseHeader;
 use cfgstore_releases::Host;
 use tokio::runtime::Runtime;
@@ -100,6 +100,16 @@ impl Mirror {
     /// Returns a role for lack of which an access rule grants nothing, or an empty string.
     pub fn missing_role(&self) -> String {
         self.layout.missing_role.lock().ignore_poison().clone()
+    }
+
+    /// Returns some of the host's overrides. This does no I/O.
+    pub fn overrides(&self) -> Vec<HostOverride> {
+        self.layout.overrides.lock().ignore_poison().clone()
+    }
+
+    /// Returns whether a reboot could bring back older values, or none.
+    pub fn fails_to_save(&self) -> bool {
+        self.metrics().fails_to_save.load(Relaxed) || self.layout.fails_to_save_copies.load(Relaxed)
     }
 
     /// Returns the roles of the host's access rules.
@@ -381,7 +391,12 @@ async fn run<S: Source>(
     on_ready(&mirrors);
     loop {
         match inbox.next(source.next_event(), heartbeat_due).await {
-            Wakeup::Event(event) => source.handle(event, &mut mirrors),
+            Wakeup::Event(event) => {
+                source.handle(event, &mut mirrors);
+                if mirrors.has_unsaved_rights {
+                    mirrors.save(false);
+                }
+            }
             Wakeup::Heartbeat if mirrors.is_displaced() => break,
             Wakeup::Heartbeat => {
                 if mirrors.follow_sites() {
@@ -397,6 +412,7 @@ async fn run<S: Source>(
     // An agent would save its last copy into the directory of its successor.
     if !mirrors.is_displaced() {
         source.finish(&mut mirrors);
+        mirrors.save(false);
     }
     mirrors.close();
 }
@@ -405,6 +421,7 @@ async fn run<S: Source>(
 fn heartbeat(source: &mut impl Source, mirrors: &mut Mirrors) -> Instant {
     let was_removed = !mirrors.heartbeat(source.is_current());
     source.after_heartbeat(was_removed, mirrors);
+    mirrors.save(source.is_current());
     // The interval starts after this work, so that slow heartbeats cannot starve events.
     Instant::now() + HEARTBEAT_INTERVAL
 }

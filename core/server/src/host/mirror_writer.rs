@@ -10,6 +10,7 @@ use cfgstore_common::namespace::is_reserved;
 use cfgstore_mirror::{
     Change, KeyRanges, Location, PublishError, Published, Publisher, PublisherOptions, Snapshot,
 };
+use cfgstore_saved::{Folder, Readers};
 use tokio::sync::watch;
 
 use super::pools::Pools;
@@ -98,8 +99,11 @@ pub(crate) fn publisher_options(paths: &HostPaths, mirror_dir: Option<&Path>) ->
     options
 }
 
-/// Withdraws the mirrors that a stopped server has left. The data directory must be locked.
+/// Withdraws the mirrors and the saved copies that a stopped server has left. The data directory must be locked.
 pub fn remove_mirrors(paths: &HostPaths, mirror_dir: Option<&Path>) -> Result<(), PublishError> {
+    if let Err(error) = Folder::all(paths).iter().try_for_each(Folder::remove_all) {
+        tracing::error!(%error, "cannot remove the saved copies of the linked environments");
+    }
     for link in paths.filtered_links() {
         Publisher::open(PublisherOptions::linked(link))?.remove()?;
     }
@@ -133,6 +137,8 @@ pub(crate) struct MirrorWriter {
     /// The data keys of each environment. Until they are known, those of the previous process stay.
     keys: Option<Vec<(String, String)>>,
     are_keys_written: bool,
+    /// `None` until the rights are known.
+    readable: Option<KeyRanges>,
 }
 
 /// The last publish error and its retry schedule.
@@ -160,6 +166,7 @@ impl MirrorWriter {
             reports,
             failure: None,
             keys: None,
+            readable: None,
             are_keys_written: false,
         };
         match writer.open_publisher() {
@@ -237,6 +244,7 @@ impl MirrorWriter {
 
     /// Withdraws the published keys that are outside `readable`. This ignores the backoff.
     pub fn limit_to(&mut self, readable: &KeyRanges) {
+        self.readable = Some(readable.clone());
         let published = self.current().map(|current| current.ranges());
         if published.is_some_and(|published| published.intersection(readable) != published) {
             self.withdraw(readable);
@@ -256,6 +264,28 @@ impl MirrorWriter {
         let dir = self.reports().directory.borrow().clone();
         dir.and_then(|it| cfgstore_mirror::all_offered_keys(&it).ok())
             .unwrap_or_default()
+    }
+
+    /// Returns the readers' data keys for one environment, which may be empty, or `None` until they are known.
+    pub fn keys_of(&self, environment: &str) -> Option<&str> {
+        Some(
+            self.keys
+                .as_ref()?
+                .iter()
+                .find(|it| it.0 == environment)
+                .map_or("", |it| &it.1),
+        )
+    }
+
+    /// Returns `None` until the rights are known.
+    pub fn may_show(&self, prefix: &[u8]) -> Option<bool> {
+        Some(self.readable.as_ref()?.contains_prefix(prefix))
+    }
+
+    pub fn readers(&self) -> Readers {
+        self.options
+            .reader
+            .map_or(Readers::Mode(self.options.dir_mode), Readers::Only)
     }
 
     fn write_keys(&mut self) -> Result<(), PublishError> {

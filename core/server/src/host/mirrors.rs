@@ -21,11 +21,13 @@ use cfgstore_common::IgnorePoison;
 use cfgstore_mirror::releases::HostSteps;
 use cfgstore_mirror::{Change, Entry, KeyRanges, Origin, PublishError, Publisher, boot_ms};
 use cfgstore_proto::cfgstore::v1::{EnvironmentKeys, HostKeys, ReadableRange};
+use cfgstore_saved::Folder;
 
 use super::layout::Layout;
 use super::metrics::HostMetrics;
 use super::mirror_writer::{MirrorWriter, Reports};
 use super::rule::Rule;
+use super::saved::SavedCopies;
 
 /// What the readers of a host may read. By default, that is nothing.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -80,6 +82,9 @@ pub(crate) fn key_ranges(ranges: Vec<ReadableRange>) -> KeyRanges {
 pub(crate) struct Mirrors {
     pub main: MirrorWriter,
     pub metrics: Arc<HostMetrics>,
+    pub saved: SavedCopies,
+    /// Whether the rights or keys have changed since the last [`Mirrors::save`].
+    pub has_unsaved_rights: bool,
     rules: Vec<RuleMirror>,
     layout: Arc<Layout>,
     /// Why the mirror of a site's user is missing.
@@ -173,6 +178,8 @@ impl Mirrors {
             rules,
             layout: layout.clone(),
             site_error: None,
+            saved: SavedCopies::new(layout),
+            has_unsaved_rights: false,
             group_may_read: None,
         };
         mirrors.open_sites();
@@ -261,6 +268,7 @@ impl Mirrors {
         // Readers that lose the main mirror to a new rule must find that rule's mirror filled.
         self.sync_rules();
         self.group_may_read = Some(group_may_read);
+        self.has_unsaved_rights = true;
         self.share_with_group(group_may_read);
         self.report_sites();
     }
@@ -302,6 +310,7 @@ impl Mirrors {
             );
         }
         offer(&mut self.main, select(&|it| it.without_rule));
+        self.has_unsaved_rights = true;
         let all = keys.environments.iter();
         let granted = all.filter(|it| it.without_rule || !it.roles.is_empty());
         self.layout.decryption.lock().ignore_poison().offered =
@@ -394,13 +403,32 @@ impl Mirrors {
         if has_first_worker(&self.main) || self.rules.iter().any(|mirror| has_first_worker(&mirror.writer)) {
             self.layout.first_worker.notify_one();
         }
+        self.saved.report_overrides(&self.main);
         self.main.heartbeat(is_current)
+    }
+
+    /// Makes the saved copies follow the mirrors, in the background.
+    pub fn save(&mut self, is_current: bool) {
+        self.has_unsaved_rights = false;
+        let of_rules = self.layout.rules.with_sites().into_iter().map(|rule| {
+            let open = self.rules.iter().find(|it| it.rule == rule);
+            (
+                Folder::of_mirror(&self.layout.link_of(&rule)),
+                open.map(|it| &it.writer),
+            )
+        });
+        let main = (
+            Folder::of_mirror(&self.layout.paths.mirror_link()),
+            Some(&self.main),
+        );
+        self.saved.follow(of_rules.chain([main]), is_current);
     }
 
     /// See [`MirrorWriter::close`].
     pub fn close(self) {
         self.rules.into_iter().for_each(|mirror| mirror.writer.close());
         self.main.close();
+        self.saved.close();
     }
 }
 

@@ -8,6 +8,7 @@
 //! - [`pools`] adds up what the PHP workers of each mirror count.
 //! - [`releases`] converts the steps of releases for this host, and counts its requests in them.
 //! - [`last_copy`] saves an agent's mirror to disk, so that the host can start without the members.
+//! - [`saved`] keeps the linked environments on disk, so that their sites work without the server.
 //! - [`hold`] serves the streams that tie a lock to the lifetime of a client process, and [`handover`] records
 //!   those locks for the next server.
 //!
@@ -31,4 +32,5 @@ pub(crate) mod releases;
 pub(crate) mod report;
 pub(crate) mod rule;
 pub(crate) mod rules;
+pub(crate) mod saved;
 mod site_users;

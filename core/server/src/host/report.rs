@@ -99,9 +99,10 @@ impl HostIdentity {
             time_unix_ms: cfgstore_os::now_unix_ms(),
             has_moved: self.has_moved.load(Relaxed),
             fails_to_decrypt,
-            cannot_save: mirror.metrics().fails_to_save.load(Relaxed)
+            cannot_save: mirror.fails_to_save()
                 || cfgstore_os::data_dir::check_room(self.data_dir.as_ref()).is_err(),
             keyless_links,
+            overrides: mirror.overrides(),
             missing_role: mirror.missing_role(),
             local_readers: None,
             name: self.name.clone(),

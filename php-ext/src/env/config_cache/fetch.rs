@@ -81,10 +81,7 @@ fn values<'a>(offer: &'a Offer, origin: &Origin) -> Values<'a> {
         cluster_id: origin.cluster_id,
         revision: origin.revision,
         published: origin.published,
-        keys: origin
-            .store
-            .upgrade()
-            .and_then(|it| it.source().environment_keyring(&origin.name).ok()?),
+        keys: origin.keys(),
     }
 }
 

@@ -4,16 +4,18 @@ use std::cell::Cell;
 use std::rc::{Rc, Weak};
 
 use cfgstore_client::environment::Name;
+use cfgstore_client::seal::Keyring;
 use cfgstore_config_cache::remove_canaries;
 use cfgstore_links::Link;
 use cfgstore_local::environment::digest;
+use cfgstore_saved::SavedCopy;
 
 use crate::env::facts;
 use crate::failure::Result;
 use crate::read::Store;
 
 pub struct Origin {
-    pub store: Weak<Store>,
+    holder: KeyHolder,
     pub name: Name,
     pub cluster_id: u64,
     pub revision: i64,
@@ -22,22 +24,46 @@ pub struct Origin {
     may_have_canaries: Cell<bool>,
 }
 
+enum KeyHolder {
+    Mirror(Weak<Store>),
+    Saved(Rc<SavedCopy>),
+}
+
 impl Origin {
+    /// A shell's variables outrank the stored ones, so each command could need another cache.
+    pub fn is_needed(link: &Link) -> bool {
+        link.caches_config() && !facts::has_shell()
+    }
+
     #[cold]
-    pub fn new(store: &Rc<Store>, name: &Name, link: &Link) -> Result<Option<Origin>> {
-        // A shell's variables outrank the stored ones, so each command could need another cache.
-        if !link.caches_config() || facts::has_shell() {
-            return Ok(None);
-        }
+    pub fn of_mirror(store: &Rc<Store>, name: &Name) -> Result<Origin> {
         let snapshot = store.snapshot()?;
-        Ok(Some(Origin {
-            store: Rc::downgrade(store),
+        Ok(Origin {
+            holder: KeyHolder::Mirror(Rc::downgrade(store)),
             name: name.clone(),
             cluster_id: snapshot.cluster_id(),
             revision: snapshot.revision(),
             published: digest(&snapshot, &name.folder(), false)?,
             may_have_canaries: Cell::new(true),
-        }))
+        })
+    }
+
+    pub fn of_saved(saved: &Rc<SavedCopy>, name: &Name) -> Origin {
+        Origin {
+            holder: KeyHolder::Saved(saved.clone()),
+            name: name.clone(),
+            cluster_id: saved.cluster_id,
+            revision: saved.revision,
+            published: saved.digest,
+            may_have_canaries: Cell::new(false),
+        }
+    }
+
+    pub fn keys(&self) -> Option<Keyring> {
+        match &self.holder {
+            KeyHolder::Mirror(store) => store.upgrade()?.source().environment_keyring(&self.name).ok()?,
+            KeyHolder::Saved(saved) => saved.keyring(),
+        }
     }
 
     /// A withdrawal changes no published value, so no new build would delete the canary's record.

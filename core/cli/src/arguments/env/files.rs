@@ -83,6 +83,9 @@ pub struct ExportVariables {
     /// Leave the secrets empty, which needs no permission to reveal them
     #[arg(long)]
     pub without_secrets: bool,
+    /// Read what this host's sites have, with their overrides. This needs no server
+    #[arg(long)]
+    pub host_copy: bool,
     /// Write for this library alone
     #[arg(long)]
     pub reader: Option<Reader>,

@@ -19,6 +19,9 @@ pub enum VariablesCommand {
         /// Show the secrets, which needs a permission and is audited
         #[arg(long, requires = "name")]
         reveal: bool,
+        /// Read what this host's sites have, with their overrides. This needs no server
+        #[arg(long, requires = "name")]
+        host_copy: bool,
     },
     /// Print a variable as the application sees it
     ///
@@ -34,6 +37,9 @@ pub enum VariablesCommand {
         /// Print the value at this revision
         #[arg(long, value_parser = clap::value_parser!(i64).range(1..))]
         revision: Option<i64>,
+        /// Read what this host's sites have, with their overrides. This needs no server
+        #[arg(long, conflicts_with = "revision")]
+        host_copy: bool,
     },
     /// Delete variables
     ///
@@ -109,6 +115,21 @@ pub struct SetVariables {
     pub literal: bool,
     #[command(flatten)]
     pub writing: Writing,
+}
+
+#[derive(Debug, Args)]
+pub struct Override {
+    /// The environment, such as shop/prod
+    pub environment: Name,
+    /// The variables. For one NAME without a value, the command prompts, or reads standard input without its last newline
+    #[arg(value_name = "NAME[=VALUE]")]
+    pub variables: Vec<String>,
+    /// Return to the stored values of these variables, or of all
+    #[arg(long)]
+    pub remove: bool,
+    /// Take the values as they are, and keep ${…} as text
+    #[arg(long, conflicts_with = "remove")]
+    pub literal: bool,
 }
 
 #[derive(Debug, Args)]

@@ -82,6 +82,9 @@ pub fn examine_all(programs: &[Program], timeout: Duration, report: &mut Report)
             .working
             .into_iter()
             .for_each(|it| report.ok(Check::Php, about(it)));
+        for text in BTreeSet::from_iter(verdict.notes) {
+            report.warning(Check::Php, about(text), "see docs/incident.md");
+        }
         for text in BTreeSet::from_iter(verdict.ignored) {
             report.warning(Check::Php, about(text), dotenv::IGNORED_ADVICE);
         }
@@ -362,6 +365,7 @@ impl<'a> Host<'a> {
             verdict.failing.extend(own.failing);
             verdict.warnings.extend(own.warnings);
             verdict.ignored.extend(own.ignored);
+            verdict.notes.extend(own.notes);
             verdict.unreadable.extend(own.unreadable);
         }
     }

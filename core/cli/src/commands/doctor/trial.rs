@@ -11,7 +11,7 @@ use rustix::fs::{Access, access};
 
 use super::program::{HIDDEN_PASSWORD, Program, Trial};
 use crate::failure::is_outage;
-use crate::views::links::{Verdict, read};
+use crate::views::links::{Verdict, read_and_describe};
 
 impl Trial {
     pub fn run(&self, program: &Program, options: Result<Options>) -> Option<Verdict> {
@@ -49,7 +49,8 @@ impl Trial {
             ));
         } else {
             match options.and_then(|it| variables_of(program, it, link.environment(), self.is_new)) {
-                Ok(Resolved { values, secrets, .. }) => {
+                Ok((Resolved { values, secrets, .. }, notes)) => {
+                    verdict.notes = notes;
                     let environment = link.environment();
                     verdict.stored = Some((values.keys().cloned().collect(), values.get(APP_ENV).cloned()));
                     verdict
@@ -68,7 +69,7 @@ impl Trial {
                 }
                 Err(error) if !self.is_new && is_outage(&error) => {
                     verdict.warnings.push(format!(
-                        "{name} could not be checked, because its store does not answer"
+                        "{name} has neither a mirror nor a saved copy, so it fails while its store does not answer"
                     ));
                 }
                 Err(error) => {
@@ -89,12 +90,12 @@ pub fn variables_of(
     mut options: Options,
     environment: &str,
     may_start: bool,
-) -> Result<Resolved> {
+) -> Result<(Resolved, Vec<String>)> {
     options.autostart &= may_start && (options.address != Address::Embedded || options.credentials.is_some());
     let allowed = program.settings.get("env_allow").map_or("*", |it| &it.value);
-    let mut variables = read(options, &environment.parse()?)?;
+    let (mut variables, notes) = read_and_describe(options, &environment.parse()?)?;
     if let Some(refusal) = variables.keep_allowed(allowed).into_iter().next() {
         return Err(Error::new(ErrorKind::InvalidArgument, refusal));
     }
-    Ok(variables)
+    Ok((variables, notes))
 }

@@ -116,7 +116,9 @@ fn read(options: &Options, name: Option<&Name>, is_current: bool) -> Result<Vari
     }
     let container = Process::current();
     Ok(source
-        .resolve(name, &stored, |it, _| container.of_shell(it))?
+        .variables(name, &stored)?
+        .overridden_by(&source.overrides(name)?)?
+        .resolve(|it, _| container.of_shell(it))?
         .values)
 }
 

@@ -83,6 +83,7 @@ pub fn run(
 
     let mut answer = verdict(&question, &decision, &stored);
     answer.link = decision.link().map(|it| origin(it, &links));
+    answer.notes.extend(stored.notes.clone());
     answer.notes.extend(remarks(&question, &decision, &links));
     if !matches!(answer.outcome, Gets::Fails | Gets::Documents) {
         sources::add(&mut answer, &question, &decision, &stored, name);

@@ -13,6 +13,7 @@ use cfgstore_documents::{Dialect, IfEmpty, Piece, env_entries, env_line, is_symf
 use cfgstore_import::{MAX_FILE_BYTES, Reader};
 use serde_json::json;
 
+use super::reading::Reading;
 use crate::arguments::env::ExportVariables;
 use crate::failure::Failure;
 use crate::input::read_file;
@@ -21,7 +22,8 @@ use crate::views::check;
 
 pub async fn run(client: &Client, arguments: &ExportVariables, output: &mut Output) -> Result<(), Failure> {
     let (environment, dialect) = (&arguments.environment, Reader::dialect(arguments.reader));
-    let (mut stored, mut omitted) = (client.variables(environment, 0).await?, Vec::new());
+    let reading = Reading::new(client, environment, 0, arguments.host_copy).await?;
+    let (mut stored, mut omitted) = (reading.stored.clone(), Vec::new());
     for (name, value) in stored
         .iter_mut()
         .filter(|it| arguments.without_secrets && it.1.is_secret())
@@ -30,7 +32,7 @@ pub async fn run(client: &Client, arguments: &ExportVariables, output: &mut Outp
         omitted.push(name.clone());
     }
     let mut chosen = Vec::from_iter(stored.iter().filter(|it| it.1.is_secret()).map(|it| it.0.clone()));
-    let texts = client.reveal(environment, stored).await?;
+    let texts = reading.reveal(stored).await?;
     chosen.retain(|it| !is_secret_variable(it, &texts[it]));
     if !chosen.is_empty() {
         check::print(&[format!(

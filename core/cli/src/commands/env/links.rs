@@ -4,6 +4,7 @@ mod application;
 mod config_cache;
 mod file;
 mod neighbours;
+mod saved;
 mod users;
 
 mod changes;
@@ -102,6 +103,9 @@ async fn link(
         .warnings
         .extend(users::unremoved(arguments, &lines.replaced, all.lines()));
     config_cache::remove_unused(&earlier, &all);
+    verdict
+        .warnings
+        .extend(saved::remove_unused(connection, earlier.lines(), &all));
     verdict.warnings.extend(lines.inner_without_tools(&all));
     let mut commands = running(&all);
     commands.retain(|it| lines.new.contains(&it.link) && lines.predecessor(&it.link).is_none());
@@ -319,6 +323,9 @@ async fn unlink(
         )),
     }
     config_cache::remove_unused(&earlier, &all);
+    verdict
+        .warnings
+        .extend(saved::remove_unused(connection, earlier.lines(), &all));
     verdict
         .warnings
         .iter()

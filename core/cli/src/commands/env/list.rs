@@ -8,6 +8,7 @@ use cfgstore_client::{Client, Error, ErrorKind};
 use serde::Serialize;
 use serde_json::json;
 
+use super::reading::{Reading, name_the_option};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::stderr;
@@ -40,20 +41,20 @@ pub async fn variables(
     client: &Client,
     name: &Name,
     reveals: bool,
+    of_host: bool,
     output: &mut Output,
 ) -> Result<(), Failure> {
-    let all = Vec::from_iter(
-        client
-            .environments()
-            .await?
-            .iter()
-            .filter_map(|it| it.name.parse::<Name>().ok()),
-    );
+    let all = if of_host {
+        vec![name.clone()]
+    } else {
+        let declared = client.environments().await.map_err(name_the_option)?;
+        declared.iter().filter_map(|it| it.name.parse().ok()).collect()
+    };
     let mut columns = Vec::new();
     for environment in all.iter().filter(|it| it.prefix().starts_with(&name.prefix())) {
         columns.push((
             environment.to_string(),
-            column(client, environment, reveals).await?,
+            column(&Reading::new(client, environment, 0, of_host).await?, reveals).await?,
         ));
     }
     if columns.is_empty() {
@@ -94,17 +95,13 @@ pub async fn variables(
     Ok(output.table("", rows)?)
 }
 
-async fn column(
-    client: &Client,
-    environment: &Name,
-    reveals: bool,
-) -> Result<BTreeMap<String, Variable>, Error> {
-    let stored = client.variables(environment, 0).await?;
+async fn column(reading: &Reading<'_>, reveals: bool) -> Result<BTreeMap<String, Variable>, Error> {
+    let stored = &reading.stored;
     let shown = stored
         .clone()
         .into_iter()
         .filter(|it| reveals || !it.1.is_secret());
-    let texts = client.reveal(environment, shown.collect()).await?;
+    let texts = reading.reveal(shown.collect()).await?;
     let written = |text: &Text| text.as_literal().map_or_else(|| text.template(), str::to_owned);
     Ok(BTreeMap::from_iter(stored.iter().map(|(name, it)| {
         let uses = it.uses().into_iter().map(str::to_owned).collect();

@@ -12,8 +12,10 @@ use cfgstore_common::listed;
 use cfgstore_links::frameworks::{composer, symfony};
 use cfgstore_links::process::{RUN_ENVIRONMENT, RUN_VARIABLES, Run};
 use cfgstore_links::{Command, Process, SWITCH, file, mark};
+use cfgstore_local::environment::Basis;
 use serde_json::json;
 
+use super::reading::{has_overrides, read_host, warn_of_overrides};
 use crate::arguments::Running;
 use crate::failure::{Failure, is_outage};
 use crate::output::Output;
@@ -47,7 +49,17 @@ pub async fn run(
             .or_else(|| (is_secret && is_dump).then(String::new))
     };
     let read = async || {
-        let stored = client.variables(environment, 0).await?;
+        let mut stored = client.variables(environment, 0).await?;
+        if has_overrides(client.options(), environment) {
+            let (on_host, _) = read_host(client.options(), environment)?;
+            warn_of_overrides(&on_host);
+            stored.extend(
+                on_host
+                    .stored
+                    .into_iter()
+                    .filter(|(name, _)| on_host.overridden.contains(name)),
+            );
+        }
         if stored.is_empty() {
             return Err(Error::new(
                 ErrorKind::NotFound,
@@ -66,13 +78,19 @@ pub async fn run(
     };
     let values = match read().await {
         Err(outage) if !running.fresh && is_outage(&outage) => {
-            let (name, replacement) = (environment.clone(), replacement.clone());
-            let (copy, found) = HostCopy::open_and(client.options().clone(), move |source| {
-                source.environment(&name, replacement)
-            })
-            .ok_or_else(|| outage.clone())?;
-            copy.warn(&outage, output);
-            found?.values
+            let (variables, basis) = read_host(client.options(), environment)
+                .map_err(|it| if is_outage(&it) { outage.clone() } else { it })?;
+            match basis {
+                Basis::Mirror(_) => HostCopy::open(client.options().clone())
+                    .iter()
+                    .for_each(|it| it.warn(&outage, output)),
+                Basis::Saved(saved) => output.warn(&format!(
+                    "warning: using this host's saved copy (revision {}): {outage}",
+                    saved.revision
+                )),
+            }
+            warn_of_overrides(&variables);
+            variables.resolve(&replacement)?.values
         }
         values => values?,
     };

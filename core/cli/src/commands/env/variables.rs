@@ -14,6 +14,7 @@ use cfgstore_client::{Client, Error, ErrorKind, cause};
 use cfgstore_common::{closest, listed};
 use serde_json::json;
 
+use super::reading::{Reading, name_the_override};
 use super::write::{check_older_readers, write};
 use super::{access, list};
 use crate::arguments::env::{SetVariables, VariablesCommand, Writing};
@@ -38,14 +39,24 @@ pub async fn run(client: &Client, command: VariablesCommand, output: &mut Output
         VariablesCommand::List {
             name: Some(name),
             reveal,
-        } => return list::variables(client, &name, reveal, output).await,
+            host_copy,
+        } => return list::variables(client, &name, reveal, host_copy, output).await,
         VariablesCommand::Get {
             environment,
             name,
             unresolved,
             revision,
+            host_copy,
         } => {
-            let value = get(client, &environment, &name, unresolved, revision.unwrap_or(0)).await?;
+            let value = get(
+                client,
+                &environment,
+                &name,
+                unresolved,
+                revision.unwrap_or(0),
+                host_copy,
+            )
+            .await?;
             return Ok(match output.is_json() {
                 true => output.json(&json!({ "name": name, "value": value })),
                 false if io::stdout().is_terminal() => output.line(&value),
@@ -100,7 +111,7 @@ pub async fn run(client: &Client, command: VariablesCommand, output: &mut Output
     Ok(output.written(revision)?)
 }
 
-fn require(name: &str, environment: &Name, stored: &Variables) -> Result<(), Error> {
+pub fn require(name: &str, environment: &Name, stored: &Variables) -> Result<(), Error> {
     if stored.contains_key(check_name(name.as_bytes())?) {
         return Ok(());
     }
@@ -117,9 +128,11 @@ async fn get(
     name: &str,
     is_unresolved: bool,
     revision: i64,
+    of_host: bool,
 ) -> Result<String, Error> {
-    let stored = client.variables(environment, revision).await?;
-    let mut needed = needed_for(name, &stored);
+    let reading = Reading::new(client, environment, revision, of_host).await?;
+    let stored = &reading.stored;
+    let mut needed = needed_for(name, stored);
     let targets = needed
         .values()
         .flat_map(|it| it.uses())
@@ -136,9 +149,9 @@ async fn get(
             ),
         ));
     }
-    require(name, environment, &stored)?;
+    require(name, environment, stored)?;
     needed.retain(|it, _| it == name || !is_unresolved);
-    let texts = client.reveal(environment, needed).await?;
+    let texts = reading.reveal(needed).await?;
     let value = match is_unresolved {
         true => texts.get(name).map(Text::template),
         false => resolve(environment, &texts)?.remove(name),
@@ -155,15 +168,7 @@ async fn set(client: &Client, arguments: SetVariables, output: &mut Output) -> R
         writing,
         ..
     } = &arguments;
-    // In `NAME VALUE`, the second word may be a password, so the message must not repeat it.
-    let bare = Vec::from_iter(arguments.variables.iter().filter(|it| !it.contains('=')));
-    if !bare.is_empty() && bare != [&arguments.variables[arguments.variables.len() - 1]] {
-        return Err(Failure::invalid(
-            cause!("only the last NAME can lack a value, which then comes from the prompt or standard input")
-                .hint("write NAME=VALUE, without spaces"),
-        ));
-    }
-    client.environment(environment).await?;
+    client.environment(environment).await.map_err(name_the_override)?;
     let secrecy = match (secret, plain) {
         (true, _) => Secrecy::Secret,
         (_, true) => Secrecy::Plain,
@@ -171,11 +176,7 @@ async fn set(client: &Client, arguments: SetVariables, output: &mut Output) -> R
     };
     let stored = unless_refused(client.variables(environment, 0).await)?.unwrap_or_default();
     let (mut request, mut typos) = (WriteVariablesRequest::default(), Vec::new());
-    for argument in &arguments.variables {
-        let (name, value) = match argument.split_once('=') {
-            Some((name, value)) => (name, value.to_owned()),
-            None => (argument.as_str(), read_value(argument)?),
-        };
+    for (name, value, is_from_input) in assignments(&arguments.variables)? {
         let typed = Typed {
             name,
             text: &value,
@@ -193,7 +194,7 @@ async fn set(client: &Client, arguments: SetVariables, output: &mut Output) -> R
             ));
         }
         typos.extend(typed.misspelt_name());
-        let is_literal = *literal || name == argument && !typed.has_references();
+        let is_literal = *literal || is_from_input && !typed.has_references();
         request.variables.push(VariableWrite {
             name: name.to_owned(),
             template: Some(if is_literal {
@@ -209,6 +210,25 @@ async fn set(client: &Client, arguments: SetVariables, output: &mut Output) -> R
     write(client, environment, request, writing, &HashMap::new(), output).await?;
     check::print(&typos);
     Ok(())
+}
+
+/// Returns each name, its value, and whether that comes from the prompt or standard input.
+pub fn assignments(arguments: &[String]) -> Result<Vec<(&str, String, bool)>, Failure> {
+    // In `NAME VALUE`, the second word may be a password, so the message must not repeat it.
+    let bare = Vec::from_iter(arguments.iter().filter(|it| !it.contains('=')));
+    if !bare.is_empty() && bare != [&arguments[arguments.len() - 1]] {
+        return Err(Failure::invalid(
+            cause!("only the last NAME can lack a value, which then comes from the prompt or standard input")
+                .hint("write NAME=VALUE, without spaces"),
+        ));
+    }
+    arguments
+        .iter()
+        .map(|argument| match argument.split_once('=') {
+            Some((name, value)) => Ok((name, value.to_owned(), false)),
+            None => Ok((argument.as_str(), read_value(argument)?, true)),
+        })
+        .collect()
 }
 
 fn read_value(name: &str) -> Result<String, Failure> {

@@ -98,6 +98,12 @@ pub async fn write(
         false => check.write(send(false)).await?,
     };
     let printed = report(&done, *dry_run, sources, output);
+    if !done.overriding_hosts.is_empty() {
+        check::print(&[format!(
+            "an override outranks this on {}; run `sudo cfgctl env override {environment} --remove` there",
+            listed(done.overriding_hosts.clone())
+        )]);
+    }
     if is_new {
         warn_of_inheritance(client, environment).await;
     }

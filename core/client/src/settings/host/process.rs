@@ -40,7 +40,8 @@ pub struct Process {
 }
 
 impl Process {
-    pub(super) fn current() -> Process {
+    /// Describes this process.
+    pub fn current() -> Process {
         Process {
             uid: cfgstore_os::effective_user_id(),
             groups: sys::group_ids(),

@@ -15,6 +15,7 @@ use tonic::{Response, Status};
 
 use super::change_sets::ChangeSets;
 use super::history::edit;
+use super::hosts::Hosts;
 use super::reveals::Reveals;
 use crate::context::variables::{allowed_names, may_not_reveal, refusal};
 use crate::context::{Context, MAX_PROPOSAL_ATTEMPTS};
@@ -29,6 +30,7 @@ pub(crate) struct Environments {
     mirror: Mirror,
     change_sets: Arc<ChangeSets>,
     reveals: Arc<Reveals>,
+    hosts: Arc<Hosts>,
 }
 
 pub(super) fn start(
@@ -36,12 +38,14 @@ pub(super) fn start(
     mirror: &Mirror,
     change_sets: &Arc<ChangeSets>,
     reveals: &Arc<Reveals>,
+    hosts: &Arc<Hosts>,
 ) -> Environments {
     Environments {
         ctx: ctx.clone(),
         mirror: mirror.clone(),
         change_sets: change_sets.clone(),
         reveals: reveals.clone(),
+        hosts: hosts.clone(),
     }
 }
 
@@ -153,6 +157,9 @@ impl Environments {
                 header: Some(self.ctx.header(state.revision())),
                 results: plan.results.clone(),
                 change_set: 0,
+                overriding_hosts: self.hosts.overriding(&environment, |name| {
+                    asked.variables.iter().any(|it| it.name == name)
+                }),
             };
             self.ctx.validator.allow(&state, command.clone()).await?;
             if asked.dry_run || plan.is_empty() {

@@ -165,6 +165,30 @@ impl Hosts {
         entries
     }
 
+    /// Names the hosts that override one of some variables, or may do so.
+    pub(super) fn overriding(
+        &self,
+        environment: &cfgstore_client::environment::Name,
+        is_wanted: impl Fn(&str) -> bool,
+    ) -> Vec<String> {
+        const MAX_HOSTS: usize = 100;
+        let mut entries = self.entries(Instant::now());
+        entries.retain(|entry| {
+            let mut own = entry
+                .report
+                .overrides
+                .iter()
+                .filter(|it| it.environment == environment.as_str());
+            is_reporting(entry)
+                && own.any(|it| it.names.is_empty() || it.names.iter().any(|name| is_wanted(name)))
+        });
+        entries
+            .iter()
+            .take(MAX_HOSTS)
+            .map(|it| it.report.name.clone())
+            .collect()
+    }
+
     /// Returns whether several machines may report as the user of one host or member, or did so until one died.
     pub(super) fn is_shared(&self, user: &str) -> bool {
         let name = user.strip_prefix(HOST_USER_PREFIX).unwrap_or_default();

@@ -67,6 +67,7 @@ impl Entry {
             data_dir: self.report.data_dir.clone(),
             version: self.report.version.clone(),
             keyless_links: String::new(),
+            overrides: Vec::new(),
             missing_role: String::new(),
             local_readers: None,
             pools: Vec::new(),

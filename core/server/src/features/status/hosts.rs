@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use cfgstore_client::environment::Name;
+use cfgstore_client::environment::{Name, check_name};
 use cfgstore_client::health::{Finding, HostState, NodeState, Topic};
 use cfgstore_client::seal::is_managed;
 use cfgstore_common::listed;
@@ -89,7 +89,7 @@ pub(super) fn judge(records: &Records, known: &Hosts, processes: &Processes, sta
     }
 }
 
-/// Finds copied machines, full disks, useless access rules and links, and unreadable secrets, on all hosts and members or `only` on one.
+/// Finds copied machines, full disks, overrides, useless access rules and links, and unreadable secrets, on all hosts and members or `only` on one.
 pub(super) fn faults(state: &State, processes: &Processes, only: Option<&str>) -> Vec<Finding> {
     let mut findings = Vec::new();
     let hosts = processes
@@ -98,6 +98,7 @@ pub(super) fn faults(state: &State, processes: &Processes, only: Option<&str>) -
         .filter(|it| only.is_none_or(|name| *it.0 == (name, None)));
     let [mut cloned, mut hidden, mut failing, mut full] = [const { Vec::new() }; 4];
     let mut lacking = Vec::new();
+    let mut overridden = BTreeMap::<_, Vec<_>>::new();
     let mut keyless = BTreeMap::<_, Vec<_>>::new();
     for (&(name, manual), machines) in hosts {
         let mut running = machines.iter().filter(|it| is_reporting(it));
@@ -109,6 +110,20 @@ pub(super) fn faults(state: &State, processes: &Processes, only: Option<&str>) -
         failing.extend(entry.report.fails_to_decrypt.then(|| name.to_owned()));
         full.extend(entry.report.cannot_save.then(|| name.to_owned()));
         lacking.extend((!entry.report.missing_role.is_empty()).then_some((name, entry)));
+        for pb::HostOverride { environment, names } in &entry.report.overrides {
+            if let Ok(environment) = environment.parse::<Name>() {
+                let names = listed(
+                    names
+                        .iter()
+                        .filter(|it| check_name(it.as_bytes()).is_ok())
+                        .cloned(),
+                );
+                overridden
+                    .entry((environment, names))
+                    .or_default()
+                    .push(name.to_owned());
+            }
+        }
         let option = match manual {
             None => format!(" --host {name}"),
             Some((_, user)) => user.map(|it| format!(" --agent {it}")).unwrap_or_default(),
@@ -130,6 +145,18 @@ pub(super) fn faults(state: &State, processes: &Processes, only: Option<&str>) -
     warn(Topic::Secrets, what, failing, KEYRING);
     let what = "the data directory is full or not writable on";
     warn(Topic::Host, what, full, FREE);
+    for ((environment, names), hosts) in overridden.into_iter().take(10) {
+        let names = if names.is_empty() { "variables" } else { &names };
+        let remedy = format!(
+            "once the store has the right values, run `sudo cfgctl env override {environment} --remove` there"
+        );
+        warn(
+            Topic::Host,
+            &format!("an override outranks the stored {names} of {environment} on"),
+            hosts,
+            &remedy,
+        );
+    }
     for (name, Entry { report, user, .. }) in lacking.into_iter().take(10) {
         // The host has chosen this text, so the command names the role only if it is a plain word.
         let role = &report.missing_role;

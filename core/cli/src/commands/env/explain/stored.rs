@@ -8,9 +8,10 @@ use cfgstore_client::{Error, ErrorKind, Options};
 use cfgstore_links::app_env::APP_ENV;
 use cfgstore_links::dotenv::Values;
 use cfgstore_local::Source;
-use cfgstore_local::environment::entries;
+use cfgstore_local::environment::Basis;
 
-use crate::views::host_copy::HostCopy;
+use crate::views::host_copy::with_source;
+use crate::views::links::describe_basis;
 
 #[derive(Default)]
 pub struct Stored {
@@ -22,6 +23,8 @@ pub struct Stored {
     pub printable: BTreeMap<String, String>,
     /// The stored names that PHP leaves out, because they are reserved or not allowed.
     pub left_out: Vec<String>,
+    /// Says if the values are not simply those of the store.
+    pub notes: Vec<String>,
     pub obstacle: Option<Obstacle>,
 }
 
@@ -37,19 +40,25 @@ pub enum Obstacle {
 impl Stored {
     /// `allowed` is the value of `cfgstore.env_allow`.
     pub fn read(store: Option<Options>, environment: &str, allowed: &str) -> Stored {
-        let environment = environment.to_owned();
-        let allowed = allowed.to_owned();
         let read = move |source: &mut Source| {
             let mut stored = Stored::default();
-            let error = stored.fill(source, &environment, &allowed).err();
+            let error = match environment.parse::<Name>() {
+                Ok(name) => match source.basis_of(&name) {
+                    Err(error) if error.kind != ErrorKind::Internal => return None,
+                    basis => basis
+                        .and_then(|it| stored.fill(source, &it, &name, allowed))
+                        .err(),
+                },
+                Err(error) => Some(error.into()),
+            };
             stored.obstacle = error.map(|error| match error.kind {
                 ErrorKind::Denied | ErrorKind::Sealed => Obstacle::Refused(error),
                 _ => Obstacle::Broken(error),
             });
-            stored
+            Some(stored)
         };
-        match store.and_then(|it| HostCopy::open_and(it, read)) {
-            Some((_, stored)) => stored,
+        match store.and_then(|it| with_source(it, read)?) {
+            Some(stored) => stored,
             None => Stored {
                 obstacle: Some(Obstacle::NoCopy),
                 ..Stored::default()
@@ -57,14 +66,19 @@ impl Stored {
         }
     }
 
-    fn fill(&mut self, source: &mut Source, environment: &str, allowed: &str) -> Result<(), Error> {
-        let environment: Name = environment.parse()?;
-        let folder = environment.folder();
-        let snapshot = source.newest()?;
-        let entries = entries(&snapshot, &folder)?;
-        for entry in entries.iter().filter(|it| it.key != folder.as_bytes()) {
-            let name = String::from_utf8_lossy(&entry.key[folder.len()..]).into_owned();
-            if let Ok(environment::Stored::Plain(text)) = environment::Stored::parse(entry.value) {
+    fn fill(
+        &mut self,
+        source: &Source,
+        basis: &Basis,
+        environment: &Name,
+        allowed: &str,
+    ) -> Result<(), Error> {
+        let variables = source
+            .variables_in(basis, environment)?
+            .overridden_by(&source.overrides(environment)?)?;
+        self.notes = describe_basis(environment, basis, &variables);
+        for (name, stored) in variables.stored.clone() {
+            if let environment::Stored::Plain(text) = stored {
                 self.values
                     .extend(text.as_literal().map(|it| (name.clone(), it.to_owned())));
                 if !is_secret_variable(&name, &text) {
@@ -75,7 +89,7 @@ impl Stored {
             }
             self.names.insert(name);
         }
-        let mut resolved = source.resolve(&environment, &entries, |_, _| None)?;
+        let mut resolved = variables.resolve(|_, _| None)?;
         resolved.keep_allowed(allowed);
         self.values = resolved.values;
         self.left_out = self

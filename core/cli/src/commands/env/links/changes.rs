@@ -159,7 +159,7 @@ pub fn of_unlink(link: &Link, others: &Links, variables: &Resolved, tried: &Verd
     let app_env = stored.get("APP_ENV").map_or("prod", String::as_str);
     note(&mut verdict.failing, changed, |it| {
         format!(
-            "the files in {} have another value or none for {it}; add the output of `cfgctl env export {name}` to .env; for Symfony, add it to .env.{app_env}.local, set APP_ENV in .env.local, and delete {DUMP}",
+            "the files in {} have another value or none for {it}; add the output of `cfgctl env export {name} --host-copy` to .env; for Symfony, add it to .env.{app_env}.local, set APP_ENV in .env.local, and delete {DUMP}",
             copy.display()
         )
     });

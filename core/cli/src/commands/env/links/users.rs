@@ -12,6 +12,7 @@ use cfgstore_join::pb;
 use cfgstore_links::Link;
 use cfgstore_links::site_users::{SiteUser, SiteUsers, check_name};
 use cfgstore_os::{StagedFile, User};
+use cfgstore_saved::Folder;
 
 use crate::arguments::Connection;
 use crate::arguments::env::NewLink;
@@ -222,6 +223,9 @@ impl Admissions {
                  `cfgctl env rotate {environment}`, and change the passwords"
             )
         };
+        for user in present.iter().filter(is_removed) {
+            Folder::of_mirror(&self.paths.site_link(user.uid)).remove(&user.environment)?;
+        }
         Ok(present.iter().filter(is_removed).map(describe).collect())
     }
 

@@ -1,0 +1,269 @@
+//! `cfgctl env override`.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::time::Duration;
+
+use cfgstore_check::{Typed, is_secret_variable};
+use cfgstore_client::environment::{Name, Stored, Text, resolve};
+use cfgstore_client::host::HostPaths;
+use cfgstore_client::seal::Keyring;
+use cfgstore_client::{Error, ErrorKind, Options, cause};
+use cfgstore_common::listed;
+use cfgstore_links::Links;
+use cfgstore_links::file::{CHECK_EVERY_MS, readable_links};
+use cfgstore_local::environment::Variables;
+use cfgstore_os::effective_user_id;
+use cfgstore_saved::{Folder, Overrides, SealedOverrides};
+use rustix::fs::{FlockOperation, flock};
+use serde_json::json;
+
+use super::reading::no_copy;
+use super::variables::{assignments, require};
+use crate::arguments::Connection;
+use crate::arguments::env::Override;
+use crate::failure::{Failure, is_outage};
+use crate::output::Output;
+use crate::time::seconds;
+use crate::views::check;
+use crate::views::host_copy::with_source;
+use crate::views::links::{Examiner, knows_new_options, running};
+use crate::{clients, stderr};
+
+/// Running processes obey the file after this time. Their clock is coarse.
+const READ_TIME: Duration = Duration::from_millis(CHECK_EVERY_MS + 20);
+
+pub fn run(
+    connection: &Connection,
+    arguments: &Override,
+    examiner: Examiner,
+    output: &mut Output,
+) -> Result<(), Failure> {
+    let (environment, options) = (&arguments.environment, clients::options(connection, false)?);
+    let paths = with_source(options.clone(), |it| it.host_paths()).ok_or_else(|| no_copy(environment))?;
+    if !arguments.remove && arguments.variables.is_empty() {
+        let variables = read(&options, environment)?;
+        let present =
+            SealedOverrides::read(&paths, environment)?.open(environment, variables.keyring.as_ref())?;
+        return print(environment, &present, output);
+    }
+    let lock = lock(&paths)?;
+    // This must work for a damaged file, and after a revocation.
+    let (overrides, sealed) = if arguments.remove && arguments.variables.is_empty() {
+        warn_of_return(&options, &paths, environment, &[]);
+        Default::default()
+    } else {
+        change(arguments, &options, &paths)?
+    };
+    sealed
+        .write(&paths, environment)
+        .map_err(|it| unwritable(&paths, &it))?;
+    drop(lock);
+    std::thread::sleep(READ_TIME);
+    print(environment, &overrides, output)?;
+    let mut commands = running(&Links::new(readable_links()));
+    commands.retain(|it| it.link.environment() == environment.as_str() && !it.follows_changes);
+    if !commands.is_empty() {
+        check::print(&[format!(
+            "restart {}",
+            listed(commands.into_iter().map(|it| it.name))
+        )]);
+    }
+    if !arguments.remove {
+        check::print(&too_old(examiner, seconds(connection.timeout)));
+        if !output.is_json() {
+            stderr::hint(&format!(
+                "repeat this on each host. Later, store the values with `cfgctl env set`, and run `sudo cfgctl env override {environment} --remove`"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the variables without their overrides.
+fn read(options: &Options, environment: &Name) -> Result<Variables, Error> {
+    let found = with_source(options.clone(), |source| {
+        let basis = source.basis_of(environment)?;
+        source.variables_in(&basis, environment)
+    });
+    found
+        .filter(|it| !it.as_ref().is_err_and(is_outage))
+        .ok_or_else(|| no_copy(environment))?
+}
+
+/// Waits for other commands that change an override.
+fn lock(paths: &HostPaths) -> Result<std::fs::File, Failure> {
+    let lock = || {
+        let folder = std::fs::File::open(paths.data_dir())?;
+        if ![0, rustix::fs::fstat(&folder)?.st_uid].contains(&effective_user_id()) {
+            return Err(io::ErrorKind::PermissionDenied.into());
+        }
+        flock(&folder, FlockOperation::LockExclusive)?;
+        Ok(folder)
+    };
+    lock().map_err(|it| unwritable(paths, &it))
+}
+
+fn unwritable(paths: &HostPaths, error: &io::Error) -> Failure {
+    let message = cause!(
+        "cannot change the overrides in {}: {error}",
+        paths.data_dir().display()
+    );
+    match error.kind() {
+        io::ErrorKind::PermissionDenied => Error::new(ErrorKind::Denied, message.hint("use sudo")).into(),
+        _ => Failure::invalid(message.hint("it needs a writable disk with a little space")),
+    }
+}
+
+fn change(
+    arguments: &Override,
+    options: &Options,
+    paths: &HostPaths,
+) -> Result<(Overrides, SealedOverrides), Failure> {
+    let environment = &arguments.environment;
+    let variables = read(options, environment)?;
+    let lacks_keys = |folder: &Folder| {
+        folder
+            .read(environment)
+            .is_ok_and(|it| it.is_some_and(|copy| copy.keys.is_empty() && copy.is_usable()))
+    };
+    let Some(keyring) = variables
+        .keyring
+        .as_ref()
+        .filter(|_| !Folder::all(paths).iter().any(lacks_keys))
+    else {
+        let message = cause!(
+            "an override is encrypted, and this host or one of its access rules lacks the keys of {environment}"
+        );
+        return Err(Error::new(
+            ErrorKind::Denied,
+            message.hint("an administrator gives them with `cfgctl env grant`"),
+        )
+        .into());
+    };
+    let mut overrides = SealedOverrides::read(paths, environment)?.open(environment, Some(keyring))?;
+    if arguments.remove {
+        if arguments
+            .variables
+            .iter()
+            .any(|it| overrides.remove(it).is_none())
+        {
+            return Err(Failure::invalid(
+                cause!("nothing was removed, because one of these is not the name of an override")
+                    .hint(format!("`sudo cfgctl env override {environment}` lists them")),
+            ));
+        }
+        warn_of_return(options, paths, environment, &arguments.variables);
+    } else {
+        for (name, value, is_from_input) in assignments(&arguments.variables)? {
+            require(name, environment, &variables.stored)?;
+            let typed = Typed {
+                name,
+                text: &value,
+                stored: &variables.stored,
+            };
+            if let Some(cause) = typed.emptied_secret().filter(|_| !arguments.literal) {
+                return Err(Failure::invalid(
+                    cause!("{cause}, as an undefined variable of the shell does")
+                        .hint("if that is meant, add --literal"),
+                ));
+            } else if let Some(cause) = typed.broken_url().filter(|_| !arguments.literal) {
+                return Err(Failure::invalid(
+                    cause.hint("choose another value, percent-encode it, or add --literal"),
+                ));
+            }
+            let text = match arguments.literal || is_from_input && !typed.has_references() {
+                true => Text::literal(value),
+                false => Text::parse(&value).map_err(|it| Error::from(it.of(name)))?,
+            };
+            let stored = stored_form(environment, (name, text), &variables, &overrides, keyring)?;
+            overrides.insert(name.to_owned(), stored);
+        }
+    }
+    let sealed = SealedOverrides::seal(environment, overrides.clone(), keyring)?;
+    variables.overridden_by(&sealed)?.resolve(|_, _| None)?;
+    Ok((overrides, sealed))
+}
+
+/// The store knows nothing of an override's references, and would let somebody delete their targets. So they are
+/// resolved now.
+fn stored_form(
+    environment: &Name,
+    (name, text): (&str, Text),
+    variables: &Variables,
+    earlier: &Overrides,
+    keyring: &Keyring,
+) -> Result<Stored, Error> {
+    let has_references = text.as_literal().is_none();
+    let is_secret = has_references || variables.stored[name].is_secret() || is_secret_variable(name, &text);
+    let mut texts = BTreeMap::new();
+    for (other, stored) in variables.stored.iter().chain(earlier) {
+        texts.insert(other.clone(), variables.open(other, stored.clone())?);
+    }
+    texts.insert(name.to_owned(), text);
+    let text = Text::literal(resolve(environment, &texts)?.remove(name).unwrap_or_default());
+    if has_references {
+        check::print(&[format!(
+            "{name} takes the present values of its references, and does not follow them"
+        )]);
+    }
+    Ok(match is_secret {
+        true => Stored::seal(environment.key(name).as_bytes(), text, keyring)?,
+        false => Stored::Plain(text),
+    })
+}
+
+/// Names those of the `removed` overrides, or of all, for which the store has another value.
+fn warn_of_return(options: &Options, paths: &HostPaths, environment: &Name, removed: &[String]) {
+    let differing = || {
+        let before =
+            read(options, environment)?.overridden_by(&SealedOverrides::read(paths, environment)?)?;
+        let mut names = before.overridden.clone();
+        let [before, after] = [
+            before.resolve(|_, _| None)?,
+            read(options, environment)?.resolve(|_, _| None)?,
+        ];
+        names.retain(|it| {
+            (removed.is_empty() || removed.contains(it)) && before.values.get(it) != after.values.get(it)
+        });
+        Ok::<_, Error>(listed(names))
+    };
+    if let Some(names) = differing().ok().filter(|it| !it.is_empty()) {
+        check::print(&[format!(
+            "the store has another value for {names}, to which this host returns"
+        )]);
+    }
+}
+
+fn too_old(examiner: Examiner, timeout: Duration) -> Vec<String> {
+    let mut programs = (examiner.servers)(None, timeout);
+    programs.extend((examiner.command_line)("php".as_ref(), &[], timeout));
+    programs.retain(|it| {
+        it.lacks_new_options
+            || it
+                .version
+                .as_ref()
+                .is_some_and(|version| !knows_new_options(version))
+    });
+    programs.iter().map(|it| format!("{} has an extension that is too old for overrides, and keeps the stored values; upgrade and restart it", it.name)).collect()
+}
+
+fn print(environment: &Name, overrides: &Overrides, output: &mut Output) -> Result<(), Failure> {
+    let shown = BTreeMap::from_iter(overrides.iter().map(|(name, it)| match it {
+        Stored::Plain(text) => (name, text.as_literal()),
+        Stored::Secret { .. } => (name, None),
+    }));
+    if output.is_json() || shown.is_empty() {
+        return output.print(
+            format!("This host has no overrides of {environment}."),
+            json!({"environment": environment.as_str(), "overrides": shown}),
+        );
+    }
+    output.line(&format!("On this host, these values outrank {environment}:"))?;
+    Ok(output.table(
+        "  ",
+        shown
+            .into_iter()
+            .map(|(name, it)| [name.clone(), it.unwrap_or("<secret>").to_owned()]),
+    )?)
+}

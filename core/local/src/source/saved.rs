@@ -1,0 +1,107 @@
+//! Decides when a program takes its variables from the host's [saved copy](cfgstore_saved) instead of the mirror.
+
+use std::time::{Duration, Instant};
+
+use cfgstore_client::environment::Name;
+use cfgstore_client::host::HostPaths;
+use cfgstore_client::{Error, ErrorKind, Result};
+use cfgstore_mirror::Snapshot;
+use cfgstore_saved::{Folder, SavedCopy, SealedOverrides};
+
+use super::outage::is_outage;
+use super::{Source, open};
+use crate::MinRevision;
+use crate::sys::{coarse_now_ms, is_bound};
+
+/// A server that is starting may have newer values, so a process waits for it once.
+const FIRST_WAIT: Duration = Duration::from_secs(1);
+/// This suffices to start one.
+const LATER_WAIT: Duration = Duration::from_millis(100);
+const ATTEMPT_INTERVAL: Duration = Duration::from_secs(10);
+
+impl Source {
+    /// Returns the data directory of the host's server, as far as the settings show it.
+    pub fn host_paths(&self) -> HostPaths {
+        let of_link = self.options.mirror_dir.as_ref().and_then(|link| {
+            Some(HostPaths::new(link.parent()?)).filter(|it| it.mirror_link() == *link && it.lock().exists())
+        });
+        of_link.unwrap_or_else(|| HostPaths::new(self.socket.with_file_name("")))
+    }
+
+    /// Reads the host's overrides.
+    pub fn overrides(&self, environment: &Name) -> Result<SealedOverrides> {
+        SealedOverrides::read(&self.host_paths(), environment)
+    }
+
+    /// Returns this process's copy, whether or not it is needed.
+    pub fn saved_copy(&self, environment: &Name) -> Result<Option<SavedCopy>> {
+        // The copies are those of unix users, and of the store that the host has had so far.
+        if self.options.credentials.is_some() || self.awaits_join() {
+            return Ok(None);
+        }
+        Folder::own(&self.host_paths()).read(environment)
+    }
+
+    /// Returns the copy if this source has never had a mirror, and a short attempt to start or reach the server brings
+    /// none. It comes before [`Source::advance`], which would wait for the whole timeout.
+    pub fn saved_without_mirror(&mut self, environment: &Name) -> Result<Option<SavedCopy>> {
+        if self.view != 0 || self.options.credentials.is_some() || self.awaits_join() {
+            return Ok(None);
+        }
+        self.locate();
+        match open(&self.mirror_path) {
+            Ok(reader) if reader.generation() > 0 => {
+                self.reader = Some(reader);
+                return Ok(None);
+            }
+            Err(error) if error.kind == ErrorKind::Denied => return Ok(None),
+            _ => {}
+        }
+        match self.saved_copy(environment) {
+            Ok(None) => Ok(None),
+            _ if self.gets_answer() => Ok(None),
+            found => found,
+        }
+    }
+
+    /// Returns whether the server gives this process a mirror, or refuses it.
+    fn gets_answer(&mut self) -> bool {
+        let may_start = self.starts_the_store() && !HostPaths::new(&self.data_dir).belongs_to_service();
+        let wait = match self.next_attempt {
+            _ if !may_start && !is_bound(&self.socket) => return false,
+            Some(time) if Instant::now() < time => return false,
+            Some(_) => LATER_WAIT,
+            None => FIRST_WAIT,
+        };
+        self.next_attempt = Some(Instant::now() + ATTEMPT_INTERVAL);
+        match self
+            .clone()
+            .advance(coarse_now_ms(), MinRevision::default(), wait)
+        {
+            Ok(_) => true,
+            Err(error) => error.kind == ErrorKind::Denied && is_bound(&self.socket),
+        }
+    }
+
+    /// Returns the copy if [`Source::advance`] has failed because the mirror is gone, and otherwise that error.
+    pub fn saved_after(&self, error: Error, environment: &Name) -> Result<SavedCopy> {
+        match is_outage(&error) {
+            true => self.saved_copy(environment)?.ok_or(error),
+            false => Err(error),
+        }
+    }
+
+    /// Returns whether the open mirror was ever known to be current. After a power cut, it may begin with older values.
+    pub fn was_confirmed(&self) -> bool {
+        self.staleness().is_some()
+    }
+
+    /// Returns the copy if it is newer than the mirror, or if the host has brought it into a cluster that lacks it.
+    pub fn saved_in_place_of(&self, snapshot: &Snapshot, environment: &Name) -> Option<SavedCopy> {
+        let copy = self.saved_copy(environment).ok()??;
+        let is_newer = !self.was_confirmed()
+            && snapshot.covers_prefix(environment.folder().as_bytes())
+            && !copy.is_reached_by(snapshot.cluster_id(), snapshot.revision());
+        (is_newer || copy.was_brought).then_some(copy)
+    }
+}

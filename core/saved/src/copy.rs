@@ -1,0 +1,113 @@
+//! One environment at one revision.
+//!
+//! Its file has the line `cfgstore saved copy 1`, a line with the CRC-32C of the third in hexadecimal, and a line of
+//! JSON. Whatever follows is spare room. The keys are in the same file, so that no crash separates them from the values.
+
+use std::collections::BTreeMap;
+
+use cfgstore_client::environment::{Declaration, Name, Stored};
+use cfgstore_client::seal::Keyring;
+use cfgstore_mirror::{ReadError, Snapshot};
+use serde::{Deserialize, Serialize};
+
+const HEADING: &str = "cfgstore saved copy 1";
+
+/// The published variables of an environment, with the keys of its secrets.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SavedCopy {
+    /// The store.
+    pub cluster_id: u64,
+    /// A revision at which the values were current.
+    pub revision: i64,
+    /// Their [`digest`] in the mirror.
+    pub digest: u64,
+    /// Whether a single host has brought it into a cluster. It then serves until the cluster has the environment.
+    pub was_brought: bool,
+    /// The data keys, as the mirror offers them. Empty without a grant.
+    pub keys: String,
+    /// The declaration and the variables, as the store has them.
+    entries: BTreeMap<String, String>,
+}
+
+/// Returns a number that changes with the keys below a folder.
+pub fn digest(snapshot: &Snapshot, folder: &[u8]) -> Result<u64, ReadError> {
+    // No name has this byte.
+    snapshot.digest(folder, &[folder, &[u8::MAX]].concat())
+}
+
+impl SavedCopy {
+    /// Returns `None` unless the snapshot has the whole environment.
+    pub fn of(snapshot: &Snapshot, environment: &Name, keys: String) -> Result<Option<SavedCopy>, ReadError> {
+        let folder = environment.folder().into_bytes();
+        if !snapshot.covers_prefix(&folder)
+            || !snapshot
+                .get(&folder)?
+                .is_some_and(|it| Declaration::is_entry(it.key, it.value))
+        {
+            return Ok(None);
+        }
+        let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
+        let entries = snapshot
+            .iter_prefix(&folder)
+            .map(|entry| entry.map(|it| (text(it.key), text(it.value))));
+        Ok(Some(SavedCopy {
+            cluster_id: snapshot.cluster_id(),
+            revision: snapshot.revision(),
+            digest: digest(snapshot, &folder)?,
+            was_brought: false,
+            keys,
+            entries: entries.collect::<Result<_, _>>()?,
+        }))
+    }
+
+    /// Returns the keys and values, beginning with the declaration.
+    pub fn entries(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
+        self.entries
+            .iter()
+            .map(|(key, value)| (key.as_bytes(), value.as_bytes()))
+    }
+
+    /// Returns the data keys.
+    pub fn keyring(&self) -> Option<Keyring> {
+        Keyring::from_line(&self.keys)
+    }
+
+    /// Returns whether it has variables, and the key of each secret.
+    pub fn is_usable(&self) -> bool {
+        let keyring = self.keyring();
+        let opens = |(key, value)| {
+            Stored::parse(value)
+                .and_then(|it| it.open(key, keyring.as_ref()))
+                .is_ok()
+        };
+        self.entries.len() > 1 && self.entries().skip(1).all(opens)
+    }
+
+    /// Returns whether a mirror at this position certainly has all that the copy has.
+    pub fn is_reached_by(&self, cluster_id: u64, revision: i64) -> bool {
+        self.cluster_id == cluster_id && self.revision <= revision
+    }
+
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let json = serde_json::to_string(self).expect("strings and numbers are JSON");
+        format!("{HEADING}\n{:08x}\n{json}\n", crc32c::crc32c(json.as_bytes())).into()
+    }
+
+    pub(crate) fn decode(bytes: &[u8], environment: &Name) -> Result<SavedCopy, &'static str> {
+        let mut lines = bytes.split(|it| *it == b'\n');
+        let [heading, checksum, json] = [(); 3].map(|()| lines.next().unwrap_or_default());
+        if heading != HEADING.as_bytes() {
+            return Err("it is damaged, or of a newer version");
+        }
+        let is_whole = checksum == format!("{:08x}", crc32c::crc32c(json)).as_bytes();
+        let copy: SavedCopy = serde_json::from_slice(json)
+            .ok()
+            .filter(|_| is_whole)
+            .ok_or("it is damaged")?;
+        let folder = environment.folder();
+        match copy.entries.keys().all(|it| it.starts_with(&folder)) {
+            true => Ok(copy),
+            false => Err("it has another environment"),
+        }
+    }
+}

@@ -1,0 +1,154 @@
+//! The folder with the saved copies for the readers of one mirror.
+
+use std::fs::{self, File, Permissions};
+use std::io::{self, Write};
+use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+
+use cfgstore_client::environment::Name;
+use cfgstore_client::host::{HostPaths, Process};
+use cfgstore_client::{Error, ErrorKind, Result, cause};
+use cfgstore_mirror::acl::{self, Grantee};
+use cfgstore_os::data_dir::SAVED;
+
+use crate::{SavedCopy, file};
+
+/// An environment can grow by this much while the disk is full.
+const SPARE_BYTES: usize = 4 << 10;
+
+/// Who may enter a mirror, beside its owner.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Readers {
+    /// Those whom this mode admits.
+    Mode(u32),
+    /// One user or group.
+    Only(Grantee),
+}
+
+/// It need not exist.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Folder(PathBuf);
+
+impl Folder {
+    /// Returns the folder for the mirror with this link in the data directory.
+    pub fn of_mirror(link: &Path) -> Folder {
+        Folder(
+            link.with_file_name(SAVED)
+                .join(link.file_name().unwrap_or_default()),
+        )
+    }
+
+    /// Returns the folder for the mirror that this process would read.
+    pub fn own(paths: &HostPaths) -> Folder {
+        let process = Process::current();
+        let main = Folder::of_mirror(&paths.mirror_link());
+        match paths.rule_link_of(&process) {
+            Some(link) => Folder::of_mirror(&link),
+            None if main.0.join(".").exists() => main,
+            None => Folder::of_mirror(&paths.site_link(process.uid)),
+        }
+    }
+
+    /// Lists the existing folders, for root and the server's user.
+    pub fn all(paths: &HostPaths) -> Vec<Folder> {
+        let entries = paths
+            .data_dir()
+            .join(SAVED)
+            .read_dir()
+            .into_iter()
+            .flatten()
+            .flatten();
+        entries
+            .filter(|it| it.file_type().is_ok_and(|kind| kind.is_dir()))
+            .map(|it| Folder(it.path()))
+            .collect()
+    }
+
+    /// Lists those that have a copy.
+    pub fn environments(&self) -> Vec<Name> {
+        file::environments_in(&self.0)
+    }
+
+    fn path_of(&self, environment: &Name) -> PathBuf {
+        self.0.join(file::name_of(environment))
+    }
+
+    /// Returns `None` if there is no copy, or none for this process.
+    pub fn read(&self, environment: &Name) -> Result<Option<SavedCopy>> {
+        let path = self.path_of(environment);
+        let decode = |bytes: Vec<u8>| SavedCopy::decode(&bytes, environment).map_err(io::Error::other);
+        file::read(&path)
+            .and_then(|it| it.map(decode).transpose())
+            .map_err(|error| {
+                let message = cause!("cannot use the saved copy {}: {error}", path.display());
+                Error::new(
+                    ErrorKind::Internal,
+                    message.hint("start cfgstored, which writes it again; see `cfgctl doctor`"),
+                )
+            })
+    }
+
+    /// A new folder is private until [`Folder::admit`]. After a failure, the old copy does not remain, because it may
+    /// have a revoked key or a redacted value.
+    pub fn write(&self, environment: &Name, copy: &SavedCopy) -> io::Result<()> {
+        file::create_folder(&self.0.with_file_name(""), 0o711)?;
+        file::create_folder(&self.0, 0o700)?;
+        let (path, mut content) = (self.path_of(environment), copy.encode());
+        if file::replace(&path, &[&content[..], &[b'\n'; SPARE_BYTES]].concat()).is_ok() {
+            return Ok(());
+        }
+        // This needs no free block or inode. Programs read the mirror meanwhile, and the checksum shows a torn write.
+        let mut overwrite = || {
+            let mut old = File::options()
+                .write(true)
+                .custom_flags(libc::O_NOFOLLOW)
+                .open(&path)?;
+            content.resize(content.len().max(old.metadata()?.len() as usize), b'\n');
+            old.write_all(&content)?;
+            old.sync_data()
+        };
+        overwrite().inspect_err(|_| _ = file::remove(&path))
+    }
+
+    /// Sets [`SavedCopy::was_brought`] in each copy. The server must be stopped.
+    pub fn bring_along(&self) -> io::Result<()> {
+        for environment in self.environments() {
+            if let Ok(Some(mut copy)) = self.read(&environment) {
+                copy.was_brought = true;
+                self.write(&environment, &copy)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Replaces the readers of an existing folder.
+    pub fn admit(&self, readers: Readers) -> io::Result<()> {
+        if !self.0.exists() {
+            return Ok(());
+        }
+        match readers {
+            Readers::Mode(mode) => fs::set_permissions(&self.0, Permissions::from_mode(mode))?,
+            Readers::Only(grantee) => acl::grant(&self.0, [grantee], acl::SEARCH)?,
+        }
+        File::open(&self.0)?.sync_all()
+    }
+
+    /// Removes one copy.
+    pub fn remove(&self, environment: &Name) -> io::Result<()> {
+        file::remove(&self.path_of(environment))
+    }
+
+    /// Removes the other copies, and what an interrupted write has left.
+    pub fn retain(&self, keeps: impl Fn(&Name) -> bool) -> io::Result<()> {
+        let entries = self.0.read_dir().into_iter().flatten().flatten();
+        entries
+            .filter(|it| !file::environment_of(&it.file_name()).is_some_and(|name| keeps(&name)))
+            .try_for_each(|it| file::remove(&it.path()))
+    }
+
+    /// Removes the folder with its copies.
+    pub fn remove_all(&self) -> io::Result<()> {
+        fs::remove_dir_all(&self.0)?;
+        file::sync_parent(&self.0)
+    }
+}

@@ -1,0 +1,118 @@
+//! The values that outrank the store on one host.
+//!
+//! The file is one sealed value, of a JSON object with each variable's stored form. So it needs no server to keep its
+//! readers in step with the mirrors: whoever loses the environment's keys loses the overrides too.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::os::unix::fs::{MetadataExt, lchown};
+use std::path::PathBuf;
+
+use cfgstore_client::environment::{Name, Stored};
+use cfgstore_client::host::HostPaths;
+use cfgstore_client::seal::Keyring;
+use cfgstore_client::{Error, ErrorKind, Result, cause};
+use cfgstore_os::data_dir::OVERRIDES;
+
+use crate::file;
+
+/// The variables by their names.
+pub type Overrides = BTreeMap<String, Stored>;
+
+/// The content of an environment's file, if it has one.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct SealedOverrides(Option<Vec<u8>>);
+
+fn path_of(paths: &HostPaths, environment: &Name) -> PathBuf {
+    paths.data_dir().join(OVERRIDES).join(file::name_of(environment))
+}
+
+/// The encryption binds the content to this text, which has the version of the format.
+fn purpose(environment: &Name) -> Vec<u8> {
+    format!("cfgstore overrides 1 {environment}").into()
+}
+
+fn unusable(environment: &Name, reason: &str) -> Error {
+    let message = cause!("cannot read this host's overrides of {environment}: {reason}");
+    Error::new(
+        ErrorKind::Sealed,
+        message.hint(format!(
+            "`sudo cfgctl env override {environment} --remove` removes them"
+        )),
+    )
+}
+
+impl SealedOverrides {
+    /// Lists the environments that have overrides, for root and the server's user.
+    pub fn environments(paths: &HostPaths) -> Vec<Name> {
+        file::environments_in(&paths.data_dir().join(OVERRIDES))
+    }
+
+    /// Reads the file.
+    pub fn read(paths: &HostPaths, environment: &Name) -> Result<SealedOverrides> {
+        file::read(&path_of(paths, environment))
+            .map(SealedOverrides)
+            .map_err(|it| unusable(environment, &it.to_string()))
+    }
+
+    /// Returns whether the environment has no overrides.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_none()
+    }
+
+    /// Returns a number that changes with the file.
+    pub fn digest(&self) -> u64 {
+        self.0.as_deref().map_or(0, cfgstore_common::fnv1a)
+    }
+
+    /// A program must fail without its overrides, because the stored values could select another database.
+    pub fn open(&self, environment: &Name, keyring: Option<&Keyring>) -> Result<Overrides> {
+        let Some(sealed) = &self.0 else {
+            return Ok(Overrides::new());
+        };
+        let keyring =
+            keyring.ok_or_else(|| unusable(environment, "this process lacks the environment's keys"))?;
+        let open = || {
+            let texts: BTreeMap<String, String> =
+                serde_json::from_slice(&keyring.open(&purpose(environment), sealed).ok()?).ok()?;
+            texts
+                .into_iter()
+                .map(|(name, it)| Some((name, Stored::parse(it.as_bytes()).ok()?)))
+                .collect::<Option<Overrides>>()
+        };
+        open().ok_or_else(|| {
+            unusable(
+                environment,
+                "their file is damaged, or is from before the environment was replaced",
+            )
+        })
+    }
+
+    /// Encrypts some overrides.
+    pub fn seal(environment: &Name, overrides: Overrides, keyring: &Keyring) -> Result<SealedOverrides> {
+        if overrides.is_empty() {
+            return Ok(SealedOverrides::default());
+        }
+        let texts = overrides
+            .into_iter()
+            .map(|(name, it)| (name, String::from_utf8_lossy(&it.encode()).into_owned()));
+        let json = serde_json::to_vec(&BTreeMap::from_iter(texts)).expect("strings are JSON");
+        Ok(SealedOverrides(Some(keyring.seal(&purpose(environment), &json)?)))
+    }
+
+    /// Replaces or removes the file.
+    pub fn write(&self, paths: &HostPaths, environment: &Name) -> io::Result<()> {
+        let path = path_of(paths, environment);
+        let Some(sealed) = &self.0 else {
+            return file::remove(&path);
+        };
+        let folder = paths.data_dir().join(OVERRIDES);
+        if folder.is_symlink() {
+            return Err(io::Error::other("it is a symbolic link"));
+        }
+        file::create_folder(&folder, 0o711)?;
+        // The server lists the folder for the status.
+        lchown(&folder, Some(paths.lock().metadata()?.uid()), None)?;
+        file::replace(&path, sealed)
+    }
+}

@@ -1,0 +1,182 @@
+//! Decides what a picture of the mirrors means for each saved copy, and writes that on a thread of its own.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::thread::JoinHandle;
+
+use cfgstore_client::environment::Name;
+use cfgstore_saved::{Folder, Readers, SavedCopy};
+use tokio::runtime::Builder;
+use tokio::sync::watch;
+
+use super::{Content, Picture, Shown};
+use crate::host::layout::Layout;
+
+/// The files are read again after this many pictures, so that a damaged or deleted one is replaced.
+const PICTURES_BETWEEN_READS: u32 = 10;
+const PRIVATE: Readers = Readers::Mode(0o700);
+
+pub(super) struct Saver {
+    layout: Arc<Layout>,
+    /// A host without links needs no thread.
+    running: Option<(watch::Sender<Picture>, JoinHandle<()>)>,
+}
+
+impl Saver {
+    pub fn new(layout: &Arc<Layout>) -> Saver {
+        Saver {
+            layout: layout.clone(),
+            running: None,
+        }
+    }
+
+    /// A slow disk skips pictures.
+    pub fn send(&mut self, picture: Picture) {
+        if let Some((pictures, _)) = &self.running {
+            pictures.send_replace(picture);
+        } else if let Err(error) = self.start(picture) {
+            note(&self.layout, Err(error));
+        }
+    }
+
+    fn start(&mut self, first: Picture) -> io::Result<()> {
+        let (sender, mut pictures) = watch::channel(first);
+        pictures.mark_changed();
+        let layout = self.layout.clone();
+        let body = move || {
+            let runtime = Builder::new_current_thread()
+                .build()
+                .expect("a runtime without drivers needs no resources");
+            let mut disk = Disk::default();
+            while runtime.block_on(pictures.changed()).is_ok() && !layout.lock.is_displaced() {
+                let picture = pictures.borrow_and_update().clone();
+                note(&layout, disk.follow(&layout, &picture));
+            }
+        };
+        self.running = Some((
+            sender,
+            std::thread::Builder::new()
+                .name("cfgstore-saver".to_owned())
+                .spawn(body)?,
+        ));
+        Ok(())
+    }
+
+    pub fn close(self) {
+        if let Some((pictures, thread)) = self.running {
+            drop(pictures);
+            let _ = thread.join();
+        }
+    }
+}
+
+fn note(layout: &Layout, result: io::Result<()>) {
+    let was_failing = layout.fails_to_save_copies.swap(result.is_err(), Relaxed);
+    if let (Err(error), false) = (result, was_failing) {
+        tracing::warn!(%error, "the linked environments were not saved for a start without this server; it will be retried");
+    }
+}
+
+/// What the files are known to hold.
+#[derive(Default)]
+struct Disk {
+    folders: BTreeMap<Folder, Known>,
+    pictures: u32,
+}
+
+#[derive(Default)]
+struct Known {
+    readers: Option<Readers>,
+    copies: BTreeMap<Name, Option<Arc<SavedCopy>>>,
+}
+
+impl Disk {
+    /// One failure keeps no other copy from being written or removed.
+    fn follow(&mut self, layout: &Layout, picture: &Picture) -> io::Result<()> {
+        self.pictures = (self.pictures + 1) % PICTURES_BETWEEN_READS;
+        self.folders.retain(|it, _| picture.mirrors.contains_key(it));
+        let mut result = Ok(());
+        for former in Folder::all(&layout.paths)
+            .iter()
+            .filter(|it| !picture.mirrors.contains_key(it))
+        {
+            result = result.and(former.remove_all());
+        }
+        for (folder, shown) in picture
+            .mirrors
+            .iter()
+            .filter_map(|(folder, it)| Some((folder, it.as_ref()?)))
+        {
+            let known = self.folders.entry(folder.clone()).or_default();
+            if self.pictures == 0 {
+                known.copies.clear();
+            }
+            result = result.and(known.follow(folder, shown, picture));
+        }
+        result
+    }
+}
+
+impl Known {
+    fn follow(&mut self, folder: &Folder, shown: &Shown, picture: &Picture) -> io::Result<()> {
+        // The owner may have keys that the group must not see. So the folder closes before its files change, and opens after.
+        if shown.readers == PRIVATE {
+            self.admit(folder, PRIVATE)?;
+        }
+        let present = folder.environments();
+        self.copies.retain(|name, copy| {
+            copy.is_some() == present.contains(name) && shown.environments.contains_key(name)
+        });
+        let mut result = folder.retain(|it| shown.environments.contains_key(it));
+        let mut has_older_copy = false;
+        for (name, content) in &shown.environments {
+            let read = || folder.read(name).ok().flatten().map(Arc::new);
+            let old = self.copies.remove(name).unwrap_or_else(read);
+            if old.as_ref().map_or(matches!(content, Content::Unknown), |it| {
+                stays(it, content, shown, picture)
+            }) {
+                has_older_copy |= old.is_some();
+                self.copies.insert(name.clone(), old);
+                continue;
+            }
+            let changed = match content {
+                Content::Present(new) if old.as_ref() == Some(new) => Ok(Some(new.clone())),
+                Content::Present(new) => {
+                    // Somebody may have deleted the folder.
+                    self.readers = self.readers.filter(|_| old.is_some());
+                    folder.write(name, new).map(|()| Some(new.clone()))
+                }
+                _ if present.contains(name) => folder.remove(name).map(|()| None),
+                _ => Ok(None),
+            };
+            result = result.and(changed.map(|it| drop(self.copies.insert(name.clone(), it))));
+        }
+        if !has_older_copy {
+            self.admit(folder, shown.readers)?;
+        }
+        result
+    }
+
+    fn admit(&mut self, folder: &Folder, readers: Readers) -> io::Result<()> {
+        if self.readers != Some(readers) {
+            folder.admit(readers)?;
+            self.readers = Some(readers);
+        }
+        Ok(())
+    }
+}
+
+/// Returns whether a copy is better than what its mirror has.
+fn stays(copy: &SavedCopy, content: &Content, shown: &Shown, picture: &Picture) -> bool {
+    let is_mirror_newer = picture.is_current || copy.is_reached_by(shown.cluster_id, shown.revision);
+    match content {
+        Content::Unknown => true,
+        Content::Present(new) if copy.was_brought => !(picture.is_current && new.is_usable()),
+        _ if copy.was_brought => true,
+        Content::Present(_) | Content::Missing => !is_mirror_newer,
+        Content::Keyless if copy.keys.is_empty() => true,
+        Content::Denied | Content::Keyless => !is_mirror_newer && !picture.has_fresh_rights,
+    }
+}

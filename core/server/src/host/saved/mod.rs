@@ -1,0 +1,187 @@
+//! Keeps a [saved copy](cfgstore_saved) of each linked environment for the readers of each mirror.
+//!
+//! The mirror thread describes the mirrors once a second, and after each change of the rights. Another thread makes the
+//! [`disk`] agree, so that no publish waits for a sync.
+
+mod disk;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use cfgstore_client::environment::Name;
+use cfgstore_client::seal::Keyring;
+use cfgstore_common::IgnorePoison;
+use cfgstore_links::file;
+use cfgstore_proto::cfgstore::v1::HostOverride;
+use cfgstore_saved::{Folder, Readers, SavedCopy, SealedOverrides, digest};
+
+use super::layout::Layout;
+use super::mirror_writer::MirrorWriter;
+use disk::Saver;
+
+/// These bound a host's report.
+const MAX_REPORTED_OVERRIDES: usize = 8;
+const MAX_REPORTED_NAME_BYTES: usize = 256;
+
+/// What all mirrors show.
+#[derive(Clone)]
+struct Picture {
+    /// A mirror that cannot be opened has `None`.
+    mirrors: BTreeMap<Folder, Option<Shown>>,
+    /// Whether the data is known to be up to date.
+    is_current: bool,
+    /// Whether the rights come straight from a member, and so are newer than any copy.
+    has_fresh_rights: bool,
+}
+
+#[derive(Clone)]
+struct Shown {
+    readers: Readers,
+    cluster_id: u64,
+    revision: i64,
+    /// It has every linked environment.
+    environments: BTreeMap<Name, Content>,
+}
+
+#[derive(Clone)]
+enum Content {
+    Unknown,
+    Denied,
+    /// The mirror is not up to date, but its readers have no keys.
+    Keyless,
+    Missing,
+    Present(Arc<SavedCopy>),
+}
+
+/// Where the rights and keys in the mirrors come from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Authority {
+    /// An agent's own files, which may be incomplete, and so change no copy.
+    Files,
+    /// A member's state, which may be older than a copy after a power cut.
+    OwnState,
+    /// The response of a member to an agent.
+    Members,
+}
+
+pub(crate) struct SavedCopies {
+    layout: Arc<Layout>,
+    pub authority: Authority,
+    linked: BTreeSet<Name>,
+    last: Option<Picture>,
+    saver: Saver,
+}
+
+impl SavedCopies {
+    pub fn new(layout: &Arc<Layout>) -> SavedCopies {
+        SavedCopies {
+            linked: Folder::all(&layout.paths)
+                .iter()
+                .flat_map(Folder::environments)
+                .collect(),
+            saver: Saver::new(layout),
+            layout: layout.clone(),
+            authority: Authority::Files,
+            last: None,
+        }
+    }
+
+    pub fn follow<'a>(
+        &mut self,
+        mirrors: impl Iterator<Item = (Folder, Option<&'a MirrorWriter>)>,
+        is_current: bool,
+    ) {
+        let had_links = !self.linked.is_empty();
+        // An unreadable file unlinks nothing.
+        if let Ok(text) = file::read(&self.layout.links_file) {
+            self.linked = file::parse(&text)
+                .iter()
+                .filter_map(|it| it.environment().parse().ok())
+                .collect();
+        }
+        if !had_links && self.linked.is_empty() && self.last.is_none() {
+            return;
+        }
+        let show = |(folder, writer): (Folder, Option<&MirrorWriter>)| {
+            let shown = writer.map(|it| self.show(&folder, it));
+            (folder, shown)
+        };
+        let picture = Picture {
+            mirrors: mirrors.map(show).collect(),
+            is_current,
+            has_fresh_rights: self.authority == Authority::Members,
+        };
+        self.saver.send(self.last.insert(picture).clone());
+    }
+
+    fn show(&self, folder: &Folder, writer: &MirrorWriter) -> Shown {
+        let last = self.last.as_ref().and_then(|it| it.mirrors.get(folder)?.as_ref());
+        let content = |name: &Name| {
+            let known = last.and_then(|it| it.environments.get(name));
+            (
+                name.clone(),
+                self.content(writer, name, known).unwrap_or(Content::Unknown),
+            )
+        };
+        Shown {
+            readers: writer.readers(),
+            cluster_id: writer.current().map_or(0, |it| it.cluster_id()),
+            revision: writer.current().map_or(0, |it| it.revision()),
+            environments: self.linked.iter().map(content).collect(),
+        }
+    }
+
+    fn content(&self, writer: &MirrorWriter, name: &Name, known: Option<&Content>) -> Option<Content> {
+        let folder = name.folder().into_bytes();
+        if self.authority == Authority::Files {
+            return None;
+        } else if !writer.may_show(&folder)? {
+            return Some(Content::Denied);
+        }
+        let keys = writer.keys_of(name.as_str())?;
+        let Some(snapshot) = writer
+            .current()
+            .filter(|it| !it.is_restored() && !writer.is_failing() && it.covers_prefix(&folder))
+        else {
+            return keys.is_empty().then_some(Content::Keyless);
+        };
+        if let Some(Content::Present(copy)) = known
+            && (copy.cluster_id, copy.digest, &*copy.keys)
+                == (snapshot.cluster_id(), digest(snapshot, &folder).ok()?, keys)
+        {
+            return known.cloned();
+        }
+        let copy = SavedCopy::of(snapshot, name, keys.to_owned()).ok()?;
+        Some(copy.map_or(Content::Missing, |it| Content::Present(it.into())))
+    }
+
+    /// Looks for overrides, which `cfgctl` writes without the server.
+    pub fn report_overrides(&self, main: &MirrorWriter) {
+        let paths = &self.layout.paths;
+        let describe = |environment: Name| {
+            let keyring = main.keys_of(environment.as_str()).and_then(Keyring::from_line);
+            let opened = SealedOverrides::read(paths, &environment)
+                .and_then(|it| it.open(&environment, keyring.as_ref()));
+            let names = Vec::from_iter(opened.unwrap_or_default().into_keys());
+            let fits = names.iter().map(|it| it.len() + 2).sum::<usize>() <= MAX_REPORTED_NAME_BYTES;
+            HostOverride {
+                environment: environment.to_string(),
+                names: if fits { names } else { Vec::new() },
+            }
+        };
+        let found = Vec::from_iter(
+            SealedOverrides::environments(paths)
+                .into_iter()
+                .take(MAX_REPORTED_OVERRIDES)
+                .map(describe),
+        );
+        if std::mem::replace(&mut *self.layout.overrides.lock().ignore_poison(), found.clone()) != found {
+            self.layout.news.send_replace(());
+        }
+    }
+
+    /// Waits for the last write.
+    pub fn close(self) {
+        self.saver.close();
+    }
+}

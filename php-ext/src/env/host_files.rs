@@ -1,0 +1,98 @@
+//! Keeps what the host's disk has for one environment: its overrides, and its saved copy while that is needed.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+
+use cfgstore_client::environment::Name;
+use cfgstore_links::file::CHECK_EVERY_MS;
+use cfgstore_links::log_line;
+use cfgstore_saved::{SavedCopy, SealedOverrides};
+
+use super::left_out;
+use crate::failure::{Failure, Result};
+use crate::module::globals;
+use crate::read::{Store, now_ms};
+
+#[derive(Default)]
+pub struct HostFiles {
+    next_check_ms: Cell<u64>,
+    pub saved: RefCell<Option<Rc<SavedCopy>>>,
+    pub overrides: RefCell<SealedOverrides>,
+}
+
+impl HostFiles {
+    #[inline]
+    pub fn is_due(&self) -> bool {
+        // Each request has its own settings.
+        now_ms() >= self.next_check_ms.get() || self.saved.borrow().is_some() && refuses_stale()
+    }
+
+    /// Returns whether anything has changed.
+    #[cold]
+    pub fn check(&self, store: &Store, name: &Name) -> Result<bool> {
+        let saved = self.needed_copy(store, name)?;
+        let overrides = store.source().overrides(name)?;
+        let has_other_copy = self.take(saved, name)?;
+        self.next_check_ms.set(now_ms() + CHECK_EVERY_MS);
+        Ok(self.overrides.replace(overrides.clone()) != overrides || has_other_copy)
+    }
+
+    fn needed_copy(&self, store: &Store, name: &Name) -> Result<Option<SavedCopy>> {
+        if refuses_stale() {
+            return Ok(None);
+        }
+        let without_mirror = store.source_for_wait().saved_without_mirror(name)?;
+        if without_mirror.is_some() {
+            return Ok(without_mirror);
+        }
+        match store.ensure_view() {
+            Err(Failure::Store(error)) => return Ok(Some(store.source().saved_after(*error, name)?)),
+            other => other?,
+        }
+        if self.saved.borrow().is_none() && store.source().was_confirmed() {
+            return Ok(None);
+        }
+        let snapshot = store.snapshot()?;
+        Ok(store.source().saved_in_place_of(&snapshot, name))
+    }
+
+    /// Switches to the saved copy after a failed read of the mirror, or returns that failure.
+    #[cold]
+    pub fn recover(&self, failure: Failure, store: &Store, name: &Name) -> Result {
+        let error = match failure {
+            Failure::Store(error) if !refuses_stale() => error,
+            other => return Err(other),
+        };
+        let source = store.source();
+        let saved = match source
+            .snapshot()
+            .and_then(|it| source.saved_in_place_of(it, name))
+        {
+            Some(saved) => saved,
+            None => source.saved_after(*error, name)?,
+        };
+        drop(source);
+        self.take(Some(saved), name).map(drop)
+    }
+
+    fn take(&self, saved: Option<SavedCopy>, name: &Name) -> Result<bool> {
+        if let Some(copy) = &saved {
+            let cause = format!(
+                "using this host's saved copy of {name}, of revision {}",
+                copy.revision
+            );
+            left_out::log_hourly(&[log_line(
+                &cause,
+                "`sudo cfgctl doctor` says why cfgstored does not serve it",
+            )])?;
+        }
+        let saved = saved.map(Rc::new);
+        Ok(self.saved.replace(saved.clone()) != saved)
+    }
+}
+
+/// Nobody knows whether a saved copy is still current.
+fn refuses_stale() -> bool {
+    let settings = &globals().settings;
+    settings.throw_on_stale.get() && !settings.stale_after.get().is_zero()
+}
