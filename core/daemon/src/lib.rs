@@ -8,11 +8,13 @@ mod flags;
 mod hooks;
 mod host;
 mod listeners;
+mod rejection;
 mod sys;
 mod trace_ids;
 
 pub use flags::{Flags, Logging};
 pub use hooks::{Hook, Hooks};
 pub use host::serve;
+pub use rejection::exit_code;
 pub use sys::raise_open_files_limit;
 pub use trace_ids::WithTraceIds;

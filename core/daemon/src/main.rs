@@ -29,11 +29,11 @@ fn main() -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) if is_json && tracing::enabled!(tracing::Level::ERROR) => {
             tracing::error!("{error}");
-            ExitCode::FAILURE
+            cfgstore_daemon::exit_code(&*error)
         }
         Err(error) => {
             eprintln!("cfgstored: {error}");
-            ExitCode::FAILURE
+            cfgstore_daemon::exit_code(&*error)
         }
     }
 }

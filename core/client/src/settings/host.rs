@@ -91,7 +91,7 @@ const DATA_DIR_VARIABLE: &str = "CFGSTORE_DATA_DIR";
 const SYSTEM_DATA_DIR: &str = "/var/lib/cfgstore";
 const AGENTS_DIR: &str = "/var/lib/cfgstore-agents";
 /// The runtime directory of `cfgstored.service`, which systemd keeps while the service restarts or is stopped.
-const SERVICE_DIR: &str = "/run/cfgstored";
+pub const SERVICE_DIR: &str = "/run/cfgstored";
 /// Early in a boot, only these show that the service is going to start.
 const ENABLED_UNIT: &str = "/etc/systemd/system/multi-user.target.wants/cfgstored.service";
 const SYSTEMD_DIR: &str = "/run/systemd/system";

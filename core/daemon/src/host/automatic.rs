@@ -17,6 +17,7 @@ use super::commands::refused;
 use super::join::{self, own_content};
 use super::settings::{has_entrypoint, is_autostarted};
 use super::{Host, LOG, Outcome};
+use crate::rejection::Rejected;
 
 pub(super) const TICK: Duration = Duration::from_secs(1);
 /// How often a healthy host asks for new members and CAs, and thereby shows that it still exists.
@@ -186,7 +187,7 @@ pub(super) async fn keep_joining(host: &Host, may_retry: bool) -> Outcome<()> {
             .await
     {
         if !(may_retry && enroll::is_transient(&error)) {
-            return Err(format!("cannot join with {TOKEN_VARIABLE}: {}", error.message).into());
+            return Err(Rejected(format!("cannot join with {TOKEN_VARIABLE}: {}", error.message)).into());
         }
         tracing::warn!(target: LOG, reason = error.message, "cannot join the cluster yet; retrying");
         sleep(delay).await;
@@ -252,7 +253,7 @@ pub(super) async fn renew(host: &Host, agent: &Agent) -> Outcome<()> {
             && host.is_new_container.get()
             && let Some(error) = result.as_ref().err().filter(|it| !enroll::is_transient(it))
         {
-            return Err(format!("cannot join with {TOKEN_VARIABLE}: {}", error.message).into());
+            return Err(Rejected(format!("cannot join with {TOKEN_VARIABLE}: {}", error.message)).into());
         }
         delay = if result.is_ok() && agent.is_following() {
             TICK

@@ -22,12 +22,11 @@ use cfgstore_client::host::HostPaths;
 use cfgstore_join::{Folder, Kind, Node};
 use cfgstore_os::data_dir::{self, Replace, Stage};
 use cfgstore_process::{Termination, TerminationSignals};
-use cfgstore_replica::BootstrapError::{AlreadyBootstrapped, NotAdded};
-use cfgstore_replica::OpenError;
-use cfgstore_server::{LocalCall, StartError, Supervisor};
+use cfgstore_server::{LocalCall, Supervisor};
 use tokio::sync::mpsc;
 
 use crate::backups::Backups;
+use crate::rejection::{Rejected, is_unknown_member};
 use crate::{Flags, Hooks};
 use running::Running;
 
@@ -185,9 +184,7 @@ impl Host {
         }
         if !superseded::was_removed(self, &node).await {
             match settings.start().await {
-                Err(StartError::Member(OpenError::Bootstrap(
-                    NotAdded { .. } | AlreadyBootstrapped { .. },
-                ))) => {}
+                Err(error) if is_unknown_member(&error) => {}
                 started => return Ok(started?),
             }
         }
@@ -227,7 +224,7 @@ impl Host {
         let server = match running {
             Running::Member(server) => server,
             Running::Agent(agent) => tokio::select! {
-                reason = agent.gave_up() => return Err(reason.into()),
+                reason = agent.gave_up() => return Err(Rejected(reason).into()),
                 renewed = automatic::renew(self, agent), if node.is_some() => return renewed.map(|()| End::Restart),
                 joined = automatic::keep_joining(self, true), if node.is_none() && !self.flags.has_endpoints() => {
                     return joined.map(|()| End::Restart);
