@@ -13,6 +13,7 @@ use crate::arguments::{ClusterCreate, Connection, Join};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::progress::Progress;
+use crate::views::host_server::expected_place;
 use crate::views::local::{LocalServer, become_owner, lock_stopped};
 use crate::{clients, input, question};
 
@@ -112,6 +113,7 @@ pub async fn join(connection: &Connection, join: Join, output: &mut Output) -> R
         .for_each(|it| output.warn(&format!("warning: {it}")));
     warn_of_rights(&role, output);
     let node = role.node.unwrap_or_default();
+    warn_of_brought(&server.0, &node.name, output).await;
     let mut text = match &node.address {
         Some(address) => format!(
             "This host is the cluster's member {}, at {}.",
@@ -140,6 +142,29 @@ pub async fn join(connection: &Connection, join: Join, output: &mut Output) -> R
         text.push_str("\nAdd a third member, so that the cluster survives the loss of any one.");
     }
     output.print(text, json!({ "name": node.name, "kind": node.kind, "granted": changed.granted, "revoked": changed.revoked }))
+}
+
+/// Prints the steps that move each linked environment of a former single host into the cluster.
+async fn warn_of_brought(client: &Client, host: &str, output: &mut Output) {
+    let Some((paths, _)) = expected_place(client.options()) else {
+        return;
+    };
+    let folder = cfgstore_saved::Folder::own(&paths);
+    for name in folder.environments() {
+        if folder
+            .read(&name)
+            .is_ok_and(|it| it.is_some_and(|copy| copy.was_brought))
+            && client.environment(&name).await.is_err()
+        {
+            output.warn(&format!(
+                "warning: the cluster does not give {name} to this host, so its sites keep their present values. If the cluster lacks it, \
+                 run the first command here and the others on a member, and then delete the file:\n    \
+                 sudo cfgctl env export {name} --host-copy -o moved.env\n    \
+                 sudo cfgctl env import {name} moved.env\n    \
+                 sudo cfgctl env grant {name} --host {host}"
+            ));
+        }
+    }
 }
 
 pub async fn leave(connection: &Connection, force: bool, output: &mut Output) -> Result<(), Failure> {

@@ -1,6 +1,7 @@
 //! Makes this machine match a token: its cluster, the members' addresses, its role and its rights.
 
 use cfgstore_client::{ErrorKind, Result, cause};
+use cfgstore_common::listed;
 use cfgstore_common::namespace::{CHANGE_PREFIX, JOBS, is_reserved};
 use cfgstore_join::enroll::{self, Cluster};
 use cfgstore_join::local::{Changed, Join, close_console};
@@ -232,11 +233,18 @@ impl Joining<'_> {
             .filter(|it| !self.request.set_aside && it.config.node.is_none())
             .cloned();
         let unused = own_store.clone();
+        let environments = own_store
+            .iter()
+            .map(|it| listed(it.member.state().environments().map(ToString::to_string)));
+        let moving = String::from_iter(environments.filter(|it| !it.is_empty()).map(|names| format!(
+            ", with --skip-variables. Linked sites keep their values. To move {names}, run `cfgctl env export ENV -o FILE` before, \
+             and `cfgctl env import ENV FILE` on a member"
+        )));
         let check_store = move || match own_store.as_ref().and_then(|it| own_content(&it.member.state())) {
             None => Ok(()),
             Some(content) => Err(refused(format!(
                 "this host's store has {content} of its own. To join without them, run `cfgctl join` with --set-aside. To copy \
-                 keys into the cluster, also run `cfgctl snapshot save own.db` before and `cfgctl migrate --from own.db --force` after"
+                 keys into the cluster, also run `cfgctl snapshot save own.db` before and `cfgctl migrate --from own.db --force` after{moving}"
             ))),
         };
         check_store()?;
