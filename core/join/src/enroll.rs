@@ -1,6 +1,7 @@
 //! The joiner's side: exchanges a token for a certificate, and renews it.
 
 use std::net::{IpAddr, SocketAddr};
+use std::os::unix::fs::{MetadataExt, lchown};
 use std::time::Duration;
 
 use cfgstore_client::{Client, Error, ErrorKind, Message, Options, Result, TlsOptions, cause};
@@ -308,6 +309,30 @@ async fn check_ports<F: Future<Output = Result<pb::Enrolled>>>(
         reached = checking => reached,
         _ = answering => Err(internal("cannot accept the connections that check the ports")),
     }
+}
+
+/// Takes the CA from a token if an application host's `ca.crt` is damaged. Its server can then start, and [`renew`].
+pub async fn repair_trust(folder: &Folder, token: &Token) -> Result<()> {
+    let is_host = folder.node().is_ok_and(|it| it.kind == Kind::Host);
+    if is_host
+        && folder
+            .trusted()
+            .iter()
+            .all(|it| cfgstore_tls::Unverified::parse(it).is_none())
+    {
+        folder.write("ca.crt", &discover(token).await?.authority)?;
+        let owner = folder.0.symlink_metadata().map_err(internal)?;
+        lchown(folder.0.join("ca.crt"), Some(owner.uid()), None).map_err(internal)?;
+    }
+    Ok(())
+}
+
+/// Replaces a damaged certificate, without which an agent cannot start. The key proves who asks.
+pub async fn repair_certificate(folder: &Folder) -> Result<()> {
+    if cfgstore_tls::Unverified::parse(&folder.certificate()).is_none() {
+        renew(folder).await?;
+    }
+    Ok(())
 }
 
 /// Updates the members and the CAs, and the certificate if it is due.

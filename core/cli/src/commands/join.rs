@@ -93,7 +93,11 @@ pub async fn join(connection: &Connection, join: Join, output: &mut Output) -> R
         keep_rights: join.keep_rights,
         set_aside: join.set_aside,
     };
-    request.checked_token()?;
+    let token = request.checked_token()?;
+    if let Some((paths, _)) = expected_place(&clients::options(connection, false)?) {
+        cfgstore_join::enroll::repair_trust(&cfgstore_join::Folder::of_host(paths.data_dir()), &token)
+            .await?;
+    }
     // A server that this command starts must not join by itself, without these options.
     cfgstore_client::join_token::ignore();
     let progress = Progress::spinner(output, "Joining the cluster");

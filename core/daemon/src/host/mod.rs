@@ -167,6 +167,12 @@ impl Host {
         if let Some(node) = node.as_mut().filter(|node| node.is_founding) {
             node.founded = cfgstore_join::now();
         }
+        if node.as_ref().is_some_and(|node| node.kind == Kind::Host) {
+            self.lock()?;
+            cfgstore_join::enroll::repair_certificate(&folder).await.map_err(|error| {
+                format!("this host's certificate is damaged, and no member has replaced it: {}; if the members work, run `cfgctl join TOKEN`", error.message)
+            })?;
+        }
         let settings = self.settings(node.as_ref())?;
         if let Some(node) = &node {
             self.lock()?;
