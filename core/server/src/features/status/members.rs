@@ -93,7 +93,9 @@ pub(super) fn judge(
         && members
             .iter()
             .any(|it| it.1.is_none() && it.2 == Some(Fault::NewerAuthority));
-    if has_old_ca || is_unreachable && reached >= majority {
+    // A restore would be the wrong remedy.
+    let has_wrong_clock = leader.is_none() && members.iter().any(|it| matches!(it.2, Some(Fault::Clock(_))));
+    if has_old_ca || has_wrong_clock || is_unreachable && reached >= majority {
         status.findings.clear();
     }
     let (peers, mut advice) = (ctx.member.stats().peers(), Vec::new());
@@ -163,7 +165,18 @@ pub(super) fn judge(
             }
             // Its heartbeats arrive, and this member's own stall names the cause.
             None if leader == Some(member.id) && ctx.member.check_progress() == Some(Link) => Unknown,
-            None => note(Down, Member, "is down", &or_remove(START)),
+            None => match port {
+                Some(Fault::Clock(secs)) => {
+                    let what = format!("runs, but its clock differs from this member's by {secs} seconds");
+                    note(
+                        Down,
+                        Member,
+                        &what,
+                        "correct the wrong one, for example with `timedatectl set-ntp true`",
+                    )
+                }
+                _ => note(Down, Member, "is down", &or_remove(START)),
+            },
             Some(_) if is_unreachable => Unknown,
             Some(_) if is_blocked => note(Stalled, Stall, &format!("is stalled: {Link}"), UNSTALL),
             Some(it) if it.version.is_empty() => note(Unknown, Member, "runs, but reports nothing", UPGRADE),

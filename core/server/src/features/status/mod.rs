@@ -104,12 +104,13 @@ impl StatusService {
     async fn ask_others(&self) {
         let (ctx, members) = (&*self.ctx, self.ctx.member.members());
         let others = Vec::from_iter(members.iter().filter(|it| it.id != ctx.member_id));
-        let answers = join_all(
-            others
-                .iter()
-                .map(|it| join(probe::ask_other(ctx, it.id), client_port::check(ctx, it))),
-        )
-        .await;
+        let ask = |member| async move {
+            match join(client_port::check(ctx, member), probe::ask_other(ctx, member.id)).await {
+                (None, None) => (None, client_port::check_clock(ctx, member).await),
+                (fault, report) => (report, fault),
+            }
+        };
+        let answers = join_all(others.iter().copied().map(ask)).await;
         *self.answers.lock().ignore_poison() = others.iter().map(|it| it.id).zip(answers).collect();
     }
 
