@@ -54,6 +54,9 @@ pub struct Overview {
     /// The names of its cluster's application hosts.
     #[serde(default)]
     pub hosts: Vec<String>,
+    /// The keys of the variables that have changed last, each with a hash of its stored form.
+    #[serde(default)]
+    pub variables: Vec<(String, u64)>,
 }
 
 /// Returns the directory for backups that no setting has chosen.

@@ -131,7 +131,19 @@ fn warn_of_missing(present: &Overview, backup: &State, output: &mut Output) {
     let (mut environments, mut hosts) = (present.environments.clone(), present.hosts.clone());
     environments.retain(|name| backup.environments().all(|it| it.as_str() != name));
     hosts.retain(|name| backup.auth().user(&format!("{HOST_USER_PREFIX}{name}")).is_none());
+    let reverted = present.variables.iter().filter_map(|(key, hash)| {
+        let (environment, name) = cfgstore_client::environment::Name::of_key(key.as_bytes())?;
+        let differs = backup
+            .get(key.as_bytes())
+            .is_none_or(|it| cfgstore_common::fnv1a(it.value()) != *hash);
+        (differs && backup.has_environment(&environment))
+            .then(|| format!("{} of {environment}", name.escape_ascii()))
+    });
     for (what, names) in [
+        (
+            "variables' present values, so set them again afterwards",
+            reverted.collect(),
+        ),
         (
             "environments, whose linked applications fail without them",
             environments,

@@ -64,6 +64,7 @@ pub(crate) async fn overview(flags: &BackupFlags, data_dir: &Path, backups: Opti
         let (state, members) = (member.state(), member.members());
         (overview.cluster_id, overview.revision) = (member.cluster_id(), state.revision());
         overview.environments = state.environments().map(ToString::to_string).collect();
+        overview.variables = newest_variables(&state);
         overview.hosts = state
             .auth()
             .users()
@@ -79,6 +80,22 @@ pub(crate) async fn overview(flags: &BackupFlags, data_dir: &Path, backups: Opti
         }
     }
     overview
+}
+
+fn newest_variables(state: &cfgstore_store::State) -> Vec<(String, u64)> {
+    const MAX_VARIABLES: usize = 1_000;
+    let mut records = Vec::from_iter(state.environments().flat_map(|it| state.variables(it)));
+    records.sort_by_key(|it| std::cmp::Reverse(it.mod_revision()));
+    records
+        .iter()
+        .take(MAX_VARIABLES)
+        .map(|it| {
+            (
+                String::from_utf8_lossy(it.key()).into_owned(),
+                cfgstore_common::fnv1a(it.value()),
+            )
+        })
+        .collect()
 }
 
 impl Backups {
