@@ -264,6 +264,12 @@ pub async fn remove(client: &Client, name: String, output: &mut Output) -> Resul
         .remove_node(&pb::RemoveNodeRequest { name: name.clone() })
         .await?;
     let mut text = format!("Removed {name}. Its programs can no longer read or write.");
+    if !removed.linked_environments.is_empty() {
+        let names = cfgstore_common::listed(removed.linked_environments.clone());
+        output.warn(&format!(
+            "warning: the sites of {names} on {name} fail once it learns of this, until it joins again"
+        ));
+    }
     if removed.was_member {
         text.push_str(FORMER_MEMBER);
     }

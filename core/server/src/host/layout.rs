@@ -62,6 +62,7 @@ pub(crate) struct Layout {
     pub first_worker: Notify,
     pub missing_role: Mutex<String>,
     pub overrides: Mutex<Vec<HostOverride>>,
+    pub linked: Mutex<Vec<String>>,
     pub fails_to_save_copies: AtomicBool,
 }
 
@@ -85,6 +86,7 @@ impl Layout {
             first_worker: Notify::default(),
             missing_role: Mutex::default(),
             overrides: Mutex::default(),
+            linked: Mutex::default(),
             fails_to_save_copies: AtomicBool::default(),
             options,
             lock: Placed::at(paths.lock()),

@@ -107,6 +107,11 @@ impl Mirror {
         self.layout.overrides.lock().ignore_poison().clone()
     }
 
+    /// Returns some of the environments that the host links. This does no I/O.
+    pub fn linked_environments(&self) -> Vec<String> {
+        self.layout.linked.lock().ignore_poison().clone()
+    }
+
     /// Returns whether a reboot could bring back older values, or none.
     pub fn fails_to_save(&self) -> bool {
         self.metrics().fails_to_save.load(Relaxed) || self.layout.fails_to_save_copies.load(Relaxed)

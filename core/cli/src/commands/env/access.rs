@@ -162,9 +162,14 @@ async fn grants_after(
         grants,
         revoke,
     };
-    Ok(Listing::of_grants(
-        client.grant_secrets(&request).await?.grants.unwrap_or_default(),
-    ))
+    let done = client.grant_secrets(&request).await?;
+    if !done.linking_hosts.is_empty() {
+        check::print(&[format!(
+            "{environment} is linked on {}, whose sites fail without its secrets; `cfgctl env grant` undoes this",
+            listed(done.linking_hosts)
+        )]);
+    }
+    Ok(Listing::of_grants(done.grants.unwrap_or_default()))
 }
 
 pub async fn list(client: &Client, environment: &Name, output: &mut Output) -> Result<(), Failure> {

@@ -165,6 +165,16 @@ impl Hosts {
         entries
     }
 
+    /// Returns the environments that a joined host or member has last reported as linked.
+    pub(super) fn linked_on(&self, name: &str) -> Vec<String> {
+        let entries = self.entries(Instant::now());
+        let processes = Processes::new(&self.ctx, &entries);
+        let newest = processes.of_node(name).iter().max_by_key(|it| it.received);
+        newest
+            .map(|it| it.report.linked_environments.clone())
+            .unwrap_or_default()
+    }
+
     /// Names the hosts that override one of some variables, or may do so.
     pub(super) fn overriding(
         &self,

@@ -67,6 +67,7 @@ impl Entry {
             data_dir: self.report.data_dir.clone(),
             version: self.report.version.clone(),
             keyless_links: String::new(),
+            linked_environments: Vec::new(),
             overrides: Vec::new(),
             missing_role: String::new(),
             local_readers: None,

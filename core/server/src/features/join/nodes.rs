@@ -138,6 +138,7 @@ impl Join {
         must_stay_out: bool,
     ) -> Reply<pb::RemoveNodeResponse> {
         let (state, member) = (self.ctx.member.state(), self.member_of(identity));
+        let linked_environments = self.hosts.linked_on(&identity.name);
         if let Some(member) = &member {
             self.check_remaining(member).await?;
             let removed = self.ctx.member.remove_member(member.id).await;
@@ -163,6 +164,7 @@ impl Join {
             .filter(|it| identity.kind == Kind::Member || Grant::Decrypt.is_held(state.auth(), roles, it));
         Ok(Response::new(pb::RemoveNodeResponse {
             environments: known.map(ToString::to_string).collect(),
+            linked_environments,
             was_member: identity.kind == Kind::Member,
             usable_token: if is_usable {
                 identity.token.clone()

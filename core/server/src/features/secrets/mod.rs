@@ -101,7 +101,17 @@ impl SecretsService {
                 grants::check_revoked(self.ctx.member.state().auth(), &environment, wanted)?;
             }
         }
+        let revoked = asked
+            .grants
+            .iter()
+            .filter(|_| asked.revoke)
+            .flat_map(|it| &it.agents);
+        let mut linking_hosts = Vec::from_iter(
+            revoked.filter_map(|it| Some(it.strip_prefix(cfgstore_join::HOST_USER_PREFIX)?.to_owned())),
+        );
+        linking_hosts.retain(|it| self.hosts.linked_on(it).contains(&environment.to_string()));
         Ok(Response::new(pb::GrantSecretsResponse {
+            linking_hosts,
             header: self.header(&request).await,
             grants: Some(grants::list(self.ctx.member.state().auth(), &environment)),
         }))
