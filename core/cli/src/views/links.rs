@@ -163,6 +163,17 @@ pub fn read_and_describe(mut options: Options, name: &Name) -> Result<(Resolved,
             Err(error) => error.kind == ErrorKind::Denied,
         };
         if lacks_grant {
+            // The members offer no key that they have lost.
+            if variables.is_ok()
+                && let Ok(status) = source.client(timeout)?.run(async |client| client.status().await)
+                && let Some(locked) = status
+                    .warnings
+                    .into_iter()
+                    .find(|it| it.code == Some(cfgstore_client::ErrorCode::SecretsLocked))
+                && locked.message.contains(name.as_str())
+            {
+                return Err(Error::new(ErrorKind::Sealed, locked.message));
+            }
             let hint = format!(
                 "an administrator runs `cfgctl env grant {name} --host NAME`, with --role for an access rule, or names a site's user with `cfgctl env link ENV DIR --unix-user USER`"
             );
