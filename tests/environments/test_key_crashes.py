@@ -4,10 +4,11 @@ import itertools
 
 import harness
 import pytest
-from harness import eventually, run
+from harness import eventually
 from join.joining import add_host, add_member, create, three_members, voters
 
-from environments.keys import PROD, decrypt, envelope, master_keys, opens, switch_off
+from environments.disk import Disk
+from environments.keys import PROD, decrypt, envelope, master_keys, opens
 
 # Key files use the first two calls, and the log the third. A key's second fsync follows its rename.
 CALLS = "fsync", "/^rename", "fdatasync"
@@ -121,30 +122,6 @@ def test_the_leader_is_lost_while_it_replaces_the_master_key(call, usual_step, i
         return has_died
 
     at_each_step(attempt, usual_step)
-
-
-class Disk:
-    """A host on a file system of its own, whose image has only what was synced."""
-
-    def __init__(self, world, name):
-        self.image, self.folder = world.dir / f"{name}.img", world.dir / name
-        self.folder.mkdir()
-        run("mkfs.ext4", "-q", "-Elazy_journal_init", self.image, "1G")
-        self.mount()
-        world.callback(run, "umount", self.folder)
-        self.host = world.store(name=f"{name}/{name}")
-
-    def mount(self):
-        run("mount", "-oloop,commit=600,noauto_da_alloc,noinit_itable", self.image, self.folder)
-
-    def cut_power(self):
-        switch_off(self.host)
-        (self.folder / "unsynced").touch()
-        run("cp", "--sparse=always", self.image, self.image.with_suffix(".cut"))
-        run("umount", self.folder)
-        self.image.with_suffix(".cut").replace(self.image)
-        self.mount()
-        assert not (self.folder / "unsynced").exists()
 
 
 @pytest.mark.long

@@ -313,7 +313,7 @@ async fn check_ports<F: Future<Output = Result<pb::Enrolled>>>(
 
 /// Takes the CA from a token if an application host's `ca.crt` is damaged. Its server can then start, and [`renew`].
 pub async fn repair_trust(folder: &Folder, token: &Token) -> Result<()> {
-    let is_host = folder.node().is_ok_and(|it| it.kind == Kind::Host);
+    let is_host = folder.node().is_ok_and(|it| it.kind == crate::Kind::Host);
     if is_host
         && folder
             .trusted()

@@ -189,7 +189,7 @@ impl Hosts {
                 .overrides
                 .iter()
                 .filter(|it| it.environment == environment.as_str());
-            is_reporting(entry)
+            !entry.report.stopped
                 && own.any(|it| it.names.is_empty() || it.names.iter().any(|name| is_wanted(name)))
         });
         entries

@@ -1,0 +1,214 @@
+"""Saved copies and overrides: who reads them, what ends them, and the steps of docs/incident.md."""
+
+import json
+import re
+import shlex
+
+import harness
+import pytest
+from environments.keys import PASSWORD, PROD, STAGING, declare, refusal, switch_off
+from environments.saved import change, copies
+from environments.unix_users import BLOG, SHOP, Users
+from guides.pages import steps
+from harness import eventually, run
+from harness.fpm import Fpm
+from join.joining import add_host, create, placement, shifted_clock, three_members, token
+
+pytestmark = pytest.mark.root
+WORKER = """<?php namespace Illuminate\\Queue;
+class Worker { function run() { echo getenv("DB_URL"); while (true) { usleep(20_000); } } }
+pcntl_async_signals(true); pcntl_signal(SIGTERM, fn () => exit);
+(new Worker())->run();"""
+
+
+@pytest.fixture
+def users(world):
+    return Users(world)
+
+
+def linked(users, writer, host):
+    users.link(host, PROD, "--unix-user", SHOP)
+    change(writer, host, "DB_HOST=db1", "DB_URL=mysql://${DB_HOST}")
+    (users.directory(PROD) / "url.php").write_text('<?php echo getenv("DB_URL");')
+    return host
+
+
+@pytest.fixture
+def store(users):
+    host = declare(users.store(), PROD, STAGING)
+    return linked(users, host, host)
+
+
+@pytest.fixture
+def pair(users):
+    member = declare(create(users.store()))
+    return member, linked(users, member, add_host(member, users.store(), "--env", PROD))
+
+
+def php(users, host, *settings, script="url.php"):
+    return run(*users.php_command(SHOP, *settings, users.directory(PROD) / script), env=host.env(), check=False)
+
+
+def serve(users, host):
+    pool = Fpm(users.world, f"cfgstore.data_dir={host.dir}", workers=1, config=f"user={SHOP}", env=host.env())
+    return lambda: pool.respond(users.directory(PROD) / "url.php")[1]
+
+
+def test_the_page_for_an_incident(world, users, pair):
+    def follow(heading, *options):
+        lines = (it for step in steps("docs/incident.md") if step.heading == heading for it in step.commands.splitlines())
+        commands = [shlex.split(it)[2:] for it in lines]
+        return [run(harness.BUILD / "cfgctl", *options, *it, env=web.env(), check=False) for it in commands]
+
+    member, web = pair
+    member.kill()
+    page = serve(users, switch_off(web))
+    (script := users.directory(PROD) / "artisan").write_text(WORKER)
+    worker = world.spawn(*users.php_command(SHOP, script, "queue:work"), env=web.env())
+    eventually(lambda: "mysql://db1" in worker.log())
+    assert page() == "mysql://db1" and "saved copy" in worker.log()
+    listing = follow("Is the site affected?", "--no-start", "--timeout=1")[1].stdout
+    assert "db1" in listing and PASSWORD not in listing
+
+    assert follow("Change a value now")[0].returncode == 0
+    assert page() == "mysql://db2" and worker.wait(harness.PATIENCE_SECS) == 0
+    harness.Cluster([member, web]).start()
+    member.ctl("env", "set", PROD, "DB_URL=pgsql://${DB_HOST}")
+    eventually(lambda: page() == "pgsql://db2")
+    eventually(lambda: f"stored DB_HOST of {PROD} on {web.name}" in member.try_ctl("cluster", "status").stdout)
+    assert "overrides DB_HOST" in web.ctl("env", "explain", users.directory(PROD))
+    assert web.ctl("env", "run", PROD, "--", "printenv", "DB_URL") == "pgsql://db2\n"
+
+    stored, removed, _ = follow("Return to normal", "--timeout=60")
+    assert f"outranks this on {web.name}" in stored.stderr and (removed.returncode, removed.stderr) == (0, "")
+    eventually(lambda: "override" not in member.try_ctl("cluster", "status").stdout)
+    web.ctl("env", "set", PROD, "DB_HOST=db3")
+    assert page() == "pgsql://db3"
+
+
+def test_an_override_is_private_and_refuses_mistakes(users, store):
+    store.ctl("env", "override", PROD, "DB_HOST=db2", "DB_PASSWORD", stdin="emergency\n")
+    assert [users.password(store, it) for it in (SHOP, BLOG)] == ["emergency", None]
+    file = store.dir / "overrides/shop+prod"
+    before = file.read_text()
+    assert "DB_HOST" not in before
+    assert json.loads(store.ctl("env", "override", PROD, "--json"))["overrides"] == {"DB_HOST": "db2", "DB_PASSWORD": None}
+    for cause, *arguments in [
+        ("did you mean DB_HOST", "DB_HOTS=a"), ("--literal", "DB_PASSWORD="), ("MISSING", "NAME=${MISSING}"),
+        ("DB_URL", "DB_HOST=${DB_URL}"), ("nothing was removed", "DB_HOST", "NAME", "--remove"),
+    ]:
+        assert cause in refusal(store, "env", "override", PROD, *arguments)
+    assert users.ctl(store, SHOP, "env", "override", PROD, "--remove").returncode == 5 and file.read_text() == before
+    store.ctl("env", "rotate", PROD)
+    assert "another value for DB_HOST" in store.try_ctl("env", "override", PROD, "DB_HOST", "--remove").stderr
+    assert (php(users, store).stdout, users.password(store, SHOP)) == ("mysql://db1", "emergency")
+    file.write_text("")
+    assert "--remove" in php(users, store).stdout
+    store.ctl("env", "override", PROD, "--remove")
+    assert users.password(store, SHOP) == PASSWORD
+
+
+def test_the_copy_serves_only_variables_and_only_their_readers(users, store):
+    assert {it.name for it in store.dir.glob("saved/*/*")} == {"shop+prod"}
+    store.dir.chmod(0o751)
+    switch_off(store)
+    assert [users.password(store, it) for it in (SHOP, BLOG)] == [PASSWORD, None]
+    assert run(*users.become(BLOG), "cat", *copies(store), check=False).stdout == ""
+    for setting in "on_stale=throw", "user=anna:secret":
+        assert php(users, store, "-dcfgstore.timeout=0.1", f"-dcfgstore.{setting}").returncode
+    (users.directory(PROD) / "client.php").write_text('<?php echo cfgstore_get("/shop/prod/env/DB_HOST");')
+    assert "Unavailable" in php(users, store, script="client.php").stdout
+    for command in ("get", PROD, "DB_PASSWORD"), ("list", PROD, "--reveal"), ("export", PROD):
+        assert "--host-copy" in refusal(store, "env", *command, "--timeout=0.1")
+        assert PASSWORD in store.ctl("env", *command, "--host-copy")
+
+    for file in copies(store):
+        file.write_text(file.read_text().replace("db1", "db9"))
+    assert "it is damaged" in php(users, store).stdout
+    store.start().stop()
+    assert php(users, switch_off(store)).stdout == "mysql://db1"
+
+
+@pytest.mark.parametrize("end", ["revoke", "remove", "delete", "leave", "unlink", "no user"])
+def test_no_copy_or_override_outlives(users, pair, end):
+    member, web = pair
+    web.ctl("env", "override", PROD, "DB_PASSWORD=emergency")
+    eventually(lambda: "override" in member.try_ctl("cluster", "status").stdout)
+    host, *command = {
+        "revoke": (member, "env", "revoke", PROD, "--host", web.name),
+        "remove": (member, "cluster", "remove", web.name),
+        "delete": (member, "env", "delete", PROD, "--yes"),
+        "leave": (web, "leave"),
+        "unlink": (web, "env", "unlink", users.directory(PROD), "--force"),
+        "no user": (web, "env", "link", PROD, users.directory(PROD), "--force", "--no-unix-user", SHOP),
+    }[end]
+    if "--force" in command:
+        web.stop()
+    said = host.try_ctl(*command).stderr
+    assert end not in ("revoke", "remove") or re.search(f"{PROD} .*on {web.name}.* fail", said), said
+    if "--force" not in command:
+        eventually(lambda: users.password(web, SHOP) is None)
+        web.stop()
+    assert users.password(switch_off(web), SHOP) is None
+    assert len([it for it in copies(web) if '"keys":""' not in it.read_text()]) == (end == "no user")
+
+
+def test_other_keys_cause_no_write(users, store):
+    users.link(store, STAGING)
+    before = [it.stat().st_ctime_ns for it in copies(store)]
+    store.ctl("put", "/shop/prod/limit", "1")
+    store.ctl("env", "set", STAGING, "NAME=Other")
+    store.stop()
+    assert "Other" in (store.dir / "saved/mirror/shop+staging").read_text()
+    assert [it.stat().st_ctime_ns for it in copies(store)] == before
+
+
+@pytest.mark.parametrize("kind", ["host", "member"])
+def test_a_first_join_keeps_the_site_and_its_steps_move_the_environment(world, users, store, kind):
+    member, page = create(users.store()), serve(users, store)
+    assert page() == "mysql://db1"
+    join = "join", token(member, kind), "--name=web", *(placement(store) if kind == "member" else [])
+    assert STAGING in refusal(store, *join)
+    printed = re.findall(r"^    sudo cfgctl (.*)", store.try_ctl(*join, "--set-aside").stderr, re.MULTILINE)
+    assert page() == "mysql://db1" and users.password(switch_off(store).start(), SHOP) == PASSWORD
+    for host, command in zip([store, member, member], printed, strict=True):
+        host.ctl(*command.split(), cwd=world.dir)
+        assert (page(), users.password(store, SHOP)) == ("mysql://db1", PASSWORD)
+    member.ctl("env", "set", PROD, "DB_HOST=db2")
+    eventually(lambda: page() == php(users, store).stdout == "mysql://db2")
+
+
+def test_damaged_certificates_are_replaced(world, pair):
+    member, web = pair
+    (web.dir / "cluster/node.crt").write_text("")
+    web.restart().ctl("put", "/shop/prod/limit", "1")
+    web.stop()
+    (web.dir / "cluster/ca.crt").write_text("")
+    run(harness.BUILD / "cfgctl", "--timeout=60", "join", token(member, "host"), "--keep-rights", env=web.env())
+    web.ctl("put", "/shop/prod/limit", "2")
+
+
+def test_a_restore_names_what_it_reverts_and_a_lost_key_is_no_missing_grant(users, store):
+    backup = store.ctl("backup", "create").strip()
+    change(store, store, "DB_PASSWORD=later")
+    said = store.try_ctl("backup", "restore", backup, "--yes").stderr
+    assert f"DB_PASSWORD of {PROD}" in said and "DB_HOST" not in said
+    store.stop()
+    run("rm", "-r", store.dir / "master-keys")
+    assert "env unlock" in refusal(store.start(), "env", "link", STAGING, users.directory(STAGING))
+
+
+def test_a_wrong_clock_is_no_dead_member(world):
+    first, _, third = three_members(world)
+    third.variables |= shifted_clock("-30d")
+    third.restart()
+    for member in first, third:
+        eventually(lambda at=member: "its clock differs" in at.try_ctl("cluster", "status").stdout)
+
+
+@pytest.mark.parametrize("variables, code", [({}, 1), ({"RUNTIME_DIRECTORY": "/run/cfgstored"}, 78)])
+def test_only_the_service_learns_of_a_rejection(world, variables, code):
+    member = create(world.store())
+    member.ctl("token", "revoke", revoked := token(member, "host"))
+    host = world.host("web", variables=variables | {"CFGSTORE_JOIN_TOKEN": revoked}).start(wait=False)
+    assert host.process.wait(harness.PATIENCE_SECS) == code
