@@ -14,6 +14,7 @@ class Disk:
         self.mount()
         world.callback(run, "umount", self.folder)
         self.host = world.host(f"{name}/{name}", variables={"CFGSTORE_LINKS": str(world.dir / f"{name}.links")})
+        self.host.log_file = world.dir / f"{name}.log"
         self.host.start()
 
     def mount(self):

@@ -56,8 +56,8 @@ def serve(users, host):
 
 def test_the_page_for_an_incident(world, users, pair):
     def follow(heading, *options):
-        lines = (it for step in steps("docs/incident.md") if step.heading == heading for it in step.commands.splitlines())
-        commands = [shlex.split(it)[2:] for it in lines]
+        (step,) = (it for it in steps("docs/incident.md") if it.heading == heading)
+        commands = [shlex.split(it)[1:] for it in step.commands.splitlines()]
         return [run(harness.BUILD / "cfgctl", *options, *it, env=web.env(), check=False) for it in commands]
 
     member, web = pair
@@ -92,7 +92,8 @@ def test_an_override_is_private_and_refuses_mistakes(users, store):
     file = store.dir / "overrides/shop+prod"
     before = file.read_text()
     assert "DB_HOST" not in before
-    assert json.loads(store.ctl("env", "override", PROD, "--json"))["overrides"] == {"DB_HOST": "db2", "DB_PASSWORD": None}
+    listed = json.loads(store.ctl("env", "override", PROD, "--json"))
+    assert listed["overrides"] == {"DB_HOST": "db2", "DB_PASSWORD": None}
     for cause, *arguments in [
         ("did you mean DB_HOST", "DB_HOTS=a"), ("--literal", "DB_PASSWORD="), ("MISSING", "NAME=${MISSING}"),
         ("DB_URL", "DB_HOST=${DB_URL}"), ("nothing was removed", "DB_HOST", "NAME", "--remove"),
@@ -201,7 +202,8 @@ def test_a_restore_names_what_it_reverts_and_a_lost_key_is_no_missing_grant(user
 def test_a_wrong_clock_is_no_dead_member(world):
     first, _, third = three_members(world)
     third.variables |= shifted_clock("-30d")
-    third.restart()
+    third.stop()
+    third.start(wait=False)
     for member in first, third:
         eventually(lambda at=member: "its clock differs" in at.try_ctl("cluster", "status").stdout)
 

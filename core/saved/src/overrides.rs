@@ -4,8 +4,9 @@
 //! readers in step with the mirrors: whoever loses the environment's keys loses the overrides too.
 
 use std::collections::BTreeMap;
+use std::fs::File;
 use std::io;
-use std::os::unix::fs::{MetadataExt, lchown};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
 use std::path::PathBuf;
 
 use cfgstore_client::environment::{Name, Stored};
@@ -13,6 +14,7 @@ use cfgstore_client::host::HostPaths;
 use cfgstore_client::seal::Keyring;
 use cfgstore_client::{Error, ErrorKind, Result, cause};
 use cfgstore_os::data_dir::OVERRIDES;
+use rustix::fs::{FlockOperation, flock};
 
 use crate::file;
 
@@ -100,19 +102,26 @@ impl SealedOverrides {
         Ok(SealedOverrides(Some(keyring.seal(&purpose(environment), &json)?)))
     }
 
-    /// Replaces or removes the file.
+    /// Waits for other commands that change overrides. Only root and the server's user get the lock.
+    pub fn lock(paths: &HostPaths) -> io::Result<File> {
+        let (path, server) = (paths.data_dir().join(OVERRIDES), paths.lock().metadata()?.uid());
+        file::create_folder(&path, 0o711)?;
+        let folder = File::options()
+            .read(true)
+            .custom_flags(libc::O_NOFOLLOW)
+            .open(path)?;
+        // The server lists the folder for the status.
+        fchown(&folder, Some(server), None)?;
+        flock(&folder, FlockOperation::LockExclusive)?;
+        Ok(folder)
+    }
+
+    /// Replaces or removes the file, under the [lock](SealedOverrides::lock).
     pub fn write(&self, paths: &HostPaths, environment: &Name) -> io::Result<()> {
         let path = path_of(paths, environment);
-        let Some(sealed) = &self.0 else {
-            return file::remove(&path);
-        };
-        let folder = paths.data_dir().join(OVERRIDES);
-        if folder.is_symlink() {
-            return Err(io::Error::other("it is a symbolic link"));
+        match &self.0 {
+            Some(sealed) => file::replace(&path, sealed),
+            None => file::remove(&path),
         }
-        file::create_folder(&folder, 0o711)?;
-        // The server lists the folder for the status.
-        lchown(&folder, Some(paths.lock().metadata()?.uid()), None)?;
-        file::replace(&path, sealed)
     }
 }

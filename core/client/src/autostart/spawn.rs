@@ -210,8 +210,9 @@ pub(super) async fn start(binary: &Path, settings: Settings<'_>, deadline: Insta
 /// Environment variables that the server inherits: those it reads, and `PATH` for wrapper scripts. Others are
 /// removed because they may hold secrets, settings of other servers (`ETCD_…`, `LISTEN_FDS`) or libraries to
 /// preload.
-const VARIABLES: [&str; 5] = [
+const VARIABLES: [&str; 6] = [
     "PATH",
+    "CFGSTORE_LINKS",
     "CFGSTORE_SEED",
     "SSL_CERT_FILE",
     "SSL_CERT_DIR",

@@ -13,9 +13,7 @@ use cfgstore_common::listed;
 use cfgstore_links::Links;
 use cfgstore_links::file::{CHECK_EVERY_MS, readable_links};
 use cfgstore_local::environment::Variables;
-use cfgstore_os::effective_user_id;
 use cfgstore_saved::{Folder, Overrides, SealedOverrides};
-use rustix::fs::{FlockOperation, flock};
 use serde_json::json;
 
 use super::reading::no_copy;
@@ -47,7 +45,7 @@ pub fn run(
             SealedOverrides::read(&paths, environment)?.open(environment, variables.keyring.as_ref())?;
         return print(environment, &present, output);
     }
-    let lock = lock(&paths)?;
+    let lock = SealedOverrides::lock(&paths).map_err(|it| unwritable(&paths, &it))?;
     // This must work for a damaged file, and after a revocation.
     let (overrides, sealed) = if arguments.remove && arguments.variables.is_empty() {
         warn_of_return(&options, &paths, environment, &[]);
@@ -89,19 +87,6 @@ fn read(options: &Options, environment: &Name) -> Result<Variables, Error> {
     found
         .filter(|it| !it.as_ref().is_err_and(is_outage))
         .ok_or_else(|| no_copy(environment))?
-}
-
-/// Waits for other commands that change an override.
-fn lock(paths: &HostPaths) -> Result<std::fs::File, Failure> {
-    let lock = || {
-        let folder = std::fs::File::open(paths.data_dir())?;
-        if ![0, rustix::fs::fstat(&folder)?.st_uid].contains(&effective_user_id()) {
-            return Err(io::ErrorKind::PermissionDenied.into());
-        }
-        flock(&folder, FlockOperation::LockExclusive)?;
-        Ok(folder)
-    };
-    lock().map_err(|it| unwritable(paths, &it))
 }
 
 fn unwritable(paths: &HostPaths, error: &io::Error) -> Failure {
