@@ -38,9 +38,14 @@ class Site:
         change(self.leader, self.host, f"DB_PASSWORD={self.password}")
 
     def boot(self):
-        """Returns whether the server has started."""
+        """Returns whether the server has started. A member without a leader is never ready, but has a socket."""
+        def listens():
+            with socket.socket(socket.AF_UNIX) as client:
+                return client.connect_ex(str(self.host.dir / "cfgstore.sock")) == 0
+
         self.host.start(wait=False)
-        return b" serving: " in self.host.process.stdout.readline()
+        eventually(lambda: self.host.process.poll() is not None or listens())
+        return self.host.process.poll() is None
 
     def check(self, event):
         pool = Fpm(self.world, f"cfgstore.data_dir={self.host.dir}", config=f"user={SHOP}", env=self.host.env())
