@@ -50,7 +50,10 @@ def php(users, host, *settings, script="url.php"):
 
 
 def serve(users, host):
-    pool = Fpm(users.world, f"cfgstore.data_dir={host.dir}", workers=1, config=f"user={SHOP}", env=host.env())
+    (log := users.world.dir / "php.log").touch()
+    log.chmod(0o666)
+    settings = f"cfgstore.data_dir={host.dir}", f"error_log={log}"
+    pool = Fpm(users.world, *settings, workers=1, config=f"user={SHOP}", env=host.env())
     return lambda: pool.respond(users.directory(PROD) / "url.php")[1]
 
 
@@ -66,7 +69,7 @@ def test_the_page_for_an_incident(world, users, pair):
     (script := users.directory(PROD) / "artisan").write_text(WORKER)
     worker = world.spawn(*users.php_command(SHOP, script, "queue:work"), env=web.env())
     eventually(lambda: "mysql://db1" in worker.log())
-    assert page() == "mysql://db1" and "saved copy" in worker.log()
+    assert page() == "mysql://db1" == worker.log() and "saved copy" in (world.dir / "php.log").read_text()
     listing = follow("Is the site affected?", "--no-start", "--timeout=1")[1].stdout
     assert "db1" in listing and PASSWORD not in listing
 

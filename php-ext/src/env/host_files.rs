@@ -81,10 +81,10 @@ impl HostFiles {
                 "using this host's saved copy of {name}, of revision {}",
                 copy.revision
             );
-            left_out::log_hourly(&[log_line(
+            left_out::log_quietly(log_line(
                 &cause,
                 "`sudo cfgctl doctor` says why cfgstored does not serve it",
-            )])?;
+            ))?;
         }
         let saved = saved.map(Rc::new);
         Ok(self.saved.replace(saved.clone()) != saved)

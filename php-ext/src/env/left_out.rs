@@ -2,7 +2,7 @@
 
 use std::ffi::CString;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
-use std::io::Write;
+use std::io::{IsTerminal, Write};
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
@@ -47,6 +47,20 @@ pub fn log_hourly(lines: &[String]) -> Result {
         return Ok(());
     }
     lines.iter().cloned().try_for_each(write)
+}
+
+/// Like [`log_hourly`], for a script that works all the same. Cron would mail a job's output every minute, so a command
+/// without a terminal writes to the system log.
+pub fn log_quietly(line: String) -> Result {
+    if *SAPI != Sapi::CommandLine || std::io::stderr().is_terminal() {
+        return log_hourly(&[line]);
+    }
+    if is_due(std::slice::from_ref(&line)) {
+        let line = CString::new(line).unwrap_or_default();
+        // SAFETY: the format takes one C string.
+        unsafe { libc::syslog(libc::LOG_WARNING, c"%s".as_ptr(), line.as_ptr()) };
+    }
+    Ok(())
 }
 
 /// Ends the request with a fatal error.
