@@ -25,7 +25,7 @@ use crate::placed::Placed;
 /// The modes with which an administrator admits the server's group.
 pub(super) struct GroupAccess {
     has_rules: bool,
-    admits_all_users: bool,
+    pub admits_all_users: bool,
     pub socket_dir: PathBuf,
     /// The mode of `--mirror-dir` counts only at the start, because the server sets it afterwards.
     by_mirror_dir: bool,

@@ -96,6 +96,9 @@ fn unwritable(paths: &HostPaths, error: &io::Error) -> Failure {
     );
     match error.kind() {
         io::ErrorKind::PermissionDenied => Error::new(ErrorKind::Denied, message.hint("use sudo")).into(),
+        io::ErrorKind::NotFound => Failure::invalid(message.hint(
+            "overrides need a host whose socket is in its data directory, which rules out a container",
+        )),
         _ => Failure::invalid(message.hint("it needs a writable disk with a little space")),
     }
 }

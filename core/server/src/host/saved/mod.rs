@@ -101,7 +101,8 @@ impl SavedCopies {
                 .collect();
         }
         self.report_links();
-        if !had_links && self.linked.is_empty() && self.last.is_none() {
+        // A container's mirror relies on a closed folder around it, which its volume lacks.
+        if self.layout.group.admits_all_users || !had_links && self.linked.is_empty() && self.last.is_none() {
             return;
         }
         let show = |(folder, writer): (Folder, Option<&MirrorWriter>)| {
