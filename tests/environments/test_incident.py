@@ -217,3 +217,11 @@ def test_only_the_service_learns_of_a_rejection(world, variables, code):
     member.ctl("token", "revoke", revoked := token(member, "host"))
     host = world.host("web", variables=variables | {"CFGSTORE_JOIN_TOKEN": revoked}).start(wait=False)
     assert host.process.wait(harness.PATIENCE_SECS) == code
+
+
+def test_a_mistyped_token_leaves_the_copy(users, pair):
+    member, web = pair
+    switch_off(web)
+    variables = web.env(CFGSTORE_JOIN_TOKEN=token(member, "host")[:-5])
+    assert run(harness.BUILD / "cfgstored", "--data-dir", web.dir, env=variables, check=False).returncode
+    assert users.password(web, SHOP) == PASSWORD

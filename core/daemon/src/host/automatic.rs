@@ -123,6 +123,9 @@ pub(super) async fn check_at_start(host: &Host) -> Outcome<()> {
         })?);
     }
     withdraw_mirrors(host)?;
+    for folder in cfgstore_saved::Folder::all(&HostPaths::new(&host.data_dir)) {
+        folder.remove_all()?;
+    }
     Err(format!(
         "{TOKEN_VARIABLE} is for the cluster at {}, but this host belongs to another cluster, at {}, as {}; correct or remove the \
          token, or run `cfgctl leave --force` and start cfgstored again to join the token's cluster",

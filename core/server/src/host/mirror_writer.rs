@@ -10,7 +10,7 @@ use cfgstore_common::namespace::is_reserved;
 use cfgstore_mirror::{
     Change, KeyRanges, Location, PublishError, Published, Publisher, PublisherOptions, Snapshot,
 };
-use cfgstore_saved::{Folder, Readers};
+use cfgstore_saved::Readers;
 use tokio::sync::watch;
 
 use super::pools::Pools;
@@ -99,11 +99,8 @@ pub(crate) fn publisher_options(paths: &HostPaths, mirror_dir: Option<&Path>) ->
     options
 }
 
-/// Withdraws the mirrors and the saved copies that a stopped server has left. The data directory must be locked.
+/// Withdraws the mirrors that a stopped server has left. The data directory must be locked.
 pub fn remove_mirrors(paths: &HostPaths, mirror_dir: Option<&Path>) -> Result<(), PublishError> {
-    if let Err(error) = Folder::all(paths).iter().try_for_each(Folder::remove_all) {
-        tracing::error!(%error, "cannot remove the saved copies of the linked environments");
-    }
     for link in paths.filtered_links() {
         Publisher::open(PublisherOptions::linked(link))?.remove()?;
     }
