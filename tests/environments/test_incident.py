@@ -225,3 +225,21 @@ def test_a_mistyped_token_leaves_the_copy(users, pair):
     variables = web.env(CFGSTORE_JOIN_TOKEN=token(member, "host")[:-5])
     assert run(harness.BUILD / "cfgstored", "--data-dir", web.dir, env=variables, check=False).returncode
     assert users.password(web, SHOP) == PASSWORD
+
+
+@pytest.mark.parametrize("lost", [["master-keys"], ["wal", "snapshot", "checkpoint", "identity", "progress"]])
+def test_the_copy_stands_in_for_what_a_running_store_has_lost(users, store, lost):
+    switch_off(store)
+    run("rm", "-rf", *lost, cwd=store.dir)
+    store.start()
+    eventually(lambda: users.password(store, SHOP) == PASSWORD)
+    assert "note" in store.restart().ctl("env", "explain", users.directory(PROD))
+    assert users.password(store, SHOP) == PASSWORD
+
+
+def test_an_override_outlasts_the_restore_of_older_keys(users, store):
+    backup = store.ctl("backup", "create").strip()
+    store.ctl("env", "rotate", PROD)
+    store.ctl("env", "override", PROD, "DB_PASSWORD=emergency")
+    store.ctl("backup", "restore", backup, "--yes")
+    eventually(lambda: users.password(store, SHOP) == "emergency")

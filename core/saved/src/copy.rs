@@ -21,12 +21,22 @@ pub struct SavedCopy {
     pub revision: i64,
     /// Their [`digest`] in the mirror.
     pub digest: u64,
-    /// Whether a single host has brought it into a cluster. It then serves until the cluster has the environment.
-    pub was_brought: bool,
+    /// Why it serves even beside a current mirror.
+    pub stands_in: Option<Lack>,
     /// The data keys, as the mirror offers them. Empty without a grant.
     pub keys: String,
     /// The declaration and the variables, as the store has them.
     entries: BTreeMap<String, String>,
+}
+
+/// What a running store lacks, although nobody has taken it from this host.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Lack {
+    /// A single host has joined a cluster, or has lost its data.
+    Environment,
+    /// The members have lost the master key.
+    MasterKey,
 }
 
 /// Returns a number that changes with the keys below a folder.
@@ -54,7 +64,7 @@ impl SavedCopy {
             cluster_id: snapshot.cluster_id(),
             revision: snapshot.revision(),
             digest: digest(snapshot, &folder)?,
-            was_brought: false,
+            stands_in: None,
             keys,
             entries: entries.collect::<Result<_, _>>()?,
         }))
@@ -86,6 +96,12 @@ impl SavedCopy {
     /// Returns whether a mirror at this position certainly has all that the copy has.
     pub fn is_reached_by(&self, cluster_id: u64, revision: i64) -> bool {
         self.cluster_id == cluster_id && self.revision <= revision
+    }
+
+    /// Returns whether only their revisions differ.
+    pub fn is_like(&self, other: &SavedCopy) -> bool {
+        (self.cluster_id, self.digest, &self.keys, self.stands_in)
+            == (other.cluster_id, other.digest, &other.keys, other.stands_in)
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {

@@ -11,7 +11,7 @@ use cfgstore_client::{Error, ErrorKind, Result, cause};
 use cfgstore_mirror::acl::{self, Grantee};
 use cfgstore_os::data_dir::SAVED;
 
-use crate::{SavedCopy, file};
+use crate::{Lack, SavedCopy, file};
 
 /// An environment can grow by this much while the disk is full.
 const SPARE_BYTES: usize = 4 << 10;
@@ -110,11 +110,11 @@ impl Folder {
         overwrite().inspect_err(|_| _ = file::remove(&path))
     }
 
-    /// Sets [`SavedCopy::was_brought`] in each copy. The server must be stopped.
+    /// Lets each copy serve until the host's next store has its environment. The server must be stopped.
     pub fn bring_along(&self) -> io::Result<()> {
         for environment in self.environments() {
             if let Ok(Some(mut copy)) = self.read(&environment) {
-                copy.was_brought = true;
+                copy.stands_in = Some(Lack::Environment);
                 self.write(&environment, &copy)?;
             }
         }

@@ -13,6 +13,6 @@ mod file;
 mod folder;
 mod overrides;
 
-pub use copy::{SavedCopy, digest};
+pub use copy::{Lack, SavedCopy, digest};
 pub use folder::{Folder, Readers};
 pub use overrides::{Overrides, SealedOverrides};

@@ -102,6 +102,30 @@ impl SealedOverrides {
         Ok(SealedOverrides(Some(keyring.seal(&purpose(environment), &json)?)))
     }
 
+    /// Encrypts the file again if some of the `old` keys are gone, as after a restore or a move into a cluster.
+    pub fn follow_keys(
+        paths: &HostPaths,
+        environment: &Name,
+        old: &Keyring,
+        new: &Keyring,
+    ) -> io::Result<()> {
+        let open = |keyring| SealedOverrides::read(paths, environment)?.open(environment, Some(keyring));
+        if old.ids().all(|it| new.has(it)) || open(old).unwrap_or_default().is_empty() {
+            return Ok(());
+        }
+        let _lock = SealedOverrides::lock(paths)?;
+        let reseal = || {
+            let mut overrides = open(old)?;
+            for (name, stored) in overrides.iter_mut().filter(|it| it.1.is_secret()) {
+                let key = environment.key(name).into_bytes();
+                let text = stored.clone().open(&key, Some(old)).map_err(|it| it.of(name))?;
+                *stored = Stored::seal(&key, text, new)?;
+            }
+            SealedOverrides::seal(environment, overrides, new)
+        };
+        reseal().map_err(io::Error::other)?.write(paths, environment)
+    }
+
     /// Waits for other commands that change overrides. Only root and the server's user get the lock.
     pub fn lock(paths: &HostPaths) -> io::Result<File> {
         let (path, server) = (paths.data_dir().join(OVERRIDES), paths.lock().metadata()?.uid());

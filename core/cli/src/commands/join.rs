@@ -157,7 +157,7 @@ async fn warn_of_brought(client: &Client, host: &str, output: &mut Output) {
     for name in folder.environments() {
         if folder
             .read(&name)
-            .is_ok_and(|it| it.is_some_and(|copy| copy.was_brought))
+            .is_ok_and(|it| it.is_some_and(|copy| copy.stands_in.is_some()))
             && client.environment(&name).await.is_err()
         {
             output.warn(&format!(

@@ -17,6 +17,7 @@ use cfgstore_links::{
 use cfgstore_local::environment::{Basis, Resolved, Variables};
 use cfgstore_local::{SILENT_MS, Source};
 use cfgstore_os::User;
+use cfgstore_saved::Lack;
 use serde::{Deserialize, Serialize};
 
 /// A search in an application skips these folders, and reads at most so many others.
@@ -119,9 +120,10 @@ pub fn read(options: Options, name: &Name) -> Result<Resolved> {
 pub fn describe_basis(name: &Name, basis: &Basis, variables: &Variables) -> Vec<String> {
     let mut notes = Vec::new();
     if let Basis::Saved(saved) = basis {
-        notes.push(match saved.was_brought {
-            true => format!("the values are this host's own from before it joined, because the cluster does not give it {name}"),
-            false => format!("the values come from this host's saved copy of revision {}, until cfgstored serves {name} again", saved.revision),
+        notes.push(match saved.stands_in {
+            Some(Lack::MasterKey) => format!("the values come from this host's saved copy, because the secrets of {name} are locked; run `cfgctl env unlock FILE`"),
+            Some(Lack::Environment) => format!("the values are those of this host's earlier store, because the present one does not give it {name}"),
+            None => format!("the values come from this host's saved copy of revision {}, until cfgstored serves {name} again", saved.revision),
         });
     }
     if !variables.overridden.is_empty() {

@@ -96,12 +96,12 @@ impl Source {
         self.staleness().is_some()
     }
 
-    /// Returns the copy if it is newer than the mirror, or if the host has brought it into a cluster that lacks it.
+    /// Returns the copy if it is newer than the mirror, or stands in for it.
     pub fn saved_in_place_of(&self, snapshot: &Snapshot, environment: &Name) -> Option<SavedCopy> {
         let copy = self.saved_copy(environment).ok()??;
         let is_newer = !self.was_confirmed()
             && snapshot.covers_prefix(environment.folder().as_bytes())
             && !copy.is_reached_by(snapshot.cluster_id(), snapshot.revision());
-        (is_newer || copy.was_brought).then_some(copy)
+        (is_newer || copy.stands_in.is_some()).then_some(copy)
     }
 }

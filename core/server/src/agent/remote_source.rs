@@ -494,7 +494,11 @@ impl RemoteSource {
     }
 
     fn set_rights(&mut self, rights: Arc<Rights>, mirrors: &mut Mirrors) {
-        mirrors.saved.authority = Authority::Members;
+        mirrors.saved.authority = if rights.readable.is_empty() {
+            Authority::Refusal
+        } else {
+            Authority::Members
+        };
         mirrors.set_rights(&rights, true);
         if rights.readable.is_empty() && mirrors.main.current().is_none() {
             // Readers should be refused instead of waiting for a first copy.

@@ -134,6 +134,8 @@ pub(crate) struct MirrorWriter {
     /// The data keys of each environment. Until they are known, those of the previous process stay.
     keys: Option<Vec<(String, String)>>,
     are_keys_written: bool,
+    /// The environments that the readers are granted, and whose keys the members have lost.
+    pub locked: Vec<String>,
     /// `None` until the rights are known.
     readable: Option<KeyRanges>,
 }
@@ -163,6 +165,7 @@ impl MirrorWriter {
             reports,
             failure: None,
             keys: None,
+            locked: Vec::new(),
             readable: None,
             are_keys_written: false,
         };

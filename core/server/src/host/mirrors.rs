@@ -293,23 +293,19 @@ impl Mirrors {
     }
 
     fn offer_with(&mut self, keys: &HostKeys, offer: impl Fn(&mut MirrorWriter, Vec<(String, String)>)) {
-        let select = |is_offered: &dyn Fn(&EnvironmentKeys) -> bool| {
-            let offered = keys
-                .environments
-                .iter()
-                .filter(|it| !it.keyring.is_empty() && is_offered(it));
-            offered
+        let give = |writer: &mut MirrorWriter, is_offered: &dyn Fn(&EnvironmentKeys) -> bool| {
+            let granted = keys.environments.iter().filter(|it| is_offered(it));
+            let (locked, held): (Vec<_>, Vec<_>) = granted
                 .map(|it| (it.environment.clone(), it.keyring.clone()))
-                .collect()
+                .partition(|it| it.1.is_empty());
+            writer.locked = locked.into_iter().map(|it| it.0).collect();
+            offer(writer, held);
         };
         for RuleMirror { rule, writer, .. } in &mut self.rules {
             let roles = rule.all_roles();
-            offer(
-                writer,
-                select(&|it| roles.iter().any(|role| it.roles.contains(role))),
-            );
+            give(writer, &|it| roles.iter().any(|role| it.roles.contains(role)));
         }
-        offer(&mut self.main, select(&|it| it.without_rule));
+        give(&mut self.main, &|it| it.without_rule);
         self.has_unsaved_rights = true;
         let all = keys.environments.iter();
         let granted = all.filter(|it| it.without_rule || !it.roles.is_empty());

@@ -45,13 +45,19 @@ pub fn run(
             SealedOverrides::read(&paths, environment)?.open(environment, variables.keyring.as_ref())?;
         return print(environment, &present, output);
     }
+    // Nobody must wait for the lock while somebody types.
+    let typed = assignments(if arguments.remove {
+        &[]
+    } else {
+        &arguments.variables
+    })?;
     let lock = SealedOverrides::lock(&paths).map_err(|it| unwritable(&paths, &it))?;
     // This must work for a damaged file, and after a revocation.
     let (overrides, sealed) = if arguments.remove && arguments.variables.is_empty() {
         warn_of_return(&options, &paths, environment, &[]);
         Default::default()
     } else {
-        change(arguments, &options, &paths)?
+        change(arguments, typed, &options, &paths)?
     };
     sealed
         .write(&paths, environment)
@@ -105,6 +111,7 @@ fn unwritable(paths: &HostPaths, error: &io::Error) -> Failure {
 
 fn change(
     arguments: &Override,
+    typed: Vec<(&str, String, bool)>,
     options: &Options,
     paths: &HostPaths,
 ) -> Result<(Overrides, SealedOverrides), Failure> {
@@ -143,7 +150,7 @@ fn change(
         }
         warn_of_return(options, paths, environment, &arguments.variables);
     } else {
-        for (name, value, is_from_input) in assignments(&arguments.variables)? {
+        for (name, value, is_from_input) in typed {
             require(name, environment, &variables.stored)?;
             let typed = Typed {
                 name,

@@ -7,11 +7,12 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::thread::JoinHandle;
 
 use cfgstore_client::environment::Name;
-use cfgstore_saved::{Folder, Readers, SavedCopy};
+use cfgstore_client::host::HostPaths;
+use cfgstore_saved::{Folder, Lack, Readers, SavedCopy, SealedOverrides};
 use tokio::runtime::Builder;
 use tokio::sync::watch;
 
-use super::{Content, Picture, Shown};
+use super::{Authority, Content, Picture, Shown};
 use crate::host::layout::Layout;
 
 /// The files are read again after this many pictures, so that a damaged or deleted one is replaced.
@@ -113,14 +114,20 @@ impl Disk {
             if self.pictures == 0 {
                 known.copies.clear();
             }
-            result = result.and(known.follow(folder, shown, picture));
+            result = result.and(known.follow(&layout.paths, folder, shown, picture));
         }
         result
     }
 }
 
 impl Known {
-    fn follow(&mut self, folder: &Folder, shown: &Shown, picture: &Picture) -> io::Result<()> {
+    fn follow(
+        &mut self,
+        paths: &HostPaths,
+        folder: &Folder,
+        shown: &Shown,
+        picture: &Picture,
+    ) -> io::Result<()> {
         // The owner may have keys that the group must not see. So the folder closes before its files change, and opens after.
         if shown.readers == PRIVATE {
             self.admit(folder, PRIVATE)?;
@@ -134,21 +141,28 @@ impl Known {
         for (name, content) in &shown.environments {
             let read = || folder.read(name).ok().flatten().map(Arc::new);
             let old = self.copies.remove(name).unwrap_or_else(read);
-            if old.as_ref().map_or(matches!(content, Content::Unknown), |it| {
-                stays(it, content, shown, picture)
-            }) {
-                has_older_copy |= old.is_some();
-                self.copies.insert(name.clone(), old);
-                continue;
-            }
-            let changed = match content {
-                Content::Present(new) if old.as_ref() == Some(new) => Ok(Some(new.clone())),
-                Content::Present(new) => {
-                    // Somebody may have deleted the folder.
-                    self.readers = self.readers.filter(|_| old.is_some());
-                    folder.write(name, new).map(|()| Some(new.clone()))
+            let kept = old.as_ref().and_then(|it| kept(it, content, shown, picture));
+            has_older_copy |= kept.is_some();
+            let wanted = match content {
+                Content::Present(new) => kept.or_else(|| Some(new.clone())),
+                _ => kept,
+            };
+            let changed = match (old, wanted) {
+                (Some(old), Some(new)) if old.is_like(&new) => Ok(Some(old)),
+                (Some(old), Some(new)) => {
+                    if let Some((old, new)) = old.keyring().zip(new.keyring()) {
+                        result = result.and(SealedOverrides::follow_keys(paths, name, &old, &new));
+                    }
+                    folder.write(name, &new).map(|()| Some(new))
                 }
-                _ if present.contains(name) => folder.remove(name).map(|()| None),
+                (None, Some(new)) => {
+                    // The folder may be new.
+                    self.readers = None;
+                    folder.write(name, &new).map(|()| Some(new))
+                }
+                _ if present.contains(name) && !matches!(content, Content::Unknown) => {
+                    folder.remove(name).map(|()| None)
+                }
                 _ => Ok(None),
             };
             result = result.and(changed.map(|it| drop(self.copies.insert(name.clone(), it))));
@@ -168,15 +182,32 @@ impl Known {
     }
 }
 
-/// Returns whether a copy is better than what its mirror has.
-fn stays(copy: &SavedCopy, content: &Content, shown: &Shown, picture: &Picture) -> bool {
+/// Returns a copy as it must remain, if it is better than what its mirror has.
+fn kept(
+    copy: &Arc<SavedCopy>,
+    content: &Content,
+    shown: &Shown,
+    picture: &Picture,
+) -> Option<Arc<SavedCopy>> {
+    let standing_in = |lack| {
+        let mut marked = SavedCopy::clone(copy);
+        marked.stands_in = Some(lack);
+        Some(Arc::new(marked))
+    };
     let is_mirror_newer = picture.is_current || copy.is_reached_by(shown.cluster_id, shown.revision);
-    match content {
+    let is_of_earlier_store = copy.stands_in == Some(Lack::Environment);
+    // Only a store that nobody has written to is at revision 1.
+    let is_store_new = picture.is_current && shown.revision == 1;
+    let stays = match content {
+        _ if picture.authority == Authority::Refusal => false,
         Content::Unknown => true,
-        Content::Present(new) if copy.was_brought => !(picture.is_current && new.is_usable()),
-        _ if copy.was_brought => true,
+        Content::Present(new) if is_of_earlier_store => !(picture.is_current && new.is_usable()),
+        _ if is_of_earlier_store => true,
+        Content::Missing | Content::Denied if is_store_new => return standing_in(Lack::Environment),
+        Content::Locked => return standing_in(Lack::MasterKey),
         Content::Present(_) | Content::Missing => !is_mirror_newer,
         Content::Keyless if copy.keys.is_empty() => true,
-        Content::Denied | Content::Keyless => !is_mirror_newer && !picture.has_fresh_rights,
-    }
+        Content::Denied | Content::Keyless => !is_mirror_newer && picture.authority != Authority::Members,
+    };
+    stays.then(|| copy.clone())
 }

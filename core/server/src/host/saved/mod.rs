@@ -31,8 +31,7 @@ struct Picture {
     mirrors: BTreeMap<Folder, Option<Shown>>,
     /// Whether the data is known to be up to date.
     is_current: bool,
-    /// Whether the rights come straight from a member, and so are newer than any copy.
-    has_fresh_rights: bool,
+    authority: Authority,
 }
 
 #[derive(Clone)]
@@ -50,6 +49,7 @@ enum Content {
     Denied,
     /// The mirror is not up to date, but its readers have no keys.
     Keyless,
+    Locked,
     Missing,
     Present(Arc<SavedCopy>),
 }
@@ -61,8 +61,10 @@ pub(crate) enum Authority {
     Files,
     /// A member's state, which may be older than a copy after a power cut.
     OwnState,
-    /// The response of a member to an agent.
+    /// The response of a member to an agent, which is newer than any copy.
     Members,
+    /// Such a response that gives the host nothing, as after its removal.
+    Refusal,
 }
 
 pub(crate) struct SavedCopies {
@@ -112,7 +114,7 @@ impl SavedCopies {
         let picture = Picture {
             mirrors: mirrors.map(show).collect(),
             is_current,
-            has_fresh_rights: self.authority == Authority::Members,
+            authority: self.authority,
         };
         self.saver.send(self.last.insert(picture).clone());
     }
@@ -140,6 +142,8 @@ impl SavedCopies {
             return None;
         } else if !writer.may_show(&folder)? {
             return Some(Content::Denied);
+        } else if writer.locked.iter().any(|it| it == name.as_str()) {
+            return Some(Content::Locked);
         }
         let keys = writer.keys_of(name.as_str())?;
         let Some(snapshot) = writer
