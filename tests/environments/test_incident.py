@@ -243,3 +243,16 @@ def test_an_override_outlasts_the_restore_of_older_keys(users, store):
     store.ctl("env", "override", PROD, "DB_PASSWORD=emergency")
     store.ctl("backup", "restore", backup, "--yes")
     eventually(lambda: users.password(store, SHOP) == "emergency")
+
+
+def test_the_copy_outranks_a_mirror_that_is_older_or_lacks_its_keys(users, pair):
+    member, web = pair
+    page = serve(users, web)
+    assert page() == "mysql://db1"
+    change(member, switch_off(web).start(), "DB_HOST=db2")
+    web.stop()
+    member.kill()
+    switch_off(web)
+    eventually(lambda: page() == "mysql://db2")
+    (web.dir / "last.keys").write_text("")
+    assert users.password(web.start(), SHOP) == PASSWORD

@@ -49,7 +49,7 @@ impl HostFiles {
             Err(Failure::Store(error)) => return Ok(Some(store.source().saved_after(*error, name)?)),
             other => other?,
         }
-        if self.saved.borrow().is_none() && store.source().was_confirmed() {
+        if self.saved.borrow().is_none() && store.source().is_confirmed() {
             return Ok(None);
         }
         let snapshot = store.snapshot()?;

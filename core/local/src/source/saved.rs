@@ -9,7 +9,7 @@ use cfgstore_mirror::Snapshot;
 use cfgstore_saved::{Folder, SavedCopy, SealedOverrides};
 
 use super::outage::is_outage;
-use super::{Source, open};
+use super::{SILENT_MS, Source, open};
 use crate::MinRevision;
 use crate::sys::{coarse_now_ms, is_bound};
 
@@ -91,17 +91,28 @@ impl Source {
         }
     }
 
-    /// Returns whether the open mirror was ever known to be current. After a power cut, it may begin with older values.
-    pub fn was_confirmed(&self) -> bool {
-        self.staleness().is_some()
+    /// Returns whether the open mirror is known to be current, so that no copy can be newer.
+    pub fn is_confirmed(&self) -> bool {
+        self.stale_ms < SILENT_MS && self.last_error.is_none()
     }
 
     /// Returns the copy if it is newer than the mirror, or stands in for it.
     pub fn saved_in_place_of(&self, snapshot: &Snapshot, environment: &Name) -> Option<SavedCopy> {
         let copy = self.saved_copy(environment).ok()??;
-        let is_newer = !self.was_confirmed()
-            && snapshot.covers_prefix(environment.folder().as_bytes())
-            && !copy.is_reached_by(snapshot.cluster_id(), snapshot.revision());
+        let is_better = match self.staleness() {
+            // After a power cut, a server may begin with older values, or without its keys.
+            None => {
+                !copy.is_reached_by(snapshot.cluster_id(), snapshot.revision())
+                    || !matches!(self.environment_keyring(environment), Ok(Some(_)))
+            }
+            // This process may have missed a later mirror.
+            Some(_) => {
+                !self.is_confirmed()
+                    && copy.cluster_id == snapshot.cluster_id()
+                    && copy.revision > snapshot.revision()
+            }
+        };
+        let is_newer = is_better && snapshot.covers_prefix(environment.folder().as_bytes());
         (is_newer || copy.stands_in.is_some()).then_some(copy)
     }
 }
