@@ -173,8 +173,11 @@
    <file name="core/cli/src/commands/env/links/file.rs" role="src"/>
    <file name="core/cli/src/commands/env/links/lines.rs" role="src"/>
    <file name="core/cli/src/commands/env/links/neighbours.rs" role="src"/>
+   <file name="core/cli/src/commands/env/links/saved.rs" role="src"/>
    <file name="core/cli/src/commands/env/links/users.rs" role="src"/>
    <file name="core/cli/src/commands/env/list.rs" role="src"/>
+   <file name="core/cli/src/commands/env/overrides.rs" role="src"/>
+   <file name="core/cli/src/commands/env/reading.rs" role="src"/>
    <file name="core/cli/src/commands/env/reveals.rs" role="src"/>
    <file name="core/cli/src/commands/env/run.rs" role="src"/>
    <file name="core/cli/src/commands/env/variables.rs" role="src"/>
@@ -844,6 +847,7 @@
    <file name="core/daemon/src/listeners/zookeeper/words.rs" role="src"/>
    <file name="core/daemon/src/listeners/zookeeper/writes.rs" role="src"/>
    <file name="core/daemon/src/main.rs" role="src"/>
+   <file name="core/daemon/src/rejection.rs" role="src"/>
    <file name="core/daemon/src/sys.rs" role="src"/>
    <file name="core/daemon/src/trace_ids.rs" role="src"/>
    <file name="core/discovery/Cargo.toml" role="src"/>
@@ -1028,6 +1032,7 @@
    <file name="core/local/src/source.rs" role="src"/>
    <file name="core/local/src/source/follow.rs" role="src"/>
    <file name="core/local/src/source/outage.rs" role="src"/>
+   <file name="core/local/src/source/saved.rs" role="src"/>
    <file name="core/local/src/store.rs" role="src"/>
    <file name="core/local/src/store/cursor.rs" role="src"/>
    <file name="core/local/src/store/flags.rs" role="src"/>
@@ -1319,6 +1324,12 @@
    <file name="core/replica/src/wal/recover.rs" role="src"/>
    <file name="core/replica/src/wal/test_support.rs" role="src"/>
    <file name="core/replica/src/wal/writer.rs" role="src"/>
+   <file name="core/saved/Cargo.toml" role="src"/>
+   <file name="core/saved/src/copy.rs" role="src"/>
+   <file name="core/saved/src/file.rs" role="src"/>
+   <file name="core/saved/src/folder.rs" role="src"/>
+   <file name="core/saved/src/lib.rs" role="src"/>
+   <file name="core/saved/src/overrides.rs" role="src"/>
    <file name="core/schema/Cargo.toml" role="src"/>
    <file name="core/schema/examples/official_suite.rs" role="src"/>
    <file name="core/schema/src/compile.rs" role="src"/>
@@ -1541,6 +1552,8 @@
    <file name="core/server/src/host/report.rs" role="src"/>
    <file name="core/server/src/host/rule.rs" role="src"/>
    <file name="core/server/src/host/rules.rs" role="src"/>
+   <file name="core/server/src/host/saved/disk.rs" role="src"/>
+   <file name="core/server/src/host/saved/mod.rs" role="src"/>
    <file name="core/server/src/host/site_users.rs" role="src"/>
    <file name="core/server/src/http/access.rs" role="src"/>
    <file name="core/server/src/http/gateway.rs" role="src"/>
@@ -1889,6 +1902,7 @@
    <file name="php-ext/src/env/declared.rs" role="src"/>
    <file name="php-ext/src/env/facts.rs" role="src"/>
    <file name="php-ext/src/env/hooks.rs" role="src"/>
+   <file name="php-ext/src/env/host_files.rs" role="src"/>
    <file name="php-ext/src/env/inherited.rs" role="src"/>
    <file name="php-ext/src/env/left_out.rs" role="src"/>
    <file name="php-ext/src/env/linked.rs" role="src"/>
