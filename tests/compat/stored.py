@@ -8,7 +8,7 @@ import hashlib
 import json
 import re
 
-from compat import environments, invitations, kill_switches, sites
+from compat import environments, invitations, kill_switches, saved, sites
 from compat.discovery import Discovery
 from compat.workspace import HERE, b64, new_url
 from compat.zookeeper import ZooKeeper
@@ -202,6 +202,8 @@ def open_fixture(workspace, root, about):
         return read_evicted(workspace.start(root / "store"))
     if kind == "kill-switches":
         return kill_switches.read(workspace, root)
+    if kind == "saved":
+        return saved.read(workspace, root)
     if kind == "sites":
         return sites.read(workspace, root)
     if kind == "invitations":
