@@ -191,6 +191,17 @@ def test_a_group_limits_the_users(world, member):
     assert container.stop() == 143
 
 
+def test_a_volume_gets_no_saved_copy_and_no_override(world, member):
+    volume = folder(world)
+    container = start(world, *IDLE, env=member.settings, volume=volume).until("started")
+    assert "container" in container.exec("cfgctl", "env", "override", "shop/prod", "DB_PASSWORD=other", check=False)
+    assert container.exec(*READ) == "7 swordfish"
+    # A server saves its copies at the latest when it stops.
+    container.stop()
+    names = {it.name for it in volume.rglob("*")}
+    assert "last.snap" in names and not names & {"saved", "overrides"}
+
+
 def test_a_start_during_an_outage(world):
     member, volume = shop(world), folder(world)
     job(world, "cfgctl", "mirror", "save", f"{APP}/seed", env=member.settings, volume=volume)

@@ -14,6 +14,8 @@ from containers.test_entrypoint import NAME, new_token, start
 from environments import test_frankenphp as frankenphp
 from environments.cached_site import ENV, EXTENSIONS, PASSWORD, USER, USER_ID, CachedSite, install, processes, records
 from environments.frameworks import FETCH
+from environments.keys import switch_off
+from environments.saved import change
 from harness import eventually, run
 from join.joining import create
 
@@ -67,6 +69,22 @@ def test_other_writes_new_workers_and_an_outage_need_no_build(site):
         event()
         assert [site.page() for _ in range(3)] == [page] * 3
     assert records() == built
+
+
+def test_the_saved_copy_is_cached_and_an_override_replaces_that_cache(site):
+    change(site.host, site.host, "HOSTS=saved", readers=1)
+    switch_off(site.host)
+    site.serve()
+    assert site.cached_page()["digest"] == site.real_digest(HOSTS="saved") and "saved copy" in site.logged()
+    site.host.ctl("env", "override", ENV, "DB_PASSWORD=emergency")
+    assert site.page()["password"] == site.cached_page()["password"] == "emergency"
+    site.host.start()
+    site.set("HOSTS=later")
+    eventually(lambda: site.page()["hosts"] == ["later"])
+    assert site.cached_page()["password"] == "emergency"
+    site.host.ctl("env", "override", ENV, "--remove")
+    assert site.page()["password"] == site.cached_page()["password"] == PASSWORD
+    assert len(records()) == 1
 
 
 def test_no_secret_reaches_a_file_or_opcache_and_users_share_nothing(site):

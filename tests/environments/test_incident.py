@@ -112,6 +112,22 @@ def test_an_override_is_private_and_refuses_mistakes(users, store):
     assert users.password(store, SHOP) == PASSWORD
 
 
+def test_an_override_outranks_a_canary_and_no_candidate_is_saved(users, store):
+    def sides():
+        return [php(users, store, f"-dcfgstore.release={it}").stdout for it in ("off", "canary")]
+
+    store.ctl("env", "set", PROD, "DB_HOST=candidate", "DB_URL=candidate://${DB_HOST}", "--propose", "--comment=Try")
+    store.call("releases/start", {"id": 1, "plan": {"steps": ["50%"], "manual": True, "slow_ms": 600_000}})
+    eventually(lambda: sides() == ["mysql://db1", "candidate://candidate"])
+    store.ctl("env", "override", PROD, "DB_HOST=db2")
+    assert sides() == ["mysql://db2", "candidate://db2"]
+    # The copies must be written while the canary runs.
+    change(store, store, "NAME=Later")
+    assert not [it for it in copies(store) if "candidate" in it.read_text()]
+    switch_off(store)
+    assert sides() == ["mysql://db2"] * 2
+
+
 def test_the_copy_serves_only_variables_and_only_their_readers(users, store):
     assert {it.name for it in store.dir.glob("saved/*/*")} == {"shop+prod"}
     store.dir.chmod(0o751)

@@ -9,7 +9,7 @@ import subprocess
 import harness
 import pytest
 from environments.disk import Disk
-from environments.keys import PROD, declare, switch_off
+from environments.keys import PROD, declare, envelope, switch_off
 from environments.saved import change, copies
 from environments.unix_users import BLOG, SHOP, Users
 from harness import eventually, run
@@ -182,3 +182,21 @@ class TestApplicationHost(Role):
             site.leader.ctl("env", "revoke", PROD, "--host=web")
             eventually(lambda: all('"keys":""' in it.read_text() for it in copies(site.host)))
             assert site.users.password(switch_off(site.host), SHOP) is None
+
+    def test_a_redaction_and_a_deletion_reach_a_full_disk(self, world):
+        def holders(text):
+            return [it.stat().st_ino for it in copies(site.host) if text in it.read_text()]
+
+        site = Site(world, self.role)
+        # The next content is shorter, and must not leave the end of this one in the file.
+        change(site.leader, site.host, "NAME=" + "leaked " * 100)
+        _, secret = envelope(site.leader)
+        assert len(files := holders(secret)) == 2 and holders("leaked") == files
+        with site.filled(1 << 30):
+            site.leader.ctl("env", "set", PROD, "NAME=Harmless", "DB_PASSWORD=second")
+            for name in "NAME", "DB_PASSWORD":
+                site.leader.ctl("redact", f"/{PROD}/env/{name}", "--secrets")
+            eventually(lambda: holders("Harmless") == files, "the change in place")
+            assert holders("leaked") == holders(secret) == []
+            site.leader.ctl("env", "delete", PROD, "--yes")
+            eventually(lambda: not copies(site.host), "the removal of the copies")

@@ -177,6 +177,16 @@ def link_without_keys(world, a):
 
 
 @failure()
+def forgotten_override(world, a):
+    a.ctl("env", "create", "shop/prod")
+    a.ctl("env", "set", "shop/prod", "DB_HOST=db1")
+    a.ctl("env", "recovery-key", world.dir / "recovery.key")
+    web = add_host(a, world.store(name="web"), "--env=shop/prod")
+    web.ctl("env", "override", "shop/prod", "DB_HOST=db2")
+    follow((yield ["warning host: an override outranks the stored DB_HOST of shop/prod on web"]), web)
+
+
+@failure()
 def moved_member(world, a):
     add_member(a, world.store(name="b"))
     c = world.store(name="c")
