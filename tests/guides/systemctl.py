@@ -25,7 +25,7 @@ APPLIED = (
 IGNORED = (
     "Type Restart RestartSec ExecStartPost ExecStopPost ExecReload LimitNOFILE OOMScoreAdjust ProtectKernelTunables "
     "ProtectKernelModules ProtectControlGroups RestrictAddressFamilies RestrictNamespaces RestrictSUIDSGID "
-    "LockPersonality"
+    "LockPersonality RestartPreventExitStatus"
 )
 DIRECTORIES = {"StateDirectory": Path("/var/lib"), "RuntimeDirectory": Path("/run")}
 

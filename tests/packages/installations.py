@@ -220,7 +220,9 @@ def image(artefacts: Artefacts) -> str:
         machine.run("systemctl stop cfgstored")
         artefacts.install(machine, "/upgrades/*.deb")
         machine.refuse("systemctl is-active cfgstored", "inactive")
-        machine.run("ln -sf /bin/false /usr/bin/cfgstored; systemctl start cfgstored || true")
+        # After any other status, systemd keeps starting the service.
+        machine.write("/usr/bin/rejected", "#!/bin/sh\nexit 78\n", 0o755)
+        machine.run("ln -sf rejected /usr/bin/cfgstored; systemctl start cfgstored || true")
         machine.wait("systemctl is-failed cfgstored")
         artefacts.install(machine, "--reinstall /upgrades/cfgstore_*.deb")
         is_service(machine)
