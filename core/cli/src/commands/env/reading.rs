@@ -39,7 +39,7 @@ impl<'a> Reading<'a> {
             None => client
                 .variables(environment, revision)
                 .await
-                .map_err(name_the_option)?,
+                .map_err(|it| if revision == 0 { name_the_option(it) } else { it })?,
         };
         Ok(Reading {
             stored,
