@@ -185,6 +185,34 @@ const zend_string *cfg_calling_class(const zend_execute_data *frame, uint32_t de
 	return frame && frame->func && frame->func->common.scope ? frame->func->common.scope->name : NULL;
 }
 
+/* Returns whether the caller is a method whose object has this boolean in a public property. It runs no PHP code. */
+bool cfg_caller_has(const zend_execute_data *frame, const char *name, bool wanted)
+{
+	const zend_execute_data *caller = frame->prev_execute_data;
+	if (!caller || Z_TYPE(caller->This) != IS_OBJECT) {
+		return false;
+	}
+	zend_object *object = Z_OBJ(caller->This);
+	const zend_property_info *property = zend_hash_str_find_ptr(&object->ce->properties_info, name, strlen(name));
+	/* A virtual property has the offset -1. */
+	if (!property || (property->flags & ZEND_ACC_STATIC) || property->offset == (uint32_t)-1) {
+		return false;
+	}
+	zval *value = OBJ_PROP(object, property->offset);
+	ZVAL_DEREF(value);
+	return Z_TYPE_P(value) == (wanted ? IS_TRUE : IS_FALSE);
+}
+
+/* Returns whether the caller has this name, and an object as its first argument. */
+bool cfg_caller_got_object(const zend_execute_data *frame, const char *name)
+{
+	zend_execute_data *caller = frame->prev_execute_data;
+	const zend_function *function = caller ? caller->func : NULL;
+	return function && function->common.function_name && strcmp(ZSTR_VAL(function->common.function_name), name) == 0
+		&& function->common.num_args > 0 && ZEND_CALL_NUM_ARGS(caller) > 0
+		&& Z_TYPE_P(ZEND_CALL_ARG(caller, 1)) == IS_OBJECT;
+}
+
 /* phpinfo() without the section that lists $_SERVER and $_ENV. */
 void cfg_phpinfo_without_variables(zend_execute_data *execute_data, zval *return_value)
 {

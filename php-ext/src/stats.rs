@@ -82,6 +82,8 @@ pub struct StoreStats {
     slot: RefCell<Option<Slot>>,
     mirror_id: Cell<u64>,
     retry_at_ms: Cell<u64>,
+    /// A request may get a new slot while it runs.
+    variables: Cell<u64>,
 }
 
 impl StoreStats {
@@ -97,6 +99,16 @@ impl StoreStats {
     pub fn count_read(&self, exists: bool) {
         let reads = if exists { &self.hits } else { &self.misses };
         reads.set(reads.get().wrapping_add(1));
+    }
+
+    /// Reports the request's linked variables, and returns whether there is a slot for that.
+    #[inline]
+    pub fn report_variables(&self, word: u64) -> bool {
+        self.variables.set(word);
+        let Some(slot) = self.slot() else { return false };
+        slot.set_variables(word);
+        slot.flush();
+        true
     }
 
     pub fn count_decode(&self) {
@@ -133,6 +145,7 @@ impl StoreStats {
             self.slot.replace(slot);
         }
         if let Some(slot) = self.slot() {
+            slot.set_variables(self.variables.get());
             slot.set_revision(snapshot.map_or(0, Snapshot::revision));
             slot.flush();
         }

@@ -26,6 +26,7 @@ mod switched;
 
 mod place;
 mod reason;
+mod role;
 mod sites;
 pub mod tools;
 
@@ -44,6 +45,7 @@ pub use nested::{document_roots, is_application};
 pub use place::{Links, Place};
 pub use process::{Process, SWITCH, Switch};
 pub use reason::{Outcome, Reason};
+pub use role::Role;
 pub use switched::after_switch;
 pub use wording::{describe_unlisted_tools, log_line};
 

@@ -11,6 +11,7 @@ use cfgstore_client::{Error, ErrorKind, Result, cause};
 use cfgstore_mirror::{Entry, Snapshot};
 use cfgstore_releases::canary_key;
 use cfgstore_saved::{SavedCopy, SealedOverrides};
+use cfgstore_usage::Fingerprint;
 
 use crate::sys::coarse_now_ms;
 use crate::{MinRevision, Source, from_mirror};
@@ -23,6 +24,8 @@ pub struct Resolved {
     pub secrets: BTreeSet<String>,
     /// The names that `values` lacks, because they are reserved and no longer allowed.
     pub left_out: Vec<String>,
+    /// Whether the process's own value differs from a stored secret that it outranks.
+    pub has_own_secret: bool,
 }
 
 impl Resolved {
@@ -146,6 +149,9 @@ pub struct Variables {
     pub overridden: Vec<String>,
     /// The keys that this process has.
     pub keyring: Option<Keyring>,
+    /// See [`SealedOverrides::digest`].
+    pub overrides_digest: u64,
+    of_store: Fingerprint,
     name: Name,
     declaration: Declaration,
 }
@@ -175,6 +181,8 @@ impl Variables {
             stored.insert(variable, value);
         }
         Ok(Variables {
+            of_store: Fingerprint::of(&stored),
+            overrides_digest: 0,
             stored,
             overridden: Vec::new(),
             keyring,
@@ -193,7 +201,13 @@ impl Variables {
         let overrides = sealed.open(&self.name, self.keyring.as_ref())?;
         self.overridden = overrides.keys().cloned().collect();
         self.stored.extend(overrides);
+        self.overrides_digest = sealed.digest();
         Ok(self)
+    }
+
+    /// Returns what a process with these variables records.
+    pub fn fingerprint(&self) -> Fingerprint {
+        self.of_store.overridden(self.overrides_digest)
     }
 
     /// Decrypts one value.
@@ -208,13 +222,18 @@ impl Variables {
     /// Returns all variables or none, because an application's default could select another database. `own` gets each
     /// name and whether it is a secret. Its result replaces the stored value, also in references.
     pub fn resolve(mut self, own: impl Fn(&str, bool) -> Option<String>) -> Result<Resolved> {
-        let (mut texts, mut secrets) = (BTreeMap::new(), BTreeSet::new());
+        let (mut texts, mut secrets, mut owned) = (BTreeMap::new(), BTreeSet::new(), Vec::new());
         for (variable, stored) in std::mem::take(&mut self.stored) {
             secrets.extend(stored.is_secret().then(|| variable.clone()));
             let text = self.open(&variable, stored)?;
-            let text = own(&variable, secrets.contains(&variable)).map_or(text, Text::literal);
+            owned.extend(own(&variable, secrets.contains(&variable)).map(|it| (variable.clone(), it)));
             texts.insert(variable, text);
         }
+        let own_secrets = Vec::from_iter(owned.iter().filter(|(name, _)| secrets.contains(name)));
+        let has_own_secret = !own_secrets.is_empty()
+            && !resolve(&self.name, &texts)
+                .is_ok_and(|stored| own_secrets.iter().all(|(name, it)| stored.get(name) == Some(it)));
+        texts.extend(owned.into_iter().map(|(name, it)| (name, Text::literal(it))));
         let (left_out, values): (BTreeMap<_, _>, _) = (resolve(&self.name, &texts)?.into_iter())
             .partition(|it| is_reserved(&it.0, &self.declaration.allowed));
         if values.is_empty() {
@@ -223,6 +242,7 @@ impl Variables {
         Ok(Resolved {
             values,
             secrets,
+            has_own_secret,
             left_out: left_out.into_keys().collect(),
         })
     }

@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io;
+use std::ops::Range;
 use std::os::fd::{AsFd, AsRawFd};
 
 use rustix::fs::{FlockOperation, StatVfs, flock};
@@ -36,21 +37,60 @@ pub enum ByteLock {
 
 /// Sets a lock without blocking. It lasts until the last descriptor and mapping of the description are closed.
 pub fn set_byte_lock(file: impl AsFd, kind: ByteLock, offset: u64) -> io::Result<()> {
-    byte_lock_call(file, libc::F_OFD_SETLK, kind, offset).map(drop)
+    byte_lock_call(file, libc::F_OFD_SETLK, kind, offset, 1).map(drop)
 }
 
 /// Returns whether another open file description has locked the byte.
 pub fn is_byte_locked(file: &File, offset: u64) -> io::Result<bool> {
-    byte_lock_call(file, libc::F_OFD_GETLK, ByteLock::Exclusive, offset)
+    byte_lock_call(file, libc::F_OFD_GETLK, ByteLock::Exclusive, offset, 1)
         .map(|lock| lock.l_type != libc::F_UNLCK as libc::c_short)
 }
 
-fn byte_lock_call(file: impl AsFd, command: i32, kind: ByteLock, offset: u64) -> io::Result<libc::flock> {
+/// Returns the parts of `range` that other open file descriptions have locked, and fails beyond `limit` locks.
+///
+/// A lock may hide those that it overlaps. The cost grows with the square of their number.
+pub fn locked_ranges(file: &File, range: Range<u64>, limit: usize) -> io::Result<Vec<Range<u64>>> {
+    let (mut found, mut unsearched) = (Vec::new(), vec![range]);
+    while let Some(part) = unsearched.pop() {
+        if part.is_empty() {
+            continue;
+        }
+        let lock = byte_lock_call(
+            file,
+            libc::F_OFD_GETLK,
+            ByteLock::Exclusive,
+            part.start,
+            part.end - part.start,
+        )?;
+        if lock.l_type == libc::F_UNLCK as libc::c_short {
+            continue;
+        } else if found.len() == limit {
+            return Err(io::Error::other(format!("it has more than {limit} locks")));
+        }
+        let start = lock.l_start.cast_unsigned();
+        let end = if lock.l_len == 0 {
+            part.end
+        } else {
+            start + lock.l_len.cast_unsigned()
+        };
+        found.push(start.max(part.start)..end.min(part.end));
+        unsearched.extend([part.start..start, end..part.end]);
+    }
+    Ok(found)
+}
+
+fn byte_lock_call(
+    file: impl AsFd,
+    command: i32,
+    kind: ByteLock,
+    offset: u64,
+    length: u64,
+) -> io::Result<libc::flock> {
     let mut lock = libc::flock {
         l_type: kind as libc::c_short,
         l_whence: libc::SEEK_SET as libc::c_short,
         l_start: offset.cast_signed(),
-        l_len: 1,
+        l_len: length.cast_signed(),
         l_pid: 0,
     };
     // SAFETY: the descriptor is open, and both commands take a writable `flock`.

@@ -12,10 +12,13 @@ mod process;
 
 pub use accounts::{User, effective_user_id, group_id, group_members, group_name};
 pub use durable::{StagedFile, create_dirs, replace_file, write_files};
-pub use files::{ByteLock, free_bytes, is_byte_locked, is_out_of_space, set_byte_lock, try_lock, unlock};
+pub use files::{
+    ByteLock, free_bytes, is_byte_locked, is_out_of_space, locked_ranges, set_byte_lock, try_lock, unlock,
+};
 pub use poll::{Epoll, Event, is_readable};
 pub use process::{
     block_all_signals, clock_ticks_per_sec, close, count_forks, forks, on_fork_in_child, parent_process,
+    process_start,
 };
 
 /// Returns the milliseconds since 1970 by this host's clock, or 0 if the clock is before that year.

@@ -58,9 +58,19 @@ pub fn clock_ticks_per_sec() -> u64 {
 
 /// Returns the parent of a process that has not ended, or 0 if that is outside this namespace.
 pub fn parent_process(id: u32) -> Option<u32> {
+    field_of_living(id, 4)
+}
+
+/// Returns when a process that has not ended was started, in [ticks](clock_ticks_per_sec) since the boot.
+pub fn process_start(id: u32) -> Option<u64> {
+    field_of_living(id, 22)
+}
+
+/// The fields are numbered as in proc_pid_stat(5).
+fn field_of_living<T: std::str::FromStr>(id: u32, number: usize) -> Option<T> {
     let stat = std::fs::read(format!("/proc/{id}/stat")).ok()?;
     let stat = String::from_utf8_lossy(&stat);
     let mut fields = stat.rsplit_once(") ")?.1.split(' ');
     fields.next().filter(|state| *state != "Z")?;
-    fields.next()?.parse().ok()
+    fields.nth(number - 4)?.parse().ok()
 }

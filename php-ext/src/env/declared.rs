@@ -14,6 +14,7 @@ use cfgstore_links::process::{PARENT_LINK, TOOL_SITE};
 use cfgstore_links::{KEEP_CONFIG_CACHE, Link, dotenv, mark};
 use cfgstore_local::environment::{Resolved, Variables, digest};
 use cfgstore_saved::SavedCopy;
+use cfgstore_usage::{Fingerprint, Tag, Values};
 use foldhash::fast::RandomState;
 
 use super::config_cache::Origin;
@@ -53,6 +54,9 @@ pub struct Variant {
     version: [u64; 3],
     /// It changes with the stored values and with the overrides.
     pub digest: u64,
+    /// What a process with these variables records.
+    pub recorded: Values,
+    pub is_saved: bool,
     pub variables: Value,
     pub app_env: Option<String>,
     pub secrets: BTreeSet<String>,
@@ -221,7 +225,9 @@ impl Known {
             inherited::of_shell(name).or_else(|| (is_secret && purpose.empties_secrets).then(String::new))
         };
         let overrides = self.files.overrides.borrow().clone();
-        let mut resolved = variables.overridden_by(&overrides)?.resolve(own)?;
+        let variables = variables.overridden_by(&overrides)?;
+        let fingerprint = variables.fingerprint();
+        let mut resolved = variables.resolve(own)?;
         left_out::log_of_link(link, &resolved.keep_allowed(&self.allowed))?;
         let [.., stored_digest] = version;
         let variant = Rc::new(Variant {
@@ -229,6 +235,15 @@ impl Known {
             view: Cell::default(),
             version,
             digest: stored_digest ^ overrides.digest(),
+            recorded: Values {
+                tag: Tag::of(&self.name),
+                fingerprint: if resolved.has_own_secret && !purpose.empties_secrets {
+                    Fingerprint::OWN_SECRET
+                } else {
+                    fingerprint
+                },
+            },
+            is_saved: self.files.saved.borrow().is_some(),
             app_env: resolved.values.get(APP_ENV).cloned(),
             secrets: std::mem::take(&mut resolved.secrets),
             variables: convert(resolved, link, purpose)?,

@@ -103,9 +103,13 @@ impl Environment {
                 // SAFETY: a command has one thread.
                 unsafe { env::set_var(TOOL_SITE, site) };
             }
+            self.usage.begin_command(place, &command, variant.recorded)?;
             report_unused_edits(&command, place, &variant)?;
             self.worker.watch(place, &command, &variant)?;
             self.opened.variant.replace(Some(variant.clone()));
+        } else {
+            self.usage
+                .begin_request(place, &variant, self.links.has_setting())?;
         }
         if variant.origin.is_some() {
             self.config_cache.offer(&variant);

@@ -20,6 +20,7 @@ mod links;
 mod opened;
 mod run;
 mod sys;
+mod usage;
 mod worker;
 
 use std::cell::{Cell, RefCell};
@@ -68,6 +69,7 @@ pub struct Environment {
     opened: opened::Opened,
     declared: declared::Cache,
     config_cache: config_cache::ConfigCache,
+    usage: usage::Usage,
     worker: worker::Worker,
     cache: cache::Cache,
     children: children::Children,
@@ -111,6 +113,7 @@ impl Environment {
         self.has_own_store.set(false);
         if self.decision.take().is_some() {
             self.config_cache.end_request();
+            self.usage.end_request();
         }
         self.drop_table();
     }

@@ -15,8 +15,10 @@ use cfgstore_client::blocking::Mode;
 use cfgstore_client::environment::Name;
 use cfgstore_links::file::CHECK_EVERY_MS;
 use cfgstore_links::frameworks::{self, laravel, symfony};
-use cfgstore_links::{Command, NO_RESTART, Place, log_line};
+use cfgstore_links::{Command, NO_RESTART, Place, Role, log_line};
 use cfgstore_local::Source;
+use cfgstore_mirror::boot_ms;
+use cfgstore_usage::{Activity, Records};
 use ext_php_rs::types::Zval;
 use ext_php_rs::zend::ExecuteData;
 
@@ -33,6 +35,8 @@ use crate::read::now_ms;
 
 /// Each worker waits for a random part of this time, so that they do not all boot at once.
 const STAGGER_MS: u64 = 3_000;
+/// Horizon takes no new job while it stops, so it waits for the end of jobs that have run for this long.
+const LONG_JOB_SECS: u32 = 2;
 const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The classes that call [`FUNCTIONS`] only outside of a job, and stop in good order on SIGTERM.
@@ -61,6 +65,15 @@ struct Watch {
     has_waited: bool,
     /// Whether calls outside of [`LOOPS`] are ignored.
     is_recognised: bool,
+    /// What it is if it does not stop.
+    role: Role,
+    started_ms: u64,
+}
+
+/// The code that has called one of [`FUNCTIONS`].
+struct Caller<'a> {
+    class: &'a [u8],
+    activity: Option<Activity>,
 }
 
 impl Worker {
@@ -78,6 +91,8 @@ impl Worker {
             next_check_ms: now_ms() + CHECK_EVERY_MS,
             has_waited: false,
             is_recognised: frameworks::follows_changes(command),
+            role: Role::of(command, &AT_START),
+            started_ms: now_ms(),
         })));
         static WRAP: Once = Once::new();
         WRAP.call_once(|| {
@@ -89,12 +104,19 @@ impl Worker {
         Ok(())
     }
 
-    fn check(&self, is_in_loop: bool) -> Result {
+    fn check(&self, caller: &Caller<'_>) -> Result {
+        let is_in_loop = LOOPS.iter().any(|it| it.contains(&caller.class));
+        if laravel::PAUSES.iter().any(|it| it.0 == caller.class) {
+            globals()
+                .env
+                .usage
+                .with_record(|it| it.set_activity(caller.activity));
+        }
         let Some(mut watch) = self.0.take() else {
             return Ok(());
         };
         watch.is_recognised |= is_in_loop;
-        if watch.is_recognised != is_in_loop || !watch.is_due() {
+        if watch.is_recognised != is_in_loop || !watch.is_due() || watch.must_wait(caller) {
             self.0.set(Some(watch));
             return Ok(());
         }
@@ -112,12 +134,37 @@ impl Worker {
         if stops {
             // SAFETY: pcntl's handler only queues the signal.
             unsafe { libc::raise(libc::SIGTERM) };
+        } else {
+            globals().env.usage.with_record(|it| {
+                if it.role().follows_changes() {
+                    it.renew(watch.role);
+                }
+            });
         }
         Ok(())
     }
 }
 
 impl Watch {
+    /// A successor would not be paused, and Horizon's would not start before the end of the longest job.
+    fn must_wait(&self, caller: &Caller<'_>) -> bool {
+        let has_occupied_child = || {
+            let records = Records::read(&self.source.socket_dir()).unwrap_or_default();
+            records.activities.into_iter().any(|(id, activity)| {
+                let mut ancestors = std::iter::successors(Some(id), |it| cfgstore_os::parent_process(*it));
+                !matches!(activity, Activity::JobSince(secs) if boot_secs().saturating_sub(secs) < LONG_JOB_SECS)
+                    && ancestors.any(|it| it == std::process::id())
+            })
+        };
+        match caller.class {
+            _ if caller.activity == Some(Activity::Paused) => true,
+            laravel::HORIZON_LOOP => has_occupied_child(),
+            _ => {
+                self.role == Role::StayingHorizon && now_ms() < self.started_ms + laravel::HORIZON_COOLDOWN_MS
+            }
+        }
+    }
+
     fn is_due(&mut self) -> bool {
         if now_ms() < self.next_check_ms {
             return false;
@@ -151,20 +198,30 @@ impl Watch {
     }
 }
 
+fn boot_secs() -> u32 {
+    (boot_ms() / 1_000) as u32
+}
+
 unsafe extern "C" fn check_after<const INDEX: usize>(frame: *mut ExecuteData, result: *mut Zval) {
     // SAFETY: the arguments are the engine's, and the name of a running class is null or a string.
     unsafe {
         ORIGINALS[INDEX].get()(frame, result);
         let mut callers =
             (1..).map_while(|depth| sys::cfg_calling_class(frame, depth).as_ref().map(zval::bytes));
-        let caller = callers.find(|it| !it.starts_with(symfony::CLOCK_NAMESPACE));
+        let class = callers
+            .find(|it| !it.starts_with(symfony::CLOCK_NAMESPACE))
+            .unwrap_or_default();
+        let activity = match laravel::PAUSES.iter().find(|it| it.0 == class) {
+            Some((_, name, value)) if sys::cfg_caller_has(frame, name.as_ptr(), *value) => {
+                Some(Activity::Paused)
+            }
+            Some(_) if sys::cfg_caller_got_object(frame, laravel::BEFORE_JOB.as_ptr()) => {
+                Some(Activity::JobSince(boot_secs()))
+            }
+            _ => None,
+        };
         if !cfg_has_exception() {
-            boundary(|| {
-                globals()
-                    .env
-                    .worker
-                    .check(caller.is_some_and(|it| LOOPS.iter().any(|loops| loops.contains(&it))))
-            });
+            boundary(|| globals().env.worker.check(&Caller { class, activity }));
         }
     }
 }

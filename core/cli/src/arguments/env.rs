@@ -9,7 +9,7 @@ use clap::Subcommand;
 
 pub use files::{ExportVariables, FilesCommand, ImportVariables};
 pub use keys::{Grants, SecretsCommand};
-pub use links::{Explain, LinksCommand, NewLink};
+pub use links::{Explain, LinksCommand, NewLink, Status};
 pub use variables::{Override, SetVariables, VariablesCommand, Writing};
 
 #[derive(Debug, Subcommand)]
@@ -28,6 +28,11 @@ pub enum EnvCommand {
     /// none of the application's code, and prints no secret. A command is judged with the user, the working directory
     /// and the variables of this shell. The exit code is 0 whatever the answer is.
     Explain(Explain),
+    /// Say whether every host and process has the stored values, and what to do about the others
+    ///
+    /// It needs the permission to change the environment. The exit code is 8 unless all hosts are current. With sudo, it
+    /// also finds this host's PHP that lacks the extension.
+    Status(Status),
     /// Change variables on this host alone, even while the store is down
     ///
     /// An override outranks the store and canaries, and survives a reboot. `cfgctl cluster status` warns until you remove

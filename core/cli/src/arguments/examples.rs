@@ -47,6 +47,7 @@ cfgctl env links
 # Return to the .env file
 cfgctl env unlink /var/www/shop
 # Point this host at another database while the store is down
+cfgctl env status shop/prod --wait
 cfgctl env override shop/prod DB_HOST=db2
 # Print one variable
 cfgctl env get shop/prod DB_HOST

@@ -24,7 +24,7 @@ pub struct Wait {
     pub lost_after: u64,
 }
 
-fn lost_after(text: &str) -> Result<u64, String> {
+pub fn lost_after(text: &str) -> Result<u64, String> {
     match whole_seconds(text)? {
         secs @ 10..=3600 => Ok(secs),
         _ => Err("expected a duration from 10s to 1h".to_owned()),

@@ -87,8 +87,10 @@ fn examine(connection: &Connection, options: Option<Result<Options, String>>) ->
     versions::examine_installed(&programs, &runner, &mut report);
 
     let connection = connection.clone();
+    let (tell_options, told_options) = std::sync::mpsc::channel();
     let own = thread_with_result(move || {
         let options = options.unwrap_or_else(|| probe::options_of_cfgctl(&connection));
+        let _ = tell_options.send(options.clone().ok());
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|error| format!("cannot be started: {error}"))?;
         Ok(runtime.block_on(probe::examine(Program::cfgctl(), &connection, options, true)))
@@ -103,7 +105,12 @@ fn examine(connection: &Connection, options: Option<Result<Options, String>>) ->
     }
     report.extend(own);
     others.into_iter().for_each(|other| report.extend(other));
-    links::examine_all(&programs, timeout, &mut report);
+    links::examine_all(
+        &programs,
+        told_options.try_recv().ok().flatten().as_ref(),
+        timeout,
+        &mut report,
+    );
     config_cache::examine(&programs, &mut report);
     compare_stores(&mut report);
     versions::compare(&mut report);

@@ -11,6 +11,7 @@ mod overrides;
 mod reading;
 mod reveals;
 mod run;
+mod status;
 mod variables;
 mod write;
 
@@ -41,6 +42,7 @@ pub async fn run(
         }
         EnvCommand::Secrets(command) => keys::run(&connect(connection)?, command, output).await,
         EnvCommand::Links(command) => links::run(connection, command, examiner, output).await,
+        EnvCommand::Status(arguments) => status::run(connection, &arguments, examiner, output).await,
         EnvCommand::Override(arguments) => overrides::run(connection, &arguments, examiner, output),
         EnvCommand::Explain(arguments) => explain::run(connection, &arguments, examiner, output),
         EnvCommand::Variables(command) => variables::run(&connect(connection)?, command, output).await,

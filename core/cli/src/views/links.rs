@@ -11,7 +11,7 @@ use cfgstore_client::environment::Name;
 use cfgstore_client::{Address, Error, ErrorKind, Options, Result, cause};
 use cfgstore_links::deployment::{copies, fixed_part};
 use cfgstore_links::{
-    Command, Facts, Link, Links, NO_RESTART, Process, Program, Reason, decide, dotenv, frameworks,
+    Command, Facts, Link, Links, NO_RESTART, Process, Program, Reason, Role, decide, dotenv, frameworks,
     is_application, process,
 };
 use cfgstore_local::environment::{Basis, Resolved, Variables};
@@ -41,6 +41,8 @@ pub struct Examiner {
 #[derive(Clone, Default)]
 pub struct Php {
     pub name: String,
+    /// The user of a pool.
+    pub user: Option<u32>,
     /// Why it ignores links.
     pub obstacle: Option<String>,
     /// The version of its extension, if that is known.
@@ -259,6 +261,8 @@ pub struct RunningCommand {
     pub link: Link,
     pub name: String,
     pub follows_changes: bool,
+    pub id: u32,
+    pub role: Role,
 }
 
 /// Returns the running commands that would get variables if they started now.
@@ -273,31 +277,30 @@ pub fn running(links: &Links) -> Vec<RunningCommand> {
 
 fn running_command(id: u32, links: &Links) -> Option<RunningCommand> {
     let command = Command::of_process(id)?;
+    let process = Process::with_id(id).unwrap_or_default();
     let decision = decide(&Facts {
         program: Program::Command(&command),
-        process: &Process::with_id(id).unwrap_or_default(),
+        process: &process,
         ancestors: &|| process::ancestors(id),
         links,
         has_documents: false,
     });
     let own = links.covering(&command.script);
-    let place = match decision.reason {
+    let (place, role) = match decision.reason {
         // It has stored variables too, although not through the link.
-        Reason::EnvRun(_) => own.as_ref()?,
-        _ => decision.granted()?,
+        Reason::EnvRun(_) => (own.as_ref()?, Role::EnvRun),
+        _ => (decision.granted()?, Role::of(&command, &process)),
     };
-    let mut name = own
+    let script = own
         .as_ref()
         .map_or(&command.script, |it| &it.rest)
         .display()
         .to_string();
-    // The argument of another script could be a password.
-    if frameworks::is_console(&command) {
-        name = format!("{name} {}", command.subcommand());
-    }
     Some(RunningCommand {
         link: place.link.clone(),
-        name: format!("{} (process {id})", name.trim_end()),
+        name: format!("{} (process {id})", frameworks::public_name(&command, &script)),
+        id,
+        role,
         follows_changes: frameworks::follows_changes(&command) && !place.link.has(NO_RESTART),
     })
 }

@@ -24,6 +24,7 @@ pub mod change_set;
 pub mod exposure;
 pub mod paths;
 pub mod program;
+pub mod usage;
 pub mod wait;
 
 pub mod proposal;

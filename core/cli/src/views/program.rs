@@ -35,6 +35,8 @@ pub struct Program<'a> {
     /// This process's variables that the program must not inherit.
     pub withheld: Vec<OsString>,
     pub watched: Vec<WatchOptions>,
+    /// It is called before each start.
+    pub starting: &'a dyn Fn(&Environment),
 }
 
 impl Program<'_> {
@@ -45,6 +47,7 @@ impl Program<'_> {
         read: impl AsyncFn() -> Result<Environment, Failure>,
     ) -> io::Result<ExitCode> {
         let command = |environment: &Environment| {
+            (self.starting)(environment);
             let mut command = Command::new(&self.running.command[0]);
             for name in &self.withheld {
                 command.env_remove(name);

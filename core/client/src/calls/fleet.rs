@@ -242,6 +242,21 @@ impl Fleet {
     }
 }
 
+/// Returns the hosts that use an environment, and what there lacks its stored values. One member knows them all.
+pub async fn environment_status(
+    client: &Client,
+    request: &pb::EnvironmentStatusRequest,
+) -> Result<pb::EnvironmentStatus> {
+    send!(
+        client,
+        Call::read("environment status", b""),
+        HostsClient,
+        environment,
+        request.clone()
+    )
+    .await
+}
+
 async fn check(client: &Client, request: pb::CheckHostsRequest) -> Result<pb::HostsResponse> {
     send!(client, Call::read("host check", b""), HostsClient, check, request).await
 }

@@ -1,5 +1,6 @@
 //! Laravel, with Horizon, Octane and its dotenv library, phpdotenv.
 
+use std::ffi::CStr;
 use std::path::Path;
 
 use crate::Command;
@@ -29,23 +30,44 @@ pub const DERIVED_FROM_NAME: [&str; 3] = ["REDIS_PREFIX", "CACHE_PREFIX", "SESSI
 pub const TYPICAL_VARIABLES: [&str; 4] = [APP_KEY, "QUEUE_CONNECTION", "CACHE_STORE", "SESSION_DRIVER"];
 
 /// The classes that wait only outside of a job, and stop in good order on SIGTERM.
-pub const WORKER_LOOPS: [&[u8]; 2] = [br"Illuminate\Queue\Worker", br"Laravel\Horizon\MasterSupervisor"];
-/// These commands restart after a change, or do their work in children, which read the variables themselves.
-pub(super) const FOLLOWING: &[&str] = &[
-    "horizon",
-    "horizon:supervisor",
-    "horizon:work",
+pub const WORKER_LOOPS: [&[u8]; 2] = [QUEUE_LOOP, HORIZON_LOOP];
+/// The loop of `queue:work` and `horizon:work`.
+pub const QUEUE_LOOP: &[u8] = br"Illuminate\Queue\Worker";
+/// That of Horizon's master. On SIGTERM, it stops all workers, and waits for the last one.
+pub const HORIZON_LOOP: &[u8] = br"Laravel\Horizon\MasterSupervisor";
+/// The classes that keep a pause only in memory, with the public property and the value that show it.
+pub const PAUSES: [(&[u8], &CStr, bool); 3] = [
+    (QUEUE_LOOP, c"paused", true),
+    (HORIZON_LOOP, c"working", false),
+    (br"Laravel\Horizon\Supervisor", c"working", false),
+];
+/// Horizon does not replace a worker again within this time, and its queue would have none meanwhile.
+pub const HORIZON_COOLDOWN_MS: u64 = 60_000;
+/// This method of [`QUEUE_LOOP`] gets the next job or null, and calls `pcntl_alarm()`.
+pub const BEFORE_JOB: &CStr = c"registerTimeoutHandler";
+pub(crate) const QUEUE_WORKER: &str = "queue:work";
+pub(crate) const HORIZON: &[&str] = &["horizon", "horizon:supervisor", "horizon:work"];
+/// These commands do their work in children, which read the variables themselves.
+pub(crate) const LAUNCHERS: &[&str] = &[
+    "octane:frankenphp",
+    "octane:roadrunner",
+    "octane:start",
+    "octane:swoole",
     "queue:listen",
-    "queue:work",
-    "schedule:run",
     "schedule:work",
     "serve",
 ];
+/// This command ends with its tasks.
+pub(super) const SCHEDULER: &str = "schedule:run";
 /// Without a link, an edit of `.env` takes effect after one of these.
 pub(super) const APPLYING: &[&str] = &["config:cache", "config:clear", "optimize", "optimize:clear"];
 pub(super) const TEST_COMMANDS: &[&str] = &["dusk", "dusk:fails", "pest", "pest:dusk", "test"];
 /// Octane runs the application itself through these scripts in `vendor`.
-pub(crate) const SERVER_SCRIPTS: &[&str] = &["roadrunner-worker", "swoole-server"];
+pub(crate) const SERVER_SCRIPTS: &[&str] = &[ROADRUNNER_SCRIPT, SWOOLE_SCRIPT];
+pub(crate) const ROADRUNNER_SCRIPT: &str = "roadrunner-worker";
+pub(crate) const SWOOLE_SCRIPT: &str = "swoole-server";
+/// Octane's script for FrankenPHP's workers.
+pub const FRANKENPHP_SCRIPT: &str = "frankenphp-worker.php";
 
 pub(super) const LOADERS: &[&str] = &["bootstrap/app.php"];
 /// The calls with which phpdotenv overwrites existing variables.

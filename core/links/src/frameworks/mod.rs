@@ -92,7 +92,32 @@ pub fn application_of_console(script: &Path) -> Option<&Path> {
 
 /// Returns whether nobody needs to restart a command after a change.
 pub fn follows_changes(command: &Command) -> bool {
-    is_in(laravel::FOLLOWING, command.subcommand()) || is_in(symfony::FOLLOWING, command.subcommand())
+    let lists = [
+        laravel::LAUNCHERS,
+        laravel::HORIZON,
+        &[laravel::QUEUE_WORKER, laravel::SCHEDULER],
+        symfony::FOLLOWING,
+    ];
+    let word = command.subcommand();
+    // Octane's children keep their variables.
+    lists.iter().any(|it| is_in(it, word)) && !word.starts_with("octane:")
+}
+
+/// Names a command by its `script`. Only a console's subcommand follows, because another argument could be a password.
+pub fn public_name(command: &Command, script: &str) -> String {
+    // The word after an option may be its value.
+    let first = command
+        .arguments
+        .iter()
+        .position(|it| it == command.subcommand())
+        .unwrap_or(0);
+    let is_certain = command.arguments[..first]
+        .last()
+        .is_none_or(|it| !it.starts_with('-') || it.contains('='));
+    match is_console(command) && is_certain {
+        true => format!("{script} {}", command.subcommand()).trim_end().to_owned(),
+        false => script.to_owned(),
+    }
 }
 
 /// Returns whether people run a command to apply an edit of a dotenv file.

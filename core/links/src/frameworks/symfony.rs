@@ -25,7 +25,7 @@ pub const WORKER_LOOPS: [&[u8]; 2] = [
 /// Those loops wait through the classes in this namespace.
 pub const CLOCK_NAMESPACE: &[u8] = br"Symfony\Component\Clock\";
 /// These commands restart after a change.
-pub(super) const FOLLOWING: &[&str] = &["messenger:consume"];
+pub(crate) const FOLLOWING: &[&str] = &["messenger:consume"];
 /// A deployment runs one of these after it has brought new defaults.
 pub(super) const APPLYING: &[&str] = &["cache:clear", "cache:warmup"];
 

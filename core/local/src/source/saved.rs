@@ -1,5 +1,6 @@
 //! Decides when a program takes its variables from the host's [saved copy](cfgstore_saved) instead of the mirror.
 
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use cfgstore_client::environment::Name;
@@ -25,7 +26,12 @@ impl Source {
         let of_link = self.options.mirror_dir.as_ref().and_then(|link| {
             Some(HostPaths::new(link.parent()?)).filter(|it| it.mirror_link() == *link && it.lock().exists())
         });
-        of_link.unwrap_or_else(|| HostPaths::new(self.socket.with_file_name("")))
+        of_link.unwrap_or_else(|| HostPaths::new(self.socket_dir()))
+    }
+
+    /// Returns the folder of the server's socket.
+    pub fn socket_dir(&self) -> PathBuf {
+        self.socket.with_file_name("")
     }
 
     /// Reads the host's overrides.

@@ -16,6 +16,8 @@ pub(super) const POOL: Range<usize> = 1..1 + POOL_BYTES / 8;
 pub(super) const REVISION: usize = 5;
 pub(super) const IS_HELD: usize = 6;
 pub(super) const COUNTERS: usize = 7;
+/// Older publishers take it for a counter that they do not report.
+pub(super) const VARIABLES: usize = 61;
 pub(super) const USER: usize = SLOT_WORDS - 1;
 
 /// The counters of a slot, at the positions in [`counter`].
@@ -32,7 +34,7 @@ pub const MEMORY_BOUNDS_KIB: [u64; 10] = [
     2_048, 4_096, 8_192, 16_384, 32_768, 65_536, 131_072, 262_144, 524_288, 1_048_576,
 ];
 
-/// The kinds of [`counter::EXCEPTIONS`]. New ones must be appended.
+/// The kinds of [`counter::EXCEPTIONS`]. A slot has no room for another.
 pub const EXCEPTIONS: [&str; 22] = [
     "AccessDenied",
     "Authentication",
@@ -80,11 +82,11 @@ pub mod counter {
     pub const MEMORY_PEAKS: Range<usize> = 21..32;
     /// Exceptions by kind.
     pub const EXCEPTIONS: Range<usize> = 32..32 + super::EXCEPTIONS.len();
-    /// Evaluations of flags that have failed. It is the last counter, so that the exceptions can grow.
+    /// Evaluations of flags that have failed.
     pub const FLAG_ERRORS: usize = super::USER - super::COUNTERS - 1;
 }
 
-const _: () = assert!(counter::EXCEPTIONS.end <= counter::FLAG_ERRORS);
+const _: () = assert!(COUNTERS + counter::EXCEPTIONS.end <= VARIABLES);
 const _: () = assert!(
     SERIES == 0 && POOL.start == 1,
     "`shared::restart_slot` assumes this"

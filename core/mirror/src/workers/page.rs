@@ -7,7 +7,8 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use super::format::{
-    PAGE_BYTES, PAGE_NAME, Record, SERIES, SLOT_BYTES, SLOTS, offset_of, page_of_user, user_of_page,
+    COUNTERS, PAGE_BYTES, PAGE_NAME, Record, SERIES, SLOT_BYTES, SLOTS, VARIABLES, offset_of, page_of_user,
+    user_of_page,
 };
 use crate::acl::Grantee;
 use crate::directory::{open_or_create, set_permissions};
@@ -86,6 +87,24 @@ impl Page {
             self.add_user(user);
         }
         Ok(records)
+    }
+
+    /// Returns the pool of each living worker, and what it has [set](super::Slot::set_variables) unless it is too old for that.
+    pub fn variables(&self) -> io::Result<Vec<(String, Option<u64>)>> {
+        let mut workers = Vec::new();
+        for file in &self.files {
+            for lock in cfgstore_os::locked_ranges(file, 0..PAGE_BYTES as u64, SLOTS)? {
+                let mut slot = [0; SLOT_BYTES];
+                file.read_exact_at(&mut slot, offset_of(lock.start as usize / SLOT_BYTES))?;
+                if let Some(Record { pool, counters, .. }) = Record::decode(&slot) {
+                    workers.push((
+                        pool,
+                        (lock.end - lock.start > 1).then_some(counters[VARIABLES - COUNTERS]),
+                    ));
+                }
+            }
+        }
+        Ok(workers)
     }
 
     /// Returns whether a worker has ever written to the page. This costs one system call for each file.

@@ -10,7 +10,7 @@ use rustix::fs::{FallocateFlags, fallocate, fstatfs};
 
 use super::format::{
     COUNTERS, DURATION_BOUNDS_US, IS_HELD, MEMORY_BOUNDS_KIB, PAGE_BYTES, PAGE_NAME, POOL_BYTES, REVISION,
-    Record, SERIES, SLOT_BYTES, SLOTS, USER, counter, offset_of, page_of_user, pool_name,
+    Record, SERIES, SLOT_BYTES, SLOTS, USER, VARIABLES, counter, offset_of, page_of_user, pool_name,
 };
 use super::storage::Storage;
 use crate::{shared, sys};
@@ -47,6 +47,8 @@ impl Slot {
             .filter(|&slot| read(slot).is_none_or(|record| record.pool == pool))
             .chain(0..SLOTS)
             .find(|&slot| sys::lock_byte(&file, offset_of(slot)).is_ok())?;
+        // An older worker locks only the first byte, and leaves its predecessor's variables in the slot.
+        sys::lock_byte(&file, offset_of(number) + 1).ok()?;
         // A full file system must fail here and not in a page fault.
         fallocate(
             &file,
@@ -72,6 +74,7 @@ impl Slot {
             forks: cfgstore_os::forks(),
         };
         slot.set_held(false);
+        slot.set_variables(0);
         slot.flush();
         Some(slot)
     }
@@ -105,6 +108,12 @@ impl Slot {
     #[inline]
     pub fn set_held(&self, is_held: bool) {
         self.words.get()[IS_HELD].store(is_held.into(), Relaxed);
+    }
+
+    /// Records which linked variables the running request has.
+    #[inline]
+    pub fn set_variables(&self, word: u64) {
+        self.words.get()[VARIABLES].store(word, Relaxed);
     }
 
     /// Increases a [`counter`].

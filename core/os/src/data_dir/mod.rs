@@ -53,6 +53,8 @@ files! {
     Host SITE_USERS "site-users" "The unix users of linked sites.";
     Host SAVED "saved" "The last values and the keys of the linked environments, for a start without the server.";
     Host OVERRIDES "overrides" "The values of `cfgctl env override`.";
+    Host LINKED_PROCESSES "linked-processes" "Beside the socket. The locks on it say which variables each process has.";
+    Host EARLIER_PROCESSES "earlier-processes" "Beside the socket. The commands that `cfgctl env link` has found running.";
     Host FLAGS "cfgstored.yaml" "The flags of a server that a client starts.";
     Host LOG "cfgstored.log" "The log of such a server.";
     Host OLD_LOG "cfgstored.log.old" "Its previous log.";

@@ -23,6 +23,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cfgstore_client::{ChangeBatch, ChangeKind, Client, ClusterPin, Error, Watch};
+use cfgstore_common::IgnorePoison;
 use cfgstore_mirror::{KeyRanges, Origin, Snapshot};
 use cfgstore_proto::cfgstore::v1::HostKeys;
 use cfgstore_proto::mvccpb::KeyValue;
@@ -346,6 +347,7 @@ impl Source for RemoteSource {
         self.stored
             .last_copy
             .save_if_due(mirrors.main.current(), &self.rights);
+        *mirrors.metrics.saved_until.lock().ignore_poison() = Some(self.stored.last_copy.complete_at);
         // A backlog was received under confirmed rights, so it is published even during a pause.
         if self.is_paused && self.backlog.is_empty() {
             if mirrors.main.current().is_none() && mirrors.main.may_try() {

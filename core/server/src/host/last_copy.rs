@@ -42,6 +42,8 @@ pub(crate) struct LastCopy {
     pause: Duration,
     running: Option<JoinHandle<Attempt>>,
     pub has_failed: bool,
+    /// The file has all that was published before this time.
+    pub complete_at: Instant,
 }
 
 /// The result of a save.
@@ -76,6 +78,7 @@ impl LastCopy {
             pause: Duration::ZERO,
             running: None,
             has_failed: false,
+            complete_at: Instant::now(),
         }
     }
 
@@ -114,6 +117,7 @@ impl LastCopy {
         }
         self.collect();
         let Some(snapshot) = self.unsaved(published) else {
+            self.complete_at = Instant::now();
             return;
         };
         // With members that do not report redactions, no replaced value may stay.
@@ -124,6 +128,9 @@ impl LastCopy {
             && snapshot.size_bytes() > SMALL_BYTES
             && self.first_appended_at.is_none_or(|it| it.elapsed() < MERGE_AFTER);
         let is_saved = self.saved.is_some() && self.changed.as_ref().is_some_and(BTreeSet::is_empty);
+        if is_saved {
+            self.complete_at = Instant::now();
+        }
         let must_merge = self.first_appended_at.is_some() && !may_append;
         if (is_saved && !must_merge) || self.begun_at.elapsed() < self.pause {
             return;
@@ -177,6 +184,7 @@ impl LastCopy {
         match attempt.result {
             Ok(saved) => {
                 self.saved = Some(saved);
+                self.complete_at = self.begun_at;
                 self.pause = SAVE_EVERY.max(attempt.took * PAUSE_FACTOR);
             }
             Err(error) => {

@@ -19,6 +19,7 @@ use super::readers::Accounts;
 use super::report::{data_dir_name, host_name};
 use super::rule::Rule;
 use super::rules::Rules;
+use super::usage::Usage;
 use crate::config::HostConfig;
 use crate::placed::Placed;
 
@@ -64,6 +65,7 @@ pub(crate) struct Layout {
     pub overrides: Mutex<Vec<HostOverride>>,
     pub linked: Mutex<Vec<String>>,
     pub fails_to_save_copies: AtomicBool,
+    pub usage: Usage,
 }
 
 impl Layout {
@@ -88,6 +90,7 @@ impl Layout {
             overrides: Mutex::default(),
             linked: Mutex::default(),
             fails_to_save_copies: AtomicBool::default(),
+            usage: Usage::default(),
             options,
             lock: Placed::at(paths.lock()),
             paths,

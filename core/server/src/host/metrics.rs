@@ -1,8 +1,9 @@
 //! Metrics of a host: its mirrors, and the writes and locks of its processes.
 
+use std::sync::Mutex;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use cfgstore_mirror::boot_ms;
 
@@ -18,6 +19,8 @@ pub(crate) struct HostMetrics {
     pub known_revision: AtomicI64,
     /// Whether the last attempt to save an agent's copy or data keys has failed.
     pub fails_to_save: AtomicBool,
+    /// That copy has all that was published before this time. A member has none.
+    pub saved_until: Mutex<Option<Instant>>,
     pub reloads: AtomicU64,
     publish: Durations,
     last_publish_nanos: AtomicU64,
@@ -60,6 +63,7 @@ impl Collector for Layout {
             return;
         }
         super::pools::collect(self, samples);
+        self.usage.collect(samples);
         let main = *self.main.progress.borrow();
         samples.add(
             &catalog::MIRROR_AGE,

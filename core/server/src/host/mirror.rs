@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use cfgstore_common::IgnorePoison;
 use cfgstore_mirror::{PublishError, Reader};
-use cfgstore_proto::cfgstore::v1::{HostOverride, LocalReaders, ReleaseCounts, StatusResponse};
+use cfgstore_proto::cfgstore::v1::{HostOverride, HostUsage, LocalReaders, ReleaseCounts, StatusResponse};
 use cfgstore_proto::etcdserverpb::ResponseHeader;
 use cfgstore_releases::Host;
 use tokio::runtime::Runtime;
@@ -110,6 +110,11 @@ impl Mirror {
     /// Returns some of the environments that the host links. This does no I/O.
     pub fn linked_environments(&self) -> Vec<String> {
         self.layout.linked.lock().ignore_poison().clone()
+    }
+
+    /// Returns which values the host's processes have. This does no I/O.
+    pub fn usage(&self) -> Option<HostUsage> {
+        self.layout.usage.report()
     }
 
     /// Returns whether a reboot could bring back older values, or none.
@@ -427,6 +432,7 @@ fn heartbeat(source: &mut impl Source, mirrors: &mut Mirrors) -> Instant {
     let was_removed = !mirrors.heartbeat(source.is_current());
     source.after_heartbeat(was_removed, mirrors);
     mirrors.save(source.is_current());
+    mirrors.scan_usage();
     // The interval starts after this work, so that slow heartbeats cannot starve events.
     Instant::now() + HEARTBEAT_INTERVAL
 }

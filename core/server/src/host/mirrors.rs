@@ -13,8 +13,8 @@
 //! later withdrawals until it is refreshed, but receives no new values.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use cfgstore_common::IgnorePoison;
@@ -28,6 +28,7 @@ use super::metrics::HostMetrics;
 use super::mirror_writer::{MirrorWriter, Reports};
 use super::rule::Rule;
 use super::saved::SavedCopies;
+use super::usage_scan::{self, Scanner};
 
 /// What the readers of a host may read. By default, that is nothing.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -83,6 +84,7 @@ pub(crate) struct Mirrors {
     pub main: MirrorWriter,
     pub metrics: Arc<HostMetrics>,
     pub saved: SavedCopies,
+    scanner: Arc<Mutex<Scanner>>,
     /// Whether the rights or keys have changed since the last [`Mirrors::save`].
     pub has_unsaved_rights: bool,
     rules: Vec<RuleMirror>,
@@ -179,10 +181,14 @@ impl Mirrors {
             layout: layout.clone(),
             site_error: None,
             saved: SavedCopies::new(layout),
+            scanner: Arc::default(),
             has_unsaved_rights: false,
             group_may_read: None,
         };
         mirrors.open_sites();
+        if let Err(error) = cfgstore_usage::Records::prepare(&layout.group.socket_dir) {
+            tracing::warn!(%error, "cannot create a file beside the socket, so `cfgctl env status` will not see this host's processes");
+        }
         Ok(mirrors)
     }
 
@@ -418,6 +424,15 @@ impl Mirrors {
             Some(&self.main),
         );
         self.saved.follow(of_rules.chain([main]), is_current);
+    }
+
+    /// Compares the host's processes with the mirror, in the background.
+    pub fn scan_usage(&self) {
+        usage_scan::start(
+            self.scanner.clone(),
+            self.layout.clone(),
+            self.main.current().cloned(),
+        );
     }
 
     /// See [`MirrorWriter::close`].

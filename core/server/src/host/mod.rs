@@ -9,6 +9,7 @@
 //! - [`releases`] converts the steps of releases for this host, and counts its requests in them.
 //! - [`last_copy`] saves an agent's mirror to disk, so that the host can start without the members.
 //! - [`saved`] keeps the linked environments on disk, so that their sites work without the server.
+//! - [`usage_scan`] finds the processes that lack the stored values of an environment, and [`usage`] keeps the result.
 //! - [`hold`] serves the streams that tie a lock to the lifetime of a client process, and [`handover`] records
 //!   those locks for the next server.
 //!
@@ -34,3 +35,5 @@ pub(crate) mod rule;
 pub(crate) mod rules;
 pub(crate) mod saved;
 mod site_users;
+pub(crate) mod usage;
+mod usage_scan;

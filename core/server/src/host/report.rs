@@ -104,6 +104,7 @@ impl HostIdentity {
             keyless_links,
             linked_environments: mirror.linked_environments(),
             overrides: mirror.overrides(),
+            usage: mirror.usage(),
             missing_role: mirror.missing_role(),
             local_readers: None,
             name: self.name.clone(),
@@ -129,7 +130,11 @@ impl HostIdentity {
         // A member would refuse a larger report, and the whole host would be missing.
         while report.encoded_len() > MAX_REPORT_BYTES {
             let dropped = report.traffic.as_mut().and_then(|traffic| traffic.pools.pop());
-            if dropped.is_none() && !drop_responses(&mut report.releases) && report.pools.pop().is_none() {
+            if dropped.is_none()
+                && !drop_responses(&mut report.releases)
+                && report.pools.pop().is_none()
+                && report.usage.take().is_none()
+            {
                 break;
             }
         }

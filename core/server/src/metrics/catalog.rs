@@ -113,6 +113,8 @@ catalog! {
     PHP_VIEW_AGE: Gauge<Seconds> "php.view.age" [pool]
         "Time for which a running request has held a replaced revision, or 0. It may be up to five seconds too \
          low, and is absent if the pool has no processes.";
+    LINKED_PROCESSES: Gauge<Number> "linked.processes" [environment, state]
+        "Number of processes that use an environment. The state is current, outdated or unknown, as in `cfgctl env status`.";
 
     // Members
     STORE_REVISION: Gauge<Number> "store.revision" [] "Revision of the store. Locks also increase it.";

@@ -6,6 +6,9 @@ use cfgstore_client::environment::Name;
 use cfgstore_links::{site_users, tools};
 use clap::{Args, Subcommand};
 
+use crate::arguments::positive_seconds;
+use crate::arguments::wait::lost_after;
+
 #[derive(Debug, Subcommand)]
 pub enum LinksCommand {
     /// Give an environment to the PHP application in a directory
@@ -25,7 +28,7 @@ pub enum LinksCommand {
         #[arg(long)]
         force: bool,
     },
-    /// List this host's links, and the running commands that do not follow changes
+    /// List this host's links, the running commands that do not follow changes, and the outdated ones
     Links,
 }
 
@@ -96,4 +99,19 @@ pub struct Explain {
     /// A command to explain in place of web requests. It is not run
     #[arg(last = true)]
     pub command: Vec<String>,
+}
+
+#[derive(Debug, Args)]
+pub struct Status {
+    /// The environment, such as shop/prod
+    pub environment: Name,
+    /// Wait until all hosts are current, so that you can drop an old password
+    #[arg(long)]
+    pub wait: bool,
+    /// Timeout for --wait, such as 30 (seconds) or 10m
+    #[arg(long, requires = "wait", default_value = "2m", value_parser = positive_seconds, value_name = "DURATION")]
+    pub wait_timeout: f64,
+    /// Do not count a host that has been silent for this long, from 10s to 1h. Its sites may still use old values
+    #[arg(long, value_parser = lost_after, value_name = "DURATION")]
+    pub lost_after: Option<u64>,
 }

@@ -98,6 +98,7 @@ pub async fn run(
     };
     let program = Program {
         withheld: Vec::new(),
+        starting: &|_| {},
         client,
         running,
         settings: if arguments.pass_keyring {

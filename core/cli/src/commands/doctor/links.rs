@@ -5,6 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use cfgstore_check::is_recent;
+use cfgstore_client::Options;
 use cfgstore_common::listed;
 use cfgstore_links::deployment::{fixed_part, live_first};
 use cfgstore_links::frameworks::laravel;
@@ -20,6 +21,7 @@ use crate::sys::host::Account;
 use crate::views::links::{
     Verdict, inner_applications, knows_new_options, named_users, not_following, owner, running,
 };
+use crate::views::usage::{HostUsage, environment_of};
 
 pub fn examine_new(links: &[Link], all: &Links, pools: &[String], timeout: Duration) -> Vec<Verdict> {
     let (runner, mut report) = (Runner::new(timeout.saturating_add(START_TIME)), Report::default());
@@ -51,7 +53,7 @@ pub fn pool_users(programs: &[Program]) -> BTreeSet<u32> {
         .collect()
 }
 
-pub fn examine_all(programs: &[Program], timeout: Duration, report: &mut Report) {
+pub fn examine_all(programs: &[Program], options: Option<&Options>, timeout: Duration, report: &mut Report) {
     let all = match file::read(&file::path()) {
         Ok(text) => Links::new(file::parse(&text)),
         // A closed directory may hold only the keys of a member.
@@ -96,6 +98,13 @@ pub fn examine_all(programs: &[Program], timeout: Duration, report: &mut Report)
                     about(text),
                     "correct that if it concerns this application",
                 );
+            }
+        }
+    }
+    if let Some(usage) = options.and_then(|it| HostUsage::find(it, &commands)) {
+        for name in BTreeSet::from_iter(all.lines().iter().filter_map(environment_of)) {
+            for it in usage.findings(&name, all.lines()) {
+                report.warning(Check::Php, format!("{name}: {}", it.message), &it.next_step);
             }
         }
     }

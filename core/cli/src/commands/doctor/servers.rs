@@ -132,6 +132,7 @@ pub fn running(wanted_pool: Option<&str>, timeout: Duration) -> Vec<Php> {
             all.push(Php {
                 obstacle: obstacle(&server.process).or_else(|| obstacle_of_pool(&name, directives)),
                 lacks_new_options,
+                user: directives.get("user").and_then(|it| cfgstore_os::User::id_of(it)),
                 variables: variables_of_pool(directives),
                 name,
                 ..program.map(with_settings).unwrap_or_default()

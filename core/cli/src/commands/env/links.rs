@@ -3,6 +3,7 @@
 mod application;
 mod config_cache;
 mod file;
+mod list;
 mod neighbours;
 mod saved;
 mod users;
@@ -17,7 +18,6 @@ use cfgstore_client::{ErrorKind, cause};
 use cfgstore_common::listed;
 use cfgstore_join::{HOST_USER_PREFIX, pb};
 use cfgstore_links::deployment::{Directory, is_same};
-use cfgstore_links::file::{parse, path, read as read_file};
 use cfgstore_links::{Link, Links};
 use cfgstore_local::environment::Resolved;
 use serde_json::json;
@@ -30,7 +30,8 @@ use crate::joined::Joined;
 use crate::output::Output;
 use crate::time::seconds;
 use crate::views::host_server::HostServer;
-use crate::views::links::{Examiner, Verdict, not_following, read, running};
+use crate::views::links::{Examiner, Verdict, read, running};
+use crate::views::usage::HostUsage;
 use file::LinksFile;
 use lines::{NewLines, covered};
 use users::Admissions;
@@ -46,7 +47,7 @@ pub async fn run(
         LinksCommand::Unlink { directory, force } => {
             unlink(connection, &directory, force, examiner, output).await
         }
-        LinksCommand::Links => list(output),
+        LinksCommand::Links => list::run(connection, examiner, output),
     }
 }
 
@@ -108,6 +109,16 @@ async fn link(
         .extend(saved::remove_unused(connection, earlier.lines(), &all));
     verdict.warnings.extend(lines.inner_without_tools(&all));
     let mut commands = running(&all);
+    if let Some(usage) = clients::options(connection, false)
+        .ok()
+        .and_then(|it| HostUsage::find(&it, &commands))
+        && let Ok(_lock) = LinksFile::lock()
+        && let Err(error) = usage.list_unrecorded()
+    {
+        verdict.warnings.push(format!(
+            "other hosts will not learn of the commands that began before the link: {error}"
+        ));
+    }
     commands.retain(|it| lines.new.contains(&it.link) && lines.predecessor(&it.link).is_none());
     if !commands.is_empty() {
         let commands = listed(commands.into_iter().map(|it| it.name));
@@ -343,32 +354,4 @@ async fn unlink(
         ),
         json!({"directory": link.directory, "environment": link.environment()}),
     )
-}
-
-fn list(output: &mut Output) -> Result<(), Failure> {
-    let all = Links::new(parse(&read_file(&path())?));
-    let commands = running(&all);
-    let facts = all
-        .lines()
-        .iter()
-        .map(|it| (it, Vec::from_iter(it.options()), not_following(&commands, it)));
-    if output.is_json() || all.is_empty() {
-        let links = Vec::from_iter(facts.map(|(it, options, commands)| {
-            json!({"directory": it.directory, "environment": it.environment(), "options": options, "not_following": commands})
-        }));
-        return output.print(
-            "This host has no links. Add one with `cfgctl env link`.".into(),
-            json!({"links": links}),
-        );
-    }
-    let rows = facts.map(|(it, options, commands)| {
-        [
-            it.directory.display().to_string(),
-            it.environment().into(),
-            options.join(" "),
-            listed(commands),
-        ]
-    });
-    let head = ["DIRECTORY", "ENVIRONMENT", "OPTIONS", "RESTART AFTER A CHANGE"].map(String::from);
-    Ok(output.table("", [head].into_iter().chain(rows))?)
 }

@@ -26,6 +26,7 @@ use crate::time::seconds;
 use crate::views::check;
 use crate::views::host_copy::with_source;
 use crate::views::links::{Examiner, knows_new_options, running};
+use crate::views::usage::HostUsage;
 use crate::{clients, stderr};
 
 /// Running processes obey the file after this time. Their clock is coarse.
@@ -65,13 +66,11 @@ pub fn run(
     drop(lock);
     std::thread::sleep(READ_TIME);
     print(environment, &overrides, output)?;
-    let mut commands = running(&Links::new(readable_links()));
-    commands.retain(|it| it.link.environment() == environment.as_str() && !it.follows_changes);
-    if !commands.is_empty() {
-        check::print(&[format!(
-            "restart {}",
-            listed(commands.into_iter().map(|it| it.name))
-        )]);
+    let links = Links::new(readable_links());
+    if let Some(usage) = HostUsage::find(&options, &running(&links)) {
+        for it in usage.lasting_findings(environment, links.lines()) {
+            check::print(&[format!("{}; {}", it.message, it.next_step)]);
+        }
     }
     if !arguments.remove {
         check::print(&too_old(examiner, seconds(connection.timeout)));

@@ -1,5 +1,8 @@
 //! `cfgctl env run`.
 
+mod recording;
+
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::env;
 use std::ffi::OsString;
@@ -13,6 +16,7 @@ use cfgstore_links::frameworks::{composer, symfony};
 use cfgstore_links::process::{RUN_ENVIRONMENT, RUN_VARIABLES, Run};
 use cfgstore_links::{Command, Process, SWITCH, file, mark};
 use cfgstore_local::environment::Basis;
+use cfgstore_usage::Fingerprint;
 use serde_json::json;
 
 use super::reading::{has_overrides, read_host, warn_of_overrides};
@@ -22,6 +26,7 @@ use crate::output::Output;
 use crate::views::host_copy::HostCopy;
 use crate::views::program::{Program, report_start};
 use crate::views::restart::Environment;
+use recording::Recording;
 
 pub async fn run(
     client: &Client,
@@ -50,9 +55,11 @@ pub async fn run(
     };
     let read = async || {
         let mut stored = client.variables(environment, 0).await?;
+        let mut fingerprint = Fingerprint::of(&stored);
         if has_overrides(client.options(), environment) {
             let (on_host, _) = read_host(client.options(), environment)?;
             warn_of_overrides(&on_host);
+            fingerprint = fingerprint.overridden(on_host.overrides_digest);
             stored.extend(
                 on_host
                     .stored
@@ -74,9 +81,9 @@ pub async fn run(
             None => client.reveal(environment, stored).await?,
         };
         texts.extend(replaced);
-        Ok(resolve(environment, &texts)?)
+        Ok((resolve(environment, &texts)?, fingerprint))
     };
-    let values = match read().await {
+    let (values, fingerprint) = match read().await {
         Err(outage) if !running.fresh && is_outage(&outage) => {
             let (variables, basis) = read_host(client.options(), environment)
                 .map_err(|it| if is_outage(&it) { outage.clone() } else { it })?;
@@ -90,7 +97,8 @@ pub async fn run(
                 )),
             }
             warn_of_overrides(&variables);
-            variables.resolve(&replacement)?.values
+            let fingerprint = variables.fingerprint();
+            (variables.resolve(&replacement)?.values, fingerprint)
         }
         values => values?,
     };
@@ -113,14 +121,16 @@ pub async fn run(
     let mut settings = vec![(SWITCH, "off".into())];
     settings
         .extend(container::file(container::LINKS).map(|_| (RUN_ENVIRONMENT, environment.as_str().into())));
+    let recording = RefCell::new(Recording::new(client.options(), environment, !running.watch));
     let program = Program {
+        starting: &|it| recording.borrow_mut().starts_with(it),
         client,
         running,
         settings,
         withheld,
         watched: vec![WatchOptions::prefix(environment.folder())],
     };
-    let passed = |mut values: BTreeMap<String, String>| {
+    let passed = |(mut values, fingerprint): (BTreeMap<String, String>, Fingerprint)| {
         // PHP's extension adds these names to $_ENV.
         let mut names = Vec::from_iter(values.keys().cloned());
         names.extend(
@@ -132,10 +142,12 @@ pub async fn run(
         let environment = environment.to_string();
         values.insert(RUN_VARIABLES.into(), Run { environment, names }.text());
         mark::protect_from_files(&mut values);
-        as_bytes(values)
+        let passed = as_bytes(values);
+        recording.borrow_mut().has_read(&passed, fingerprint);
+        passed
     };
     let ended = program
-        .run(passed(values), async || Ok(passed(read().await?)))
+        .run(passed((values, fingerprint)), async || Ok(passed(read().await?)))
         .await;
     Ok(ended.unwrap_or_else(|error| report_start(&program.running.command[0], &error, output)))
 }

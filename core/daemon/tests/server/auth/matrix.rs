@@ -181,6 +181,7 @@ const ROWS: &[(&str, &str, Refusals, &str)] = &[
     ("Hosts/Report", "'name':'web'", ANY_USER, OK),
     ("Hosts/List", "", ROOT, OK),
     ("Hosts/Check", "'key':<a/k>", OWNER, OK),
+    ("Hosts/Environment", "'environment':'none'", ROOT, "NotFound: cfgstore: the environment none does not exist; see `cfgctl env list`"),
     ("Invitations/Create", "", ROOT, "InvalidArgument: cfgstore: the role is viewer, editor or approver"),
     ("Invitations/List", "", ROOT, OK),
     ("Invitations/Revoke", "", ROOT, "NotFound: cfgstore: no invitation is for this user; see `cfgctl invite list`"),

@@ -30,6 +30,7 @@ use crate::grpc::{Reply, Request, Streaming};
 use crate::host::mirror::Mirror;
 use crate::host::pools::series::last_step;
 use crate::host::report::HostIdentity;
+use crate::host::usage::{Gist, gist};
 use crate::tasks::Tasks;
 use availability::Availability;
 use roster::Urgent;
@@ -87,6 +88,7 @@ impl Hosts {
             user: call.caller.user.clone(),
             reports: request.into_inner(),
             had_pools: None,
+            usage: None,
             prompted: None,
         };
         let guard = Guard::new(&self.ctx, call, |_| Ok(())).await?;
@@ -222,6 +224,11 @@ impl Hosts {
         since.map_or(Duration::ZERO, |since| now - since)
     }
 
+    /// Returns one report of each user whose hosts have found no room.
+    pub(super) fn missing(&self, now: Instant) -> Vec<Arc<Entry>> {
+        self.table.lock().ignore_poison().missing(now)
+    }
+
     fn relays(&self) -> bool {
         self.ctx.config.node.is_some()
     }
@@ -266,15 +273,10 @@ impl Hosts {
     ) -> Reply<pb::HostsResponse> {
         let (ctx, now) = (self.ctx.clone(), Instant::now());
         let (entries, is_settled) = (self.entries(now), self.is_settled(now));
-        let missing = self.table.lock().ignore_poison().missing(now);
+        let missing = self.missing(now);
         let (cluster_id, member_id, relays) = (ctx.cluster_id(), ctx.member_id, self.relays());
         let build = move || {
-            let has_overflowed = missing.iter().any(|entry| select(entry).is_some());
-            let incomplete = match () {
-                () if has_overflowed => "it has reached its limit of hosts",
-                () if !is_settled => "it has just started, or it has been unavailable",
-                () => "",
-            };
+            let incomplete = why_incomplete(missing.iter().any(|entry| select(entry).is_some()), is_settled);
             let processes = with_states.then(|| Processes::new(&ctx, &entries));
             let hosts = entries.iter().filter_map(|entry| {
                 let mut host = entry.to_wire(select(entry)?, now);
@@ -297,6 +299,15 @@ impl Hosts {
     }
 }
 
+/// Says why a member may not know all hosts, or nothing.
+pub(super) fn why_incomplete(has_overflowed: bool, is_settled: bool) -> &'static str {
+    match () {
+        () if has_overflowed => "it has reached its limit of hosts",
+        () if !is_settled => "it has just started, or it has been unavailable",
+        () => "",
+    }
+}
+
 /// A host without a user is the member's own, or it reported while everybody could read everything.
 pub(super) fn caller_of(user: Option<String>) -> Caller {
     Caller {
@@ -306,7 +317,7 @@ pub(super) fn caller_of(user: Option<String>) -> Caller {
     }
 }
 
-fn may_read_any(state: &State, user: Option<String>, keys: KeyRange<'_>) -> bool {
+pub(super) fn may_read_any(state: &State, user: Option<String>, keys: KeyRange<'_>) -> bool {
     auth::visible_ranges(state, &caller_of(user))
         .ok()
         .is_none_or(|is_visible| is_visible(keys))
@@ -319,6 +330,7 @@ struct Session {
     reports: Streaming<pb::HostReport>,
     /// Whether the last report named a pool. `None` before the first.
     had_pools: Option<bool>,
+    usage: Option<Gist>,
     /// The revision that the agent was asked for and has not reported yet.
     prompted: Option<i64>,
 }
@@ -332,8 +344,10 @@ impl Session {
         };
         let Some(report) = report else { return Ok(false) };
         let (is_running, instance, has_pools) = (!report.stopped, report.instance, !report.pools.is_empty());
-        // The other members may not know this host, that it runs PHP or that it stops. The leader needs its counts.
+        let former_usage = std::mem::replace(&mut self.usage, report.usage.as_ref().map(gist));
+        // The other members may not know this host, its PHP, its outdated processes or its stop. The leader needs its counts.
         let is_urgent = self.had_pools.replace(has_pools) != Some(has_pools)
+            || former_usage != self.usage
             || !is_running
             || self.hosts.ctx.member.state().has_frozen_keys()
             || (self.prompted.is_some() && self.hosts.relays());

@@ -69,6 +69,7 @@ impl Entry {
             keyless_links: String::new(),
             linked_environments: Vec::new(),
             overrides: Vec::new(),
+            usage: None,
             missing_role: String::new(),
             local_readers: None,
             pools: Vec::new(),

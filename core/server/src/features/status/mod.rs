@@ -2,6 +2,7 @@
 
 mod address;
 mod client_port;
+mod environment;
 mod hosts;
 mod members;
 pub(super) mod probe;
@@ -78,6 +79,13 @@ impl StatusService {
         self.ask_others().await;
         let judge = move || Response::new(this.judge(own));
         self.ctx.short_work.run(judge).await
+    }
+
+    pub async fn environment(
+        &self,
+        request: Request<pb::EnvironmentStatusRequest>,
+    ) -> Reply<pb::EnvironmentStatus> {
+        environment::status(&self.ctx, &self.hosts, request).await
     }
 
     pub async fn own_status(&self, request: Request<pb::ClusterStatusRequest>) -> Reply<pb::ClusterStatus> {

@@ -124,6 +124,17 @@ pub(super) fn status(layout: &Layout) -> Vec<PoolStatus> {
         .collect()
 }
 
+/// Returns [`Page::variables`] for all mirrors. This blocks.
+pub(super) fn variables(layout: &Layout) -> std::io::Result<Vec<(String, Option<u64>)>> {
+    let mut workers = Vec::new();
+    for reports in layout.mirrors() {
+        if let Some(page) = &reports.pools.totals.lock().ignore_poison().page {
+            workers.extend(page.variables()?);
+        }
+    }
+    Ok(workers)
+}
+
 /// Returns the requests of the last steps.
 pub(super) fn traffic(layout: &Layout) -> Option<Traffic> {
     layout.main.pools.traffic.lock().ignore_poison().clone()

@@ -19,7 +19,7 @@ const MAX_LOCK_TEST_TIME: Duration = Duration::from_millis(250);
 
 #[derive(Default)]
 pub(super) struct Totals {
-    page: Option<Page>,
+    pub page: Option<Page>,
     slots: BTreeMap<usize, Seen>,
     pub pools: BTreeMap<String, Pool>,
 }

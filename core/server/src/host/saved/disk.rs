@@ -1,6 +1,6 @@
 //! Decides what a picture of the mirrors means for each saved copy, and writes that on a thread of its own.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -8,6 +8,7 @@ use std::thread::JoinHandle;
 
 use cfgstore_client::environment::Name;
 use cfgstore_client::host::HostPaths;
+use cfgstore_common::IgnorePoison;
 use cfgstore_saved::{Folder, Lack, Readers, SavedCopy, SealedOverrides};
 use tokio::runtime::Builder;
 use tokio::sync::watch;
@@ -54,6 +55,7 @@ impl Saver {
             while runtime.block_on(pictures.changed()).is_ok() && !layout.lock.is_displaced() {
                 let picture = pictures.borrow_and_update().clone();
                 note(&layout, disk.follow(&layout, &picture));
+                *layout.usage.saved.lock().ignore_poison() = disk.digests();
             }
         };
         self.running = Some((
@@ -94,6 +96,16 @@ struct Known {
 }
 
 impl Disk {
+    fn digests(&self) -> BTreeMap<Name, BTreeSet<u64>> {
+        let mut all = BTreeMap::<_, BTreeSet<_>>::new();
+        for (name, copy) in self.folders.values().flat_map(|it| &it.copies) {
+            all.entry(name.clone())
+                .or_default()
+                .extend(copy.as_ref().map(|it| it.digest));
+        }
+        all
+    }
+
     /// One failure keeps no other copy from being written or removed.
     fn follow(&mut self, layout: &Layout, picture: &Picture) -> io::Result<()> {
         self.pictures = (self.pictures + 1) % PICTURES_BETWEEN_READS;

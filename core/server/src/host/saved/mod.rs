@@ -102,6 +102,15 @@ impl SavedCopies {
                 .filter_map(|it| it.environment().parse().ok())
                 .collect();
         }
+        self.linked.extend(
+            self.layout
+                .usage
+                .of_settings
+                .lock()
+                .ignore_poison()
+                .iter()
+                .cloned(),
+        );
         self.report_links();
         // A container's mirror relies on a closed folder around it, which its volume lacks.
         if self.layout.group.admits_all_users || !had_links && self.linked.is_empty() && self.last.is_none() {

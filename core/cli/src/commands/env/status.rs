@@ -1,0 +1,238 @@
+//! `cfgctl env status`.
+
+use std::time::{Duration, Instant};
+
+use cfgstore_client::environment::Name;
+use cfgstore_client::fleet::environment_status;
+use cfgstore_client::{Client, Error, ErrorKind, cause};
+use cfgstore_common::listed;
+use cfgstore_join::pb::{EnvironmentOnHost, EnvironmentStatus, EnvironmentStatusRequest, UsageFinding};
+use cfgstore_links::Links;
+use cfgstore_links::file::readable_links;
+use cfgstore_usage::wording::{CURRENT, LOST, state_of_host};
+use serde_json::json;
+
+use crate::arguments::Connection;
+use crate::arguments::env::Status;
+use crate::clients;
+use crate::failure::{Failure, is_outage};
+use crate::joined::Joined;
+use crate::output::Output;
+use crate::time::seconds;
+use crate::views::hosts::cell;
+use crate::views::links::{Examiner, running};
+use crate::views::usage::{HostUsage, environment_of, ignoring_links, to_json, without_extension};
+
+const PAUSE: Duration = Duration::from_millis(500);
+/// A host reports on a change within this time.
+const ARRIVAL_TIME: Duration = Duration::from_secs(5);
+/// Somebody may have to act, so --wait says after this time what it waits for.
+const QUIET_TIME: Duration = Duration::from_secs(10);
+const UNSEEN: &str = "Not seen: exported copies, programs that a script has started, and PHP without the extension, unless you ask with sudo on its host.";
+
+pub async fn run(
+    connection: &Connection,
+    arguments: &Status,
+    examiner: Examiner,
+    output: &mut Output,
+) -> Result<(), Failure> {
+    let (name, client, began) = (
+        &arguments.environment,
+        clients::connect(connection)?,
+        Instant::now(),
+    );
+    let request = EnvironmentStatusRequest {
+        environment: name.to_string(),
+        lost_after_secs: arguments.lost_after.unwrap_or(0),
+    };
+    let limit = if arguments.wait {
+        seconds(arguments.wait_timeout)
+    } else {
+        ARRIVAL_TIME
+    };
+    let (mut has_told, mut local) = (output.is_json(), Vec::new());
+    let mut examined: Option<Instant> = None;
+    loop {
+        if examined.is_none_or(|it| it.elapsed() > ARRIVAL_TIME) {
+            local = examine_host(connection, name, examiner)?;
+            examined = Some(Instant::now());
+        }
+        let waited = began.elapsed();
+        let mut status = match environment_status(&client, &request).await {
+            Err(error) if arguments.wait && is_outage(&error) && began.elapsed() < limit => {
+                tokio::time::sleep(PAUSE).await;
+                continue;
+            }
+            other => other.map_err(explain)?,
+        };
+        add_to_own_host(&client, &mut status, &local).await;
+        // An older report could be from before a link or an override.
+        let is_stale = arguments.wait && Duration::from_millis(status.age_ms) > waited;
+        let obstacle = obstacle(&status)
+            .or_else(|| is_stale.then(|| "some hosts have not reported since this command began".into()));
+        let goes_on = if arguments.wait {
+            obstacle.is_some()
+        } else {
+            status.is_arriving
+        };
+        if !goes_on || waited >= limit {
+            // A closed output ends the command successfully, so it must not hide the verdict.
+            let printed = print(name, &status, obstacle.is_none(), output);
+            return obstacle.map_or(printed, |why| {
+                Err(Failure::unconfirmed(cause!(
+                    "old values of {name} may still be in use: {why}"
+                )))
+            });
+        }
+        if waited > QUIET_TIME && !has_told {
+            for host in status
+                .hosts
+                .iter()
+                .filter(|it| it.state != LOST && !it.findings.is_empty())
+                .take(10)
+            {
+                has_told = true;
+                for it in &host.findings {
+                    output.warn(&format!(
+                        "waiting for {}: {}; {}",
+                        cell(&host.name),
+                        it.message,
+                        it.next_step
+                    ));
+                }
+            }
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
+}
+
+fn explain(error: Error) -> Error {
+    match error.kind {
+        ErrorKind::Unsupported => error.with_hint("this host's server and all members need cfgstore 0.5"),
+        ErrorKind::Denied => error.with_hint(
+            "ask as somebody who may change the environment; `cfgctl env links` shows this host's processes",
+        ),
+        _ if is_outage(&error) => {
+            error.with_hint("`sudo cfgctl env links` shows this host's processes without the store")
+        }
+        _ => error,
+    }
+}
+
+/// Returns what the server of this host cannot see.
+fn examine_host(
+    connection: &Connection,
+    name: &Name,
+    examiner: Examiner,
+) -> Result<Vec<UsageFinding>, Failure> {
+    let all = Links::new(readable_links());
+    let own = Vec::from_iter(
+        all.lines()
+            .iter()
+            .filter(|it| environment_of(it).as_ref() == Some(name)),
+    );
+    if own.is_empty() {
+        return Ok(Vec::new());
+    }
+    let programs = ignoring_links(examiner, seconds(connection.timeout));
+    let mut findings = Vec::from_iter(own.iter().flat_map(|it| without_extension(&programs, it)));
+    if let Some(usage) = HostUsage::find(&clients::options(connection, false)?, &running(&all)) {
+        findings.extend(usage.unreported(name));
+    }
+    Ok(findings)
+}
+
+async fn add_to_own_host(client: &Client, status: &mut EnvironmentStatus, findings: &[UsageFinding]) {
+    if findings.is_empty() {
+        return;
+    }
+    let name = match Joined::of(client).await.and_then(|it| it.folder.node().ok()) {
+        Some(node) => node.name,
+        None => std::fs::read_to_string("/proc/sys/kernel/hostname")
+            .unwrap_or_default()
+            .trim()
+            .to_owned(),
+    };
+    if status.hosts.iter().all(|it| it.name != name) {
+        status.hosts.push(EnvironmentOnHost {
+            name: name.clone(),
+            ..Default::default()
+        });
+    }
+    for host in status.hosts.iter_mut().filter(|it| it.name == name) {
+        host.findings.extend_from_slice(findings);
+        host.state = state_of_host(&host.findings).into();
+    }
+}
+
+/// Says why an old password must stay.
+fn obstacle(status: &EnvironmentStatus) -> Option<String> {
+    let counted = Vec::from_iter(status.hosts.iter().filter(|it| it.state != LOST));
+    let others = counted.iter().filter(|it| it.state != CURRENT);
+    let others = listed(others.map(|it| format!("{} is {}", cell(&it.name), it.state)));
+    if !others.is_empty() {
+        Some(others)
+    } else if !status.incomplete.is_empty() {
+        Some(format!(
+            "the member may not know all hosts, because {}",
+            status.incomplete
+        ))
+    } else if counted.is_empty() {
+        Some("no running host links it, so its application has its values from elsewhere".into())
+    } else {
+        None
+    }
+}
+
+fn print(
+    name: &Name,
+    status: &EnvironmentStatus,
+    is_current: bool,
+    output: &mut Output,
+) -> Result<(), Failure> {
+    if output.is_json() {
+        let host = |it: &EnvironmentOnHost| {
+            let findings = Vec::from_iter(it.findings.iter().map(to_json));
+            json!({"name": it.name, "data_dir": it.data_dir, "state": it.state, "current_processes": it.current, "findings": findings})
+        };
+        let hosts = Vec::from_iter(status.hosts.iter().map(host));
+        return Ok(output.json(&json!({"environment": name.as_str(), "current": is_current, "complete": status.incomplete.is_empty(), "hosts": hosts}))?);
+    }
+    let mut rows = Vec::new();
+    for host in &status.hosts {
+        let mut lines = Vec::from_iter(
+            host.findings
+                .iter()
+                .flat_map(|it| [it.message.clone(), format!("  next: {}", it.next_step)]),
+        );
+        if lines.is_empty() {
+            lines.push(match host.current {
+                0 => "requests".into(),
+                1 => "requests, and 1 worker or command".into(),
+                count => format!("requests, and {count} workers or commands"),
+            });
+        }
+        let mut title = cell(&host.name);
+        if status.hosts.iter().filter(|it| it.name == host.name).count() > 1 {
+            title = format!("{title} ({})", cell(&host.data_dir));
+        }
+        let mut state = host.state.clone();
+        rows.extend(
+            lines
+                .into_iter()
+                .map(|it| [std::mem::take(&mut title), std::mem::take(&mut state), it]),
+        );
+    }
+    output.table("", rows)?;
+    if is_current {
+        let but = if status.hosts.iter().any(|it| it.state == LOST) {
+            " but the lost ones"
+        } else {
+            ""
+        };
+        output.line(&format!(
+            "Every host{but} has the stored values of {name}.\n{UNSEEN}"
+        ))?;
+    }
+    Ok(())
+}

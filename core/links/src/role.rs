@@ -1,0 +1,146 @@
+//! The kinds of processes that have variables, and what gives each of them new ones.
+
+use crate::frameworks::{laravel, symfony};
+use crate::{Command, Link, NO_RESTART, Process, is_in};
+
+/// It chooses only the advice, and never who gets variables. Hosts report these numbers, so new ones must be appended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Role {
+    /// Any other command.
+    Command,
+    /// A forked child of one.
+    Fork,
+    /// A web request.
+    Request,
+    /// It does its work in children, which read the variables themselves.
+    Launcher,
+    /// It stops between two jobs after a change.
+    Worker,
+    /// Horizon's master, supervisors and workers, which do so too.
+    Horizon,
+    /// Laravel's `queue:work`, if it does not stop by itself.
+    StayingQueue,
+    /// The same for Symfony's Messenger.
+    StayingMessenger,
+    /// The same for Horizon.
+    StayingHorizon,
+    /// A worker of Octane under RoadRunner or FrankenPHP.
+    Octane,
+    /// Octane's master under Swoole, and its forks.
+    OctaneSwoole,
+    /// Another worker of RoadRunner.
+    RoadRunner,
+    /// Another worker of FrankenPHP.
+    FrankenPhp,
+    /// The program of `cfgctl env run`.
+    EnvRun,
+}
+
+use Role::{
+    EnvRun, Fork, FrankenPhp, Horizon, Launcher, Octane, OctaneSwoole, Request, RoadRunner, StayingHorizon,
+    StayingMessenger, StayingQueue, Worker,
+};
+
+const ALL: [Role; 14] = [
+    Role::Command,
+    Fork,
+    Request,
+    Launcher,
+    Worker,
+    Horizon,
+    StayingQueue,
+    StayingMessenger,
+    StayingHorizon,
+    Octane,
+    OctaneSwoole,
+    RoadRunner,
+    FrankenPhp,
+    EnvRun,
+];
+
+impl Role {
+    /// Returns the role of a command that will not stop by itself.
+    pub fn of(command: &Command, process: &Process) -> Role {
+        match (command.name(), command.subcommand()) {
+            (laravel::SWOOLE_SCRIPT, _) => OctaneSwoole,
+            (laravel::ROADRUNNER_SCRIPT, _) => Octane,
+            (laravel::CONSOLE, word) if is_in(laravel::LAUNCHERS, word) => Launcher,
+            (_, word) if is_in(laravel::HORIZON, word) => StayingHorizon,
+            (_, laravel::QUEUE_WORKER) => StayingQueue,
+            (_, word) if is_in(symfony::FOLLOWING, word) => StayingMessenger,
+            _ if process.own_text("RR_MODE").is_some() => RoadRunner,
+            _ => Role::Command,
+        }
+    }
+
+    /// Returns the role of the same command if it can stop in good order.
+    #[must_use]
+    pub fn stopping_under(self, link: &Link) -> Role {
+        match self {
+            _ if link.has(NO_RESTART) => self,
+            StayingQueue | StayingMessenger => Worker,
+            StayingHorizon => Horizon,
+            _ => self,
+        }
+    }
+
+    /// Returns the role of a forked child.
+    #[must_use]
+    pub fn of_fork(self) -> Role {
+        if self == Role::Command { Fork } else { self }
+    }
+
+    /// A role from a newer version counts as any command.
+    pub fn with_number(number: u32) -> Role {
+        ALL.into_iter()
+            .find(|it| *it as u32 == number)
+            .unwrap_or(Role::Command)
+    }
+
+    /// Returns whether nobody needs to restart it after a change.
+    pub fn follows_changes(self) -> bool {
+        matches!(self, Request | Launcher | Worker | Horizon)
+    }
+
+    /// Names such a process if its script is unknown.
+    pub fn noun(self) -> &'static str {
+        match self {
+            Role::Command | Launcher => "a command",
+            Fork => "a forked process",
+            Request => "a request",
+            Worker | StayingQueue | StayingMessenger => "a queue worker",
+            Horizon | StayingHorizon => "Horizon",
+            Octane | OctaneSwoole => "Octane",
+            RoadRunner => "a worker of RoadRunner",
+            FrankenPhp => "a worker of FrankenPHP",
+            EnvRun => "a program of `cfgctl env run`",
+        }
+    }
+
+    /// Says how it gets new values.
+    pub fn next_step(self) -> &'static str {
+        match self {
+            Role::Command | EnvRun => "restart it, or wait until it ends",
+            Launcher => "stop it, and start it again",
+            Fork => {
+                "restart its whole server; a reload that forks new workers, as Swoole's does, keeps the old values"
+            }
+            Request => "wait until it ends",
+            Worker => "wait; it restarts after its job",
+            Horizon => {
+                "wait; Horizon restarts once no long job runs and nothing is paused, or with `php artisan horizon:terminate`"
+            }
+            StayingQueue => "run `php artisan queue:restart`",
+            StayingMessenger => "run `php bin/console messenger:stop-workers`",
+            StayingHorizon => "run `php artisan horizon:terminate` on that host",
+            Octane => "run `php artisan octane:reload`",
+            OctaneSwoole => {
+                "run `php artisan octane:stop`, and start it again; a reload keeps the old values under Swoole"
+            }
+            RoadRunner => "run `rr reset`",
+            FrankenPhp => {
+                "run `curl -X POST localhost:2019/frankenphp/workers/restart`, or restart FrankenPHP"
+            }
+        }
+    }
+}

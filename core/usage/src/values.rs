@@ -1,0 +1,114 @@
+//! Names an environment and its variables in one word. The members and all hosts must compute the same.
+
+use std::collections::BTreeMap;
+
+use cfgstore_client::environment::{Name, Stored};
+use cfgstore_common::fnv1a;
+
+const TAG_BITS: u32 = 29;
+
+pub fn fold(hash: u64) -> u32 {
+    (hash.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32) as u32
+}
+
+/// A hash of an environment's name. It is never 0.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Tag(pub u32);
+
+impl Tag {
+    /// Hashes a name.
+    pub fn of(environment: &Name) -> Tag {
+        Tag((fold(fnv1a(environment.as_str().as_bytes())) >> (32 - TAG_BITS)).max(1))
+    }
+}
+
+/// A hash of the stored variables. Their secrets are still encrypted, so it does not help to guess one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Fingerprint(pub u32);
+
+impl Fingerprint {
+    /// A pool that names its environment in a setting shows this between its requests.
+    pub const NONE: Fingerprint = Fingerprint(0);
+    /// It equals that of no variables.
+    pub const UNKNOWN: Fingerprint = Fingerprint(1);
+    /// A variable of the process outranks a stored secret.
+    pub const OWN_SECRET: Fingerprint = Fingerprint(2);
+    const FIRST: u32 = 16;
+
+    /// Hashes the variables, by their names.
+    pub fn of(variables: &BTreeMap<String, Stored>) -> Fingerprint {
+        let mut text = Vec::new();
+        for (name, value) in variables {
+            text.extend([name.as_bytes(), b"=", &value.clone().encode(), b"\n"].concat());
+        }
+        Fingerprint(fold(fnv1a(&text)).max(Fingerprint::FIRST))
+    }
+
+    /// The same for the keys and values below [`Name::folder`].
+    pub fn of_entries<'a>(
+        environment: &Name,
+        entries: impl Iterator<Item = (&'a [u8], &'a [u8])>,
+    ) -> Fingerprint {
+        let folder = environment.folder();
+        let variable = |(key, value): (&[u8], &[u8])| {
+            let name = key.strip_prefix(folder.as_bytes()).filter(|it| !it.is_empty())?;
+            Some((
+                String::from_utf8_lossy(name).into_owned(),
+                Stored::parse(value).ok()?,
+            ))
+        };
+        Fingerprint::of(&entries.filter_map(variable).collect())
+    }
+
+    /// Adds the digest of a host's overrides, which is 0 without any.
+    #[must_use]
+    pub fn overridden(self, digest: u64) -> Fingerprint {
+        Fingerprint((self.0 ^ fold(digest)).max(Fingerprint::FIRST))
+    }
+}
+
+/// What a process has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Values {
+    /// Its environment.
+    pub tag: Tag,
+    /// Its variables.
+    pub fingerprint: Fingerprint,
+}
+
+impl Values {
+    /// The result has 61 bits, and is never 0.
+    #[inline]
+    pub fn word(self) -> u64 {
+        u64::from(self.tag.0) << 32 | u64::from(self.fingerprint.0)
+    }
+
+    /// Reverses [`Values::word`].
+    pub fn of_word(word: u64) -> Values {
+        Values {
+            tag: Tag((word >> 32) as u32),
+            fingerprint: Fingerprint(word as u32),
+        }
+    }
+
+    /// Returns other values of the same environment.
+    #[inline]
+    #[must_use]
+    pub fn with(self, fingerprint: Fingerprint) -> Values {
+        Values { fingerprint, ..self }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_version_computes_the_same_hashes() {
+        let name = "shop/prod".parse().unwrap();
+        let entries: [(&[u8], &[u8]); 2] = [(b"/shop/prod/env/", b"{}"), (b"/shop/prod/env/HOST", b"\"db1\"")];
+        let fingerprint = Fingerprint::of_entries(&name, entries.into_iter());
+        assert_eq!((Tag::of(&name).0, fingerprint.0), (308_836_037, 2_423_250_935));
+        assert_eq!(fingerprint.overridden(0), fingerprint);
+    }
+}
