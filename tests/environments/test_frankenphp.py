@@ -13,6 +13,7 @@ import harness
 import pytest
 from containers.containers import APP, app_file
 from containers.test_entrypoint import shop, start
+from environments.status import until_current, until_found
 from environments.test_links import ENV, URL, Site
 from harness import eventually
 
@@ -118,3 +119,20 @@ def test_a_container_keeps_no_value_of_its_start(world):
     assert seen(port, "DB_PASSWORD") == {"second"}
     member.ctl("env", "unset", ENV, "TITLE", "--wait")
     assert seen(port, "TITLE") == {False}
+
+
+@needs_server
+def test_a_worker_is_outdated_until_the_printed_command_has_run(world):
+    site, port, admin = Site(world).linked(), harness.free_port(), harness.free_port()
+    site.page.write_text("<?php $url = getenv('URL'); while (frankenphp_handle_request(fn () => print $url));")
+    config = (CADDYFILE % (THREADS, port, site.page.parent)).replace("admin off", f"admin localhost:{admin}")
+    config = site.write("../Caddyfile", config.replace("num_threads", f"worker {site.page} 2\nnum_threads"))
+    ini = site.write("../zts/cfgstore.ini", f"extension={EXTENSION}\n")
+    env = site.host.env() | {"PHP_INI_SCAN_DIR": str(ini.parent), "HOME": str(world.dir)}
+    wait_for_start(world.spawn(SERVER, "run", "--config", config, env=env))
+    site.set("DB_PASSWORD=second")
+    command = until_found(site.host, "old_values").split("`")[1]
+    assert site.sh(f"curl -s 127.0.0.1:{port}") == URL
+    site.sh(command.replace("2019", str(admin)))
+    until_current(site.host)
+    assert site.sh(f"curl -s 127.0.0.1:{port}") == "db1/second"
