@@ -5,7 +5,6 @@ import shutil
 
 import harness
 import pytest
-from environments.keys import switch_off
 from environments.test_links import ENV, PASSWORD, Site
 from environments.test_writes import refusal, value
 
@@ -55,8 +54,6 @@ def test_unlink_changes_no_variable(site):
     assert "none for DB_PASSWORD, HOST" in refusal(site.host, *command)
     site.host.stop()
     ctl = f"{harness.BUILD}/cfgctl --endpoints=unix://{site.host.dir}/cfgstore.sock --timeout=1"
-    assert "none for DB_PASSWORD, HOST" in site.sh(f"{ctl} env unlink . 2>&1", check=False)
-    harness.run("rm", "-r", switch_off(site.host).dir / "saved")
     assert "--force unlinks" in site.sh(f"{ctl} env unlink . 2>&1", check=False) and ENV in site.links.read_text()
 
 

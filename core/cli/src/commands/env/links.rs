@@ -14,7 +14,7 @@ mod lines;
 use std::path::Path;
 
 use cfgstore_client::environment::Name;
-use cfgstore_client::{ErrorKind, cause};
+use cfgstore_client::{Client, ErrorKind, cause};
 use cfgstore_common::listed;
 use cfgstore_join::{HOST_USER_PREFIX, pb};
 use cfgstore_links::deployment::{Directory, is_same};
@@ -29,7 +29,7 @@ use crate::failure::{Failure, is_outage};
 use crate::joined::Joined;
 use crate::output::Output;
 use crate::time::seconds;
-use crate::views::host_server::HostServer;
+use crate::views::host_server::{HostServer, expected_place};
 use crate::views::links::{Examiner, Verdict, read, running};
 use crate::views::usage::HostUsage;
 use file::LinksFile;
@@ -294,7 +294,17 @@ async fn unlink(
     let mut verdict = Verdict::default();
     if let Some(name) = link.environment().parse().ok().filter(|_| !is_forced) {
         let others = Links::new(file.links().into_iter().filter(|it| !is_meant(it)).collect());
-        match read(clients::options(connection, false)?, &name) {
+        // Without the server, this host's copy may be old.
+        let options = clients::options(connection, false)?;
+        let outage = match expected_place(&options) {
+            Some(_) => Client::new(options.clone())?
+                .agent_status()
+                .await
+                .err()
+                .filter(is_outage),
+            None => None,
+        };
+        match outage.map_or_else(|| read(options, &name), Err) {
             Ok(variables) => {
                 let tried = (examiner.links)(
                     std::slice::from_ref(&link),
