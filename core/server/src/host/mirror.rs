@@ -421,8 +421,9 @@ async fn run<S: Source>(
     }
     // An agent would save its last copy into the directory of its successor.
     if !mirrors.is_displaced() {
+        let is_current = source.is_current();
         source.finish(&mut mirrors);
-        mirrors.save(false);
+        mirrors.save(is_current);
     }
     mirrors.close();
 }
