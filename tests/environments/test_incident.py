@@ -218,6 +218,14 @@ def test_a_restore_names_what_it_reverts_and_a_lost_key_is_no_missing_grant(user
     assert "env unlock" in refusal(store.start(), "env", "link", STAGING, users.directory(STAGING))
 
 
+def test_a_restore_without_the_server_names_what_it_reverts(store):
+    backup = store.ctl("backup", "create").strip()
+    change(store, store, "DB_PASSWORD=later")
+    store.stop()
+    done = run(harness.BUILD / "cfgctl", "--no-start", "backup", "restore", backup, env=store.env(), check=False)
+    assert f"DB_PASSWORD of {PROD}" in done.stderr and "DB_HOST" not in done.stderr
+
+
 def test_a_wrong_clock_is_no_dead_member(world):
     first, _, third = three_members(world)
     third.variables |= shifted_clock("-30d")

@@ -17,6 +17,7 @@ use cfgstore_common::listed;
 use cfgstore_join::HOST_USER_PREFIX;
 use cfgstore_os::data_dir::{self, Replace, Stage};
 use cfgstore_replica::MemberConfig;
+use cfgstore_saved::Folder;
 use cfgstore_store::State;
 use serde_json::json;
 
@@ -141,7 +142,7 @@ fn warn_of_missing(present: &Overview, backup: &State, output: &mut Output) {
     });
     for (what, names) in [
         (
-            "variables' present values, so set them again afterwards",
+            "variables' present values, so export them first (with --host-copy if the store is down), and set them again afterwards",
             reverted.collect(),
         ),
         (
@@ -159,13 +160,34 @@ fn warn_of_missing(present: &Overview, backup: &State, output: &mut Output) {
     }
 }
 
+/// If the store is down or lost, only the saved copies know what the sites run on.
+fn add_saved_copies(present: &mut Overview) {
+    for folder in Folder::all(&HostPaths::new(&present.data_dir)) {
+        for name in folder.environments() {
+            if !present.environments.contains(&name.to_string())
+                && let Ok(Some(copy)) = folder.read(&name)
+            {
+                let hashed = |(key, value)| {
+                    (
+                        String::from_utf8_lossy(key).into_owned(),
+                        cfgstore_common::fnv1a(value),
+                    )
+                };
+                present.variables.extend(copy.entries().skip(1).map(hashed));
+                present.environments.push(name.to_string());
+            }
+        }
+    }
+}
+
 async fn restore(connection: &Connection, wish: BackupRestore, output: &mut Output) -> Result<(), Failure> {
     // Perhaps only root can read the file. A link is followed later, with the rights of the store's user.
     let mut no_link = File::options();
     no_link.read(true).custom_flags(libc::O_NOFOLLOW);
     let opened = wish.file.as_ref().and_then(|path| no_link.open(path).ok());
     let recovery_key = wish.recovery_key.as_deref().map(read_recovery_key).transpose()?;
-    let (server, present) = connect_as_owner(connection).await?;
+    let (server, mut present) = connect_as_owner(connection).await?;
+    add_saved_copies(&mut present);
     let path = wish.file.clone().map_or_else(|| newest(&present), Ok)?;
     let file = opened.map_or_else(|| File::open(&path).map_err(failed(&path)), Ok)?;
 
