@@ -261,6 +261,18 @@ def test_the_copy_stands_in_for_what_a_running_store_has_lost(users, store, lost
     assert users.password(store, SHOP) == PASSWORD
 
 
+def test_the_advice_after_a_lost_store_keeps_the_saved_secrets(world, users, store):
+    run("rm", "-rf", "identity", "wal", "snapshot", "checkpoint", "progress", cwd=switch_off(store).dir)
+    store.start()
+    advice = r"`(?:sudo )?cfgctl (env \S+ [^`]*last.env)`"
+    commands = eventually(lambda: re.findall(advice, store.try_ctl("cluster", "status").stdout))
+    (world.dir / ".env").write_text("DB_HOST=db1\n")
+    eventually(lambda: "lacks its DB_PASSWORD" in store.try_ctl("env", "import", PROD, world.dir, "--dry-run").stderr)
+    for command in commands:
+        store.ctl(*command.split(), cwd=world.dir)
+    assert store.ctl("env", "get", PROD, "DB_PASSWORD").strip() == users.password(store, SHOP) == PASSWORD
+
+
 def test_an_override_outlasts_the_restore_of_older_keys(users, store):
     backup = store.ctl("backup", "create").strip()
     store.ctl("env", "rotate", PROD)

@@ -16,6 +16,7 @@ use cfgstore_import::{Choices, Plan, Reader, Reading, Seen, Tool, Values};
 use cfgstore_links::Link;
 use cfgstore_links::deployment::Directory;
 use cfgstore_links::file::readable_links;
+use cfgstore_saved::Lack;
 use serde_json::json;
 
 use super::write::write;
@@ -24,10 +25,11 @@ use crate::arguments::env::ImportVariables;
 use crate::clients::connect;
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::stderr;
 use crate::value::quoted;
 use crate::views::check;
+use crate::views::host_copy::with_source;
 use crate::views::host_server::HostServer;
+use crate::{question, stderr};
 
 pub async fn run(
     connection: &Connection,
@@ -106,6 +108,9 @@ pub async fn run(
             ))),
             false => output.print("nothing to change".to_owned(), json!({ "variables": [] })),
         };
+    }
+    if stored.is_empty() {
+        warn_of_saved_copy(client, environment, &sources, arguments.writing.dry_run)?;
     }
     let results = write(client, environment, request, &arguments.writing, &sources, output).await?;
     check::print(&warnings);
@@ -202,4 +207,30 @@ fn load(reading: &mut Reading<'_>, path: &Path) -> Result<Vec<String>, Failure> 
         }
     }
     Ok(files)
+}
+
+/// After the loss of a store, a site's saved copy may be the only place of its secrets.
+fn warn_of_saved_copy(
+    client: &Client,
+    environment: &Name,
+    imported: &HashMap<String, String>,
+    is_dry_run: bool,
+) -> Result<(), Failure> {
+    let saved = with_source(client.options().clone(), |it| it.saved_copy(environment).ok()?).flatten();
+    let Some(saved) = saved.filter(|it| it.stands_in == Some(Lack::Environment)) else {
+        return Ok(());
+    };
+    let names = cfgstore_local::environment::Variables::of_saved(environment, &saved)?
+        .stored
+        .into_keys();
+    let lost = listed(names.filter(|it| !imported.contains_key(it)));
+    if !lost.is_empty() {
+        check::print(&[format!(
+            "this import replaces the saved copy on which this host's site runs, and lacks its {lost}; instead import the file of `sudo cfgctl env export {environment} --host-copy -o last.env`"
+        )]);
+        if !is_dry_run && question::is_typed_at_shell() {
+            question::confirm_warning("Lose these values?")?;
+        }
+    }
+    Ok(())
 }

@@ -189,8 +189,9 @@ pub(super) fn faults(state: &State, processes: &Processes, only: Option<&str>) -
         for (name, hosts) in keyless.into_iter().take(10) {
             let hosts = listed(hosts.iter().map(|it| it.0.to_owned()));
             let message = format!("the environment {name} does not exist, but is linked on {hosts}");
-            let remedy =
-                format!("run `cfgctl env import {name} DIR` on a member, or `cfgctl env unlink DIR` there");
+            let remedy = format!(
+                "if its site still works, run `sudo cfgctl env export {name} --host-copy -o last.env` there, and `cfgctl env import {name} last.env` on a member. Otherwise import its directory, or run `cfgctl env unlink DIR` there"
+            );
             findings.push(Topic::Host.problem(message, &remedy));
         }
     }
