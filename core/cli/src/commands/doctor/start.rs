@@ -21,7 +21,7 @@ pub fn examine(program: &Program, options: &Options, paths: &HostPaths, report: 
     let (name, dir) = (&program.name, paths.data_dir());
     let absent = format!("no server runs in {}", dir.display());
     if paths.belongs_to_service() {
-        let remedy = "run `systemctl start cfgstored`, and `journalctl -u cfgstored` if that fails";
+        let remedy = "`journalctl -eu cfgstored` says why it does not start; if it was only stopped, run `systemctl start cfgstored`";
         return report.problem(
             Check::Server,
             format!("{absent}, and clients wait for its service"),
