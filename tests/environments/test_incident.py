@@ -226,6 +226,15 @@ def test_a_restore_without_the_server_names_what_it_reverts(store):
     assert f"DB_PASSWORD of {PROD}" in done.stderr and "DB_HOST" not in done.stderr
 
 
+def test_reads_and_explanations_name_an_override(users, store):
+    store.ctl("env", "override", PROD, "DB_HOST=db2")
+    read = store.try_ctl("env", "get", PROD, "DB_HOST")
+    assert read.stdout == "db1\n" and "overrides the stored DB_HOST" in read.stderr
+    explained = store.ctl("env", "explain", users.directory(PROD), "DB_HOST")
+    assert f"override of {PROD}: db2" in explained and "env set" not in explained
+    assert "site's .env" in refusal(store, "env", "override", PROD, "DB_PORT=3307")
+
+
 def test_a_wrong_clock_is_no_dead_member(world):
     first, _, third = three_members(world)
     third.variables |= shifted_clock("-30d")

@@ -150,7 +150,12 @@ fn change(
         warn_of_return(options, paths, environment, &arguments.variables);
     } else {
         for (name, value, is_from_input) in typed {
-            require(name, environment, &variables.stored)?;
+            require(name, environment, &variables.stored).map_err(|it| match it.kind {
+                ErrorKind::NotFound => it.with_hint(
+                    "only a stored variable can be overridden, so put a new one into the site's .env",
+                ),
+                _ => it,
+            })?;
             let typed = Typed {
                 name,
                 text: &value,

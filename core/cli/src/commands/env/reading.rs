@@ -41,6 +41,16 @@ impl<'a> Reading<'a> {
                 .await
                 .map_err(|it| if revision == 0 { name_the_option(it) } else { it })?,
         };
+        if !of_host
+            && revision == 0
+            && has_overrides(client.options(), environment)
+            && let Ok((variables, _)) = read_host(client.options(), environment)
+        {
+            let names = listed(variables.overridden);
+            check::print(&[format!(
+                "this host overrides the stored {names}; --host-copy shows what its sites have"
+            )]);
+        }
         Ok(Reading {
             stored,
             client,

@@ -113,10 +113,17 @@ fn add_variable(
         sources.push(source("the shell".into(), Some(&value)));
     }
     if let Some(environment) = &answer.environment {
+        let (place, verb) = match stored.overridden.contains(&name) {
+            true => (
+                format!("this host's override of {environment}"),
+                "sudo cfgctl env override",
+            ),
+            false => (environment.clone(), "cfgctl env set"),
+        };
         if is_from_store {
             sources.push(Source {
                 value: stored.printable.get(&name).cloned(),
-                ..source(environment.clone(), None)
+                ..source(place, None)
             });
         }
         // Without a value, the command prompts for a secret.
@@ -128,7 +135,7 @@ fn add_variable(
         answer.to_change = Some(if answer.from_shell.contains(&name) {
             format!("remove {name} from the shell")
         } else {
-            format!("run `cfgctl env set {environment} {name}{value}`")
+            format!("run `{verb} {environment} {name}{value}`")
         });
     }
     for (place, variables) in &question.of_server {

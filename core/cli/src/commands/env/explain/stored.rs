@@ -17,6 +17,7 @@ use crate::views::links::describe_basis;
 pub struct Stored {
     pub names: BTreeSet<String>,
     pub secrets: BTreeSet<String>,
+    pub overridden: Vec<String>,
     /// The values that the caller can decrypt. They serve only for comparisons, and are never printed.
     pub values: Values,
     /// The texts that are safe to print. Their references are not resolved, because one may lead to a secret.
@@ -76,6 +77,7 @@ impl Stored {
         let variables = source
             .variables_in(basis, environment)?
             .overridden_by(&source.overrides(environment)?)?;
+        self.overridden.clone_from(&variables.overridden);
         self.notes = describe_basis(environment, basis, &variables);
         for (name, stored) in variables.stored.clone() {
             if let environment::Stored::Plain(text) = stored {
