@@ -12,7 +12,8 @@ DOTENV = "HEADLINE=Welcome\nDB_HOST=db1\nDB_USERNAME=shop1\nDB_PASSWORD=hunter2\
 def test_the_examples(world):
     (world.dir / "cfgstore.ini").write_text(f'extension="{BUILD}/cfgstore.so"')
     path = f"{BUILD}:{os.environ['PATH']}"
-    env = world.store().env(PATH=path, PHP_INI_SCAN_DIR=world.dir, CFGSTORE_LINKS=world.dir / "links")
+    store = world.host("store", variables={"CFGSTORE_LINKS": str(world.dir / "links")}).start()
+    env = store.env(PATH=path, PHP_INI_SCAN_DIR=world.dir)
     for folder in "shop", "staging":
         (world.dir / folder).mkdir()
     (world.dir / "shop/.env").write_text(DOTENV)

@@ -44,7 +44,7 @@ def token(member, options=""):
 
 def containers(world, member):
     """Starts php-fpm and a daemon, and returns a request for the first, and a way to start the second."""
-    env = {"CFGSTORE_JOIN_TOKEN": token(member, "--reusable"), "CFGSTORE_ENVIRONMENT": "shop/prod"}
+    env = {"CFGSTORE_JOIN_TOKEN": token(member, "--reusable --ttl 1d"), "CFGSTORE_ENVIRONMENT": "shop/prod"}
     env["CFGSTORE_START_TIMEOUT"] = PATIENCE_SECS
     (port, server), page = php_fpm(world), app_file(world, "page.php", f"<?php {LOGIN} echo $login();")
     Container(world, *ENTRYPOINT, *server, *MYSQL, "-O", env=env).until("ready to handle")

@@ -31,7 +31,7 @@ def test_every_view_tells_an_outdated_daemon_from_a_restarted_one(site):
     daemon = start(site, f"php daemon.php {PASSWORD}")
     site.host.ctl("put", "/shop/prod/other", "1")
     until_current(site.host)
-    (health,) = (it for it in metrics(site).splitlines() if it.startswith("cfgstore_health_level"))
+    health = "\n".join(it for it in metrics(site).splitlines() if it.startswith("cfgstore_health_level"))
     site.set("DB_PASSWORD=second")
     message = f"daemon.php (process {daemon.pid}) has old values"
     assert message in until_found(site.host, "old_values")
@@ -39,7 +39,7 @@ def test_every_view_tells_an_outdated_daemon_from_a_restarted_one(site):
     assert waited.returncode == 8 and message in waited.stdout and PASSWORD not in waited.stdout
     assert message in site.host.ctl("env", "links") and message in site.host.try_ctl("doctor").stdout
     assert f'cfgstore_linked_processes{{environment="{ENV}",state="outdated"}} 1\n' in metrics(site)
-    assert health in metrics(site)
+    assert health and health in metrics(site)
     kill_group(daemon)
     start(site, "php daemon.php")
     until_current(site.host)
@@ -172,7 +172,7 @@ def test_a_pool_with_a_setting_uses_the_environment_and_gets_a_copy(site):
 
 def test_the_worker_of_an_older_extension_is_unknown(site):
     """Such a worker locks only the first byte of its slot."""
-    site.host.php("cfgstore_get('/none');")
+    site.host.php("cfgstore_get('/none', 0);")
     with open(site.host.dir / "mirror/workers.1", "r+b") as page:
         fcntl.lockf(page, fcntl.LOCK_EX, 1)
         assert "the pool cli" in until_found(site.host, "old_extension")

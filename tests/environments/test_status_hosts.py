@@ -40,7 +40,7 @@ def test_a_silent_host_is_unknown_also_after_an_election(world):
 
     frozen.stop()
     assert "stopped" in until_found(asker, "silent")
-    asker.ctl("cluster", "remove", frozen.name, "--yes")
+    asker.ctl("cluster", "remove", frozen.name)
     assert states(asker) == {web.name: "current"}
 
 
