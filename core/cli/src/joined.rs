@@ -43,7 +43,10 @@ impl Joined {
         let checked = tokio::time::timeout(PATIENCE, check).await;
         let silence = Error::new(ErrorKind::Timeout, &*self.agent.last_error);
         let error = checked.unwrap_or(Err(silence)).err()?;
-        let rejoin = "`cfgctl token create` on a member prints the `cfgctl join` command that adds it again";
+        let kind = if node.address.is_some() { " member" } else { "" };
+        let rejoin = &format!(
+            "`cfgctl token create{kind}` on a member prints the `cfgctl join` command that adds it again"
+        );
         Some(match error.kind {
             ErrorKind::Denied => (
                 format!("this host, {}, was removed from its cluster", node.name),
