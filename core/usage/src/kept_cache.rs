@@ -15,7 +15,7 @@ use rustix::fs::{Mode, OFlags};
 
 use crate::{Cause, Fingerprint};
 
-const NOTE: &str = "bootstrap/cache/config.cfgstore";
+const NOTE: &str = "bootstrap/cache/config.cfgstore-values";
 const MAX_NOTE_BYTES: u64 = 128;
 
 /// Returns a text that changes whenever the cache is written, or `None` without a cache.
