@@ -33,6 +33,19 @@ pub fn confirm(question: &str) -> Result<(), Error> {
     ask(question, false)
 }
 
+/// Fails unless the user agrees, or has done so with --yes.
+pub fn confirm_unless(is_agreed: bool, question: &str) -> Result<(), Error> {
+    match is_agreed {
+        true => Ok(()),
+        false if is_interactive() => confirm(question),
+        false => Err(Error::new(
+            cfgstore_client::ErrorKind::InvalidArgument,
+            cfgstore_client::cause!("nothing was changed, because no terminal can confirm this")
+                .hint("add --yes"),
+        )),
+    }
+}
+
 /// Fails if the user declines to go on despite a warning. With nobody there, the command goes on, as in a script.
 pub fn confirm_warning(question: &str) -> Result<(), Error> {
     ask(question, true)

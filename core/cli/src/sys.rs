@@ -2,6 +2,7 @@
 
 pub mod host;
 pub mod init;
+pub mod pinned;
 
 use std::io;
 use std::os::unix::process::{CommandExt, ExitStatusExt};

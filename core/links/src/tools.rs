@@ -78,7 +78,7 @@ pub(crate) fn looks_like_tool(command: &Command, path: &Path) -> bool {
 }
 
 /// Returns the known tools that an application has installed or configured, but that its link does not name.
-pub(crate) fn unlisted(application: &Path, link: &Link) -> Vec<&'static str> {
+pub fn unlisted(application: &Path, link: &Link) -> Vec<&'static str> {
     let is_used = |tool: &&Tool| {
         let is_installed = application.join(VENDOR).join("bin").join(tool.name).is_file();
         is_installed && !tool.is_library || site_files(tool, application).next().is_some()

@@ -8,6 +8,7 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 
 use cfgstore_links::deployment::live_first;
+use cfgstore_links::frameworks::codeigniter;
 use cfgstore_links::frameworks::laravel::{CONFIG_CACHE, CONSOLE};
 use cfgstore_links::{KEEP_CONFIG_CACHE, Link};
 use cfgstore_os::StagedFile;
@@ -48,7 +49,11 @@ pub fn values(application: &Path) -> io::Result<Option<Fingerprint>> {
 /// Says what is wrong with the cache of a link's live copy.
 pub(crate) fn examine(link: &Link, wanted: Fingerprint) -> Option<Cause> {
     if !link.has(KEEP_CONFIG_CACHE) {
-        return None;
+        let application = live_first(&link.directory).next()?;
+        return application
+            .join(codeigniter::CONFIG_CACHE)
+            .exists()
+            .then_some(Cause::CodeigniterCache);
     }
     let application = live_first(&link.directory).find(|it| it.join(CONSOLE).exists());
     match application.map(|it| values(&it)) {

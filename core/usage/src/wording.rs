@@ -2,6 +2,7 @@
 
 use cfgstore_client::environment::Name;
 use cfgstore_links::Role;
+use cfgstore_links::frameworks::codeigniter;
 use cfgstore_proto::cfgstore::v1::UsageFinding;
 
 use crate::{Cause, Laggard};
@@ -29,6 +30,7 @@ pub fn state_of(cause: Cause) -> &'static str {
         | Cause::Unrecorded
         | Cause::OldExtension
         | Cause::UnseenCache
+        | Cause::CodeigniterCache
         | Cause::Arriving
         | Cause::Unreadable
         | Cause::UnseenProcesses => UNKNOWN,
@@ -122,6 +124,13 @@ pub fn describe(environment: &Name, laggard: &Laggard) -> UsageFinding {
                 or("a directory")
             ),
             "link the application's own directory and let the server's user enter bootstrap/cache, or use cache-config instead",
+        ),
+        Cause::CodeigniterCache => (
+            format!(
+                "CodeIgniter's requests in {} have their settings from its cache, which no change reaches",
+                or("a linked directory")
+            ),
+            codeigniter::UNCACHING,
         ),
         Cause::Release => (
             "a release gives other values to some requests".into(),

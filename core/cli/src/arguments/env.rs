@@ -3,6 +3,7 @@
 mod files;
 mod keys;
 mod links;
+mod setup;
 mod variables;
 
 use clap::Subcommand;
@@ -10,10 +11,22 @@ use clap::Subcommand;
 pub use files::{ExportVariables, FilesCommand, ImportVariables};
 pub use keys::{Grants, SecretsCommand};
 pub use links::{Explain, LinksCommand, NewLink, Status};
+pub use setup::{Clean, Framework, Setup};
 pub use variables::{Override, SetVariables, VariablesCommand, Writing};
 
 #[derive(Debug, Subcommand)]
 pub enum EnvCommand {
+    /// Move an application's .env into the store, and check that it gets the same values
+    ///
+    /// It finds the framework, files, directories, unix users and tools, and shows that plan. Then it imports and links.
+    /// For Laravel and Symfony, it first loads the configuration both ways, as the site's user, and links nothing if that
+    /// differs. It changes no dotenv file, and is safe to repeat. If the environment has variables already, it only links.
+    Setup(Box<Setup>),
+    /// Finish a move: remove the lines from the application's files whose values the store has
+    ///
+    /// It keeps the lines that are still needed, and files that git tracks. It refuses without a saved recovery key and a
+    /// backup, and while some of the site's PHP still depends on the files.
+    Clean(Clean),
     #[command(flatten)]
     Files(FilesCommand),
     #[command(flatten)]

@@ -26,10 +26,16 @@ cfgctl set /shop/database.host db2 --propose --comment 'Move to db2'
 cfgctl unset /shop/database.port
 # Delete a key, and record why
 cfgctl del /shop/banner --comment 'The sale is over'
+# Move an application's .env into the store, as root
+cfgctl env setup shop/prod /var/www/shop
+# Remove the moved lines from its files
+cfgctl env clean /var/www/shop
 # Store the variables that an application gets from its .env files
 cfgctl env import shop/prod /var/www/shop
 # Change a password, which the command asks for
 cfgctl env set shop/prod DB_PASSWORD
+# Wait until no process has the old one
+cfgctl env status shop/prod --wait
 # Change two variables together
 cfgctl env set shop/prod DB_HOST=db2 'CACHE_URL=redis://${DB_HOST}'
 # Show production beside staging
@@ -47,7 +53,6 @@ cfgctl env links
 # Return to the .env file
 cfgctl env unlink /var/www/shop
 # Point this host at another database while the store is down
-cfgctl env status shop/prod --wait
 cfgctl env override shop/prod DB_HOST=db2
 # Print one variable
 cfgctl env get shop/prod DB_HOST

@@ -4,7 +4,7 @@ use clap::Args;
 
 use super::{positive_seconds, whole_seconds};
 
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub struct Wait {
     /// Wait until the change has reached every live host that may read it
     ///

@@ -18,6 +18,7 @@ mod pools;
 mod probe;
 mod program;
 mod python;
+mod script;
 mod servers;
 mod service;
 mod site_users;
@@ -53,6 +54,7 @@ pub const EXAMINER: Examiner = Examiner {
     links: links::examine_new,
     command_line: servers::command_line,
     servers: servers::running,
+    run: script::run,
 };
 
 pub async fn run(

@@ -1,8 +1,10 @@
 //! `cfgctl env`: an application's variables and secrets.
 
 mod access;
+mod clean;
 mod explain;
 mod export;
+mod framework;
 mod import;
 mod keys;
 mod links;
@@ -11,6 +13,8 @@ mod overrides;
 mod reading;
 mod reveals;
 mod run;
+mod setup;
+mod site;
 mod status;
 mod variables;
 mod write;
@@ -42,6 +46,8 @@ pub async fn run(
         }
         EnvCommand::Secrets(command) => keys::run(&connect(connection)?, command, output).await,
         EnvCommand::Links(command) => links::run(connection, command, examiner, output).await,
+        EnvCommand::Setup(arguments) => setup::run(connection, &arguments, examiner, output).await,
+        EnvCommand::Clean(arguments) => clean::run(connection, &arguments, examiner, output).await,
         EnvCommand::Status(arguments) => status::run(connection, &arguments, examiner, output).await,
         EnvCommand::Override(arguments) => overrides::run(connection, &arguments, examiner, output),
         EnvCommand::Explain(arguments) => explain::run(connection, &arguments, examiner, output),

@@ -55,6 +55,33 @@ impl Account {
         unsafe { command.uid(self.uid).gid(self.gid).pre_exec(leave_terminal) };
     }
 
+    /// Like [`Account::apply_to`], with the user's other groups, as php-fpm gives them to its workers.
+    pub fn apply_with_groups(&self, command: &mut Command) {
+        const MAX_GROUPS: libc::c_int = 65_536;
+        let (name, uid, gid) = (
+            CString::new(self.name.as_str()).unwrap_or_default(),
+            self.uid,
+            self.gid,
+        );
+        let (mut groups, mut count) = (vec![gid; MAX_GROUPS as usize], MAX_GROUPS);
+        // SAFETY: `name` is a C string, and `groups` has room for `count` ids.
+        unsafe { libc::getgrouplist(name.as_ptr(), gid, groups.as_mut_ptr(), &raw mut count) };
+        groups.truncate(count.unsigned_abs() as usize);
+        // SAFETY: the closure only makes system calls, with a list and its length.
+        unsafe {
+            command.pre_exec(move || {
+                rustix::process::setsid()?;
+                match libc::setgroups(groups.len(), groups.as_ptr()) == 0
+                    && libc::setgid(gid) == 0
+                    && libc::setuid(uid) == 0
+                {
+                    true => Ok(()),
+                    false => Err(io::Error::last_os_error()),
+                }
+            });
+        }
+    }
+
     /// Makes this process that user for good, with the user's groups. Only root can do that.
     pub fn assume(&self) -> io::Result<()> {
         let name = CString::new(self.name.as_str())?;

@@ -241,6 +241,11 @@ fn has_group(uid: u32, user: &PhpUser, gid: u32) -> bool {
     user.groups.contains(&gid) || is_member(uid, gid)
 }
 
+/// Returns whether a new process of a user may be able to read a file.
+pub fn is_open_to(uid: u32, file: &Path) -> bool {
+    uid == 0 || may_read(uid, &PhpUser::default(), file)
+}
+
 /// Returns `true` unless the modes keep the user out. A path with an access control list may admit anybody.
 fn may_read(uid: u32, user: &PhpUser, file: &Path) -> bool {
     let allows = |path: &Path, bit: u32| {

@@ -35,13 +35,36 @@ pub struct Examiner {
     pub command_line: fn(&Path, &[&str], Duration) -> std::result::Result<Php, String>,
     /// Returns the running web servers and their pools, or only the named pool.
     pub servers: fn(Option<&str>, Duration) -> Vec<Php>,
+    /// Returns what some PHP code prints, or why it has failed.
+    pub run: fn(&Script<'_>) -> std::result::Result<String, String>,
+}
+
+/// PHP code that runs as a site's user, and with the settings of its web server as far as those are known.
+pub struct Script<'a> {
+    pub code: &'a str,
+    pub user: u32,
+    pub server: Option<&'a Php>,
+    pub directory: &'a Path,
+    /// The value of `cfgstore.environment`.
+    pub environment: &'a str,
+    pub variables: BTreeMap<String, String>,
+    pub limit: Duration,
+}
+
+/// A pool of php-fpm.
+#[derive(Clone)]
+pub struct Pool {
+    pub name: String,
+    pub master: u32,
+    pub directives: BTreeMap<String, String>,
 }
 
 /// What matters to links about one PHP program or pool.
 #[derive(Clone, Default)]
 pub struct Php {
     pub name: String,
-    /// The user of a pool.
+    pub pool: Option<Pool>,
+    /// The user of its workers.
     pub user: Option<u32>,
     /// Why it ignores links.
     pub obstacle: Option<String>,
@@ -55,6 +78,14 @@ pub struct Php {
     pub variables: BTreeMap<String, String>,
     /// The store that its settings choose, if they do.
     pub store: Option<Options>,
+}
+
+impl Php {
+    /// Returns `false` if the link names its users, and this server has another one.
+    pub fn may_run(&self, link: &Link) -> bool {
+        let users = named_users(link);
+        users.is_empty() || self.user.is_none_or(|it| users.contains(&it))
+    }
 }
 
 /// Returns whether an extension of this version obeys `tool:NAME` and `cache-config`, and finds the mirror of a site's user.

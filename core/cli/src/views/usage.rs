@@ -19,7 +19,7 @@ use cfgstore_usage::{Fingerprint, Laggard, Survey, Tag, Values, goes_by_itself};
 use serde_json::json;
 
 use super::host_copy::with_source;
-use super::links::{Examiner, Php, RunningCommand, named_users};
+use super::links::{Examiner, Php, RunningCommand};
 
 pub struct HostUsage {
     options: Options,
@@ -139,20 +139,16 @@ fn unrecorded(command: &RunningCommand, survey: &Survey, files_age: Duration) ->
     (age > files_age || age > START_TIME && lacks_extension()).then(|| Earlier::new(id, tag, command.role))?
 }
 
-/// Returns this host's web servers and command line, if they ignore links.
-pub fn ignoring_links(examiner: Examiner, timeout: Duration) -> Vec<Php> {
+/// Returns this host's web servers and its command line.
+pub fn php_of_host(examiner: Examiner, timeout: Duration) -> Vec<Php> {
     let mut programs = (examiner.servers)(None, timeout);
     programs.extend((examiner.command_line)("php".as_ref(), &[], timeout));
-    programs.retain(|it| it.obstacle.is_some());
     programs
 }
 
-/// Names those of them that may run a link's site.
+/// Names those of them that may run a link's site, but ignore links.
 pub fn without_extension(programs: &[Php], link: &Link) -> Vec<UsageFinding> {
-    let users = named_users(link);
-    let serving = programs
-        .iter()
-        .filter(|it| users.is_empty() || it.user.is_none_or(|user| users.contains(&user)));
+    let serving = programs.iter().filter(|it| it.may_run(link));
     let finding = |obstacle: &str| {
         let (cause, step) = obstacle.split_once("; ").unwrap_or((obstacle, "correct that"));
         unknown(

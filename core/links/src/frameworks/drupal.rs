@@ -20,3 +20,15 @@ pub(super) fn is_settings(file: &Path) -> bool {
     let is_in_sites = || file.ancestors().nth(2).is_some_and(|it| it.ends_with("sites"));
     file.ends_with("settings.php") && (is_in_sites() || file.with_file_name(".env").exists())
 }
+
+/// The folders into which its requests write.
+pub const WRITTEN: &[&str] = &[
+    "docroot/sites/default/files",
+    "sites/default/files",
+    "web/sites/default/files",
+];
+
+/// Returns whether a directory holds Drupal.
+pub fn is_in_use(application: &Path) -> bool {
+    crate::document_roots(application).any(|it| it.join(DRUSH.site_files[0]).is_file())
+}

@@ -18,6 +18,13 @@ pub const FOUNDATION_NAMESPACE: &[u8] = br"Illuminate\Foundation\";
 /// The start of the names of phpdotenv's classes.
 pub const DOTENV_NAMESPACE: &[u8] = br"Dotenv\";
 
+/// The folders into which its requests write.
+pub const WRITTEN: &[&str] = &[
+    "storage/framework/sessions",
+    "storage/framework/views",
+    "storage/logs",
+];
+
 /// The key of cookies, sessions and encrypted data.
 pub const APP_KEY: &str = "APP_KEY";
 /// The keys with which Laravel 11 and later still decrypt.

@@ -1,13 +1,15 @@
 //! What we know of each framework and tool, one in each file. This file has the questions that concern several.
 
+pub mod cakephp;
+pub mod codeigniter;
 pub mod composer;
 mod doctrine;
-mod drupal;
+pub mod drupal;
 pub mod laravel;
 pub(crate) mod phinx;
 pub mod symfony;
 pub mod test_runners;
-mod wordpress;
+pub mod wordpress;
 
 use std::path::Path;
 
@@ -67,6 +69,8 @@ pub(crate) fn dotenv_files(application: &Path, app_env: Option<&str>) -> Vec<Str
         vec![laravel::own_dotenv(app_env, exists).unwrap_or_else(|| ".env".into())]
     } else if symfony::is_in_use(application) {
         symfony::dotenv_files(app_env, exists)
+    } else if cakephp::is_in_use(application) && exists(cakephp::DOTENV) {
+        vec![cakephp::DOTENV.into()]
     } else {
         wordpress::BEDROCK_FILES.map(String::from).into()
     }

@@ -13,6 +13,8 @@ pub const CONSOLE_NAME: &str = "console";
 pub const LOCAL: &str = ".env.local";
 /// What `composer dump-env` writes. While it exists, Symfony reads no other dotenv file.
 pub const DUMP: &str = ".env.local.php";
+/// The folders into which its requests write.
+pub const WRITTEN: &[&str] = &["var/cache/prod", "var/log"];
 pub(super) const DOTENV_CLASS: &[u8] = br"Symfony\Component\Dotenv\Dotenv";
 /// Symfony's own list of the variables that it has loaded from files, and may overwrite.
 pub(crate) const FROM_FILES: &str = "SYMFONY_DOTENV_VARS";
@@ -72,7 +74,7 @@ pub(super) fn dotenv_files(app_env: Option<&str>, exists: impl Fn(&str) -> bool)
 }
 
 /// Returns whether git usually has a dotenv file, whose lines are then only defaults.
-pub(crate) fn is_committed(name: &str) -> bool {
+pub fn is_committed(name: &str) -> bool {
     !name.contains(".local")
 }
 

@@ -1,5 +1,7 @@
 //! WordPress, with Bedrock and wp-cli.
 
+use std::path::Path;
+
 use super::Tool;
 
 pub(super) const WP: Tool = Tool {
@@ -13,6 +15,17 @@ pub(super) const WP: Tool = Tool {
     is_library: false,
 };
 
-pub(super) const LOADERS: &[&str] = &["config/application.php", "wp-config.php"];
+pub(super) const LOADERS: &[&str] = &[BEDROCK_LOADER, "wp-config.php"];
 /// Bedrock's dotenv files. They also serve for applications whose framework we do not know.
-pub(super) const BEDROCK_FILES: [&str; 2] = [".env", ".env.local"];
+pub const BEDROCK_FILES: [&str; 2] = [".env", ".env.local"];
+/// The file that loads them.
+pub const BEDROCK_LOADER: &str = "config/application.php";
+/// Bedrock's name for `APP_ENV`.
+pub const APP_ENV: &str = "WP_ENV";
+/// The folders into which requests write.
+pub const WRITTEN: &[&str] = &["web/app/uploads", "wp-content/uploads"];
+
+/// Returns whether a directory holds WordPress, with or without Bedrock.
+pub fn is_in_use(application: &Path) -> bool {
+    crate::document_roots(application).any(|it| it.join("wp-config.php").is_file())
+}

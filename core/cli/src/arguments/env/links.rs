@@ -32,7 +32,7 @@ pub enum LinksCommand {
     Links,
 }
 
-#[derive(Debug, Args)]
+#[derive(Debug, Clone, Args)]
 pub struct NewLink {
     /// The environment, such as shop/prod
     pub environment: Name,

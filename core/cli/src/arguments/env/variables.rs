@@ -132,7 +132,7 @@ pub struct Override {
     pub literal: bool,
 }
 
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub struct Writing {
     /// Show what would change, and write nothing
     #[arg(long)]

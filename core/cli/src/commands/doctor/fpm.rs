@@ -42,6 +42,18 @@ pub fn pools(runner: &Runner, report: &mut Report) -> Vec<Program> {
         .collect()
 }
 
+/// Returns the program of a running master, and what that prints for `-i`.
+pub fn information(id: u32, runner: &Runner) -> Result<(PathBuf, String), String> {
+    let master = Process::find(id)
+        .and_then(Master::of)
+        .ok_or("php-fpm has just stopped")?;
+    // With an invalid setting, the option does not open the store.
+    let text = runner
+        .as_user(&master.account)
+        .run(&master.program(), &["-d", "cfgstore.endpoints=agent:", "-i"])?;
+    Ok((master.program(), text))
+}
+
 /// Any program can take the title of php-fpm, and must not make root run another one, such as `phpdismod`.
 fn is_php_fpm(name: &str) -> bool {
     name.starts_with("php") && name.contains("fpm")

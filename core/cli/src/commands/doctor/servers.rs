@@ -19,7 +19,7 @@ use super::pools::{Directives, entries, has_chroot};
 use super::program::Program;
 use super::{START_TIME, fpm, service};
 use crate::server_process::Process;
-use crate::views::links::Php;
+use crate::views::links::{Php, Pool};
 
 const FRANKENPHP: &str = "frankenphp";
 
@@ -133,6 +133,11 @@ pub fn running(wanted_pool: Option<&str>, timeout: Duration) -> Vec<Php> {
                 obstacle: obstacle(&server.process).or_else(|| obstacle_of_pool(&name, directives)),
                 lacks_new_options,
                 user: directives.get("user").and_then(|it| cfgstore_os::User::id_of(it)),
+                pool: Some(Pool {
+                    name: pool.clone(),
+                    master: server.process.id,
+                    directives: directives.clone(),
+                }),
                 variables: variables_of_pool(directives),
                 name,
                 ..program.map(with_settings).unwrap_or_default()
@@ -145,12 +150,23 @@ pub fn running(wanted_pool: Option<&str>, timeout: Duration) -> Vec<Php> {
     if wanted_pool.is_none() {
         all.extend(without_pools.iter().map(|server| Php {
             name: server.name.clone(),
+            user: user_of_workers(server),
             obstacle: obstacle(server),
             lacks_new_options: lacks_new_options(server),
             ..Php::default()
         }));
     }
     all
+}
+
+/// Returns `None` if they have several, as under Apache's ITK.
+fn user_of_workers(server: &Process) -> Option<u32> {
+    let workers = php::processes(|it| it == server.name);
+    let mut users = workers
+        .iter()
+        .filter_map(|it| service::status_number(it, "Uid:"))
+        .filter(|it| *it != 0);
+    users.next().filter(|first| users.all(|it| it == *first))
 }
 
 fn with_settings(program: &Program) -> Php {

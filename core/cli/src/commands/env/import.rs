@@ -9,19 +9,20 @@ use std::collections::{BTreeSet, HashMap};
 use std::path::Path;
 
 use cfgstore_client::environment::Name;
-use cfgstore_client::environments::Variables;
+use cfgstore_client::environments::{Variables, WriteVariablesRequest};
 use cfgstore_client::{Client, ErrorKind, cause};
 use cfgstore_common::listed;
-use cfgstore_import::{Choices, Plan, Reader, Reading, Seen, Tool, Values};
-use cfgstore_links::Link;
+use cfgstore_import::{APP_ENV, Choices, DUMP, Plan, Reader, Reading, Seen, Tool, Values};
 use cfgstore_links::deployment::Directory;
 use cfgstore_links::file::readable_links;
+use cfgstore_links::{Link, dotenv};
 use cfgstore_saved::Lack;
 use serde_json::json;
 
+use super::framework::Sources;
 use super::write::write;
 use crate::arguments::Connection;
-use crate::arguments::env::ImportVariables;
+use crate::arguments::env::{Framework, ImportVariables};
 use crate::clients::connect;
 use crate::failure::Failure;
 use crate::output::Output;
@@ -31,12 +32,26 @@ use crate::views::host_copy::with_source;
 use crate::views::host_server::HostServer;
 use crate::{question, stderr};
 
-pub async fn run(
+/// An import that has not been written yet.
+pub struct Prepared {
+    pub request: WriteVariablesRequest,
+    pub warnings: Vec<String>,
+    /// The file of each variable.
+    sources: HashMap<String, String>,
+    files: Vec<String>,
+    is_first: bool,
+    converts: bool,
+}
+
+/// `chosen` are the files of a directory, if the reader must not choose them.
+pub async fn prepare(
+    client: &Client,
     connection: &Connection,
     arguments: &ImportVariables,
-    output: &mut Output,
-) -> Result<(), Failure> {
-    let (client, environment) = (&connect(connection)?, &arguments.environment);
+    chosen: &[String],
+    output: &Output,
+) -> Result<Prepared, Failure> {
+    let environment = &arguments.environment;
     let (declared, stored) = match client.environment(environment).await {
         Err(error) if error.kind == ErrorKind::NotFound => Default::default(),
         found => (found?, client.variables(environment, 0).await?),
@@ -61,7 +76,7 @@ pub async fn run(
             converts = true;
         }
     }
-    let files = load(&mut reading, path)?;
+    let files = load(&mut reading, path, chosen)?;
     if files.is_empty() && !converts {
         return Err(Failure::invalid(
             cause!("{} has no .env file", path.display())
@@ -98,10 +113,44 @@ pub async fn run(
     let revealed = client.reveal(environment, plan.to_reveal.clone()).await?;
     let (request, remarks) = plan.finish(&choices, revealed);
     warnings.extend(remarks);
+    Ok(Prepared {
+        request,
+        warnings,
+        sources,
+        files,
+        is_first: stored.is_empty(),
+        converts,
+    })
+}
+
+pub async fn run(
+    connection: &Connection,
+    arguments: &ImportVariables,
+    output: &mut Output,
+) -> Result<(), Failure> {
+    let (client, environment) = (&connect(connection)?, &arguments.environment);
+    let path = arguments.path.as_deref().unwrap_or(Path::new("."));
+    let dir = path.is_dir().then_some(path);
+    if let Some(framework @ (Framework::Codeigniter | Framework::Cakephp)) =
+        dir.filter(|_| arguments.reader.is_none()).map(Framework::of)
+    {
+        let name = framework.name();
+        check::print(&[format!(
+            "{name} has its own way to read a dotenv file, which only `sudo cfgctl env setup ENV DIR` and --reader follow"
+        )]);
+    }
+    let Prepared {
+        request,
+        warnings,
+        sources,
+        files,
+        is_first,
+        converts,
+    } = prepare(client, connection, arguments, &[], output).await?;
     check::refuse_if(arguments.writing.intent.strict, &warnings)?;
     if request.variables.is_empty() {
         check::print(&warnings);
-        return match stored.is_empty() {
+        return match is_first {
             true => Err(Failure::invalid(cause!(
                 "{} has no variable to import",
                 path.display()
@@ -109,7 +158,7 @@ pub async fn run(
             false => output.print("nothing to change".to_owned(), json!({ "variables": [] })),
         };
     }
-    if stored.is_empty() {
+    if is_first {
         warn_of_saved_copy(client, environment, &sources, arguments.writing.dry_run)?;
     }
     let results = write(client, environment, request, &arguments.writing, &sources, output).await?;
@@ -117,7 +166,7 @@ pub async fn run(
     if results.iter().any(|it| it.secret) {
         warn_of_other_users(client, environment, path, output).await;
     }
-    if stored.is_empty() && !arguments.writing.dry_run && !output.is_json() {
+    if is_first && !arguments.writing.dry_run && !output.is_json() {
         let dir = dir
             .and_then(|it| std::path::absolute(it).ok())
             .filter(|_| !files.is_empty());
@@ -161,8 +210,43 @@ async fn warn_of_other_users(client: &Client, environment: &Name, path: &Path, o
 
 /// Returns what an application gets from a file, or from those that `app_env` chooses in a directory, if they can be read.
 pub fn own_values(path: &Path, app_env: Option<&String>) -> Option<Values> {
+    values_from(path, app_env, &Sources::default())
+}
+
+/// Returns the reader of a directory, and all files that have its values.
+pub fn find_files(dir: &Path, app_env: Option<&String>, sources: &Sources) -> Result<Sources, Failure> {
+    let choices = Choices {
+        tool: Tool::Cfgctl,
+        reader: sources.reader,
+        app_env: app_env.cloned(),
+        ..Choices::default()
+    };
+    let stored = Variables::new();
+    let mut reading = Reading::new(&choices, &stored);
+    let mut files = load(&mut reading, dir, &sources.files)?;
+    // The next dump is made from the files that this one hides.
+    if files == [DUMP] && sources.files.is_empty() {
+        let hidden = dotenv::files(dir, reading.values()?.get(APP_ENV).map(Seen::value).as_deref());
+        files.splice(
+            ..0,
+            hidden
+                .iter()
+                .filter_map(|it| Some(it.file_name()?.to_str()?.to_owned())),
+        );
+    }
+    Ok(Sources {
+        reader: reading.reader,
+        files,
+    })
+}
+
+/// Like [`own_values`], with a known reader or known files.
+pub fn values_from(path: &Path, app_env: Option<&String>, sources: &Sources) -> Option<Values> {
     let dir = path.parent().filter(|_| !path.is_dir()).unwrap_or(path);
-    let reader = files::readers(dir).first().copied().unwrap_or(Reader::Phpdotenv);
+    let reader = sources
+        .reader
+        .or_else(|| files::readers(dir).first().copied())
+        .unwrap_or(Reader::Phpdotenv);
     let choices = Choices {
         tool: Tool::Cfgctl,
         reader: Some(reader),
@@ -171,7 +255,7 @@ pub fn own_values(path: &Path, app_env: Option<&String>) -> Option<Values> {
     };
     let stored = Variables::new();
     let mut reading = Reading::new(&choices, &stored);
-    load(&mut reading, path).ok()?.first()?;
+    load(&mut reading, path, &sources.files).ok()?.first()?;
     let mut values = reading.values().ok()?;
     // A dump also has the values of the lines that an import cannot resolve.
     reading
@@ -182,12 +266,16 @@ pub fn own_values(path: &Path, app_env: Option<&String>) -> Option<Values> {
 }
 
 /// Chooses the reader, and returns the names of the files that it has read.
-fn load(reading: &mut Reading<'_>, path: &Path) -> Result<Vec<String>, Failure> {
+fn load(reading: &mut Reading<'_>, path: &Path, chosen: &[String]) -> Result<Vec<String>, Failure> {
     let dir = path.parent().filter(|_| !path.is_dir()).unwrap_or(path);
     let readers = reading.reader.map_or_else(|| files::readers(dir), |it| vec![it]);
     reading.reader = readers.first().copied();
     let files = match path.is_dir() {
-        true => files::load_directory(reading, path)?,
+        true if chosen.is_empty() => files::load_directory(reading, path)?,
+        true => {
+            files::load_existing(reading, path, chosen)?;
+            chosen.iter().filter(|it| files::has(path, it)).cloned().collect()
+        }
         false => vec![files::load(reading, path)?],
     };
     if let [_, other] = readers[..] {

@@ -18,10 +18,12 @@ use cfgstore_client::{Client, ErrorKind, cause};
 use cfgstore_common::listed;
 use cfgstore_join::{HOST_USER_PREFIX, pb};
 use cfgstore_links::deployment::{Directory, is_same};
+use cfgstore_links::file::readable_links;
 use cfgstore_links::{Link, Links};
 use cfgstore_local::environment::Resolved;
 use serde_json::json;
 
+use super::site::Site;
 use crate::arguments::Connection;
 use crate::arguments::env::{LinksCommand, NewLink};
 use crate::clients;
@@ -32,7 +34,7 @@ use crate::time::seconds;
 use crate::views::host_server::{HostServer, expected_place};
 use crate::views::links::{Examiner, Verdict, read, running};
 use crate::views::usage::HostUsage;
-use file::LinksFile;
+pub use file::LinksFile;
 use lines::{NewLines, covered};
 use users::Admissions;
 
@@ -51,12 +53,24 @@ pub async fn run(
     }
 }
 
-async fn link(
+/// The last check of `env setup`, which runs once the link's users have access. That command compares the
+/// files itself, and has its own advice for them.
+pub type Proof<'a> = &'a dyn Fn(&Resolved) -> Result<(), Failure>;
+
+pub struct Made {
+    lines: NewLines,
+    pub all: Links,
+    pub warnings: Vec<String>,
+}
+
+/// Checks and writes a link.
+pub async fn make(
     connection: &Connection,
     arguments: &NewLink,
     examiner: Examiner,
+    proof: Option<Proof<'_>>,
     output: &mut Output,
-) -> Result<(), Failure> {
+) -> Result<Made, Failure> {
     let name = &arguments.environment;
     let file = LinksFile::lock()?;
     let lines = NewLines::plan(arguments, &file.links())?;
@@ -83,8 +97,17 @@ async fn link(
                 ..Verdict::default()
             });
         };
-        let verdict = examine(connection, arguments, &lines, file.links(), variables, examiner)?;
-        refuse_if_failing(verdict, output)
+        let verdict = examine(
+            connection,
+            arguments,
+            &lines,
+            file.links(),
+            variables,
+            examiner,
+            proof.is_some(),
+        )?;
+        let verdict = refuse_if_failing(verdict, proof.is_some(), output)?;
+        proof.map_or(Ok(()), |it| it(variables)).map(|()| verdict)
     };
     let mut verdict = match checking.await {
         Ok(verdict) => verdict,
@@ -120,7 +143,7 @@ async fn link(
         ));
     }
     commands.retain(|it| lines.new.contains(&it.link) && lines.predecessor(&it.link).is_none());
-    if !commands.is_empty() {
+    if !commands.is_empty() && proof.is_none() {
         let commands = listed(commands.into_iter().map(|it| it.name));
         verdict.warnings.push(format!(
             "restart the commands that began before the link: {commands}"
@@ -136,20 +159,48 @@ async fn link(
             verdict.warnings.extend(admissions.open_port().await);
         }
     }
+    Ok(Made {
+        lines,
+        all,
+        warnings: verdict.warnings,
+    })
+}
+
+async fn link(
+    connection: &Connection,
+    arguments: &NewLink,
+    examiner: Examiner,
+    output: &mut Output,
+) -> Result<(), Failure> {
+    let (name, present) = (&arguments.environment, readable_links());
+    let mut whole = NewLink {
+        directories: Vec::new(),
+        ..arguments.clone()
+    };
+    for named in &arguments.directories {
+        whole.directories.extend(
+            Site::find_linked(named, &present)?.map_or_else(|| vec![named.clone()], |it| it.directories),
+        );
+    }
+    let Made {
+        mut lines,
+        all,
+        warnings,
+    } = make(connection, &whole, examiner, None, output).await?;
+    lines.names_copies &= whole.directories == arguments.directories;
     output.print(
         lines.describe(&all),
         json!({
             "directory": lines.new[0].directory,
             "environment": name.as_str(),
-            "warnings": verdict.warnings,
+            "warnings": warnings,
             "directories": Vec::from_iter(lines.new.iter().map(|it| &it.directory)),
             "covers": Vec::from_iter(lines.new.iter().flat_map(|it| covered(it, &all))),
             "tools": Vec::from_iter(lines.new[0].tools()),
             "unix_users": Vec::from_iter(lines.new[0].users().map(|(name, writes)| json!({"name": name, "writes": writes}))),
         }),
     )?;
-    verdict
-        .warnings
+    warnings
         .iter()
         .for_each(|it| output.warn(&format!("warning: {it}")));
     if !arguments.no_cache_config
@@ -169,6 +220,7 @@ fn examine(
     mut present: Vec<Link>,
     variables: &Resolved,
     examiner: Examiner,
+    is_setup: bool,
 ) -> Result<Verdict, Failure> {
     present.retain(|it| !lines.replaced.contains(it));
     let all = Links::new([lines.new.clone(), present].concat());
@@ -178,9 +230,16 @@ fn examine(
     }
     let tried = (examiner.links)(&lines.new, &all, &arguments.pools, seconds(connection.timeout));
     for (link, mut own) in lines.new.iter().zip(tried) {
+        let of_programs = own.warnings.len();
         application::examine(link, variables, &mut own);
+        if is_setup {
+            own.warnings.truncate(of_programs);
+        }
         neighbours::examine(link, &all, variables, &mut own);
-        changes::of_link(link, variables, &mut own);
+        changes::of_servers(link, variables, &mut own);
+        if !is_setup {
+            changes::of_link(link, variables, &mut own);
+        }
         changes::of_other_files(link, &all, variables, &mut own);
         if let Some(old) = lines.predecessor(link).filter(|it| !it.has_environment_of(link))
             && let Ok(name) = old.environment().parse()
@@ -196,7 +255,7 @@ fn examine(
     Ok(verdict)
 }
 
-fn refuse_if_failing(verdict: Verdict, output: &mut Output) -> Result<Verdict, Failure> {
+fn refuse_if_failing(verdict: Verdict, is_setup: bool, output: &mut Output) -> Result<Verdict, Failure> {
     if verdict.failing.is_empty() {
         return Ok(verdict);
     }
@@ -204,6 +263,9 @@ fn refuse_if_failing(verdict: Verdict, output: &mut Output) -> Result<Verdict, F
     let hint = match verdict.is_denied {
         true => {
             "name only this site's own users with --unix-user, or its pool with --pool. The other pools are then left out"
+        }
+        false if is_setup => {
+            "correct that, and repeat this command; if it concerns other sites, name this one's pool with --pool"
         }
         false => "correct that; if it concerns other sites, name this one's pool with --pool, or add --force",
     };
@@ -285,7 +347,12 @@ async fn unlink(
 ) -> Result<(), Failure> {
     let (file, typed) = (LinksFile::lock()?, std::path::absolute(directory)?);
     let place = Directory::named(directory).map_or_else(|_| typed.clone(), |it| it.path);
-    let is_meant = |it: &Link| it.directory == typed || is_same(&it.directory, &place);
+    let site = Site::find_linked(directory, &file.links())?;
+    let is_meant = |it: &Link| {
+        it.directory == typed
+            || is_same(&it.directory, &place)
+            || site.as_ref().is_some_and(|site| site.has(it))
+    };
     let link = file.links().into_iter().find(is_meant).ok_or_else(|| {
         Failure::invalid(
             cause!("{} has no link", typed.display()).hint("name a directory from `cfgctl env links`"),
@@ -312,7 +379,11 @@ async fn unlink(
                     &[],
                     seconds(connection.timeout),
                 );
-                verdict = changes::of_unlink(&link, &others, &variables, &tried[0]);
+                for own in file.links().iter().filter(|it| is_meant(it)) {
+                    let found = changes::of_unlink(own, site.as_ref(), &others, &variables, &tried[0]);
+                    add_new(&mut verdict.failing, found.failing);
+                    add_new(&mut verdict.warnings, found.warnings);
+                }
             }
             // The application outlasts an outage, on the host's copy.
             Err(error) if is_outage(&error) => {
@@ -334,6 +405,10 @@ async fn unlink(
     let earlier = Links::new(file.links());
     let admissions = Admissions::of(connection, [&link], true).await;
     let all = file.replace(is_meant, &[])?;
+    if let Some(site) = &site {
+        // The record of a site without links has no effect.
+        let _ = LinksFile::lock().and_then(|_lock| site.forget());
+    }
     match admissions {
         Ok(admissions) => verdict
             .warnings

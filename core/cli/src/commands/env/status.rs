@@ -21,7 +21,7 @@ use crate::output::Output;
 use crate::time::seconds;
 use crate::views::hosts::cell;
 use crate::views::links::{Examiner, running};
-use crate::views::usage::{HostUsage, environment_of, ignoring_links, to_json, without_extension};
+use crate::views::usage::{HostUsage, environment_of, php_of_host, to_json, without_extension};
 
 const PAUSE: Duration = Duration::from_millis(500);
 /// A host reports on a change within this time.
@@ -134,7 +134,7 @@ fn examine_host(
     if own.is_empty() {
         return Ok(Vec::new());
     }
-    let programs = ignoring_links(examiner, seconds(connection.timeout));
+    let programs = php_of_host(examiner, seconds(connection.timeout));
     let mut findings = Vec::from_iter(own.iter().flat_map(|it| without_extension(&programs, it)));
     if let Some(usage) = HostUsage::find(&clients::options(connection, false)?, &running(&all)) {
         findings.extend(usage.unreported(name));

@@ -178,7 +178,7 @@ fn app_env(reading: &Reading<'_>) -> Result<Option<Seen>, Failure> {
     Ok(reading.values()?.remove(APP_ENV))
 }
 
-fn load_existing(
+pub fn load_existing(
     reading: &mut Reading<'_>,
     dir: &Path,
     files: &[impl AsRef<str>],

@@ -10,7 +10,7 @@ use cfgstore_import::Seen;
 use cfgstore_links::deployment::{children, copies, live_first};
 use cfgstore_links::dotenv::{self, assignments, displaced_by_laravel, text_of};
 use cfgstore_links::frameworks::laravel::{self, is_for_build};
-use cfgstore_links::frameworks::symfony;
+use cfgstore_links::frameworks::{cakephp, codeigniter, symfony};
 use cfgstore_links::{KEEP_CONFIG_CACHE, Link, describe_unlisted_tools, document_roots};
 use cfgstore_local::environment::Resolved;
 
@@ -39,7 +39,10 @@ fn referred_to(lines: &[(String, String)], variables: &Resolved) -> BTreeSet<Str
 pub fn examine(link: &Link, variables: &Resolved, verdict: &mut Verdict) {
     let (mut dotenv_files, mut caches, mut dumped) = (BTreeMap::new(), Vec::new(), Vec::new());
     for copy in copies(&link.directory) {
-        let files = children(&copy).filter(|it| dotenv::is_for_servers(it));
+        let of_cakephp = cakephp::is_in_use(&copy).then(|| copy.join(cakephp::DOTENV));
+        let files = children(&copy)
+            .chain(of_cakephp)
+            .filter(|it| dotenv::is_for_servers(it));
         for file in files {
             let Ok(real) = file.canonicalize() else { continue };
             let is_loaded = dotenv::is_named_for(&file, variables.values.get("APP_ENV").map(String::as_str));
@@ -57,6 +60,15 @@ pub fn examine(link: &Link, variables: &Resolved, verdict: &mut Verdict) {
         verdict
             .failing
             .extend(stored.and_then(|it| displaced_by_laravel(&copy, it, is_set)));
+    }
+    if let Some(live) = live_first(&link.directory)
+        .next()
+        .filter(|it| codeigniter::is_in_use(it))
+        && assignments(&live.join(".env"))
+            .keys()
+            .any(|it| it != codeigniter::APP_ENV && variables.values.contains_key(it))
+    {
+        verdict.warnings.push("CodeIgniter prefers a line of .env to a stored 0 or empty value; `env setup` and `env clean` remove all imported lines".into());
     }
     // Symfony's dump resolves references without the stored secrets.
     let needed = referred_to(&dumped, variables);

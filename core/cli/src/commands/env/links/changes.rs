@@ -1,16 +1,21 @@
 //! Compares what an application gets from its own files with an environment, before a link is made or removed.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use cfgstore_common::listed;
-use cfgstore_import::{DUMP, Seen, Values};
+use cfgstore_documents::Dialect;
+use cfgstore_import::{DUMP, Reader, Seen, Values};
 use cfgstore_links::deployment::{children, copies, live_first};
-use cfgstore_links::frameworks::{laravel, symfony};
+use cfgstore_links::frameworks::{cakephp, laravel, symfony};
 use cfgstore_links::{KEEP_CONFIG_CACHE, Link, Links, dotenv};
 use cfgstore_local::environment::Resolved;
 
-use crate::commands::env::import::own_values;
+use crate::arguments::env::Framework;
+use crate::commands::env::framework::Sources;
+use crate::commands::env::import::{find_files, own_values, values_from};
+use crate::commands::env::site::{Site, name_of_reader};
+use crate::value::quoted;
 use crate::views::links::{Verdict, search};
 
 const MAX_NAMED_FILES: usize = 10;
@@ -33,16 +38,8 @@ fn note<'a>(
     );
 }
 
-pub fn of_link(link: &Link, variables: &Resolved, verdict: &mut Verdict) {
+pub fn of_servers(link: &Link, variables: &Resolved, verdict: &mut Verdict) {
     let (name, stored) = (link.environment(), &variables.values);
-    // The files may choose APP_ENV, or the web server may already set the stored one.
-    let readings = [None, stored.get("APP_ENV")].map(|it| live(link, it).unwrap_or_default().1);
-    let changes = |it: &&String| {
-        readings
-            .iter()
-            .filter_map(|own| own.get(*it).map(Seen::value))
-            .any(|own| !matches!(own.as_str(), "" | "null") && Some(&own) != stored.get(*it))
-    };
     for (place, values) in &verdict.overridden {
         let changed = values
             .keys()
@@ -53,6 +50,18 @@ pub fn of_link(link: &Link, variables: &Resolved, verdict: &mut Verdict) {
             )
         });
     }
+}
+
+pub fn of_link(link: &Link, variables: &Resolved, verdict: &mut Verdict) {
+    let (name, stored) = (link.environment(), &variables.values);
+    // The files may choose APP_ENV, or the web server may already set the stored one.
+    let readings = [None, stored.get("APP_ENV")].map(|it| live(link, it).unwrap_or_default().1);
+    let changes = |it: &&String| {
+        readings
+            .iter()
+            .filter_map(|own| own.get(*it).map(Seen::value))
+            .any(|own| !matches!(own.as_str(), "" | "null") && Some(&own) != stored.get(*it))
+    };
     let emptied = variables
         .secrets
         .iter()
@@ -131,7 +140,13 @@ pub fn of_other_files(link: &Link, all: &Links, variables: &Resolved, verdict: &
 }
 
 /// Fails unless the application gets the same variables without its link. `others` are the links that remain.
-pub fn of_unlink(link: &Link, others: &Links, variables: &Resolved, tried: &Verdict) -> Verdict {
+pub fn of_unlink(
+    link: &Link,
+    site: Option<&Site>,
+    others: &Links,
+    variables: &Resolved,
+    tried: &Verdict,
+) -> Verdict {
     let (mut verdict, name, stored) = (Verdict::default(), link.environment(), &variables.values);
     let Some(last) = copies(&link.directory).pop_last() else {
         return verdict;
@@ -147,21 +162,33 @@ pub fn of_unlink(link: &Link, others: &Links, variables: &Resolved, tried: &Verd
         }));
         return verdict;
     }
-    let (copy, own) = live(link, None).unwrap_or((last, Values::new()));
+    let sources = |copy: &Path| site.map_or_else(|| Framework::of(copy).sources(copy), Site::sources);
+    let found = live_first(&link.directory)
+        .find_map(|it| values_from(&it, None, &sources(&it)).map(|values| (it, values)));
+    let (copy, own) = found.unwrap_or((last, Values::new()));
     let changed = stored
         .keys()
         .filter(|it| own.get(*it).map(Seen::value).as_ref() != stored.get(*it));
-    let files = BTreeSet::from_iter(
-        own.values()
-            .map(|it| it.line.source.as_str())
-            .chain([".env", DUMP]),
-    );
-    let app_env = stored.get("APP_ENV").map_or("prod", String::as_str);
-    note(&mut verdict.failing, changed, |it| {
-        format!(
-            "the files in {} have another value or none for {it}; add the output of `cfgctl env export {name} --host-copy` to .env; for Symfony, add it to .env.{app_env}.local, set APP_ENV in .env.local, and delete {DUMP}",
+    let files = BTreeSet::from_iter(own.values().map(|it| it.line.source.as_str()).chain([
+        ".env",
+        DUMP,
+        cakephp::DOTENV,
+    ]));
+    let framework = site.map_or_else(|| Framework::of(&copy), |it| it.framework);
+    let mut sources = sources(&copy);
+    if let Some(site) = site {
+        sources.files.clone_from(&site.files);
+    }
+    let advice = advice_for_leaving(name, &copy, framework, &sources, stored);
+    note(&mut verdict.failing, changed, |it| match &advice {
+        Some(advice) => format!(
+            "the files in {} have another value or none for {it}; {advice}",
             copy.display()
-        )
+        ),
+        None => format!(
+            "{} has no dotenv file, so nothing shows that it would still get {it}; put the values of `cfgctl env export {name} --host-copy` where the application had them, and add --force",
+            copy.display()
+        ),
     });
     for file in files.iter().map(|it| copy.join(it).display().to_string()) {
         let programs = tried.unreadable.iter().filter(|it| it.1 == file);
@@ -183,4 +210,71 @@ pub fn of_unlink(link: &Link, others: &Links, variables: &Resolved, tried: &Verd
         ));
     }
     verdict
+}
+
+/// Returns `None` if the application is not known to load any file. A new one could then only end up on the web.
+fn advice_for_leaving(
+    name: &str,
+    copy: &Path,
+    framework: Framework,
+    sources: &Sources,
+    stored: &dotenv::Values,
+) -> Option<String> {
+    let exists = |file: &&str| copy.join(file).is_file();
+    let reader = sources
+        .reader
+        .map(|it| format!(" --reader {}", name_of_reader(it)))
+        .unwrap_or_default();
+    let append = |file: &str| {
+        format!(
+            "run `sudo cfgctl env export {name} --host-copy{reader} | sudo tee -a {} >/dev/null`",
+            quoted(copy.join(file))
+        )
+    };
+    let found = find_files(copy, None, sources).unwrap_or_default();
+    if framework == Framework::Symfony || Reader::dialect(found.reader) == Dialect::Symfony {
+        let app_env = stored.get("APP_ENV").map_or("prod", String::as_str);
+        let committed = dotenv::assignments(&copy.join(format!(".env.{app_env}")));
+        let is_outranked = committed
+            .iter()
+            .any(|(name, it)| stored.get(name).is_some_and(|value| value != it));
+        let last = format!(".env.{app_env}.local");
+        // A deployment usually shares only .env.local, but a committed file may outrank that one.
+        let file = if exists(&&*last) || is_outranked {
+            &last
+        } else {
+            symfony::LOCAL
+        };
+        let dump = if exists(&DUMP) {
+            format!(", and `sudo rm {}`", quoted(copy.join(DUMP)))
+        } else {
+            String::new()
+        };
+        let first = if exists(&file) {
+            String::new()
+        } else {
+            format!("create {file} for the site's users alone, and let deployments keep it. Then ")
+        };
+        return Some(format!(
+            "{first}{}{dump}. APP_ENV must be in .env.local",
+            append(file)
+        ));
+    }
+    let file = sources
+        .files
+        .iter()
+        .map(String::as_str)
+        .rev()
+        .chain([".env"])
+        .find(exists);
+    Some(match (file, framework) {
+        (None, Framework::Laravel) => {
+            format!("create .env for the site's users alone, and {}", append(".env"))
+        }
+        (file, Framework::Codeigniter) => format!(
+            "delete any lines for those, because the first one wins in CodeIgniter, and {}",
+            append(file?)
+        ),
+        (file, _) => append(file?),
+    })
 }

@@ -20,7 +20,7 @@ pub struct NewLines {
     /// The present lines for these directories.
     pub replaced: Vec<Link>,
     /// Scripts may read the output for one plain directory, which is a single line.
-    names_copies: bool,
+    pub names_copies: bool,
 }
 
 impl NewLines {

@@ -13,7 +13,7 @@ use crate::failure::Failure;
 use crate::output::Output;
 use crate::time::seconds;
 use crate::views::links::{Examiner, not_following, running};
-use crate::views::usage::{HostUsage, environment_of, ignoring_links, to_json, without_extension};
+use crate::views::usage::{HostUsage, environment_of, php_of_host, to_json, without_extension};
 
 pub fn run(connection: &Connection, examiner: Examiner, output: &mut Output) -> Result<(), Failure> {
     let all = Links::new(parse(&read(&path())?));
@@ -23,10 +23,7 @@ pub fn run(connection: &Connection, examiner: Examiner, output: &mut Output) -> 
             json!({"links": []}),
         );
     }
-    let (commands, programs) = (
-        running(&all),
-        ignoring_links(examiner, seconds(connection.timeout)),
-    );
+    let (commands, programs) = (running(&all), php_of_host(examiner, seconds(connection.timeout)));
     let usage = clients::options(connection, false)
         .ok()
         .and_then(|it| HostUsage::find(&it, &commands));

@@ -1,0 +1,160 @@
+//! Finds the unix users that run a site. Only one that can read its files today is proposed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use cfgstore_client::cause;
+use cfgstore_common::listed;
+use cfgstore_links::deployment::children;
+use cfgstore_links::dotenv::text_of;
+use cfgstore_links::{Link, Links};
+use cfgstore_os::User;
+
+use crate::commands::env::site::Site;
+use crate::failure::Failure;
+use crate::sys::host::glob;
+use crate::views::exposure::is_open_to;
+use crate::views::links::{Php, running};
+
+const MAX_EXAMINED_FILES: usize = 200;
+/// Each line of these names its user.
+const SYSTEM_CRONTABS: [&str; 2] = ["/etc/crontab", "/etc/cron.d/*"];
+/// These have the name of their user.
+const USER_CRONTABS: [&str; 3] = [
+    "/var/spool/cron/crontabs/*",
+    "/var/spool/cron/*",
+    "/etc/crontabs/*",
+];
+const UNITS: [&str; 3] = [
+    "/etc/systemd/system/*.service",
+    "/etc/supervisor/conf.d/*",
+    "/etc/supervisord.d/*",
+];
+
+/// What each user does for the site.
+pub type Users = BTreeMap<u32, BTreeSet<String>>;
+
+pub struct Search<'a> {
+    pub site: &'a Site,
+    pub application: &'a Path,
+    /// The path that was typed, which cron jobs may use too.
+    pub named: &'a Path,
+}
+
+pub fn owner(path: &Path) -> Option<u32> {
+    path.metadata().ok().map(|it| it.uid())
+}
+
+fn files(patterns: &[&str]) -> impl Iterator<Item = PathBuf> {
+    patterns
+        .iter()
+        .flat_map(|it| glob(Path::new(it)).unwrap_or_default())
+}
+
+impl Search<'_> {
+    fn is_mentioned_in(&self, text: &str) -> bool {
+        let lines = text.lines().filter(|it| !it.trim().starts_with(['#', ';']));
+        let mut words =
+            lines.flat_map(|it| it.split(|it: char| it.is_whitespace() || "=:;&'\"(".contains(it)));
+        words.any(|word| {
+            [&*self.site.root, self.named]
+                .iter()
+                .any(|it| Path::new(word).starts_with(it))
+        })
+    }
+
+    /// With a cache, the web server needs no dotenv file.
+    fn has_values(&self, uid: u32) -> bool {
+        let cache = self
+            .application
+            .join(cfgstore_links::frameworks::laravel::CONFIG_CACHE);
+        let dump = self.application.join(cfgstore_import::DUMP);
+        self.site.real_files.iter().all(|it| is_open_to(uid, it))
+            || [cache, dump].iter().any(|it| it.exists() && is_open_to(uid, it))
+    }
+
+    /// Keeps the web servers and pools of this site. `known` are users that somebody has named.
+    pub fn own_servers(&self, mut servers: Vec<Php>, known: &BTreeSet<u32>) -> Result<Vec<Php>, Failure> {
+        servers.retain(|it| {
+            it.user
+                .is_some_and(|uid| known.contains(&uid) || self.has_values(uid))
+        });
+        let written = self
+            .site
+            .framework
+            .written_folders()
+            .iter()
+            .map(|it| self.application.join(it));
+        let paths = written.flat_map(|it| children(&it).take(MAX_EXAMINED_FILES).chain([it]));
+        let paths = paths
+            .chain(self.site.real_files.clone())
+            .chain([self.application.to_owned()]);
+        let owners = BTreeSet::from_iter(paths.filter_map(|it| owner(&it)));
+        let has_left_traces = |server: &Php| {
+            server
+                .user
+                .is_some_and(|it| it != 0 && owners.contains(&it) || known.contains(&it))
+                || server
+                    .pool
+                    .iter()
+                    .flat_map(|it| it.directives.values())
+                    .any(|it| self.is_mentioned_in(it))
+        };
+        if servers.iter().any(has_left_traces) {
+            servers.retain(has_left_traces);
+        } else if servers.iter().any(|it| it.user != servers[0].user) {
+            let names = listed(servers.into_iter().map(|it| it.name));
+            return Err(Failure::invalid(
+                cause!("any of these could serve the site: {names}")
+                    .hint("name its pool with --pool, or that pool's user with --unix-user"),
+            ));
+        }
+        Ok(servers)
+    }
+
+    pub fn users(&self, servers: &[Php]) -> Users {
+        let mut found = Vec::new();
+        for folder in [self.application, &self.site.root] {
+            found.push((owner(folder), "deployments"));
+        }
+        for text in files(&SYSTEM_CRONTABS).map(|it| text_of(&it)) {
+            for line in text.lines().filter(|it| self.is_mentioned_in(it)) {
+                let name = line
+                    .split_whitespace()
+                    .nth(if line.trim().starts_with('@') { 1 } else { 5 });
+                found.push((name.and_then(User::id_of), "cron"));
+            }
+        }
+        for file in files(&USER_CRONTABS).filter(|it| self.is_mentioned_in(&text_of(it))) {
+            found.push((file.file_name().and_then(|it| User::id_of(it.to_str()?)), "cron"));
+        }
+        for text in files(&UNITS).map(|it| text_of(&it)) {
+            for section in text.split("\n[").filter(|it| self.is_mentioned_in(it)) {
+                let mut settings = section.lines().filter_map(|it| it.split_once('='));
+                let name = settings
+                    .find(|it| it.0.trim().eq_ignore_ascii_case("user"))
+                    .and_then(|it| it.1.split_whitespace().next());
+                found.push((name.and_then(User::id_of), "workers"));
+            }
+        }
+        let line = |directory: &PathBuf| Link {
+            directory: directory.clone(),
+            target: self.site.environment.clone(),
+        };
+        for command in running(&Links::new(self.site.directories.iter().map(line).collect())) {
+            found.push((
+                owner(Path::new(&format!("/proc/{}", command.id))),
+                "running commands",
+            ));
+        }
+        found.retain(|it| it.0.is_some_and(|uid| self.has_values(uid)));
+        let mut users = Users::new();
+        for (uid, task) in servers.iter().map(|it| (it.user, &*it.name)).chain(found) {
+            if let Some(uid) = uid {
+                users.entry(uid).or_default().insert(task.to_owned());
+            }
+        }
+        users
+    }
+}
