@@ -101,6 +101,12 @@ def test_a_fork_has_the_values_of_its_parent_and_a_new_program_does_not(site):
     until_current(site.host)
 
 
+def test_a_daemon_can_reopen_its_standard_streams_after_a_fork(site):
+    code = "fclose(STDIN); fclose(STDOUT); if (pcntl_fork()) { exit; } $in = fopen('/dev/null', 'r');"
+    site.write("fork.php", f"<?php {code} $out = fopen('out', 'w'); echo 'alive';")
+    assert site.sh("php fork.php 2>&1 | cat; cat out") == "alive"
+
+
 def test_a_process_from_before_the_link_is_unknown_until_it_ends(site):
     site.links.unlink()
     site.write("artisan", DAEMON)

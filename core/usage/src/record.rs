@@ -16,7 +16,7 @@ use cfgstore_links::Role;
 use cfgstore_os::data_dir::LINKED_PROCESSES;
 use cfgstore_os::{ByteLock, locked_ranges, set_byte_lock};
 use rustix::fs::{Mode, OFlags};
-use rustix::io::{FdFlags, fcntl_setfd};
+use rustix::io::{FdFlags, fcntl_dupfd_cloexec, fcntl_setfd};
 
 use crate::Values;
 use crate::values::fold;
@@ -29,6 +29,7 @@ const END: u64 = 3 << 61;
 const ID_BITS: u32 = 22;
 const ROLE_BITS: u32 = 7;
 const MAX_LOCKS: usize = 4_096;
+const FIRST_DESCRIPTOR: i32 = 32;
 
 /// Why a worker should be left alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,7 +52,8 @@ pub struct Record {
 const FLAGS: OFlags = OFlags::CLOEXEC.union(OFlags::NOFOLLOW).union(OFlags::NONBLOCK);
 
 fn lock(path: &CStr, values: Values, role: Role) -> io::Result<OwnedFd> {
-    let file = rustix::fs::open(path, FLAGS, Mode::empty())?;
+    // A daemon closes and reopens its standard streams, and a shell script chooses low numbers itself.
+    let file = fcntl_dupfd_cloexec(rustix::fs::open(path, FLAGS, Mode::empty())?, FIRST_DESCRIPTOR)?;
     let holder = (u64::from(fold(values.word())) << ROLE_BITS | role as u64) << ID_BITS;
     set_byte_lock(
         &file,
