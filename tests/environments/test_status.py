@@ -124,7 +124,7 @@ def test_a_process_from_before_the_link_is_unknown_until_it_ends(site):
 
 def test_a_process_may_lack_the_extension_or_have_its_own_password(site):
     start(site, f"HOST=own DB_PASSWORD={PASSWORD} php daemon.php")
-    own, bare = start(site, "DB_PASSWORD=older php daemon.php"), start(site, "php -n daemon.php")
+    own, bare = start(site, "URL=db1/older php daemon.php"), start(site, "php -n daemon.php")
     text = until_found(site.host, "own_secret", "unrecorded")
     assert f"(process {own.pid}) was started with" in text and f"(process {bare.pid}) began" in text
 

@@ -24,8 +24,8 @@ pub struct Resolved {
     pub secrets: BTreeSet<String>,
     /// The names that `values` lacks, because they are reserved and no longer allowed.
     pub left_out: Vec<String>,
-    /// Whether the process's own value differs from a stored secret that it outranks.
-    pub has_own_secret: bool,
+    /// What a process with these values records.
+    pub fingerprint: Fingerprint,
 }
 
 impl Resolved {
@@ -222,17 +222,17 @@ impl Variables {
     /// Returns all variables or none, because an application's default could select another database. `own` gets each
     /// name and whether it is a secret. Its result replaces the stored value, also in references.
     pub fn resolve(mut self, own: impl Fn(&str, bool) -> Option<String>) -> Result<Resolved> {
-        let (mut texts, mut secrets, mut owned) = (BTreeMap::new(), BTreeSet::new(), Vec::new());
+        let (mut texts, mut secrets, mut owned) = (BTreeMap::new(), BTreeSet::new(), BTreeMap::new());
         for (variable, stored) in std::mem::take(&mut self.stored) {
             secrets.extend(stored.is_secret().then(|| variable.clone()));
             let text = self.open(&variable, stored)?;
             owned.extend(own(&variable, secrets.contains(&variable)).map(|it| (variable.clone(), it)));
             texts.insert(variable, text);
         }
-        let own_secrets = Vec::from_iter(owned.iter().filter(|(name, _)| secrets.contains(name)));
-        let has_own_secret = !own_secrets.is_empty()
-            && !resolve(&self.name, &texts)
-                .is_ok_and(|stored| own_secrets.iter().all(|(name, it)| stored.get(name) == Some(it)));
+        let fingerprint = match has_own_secret(&self.name, &texts, &secrets, &owned) {
+            true => Fingerprint::OWN_SECRET,
+            false => self.fingerprint(),
+        };
         texts.extend(owned.into_iter().map(|(name, it)| (name, Text::literal(it))));
         let (left_out, values): (BTreeMap<_, _>, _) = (resolve(&self.name, &texts)?.into_iter())
             .partition(|it| is_reserved(&it.0, &self.declaration.allowed));
@@ -242,8 +242,33 @@ impl Variables {
         Ok(Resolved {
             values,
             secrets,
-            has_own_secret,
+            fingerprint,
             left_out: left_out.into_keys().collect(),
         })
     }
+}
+
+/// Returns whether one of a process's `own` values differs from a stored one that is a secret or refers to one.
+pub fn has_own_secret(
+    name: &Name,
+    texts: &BTreeMap<String, Text>,
+    secrets: &BTreeSet<String>,
+    own: &BTreeMap<String, String>,
+) -> bool {
+    if !own.keys().any(|it| texts.contains_key(it)) {
+        return false;
+    }
+    let stored = resolve(name, texts).unwrap_or_default();
+    let mut waiting = Vec::from_iter(
+        own.iter()
+            .filter(|(name, it)| stored.get(*name) != Some(it))
+            .map(|it| it.0.as_str()),
+    );
+    let mut reached = BTreeSet::new();
+    while let Some(variable) = waiting.pop() {
+        if reached.insert(variable) {
+            waiting.extend(texts.get(variable).into_iter().flat_map(Text::uses));
+        }
+    }
+    reached.iter().any(|it| secrets.contains(*it))
 }

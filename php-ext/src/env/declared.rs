@@ -14,7 +14,7 @@ use cfgstore_links::process::{PARENT_LINK, TOOL_SITE};
 use cfgstore_links::{KEEP_CONFIG_CACHE, Link, dotenv, mark};
 use cfgstore_local::environment::{Resolved, Variables, digest};
 use cfgstore_saved::SavedCopy;
-use cfgstore_usage::{Fingerprint, Tag, Values};
+use cfgstore_usage::{Tag, Values};
 use foldhash::fast::RandomState;
 
 use super::config_cache::Origin;
@@ -237,10 +237,10 @@ impl Known {
             digest: stored_digest ^ overrides.digest(),
             recorded: Values {
                 tag: Tag::of(&self.name),
-                fingerprint: if resolved.has_own_secret && !purpose.empties_secrets {
-                    Fingerprint::OWN_SECRET
-                } else {
+                fingerprint: if purpose.empties_secrets {
                     fingerprint
+                } else {
+                    resolved.fingerprint
                 },
             },
             is_saved: self.files.saved.borrow().is_some(),

@@ -15,7 +15,7 @@ use cfgstore_common::listed;
 use cfgstore_links::frameworks::{composer, symfony};
 use cfgstore_links::process::{RUN_ENVIRONMENT, RUN_VARIABLES, Run};
 use cfgstore_links::{Command, Process, SWITCH, file, mark};
-use cfgstore_local::environment::Basis;
+use cfgstore_local::environment::{Basis, has_own_secret};
 use cfgstore_usage::Fingerprint;
 use serde_json::json;
 
@@ -48,7 +48,7 @@ pub async fn run(
     if is_dump {
         output.warn("warning: the secrets are empty for this command, which would write them to a file; import every variable that refers to one");
     }
-    let replacement = move |name: &str, is_secret: bool| {
+    let replacement = |name: &str, is_secret: bool| {
         kept.get(name)
             .cloned()
             .or_else(|| (is_secret && is_dump).then(String::new))
@@ -76,10 +76,18 @@ pub async fn run(
         let replaced = Vec::from_iter(stored.iter().filter_map(|(name, it)| {
             Some((name.clone(), Text::literal(replacement(name, it.is_secret())?)))
         }));
+        let secrets = stored
+            .iter()
+            .filter(|it| it.1.is_secret())
+            .map(|it| it.0.clone())
+            .collect();
         let mut texts = match open_on_host(client, environment, &stored) {
             Some(texts) => texts,
             None => client.reveal(environment, stored).await?,
         };
+        if has_own_secret(environment, &texts, &secrets, &kept) {
+            fingerprint = Fingerprint::OWN_SECRET;
+        }
         texts.extend(replaced);
         Ok((resolve(environment, &texts)?, fingerprint))
     };
@@ -97,8 +105,9 @@ pub async fn run(
                 )),
             }
             warn_of_overrides(&variables);
-            let fingerprint = variables.fingerprint();
-            (variables.resolve(&replacement)?.values, fingerprint)
+            variables
+                .resolve(replacement)
+                .map(|it| (it.values, it.fingerprint))?
         }
         values => values?,
     };
