@@ -3,6 +3,8 @@
 from urllib.parse import urlsplit
 
 import pytest
+from containers.containers import BIN
+from containers.test_entrypoint import shop, start
 from environments.keys import PROD, STAGING, declare
 from environments.status import hosts, until_current, until_found
 from environments.unix_users import BLOG, SHOP, Users
@@ -61,3 +63,12 @@ def test_only_a_writer_may_ask(world):
     denied = users.ctl(host, BLOG, "env", "status", PROD)
     assert (denied.returncode, denied.stdout) == (5, "") and "may change the environment" in denied.stderr
     assert "does not exist" in host.try_ctl("env", "status", "shop/none").stderr
+
+
+def test_a_container_without_php_has_the_values_of_its_start(world):
+    member, command = shop(world), ("/bin/sh", "-c", "echo started; exec /bin/sleep 3600")
+    container = start(world, *command, env=member.settings | {"PATH": BIN}).until("started")
+    member.ctl("env", "set", PROD, "DB_PASSWORD=second")
+    until_found(member, "old_values")
+    container.stop()
+    assert hosts(member) == {}

@@ -32,7 +32,7 @@ pub fn run(connection: Connection, arguments: &Entrypoint, output: &Output) -> R
     directory.write_links(link.as_ref())?;
 
     let mut processes = Processes::new(servers);
-    let variables = start::wait(
+    let (variables, fingerprint) = start::wait(
         &mut processes,
         &store,
         link.as_ref(),
@@ -47,6 +47,9 @@ pub fn run(connection: Connection, arguments: &Entrypoint, output: &Output) -> R
         directory.remove_link()?;
     }
     let variables = variables.unwrap_or_default();
+    let _record = link
+        .filter(|_| !variables.is_empty())
+        .and_then(|it| environment::record(&it, fingerprint, store.place.data_dir(), &arguments.command));
     let mut command = Command::new(&arguments.command[0]);
     match sys::init::spawn(command.args(&arguments.command[1..]).envs(variables)) {
         Ok(application) => processes.supervise(application).map(sys::exit_code),

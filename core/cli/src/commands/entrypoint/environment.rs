@@ -8,12 +8,14 @@ use std::path::Path;
 use cfgstore_client::cause;
 use cfgstore_client::container::ENVIRONMENT_VARIABLE;
 use cfgstore_join::Token;
+use cfgstore_links::deployment::children;
 use cfgstore_links::dotenv::{displaced_by_laravel, overwriting};
 use cfgstore_links::frameworks::application_of_console;
 use cfgstore_links::{
     CACHE_CONFIG, Facts, KEEP_CONFIG_CACHE, Link, Links, NO_CHILDREN, NO_RESTART, Outcome, Process, Program,
-    TOOL_PREFIX, decide, mark, tools,
+    Role, TOOL_PREFIX, decide, mark, tools,
 };
+use cfgstore_usage::{Fingerprint, Record, Tag, Values};
 
 use crate::failure::Failure;
 use crate::stderr;
@@ -119,4 +121,25 @@ pub fn for_application(
     mark::add(&mut variables);
     variables.retain(|_, _| !link.has(NO_CHILDREN));
     Ok(Some(variables))
+}
+
+/// Records a command that keeps the values of its start. PHP and `cfgctl env run` keep their own records. In an image
+/// with PHP, any other command may be only their supervisor.
+pub fn record(link: &Link, fingerprint: Fingerprint, folder: &Path, command: &[OsString]) -> Option<Record> {
+    let is_php = |file: &Path| {
+        file.file_name()
+            .is_some_and(|it| it.to_string_lossy().contains("php"))
+    };
+    let has_php = env::split_paths(&env::var_os("PATH").unwrap_or_default())
+        .any(|it| children(&it).any(|file| is_php(&file)));
+    if has_php
+        || command
+            .iter()
+            .map(Path::new)
+            .any(|it| is_php(it) || it.ends_with("cfgctl"))
+    {
+        return None;
+    }
+    let tag = Tag::of(&link.environment().parse().ok()?);
+    Record::new(folder, Values { tag, fingerprint }, Role::Command).ok()
 }

@@ -9,6 +9,7 @@ use cfgstore_client::{Address, Error, ErrorKind, Message, Options, cause, join_t
 use cfgstore_links::{Link, Process};
 use cfgstore_local::Source;
 use cfgstore_local::environment::entries;
+use cfgstore_usage::Fingerprint;
 
 use super::environment::Variables;
 use super::processes::Processes;
@@ -25,7 +26,7 @@ pub fn wait(
     store: &Store,
     link: Option<&Link>,
     timeout: Duration,
-) -> Result<Variables, Failure> {
+) -> Result<(Variables, Fingerprint), Failure> {
     let name: Option<Name> = link
         .map(|it| it.environment().parse())
         .transpose()
@@ -91,7 +92,7 @@ pub fn wait(
     Ok(variables)
 }
 
-fn read(options: &Options, name: Option<&Name>, is_current: bool) -> Result<Variables, Error> {
+fn read(options: &Options, name: Option<&Name>, is_current: bool) -> Result<(Variables, Fingerprint), Error> {
     let mut source = Source::with_options(options.clone(), Mode::NoThread)?;
     let snapshot = source.newest()?;
     if snapshot.ranges().is_empty() {
@@ -102,7 +103,7 @@ fn read(options: &Options, name: Option<&Name>, is_current: bool) -> Result<Vari
         ));
     }
     let Some(name) = name else {
-        return Ok(Variables::new());
+        return Ok((Variables::new(), Fingerprint::NONE));
     };
     let folder = name.folder();
     let stored = entries(&snapshot, &folder)?;
@@ -115,11 +116,11 @@ fn read(options: &Options, name: Option<&Name>, is_current: bool) -> Result<Vari
         return Err(Error::new(ErrorKind::Unavailable, message));
     }
     let container = Process::current();
-    Ok(source
+    source
         .variables(name, &stored)?
         .overridden_by(&source.overrides(name)?)?
-        .resolve(|it, _| container.of_shell(it))?
-        .values)
+        .resolve(|it, _| container.of_shell(it))
+        .map(|it| (it.values, it.fingerprint))
 }
 
 /// The usual advice is for hosts, which outlive a grant.

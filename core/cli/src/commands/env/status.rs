@@ -28,7 +28,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 const ARRIVAL_TIME: Duration = Duration::from_secs(5);
 /// Somebody may have to act, so --wait says after this time what it waits for.
 const QUIET_TIME: Duration = Duration::from_secs(10);
-const UNSEEN: &str = "Not seen: exported copies, programs that a script has started, and PHP without the extension, unless you ask with sudo on its host.";
+const UNSEEN: &str = "Not seen: exported copies, other programs that a script or a container has started, and PHP without the extension, unless you ask with sudo on its host.";
 
 pub async fn run(
     connection: &Connection,
