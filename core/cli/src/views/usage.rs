@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::iter::successors;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -9,10 +10,11 @@ use std::time::Duration;
 use cfgstore_client::Options;
 use cfgstore_client::environment::Name;
 use cfgstore_join::pb::UsageFinding;
-use cfgstore_links::{Link, Role, file};
+use cfgstore_links::deployment::children;
+use cfgstore_links::{Link, Process, Role, file};
 use cfgstore_local::Source;
 use cfgstore_os::data_dir::LINKED_PROCESSES;
-use cfgstore_os::{clock_ticks_per_sec, process_start};
+use cfgstore_os::{clock_ticks_per_sec, parent_process, process_start};
 use cfgstore_usage::earlier::{self, Earlier};
 use cfgstore_usage::wording::{describe, unknown};
 use cfgstore_usage::{Fingerprint, Laggard, Survey, Tag, Values, goes_by_itself};
@@ -127,16 +129,34 @@ fn unrecorded(command: &RunningCommand, survey: &Survey, files_age: Duration) ->
     let (id, tag) = (command.id, Tag::of(&environment_of(&command.link)?));
     let root = |path: &str| fs::metadata(path).ok().map(|it| (it.dev(), it.ino()));
     let is_in_container = root(&format!("/proc/{id}/root")).is_some_and(|it| Some(it) != root("/"));
-    if command.role == Role::EnvRun || is_in_container || survey.has_record(id, tag) {
+    if is_in_container || survey.has_record(id, tag) {
         return None;
+    } else if command.role == Role::EnvRun {
+        // The record of `env run` is an inherited descriptor, or belongs to an ancestor.
+        let is_recorded = children(Path::new(&format!("/proc/{id}/fd")))
+            .any(|it| it.read_link().is_ok_and(|file| file.ends_with(LINKED_PROCESSES)))
+            || successors(Some(id), |it| parent_process(*it)).any(|it| survey.has_record(it, tag));
+        let is_own = Process::with_id(id)?.run?.environment == command.link.environment();
+        return Earlier::new(id, tag, command.role).filter(|_| is_own && !is_recorded);
     }
     let started_ms = process_start(id)? * 1_000 / clock_ticks_per_sec();
     let age = Duration::from_millis(cfgstore_mirror::boot_ms().saturating_sub(started_ms));
-    let lacks_extension = || {
-        fs::read(format!("/proc/{id}/maps"))
-            .is_ok_and(|it| !String::from_utf8_lossy(&it).contains("/cfgstore.so\n"))
-    };
-    (age > files_age || age > START_TIME && lacks_extension()).then(|| Earlier::new(id, tag, command.role))?
+    (age > files_age || age > START_TIME && keeps_records(id) == Some(false))
+        .then(|| Earlier::new(id, tag, command.role))?
+}
+
+/// Returns whether a process has loaded an extension that knows the file of the records, if this user may see that.
+fn keeps_records(id: u32) -> Option<bool> {
+    let maps = fs::read(format!("/proc/{id}/maps")).ok()?;
+    let maps = String::from_utf8_lossy(&maps);
+    let file = maps
+        .lines()
+        .find(|it| it.ends_with("/cfgstore.so"))
+        .and_then(|it| fs::read(&it[it.find('/')?..]).ok());
+    Some(file.is_some_and(|it| {
+        it.windows(LINKED_PROCESSES.len())
+            .any(|part| part == LINKED_PROCESSES.as_bytes())
+    }))
 }
 
 /// Returns this host's web servers and its command line.
