@@ -77,6 +77,7 @@ def test_each_kind_of_process_gets_the_step_that_works(site):
     started = {start(site, line): step for line, step in steps.items()}
     for line in "php artisan octane:start", "php artisan schedule:work", "APP_ENV=other php daemon.php":
         start(site, line)
+    site.links.touch()
     watched = start(site, f"{CTL} env run {ENV} --watch -- php daemon.php")
     site.set("DB_PASSWORD=second")
     text = until_found(site.host, *["old_values"] * len(steps))

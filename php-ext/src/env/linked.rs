@@ -95,6 +95,9 @@ impl Environment {
         };
         let variant = self.declared.read(&place.link, allowed, &purpose)?;
         if let Some(other) = decision.overruled_by(variant.app_env.as_deref()) {
+            if command.is_some() {
+                self.usage.decline(variant.recorded)?;
+            }
             return self.without_variables(&self.keep(other));
         }
         if let Some(command) = command {

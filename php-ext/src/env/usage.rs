@@ -89,6 +89,17 @@ impl Usage {
         Ok(())
     }
 
+    /// Without a record, a command for another `APP_ENV` would look like one from before the link.
+    #[cold]
+    pub fn decline(&self, values: Values) -> Result {
+        self.keep(
+            &globals().registry.default_scope()?.store,
+            values.with(Fingerprint::NONE),
+            Role::Launcher,
+        );
+        Ok(())
+    }
+
     #[cold]
     fn keep(&self, store: &Rc<Store>, values: Values, role: Role) {
         let record = Record::new(&store.source().socket_dir(), values, role);
