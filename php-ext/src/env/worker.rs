@@ -37,6 +37,8 @@ use crate::read::now_ms;
 const STAGGER_MS: u64 = 3_000;
 /// Horizon takes no new job while it stops, so it waits for the end of jobs that have run for this long.
 const LONG_JOB_SECS: u32 = 2;
+/// A busy Horizon may always have such a job.
+const MAX_QUIET_WAIT_MS: u64 = 90_000;
 const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The classes that call [`FUNCTIONS`] only outside of a job, and stop in good order on SIGTERM.
@@ -68,6 +70,7 @@ struct Watch {
     /// What it is if it does not stop.
     role: Role,
     started_ms: u64,
+    due_since_ms: Option<u64>,
 }
 
 /// The code that has called one of [`FUNCTIONS`].
@@ -93,6 +96,7 @@ impl Worker {
             is_recognised: frameworks::follows_changes(command),
             role: Role::of(command, &AT_START),
             started_ms: now_ms(),
+            due_since_ms: None,
         })));
         static WRAP: Once = Once::new();
         WRAP.call_once(|| {
@@ -116,7 +120,17 @@ impl Worker {
             return Ok(());
         };
         watch.is_recognised |= is_in_loop;
-        if watch.is_recognised != is_in_loop || !watch.is_due() || watch.must_wait(caller) {
+        if watch.is_recognised != is_in_loop || !watch.is_due() {
+            self.0.set(Some(watch));
+            return Ok(());
+        } else if watch.must_wait(caller) {
+            let waited_ms = now_ms() - *watch.due_since_ms.get_or_insert_with(now_ms);
+            if caller.class == laravel::HORIZON_LOOP
+                && caller.activity.is_none()
+                && waited_ms > MAX_QUIET_WAIT_MS
+            {
+                watch.ask_for_restart();
+            }
             self.0.set(Some(watch));
             return Ok(());
         }
@@ -135,17 +149,22 @@ impl Worker {
             // SAFETY: pcntl's handler only queues the signal.
             unsafe { libc::raise(libc::SIGTERM) };
         } else {
-            globals().env.usage.with_record(|it| {
-                if it.role().follows_changes() {
-                    it.renew(watch.role);
-                }
-            });
+            watch.ask_for_restart();
         }
         Ok(())
     }
 }
 
 impl Watch {
+    /// Makes the status name the command that restarts this process.
+    fn ask_for_restart(&self) {
+        globals().env.usage.with_record(|it| {
+            if it.role().follows_changes() {
+                it.renew(self.role);
+            }
+        });
+    }
+
     /// A successor would not be paused, and Horizon's would not start before the end of the longest job.
     fn must_wait(&self, caller: &Caller<'_>) -> bool {
         let has_occupied_child = || {
