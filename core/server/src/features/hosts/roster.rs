@@ -37,6 +37,8 @@ use crate::workers::Workers;
 const MAX_DETAILED_BYTES: usize = 4 << 20;
 /// Likewise for the labels and the counts of the other reports.
 const MAX_RELEASE_BYTES: usize = 4 << 20;
+/// Likewise for what their processes have.
+const MAX_USAGE_BYTES: usize = 3 << 20;
 /// Limits the notices that urgent reports can cause.
 const MIN_PAUSE: Duration = Duration::from_millis(100);
 /// The time by which the last notice may delay a shutdown.
@@ -68,6 +70,7 @@ impl Urgent {
 struct Budget {
     detailed_bytes: usize,
     release_bytes: usize,
+    usage_bytes: usize,
 }
 
 impl Budget {
@@ -82,6 +85,10 @@ impl Budget {
             let summary_bytes = report.encoded_len();
             (report.labels, report.releases) = (entry.report.labels.clone(), entry.report.releases.clone());
             self.release_bytes += report.encoded_len() - summary_bytes;
+        }
+        if self.usage_bytes < MAX_USAGE_BYTES {
+            report.usage.clone_from(&entry.report.usage);
+            self.usage_bytes += report.usage.as_ref().map_or(0, Message::encoded_len);
         }
         report
     }
