@@ -157,8 +157,15 @@ fn name_of(id: u32, role: Role) -> String {
         role,
         Role::Horizon | Role::StayingHorizon | Role::Octane | Role::OctaneSwoole | Role::Request
     );
-    let command = Command::of_process(id).filter(|_| !is_one_program);
-    command
-        .map(|it| frameworks::public_name(&it, it.name()))
-        .unwrap_or_default()
+    let Some(mut command) = Command::of_process(id).filter(|_| !is_one_program) else {
+        return String::new();
+    };
+    // This name leaves the host, and the word after an option may be its value.
+    let certain = command
+        .arguments
+        .iter()
+        .take_while(|it| !it.starts_with('-') || it.contains('='))
+        .count();
+    command.arguments.truncate(certain);
+    frameworks::public_name(&command, command.name())
 }

@@ -109,16 +109,7 @@ pub fn follows_changes(command: &Command) -> bool {
 
 /// Names a command by its `script`. Only a console's subcommand follows, because another argument could be a password.
 pub fn public_name(command: &Command, script: &str) -> String {
-    // The word after an option may be its value.
-    let first = command
-        .arguments
-        .iter()
-        .position(|it| it == command.subcommand())
-        .unwrap_or(0);
-    let is_certain = command.arguments[..first]
-        .last()
-        .is_none_or(|it| !it.starts_with('-') || it.contains('='));
-    match is_console(command) && is_certain {
+    match is_console(command) {
         true => format!("{script} {}", command.subcommand()).trim_end().to_owned(),
         false => script.to_owned(),
     }
