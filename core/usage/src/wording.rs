@@ -116,14 +116,14 @@ pub fn describe(environment: &Name, laggard: &Laggard) -> UsageFinding {
                 "Laravel's configuration cache in {} was not built from the stored values",
                 or("a linked directory")
             ),
-            "run `php artisan config:cache` there, reload php-fpm, and restart the workers",
+            "run `php artisan config:cache` there without `env run`, reload php-fpm, and restart the workers",
         ),
         Cause::UnseenCache => (
             format!(
                 "the link of {} keeps Laravel's configuration cache, which cfgstored cannot find",
                 or("a directory")
             ),
-            "link the application's own directory and let the server's user enter bootstrap/cache, or use cache-config instead",
+            "link the application's own directory and let the server's user enter bootstrap/cache (below /home, its unit needs ProtectHome=read-only), or use cache-config instead",
         ),
         Cause::CodeigniterCache => (
             format!(
