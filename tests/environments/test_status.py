@@ -130,6 +130,12 @@ def test_a_process_may_lack_the_extension_or_have_its_own_password(site):
     assert f"(process {own.pid}) was started with" in text and f"(process {bare.pid}) began" in text
 
 
+def test_the_command_line_of_a_new_php_may_lack_the_extension(site):
+    until_current(site.host)
+    (site.world.dir / "ini/cfgstore.ini").unlink()
+    assert "php does not load the extension" in until_found(site.host, "no_extension")
+
+
 def test_a_record_needs_no_server_and_outlasts_the_mirror(site):
     start(site, "php -dcfgstore.autostart=0 daemon.php")
     until_current(site.host)

@@ -54,7 +54,6 @@ pub struct Script<'a> {
 /// A pool of php-fpm.
 #[derive(Clone)]
 pub struct Pool {
-    pub name: String,
     pub master: u32,
     pub directives: BTreeMap<String, String>,
 }

@@ -12,7 +12,7 @@ use cfgstore_client::Selection;
 use cfgstore_links::file;
 use cfgstore_links::process::RUN_VARIABLES;
 
-use super::external::Runner;
+use super::external::{Runner, find_program};
 use super::finding::Report;
 use super::php::{self, Extension};
 use super::pools::{Directives, entries, has_chroot};
@@ -93,6 +93,9 @@ pub fn frankenphp() -> Vec<Process> {
 
 pub fn command_line(program: &Path, options: &[&str], timeout: Duration) -> Result<Php, String> {
     let name = program.display().to_string();
+    // Root runs a program only by its whole path.
+    let found = find_program(&name).filter(|_| !name.contains('/'));
+    let program = found.as_deref().unwrap_or(program);
     let runner = Runner::new(timeout.saturating_add(START_TIME));
     let Some(Extension { version, settings }) = Extension::with_options(program, options, &runner)? else {
         return Ok(Php {
@@ -134,7 +137,6 @@ pub fn running(wanted_pool: Option<&str>, timeout: Duration) -> Vec<Php> {
                 lacks_new_options,
                 user: directives.get("user").and_then(|it| cfgstore_os::User::id_of(it)),
                 pool: Some(Pool {
-                    name: pool.clone(),
                     master: server.process.id,
                     directives: directives.clone(),
                 }),
