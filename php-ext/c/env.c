@@ -203,13 +203,17 @@ bool cfg_caller_has(const zend_execute_data *frame, const char *name, bool wante
 	return Z_TYPE_P(value) == (wanted ? IS_TRUE : IS_FALSE);
 }
 
-/* Returns whether the caller has this name, and an object as its first argument. */
-bool cfg_caller_got_object(const zend_execute_data *frame, const char *name)
+bool cfg_caller_is(const zend_execute_data *frame, const char *name)
+{
+	const zend_function *function = frame->prev_execute_data ? frame->prev_execute_data->func : NULL;
+	return function && function->common.function_name && strcmp(ZSTR_VAL(function->common.function_name), name) == 0;
+}
+
+/* Returns whether the caller, which must be a function, has an object as its first argument. */
+bool cfg_caller_got_object(const zend_execute_data *frame)
 {
 	zend_execute_data *caller = frame->prev_execute_data;
-	const zend_function *function = caller ? caller->func : NULL;
-	return function && function->common.function_name && strcmp(ZSTR_VAL(function->common.function_name), name) == 0
-		&& function->common.num_args > 0 && ZEND_CALL_NUM_ARGS(caller) > 0
+	return caller->func->common.num_args > 0 && ZEND_CALL_NUM_ARGS(caller) > 0
 		&& Z_TYPE_P(ZEND_CALL_ARG(caller, 1)) == IS_OBJECT;
 }
 

@@ -41,6 +41,7 @@ namespace Laravel\Horizon {
             pcntl_signal(SIGUSR2, fn() => $this->working = false);
             pcntl_signal(SIGCONT, fn() => $this->working = true);
             $process = proc_open([PHP_BINARY, 'artisan', $child], [], $pipes);
+            register_shutdown_function(proc_terminate(...), $process);
             file_put_contents($child, proc_get_status($process)['pid']);
             while (true) {
                 usleep(20_000);

@@ -127,15 +127,15 @@ impl Role {
             }
             Request => "wait until it ends",
             Worker => "wait; it restarts after its job",
-            Horizon => {
-                "wait; Horizon restarts once no long job runs and nothing is paused, or with `php artisan horizon:terminate`"
-            }
+            Horizon => "wait; Horizon restarts once no long job runs and nothing is paused",
             StayingQueue => "run `php artisan queue:restart`",
             StayingMessenger => "run `php bin/console messenger:stop-workers`",
-            StayingHorizon => "run `php artisan horizon:terminate` on that host",
+            StayingHorizon => {
+                "run `php artisan horizon:terminate` on that host; by default, it takes no job until the running ones end"
+            }
             Octane => "run `php artisan octane:reload`",
             OctaneSwoole => {
-                "run `php artisan octane:stop`, and start it again; a reload keeps the old values under Swoole"
+                "run `php artisan octane:stop`, and start it again. That drops its requests, but a reload keeps the old values under Swoole"
             }
             RoadRunner => "run `rr reset`",
             FrankenPhp => {

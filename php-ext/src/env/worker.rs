@@ -6,6 +6,7 @@
 use std::cell::Cell;
 use std::ffi::CStr;
 use std::hash::{BuildHasher, RandomState};
+use std::ops::RangeInclusive;
 use std::rc::Rc;
 use std::sync::Once;
 use std::time::Duration;
@@ -36,9 +37,9 @@ use crate::read::now_ms;
 /// Each worker waits for a random part of this time, so that they do not all boot at once.
 const STAGGER_MS: u64 = 3_000;
 /// Horizon takes no new job while it stops, so it waits for the end of jobs that have run for this long.
-const LONG_JOB_SECS: u32 = 2;
+const LONG_JOB_SECS: RangeInclusive<u32> = 2..=30;
 /// A busy Horizon may always have such a job.
-const MAX_QUIET_WAIT_MS: u64 = 90_000;
+const MAX_QUIET_WAIT_MS: u64 = 600_000;
 const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The classes that call [`FUNCTIONS`] only outside of a job, and stop in good order on SIGTERM.
@@ -123,8 +124,12 @@ impl Worker {
         if watch.is_recognised != is_in_loop || !watch.is_due() {
             self.0.set(Some(watch));
             return Ok(());
-        } else if watch.must_wait(caller) {
-            let waited_ms = now_ms() - *watch.due_since_ms.get_or_insert_with(now_ms);
+        }
+        let waited_ms = now_ms() - *watch.due_since_ms.get_or_insert_with(now_ms);
+        if watch.must_wait(caller, waited_ms) {
+            if caller.activity == Some(Activity::Paused) {
+                (watch.next_check_ms, watch.due_since_ms) = (0, None);
+            }
             if caller.class == laravel::HORIZON_LOOP
                 && caller.activity.is_none()
                 && waited_ms > MAX_QUIET_WAIT_MS
@@ -166,16 +171,22 @@ impl Watch {
     }
 
     /// A successor would not be paused, and Horizon's would not start before the end of the longest job.
-    fn must_wait(&self, caller: &Caller<'_>) -> bool {
+    fn must_wait(&self, caller: &Caller<'_>, waited_ms: u64) -> bool {
+        // A job from before the change stays long, whereas a steady flow of slow ones cannot put the restart off for ever.
+        let long_secs = ((waited_ms / 2_000) as u32).clamp(*LONG_JOB_SECS.start(), *LONG_JOB_SECS.end());
         let has_occupied_child = || {
             let records = Records::read(&self.source.socket_dir()).unwrap_or_default();
             records.activities.into_iter().any(|(id, activity)| {
                 let mut ancestors = std::iter::successors(Some(id), |it| cfgstore_os::parent_process(*it));
-                !matches!(activity, Activity::JobSince(secs) if boot_secs().saturating_sub(secs) < LONG_JOB_SECS)
+                !matches!(activity, Activity::JobSince(secs) if boot_secs().saturating_sub(secs) < long_secs)
                     && ancestors.any(|it| it == std::process::id())
             })
         };
         match caller.class {
+            // Its supervisor keeps the pause, and then starts a successor with the new values.
+            laravel::QUEUE_LOOP if caller.activity == Some(Activity::Paused) => {
+                self.role != Role::StayingHorizon
+            }
             _ if caller.activity == Some(Activity::Paused) => true,
             laravel::HORIZON_LOOP => has_occupied_child(),
             _ => {
@@ -231,10 +242,14 @@ unsafe extern "C" fn check_after<const INDEX: usize>(frame: *mut ExecuteData, re
             .find(|it| !it.starts_with(symfony::CLOCK_NAMESPACE))
             .unwrap_or_default();
         let activity = match laravel::PAUSES.iter().find(|it| it.0 == class) {
+            Some(_) if sys::cfg_caller_is(frame, laravel::HORIZON_ENDING.as_ptr()) => None,
             Some((_, name, value)) if sys::cfg_caller_has(frame, name.as_ptr(), *value) => {
                 Some(Activity::Paused)
             }
-            Some(_) if sys::cfg_caller_got_object(frame, laravel::BEFORE_JOB.as_ptr()) => {
+            Some(_)
+                if sys::cfg_caller_is(frame, laravel::BEFORE_JOB.as_ptr())
+                    && sys::cfg_caller_got_object(frame) =>
+            {
                 Some(Activity::JobSince(boot_secs()))
             }
             _ => None,

@@ -48,6 +48,8 @@ pub const PAUSES: [(&[u8], &CStr, bool); 3] = [
     (HORIZON_LOOP, c"working", false),
     (br"Laravel\Horizon\Supervisor", c"working", false),
 ];
+/// In this method, Horizon's classes look paused while they wait for their children.
+pub const HORIZON_ENDING: &CStr = c"terminate";
 /// Horizon does not replace a worker again within this time, and its queue would have none meanwhile.
 pub const HORIZON_COOLDOWN_MS: u64 = 60_000;
 /// This method of [`QUEUE_LOOP`] gets the next job or null, and calls `pcntl_alarm()`.
