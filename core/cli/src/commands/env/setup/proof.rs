@@ -22,6 +22,9 @@ use crate::failure::Failure;
 use crate::views::links::{Examiner, Php, Script};
 
 const CODE: &str = include_str!("configuration.php");
+const LARAVEL: &str = include_str!("laravel.php");
+const SYMFONY: &str = include_str!("symfony.php");
+const CACHE: &str = "return require './bootstrap/cache/config.php';";
 const TIME_LIMIT: Duration = Duration::from_secs(60);
 
 type Settings = BTreeMap<String, String>;
@@ -163,19 +166,19 @@ impl<'a> Proof<'a> {
         is_configured: bool,
         changed: &mut BTreeSet<String>,
     ) -> Result<usize, Failure> {
-        let task = if self.plan.site.framework == Framework::Laravel {
-            "laravel"
+        let loader = if self.plan.site.framework == Framework::Laravel {
+            LARAVEL
         } else {
-            "symfony"
+            SYMFONY
         };
-        let linked = self.load(runner, task, &self.plan.site.environment)?;
+        let linked = self.load(runner, loader, &self.plan.site.environment)?;
         let loaded = Instant::now();
         if !is_configured {
             return Ok(0);
         }
         let mut today = self.load(
             runner,
-            if self.runs_on_cache() { "cache" } else { task },
+            if self.runs_on_cache() { CACHE } else { loader },
             self.plan.present.as_ref().map_or("", |it| it.environment()),
         )?;
         if self.runs_on_cache() {
@@ -187,7 +190,7 @@ impl<'a> Proof<'a> {
         }
         // A setting may have a random number, or the time in seconds.
         std::thread::sleep(Duration::from_secs(1).saturating_sub(loaded.elapsed()));
-        let again = self.load(runner, task, &self.plan.site.environment)?;
+        let again = self.load(runner, loader, &self.plan.site.environment)?;
         let steady = BTreeSet::from_iter(
             today
                 .keys()
@@ -207,14 +210,14 @@ impl<'a> Proof<'a> {
     fn load(
         &self,
         (user, server): (u32, Option<&Php>),
-        task: &str,
+        loader: &str,
         environment: &str,
     ) -> Result<Settings, Failure> {
         let directory = &self.plan.application;
-        let mut variables = BTreeMap::from([
-            ("CFGSTORE_TASK".into(), task.into()),
-            ("CFGSTORE_APPLICATION".into(), directory.display().to_string()),
-        ]);
+        let mut variables = BTreeMap::from([(
+            "CFGSTORE_LOADER".into(),
+            loader.trim_start_matches("<?php").into(),
+        )]);
         variables.extend(self.plan.app_env.clone().map(|it| (APP_ENV.into(), it)));
         let script = Script {
             code: CODE.trim_start_matches("<?php"),
