@@ -103,6 +103,42 @@ def test_an_export_is_read_back(host, tmp_path, chosen):
         assert read(reader, tmp_path) == stored(host, environment), reader
 
 
+# The values are those that CodeIgniter 4.7 and CakePHP 5.1 gave.
+FRAMEWORKS = {
+    "codeigniter": (
+        "a.b = 0\nEARLY=${a.b}\na.b = x#$y\na.b = last\nURL='${a.b}/z' # c\nDRIVER='App\\Files'\n",
+        {"a.b": "x#$y", "EARLY": "0", "URL": "x#$y/z", "DRIVER": "'App\\Files'"},
+    ),
+    "cakephp": (
+        'export A=first\nexport A=x#$y\nURL="${A}/z"\nON=yes\nOFF=false\nNONE=null\nCOUNT=007\nTEXT="true"\n',
+        {"A": "x#$y", "URL": "x#$y/z", "ON": "1", "OFF": "", "NONE": "", "COUNT": "7", "TEXT": "true"},
+    ),
+}
+
+
+@pytest.mark.parametrize("reader", FRAMEWORKS)
+def test_the_reader_of_a_framework_applies_when_chosen(host, tmp_path, reader):
+    (text, values), file, option = FRAMEWORKS[reader], tmp_path / ".env", f"--reader={reader}"
+    file.write_text(text)
+    assert "this #" in host.try_ctl("env", "import", f"{reader}/plain", file).stderr
+    for environment in f"{reader}/original", f"{reader}/exported":
+        host.ctl("env", "import", environment, file, option)
+        assert stored(host, environment) == values
+        done = host.try_ctl("env", "export", environment, "-o", file, "--force", option)
+        assert done.returncode == 0 and "Symfony" not in done.stderr
+        assert "}/z" in file.read_text()
+
+
+@pytest.mark.parametrize(("reader", "name", "value"), [("codeigniter", "A", "x\ny"), ("cakephp", "a.b", "x")])
+def test_an_export_refuses_what_a_framework_cannot_read(host, tmp_path, reader, name, value):
+    environment = f"{reader}/refused"
+    host.ctl("env", "create", environment)
+    host.ctl("env", "set", environment, f"{name}={value}")
+    done = host.try_ctl("env", "export", environment, "-o", tmp_path / ".env", f"--reader={reader}")
+    assert done.returncode != 0 and f"would not read {name} back" in done.stderr
+    assert not (tmp_path / ".env").exists()
+
+
 def applications():
     foreign = os.environ.get("CFGSTORE_TEST_DOTENV_DIR")
     return [None, *(sorted(Path(foreign).iterdir()) if foreign else [])]

@@ -13,13 +13,14 @@ use cfgstore_common::listed;
 use indexmap::IndexMap;
 
 use crate::budget::Budget;
-use crate::env_entry::{Dialect, Entry, Piece};
+use crate::env_entry::{Dialect, Entry, Piece, Placed};
 use crate::env_value::{MARK, MARK_INSIDE, ValueReader};
 use crate::error::ParseError;
 use crate::format::decoded;
 use crate::pasted::fence;
 use crate::scanner::{Scanner, is_blank};
 use crate::value::{MAX_DOCUMENT_BYTES, Value};
+use crate::{env_cakephp, env_codeigniter};
 
 pub(crate) fn parse(text: &str, budget: &mut Budget) -> Result<Value, ParseError> {
     let (mut variables, mut size_bytes) = (IndexMap::new(), 0);
@@ -44,18 +45,38 @@ pub(crate) fn parse(text: &str, budget: &mut Budget) -> Result<Value, ParseError
 
 /// Reads the assignments of a `.env` file, and leaves their names and references to the caller. No error quotes the file.
 pub fn env_entries(bytes: &[u8], dialect: Dialect) -> Result<Vec<Entry>, ParseError> {
-    let (text, mut entries) = (decoded(bytes)?, Vec::new());
-    each_entry(&text, dialect, |scanner| {
+    Ok(placed_entries(bytes, dialect)?
+        .into_iter()
+        .map(|it| it.entry)
+        .collect())
+}
+
+pub(crate) fn placed_entries(bytes: &[u8], dialect: Dialect) -> Result<Vec<Placed>, ParseError> {
+    let text = decoded(bytes)?;
+    let read = match dialect {
+        Dialect::Common | Dialect::Phpdotenv | Dialect::Symfony => entries(&text, dialect),
+        Dialect::Codeigniter => env_codeigniter::entries(bytes, &text),
+        Dialect::Cakephp => env_cakephp::entries(bytes, &text),
+    };
+    read.map_err(|error| fence(&text, true, error.line).unwrap_or(error))
+}
+
+fn entries(text: &str, dialect: Dialect) -> Result<Vec<Placed>, ParseError> {
+    let mut entries = Vec::new();
+    each_entry(text, dialect, |scanner| {
+        let first_line = scanner.line();
         let is_allowed = |c: char| is_name_char(c) || c.is_alphanumeric() || c == '-';
         let name = name(scanner, is_allowed, dialect == Dialect::Phpdotenv)?.to_owned();
         let pieces = scanner
             .eat("=")
             .then(|| ValueReader::pieces(scanner, dialect))
             .transpose()?;
-        entries.push(Entry { name, pieces });
+        entries.push(Placed {
+            entry: Entry { name, pieces },
+            lines: first_line..=scanner.line(),
+        });
         Ok(())
-    })
-    .map_err(|error| fence(&text, true, error.line).unwrap_or(error))?;
+    })?;
     Ok(entries)
 }
 

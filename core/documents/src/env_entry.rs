@@ -1,5 +1,7 @@
 //! The lines of a `.env` file before their references are resolved.
 
+use std::ops::RangeInclusive;
+
 /// Whose meaning a form has where the readers of `.env` files disagree.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Dialect {
@@ -9,6 +11,10 @@ pub enum Dialect {
     Phpdotenv,
     /// Symfony Dotenv.
     Symfony,
+    /// CodeIgniter 4. Of several entries with one name, it uses the first that is neither empty nor `0`.
+    Codeigniter,
+    /// josegonzalez/dotenv, which CakePHP uses.
+    Cakephp,
 }
 
 /// One assignment.
@@ -18,6 +24,12 @@ pub struct Entry {
     pub name: String,
     /// The value. phpdotenv takes a name without `=` to remove the variable.
     pub pieces: Option<Vec<Piece>>,
+}
+
+/// An assignment, and the numbers of its lines.
+pub(crate) struct Placed {
+    pub entry: Entry,
+    pub lines: RangeInclusive<usize>,
 }
 
 /// A part of a value.

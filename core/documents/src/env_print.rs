@@ -8,6 +8,7 @@ use crate::env::{self, is_name_char, unclosed_for_phpdotenv};
 use crate::env_entry::{Dialect, Piece};
 use crate::error::PrintError;
 use crate::value::{Value, join_path};
+use crate::{env_cakephp, env_codeigniter};
 
 pub(crate) fn print(value: &Value) -> Result<String, PrintError> {
     let Value::Object(members) = value else {
@@ -86,32 +87,51 @@ fn ended(line: String) -> String {
 
 /// Returns a line that is read as these pieces, if the dialect has one. It is not meant for `sh`.
 pub fn env_line(name: &str, pieces: &[Piece], dialect: Dialect) -> Option<String> {
-    let spelled = |spell: fn(&str) -> String| {
-        String::from_iter(pieces.iter().map(|piece| match piece {
-            Piece::Text(text) => spell(text),
-            Piece::Reference(name, if_empty) if if_empty.text().is_empty() => format!("${{{name}}}"),
-            Piece::Reference(name, if_empty) => format!("${{{name}:-{}}}", if_empty.text()),
-            Piece::Command => String::new(),
-        }))
+    let lines = match dialect {
+        Dialect::Common | Dialect::Phpdotenv | Dialect::Symfony => spellings(name, pieces, dialect),
+        Dialect::Codeigniter => env_codeigniter::spellings(name, &spelled(pieces, str::to_owned)),
+        Dialect::Cakephp => env_cakephp::spellings(name, &spelled(pieces, str::to_owned)),
     };
+    // CakePHP reads a reference only after the line of its target.
+    let targets = Vec::from_iter(pieces.iter().filter_map(|piece| match piece {
+        Piece::Reference(name, _) if dialect == Dialect::Cakephp => Some(format!("export {name}=\n")),
+        _ => None,
+    }));
+    lines.into_iter().find(|line| {
+        let entries = env::env_entries((targets.concat() + line).as_bytes(), dialect).unwrap_or_default();
+        matches!(entries.get(targets.len()..), Some([read]) if read.pieces.as_deref() == Some(pieces))
+    })
+}
+
+fn spelled(pieces: &[Piece], spell: fn(&str) -> String) -> String {
+    String::from_iter(pieces.iter().map(|piece| match piece {
+        Piece::Text(text) => spell(text),
+        Piece::Reference(name, if_empty) if if_empty.text().is_empty() => format!("${{{name}}}"),
+        Piece::Reference(name, if_empty) => format!("${{{name}:-{}}}", if_empty.text()),
+        Piece::Command => String::new(),
+    }))
+}
+
+fn spellings(name: &str, pieces: &[Piece], dialect: Dialect) -> Vec<String> {
     let usual = match pieces {
         [] => String::new(),
         [Piece::Text(text)] if text.chars().all(|c| is_name_char(c) || "-+/:@,=".contains(c)) => text.clone(),
         [Piece::Text(text)] if !text.contains(['\'', '\n', '\r']) => format!("'{text}'"),
         _ => format!(
             "\"{}\"",
-            spelled(|it| escaped(it).replace('\n', "\\n").replace('\r', "\\r"))
+            spelled(pieces, |it| escaped(it).replace('\n', "\\n").replace('\r', "\\r"))
         ),
     };
-    let other = (dialect == Dialect::Symfony)
-        .then(|| spelled(|it| format!("'{}'", it.replace('\'', r#"'"'"'"#).replace('\r', r#"'"\r"'"#))));
-    let mut lines = [usual]
+    let other = (dialect == Dialect::Symfony).then(|| {
+        spelled(pieces, |it| {
+            format!("'{}'", it.replace('\'', r#"'"'"'"#).replace('\r', r#"'"\r"'"#))
+        })
+    });
+    [usual]
         .into_iter()
         .chain(other)
-        .map(|value| ended(format!("{name}={value}")));
-    lines.find(|line| {
-        matches!(env::env_entries(line.as_bytes(), dialect).as_deref(), Ok([read]) if read.pieces.as_deref() == Some(pieces))
-    })
+        .map(|value| ended(format!("{name}={value}")))
+        .collect()
 }
 
 #[cfg(test)]

@@ -70,6 +70,10 @@ pub enum Reader {
     Symfony,
     /// Its earlier versions, such as 5.4, which resolve them line by line
     SymfonyLegacy,
+    /// The reader of CodeIgniter 4
+    Codeigniter,
+    /// josegonzalez/dotenv, as in CakePHP
+    Cakephp,
 }
 
 impl Reader {
@@ -79,6 +83,8 @@ impl Reader {
             None => Dialect::Common,
             Some(Reader::Phpdotenv) => Dialect::Phpdotenv,
             Some(Reader::Symfony | Reader::SymfonyLegacy) => Dialect::Symfony,
+            Some(Reader::Codeigniter) => Dialect::Codeigniter,
+            Some(Reader::Cakephp) => Dialect::Cakephp,
         }
     }
 }

@@ -121,6 +121,9 @@ impl<'a> Reading<'a> {
     pub fn values(&self) -> Result<Values, Error> {
         let (mut values, mut size_bytes) = (self.given.clone(), 0);
         for line in self.order()? {
+            if self.is_ignored(line, &values) {
+                continue;
+            }
             let mut seen = self.resolve(line, &mut values)?;
             size_bytes += seen.value().len();
             if size_bytes > MAX_FILE_BYTES {
@@ -153,6 +156,14 @@ impl<'a> Reading<'a> {
             };
         }
         Ok(values)
+    }
+
+    /// If a file repeats a name, CodeIgniter replaces only a value that PHP calls empty.
+    fn is_ignored(&self, line: &Line, values: &Values) -> bool {
+        self.reader == Some(Reader::Codeigniter)
+            && values
+                .get(&line.name)
+                .is_some_and(|it| it.line.source == line.source && !matches!(&*it.value(), "" | "0"))
     }
 
     /// Symfony resolves only the last line of each name, whose targets may come later.
@@ -303,7 +314,7 @@ impl<'a> Reading<'a> {
                     &format!("define it, or {}", self.choices.tool.reader_hint()),
                 );
             }
-            (None, Some(Reader::Phpdotenv), _) => format!("${{{name}}}"),
+            (None, Some(Reader::Phpdotenv | Reader::Codeigniter), _) => format!("${{{name}}}"),
             (_, Some(Reader::SymfonyLegacy), IfEmpty::Assign(text)) if !self.given.contains_key(name) => {
                 values.extend([Seen::literal(name, text, &line.source, line.precedence)]);
                 text.clone()

@@ -51,17 +51,12 @@ pub async fn run(client: &Client, arguments: &ExportVariables, output: &mut Outp
         if omitted.contains(name) {
             file += "# This secret was not exported.\n";
         }
-        file += &line.ok_or_else(|| {
-            let cause = cause!(
-                "nothing is exported, because phpdotenv and Symfony would not read the value of {name} alike"
-            );
-            Failure::invalid(cause.hint("choose one with --reader"))
-        })?;
+        file += &line.ok_or_else(|| unwritable(name, dialect))?;
     }
     let odd = Vec::from_iter(
         texts
             .keys()
-            .filter(|it| dialect != Dialect::Phpdotenv && !is_symfony_name(it))
+            .filter(|it| is_for_symfony(dialect) && !is_symfony_name(it))
             .cloned(),
     );
     for (what, names) in [
@@ -98,6 +93,23 @@ pub async fn run(client: &Client, arguments: &ExportVariables, output: &mut Outp
         ),
         None => Ok(output.styled_line(file.trim_end())?),
     }
+}
+
+fn is_for_symfony(dialect: Dialect) -> bool {
+    matches!(dialect, Dialect::Common | Dialect::Symfony)
+}
+
+fn unwritable(name: &str, dialect: Dialect) -> Failure {
+    Failure::invalid(match dialect {
+        Dialect::Common | Dialect::Phpdotenv | Dialect::Symfony => cause!(
+            "nothing is exported, because phpdotenv and Symfony would not read the value of {name} alike"
+        )
+        .hint("choose one with --reader"),
+        Dialect::Codeigniter => cause!("nothing is exported, because CodeIgniter would not read {name} back")
+            .hint("give it a value of one line, without the text ${NAME}, and of at most 6000 bytes"),
+        Dialect::Cakephp => cause!("nothing is exported, because CakePHP would not read {name} back")
+            .hint("avoid dots and a leading digit in its name, and backslashes and CR in its value"),
+    })
 }
 
 /// An import leaves some variables in the file, which may have their only copy.
@@ -173,7 +185,7 @@ fn pieces(text: &Text, values: &BTreeMap<String, String>, dialect: Dialect) -> O
                 true => IfEmpty::Nothing,
                 false => (!value.is_empty()).then(|| IfEmpty::Use(default.clone()))?,
             };
-            (suits_symfony || dialect == Dialect::Phpdotenv).then(|| Piece::Reference(name.clone(), if_empty))
+            (suits_symfony || !is_for_symfony(dialect)).then(|| Piece::Reference(name.clone(), if_empty))
         }
     });
     pieces.collect()

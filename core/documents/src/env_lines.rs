@@ -1,0 +1,71 @@
+//! What the readers of CodeIgniter and CakePHP share: each takes a `.env` file one line at a time.
+
+use crate::env::is_name_char;
+use crate::env_entry::{Entry, IfEmpty, Piece, Placed};
+use crate::error::ParseError;
+
+/// The name is not quoted, because the line may be a part of a value.
+pub(crate) const NO_ASSIGNMENT: &str =
+    "expected NAME=value, with a valid name and the whole value on one line";
+pub(crate) const UNCLOSED: &str = "a quote is not closed on its line; add the second one there";
+
+/// Calls `read` with each trimmed line that is neither blank nor a comment.
+pub(crate) fn each_line<'a>(
+    text: &'a str,
+    mut read: impl FnMut(&'a str) -> Result<Option<Entry>, &'static str>,
+) -> Result<Vec<Placed>, ParseError> {
+    let mut entries = Vec::new();
+    for (line, number) in text.lines().map(trimmed).zip(1..) {
+        if !line.is_empty() && !line.starts_with('#') {
+            let entry = read(line).map_err(|message| ParseError::new(number, message))?;
+            entries.extend(entry.map(|entry| Placed {
+                entry,
+                lines: number..=number,
+            }));
+        }
+    }
+    Ok(entries)
+}
+
+/// PHP's `trim`.
+pub(crate) fn trimmed(text: &str) -> &str {
+    text.trim_matches([' ', '\t', '\x0b'])
+}
+
+/// In a value without quotes, only a `#` after a space begins a comment.
+pub(crate) fn without_comment(value: &str) -> &str {
+    trimmed(value.split_once(" #").map_or(value, |it| it.0))
+}
+
+/// Returns the text before the closing quote, unless a backslash precedes a character that is no escape.
+pub(crate) fn until_quote(text: &str, quote: char, is_escape: impl Fn(char) -> bool) -> Option<&str> {
+    let mut characters = text.char_indices();
+    loop {
+        let (at, c) = characters.next()?;
+        if c == quote {
+            return Some(&text[..at]);
+        } else if c == '\\' && !is_escape(characters.next()?.1) {
+            return None;
+        }
+    }
+}
+
+pub(crate) fn literal(text: &str) -> Vec<Piece> {
+    Vec::from_iter((!text.is_empty()).then(|| Piece::Text(text.to_owned())))
+}
+
+/// Splits a value at each `${NAME}`. Neither reader has an escape for that.
+pub(crate) fn with_references(text: &str) -> Vec<Piece> {
+    let (mut pieces, mut done) = (Vec::new(), 0);
+    for (at, _) in text.match_indices("${") {
+        let inner = &text[at + 2..];
+        let (name, rest) = inner.split_at(inner.find(|c| !is_name_char(c)).unwrap_or(inner.len()));
+        if !name.is_empty() && rest.starts_with('}') {
+            pieces.extend(literal(&text[done..at]));
+            pieces.push(Piece::Reference(name.to_owned(), IfEmpty::Nothing));
+            done = text.len() - rest.len() + 1;
+        }
+    }
+    pieces.extend(literal(&text[done..]));
+    pieces
+}
