@@ -57,6 +57,9 @@ pub struct Overview {
     /// The keys of the variables that have changed last, each with a hash of its stored form.
     #[serde(default)]
     pub variables: Vec<(String, u64)>,
+    /// Whether an automatic backup of new secrets or encryption keys may be about to follow.
+    #[serde(default)]
+    pub expects_backup: bool,
 }
 
 /// Returns the directory for backups that no setting has chosen.

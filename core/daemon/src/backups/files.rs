@@ -3,10 +3,13 @@
 use std::fs::{self, File};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 
 use cfgstore_backup::{Backup, Manifest, file_name, list, open_file, pack};
+use cfgstore_client::seal::is_managed;
+use cfgstore_client::seal::master::{CHECKS_KEY, DATA_KEYS_PREFIX};
 use cfgstore_etcd_snapshot::EtcdSnapshot;
 use cfgstore_join::Folder;
 use cfgstore_os::{StagedFile, now_unix_ms};
@@ -22,6 +25,8 @@ pub(super) struct Files {
     pub dir: PathBuf,
     pub keep: usize,
     pub hook: Option<String>,
+    /// The highest revision that a backup with confirmed data is known to have.
+    pub saved_revision: Arc<AtomicI64>,
 }
 
 impl Files {
@@ -72,14 +77,49 @@ impl Files {
         Ok(manifest)
     }
 
+    /// Returns whether a secret or an encryption key is newer than `saved_revision`. A deletion needs no backup.
+    pub fn has_new_secrets(&self) -> bool {
+        let (state, saved) = (
+            self.ctx.member.state(),
+            self.saved_revision.load(Ordering::Relaxed),
+        );
+        let is_new = |key: &str| {
+            state
+                .get(key.as_bytes())
+                .is_some_and(|it| it.mod_revision() > saved)
+        };
+        is_new(CHECKS_KEY)
+            || state.environments().any(|environment| {
+                let mut variables = state.variables(environment).into_iter();
+                is_new(&format!("{DATA_KEYS_PREFIX}{environment}"))
+                    || variables.any(|it| it.mod_revision() > saved && is_managed(it.value()))
+            })
+    }
+
+    /// Learns `saved_revision` from the newest backup after a restart. A damaged one counts as empty.
+    pub fn recall(&self, newest: &Path) {
+        if self.saved_revision.load(Ordering::Relaxed) == 0 {
+            let revision = self.verify(newest).unwrap_or(1);
+            self.saved_revision.fetch_max(revision, Ordering::Relaxed);
+        }
+    }
+
+    /// Reads a backup back, and returns its revision.
+    fn verify(&self, file: &Path) -> io::Result<i64> {
+        let status = open_file(File::open(file)?, file, &self.dir, false).and_then(|it| it.1.status());
+        Ok(status.map_err(io::Error::other)?.revision)
+    }
+
     /// Deletes the oldest backups, provided that this frees enough. The newest one with confirmed data always stays.
-    fn make_room(&self, dir: &File, needed: u64) -> io::Result<()> {
+    fn make_room(&self, dir: &File, kind: &str, needed: u64) -> io::Result<()> {
         let mut free = cfgstore_os::free_bytes(&rustix::fs::fstatvfs(dir)?).unwrap_or(needed);
         let (own, mut surplus) = (self.own()?, Vec::new());
         let kept = own.iter().position(|it| it.kind != super::UNCONFIRMED);
         let mut older = Vec::from_iter(own.iter().skip(kept.unwrap_or(0) + 1));
+        // Those of secrets can be frequent, so they go first, and displace no others.
+        older.retain(|it| kind != super::SECRETS || it.kind == kind);
         // Somebody had a reason for each manual one, so those go last.
-        older.sort_by_key(|it| it.kind != super::MANUAL);
+        older.sort_by_key(|it| (it.kind != super::MANUAL, it.kind == super::SECRETS));
         while free < needed {
             let full = || io::Error::other(format!("{} MiB must be free", needed >> 20));
             let file = &older.pop().ok_or_else(full)?.file;
@@ -110,16 +150,17 @@ impl Files {
         }
         let snapshot = EtcdSnapshot::new(State::clone(&state), source);
         // For the archive, the extracted copy, and a snapshot of the store's own.
-        self.make_room(&dir, 3 * snapshot.database_bytes() + RESERVE_BYTES)?;
+        self.make_room(&dir, kind, 3 * snapshot.database_bytes() + RESERVE_BYTES)?;
         pack(&part.file, &manifest, &snapshot)?;
         part.file.sync_all()?;
-        let (older, written) = (self.own()?, part.temporary_path());
-        let verified =
-            open_file(File::open(written)?, written, &self.dir, false).and_then(|it| it.1.status());
-        verified.map_err(io::Error::other)?;
+        let older = self.own()?;
+        self.verify(part.temporary_path())?;
         let file = self.dir.join(file_name(manifest.time_ms, &self.store(), kind));
         fs::rename(part.temporary_path(), &file)?;
         let _ = dir.sync_all();
+        if kind != super::UNCONFIRMED {
+            self.saved_revision.fetch_max(state.revision(), Ordering::Relaxed);
+        }
         for old in older.iter().filter(|it| it.kind == kind).skip(self.keep - 1) {
             fs::remove_file(&old.file)?;
         }

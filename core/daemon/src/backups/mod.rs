@@ -27,8 +27,11 @@ const TICK: Duration = Duration::from_secs(2);
 const DAY: Duration = Duration::from_secs(24 * 3_600);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(300);
 const HOOK_TIMEOUT: Duration = Duration::from_secs(1_800);
+/// Lets one backup cover a series of new secrets, and bounds the rate of such backups.
+const SECRETS_DELAY: Duration = Duration::from_secs(8);
 const MANUAL: &str = "manual";
 const SCHEDULED: &str = "scheduled";
+const SECRETS: &str = "secrets";
 /// Taken without a majority, so its data may be of any age.
 const UNCONFIRMED: &str = "unconfirmed";
 
@@ -65,6 +68,7 @@ pub(crate) async fn overview(flags: &BackupFlags, data_dir: &Path, backups: Opti
         (overview.cluster_id, overview.revision) = (member.cluster_id(), state.revision());
         overview.environments = state.environments().map(ToString::to_string).collect();
         overview.variables = newest_variables(&state);
+        overview.expects_backup = !backups.interval.is_zero() && backups.files.has_new_secrets();
         overview.hosts = state
             .auth()
             .users()
@@ -107,7 +111,13 @@ impl Backups {
         let hook = flags.on_backup.clone().filter(|it| !it.trim().is_empty());
         state.send_modify(|state| (state.is_enabled, state.has_hook) = (!interval.is_zero(), hook.is_some()));
         Backups {
-            files: Files { ctx, dir, keep, hook },
+            files: Files {
+                ctx,
+                dir,
+                keep,
+                hook,
+                saved_revision: Arc::default(),
+            },
             interval,
             state,
             problems: Mutex::default(),
@@ -116,7 +126,12 @@ impl Backups {
 
     pub async fn run(backups: Option<&Backups>) -> Infallible {
         if let Some(backups) = backups {
-            tokio::join!(backups.report_lost_data(), backups.schedule(), backups.copy());
+            tokio::join!(
+                backups.report_lost_data(),
+                backups.schedule(),
+                backups.follow_secrets(),
+                backups.copy()
+            );
         }
         std::future::pending().await
     }
@@ -218,6 +233,42 @@ impl Backups {
         Ok(())
     }
 
+    /// Runs beside the schedule, so that its failures delay no other backup.
+    async fn follow_secrets(&self) {
+        let mut delay = TICK;
+        while !self.interval.is_zero() {
+            sleep(delay).await;
+            let started = Instant::now();
+            let problem = self.save_new_secrets().await.err();
+            let worked = started.elapsed().saturating_sub(SECRETS_DELAY);
+            delay = problem.as_ref().map_or(worked, |_| 2 * delay);
+            delay = delay.clamp(TICK, MAX_RETRY_DELAY);
+            self.report(SECRETS, problem);
+        }
+    }
+
+    async fn save_new_secrets(&self) -> Result<(), String> {
+        let is_needed = |files: &Files| -> io::Result<bool> {
+            if !files.has_new_secrets() {
+                return Ok(false);
+            }
+            // The schedule takes the first backup, and reports a directory that cannot be read.
+            let own = files.own().unwrap_or_default();
+            let Some(newest) = own.iter().find(|it| it.kind != UNCONFIRMED) else {
+                return Ok(false);
+            };
+            files.recall(&newest.file);
+            Ok(files.has_new_secrets())
+        };
+        if self.on_disk(is_needed).await? {
+            sleep(SECRETS_DELAY).await;
+            if self.is_confirmed().await && self.on_disk(is_needed).await? {
+                self.on_disk(|files| files.write(SECRETS)).await?;
+            }
+        }
+        Ok(())
+    }
+
     /// A slow hook delays no backup. It also runs after a restart, which may have interrupted it.
     async fn copy(&self) {
         let (mut copied, mut delay) = (PathBuf::new(), TICK);
@@ -252,7 +303,9 @@ impl Backups {
             }
             problems.insert(source, problem);
         }
-        let all = problems.values().cloned().collect();
+        // A full disk gives the schedule and the secrets the same problem.
+        let mut all = Vec::from_iter(problems.values().cloned());
+        all.dedup();
         self.state.send_modify(|state| state.problems = all);
     }
 

@@ -1,0 +1,119 @@
+//! Whether an environment would survive the loss of its store.
+
+use std::fs::File;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
+use std::time::Duration;
+
+use cfgstore_backup::{Overview, list, open_file};
+use cfgstore_client::environment::{Name, Stored};
+use cfgstore_client::environments::Variables;
+use cfgstore_client::{Address, Client, ErrorCode, Message, cause};
+use cfgstore_etcd_snapshot::Loaded;
+use serde_json::json;
+use tokio::time::{Instant, sleep};
+
+use super::local::{LocalServer, failed};
+use crate::arguments::Connection;
+use crate::failure::Failure;
+use crate::{clients, stderr};
+
+const MAX_WAIT: Duration = Duration::from_secs(20);
+const POLL: Duration = Duration::from_millis(250);
+
+pub enum Recoverable {
+    Yes,
+    No(Message),
+    /// This host has no store. The sentence says what to run on a member.
+    OnMemberOnly(String),
+}
+
+/// Checks that the recovery key is saved, and that a backup on this host has the present variables. It waits for an
+/// automatic backup that is about to be taken.
+pub async fn check(connection: &Connection, environment: &Name) -> Result<Recoverable, Failure> {
+    let address = clients::options(connection, false)?.address;
+    if !matches!(address, Address::Embedded | Address::Unix(_)) {
+        return Ok(on_member_only(environment));
+    }
+    let (server, request) = (LocalServer::connect(connection).await?, json!({}));
+    let mut overview: Overview = server.call("backups", &request).await?;
+    if overview.cluster_id == 0 {
+        return Ok(on_member_only(environment));
+    }
+    let variables = server.0.variables(environment, 0).await?;
+    if variables.values().any(Stored::is_secret)
+        && let Some(problem) = key_problem(&server.0).await?
+    {
+        return Ok(Recoverable::No(problem));
+    }
+    let mut is_saved = has_backup(&overview, environment, &variables)?;
+    if !is_saved && overview.expects_backup {
+        stderr::say("note: waiting for the backup of the new secrets");
+        let deadline = Instant::now() + MAX_WAIT;
+        while overview.expects_backup && Instant::now() < deadline {
+            sleep(POLL).await;
+            overview = server.call("backups", &request).await?;
+        }
+        is_saved = has_backup(&overview, environment, &variables)?;
+    }
+    if is_saved {
+        return Ok(Recoverable::Yes);
+    }
+    let dir = overview.backup_dir.display();
+    let message = cause!("{dir} has no current backup of the variables of {environment}");
+    Ok(Recoverable::No(message.hint("run `sudo cfgctl backup create`")))
+}
+
+fn on_member_only(environment: &Name) -> Recoverable {
+    Recoverable::OnMemberOnly(format!(
+        "only a member can tell whether a backup restores {environment}; there, run `sudo cfgctl backup create`, and \
+         then `sudo cfgctl backup verify --recovery-key FILE` with the file from `sudo cfgctl env recovery-key FILE`"
+    ))
+}
+
+async fn key_problem(client: &Client) -> Result<Option<Message>, Failure> {
+    // The status of anybody else lacks these warnings.
+    if !client.identity().await?.root {
+        let message = cause!("only an administrator can tell whether the recovery key is saved");
+        return Ok(Some(
+            message.hint("repeat the command with sudo, or as a user with the root role"),
+        ));
+    }
+    let warnings = client.status().await?.warnings;
+    Ok(warnings.into_iter().find_map(|it| match it.code? {
+        ErrorCode::RecoveryKeyUnsaved => Some(
+            cause!("the recovery key is not saved, and no backup restores secrets without it")
+                .hint("run `sudo cfgctl env recovery-key recovery.key`"),
+        ),
+        ErrorCode::SecretsLocked => Some(
+            cause!("this store cannot decrypt some of its secrets, which `sudo cfgctl status` names")
+                .hint("run `sudo cfgctl env unlock FILE` with the recovery key"),
+        ),
+        _ => None,
+    }))
+}
+
+/// Looks into the newest backup of this store that is intact.
+fn has_backup(overview: &Overview, environment: &Name, variables: &Variables) -> Result<bool, Failure> {
+    let (dir, store) = (&overview.backup_dir, format!("{:x}", overview.cluster_id));
+    let mut backups = list(dir).map_err(failed(dir))?;
+    backups.retain(|it| it.store == store);
+    let Some(backup) = backups.iter().find_map(|it| load(&it.file)) else {
+        return Ok(false);
+    };
+    let state = backup.store.state();
+    Ok(variables.iter().all(|(name, present)| {
+        let saved = state.get(environment.key(name).as_bytes());
+        saved.is_some_and(|it| Stored::parse(it.value()).is_ok_and(|it| it == *present))
+    }))
+}
+
+/// The directory belongs to the store's user, so root follows no link in it, and waits for no pipe.
+fn load(path: &Path) -> Option<Loaded> {
+    let mut options = File::options();
+    options
+        .read(true)
+        .custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK);
+    let (_, snapshot) = open_file(options.open(path).ok()?, path, &std::env::temp_dir(), false).ok()?;
+    snapshot.load().ok()
+}
