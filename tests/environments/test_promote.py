@@ -132,6 +132,14 @@ def test_the_console_has_the_same_rules(console):
         assert {text(key): text(value) for key, value in writes} == case["result"]
 
 
+def test_the_console_warns_of_a_promoted_redis_prefix(console, host):
+    host.ctl("env", "create", "laravel")
+    (declaration,) = host.call("kv/range", {"key": encoded("/laravel/env/")})["kvs"]
+    target = {"env/": base64.b64decode(declaration["value"]).decode(), "env/QUEUE_CONNECTION": '"redis"'}
+    found = console(target | {"env/REDIS_PREFIX": '"staging"'}, target).json()["warnings"]
+    assert any("promoting REDIS_PREFIX" in it for it in found)
+
+
 def test_the_console_limits_a_comparison(console):
     long_paths = [{"a": json.dumps({"x" * 100_000: dict.fromkeys(range(400), value)})} for value in (1, 2)]
     for sides in long_paths, ({"a": "x" * (4 << 20) + "x"}, {}):

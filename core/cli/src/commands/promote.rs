@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use bytes::Bytes;
+use cfgstore_check::carried_data;
 use cfgstore_client::{
     ChangeSet, Client, Error, ErrorCode, ErrorKind, KeyDifference, Options, Range, Txn, cause,
 };
@@ -78,6 +79,7 @@ pub async fn run(
         })?;
         let mut check = Check::of_txn(&client, &txn, arguments.strict)?;
         let source = &sides.source;
+        check::print(&carried_data(&plan, &source.content, &target.content, UNLIMITED));
         let is_copied = |KeyDifference { key, .. }: &KeyDifference| {
             plan.changed()
                 .any(|it| it.key.get(target.prefix.len()..) == key.strip_prefix(source.prefix.as_bytes()))

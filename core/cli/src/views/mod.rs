@@ -18,12 +18,14 @@ pub mod restart;
 pub mod restore;
 pub mod rules;
 pub mod show;
+pub mod siblings;
 pub mod tokens;
 
 pub mod change_set;
 pub mod exposure;
 pub mod paths;
 pub mod program;
+pub mod recoverable;
 pub mod usage;
 pub mod wait;
 

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
+use cfgstore_check::carried_data;
 use cfgstore_client::paths::prefix::is_open_ended;
 use cfgstore_client::seal::Keyring;
 use cfgstore_client::{LiveKeyring, MAX_KEY_BYTES};
@@ -177,7 +178,7 @@ fn plan(
         keyring: keyring.clone(),
         revealed: Default::default(),
     });
-    Plan::new(&Request {
+    let mut plan = Plan::new(&Request {
         source,
         target,
         outer,
@@ -185,7 +186,11 @@ fn plan(
         except: &[],
         secrets: false,
         budget,
-    })
+    })?;
+    // A warning must not use up the budget of the comparison.
+    let carried = carried_data(&plan, source, target, &self::budget());
+    plan.warnings.extend(carried);
+    Ok(plan)
 }
 
 fn answer(question: Question, keyring: Option<Arc<Keyring>>) -> Result<Answer, Error> {

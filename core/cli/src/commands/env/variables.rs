@@ -5,7 +5,7 @@ use std::io::{self, IsTerminal};
 use std::path::Path;
 
 use cfgstore_check::Typed;
-use cfgstore_client::environment::{Name, Text, check_name, resolve};
+use cfgstore_client::environment::{Name, Stored, Text, check_name, resolve};
 use cfgstore_client::environments::{
     DeclareEnvironmentRequest, ResultKind, Secrecy, VariableWrite, Variables, WriteVariablesRequest,
     needed_for,
@@ -23,6 +23,7 @@ use crate::input::Input;
 use crate::output::Output;
 use crate::question::{confirm, is_interactive};
 use crate::views::check::{self, unless_refused};
+use crate::views::siblings;
 use crate::{security, stderr};
 
 pub async fn run(client: &Client, command: VariablesCommand, output: &mut Output) -> Result<(), Failure> {
@@ -289,7 +290,7 @@ async fn copy(
     output: &mut Output,
 ) -> Result<(), Failure> {
     let mut missing = client.variables(source, 0).await?;
-    match client.variables(target, 0).await {
+    let mut after = match client.variables(target, 0).await {
         Ok(present) => {
             let is_unfilled = |name: &&String| {
                 missing[*name].is_secret()
@@ -302,10 +303,11 @@ async fn copy(
                 &Vec::from_iter(missing.keys().filter(is_unfilled).cloned()),
             );
             missing.retain(|name, _| !present.contains_key(name));
+            present
         }
-        Err(error) if error.kind == ErrorKind::NotFound => {}
+        Err(error) if error.kind == ErrorKind::NotFound => Variables::new(),
         Err(error) => return Err(error.into()),
-    }
+    };
     if missing.is_empty() {
         return output.print("nothing to change".to_owned(), json!({ "variables": [] }));
     }
@@ -332,6 +334,12 @@ async fn copy(
         ..Default::default()
     };
     let results = write(client, target, request, writing, &HashMap::new(), output).await?;
+    // A copied secret keeps the source's stored form here, which shows that the two are equal.
+    for (name, value) in missing {
+        let copied = texts.contains_key(&name).then_some(value);
+        after.insert(name, copied.unwrap_or(Stored::Plain(Text::default())));
+    }
+    check::print(&siblings::warnings_with(client, target, &after, Some(source)).await);
     let empty = listed(
         results
             .into_iter()

@@ -1,0 +1,42 @@
+//! What an environment shares with the others of its application.
+
+use cfgstore_check::{are_siblings, may_read, shared_data};
+use cfgstore_client::Client;
+use cfgstore_client::environment::Name;
+use cfgstore_client::environments::Variables;
+use cfgstore_common::prefix_range_end;
+use cfgstore_proto::etcdserverpb::RangeRequest;
+
+/// Warns of a shared Redis or database. It reveals no secret, and skips what it cannot read.
+pub async fn warnings(client: &Client, environment: &Name) -> Vec<String> {
+    match client.variables(environment, 0).await {
+        Ok(variables) => warnings_with(client, environment, &variables, None).await,
+        Err(_) => Vec::new(),
+    }
+}
+
+/// Like [`warnings`], for variables that need not be stored. The `source` of a copy counts whatever its name is.
+pub async fn warnings_with(
+    client: &Client,
+    environment: &Name,
+    variables: &Variables,
+    source: Option<&Name>,
+) -> Vec<String> {
+    let (all, identity) = tokio::join!(client.environments(), client.identity());
+    let mut warnings = Vec::new();
+    for other in all.iter().flatten().filter_map(|it| it.name.parse::<Name>().ok()) {
+        let read = RangeRequest {
+            key: other.folder().into(),
+            range_end: prefix_range_end(other.folder().as_bytes()),
+            ..RangeRequest::default()
+        };
+        // A refused read would appear in the audit log.
+        if (are_siblings(environment, &other) || source == Some(&other))
+            && may_read(identity.as_ref().ok(), &read)
+            && let Ok(theirs) = client.variables(&other, 0).await
+        {
+            warnings.extend(shared_data((environment, variables), (&other, &theirs)));
+        }
+    }
+    warnings
+}
