@@ -8,7 +8,7 @@ shop=$(cd "$(dirname "$0")" && pwd)
 root=$(cd "$shop/../.." && pwd)
 build=${CFGSTORE_BUILD_DIR:-$root/build}
 run=${CFGSTORE_DEMO_DIR:-$root/demo}
-export PATH="$PATH:/usr/sbin"
+export PATH="$run/bin:$PATH:/usr/sbin"
 export CFGSTORE_DATA_DIR="$run/store"                           # cfgctl and cfgstored find the store by this
 export PHP_INI_SCAN_DIR=":$run/php.d"                           # the system's PHP settings, and ours
 export CFGSTORE_LINKS="$run/links"                              # instead of /etc/cfgstore/links, which needs root
@@ -92,10 +92,10 @@ move_the_dotenv_file() {
     # An import would keep the values that an earlier demo has changed.
     "$build/cfgctl" env delete shop/prod --yes >/dev/null 2>&1 || true
     "$build/cfgctl" env delete shop/staging --yes >/dev/null 2>&1 || true
-    show "$build/cfgctl" env import shop/prod "$run/shop" --app-env prod
-    show "$build/cfgctl" env link shop/prod "$run/shop"
+    show "$build/cfgctl" env setup shop/prod "$run/shop" --app-env prod --yes
     show "$build/cfgctl" env recovery-key "$run/recovery.key"
-    show sed -i /PASSWORD/d "$run/shop/.env"
+    show "$build/cfgctl" backup create
+    show "$build/cfgctl" env clean "$run/shop" --yes
     expect password '19 characters'
     show "$build/cfgctl" env set shop/prod DB_HOST=db2.shop.internal DB_PASSWORD <<<a-much-longer-demo-password
     expect database shop_web@db2.shop.internal
@@ -135,10 +135,12 @@ break_the_shop() {
 
 start() {
     stop
+    rm -f "$run/bin/php"
     php=$("$root/scripts/find-program.sh" php)
     fpm=$("$root/scripts/find-program.sh" php-fpm)
-    mkdir -p "$run"/{php.d,nginx-tmp,shop}
-    rm -f "$CFGSTORE_LINKS" "$run/recovery.key"
+    mkdir -p "$run"/{bin,php.d,nginx-tmp,shop}
+    ln -sf "$php" "$run/bin/php"                                # cfgctl examines this one, which may not be the default
+    rm -f "$CFGSTORE_LINKS"{,.sites} "$run/recovery.key"
     cp -r "$shop/public" "$run/shop"
     cp "$shop/.env.example" "$run/shop/.env"
     port=$(python3 -c 'import socket; s = socket.socket(); s.bind(("127.0.0.1", 0)); print(s.getsockname()[1])')

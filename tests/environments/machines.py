@@ -18,14 +18,15 @@ DATABASE = "10.0.0.200"
 class Machines(Hosts):
     """Hosts that can read the application's code, and that keep all that their commands print."""
 
-    def __init__(self, world, names, framework):
+    def __init__(self, world, names, framework, *others):
         self.printed, self.framework = "", framework
         super().__init__(world, names)
         # The checkout may be closed to www-data. Debian's autoloaders have absolute paths.
         copy = self.scratch / "libraries"
         run("cp", "-r", LIBRARIES, copy)
         run("sed", "-i", f"s#{LIBRARIES}#{copy}#g", *run("grep", "-rlF", LIBRARIES, copy).stdout.splitlines())
-        framework.install(self.scratch / "code", copy)
+        for it in framework, *others:
+            it.install(self.scratch / "code" / it.name, copy)
         run("chmod", "-R", "a+rX", copy, self.scratch / "code")
 
     def run(self, *arguments, **options):
@@ -81,16 +82,18 @@ class Database:
 class Site:
     """The layout of Deployer and Envoyer: releases/, a shared dotenv file, and the symlink `current`."""
 
-    def __init__(self, host, top, dotenv):
-        self.host, self.top, self.root, self.framework = host, top, f"{top}/current", host.hosts.framework
+    def __init__(self, host, top, dotenv, framework=None, user="www-data"):
+        self.host, self.top, self.root, self.user = host, top, f"{top}/current", user
+        self.framework = framework or host.hosts.framework
+        self.socket = "/run/php/php8.2-fpm.sock" if user == "www-data" else f"/run/php/{user}.sock"
         self.releases = self.jobs = 0
-        host.run(f"install -d -o www-data {top} {top}/releases {top}/shared")
+        host.run(f"install -d -o {user} {top} {top}/releases {top}/shared")
         self.dotenv = host.path(f"{top}/shared/{self.framework.dotenv}")
         self.dotenv.write_text(dotenv)
 
     def run(self, commands, folder=None):
         """Runs commands as the application's user, with as few variables as cron sets."""
-        user = "setpriv --reuid www-data --regid www-data --init-groups"
+        user = f"setpriv --reuid {self.user} --regid {self.user} --init-groups"
         return self.host.run(f"{user} env -i -C {folder or self.root} PATH=/usr/bin sh -ec {shlex.quote(commands)}")
 
     def console(self, command, folder=None):
@@ -99,14 +102,15 @@ class Site:
     def deploy(self):
         """The framework's commands run in the new release before `current` points to it."""
         self.releases += 1
-        release, code = f"{self.top}/releases/{self.releases}", self.host.hosts.scratch / "code"
+        release = f"{self.top}/releases/{self.releases}"
+        code = self.host.hosts.scratch / "code" / self.framework.name
         self.run(f"cp -r {code} {release}; ln -s ../../shared/{self.framework.dotenv} {release}/", self.top)
         for command in self.framework.deploy:
             self.console(command, release)
         self.run(f"ln -s {release} next; mv -T next current", self.top)
 
     def page(self, root=None):
-        socket, script = self.host.path("/run/php/php8.2-fpm.sock"), f"{root or self.root}/public/index.php"
+        socket, script = self.host.path(self.socket), f"{root or self.root}/public/index.php"
         request = fpm.send(socket, script, SCRIPT_NAME="/index.php", REQUEST_URI="/", HTTP_HOST="shop.example")
         head, body = fpm.receive(request)
         assert "Status:" not in head and body.startswith("{"), f"{head}\n{body[:500]}\n{self.logs()}"

@@ -12,16 +12,16 @@ DOTENV = "HEADLINE=Welcome\nDB_HOST=db1\nDB_USERNAME=shop1\nDB_PASSWORD=hunter2\
 def test_the_examples(world):
     (world.dir / "cfgstore.ini").write_text(f'extension="{BUILD}/cfgstore.so"')
     path = f"{BUILD}:{os.environ['PATH']}"
-    store = world.host("store", variables={"CFGSTORE_LINKS": str(world.dir / "links")}).start()
+    variables = {"CFGSTORE_LINKS": str(world.dir / "links")}
+    store = world.host("store", f"--backup-dir={world.dir}/backups", variables=variables).start()
     env = store.env(PATH=path, PHP_INI_SCAN_DIR=world.dir)
     for folder in "shop", "staging":
         (world.dir / folder).mkdir()
     (world.dir / "shop/.env").write_text(DOTENV)
 
     def enter(line, check):
-        line = line.removeprefix("sudo ").replace("/var/www", str(world.dir))
-        if " unlink " in line:
-            (world.dir / "shop/.env").write_text((world.dir / "exported.env").read_text())
+        line = line.replace("sudo ", "").replace("/var/www", str(world.dir))
+        line = re.sub(" env (setup|clean)", r"\g<0> --yes", line)
         done = run("sh", "-c", f"exec 2>&1; {line}", stdin="typed-password\n", env=env, cwd=world.dir, check=check)
         return done.stdout
 
@@ -34,4 +34,4 @@ def test_the_examples(world):
         elif heading != "Add a host":
             for line in text.splitlines():
                 enter(line, check=True)
-    assert "typed-password" in (world.dir / "exported.env").read_text()
+    assert "typed-password" in (world.dir / "shop/.env").read_text()

@@ -1,7 +1,7 @@
 <?php
 // The shop's front page. It reads configuration like an array, and the whole request sees one revision.
 
-// As in Laravel and Symfony, real variables outrank the file. `cfgctl env link` supplies them.
+// As in Laravel and Symfony, real variables outrank the file. The link of `cfgctl env setup` supplies them.
 $file = __DIR__ . '/../.env';
 $env = getenv() + (is_file($file) ? parse_ini_file($file) : []);
 $config = new Cfgstore\Client(prefix: '/shop/');

@@ -63,7 +63,7 @@ test("the first visit ends with PHP reading the variables", { only: "embedded", 
   writeFileSync(`${home}/cfgstore.ini`, `extension=${built("cfgstore.so")}\ncfgstore.data_dir=${world.server.dataDir}\ncfgstore.autostart=0\n`);
   const host = [`CFGSTORE_LINKS=${home}/links`, `CFGSTORE_DATA_DIR=${world.server.dataDir}`, `PHP_INI_SCAN_DIR=${home}`];
   const run = (...words: string[]) => new Process("env", [...host, ...words]).output();
-  await run("sh", "-c", command.replace(/^sudo cfgctl/, '"$0" --no-start --timeout 60'), built("cfgctl"));
+  await run("sh", "-c", `${command} --yes`.replace(/^sudo cfgctl/, '"$0" --no-start --timeout 60'), built("cfgctl"));
   assert.equal(await run(installed("php"), `${application}/index.php`), "Café Müller team|hunter2-hunter2");
   writeFileSync(`${application}/.env`, FILE);
   assert.match(await world.cfgctl("env", "import", "shop/prod", application), /nothing to change/);

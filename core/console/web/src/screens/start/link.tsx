@@ -23,17 +23,18 @@ function Instructions({ name }: { name: string }) {
   return (
     <>
       <Card title="Run this on the application’s server">
-        <TextField mono label="The application’s directory" hint="If you deploy to a “current” symlink, name that." value={directory} onChange={setDirectory} />
-        <Command label="Copy the link command" text={quoted.data && `sudo cfgctl env link ${name} ${quoted.data}`} />
+        <TextField mono label="The application’s directory" value={directory} onChange={setDirectory} />
+        <Command label="Copy the link command" text={quoted.data && `sudo cfgctl env setup ${name} ${quoted.data}`} />
         <ErrorNotice error={quoted.error} />
         <p class="muted">
-          The PHP scripts there then get the variables, without a change to the code. Restart running workers once. A container sets{" "}
+          It shows its plan, gives the variables to the PHP scripts there, and names the workers to restart. A container sets{" "}
           <code>CFGSTORE_ENVIRONMENT={name}</code> instead, and other programs start with <code>cfgctl env run</code>.
         </p>
       </Card>
-      <Card title="Before you delete the secrets from your file">
+      <Card title="Then remove the moved lines from your file">
         <p>Save the recovery key on the store’s server, and move it to your password manager. It restores the secrets of all environments from a backup.</p>
         <Command label="Copy the recovery command" text="sudo cfgctl env recovery-key recovery.key" />
+        <Command label="Copy the clean command" text={quoted.data && `sudo cfgctl env clean ${quoted.data}`} />
       </Card>
       <div class="row end">
         {identity.value.root && (

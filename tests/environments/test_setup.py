@@ -1,0 +1,127 @@
+"""What `cfgctl env setup` plans, proves and refuses. test_move.py has whole sites on packaged hosts."""
+
+import re
+
+import harness
+import pytest
+from environments.frameworks import FETCH, LARAVEL
+from environments.keys import PROD, STAGING, declare, refusal
+from environments.moving import PASSWORD, SKELETONS, Move
+from environments.unix_users import BLOG, SHOP
+
+pytestmark = pytest.mark.root
+DOTENV = f"APP_ENV=prod\nAPP_NAME=Shop\nDB_HOST=db1\nDB_PASSWORD={PASSWORD}\n"
+
+
+@pytest.fixture
+def move(world):
+    return Move(world)
+
+
+@pytest.mark.parametrize("framework", SKELETONS)
+def test_each_framework_moves_in_and_leaves_by_the_advice(move, framework):
+    files, dotenv = SKELETONS[framework]
+    move.write(files | {dotenv: DOTENV, "show.php": "<?php echo $_ENV['DB_HOST'], $_SERVER['DB_PASSWORD'];"})
+    plan = move.plan("--no-check")
+    assert (plan["framework"], plan["files"][-1]) == (framework, str(move.dir / dotenv))
+    assert plan["tools"] == {"bedrock": ["wp"], "drupal": ["drush"]}.get(framework, [])
+    move.host.ctl("env", "set", PROD, "DB_HOST=0")
+    move.clean()
+    assert re.fullmatch(r"# .*cfgstore.*\n+APP_ENV=prod\n", (move.dir / dotenv).read_text())
+    assert move.sh("php show.php") == f"0{PASSWORD}"
+    (command,) = re.findall(r"`(sudo .*?)`", refusal(move.host, "env", "unlink", move.dir))
+    move.sh(command.replace("sudo ", ""))
+    move.host.ctl("env", "unlink", move.dir)
+    assert PASSWORD in (move.dir / dotenv).read_text() and move.links.read_text() == ""
+
+
+def test_an_application_without_a_dotenv_file_is_told_what_to_do(move):
+    assert "docs/existing-applications.md" in move.write({"index.php": ""}).refusal()
+    assert "docs/wordpress.md" in move.write({"wp-config.php": ""}).refusal()
+    declare(move.host)
+    move.plan()
+    said = refusal(move.host, "env", "unlink", move.dir)
+    assert "no dotenv file" in said and ".env" not in said
+
+
+def test_cakephp_takes_all_of_its_file_or_nothing(move):
+    move.write(SKELETONS["cakephp"][0] | {"config/.env": DOTENV})
+    assert "the store lacks DB_HOST" in move.refusal("--except=DB_HOST")
+    assert "enable the dotenv block" in move.write({"config/bootstrap.php": "// new Dotenv"}).refusal()
+
+
+def test_the_cache_of_codeigniter_is_reported(move):
+    move.write(SKELETONS["codeigniter"][0] | {".env": DOTENV, "writable/cache/FactoriesCache_config": ""})
+    for done in move.setup(), move.host.try_ctl("doctor"):
+        assert "$configCacheEnabled" in done.stdout
+    harness.eventually(lambda: "$configCacheEnabled" in move.host.try_ctl("env", "status", PROD).stdout)
+
+
+@pytest.mark.parametrize("target, line", [("releases/7", "releases/*"), ("builds/7", "builds/*"), ("blue", "*")])
+def test_the_plan_covers_later_copies(move, target, line):
+    move.write({f"{target}/index.php": "", f"{target}/.env": DOTENV})
+    (move.dir / "current").symlink_to(target)
+    assert move.plan("--dry-run")["directories"] == [f"{move.dir}/{line}"]
+    assert "add --yes" in refusal(move.host, "env", "setup", PROD, move.dir)
+    assert not move.links.exists() and "does not exist" in refusal(move.host, "env", "get", PROD, "DB_HOST")
+
+
+def test_link_and_unlink_cover_every_line_and_a_repetition_undoes_nothing(move):
+    move.write({f"{it}/{name}": DOTENV for it in ("left", "right") for name in (".env", "index.php", "wp-config.php")})
+    (move.dir / "current").symlink_to("left")
+    assert "--link" in move.refusal()
+    move.plan("--link", move.dir / "left", "--link", move.dir / "right", "--no-tool=wp", "--unix-writer", SHOP)
+    move.host.ctl("env", "link", PROD, move.dir / "current", "--no-restart")
+    move.host.ctl("env", "set", PROD, "DB_HOST=db2")
+    move.plan()
+    lines = [f"{move.dir}/{it} = {PROD} no-restart writer:{SHOP}" for it in ("left", "right")]
+    assert move.links.read_text().splitlines() == lines and move.host.ctl("env", "get", PROD, "DB_HOST") == "db2\n"
+    assert "--replace" in move.setup(environment=STAGING).stderr
+    move.host.ctl("env", "unlink", move.dir, "--force")
+    assert move.links.read_text() == ""
+
+
+def test_an_existing_environment_must_fit_the_files(move):
+    declare(move.host)
+    assert "other values for DB_PASSWORD" in move.write({".env": "DB_PASSWORD=of-another-site\n"}).refusal()
+    assert "now has other values" in move.setup("--allow-changes").stdout
+
+
+def test_a_symlink_gives_no_site_the_file_of_another(move):
+    move.write({"index.php": "", "../blog/.env": DOTENV})
+    move.sh(f"ln -s ../blog/.env .; chown {SHOP} .; chown -R {BLOG} ../blog; chmod 700 ../blog")
+    assert "cannot read" in move.refusal()
+
+
+@pytest.mark.fetches(*FETCH)
+def test_the_proof_finds_what_only_the_cache_has_made_work(move):
+    code = "<?php touch('storage/ran-' . posix_geteuid()); return ['at' => time(), 'release' => %s];"
+    move.install(LARAVEL).write({".env": DOTENV, "config/shop.php": code % "env('RELEASE')"})
+    move.sh("RELEASE=1 php artisan config:cache; rm storage/ran-*; mkdir -p vendor/cfgstore/cfgstore")
+    assert move.plan("--dry-run")["options"] == ["cache-config"] and not list(move.dir.glob("storage/ran-*"))
+    assert "other values for shop.release\n" in move.refusal()
+    assert [it.name for it in move.dir.glob("storage/ran-*")] == ["ran-33"]
+
+    move.write({"config/shop.php": code % "exec('echo 1')", ".env": DOTENV.replace("db1", "db2")})
+    move.sh("php artisan config:cache")
+    pool, settings = move.world.dir.name, {"disable_functions": "exec", "cfgstore.data_dir": move.host.dir}
+    config = "".join(f"php_admin_value[{name}] = {it}\n" for name, it in settings.items())
+    harness.Fpm(move.world, pool=pool, workers=1, config=f"user = {SHOP}\n{config}")
+    assert "undefined function exec()" in move.refusal("--pool", pool)
+    assert "CFGSTORE_PREFIX=/shop/prod/" in move.setup("--pool", pool, "--keep-config-cache").stdout
+    assert move.host.ctl("env", "get", PROD, "DB_HOST") == "db2\n"
+    move.clean()
+    assert (move.dir / LARAVEL.cache).exists()
+
+
+@pytest.mark.fetches(*FETCH)
+def test_a_killed_setup_leaves_the_site_alone_and_can_be_repeated(move):
+    code = "<?php touch('storage/began'); while (file_exists('hold')) { usleep(20_000); } return [];"
+    move.install(LARAVEL).write({".env": DOTENV, "config/shop.php": code, "hold": ""})
+    command = harness.BUILD / "cfgctl", "--timeout=60", "env", "setup", PROD, move.dir, "--yes"
+    setup = move.world.spawn(*command, env=move.host.env())
+    harness.eventually((move.dir / "storage/began").exists)
+    harness.kill_group(setup)
+    assert not move.links.exists() and (move.dir / ".env").read_text() == DOTENV
+    (move.dir / "hold").unlink()
+    assert "settings are the same" in move.setup().stdout
