@@ -50,6 +50,8 @@
    <file name="core/check/src/scheduled.rs" role="src"/>
    <file name="core/check/src/secret_variables.rs" role="src"/>
    <file name="core/check/src/secrets.rs" role="src"/>
+   <file name="core/check/src/siblings.rs" role="src"/>
+   <file name="core/check/src/siblings/places.rs" role="src"/>
    <file name="core/check/src/timeline.rs" role="src"/>
    <file name="core/check/src/typed.rs" role="src"/>
    <file name="core/check/src/types.rs" role="src"/>
@@ -71,6 +73,7 @@
    <file name="core/cli/src/arguments/env/files.rs" role="src"/>
    <file name="core/cli/src/arguments/env/keys.rs" role="src"/>
    <file name="core/cli/src/arguments/env/links.rs" role="src"/>
+   <file name="core/cli/src/arguments/env/setup.rs" role="src"/>
    <file name="core/cli/src/arguments/env/variables.rs" role="src"/>
    <file name="core/cli/src/arguments/examples.rs" role="src"/>
    <file name="core/cli/src/arguments/flags.rs" role="src"/>
@@ -128,6 +131,7 @@
    <file name="core/cli/src/commands/doctor/probe.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/program.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/python.rs" role="src"/>
+   <file name="core/cli/src/commands/doctor/script.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/servers.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/service.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/site_users.rs" role="src"/>
@@ -153,6 +157,9 @@
    <file name="core/cli/src/commands/entrypoint/volume.rs" role="src"/>
    <file name="core/cli/src/commands/env.rs" role="src"/>
    <file name="core/cli/src/commands/env/access.rs" role="src"/>
+   <file name="core/cli/src/commands/env/clean.rs" role="src"/>
+   <file name="core/cli/src/commands/env/clean/files.rs" role="src"/>
+   <file name="core/cli/src/commands/env/clean/known.rs" role="src"/>
    <file name="core/cli/src/commands/env/explain.rs" role="src"/>
    <file name="core/cli/src/commands/env/explain/answer.rs" role="src"/>
    <file name="core/cli/src/commands/env/explain/command_line.rs" role="src"/>
@@ -161,6 +168,7 @@
    <file name="core/cli/src/commands/env/explain/sources.rs" role="src"/>
    <file name="core/cli/src/commands/env/explain/stored.rs" role="src"/>
    <file name="core/cli/src/commands/env/export.rs" role="src"/>
+   <file name="core/cli/src/commands/env/framework.rs" role="src"/>
    <file name="core/cli/src/commands/env/import.rs" role="src"/>
    <file name="core/cli/src/commands/env/import/documents.rs" role="src"/>
    <file name="core/cli/src/commands/env/import/files.rs" role="src"/>
@@ -172,6 +180,7 @@
    <file name="core/cli/src/commands/env/links/config_cache.rs" role="src"/>
    <file name="core/cli/src/commands/env/links/file.rs" role="src"/>
    <file name="core/cli/src/commands/env/links/lines.rs" role="src"/>
+   <file name="core/cli/src/commands/env/links/list.rs" role="src"/>
    <file name="core/cli/src/commands/env/links/neighbours.rs" role="src"/>
    <file name="core/cli/src/commands/env/links/saved.rs" role="src"/>
    <file name="core/cli/src/commands/env/links/users.rs" role="src"/>
@@ -180,6 +189,17 @@
    <file name="core/cli/src/commands/env/reading.rs" role="src"/>
    <file name="core/cli/src/commands/env/reveals.rs" role="src"/>
    <file name="core/cli/src/commands/env/run.rs" role="src"/>
+   <file name="core/cli/src/commands/env/run/recording.rs" role="src"/>
+   <file name="core/cli/src/commands/env/setup.rs" role="src"/>
+   <file name="core/cli/src/commands/env/setup/configuration.php" role="src"/>
+   <file name="core/cli/src/commands/env/setup/laravel.php" role="src"/>
+   <file name="core/cli/src/commands/env/setup/layout.rs" role="src"/>
+   <file name="core/cli/src/commands/env/setup/plan.rs" role="src"/>
+   <file name="core/cli/src/commands/env/setup/proof.rs" role="src"/>
+   <file name="core/cli/src/commands/env/setup/symfony.php" role="src"/>
+   <file name="core/cli/src/commands/env/setup/users.rs" role="src"/>
+   <file name="core/cli/src/commands/env/site.rs" role="src"/>
+   <file name="core/cli/src/commands/env/status.rs" role="src"/>
    <file name="core/cli/src/commands/env/variables.rs" role="src"/>
    <file name="core/cli/src/commands/env/write.rs" role="src"/>
    <file name="core/cli/src/commands/flags.rs" role="src"/>
@@ -271,6 +291,7 @@
    <file name="core/cli/src/sys.rs" role="src"/>
    <file name="core/cli/src/sys/host.rs" role="src"/>
    <file name="core/cli/src/sys/init.rs" role="src"/>
+   <file name="core/cli/src/sys/pinned.rs" role="src"/>
    <file name="core/cli/src/time.rs" role="src"/>
    <file name="core/cli/src/value.rs" role="src"/>
    <file name="core/cli/src/views/author.rs" role="src"/>
@@ -293,13 +314,16 @@
    <file name="core/cli/src/views/paths.rs" role="src"/>
    <file name="core/cli/src/views/program.rs" role="src"/>
    <file name="core/cli/src/views/proposal.rs" role="src"/>
+   <file name="core/cli/src/views/recoverable.rs" role="src"/>
    <file name="core/cli/src/views/restart.rs" role="src"/>
    <file name="core/cli/src/views/restore.rs" role="src"/>
    <file name="core/cli/src/views/rules.rs" role="src"/>
    <file name="core/cli/src/views/sealed.rs" role="src"/>
    <file name="core/cli/src/views/secrets.rs" role="src"/>
    <file name="core/cli/src/views/show.rs" role="src"/>
+   <file name="core/cli/src/views/siblings.rs" role="src"/>
    <file name="core/cli/src/views/tokens.rs" role="src"/>
+   <file name="core/cli/src/views/usage.rs" role="src"/>
    <file name="core/cli/src/views/wait.rs" role="src"/>
    <file name="core/client/Cargo.toml" role="src"/>
    <file name="core/client/src/autostart/backoff.rs" role="src"/>
@@ -875,9 +899,13 @@
    <file name="core/documents/src/diff.rs" role="src"/>
    <file name="core/documents/src/emptied.rs" role="src"/>
    <file name="core/documents/src/env.rs" role="src"/>
+   <file name="core/documents/src/env_cakephp.rs" role="src"/>
+   <file name="core/documents/src/env_codeigniter.rs" role="src"/>
    <file name="core/documents/src/env_entry.rs" role="src"/>
+   <file name="core/documents/src/env_lines.rs" role="src"/>
    <file name="core/documents/src/env_print.rs" role="src"/>
    <file name="core/documents/src/env_value.rs" role="src"/>
+   <file name="core/documents/src/env_without.rs" role="src"/>
    <file name="core/documents/src/error.rs" role="src"/>
    <file name="core/documents/src/excerpt.rs" role="src"/>
    <file name="core/documents/src/format.rs" role="src"/>
@@ -994,6 +1022,8 @@
    <file name="core/links/src/deployment.rs" role="src"/>
    <file name="core/links/src/dotenv.rs" role="src"/>
    <file name="core/links/src/file.rs" role="src"/>
+   <file name="core/links/src/frameworks/cakephp.rs" role="src"/>
+   <file name="core/links/src/frameworks/codeigniter.rs" role="src"/>
    <file name="core/links/src/frameworks/composer.rs" role="src"/>
    <file name="core/links/src/frameworks/doctrine.rs" role="src"/>
    <file name="core/links/src/frameworks/drupal.rs" role="src"/>
@@ -1011,6 +1041,7 @@
    <file name="core/links/src/place.rs" role="src"/>
    <file name="core/links/src/process.rs" role="src"/>
    <file name="core/links/src/reason.rs" role="src"/>
+   <file name="core/links/src/role.rs" role="src"/>
    <file name="core/links/src/site_users.rs" role="src"/>
    <file name="core/links/src/sites.rs" role="src"/>
    <file name="core/links/src/switched.rs" role="src"/>
@@ -1518,6 +1549,7 @@
    <file name="core/server/src/features/sign_on/names.rs" role="src"/>
    <file name="core/server/src/features/status/address.rs" role="src"/>
    <file name="core/server/src/features/status/client_port.rs" role="src"/>
+   <file name="core/server/src/features/status/environment.rs" role="src"/>
    <file name="core/server/src/features/status/hosts.rs" role="src"/>
    <file name="core/server/src/features/status/members.rs" role="src"/>
    <file name="core/server/src/features/status/mod.rs" role="src"/>
@@ -1555,6 +1587,8 @@
    <file name="core/server/src/host/saved/disk.rs" role="src"/>
    <file name="core/server/src/host/saved/mod.rs" role="src"/>
    <file name="core/server/src/host/site_users.rs" role="src"/>
+   <file name="core/server/src/host/usage.rs" role="src"/>
+   <file name="core/server/src/host/usage_scan.rs" role="src"/>
    <file name="core/server/src/http/access.rs" role="src"/>
    <file name="core/server/src/http/gateway.rs" role="src"/>
    <file name="core/server/src/http/health.rs" role="src"/>
@@ -1811,6 +1845,15 @@
    <file name="core/tls/src/thread.rs" role="src"/>
    <file name="core/tls/src/trust.rs" role="src"/>
    <file name="core/tls/src/verifier.rs" role="src"/>
+   <file name="core/usage/Cargo.toml" role="src"/>
+   <file name="core/usage/README.md" role="src"/>
+   <file name="core/usage/src/earlier.rs" role="src"/>
+   <file name="core/usage/src/kept_cache.rs" role="src"/>
+   <file name="core/usage/src/lib.rs" role="src"/>
+   <file name="core/usage/src/record.rs" role="src"/>
+   <file name="core/usage/src/survey.rs" role="src"/>
+   <file name="core/usage/src/values.rs" role="src"/>
+   <file name="core/usage/src/wording.rs" role="src"/>
    <file name="core/zookeeper/Cargo.toml" role="src"/>
    <file name="core/zookeeper/src/client.rs" role="src"/>
    <file name="core/zookeeper/src/client/reply.rs" role="src"/>
@@ -1911,6 +1954,7 @@
    <file name="php-ext/src/env/opened.rs" role="src"/>
    <file name="php-ext/src/env/run.rs" role="src"/>
    <file name="php-ext/src/env/sys.rs" role="src"/>
+   <file name="php-ext/src/env/usage.rs" role="src"/>
    <file name="php-ext/src/env/worker.rs" role="src"/>
    <file name="php-ext/src/failure.rs" role="src"/>
    <file name="php-ext/src/info.rs" role="src"/>

@@ -1,6 +1,8 @@
 <?php
 
-// Imitates the loops of Horizon 5.29 and Laravel 12, with one supervisor and one worker. A job lasts while `job` exists.
+// Imitates the loops of Horizon 5.29 and Laravel 12, with one supervisor and one worker.
+// A job lasts while the file `job` exists.
+// phpcs:disable PSR1.Classes.ClassDeclaration.MultipleClasses
 
 declare(strict_types=1);
 

@@ -16,7 +16,8 @@ pytestmark = [pytest.mark.isolated, pytest.mark.fetches(*FETCH)]
 
 MYSQL = "-dextension=mysqlnd", "-dextension=pdo", "-dextension=pdo_mysql"
 LOGIN = """$v = getenv() + (@parse_ini_file('.env') ?: []);
-$login = fn () => new PDO("mysql:host=$v[DB_HOST]", $v['DB_USERNAME'], $v['DB_PASSWORD']) ? "$v[DB_USERNAME]\\n" : '';"""
+$login = fn () => new PDO("mysql:host=$v[DB_HOST]", $v['DB_USERNAME'], $v['DB_PASSWORD'])
+    ? "$v[DB_USERNAME]\\n" : '';"""
 DAEMON = f"<?php {LOGIN} while (true) {{ echo $login(); usleep(200_000); }}"
 
 

@@ -91,7 +91,8 @@ def test_each_kind_of_process_gets_the_step_that_works(site):
 
 
 def test_a_fork_has_the_values_of_its_parent_and_a_new_program_does_not(site):
-    code = "exec('(while [ -e fork.php ]; do sleep 1; done) >/dev/null &'); if ($id = pcntl_fork()) { exit(\"$id ready\"); } sleep(3600);"
+    code = "exec('(while [ -e fork.php ]; do sleep 1; done) >/dev/null &');"
+    code += "if ($id = pcntl_fork()) { exit(\"$id ready\"); } sleep(3600);"
     site.write("fork.php", f"<?php {code}")
     parent = start(site, "php fork.php")
     assert parent.wait(harness.PATIENCE_SECS) == 0
