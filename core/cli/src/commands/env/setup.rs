@@ -115,7 +115,9 @@ pub async fn run(
         ));
     }
     made.warnings.extend(siblings::warnings(client, name).await);
-    check::print(&made.warnings);
+    made.warnings
+        .iter()
+        .for_each(|it| output.warn(&format!("warning: {it}")));
     let has_secrets = imported.iter().any(|it| it.secret);
     let steps = next_steps(client, arguments, &plan, &made.all, has_secrets);
     let numbered = String::from_iter(

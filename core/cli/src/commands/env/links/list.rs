@@ -19,7 +19,7 @@ pub fn run(connection: &Connection, examiner: Examiner, output: &mut Output) -> 
     let all = Links::new(parse(&read(&path())?));
     if all.is_empty() {
         return output.print(
-            "This host has no links. Add one with `cfgctl env link`.".into(),
+            "This host has no links. Add one with `cfgctl env setup` or `cfgctl env link`.".into(),
             json!({"links": []}),
         );
     }
