@@ -127,8 +127,11 @@ fn unrecorded(command: &RunningCommand, survey: &Survey, files_age: Duration) ->
     /// PHP has loaded its extensions by then.
     const START_TIME: Duration = Duration::from_secs(1);
     let (id, tag) = (command.id, Tag::of(&environment_of(&command.link)?));
-    let root = |path: &str| fs::metadata(path).ok().map(|it| (it.dev(), it.ino()));
-    let is_in_container = root(&format!("/proc/{id}/root")).is_some_and(|it| Some(it) != root("/"));
+    let identity = |path: &Path| fs::metadata(path).ok().map(|it| (it.dev(), it.ino()));
+    let root = PathBuf::from(format!("/proc/{id}/root"));
+    let links = file::path().canonicalize().ok()?;
+    let is_in_container =
+        root.exists() && identity(&root.join(links.strip_prefix("/").ok()?)) != identity(&links);
     if is_in_container || survey.has_record(id, tag) {
         return None;
     } else if command.role == Role::EnvRun {
