@@ -58,6 +58,7 @@ instances:
       - php_flag_errors: php.flag.errors
       - php_revision: php.revision
       - php_view_age_seconds: php.view.age
+      - linked_processes: linked.processes
       - store_revision: store.revision
       - store_keys: store.keys
       - store_leases: store.leases
