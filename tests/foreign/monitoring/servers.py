@@ -57,6 +57,8 @@ class Server(harness.Host):
         self.instance = f"127.0.0.{number}:2381"
         self.page = f"http://{self.instance}/metrics"
         super().__init__(world.dir / f"host{number}", [f"--listen-metrics-urls=http://{self.instance}", *flags])
+        self.links = world.dir / f"links{number}"
+        self.variables = {"CFGSTORE_LINKS": str(self.links)}
         world.callback(self.remove)
         self.start(wait=False)
 
