@@ -90,7 +90,8 @@ def test_an_existing_environment_must_fit_the_files(move):
 def test_a_symlink_gives_no_site_the_file_of_another(move):
     move.write({"index.php": "", "../blog/.env": DOTENV})
     move.sh(f"ln -s ../blog/.env .; chown {SHOP} .; chown -R {BLOG} ../blog; chmod 700 ../blog")
-    assert "cannot read" in move.refusal()
+    harness.Fpm(move.world, pool=move.world.dir.name, workers=1, config=f"user = {BLOG}")
+    assert "cannot read" in move.refusal("--pool", move.world.dir.name)
 
 
 @pytest.mark.fetches(*FETCH)

@@ -92,7 +92,7 @@ impl Plan {
                 .collect()
         };
         let mut users = search.users(&servers);
-        for uid in known {
+        for &uid in &known {
             users.entry(uid).or_insert_with(|| ["named".into()].into());
         }
         users.retain(|uid, _| *uid != 0 && !is_declined(*uid));
@@ -104,7 +104,7 @@ impl Plan {
         if app_env.is_some() {
             add_files(&mut site, &application, app_env.as_ref(), &sources)?;
         }
-        check_files(&site, &application, &users)?;
+        check_files(&site, &application, &known)?;
         let mut link = options(arguments, &site, &application, repeated);
         // Only root can admit users, and the server's own user needs no admission.
         if effective_user_id() == 0 && store.user.is_some() {
@@ -270,11 +270,11 @@ fn add_files(
 }
 
 /// Root reads the files, so a site must not get another one's secrets through a symbolic link.
-fn check_files(site: &Site, application: &Path, users: &Users) -> Result<(), Failure> {
+fn check_files(site: &Site, application: &Path, named: &BTreeSet<u32>) -> Result<(), Failure> {
     let is_closed = |file: &&PathBuf| {
         !file.starts_with(&site.root)
-            && !users
-                .keys()
+            && !named
+                .iter()
                 .copied()
                 .chain(owner(application))
                 .any(|it| is_open_to(it, file))
@@ -282,7 +282,7 @@ fn check_files(site: &Site, application: &Path, users: &Users) -> Result<(), Fai
     match site.real_files.iter().find(is_closed) {
         Some(file) => Err(Failure::invalid(
             cause!(
-                "a dotenv file leads to {}, which the site's users cannot read",
+                "a dotenv file leads to {}, which the directory's owner cannot read",
                 file.display()
             )
             .hint("if that is this site's file, name a user that reads it with --unix-user"),

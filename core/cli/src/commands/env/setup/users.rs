@@ -90,7 +90,13 @@ impl Search<'_> {
         let paths = paths
             .chain(self.site.real_files.clone())
             .chain([self.application.to_owned()]);
-        let owners = BTreeSet::from_iter(paths.filter_map(|it| owner(&it)));
+        // Through a symbolic link, a site could make its code run as the user of another.
+        let owners = BTreeSet::from_iter(
+            paths
+                .flat_map(|it| it.canonicalize())
+                .filter(|it| it.starts_with(&self.site.root))
+                .filter_map(|it| owner(&it)),
+        );
         let has_left_traces = |server: &Php| {
             server
                 .user
