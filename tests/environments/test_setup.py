@@ -66,6 +66,21 @@ def test_the_plan_covers_later_copies(move, target, line):
     assert not move.links.exists() and "does not exist" in refusal(move.host, "env", "get", PROD, "DB_HOST")
 
 
+def test_the_plan_takes_no_neighbour_for_a_copy(move):
+    targets = {"a": "deployments/shop", "b": "shop-1", "c": "disk/shop"}
+    move.write({f"{it}/.env": DOTENV for it in (*targets.values(), "current")})
+    for name, target in targets.items():
+        (move.dir / name).symlink_to(target)
+    top = move.dir
+    for name in "a", "b":
+        move.dir = top / name
+        assert "--link" in move.refusal()
+    for name in "c", "current":
+        move.dir = top / name
+        assert move.plan()["directories"] == [str(move.dir)]
+        assert "remove" in move.clean()
+
+
 def test_link_and_unlink_cover_every_line_and_a_repetition_undoes_nothing(move):
     move.write({f"{it}/{name}": DOTENV for it in ("left", "right") for name in (".env", "index.php", "wp-config.php")})
     (move.dir / "current").symlink_to("left")

@@ -1,6 +1,7 @@
 //! `cfgctl env setup`: plans, imports, proves and links. Only the last step changes what the site gets.
 
 mod layout;
+
 mod users;
 
 mod plan;

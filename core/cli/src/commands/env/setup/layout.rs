@@ -6,7 +6,7 @@ use cfgstore_client::cause;
 use cfgstore_links::deployment::{
     CURRENT, Directory, children, copies, fixed_part, is_named_for_releases, is_pattern, live_first,
 };
-use cfgstore_links::{after_switch, is_application};
+use cfgstore_links::{Link, Links, SYMLINK, after_switch, is_application};
 
 use crate::failure::Failure;
 
@@ -26,12 +26,21 @@ pub fn directory_named(named: &Path) -> Result<Directory, Failure> {
     })
 }
 
+/// Returns links that show what these directories would cover.
+pub fn links_of(directories: &[PathBuf]) -> Links {
+    let line = |directory: &PathBuf| Link {
+        directory: directory.clone(),
+        target: format!("any {}", if directory.is_symlink() { SYMLINK } else { "" }),
+    };
+    Links::new(directories.iter().map(line).collect())
+}
+
 impl Layout {
     pub fn of(named: &Path) -> Result<Layout, Failure> {
         let named = PathBuf::from_iter(&std::path::absolute(named)?);
         let live = Some(named.join(CURRENT))
             .filter(|it| it.is_dir())
-            .unwrap_or(named);
+            .unwrap_or_else(|| named.clone());
         let Directory { path, .. } = directory_named(&live)?;
         if is_pattern(&path) {
             let releases = fixed_part(&path);
@@ -50,11 +59,7 @@ impl Layout {
             .ancestors()
             .find(|it| it.is_symlink() && (it.ends_with(CURRENT) || *it == live))
         else {
-            let root = application
-                .parent()
-                .filter(|_| application.ends_with(CURRENT))
-                .unwrap_or(&application)
-                .to_owned();
+            let root = named.canonicalize()?;
             return Ok(Layout {
                 directory: Some(root.clone()),
                 root,
@@ -74,7 +79,7 @@ impl Layout {
         let own = copies(pointer);
         let has_neighbours =
             children(folder).any(|it| !it.is_symlink() && is_application(&it) && !own.contains(&it));
-        let (root, directory) = if is_named_for_releases(folder) {
+        let (root, directory) = if is_named_for_releases(folder) && pointer.ends_with(CURRENT) {
             (folder.parent().unwrap_or(folder).to_owned(), Some(pattern))
         } else if pointer.ends_with(CURRENT) {
             (
@@ -84,7 +89,11 @@ impl Layout {
         } else {
             (
                 application.clone(),
-                Some(application.clone()).filter(|_| after_switch(pointer, &target).is_none()),
+                Some(path).filter(|_| {
+                    folder != top
+                        && !is_named_for_releases(folder)
+                        && after_switch(pointer, &target).is_none()
+                }),
             )
         };
         Ok(Layout {

@@ -14,7 +14,7 @@ use cfgstore_links::{
 };
 use cfgstore_os::{User, effective_user_id};
 
-use super::layout::{Layout, directory_named};
+use super::layout::{Layout, directory_named, links_of};
 use super::users::{Search, Users, owner};
 use crate::arguments::env::{Framework, NewLink, Setup};
 use crate::commands::env::framework::Sources;
@@ -182,18 +182,15 @@ fn new_site(
     } else if directories.is_empty() {
         directories.extend(layout.directory.clone());
     }
-    let line = |directory: &PathBuf| Link {
-        directory: directory.clone(),
-        target: arguments.environment.to_string(),
-    };
+
     if present.is_none()
-        && Links::new(directories.iter().map(line).collect())
+        && links_of(&directories)
             .covering(&layout.application.join("index.php"))
             .is_none()
     {
         return Err(Failure::invalid(
             cause!("cannot tell which folders are copies of {}", layout.application.display())
-                .hint("name it and each other copy with --link, or deploy to releases/ beside a symlink named current"),
+                .hint("name it and each other copy with --link, which also takes a quoted *, or deploy to releases/ beside a symlink named current"),
         ));
     }
     let mut declined = earlier.map(|it| it.declined.clone()).unwrap_or_default();

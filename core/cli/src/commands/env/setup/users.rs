@@ -8,9 +8,10 @@ use cfgstore_client::cause;
 use cfgstore_common::listed;
 use cfgstore_links::deployment::children;
 use cfgstore_links::dotenv::text_of;
-use cfgstore_links::{Link, Links};
+
 use cfgstore_os::User;
 
+use super::layout::links_of;
 use crate::commands::env::site::Site;
 use crate::failure::Failure;
 use crate::sys::host::glob;
@@ -144,11 +145,8 @@ impl Search<'_> {
                 found.push((name.and_then(User::id_of), "workers"));
             }
         }
-        let line = |directory: &PathBuf| Link {
-            directory: directory.clone(),
-            target: self.site.environment.clone(),
-        };
-        for command in running(&Links::new(self.site.directories.iter().map(line).collect())) {
+
+        for command in running(&links_of(&self.site.directories)) {
             found.push((
                 owner(Path::new(&format!("/proc/{}", command.id))),
                 "running commands",
