@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 use cfgstore_client::environment::Stored;
 use cfgstore_client::environments::{VariableResult, WriteVariablesRequest};
 use cfgstore_client::{Client, ErrorKind, cause};
+use cfgstore_common::listed;
 use cfgstore_import::APP_ENV;
 use cfgstore_links::{Links, dotenv};
 use cfgstore_local::environment::Resolved;
@@ -230,6 +231,7 @@ fn show(plan: &Plan, imported: &[VariableResult], check: &str, output: &mut Outp
             Vec::from_iter(tasks.iter().cloned()).join(", ")
         )
     });
+    let others = listed(plan.servers.left_out.iter().map(|it| it.name.clone()));
     let parts = [
         ("framework", vec![site.framework.name().to_owned()]),
         ("files", paths(&site.real_files)),
@@ -244,6 +246,13 @@ fn show(plan: &Plan, imported: &[VariableResult], check: &str, output: &mut Outp
         ),
         ("link", paths(&site.directories)),
         ("users", users.collect()),
+        (
+            "left out",
+            Vec::from_iter(
+                (!others.is_empty())
+                    .then(|| format!("{others}; if one serves this site, name it with --pool")),
+            ),
+        ),
         ("tools", plan.link.tools.clone()),
         ("options", lines(plan.options())),
         ("check", vec![check.to_owned()]),

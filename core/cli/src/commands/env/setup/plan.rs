@@ -15,14 +15,14 @@ use cfgstore_links::{
 use cfgstore_os::{User, effective_user_id};
 
 use super::layout::{Layout, directory_named, links_of};
-use super::users::{Search, Users, owner};
+use super::users::{Search, Servers, Users, owner};
 use crate::arguments::env::{Framework, NewLink, Setup};
 use crate::commands::env::framework::Sources;
 use crate::commands::env::import::find_files;
 use crate::commands::env::site::{Site, name_of_reader};
 use crate::failure::Failure;
 use crate::views::exposure::is_open_to;
-use crate::views::links::{Examiner, Php, named_users};
+use crate::views::links::{Examiner, named_users};
 
 pub struct Plan {
     pub site: Site,
@@ -30,7 +30,7 @@ pub struct Plan {
     pub app_env: Option<String>,
     /// The link that the application has now.
     pub present: Option<Link>,
-    pub servers: Vec<Php>,
+    pub servers: Servers,
     pub users: Users,
     pub link: NewLink,
 }
@@ -85,11 +85,15 @@ impl Plan {
             all.retain(|it| !it.user.is_some_and(is_declined));
             search.own_servers(all, &known)?
         } else {
-            arguments
+            let own = arguments
                 .pools
                 .iter()
                 .flat_map(|it| (examiner.servers)(Some(it), timeout))
-                .collect()
+                .collect();
+            Servers {
+                own,
+                ..Servers::default()
+            }
         };
         let mut users = search.users(&servers);
         for &uid in &known {
@@ -97,10 +101,12 @@ impl Plan {
         }
         users.retain(|uid, _| *uid != 0 && !is_declined(*uid));
 
-        app_env = arguments
-            .app_env
-            .clone()
-            .or_else(|| servers.iter().find_map(|it| it.variables.get(APP_ENV).cloned()));
+        app_env = arguments.app_env.clone().or_else(|| {
+            servers
+                .own
+                .iter()
+                .find_map(|it| it.variables.get(APP_ENV).cloned())
+        });
         if app_env.is_some() {
             add_files(&mut site, &application, app_env.as_ref(), &sources)?;
         }

@@ -52,7 +52,7 @@ impl<'a> Proof<'a> {
             let caller = effective_user_id();
             let may_be = |uid: &u32| *uid != 0 && (caller == 0 || *uid == caller);
             // Laravel's own cache is built by the deployment, whatever the pool allows.
-            let servers = plan.servers.iter().filter(|_| !plan.link.keep_config_cache);
+            let servers = plan.servers.own.iter().filter(|_| !plan.link.keep_config_cache);
             runners.extend(servers.filter_map(|it| Some((it.user.filter(may_be)?, Some(it)))));
             if runners.is_empty() {
                 let first = owner(&plan.application).filter(|it| plan.users.contains_key(it));

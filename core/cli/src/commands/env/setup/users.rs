@@ -36,6 +36,15 @@ const UNITS: [&str; 3] = [
 /// What each user does for the site.
 pub type Users = BTreeMap<u32, BTreeSet<String>>;
 
+/// The web servers and pools that can read a site's values today.
+#[derive(Default)]
+pub struct Servers {
+    pub own: Vec<Php>,
+    /// A file's group or access list admits these. They keep their access, but the site's code is not run as their user.
+    pub admitted: Vec<Php>,
+    pub left_out: Vec<Php>,
+}
+
 pub struct Search<'a> {
     pub site: &'a Site,
     pub application: &'a Path,
@@ -76,7 +85,7 @@ impl Search<'_> {
     }
 
     /// Keeps the web servers and pools of this site. `known` are users that somebody has named.
-    pub fn own_servers(&self, mut servers: Vec<Php>, known: &BTreeSet<u32>) -> Result<Vec<Php>, Failure> {
+    pub fn own_servers(&self, mut servers: Vec<Php>, known: &BTreeSet<u32>) -> Result<Servers, Failure> {
         servers.retain(|it| {
             it.user
                 .is_some_and(|uid| known.contains(&uid) || self.has_values(uid))
@@ -108,8 +117,22 @@ impl Search<'_> {
                     .flat_map(|it| it.directives.values())
                     .any(|it| self.is_mentioned_in(it))
         };
+        let is_in_group = |server: &Php| {
+            let is_closed = |file: &&PathBuf| file.metadata().is_ok_and(|it| it.mode() & 0o004 == 0);
+            self.site
+                .real_files
+                .iter()
+                .filter(is_closed)
+                .any(|file| server.user.is_some_and(|it| it != 0 && is_open_to(it, file)))
+        };
         if servers.iter().any(has_left_traces) {
-            servers.retain(has_left_traces);
+            let (own, others): (_, Vec<_>) = servers.into_iter().partition(has_left_traces);
+            let (admitted, left_out) = others.into_iter().partition(is_in_group);
+            return Ok(Servers {
+                own,
+                admitted,
+                left_out,
+            });
         } else if servers.iter().any(|it| it.user != servers[0].user) {
             let names = listed(servers.into_iter().map(|it| it.name));
             return Err(Failure::invalid(
@@ -117,10 +140,13 @@ impl Search<'_> {
                     .hint("name its pool with --pool, or that pool's user with --unix-user"),
             ));
         }
-        Ok(servers)
+        Ok(Servers {
+            own: servers,
+            ..Servers::default()
+        })
     }
 
-    pub fn users(&self, servers: &[Php]) -> Users {
+    pub fn users(&self, servers: &Servers) -> Users {
         let mut found = Vec::new();
         for folder in [self.application, &self.site.root] {
             found.push((owner(folder), "deployments"));
@@ -154,7 +180,13 @@ impl Search<'_> {
         }
         found.retain(|it| it.0.is_some_and(|uid| self.has_values(uid)));
         let mut users = Users::new();
-        for (uid, task) in servers.iter().map(|it| (it.user, &*it.name)).chain(found) {
+        for (uid, task) in servers
+            .own
+            .iter()
+            .chain(&servers.admitted)
+            .map(|it| (it.user, &*it.name))
+            .chain(found)
+        {
             if let Some(uid) = uid {
                 users.entry(uid).or_default().insert(task.to_owned());
             }
