@@ -9,9 +9,11 @@ use cfgstore_common::listed;
 use cfgstore_links::deployment::children;
 use cfgstore_links::dotenv::text_of;
 
+use cfgstore_links::frameworks::{laravel, symfony};
 use cfgstore_os::User;
 
 use super::layout::links_of;
+use crate::arguments::env::Framework;
 use crate::commands::env::site::Site;
 use crate::failure::Failure;
 use crate::sys::host::glob;
@@ -76,11 +78,13 @@ impl Search<'_> {
 
     /// With a cache, the web server needs no dotenv file.
     fn has_values(&self, uid: u32) -> bool {
-        let cache = self
-            .application
-            .join(cfgstore_links::frameworks::laravel::CONFIG_CACHE);
-        let dump = self.application.join(cfgstore_import::DUMP);
-        self.site.real_files.iter().all(|it| is_open_to(uid, it))
+        let cache = self.application.join(laravel::CONFIG_CACHE);
+        let dump = self.application.join(symfony::DUMP);
+        let may_enter = children(self.application)
+            .take(MAX_EXAMINED_FILES)
+            .any(|it| is_open_to(uid, &it));
+        (may_enter || owner(self.application) == Some(uid))
+            && self.site.real_files.iter().all(|it| is_open_to(uid, it))
             || [cache, dump].iter().any(|it| it.exists() && is_open_to(uid, it))
     }
 
@@ -159,7 +163,13 @@ impl Search<'_> {
                 found.push((name.and_then(User::id_of), "cron"));
             }
         }
-        for file in files(&USER_CRONTABS).filter(|it| self.is_mentioned_in(&text_of(it))) {
+        // Any user can start a command or have a crontab, so only the site's own files can vouch for it.
+        let has_own_files = self
+            .site
+            .files
+            .iter()
+            .any(|it| self.site.framework != Framework::Symfony || !symfony::is_committed(it));
+        for file in files(&USER_CRONTABS).filter(|it| has_own_files && self.is_mentioned_in(&text_of(it))) {
             found.push((file.file_name().and_then(|it| User::id_of(it.to_str()?)), "cron"));
         }
         for text in files(&UNITS).map(|it| text_of(&it)) {
@@ -172,7 +182,10 @@ impl Search<'_> {
             }
         }
 
-        for command in running(&links_of(&self.site.directories)) {
+        for command in running(&links_of(&self.site.directories))
+            .iter()
+            .filter(|_| has_own_files)
+        {
             found.push((
                 owner(Path::new(&format!("/proc/{}", command.id))),
                 "running commands",
