@@ -98,6 +98,7 @@ def test_link_and_unlink_cover_every_line_and_a_repetition_undoes_nothing(move):
 
 def test_an_existing_environment_must_fit_the_files(move):
     declare(move.host)
+    assert "other values for NAME" in move.write({".env": "NAME=Blog\n"}).refusal()
     assert "other values for DB_PASSWORD" in move.write({".env": "DB_PASSWORD=of-another-site\n"}).refusal()
     assert "now has other values" in move.setup("--allow-changes").stdout
 

@@ -1,7 +1,7 @@
 //! Compares what an application has today with what its link would give it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use cfgstore_check::is_secret_variable;
 use cfgstore_client::cause;
@@ -96,8 +96,10 @@ impl<'a> Proof<'a> {
         let plan = self.plan;
         let own =
             values_from(&plan.application, plan.app_env.as_ref(), &plan.site.sources()).unwrap_or_default();
-        let is_configured =
-            plan.site.is_importing || plan.present.is_some() || self.has_own_values(&own, stored);
+        let is_configured = plan.site.is_importing
+            || plan.present.is_some()
+            || self.runs_on_cache()
+            || self.has_own_values(&own, stored);
         let (mut changed, mut count) = (BTreeSet::new(), 0);
         if plan.site.framework == Framework::Cakephp && plan.present.is_none() {
             check_cakephp(&own, stored)?;
@@ -147,7 +149,8 @@ impl<'a> Proof<'a> {
                     stored.secrets.contains(name) || is_secret_variable(name, &Text::literal(it.value()))
                 }
             };
-            tells && !is_default && !["", "null"].contains(&&*it.value())
+            let differs = stored.values.get(name).is_some_and(|value| *value != it.value());
+            (tells || differs) && !is_default && !["", "null"].contains(&&*it.value())
         })
     }
 
@@ -172,15 +175,11 @@ impl<'a> Proof<'a> {
             SYMFONY
         };
         let linked = self.load(runner, loader, &self.plan.site.environment)?;
-        let loaded = Instant::now();
+        let present = self.plan.present.as_ref().map_or("", |it| it.environment());
         if !is_configured {
             return Ok(0);
         }
-        let mut today = self.load(
-            runner,
-            if self.runs_on_cache() { CACHE } else { loader },
-            self.plan.present.as_ref().map_or("", |it| it.environment()),
-        )?;
+        let mut today = self.load(runner, if self.runs_on_cache() { CACHE } else { loader }, present)?;
         if self.runs_on_cache() {
             // The cache also has what the providers add when they boot.
             today.retain(|key, _| linked.contains_key(key));
@@ -189,13 +188,18 @@ impl<'a> Proof<'a> {
             return Ok(linked.len());
         }
         // A setting may have a random number, or the time in seconds.
-        std::thread::sleep(Duration::from_secs(1).saturating_sub(loaded.elapsed()));
-        let again = self.load(runner, loader, &self.plan.site.environment)?;
+        std::thread::sleep(Duration::from_secs(1));
+        let (first, environment) = if self.runs_on_cache() {
+            (&linked, &*self.plan.site.environment)
+        } else {
+            (&today, present)
+        };
+        let again = self.load(runner, loader, environment)?;
         let steady = BTreeSet::from_iter(
             today
                 .keys()
                 .chain(linked.keys())
-                .filter(|it| linked.get(*it) == again.get(*it)),
+                .filter(|it| first.get(*it) == again.get(*it)),
         );
         changed.extend(
             steady
