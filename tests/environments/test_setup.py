@@ -45,8 +45,8 @@ def test_an_application_without_a_dotenv_file_is_told_what_to_do(move):
 
 
 def test_cakephp_takes_all_of_its_file_or_nothing(move):
-    move.write(SKELETONS["cakephp"][0] | {"config/.env": DOTENV})
-    assert "the store lacks DB_HOST" in move.refusal("--except=DB_HOST")
+    move.write(SKELETONS["cakephp"][0] | {"config/.env": DOTENV.replace("Shop", "")})
+    assert "the store lacks APP_NAME, DB_HOST" in move.refusal("--except=DB_HOST")
     assert "enable the dotenv block" in move.write({"config/bootstrap.php": "// new Dotenv"}).refusal()
 
 

@@ -266,7 +266,7 @@ fn check_cakephp(own: &Values, stored: &Resolved) -> Result<(), Failure> {
             .map(String::as_str)
             .chain((!own.is_empty()).then_some(cakephp::SKIPPING)),
     );
-    match listed(needed.into_iter().filter(|it| !stored.values.contains_key(*it)).map(String::from)) {
+    match listed(needed.into_iter().filter(|it| stored.values.get(*it).is_none_or(|value| *it == cakephp::SKIPPING && ["", "0"].contains(&&**value))).map(String::from)) {
         none if none.is_empty() => Ok(()),
         names => Err(Failure::invalid(
             cause!("nothing was linked, because CakePHP cannot combine its file with real variables, and the store lacks {names}").hint("store those with `cfgctl env set`"),
