@@ -101,6 +101,7 @@ def test_an_existing_environment_must_fit_the_files(move):
     assert "other values for NAME" in move.write({".env": "NAME=Blog\n"}).refusal()
     assert "other values for DB_PASSWORD" in move.write({".env": "DB_PASSWORD=of-another-site\n"}).refusal()
     assert "now has other values" in move.setup("--allow-changes").stdout
+    assert "lacks MORE, which stay" in move.write({".env": "MORE=1\n"}).setup().stderr
 
 
 def test_a_symlink_gives_no_site_the_file_of_another(move):

@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 
 use cfgstore_client::environment::Stored;
 use cfgstore_client::environments::{VariableResult, WriteVariablesRequest};
+use cfgstore_client::variables::php::is_reserved;
 use cfgstore_client::{Client, ErrorKind, cause};
 use cfgstore_common::listed;
 use cfgstore_import::APP_ENV;
@@ -99,9 +100,10 @@ pub async fn run(
         write(import, false).await?;
         warn_of_inheritance(client, name).await;
     }
-    let checked = RefCell::default();
+    let (checked, unstored) = (RefCell::default(), RefCell::default());
     let prove = |variables: &Resolved| {
         checked.replace(proof.run(variables)?);
+        unstored.replace(describe_unstored(&plan, variables));
         Site {
             is_importing: false,
             ..plan.site.clone()
@@ -116,6 +118,7 @@ pub async fn run(
             "the cache was not turned on: {error}; run `php artisan config:cache`"
         ));
     }
+    made.warnings.extend(unstored.take());
     made.warnings.extend(siblings::warnings(client, name).await);
     made.warnings
         .iter()
@@ -314,6 +317,21 @@ fn next_steps(
         ));
     }
     steps
+}
+
+/// An environment may have got a few variables before the move, which then imports nothing.
+fn describe_unstored(plan: &Plan, stored: &Resolved) -> Option<String> {
+    let own = import::values_from(&plan.application, plan.app_env.as_ref(), &plan.site.sources())
+        .filter(|_| !plan.site.is_importing)?;
+    let names = listed(own.into_keys().filter(|it| {
+        !stored.values.contains_key(it) && !is_reserved(it, &[]) && !it.starts_with("SYMFONY_DOTENV_")
+    }));
+    (!names.is_empty()).then(|| {
+        format!(
+            "{} lacks {names}, which stay in the files until you add them with `cfgctl env import`",
+            plan.site.environment
+        )
+    })
 }
 
 fn lacks_prefix(application: &Path) -> bool {
