@@ -60,7 +60,7 @@ def move(site):
 
 def leave(site):
     advice = site.host.run(f"cfgctl env unlink {site.top} || true")
-    for command in re.findall(r"`(sudo [^`]*)`", advice):
+    for command in re.findall(r"`((?:.echo; )?sudo [^`]*)`", advice):
         site.host.run(command.replace("sudo ", ""))
     assert "Unlinked" in site.host.run(f"cfgctl env unlink {site.top}")
     site.check(site.expected)

@@ -22,6 +22,8 @@ def test_the_examples(world):
     def enter(line, check):
         line = line.replace("sudo ", "").replace("/var/www", str(world.dir))
         line = re.sub(" env (setup|clean)", r"\g<0> --yes", line)
+        if " unlink " in line and check:
+            enter(re.search("`(.*)`", enter(line, check=False))[1], check=True)
         done = run("sh", "-c", f"exec 2>&1; {line}", stdin="typed-password\n", env=env, cwd=world.dir, check=check)
         return done.stdout
 

@@ -227,7 +227,7 @@ fn advice_for_leaving(
         .unwrap_or_default();
     let append = |file: &str| {
         format!(
-            "run `sudo cfgctl env export {name} --host-copy{reader} | sudo tee -a {} >/dev/null`",
+            "run `(echo; sudo cfgctl env export {name} --host-copy{reader}) | sudo tee -a {} >/dev/null`",
             quoted(copy.join(file))
         )
     };
