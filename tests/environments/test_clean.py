@@ -17,6 +17,7 @@ VITE_NAME="${APP_NAME}"
 PROXY=squid
 HTTP_PROXY=http://${PROXY}
 UNSET=1
+TARGET=2
 """
 
 
@@ -35,10 +36,10 @@ def test_only_lines_without_a_use_and_with_a_stored_value_go(move):
     move.host.ctl("env", "set", PROD, "DB_PASSWORD=rotated")
     move.host.ctl("env", "unset", PROD, "UNSET")
     move.host.ctl("env", "override", PROD, "HOST=db2")
-    move.sh("sed -i 's/EDITED=1/EDITED=2/; s/db1/db2/' shared/.env")
+    move.sh("sed -i 's/EDITED=1/EDITED=${TARGET}/; s/db1/db2/' shared/.env")
     assert "EDITED HOST, because the store never had" in move.clean()
     comment, rest = (move.dir / "current/.env").read_text().split("\n", 1)
-    assert PROD in comment and rest.strip() == f"{KEPT}EDITED=2\nHOST=db2"
+    assert PROD in comment and rest.strip() == f"{KEPT}EDITED=${{TARGET}}\nHOST=db2"
     assert move.sh("test -L current/.env; stat -c '%U %G %a' shared/.env") == f"{SHOP} daemon 640\n"
     assert [it.name for it in move.dir.glob("releases/*/bootstrap/cache/*")] == ["config.cfgstore"] * 2
     move.host.ctl("env", "set", PROD, f"DB_PASSWORD={PASSWORD}")

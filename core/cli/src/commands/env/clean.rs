@@ -33,7 +33,7 @@ use crate::{clients, question};
 use files::Dotenv;
 use known::Known;
 
-const OTHER_READERS: &str = "Tests, tools that the link does not name, programs other than PHP, and unlinked hosts on a shared disk lose these lines. The application's own backups keep the old files.";
+const OTHER_READERS: &str = "Tests, tools that the link does not name, programs other than PHP, and unlinked applications or hosts that share these files lose these lines. The application's own backups keep the old files.";
 
 pub async fn run(
     connection: &Connection,

@@ -82,9 +82,11 @@ pub fn examine(site: &Site, copies: &[PathBuf], known: &Known) -> Vec<Dotenv> {
 fn keep_targets(files: &mut [Dotenv]) {
     loop {
         let live = files.iter().flat_map(|file| {
-            file.lines
-                .iter()
-                .filter(|it| matches!(file.names[&it.0], Some(UNSTORED | FOR_BUILD | REFERRED)))
+            file.lines.iter().filter(|it| {
+                file.names[&it.0].is_some_and(|why| {
+                    file.spared.is_none() || [UNSTORED, FOR_BUILD, REFERRED].contains(&why)
+                })
+            })
         });
         let targets = BTreeSet::from_iter(live.flat_map(|it| &it.1).filter_map(|piece| match piece {
             Piece::Reference(name, _) => Some(name.clone()),
