@@ -21,10 +21,9 @@ def sized(text):
 
 
 def usage(environments):
-    """Returns the fields with the names of some linked environments, and with four current workers for each."""
-    names = b"".join(b"\xca\x01" + sized(b"site-%d/prod" % it) for it in range(environments))
+    """Returns the field with some linked environments, each of which has four current workers."""
     entries = b"".join(b"\x0a" + sized(struct.pack("<BIBIBB", 13, it + 1, 21, 99, 24, 4)) for it in range(environments))
-    return names + b"\xd2\x01" + bytes([len(entries) % 128 | 128, len(entries) >> 7]) + entries if entries else b""
+    return b"\xca\x01" + bytes([len(entries) % 128 | 128, len(entries) >> 7]) + entries if entries else b""
 
 
 def report(number, uptime_ms, environments=ENVIRONMENTS):

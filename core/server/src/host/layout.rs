@@ -63,7 +63,6 @@ pub(crate) struct Layout {
     pub first_worker: Notify,
     pub missing_role: Mutex<String>,
     pub overrides: Mutex<Vec<HostOverride>>,
-    pub linked: Mutex<Vec<String>>,
     pub fails_to_save_copies: AtomicBool,
     pub usage: Usage,
 }
@@ -88,7 +87,6 @@ impl Layout {
             first_worker: Notify::default(),
             missing_role: Mutex::default(),
             overrides: Mutex::default(),
-            linked: Mutex::default(),
             fails_to_save_copies: AtomicBool::default(),
             usage: Usage::default(),
             options,

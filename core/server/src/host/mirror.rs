@@ -107,11 +107,6 @@ impl Mirror {
         self.layout.overrides.lock().ignore_poison().clone()
     }
 
-    /// Returns some of the environments that the host links. This does no I/O.
-    pub fn linked_environments(&self) -> Vec<String> {
-        self.layout.linked.lock().ignore_poison().clone()
-    }
-
     /// Returns which values the host's processes have. This does no I/O.
     pub fn usage(&self) -> Option<HostUsage> {
         self.layout.usage.report()

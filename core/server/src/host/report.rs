@@ -102,7 +102,6 @@ impl HostIdentity {
             cannot_save: mirror.fails_to_save()
                 || cfgstore_os::data_dir::check_room(self.data_dir.as_ref()).is_err(),
             keyless_links,
-            linked_environments: mirror.linked_environments(),
             overrides: mirror.overrides(),
             usage: mirror.usage(),
             missing_role: mirror.missing_role(),

@@ -16,6 +16,7 @@ use cfgstore_common::IgnorePoison;
 use cfgstore_join::HOST_USER_PREFIX;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_store::{AuthError, Caller, KeyRange, State};
+use cfgstore_usage::Tag;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use tokio::sync::watch;
 use tonic::{Response, Status};
@@ -172,9 +173,14 @@ impl Hosts {
         let entries = self.entries(Instant::now());
         let processes = Processes::new(&self.ctx, &entries);
         let newest = processes.of_node(name).iter().max_by_key(|it| it.received);
-        newest
-            .map(|it| it.report.linked_environments.clone())
-            .unwrap_or_default()
+        let used = newest
+            .and_then(|it| it.report.usage.as_ref())
+            .map_or(&[][..], |it| &it.environments);
+        let state = self.ctx.member.state();
+        let linked = state
+            .environments()
+            .filter(|name| used.iter().any(|it| Tag(it.tag) == Tag::of(name)));
+        linked.map(ToString::to_string).collect()
     }
 
     /// Names the hosts that override one of some variables, or may do so.

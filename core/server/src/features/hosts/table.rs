@@ -67,7 +67,6 @@ impl Entry {
             data_dir: self.report.data_dir.clone(),
             version: self.report.version.clone(),
             keyless_links: String::new(),
-            linked_environments: Vec::new(),
             overrides: Vec::new(),
             usage: None,
             missing_role: String::new(),

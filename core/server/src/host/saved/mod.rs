@@ -6,7 +6,7 @@
 mod disk;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use cfgstore_client::environment::Name;
 use cfgstore_client::seal::Keyring;
@@ -21,7 +21,6 @@ use disk::Saver;
 
 /// These bound a host's report.
 const MAX_REPORTED_OVERRIDES: usize = 8;
-const MAX_REPORTED_LINK_BYTES: usize = 1 << 10;
 const MAX_REPORTED_NAME_BYTES: usize = 256;
 
 /// What all mirrors show.
@@ -111,7 +110,6 @@ impl SavedCopies {
                 .iter()
                 .cloned(),
         );
-        self.report_links();
         // A container's mirror relies on a closed folder around it, which its volume lacks.
         if self.layout.group.admits_all_users || !had_links && self.linked.is_empty() && self.last.is_none() {
             return;
@@ -171,26 +169,6 @@ impl SavedCopies {
         Some(copy.map_or(Content::Missing, |it| Content::Present(it.into())))
     }
 
-    fn report_links(&self) {
-        let mut bytes = 0;
-        let fits = |name: &String| {
-            bytes += name.len() + 3;
-            bytes <= MAX_REPORTED_LINK_BYTES
-        };
-        self.report(
-            &self.layout.linked,
-            self.linked.iter().map(Name::to_string).take_while(fits).collect(),
-        );
-    }
-
-    fn report<T: PartialEq>(&self, known: &Mutex<Vec<T>>, found: Vec<T>) {
-        let mut known = known.lock().ignore_poison();
-        if *known != found {
-            *known = found;
-            self.layout.news.send_replace(());
-        }
-    }
-
     /// Looks for overrides, which `cfgctl` writes without the server.
     pub fn report_overrides(&self, main: &MirrorWriter) {
         let paths = &self.layout.paths;
@@ -211,7 +189,11 @@ impl SavedCopies {
                 .take(MAX_REPORTED_OVERRIDES)
                 .map(describe),
         );
-        self.report(&self.layout.overrides, found);
+        let mut known = self.layout.overrides.lock().ignore_poison();
+        if *known != found {
+            *known = found;
+            self.layout.news.send_replace(());
+        }
     }
 
     /// Waits for the last write.
