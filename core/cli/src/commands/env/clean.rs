@@ -26,6 +26,7 @@ use crate::sys::pinned;
 use crate::time::seconds;
 use crate::value::quoted;
 use crate::views::check;
+use crate::views::host_server::HostServer;
 use crate::views::links::{Examiner, Php, running};
 use crate::views::recoverable::{self, Recoverable};
 use crate::views::usage::{HostUsage, php_of_host, without_extension};
@@ -123,6 +124,11 @@ pub async fn run(
             .and_then(|it| describe_unlisted_tools(it, link))
             .as_slice(),
     );
+    if let Some(server) = HostServer::find(connection).await {
+        for warning in server.warnings(all.lines(), &BTreeSet::new(), Some(&name)) {
+            output.warn(&format!("warning: {warning}"));
+        }
+    }
     if !output.is_json() {
         output.line(OTHER_READERS)?;
     }

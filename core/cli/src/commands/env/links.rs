@@ -61,6 +61,8 @@ pub struct Made {
     lines: NewLines,
     pub all: Links,
     pub warnings: Vec<String>,
+    /// The warnings about users that can read the secrets of other sites, with their steps.
+    pub exposures: Vec<String>,
 }
 
 /// Checks and writes a link.
@@ -149,12 +151,11 @@ pub async fn make(
             "restart the commands that began before the link: {commands}"
         ));
     }
+    let mut exposures = Vec::new();
     if !arguments.force
         && let Some(server) = HostServer::find(connection).await
     {
-        verdict
-            .warnings
-            .extend(server.warnings(all.lines(), &verdict.pool_users, None));
+        exposures = server.warnings(all.lines(), &verdict.pool_users, None);
         if let Some(admissions) = &admissions {
             verdict.warnings.extend(admissions.open_port().await);
         }
@@ -163,6 +164,7 @@ pub async fn make(
         lines,
         all,
         warnings: verdict.warnings,
+        exposures,
     })
 }
 
@@ -186,7 +188,9 @@ async fn link(
         mut lines,
         all,
         warnings,
+        exposures,
     } = make(connection, &whole, examiner, None, output).await?;
+    let warnings = [warnings, exposures].concat();
     lines.names_copies &= whole.directories == arguments.directories;
     output.print(
         lines.describe(&all),

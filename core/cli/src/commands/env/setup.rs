@@ -120,11 +120,14 @@ pub async fn run(
     }
     made.warnings.extend(unstored.take());
     made.warnings.extend(siblings::warnings(client, name).await);
-    made.warnings
-        .iter()
-        .for_each(|it| output.warn(&format!("warning: {it}")));
+    check::print(&made.warnings);
     let has_secrets = imported.iter().any(|it| it.secret);
-    let steps = next_steps(client, arguments, &plan, &made.all, has_secrets);
+    let mut steps = Vec::from_iter(
+        made.exposures
+            .iter()
+            .map(|it| format!("Keep the sites private, and safe from changes: {it}")),
+    );
+    steps.extend(next_steps(client, arguments, &plan, &made.all, has_secrets));
     let numbered = String::from_iter(
         steps
             .iter()
@@ -299,7 +302,7 @@ fn next_steps(
         );
     }
     if plan.site.framework == Framework::Symfony && plan.site.is_importing {
-        steps.push("A default that you change in git now arrives only with an import. Add that to your deployments, as in docs/symfony.md.".into());
+        steps.push("A default that you change in git now arrives only with an import. Add that to your deployments, as in docs/symfony.md, and repeat this command with --unix-writer for their user.".into());
     }
     if has_secrets {
         steps.push("Unless you have done so, run `sudo cfgctl env recovery-key recovery.key`, and move that file to your password manager.".into());
