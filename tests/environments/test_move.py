@@ -97,6 +97,9 @@ def test_two_sites_move_in_and_out_under_traffic(world):
         (token,) = set(TOKEN.findall(a.run("cfgctl token create host --env shop/prod")))
         web1 = install(machines, "web1")
         second = deploy(web1, "shop")
+        web1.run("mkdir /var/www/crm; cd /var/www/crm; echo A=1 >.env; chown -R www-data:bert .")
+        plan = web1.run("cfgctl env setup shop/prod /var/www/crm --dry-run")
+        assert re.search(r"(?s)users +www-data .* bert .*left out +pool anna", plan), plan
         with second.traffic():
             printed = web1.run(f"cfgctl join {token}; cfgctl env setup shop/prod {second.top} --yes")
             assert "nothing, because shop/prod has" in printed and "settings are the same" in printed

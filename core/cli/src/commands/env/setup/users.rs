@@ -122,12 +122,15 @@ impl Search<'_> {
                     .any(|it| self.is_mentioned_in(it))
         };
         let is_in_group = |server: &Php| {
-            let is_closed = |file: &&PathBuf| file.metadata().is_ok_and(|it| it.mode() & 0o004 == 0);
+            let is_closed = |file: &PathBuf| file.metadata().is_ok_and(|it| it.mode() & 0o004 == 0);
+            let Some(user) = server.user.filter(|it| *it != 0).and_then(User::with_id) else {
+                return false;
+            };
+            let is_of_group = |file: &PathBuf| file.metadata().is_ok_and(|it| it.gid() == user.gid);
             self.site
                 .real_files
                 .iter()
-                .filter(is_closed)
-                .any(|file| server.user.is_some_and(|it| it != 0 && is_open_to(it, file)))
+                .any(|it| is_of_group(it) || is_closed(it) && is_open_to(user.uid, it))
         };
         if servers.iter().any(has_left_traces) {
             let (own, others): (_, Vec<_>) = servers.into_iter().partition(has_left_traces);
@@ -136,6 +139,13 @@ impl Search<'_> {
                 own,
                 admitted,
                 left_out,
+            });
+        } else if servers.iter().any(is_in_group) {
+            let (own, left_out) = servers.into_iter().partition(is_in_group);
+            return Ok(Servers {
+                own,
+                left_out,
+                ..Servers::default()
             });
         } else if servers.iter().any(|it| it.user != servers[0].user) {
             let names = listed(servers.into_iter().map(|it| it.name));
