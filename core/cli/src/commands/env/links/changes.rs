@@ -1,6 +1,7 @@
 //! Compares what an application gets from its own files with an environment, before a link is made or removed.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use cfgstore_common::listed;
@@ -225,9 +226,22 @@ fn advice_for_leaving(
         .reader
         .map(|it| format!(" --reader {}", name_of_reader(it)))
         .unwrap_or_default();
+    let is_private = |file: &str| copy.join(file).metadata().is_ok_and(|it| it.mode() & 0o004 == 0);
     let append = |file: &str| {
+        let model = sources
+            .files
+            .iter()
+            .find(|it| is_private(it) && exists(&file) && !is_private(file));
+        let first = model.map_or_else(String::new, |it| {
+            let both = format!(
+                "--reference={} {}",
+                quoted(copy.join(it)),
+                quoted(copy.join(file))
+            );
+            format!("sudo chown {both} && sudo chmod {both} && ")
+        });
         format!(
-            "run `(echo; sudo cfgctl env export {name} --host-copy{reader}) | sudo tee -a {} >/dev/null`",
+            "run `{first}(echo; sudo cfgctl env export {name} --host-copy{reader}) | sudo tee -a {} >/dev/null`",
             quoted(copy.join(file))
         )
     };
