@@ -27,7 +27,8 @@ def test_each_framework_moves_in_and_leaves_by_the_advice(move, framework):
     assert plan["tools"] == {"bedrock": ["wp"], "drupal": ["drush"]}.get(framework, [])
     move.host.ctl("env", "set", PROD, "DB_HOST=0")
     move.clean()
-    assert re.fullmatch(r"# .*cfgstore.*\n+APP_ENV=prod\n", (move.dir / dotenv).read_text())
+    assert re.fullmatch(r"# .*cfgstore.*\n+(#.*\n+)?APP_ENV=prod\n", (move.dir / dotenv).read_text())
+    assert '"ignored":[]' in move.host.ctl("env", "explain", move.dir, "--json")
     assert move.sh("php show.php") == f"0{PASSWORD}"
     move.sh(f"truncate -s -1 {dotenv}; chmod 640 {plan['files'][0]}")
     (command,) = re.findall(r"`((?:.echo; )?sudo .*?)`", refusal(move.host, "env", "unlink", move.dir))

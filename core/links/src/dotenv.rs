@@ -17,6 +17,9 @@ const USUAL: [&str; 3] = [".env", symfony::LOCAL, symfony::DUMP];
 const SAMPLES: [&str; 4] = ["dist", "example", "sample", "template"];
 const FOR_TESTS: [&str; 2] = ["test", "testing"];
 
+/// `cfgctl env clean` begins a comment with this. The names after it have outranked Symfony's committed defaults.
+pub const MOVED: &str = "Moved from here, and so not taken from the defaults:";
+
 /// Names with their values.
 pub type Values = BTreeMap<String, String>;
 
@@ -177,6 +180,12 @@ pub fn ignored(
     secrets: &BTreeSet<String>,
 ) -> BTreeMap<PathBuf, Vec<String>> {
     let mut ignored = BTreeMap::<_, Vec<_>>::new();
+    let texts = Vec::from_iter(files.iter().map(|it| text_of(it)));
+    let comments = texts
+        .iter()
+        .flat_map(|it| it.lines())
+        .filter_map(|it| Some(it.split_once(MOVED)?.1));
+    let moved = BTreeSet::from_iter(comments.flat_map(str::split_whitespace));
     for (name, Line { file, value }) in lines(files, stored) {
         let (Some(value), Some(linked)) = (value, stored.get(&name)) else {
             continue;
@@ -189,7 +198,7 @@ pub fn ignored(
         let is_placeholder = if secrets.contains(&name) {
             is_default || ["", "null"].contains(&value.as_str())
         } else {
-            is_default && name == APP_ENV
+            is_default && (name == APP_ENV || moved.contains(&*name))
         };
         if !is_placeholder {
             ignored.entry(file).or_default().push(name);

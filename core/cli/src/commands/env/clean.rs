@@ -86,11 +86,17 @@ pub async fn run(
         ))
     }));
     let comment = format!("The other values are in cfgstore. See them with: cfgctl env list {name}");
+    let defaults = files
+        .iter()
+        .filter(|it| it.spared.is_some())
+        .flat_map(|it| it.names.keys().map(String::as_str))
+        .collect();
     let mut changes = Vec::new();
     for file in files.iter().filter(|it| !it.removed().is_empty()) {
         changes.push((
             file,
-            file.cleaned(&comment).map_err(|it| unchanged(&file.real, &it))?,
+            file.cleaned(&comment, &defaults)
+                .map_err(|it| unchanged(&file.real, &it))?,
         ));
     }
     show(&files, &Vec::from_iter(caches.keys()), output)?;

@@ -9,6 +9,7 @@ use std::process::{Command, Stdio};
 
 use cfgstore_documents::{Dialect, Format, Piece, Value, env_entries, env_without};
 use cfgstore_import::{APP_ENV, DUMP, MAX_FILE_BYTES, Reader, Seen};
+use cfgstore_links::dotenv::MOVED;
 use cfgstore_links::frameworks::{codeigniter, laravel, symfony, wordpress};
 use cfgstore_os::{StagedFile, effective_user_id};
 
@@ -212,11 +213,18 @@ impl Dotenv {
             .collect()
     }
 
-    /// Returns the new content.
-    pub fn cleaned(&self, comment: &str) -> io::Result<Vec<u8>> {
+    /// Returns the new content. `defaults` are the names that also have a line in a file from git.
+    pub fn cleaned(&self, comment: &str, defaults: &BTreeSet<&str>) -> io::Result<Vec<u8>> {
         let is_removed = |name: &str| self.names.get(name) == Some(&None);
         if let Some(dialect) = self.dialect {
-            return env_without(&self.bytes, dialect, is_removed, comment)
+            let moved = Vec::from_iter(defaults.iter().copied().filter(|it| is_removed(it))).join(" ");
+            let second = if moved.is_empty() {
+                comment
+            } else {
+                &format!("{MOVED} {moved}")
+            };
+            return env_without(&self.bytes, dialect, is_removed, second)
+                .and_then(|it| env_without(&it, dialect, |_| false, comment))
                 .map_err(|it| io::Error::other(it.to_string()));
         }
         let quoted = |text: &str| text.replace('\\', r"\\").replace('\'', r"\'");
