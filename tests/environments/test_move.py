@@ -50,9 +50,11 @@ def move(site):
     setup, save_key, clean = (it.split("#")[0].removeprefix("sudo ") for it in commands.splitlines())
     printed = site.host.run(f"{setup} --yes")
     assert "settings are the same" in printed and "Next:" in printed, printed
-    assert re.search(rf"(?m)^users +{site.user} .*cron.*\n\S", printed), printed
+    assert re.search(rf"(?m)^users +{site.user} .*cron.*\n +Add any", printed), printed
     follow(site.host, printed)
-    assert "began before the link" in site.host.run(f"{clean} --yes || true")
+    site.host.run(f"echo '@daily root . {site.root}/{site.framework.dotenv}; mysqldump' >/etc/cron.d/dump")
+    refusal = site.host.run(f"{clean} --yes || true")
+    assert "began before the link" in refusal and "/etc/cron.d/dump reads" in refusal
     site.run(re.search(RESTART, printed)[1])
     eventually(lambda: "restarted" in site.logs(), "the worker's restart")
     site.host.run(f"{save_key}; rm recovery.key; {clean} --yes")

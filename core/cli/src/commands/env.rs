@@ -6,6 +6,7 @@ mod explain;
 mod export;
 mod framework;
 mod import;
+mod jobs;
 mod keys;
 mod links;
 mod list;

@@ -17,6 +17,7 @@ use cfgstore_links::frameworks::laravel::CONFIG_CACHE;
 use cfgstore_links::{KEEP_CONFIG_CACHE, Link, Links, describe_unlisted_tools, dotenv};
 use serde_json::json;
 
+use super::jobs;
 use super::site::Site;
 use crate::arguments::Connection;
 use crate::arguments::env::Clean;
@@ -112,6 +113,14 @@ pub async fn run(
             .filter(|it| it.working.is_empty())
             .flat_map(|it| it.failing),
     );
+    for (file, _) in &changes {
+        for job in jobs::naming(&file.real) {
+            let (job, file) = (job.display(), file.real.display());
+            check::print(&[format!(
+                "{job} reads {file} itself; start a program other than PHP with `cfgctl env run {name} -- COMMAND`"
+            )]);
+        }
+    }
     match recoverable::check(connection, &name).await? {
         Recoverable::Yes => {}
         Recoverable::No(message) => obstacles.push(message.to_string()),

@@ -251,7 +251,15 @@ fn show(plan: &Plan, imported: &[VariableResult], check: &str, output: &mut Outp
             },
         ),
         ("link", paths(&site.directories)),
-        ("users", users.collect()),
+        (
+            "users",
+            users
+                .chain(
+                    (!plan.users.is_empty())
+                        .then(|| "Add any other with --unix-user, or its commands will fail.".into()),
+                )
+                .collect(),
+        ),
         (
             "left out",
             Vec::from_iter(

@@ -14,26 +14,13 @@ use cfgstore_os::User;
 
 use super::layout::links_of;
 use crate::arguments::env::Framework;
+use crate::commands::env::jobs::{SYSTEM_CRONTABS, UNITS, USER_CRONTABS, files, words};
 use crate::commands::env::site::Site;
 use crate::failure::Failure;
-use crate::sys::host::glob;
 use crate::views::exposure::is_open_to;
 use crate::views::links::{Php, running};
 
 const MAX_EXAMINED_FILES: usize = 200;
-/// Each line of these names its user.
-const SYSTEM_CRONTABS: [&str; 2] = ["/etc/crontab", "/etc/cron.d/*"];
-/// These have the name of their user.
-const USER_CRONTABS: [&str; 3] = [
-    "/var/spool/cron/crontabs/*",
-    "/var/spool/cron/*",
-    "/etc/crontabs/*",
-];
-const UNITS: [&str; 3] = [
-    "/etc/systemd/system/*.service",
-    "/etc/supervisor/conf.d/*",
-    "/etc/supervisord.d/*",
-];
 
 /// What each user does for the site.
 pub type Users = BTreeMap<u32, BTreeSet<String>>;
@@ -58,21 +45,12 @@ pub fn owner(path: &Path) -> Option<u32> {
     path.metadata().ok().map(|it| it.uid())
 }
 
-fn files(patterns: &[&str]) -> impl Iterator<Item = PathBuf> {
-    patterns
-        .iter()
-        .flat_map(|it| glob(Path::new(it)).unwrap_or_default())
-}
-
 impl Search<'_> {
     fn is_mentioned_in(&self, text: &str) -> bool {
-        let lines = text.lines().filter(|it| !it.trim().starts_with(['#', ';']));
-        let mut words =
-            lines.flat_map(|it| it.split(|it: char| it.is_whitespace() || "=:;&'\"(".contains(it)));
-        words.any(|word| {
+        words(text).any(|word| {
             [&*self.site.root, self.named]
                 .iter()
-                .any(|it| Path::new(word).starts_with(it))
+                .any(|it| word.starts_with(it))
         })
     }
 
