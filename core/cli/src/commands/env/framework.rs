@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use cfgstore_import::Reader;
-use cfgstore_links::dotenv::text_of;
+use cfgstore_links::dotenv::{self, text_of};
 use cfgstore_links::frameworks::{cakephp, codeigniter, drupal, laravel, symfony, wordpress};
 
 use crate::arguments::env::Framework;
@@ -77,6 +77,12 @@ impl Framework {
     /// Says what to do with an application that has no dotenv file.
     pub fn advice_without_dotenv(self, application: &Path) -> &'static str {
         match self {
+            _ if application
+                .parent()
+                .is_some_and(|it| !dotenv::files(it, None).is_empty()) =>
+            {
+                "the directory above it has one, so name that if it is the application's"
+            }
             Framework::Other if wordpress::is_in_use(application) => {
                 "plain WordPress has its settings in wp-config.php, so use the plugin of docs/wordpress.md. Put no .env into its folder, which the web server offers to everybody"
             }
