@@ -107,6 +107,13 @@ def test_an_existing_environment_must_fit_the_files(move):
     assert "lacks MORE, which stay" in move.write({".env": "MORE=1\n"}).setup().stderr
 
 
+def test_a_new_staging_site_learns_what_it_still_lacks(move):
+    declare(move.host).ctl("env", "copy", PROD, STAGING)
+    move.dir.mkdir()
+    done = move.setup(environment=STAGING)
+    assert "env set`: DB_PASSWORD" in done.stderr and "after the first deployment" in done.stdout
+
+
 def test_a_symlink_gives_no_site_the_file_of_another(move):
     move.write({"index.php": "", "../blog/.env": DOTENV})
     move.sh(f"ln -s ../blog/.env .; chown {SHOP} .; chown -R {BLOG} ../blog; chmod 700 ../blog")

@@ -17,7 +17,7 @@ use cfgstore_client::variables::php::is_reserved;
 use cfgstore_client::{Client, ErrorKind, cause};
 use cfgstore_common::listed;
 use cfgstore_import::APP_ENV;
-use cfgstore_links::{Links, dotenv};
+use cfgstore_links::{Links, dotenv, is_application};
 use cfgstore_local::environment::Resolved;
 use cfgstore_os::User;
 use serde_json::json;
@@ -100,10 +100,13 @@ pub async fn run(
         write(import, false).await?;
         warn_of_inheritance(client, name).await;
     }
-    let (checked, unstored) = (RefCell::default(), RefCell::default());
+    let (checked, gaps) = (RefCell::default(), RefCell::default());
     let prove = |variables: &Resolved| {
         checked.replace(proof.run(variables)?);
-        unstored.replace(describe_unstored(&plan, variables));
+        gaps.replace([
+            describe_unstored(&plan, variables),
+            describe_empty(&plan, variables),
+        ]);
         Site {
             is_importing: false,
             ..plan.site.clone()
@@ -118,7 +121,7 @@ pub async fn run(
             "the cache was not turned on: {error}; run `php artisan config:cache`"
         ));
     }
-    made.warnings.extend(unstored.take());
+    made.warnings.extend(gaps.take().into_iter().flatten());
     made.warnings.extend(siblings::warnings(client, name).await);
     check::print(&made.warnings);
     let has_secrets = imported.iter().any(|it| it.secret);
@@ -312,6 +315,9 @@ fn next_steps(
     if plan.site.framework == Framework::Symfony && plan.site.is_importing {
         steps.push("A default that you change in git now arrives only with an import. Add that to your deployments, as in docs/symfony.md, and repeat this command with --unix-writer for their user.".into());
     }
+    if plan.site.files.is_empty() && !is_application(&plan.application) {
+        steps.push("The directory has no application yet. Repeat this command after the first deployment, for its users, tools and cache.".into());
+    }
     if has_secrets {
         steps.push("Unless you have done so, run `sudo cfgctl env recovery-key recovery.key`, and move that file to your password manager.".into());
     }
@@ -341,6 +347,22 @@ fn describe_unstored(plan: &Plan, stored: &Resolved) -> Option<String> {
         format!(
             "{} lacks {names}, which stay in the files until you add them with `cfgctl env import`",
             plan.site.environment
+        )
+    })
+}
+
+/// `env copy` leaves the secrets empty, and Laravel answers no request without its key.
+fn describe_empty(plan: &Plan, stored: &Resolved) -> Option<String> {
+    let names = listed(
+        stored
+            .secrets
+            .iter()
+            .filter(|it| stored.values.get(*it).is_some_and(String::is_empty))
+            .cloned(),
+    );
+    (!plan.site.is_importing && !names.is_empty()).then(|| {
+        format!(
+            "these secrets are empty, so the site may fail until you set them with `cfgctl env set`: {names}"
         )
     })
 }
