@@ -131,7 +131,7 @@ impl Role {
             StayingQueue => "run `php artisan queue:restart`",
             StayingMessenger => "run `php bin/console messenger:stop-workers`",
             StayingHorizon => {
-                "run `php artisan horizon:terminate` on that host; by default, it takes no job until the running ones end"
+                "run `php artisan horizon:terminate` on that host, as its user; by default, it takes no job until the running ones end"
             }
             Octane => "run `php artisan octane:reload`",
             OctaneSwoole => {

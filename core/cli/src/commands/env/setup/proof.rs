@@ -131,6 +131,7 @@ impl<'a> Proof<'a> {
             ));
         }
         Ok(match () {
+            () if !names.is_empty() && self.runs_on_cache() => format!("Unless a service provider sets them, the application now has other values for {names}."),
             () if !names.is_empty() => format!("The application now has other values for {names}."),
             () if self.runners.is_empty() => "Not checked: whether the application prefers real variables to its files. Request one of its pages.".into(),
             () if is_configured => format!("Checked: all {count} settings are the same with the link."),
