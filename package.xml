@@ -173,6 +173,7 @@
    <file name="core/cli/src/commands/env/import/documents.rs" role="src"/>
    <file name="core/cli/src/commands/env/import/files.rs" role="src"/>
    <file name="core/cli/src/commands/env/import/surprises.rs" role="src"/>
+   <file name="core/cli/src/commands/env/jobs.rs" role="src"/>
    <file name="core/cli/src/commands/env/keys.rs" role="src"/>
    <file name="core/cli/src/commands/env/links.rs" role="src"/>
    <file name="core/cli/src/commands/env/links/application.rs" role="src"/>
