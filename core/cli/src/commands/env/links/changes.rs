@@ -175,12 +175,24 @@ pub fn of_unlink(
         DUMP,
         cakephp::DOTENV,
     ]));
+    let lacks_values = |other: &PathBuf| {
+        values_from(other, None, &sources(other))
+            .is_some_and(|own| stored.keys().any(|it| !own.contains_key(it)))
+    };
+    let lacking = Vec::from_iter(
+        live_first(&link.directory)
+            .filter(|it| site.is_some() && lacks_values(it))
+            .map(|it| it.display().to_string()),
+    );
+    note(&mut verdict.warnings, lacking.iter(), |it| {
+        format!("the files in {it} lack stored variables, so do not return to such a release")
+    });
     let framework = site.map_or_else(|| Framework::of(&copy), |it| it.framework);
     let mut sources = sources(&copy);
     if let Some(site) = site {
         sources.files.clone_from(&site.files);
     }
-    let advice = advice_for_leaving(name, &copy, framework, &sources, stored);
+    let advice = advice_for_leaving(link, &copy, framework, &sources, stored);
     note(&mut verdict.failing, changed, |it| match &advice {
         Some(advice) => format!(
             "the files in {} have another value or none for {it}; {advice}",
@@ -215,12 +227,13 @@ pub fn of_unlink(
 
 /// Returns `None` if the application is not known to load any file. A new one could then only end up on the web.
 fn advice_for_leaving(
-    name: &str,
+    link: &Link,
     copy: &Path,
     framework: Framework,
     sources: &Sources,
     stored: &dotenv::Values,
 ) -> Option<String> {
+    let name = link.environment();
     let exists = |file: &&str| copy.join(file).is_file();
     let reader = sources
         .reader
@@ -259,10 +272,13 @@ fn advice_for_leaving(
         } else {
             symfony::LOCAL
         };
-        let dump = if exists(&DUMP) {
-            format!(", and `sudo rm {}`", quoted(copy.join(DUMP)))
-        } else {
-            String::new()
+        // A rollback, or PHP's cache of real paths, would use the dump of an earlier release.
+        let dumps = live_first(&link.directory)
+            .map(|it| it.join(DUMP))
+            .filter(|it| it.is_file());
+        let dump = match Vec::from_iter(dumps.map(quoted)).join(" ") {
+            none if none.is_empty() => none,
+            files => format!(", and `sudo rm {files}`"),
         };
         let first = if exists(&file) {
             String::new()
