@@ -43,10 +43,11 @@ impl Joined {
         let checked = tokio::time::timeout(PATIENCE, check).await;
         let silence = Error::new(ErrorKind::Timeout, &*self.agent.last_error);
         let error = checked.unwrap_or(Err(silence)).err()?;
-        let kind = if node.address.is_some() { " member" } else { "" };
-        let rejoin = &format!(
-            "`cfgctl token create{kind}` on a member prints the `cfgctl join` command that adds it again"
-        );
+        let create = match node.address {
+            Some(_) => "`cfgctl token create member`",
+            None => "`cfgctl token create`",
+        };
+        let rejoin = &format!("{create} on a member prints the `cfgctl join` command that adds it again");
         Some(match error.kind {
             ErrorKind::Denied => (
                 format!("this host, {}, was removed from its cluster", node.name),
