@@ -106,7 +106,8 @@ mod tests {
     #[test]
     fn every_version_computes_the_same_hashes() {
         let name = "shop/prod".parse().unwrap();
-        let entries: [(&[u8], &[u8]); 2] = [(b"/shop/prod/env/", b"{}"), (b"/shop/prod/env/HOST", b"\"db1\"")];
+        let entries: [(&[u8], &[u8]); 2] =
+            [(b"/shop/prod/env/", b"{}"), (b"/shop/prod/env/HOST", b"\"db1\"")];
         let fingerprint = Fingerprint::of_entries(&name, entries.into_iter());
         assert_eq!((Tag::of(&name).0, fingerprint.0), (308_836_037, 2_423_250_935));
         assert_eq!(fingerprint.overridden(0), fingerprint);
