@@ -73,6 +73,7 @@ class System:
         self.agent = Server(world, 11, f"--endpoints={endpoints}", "--on-change=app/=/bin/true", authority, *push).ready()
         self.embedded = Server(world, 12, "--listen-zookeeper-urls=http://127.0.0.12:2181").ready()
         self.embedded.ctl("env", "create", "shop/prod")
+        self.embedded.ctl("env", "recovery-key", str(world.dir / "recovery.key"))
         self.embedded.links.write_text("/srv/shop = shop/prod\n")
         self.servers = [*self.members, self.agent, self.embedded]
         eventually(lambda: self.agent.ctl("notify", "set", "graphs", "--prefix=app/", "--dogstatsd") is not None)
