@@ -37,6 +37,8 @@ struct Question {
     file_name: String,
     /// The file's bytes in base64. Without variables, it only creates the environment.
     content: String,
+    /// The content was pasted, so it need not be the file that deployments import.
+    is_pasted: bool,
     choices: Choices,
     dry_run: bool,
     /// Those of the dry run that the user has seen. The import fails if one of its variables has changed since.
@@ -59,6 +61,7 @@ pub(crate) async fn import(store: UserStore<'_>, body: &mut Body) -> Result<Resp
         true => Default::default(),
         false => store.variables(&environment).await?,
     };
+    let has_variables = !stored.is_empty();
     let (planned, question, environment, _permit) = off_thread(move || {
         let planned = plan(&question, &environment, declared.unwrap_or_default(), &stored);
         // The work goes on if the browser disconnects, so it holds the permit.
@@ -81,6 +84,11 @@ pub(crate) async fn import(store: UserStore<'_>, body: &mut Body) -> Result<Resp
         for variable in &mut request.variables {
             variable.base_revision = Some(seen.get(&variable.name).copied().unwrap_or(0));
         }
+    }
+    // If pasted lines counted as the last import, the next deployment's unchanged file would look new, and undo them.
+    if question.is_pasted && has_variables {
+        request.import = false;
+        request.left_out.clear();
     }
     request.environment = environment.to_string();
     (request.dry_run, request.proposal) = (question.dry_run, question.proposal);

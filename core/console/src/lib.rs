@@ -6,6 +6,18 @@
 //!
 //! The token is in the tab's `sessionStorage`. `cfgctl ui` passes its one-time address to the browser in a file with
 //! mode 0600, because the arguments of a process are public.
+//!
+//! The page only decodes: it recognises an envelope, and tests keys against the ranges that the server sends for
+//! rights and schemas. A form edits the JSON text by ranges, and leaves validation to the store. The rules are behind
+//! these paths:
+//!
+//! - `/console/flags` edits, describes and tries a flag.
+//! - `/console/table` and `/console/differences` read and compare environments, before their secrets are masked.
+//! - `/console/variables` reads and types a variable, and `/console/services` reads instances.
+//! - `/console/documents` merges, compares and blames values, drafts a schema and searches labels.
+//!
+//! Overviews send `Cfgstore-Mask`, with which `masking.rs` hides unencrypted secrets. A masked value is never written
+//! back.
 
 #![forbid(unsafe_code)]
 

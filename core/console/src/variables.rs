@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use cfgstore_check::Typed;
-use cfgstore_client::environment::{MAX_VARIABLES, Stored, Text, check_name};
+use cfgstore_check::{Typed, is_secret_variable};
+use cfgstore_client::documents::{Dialect, Entry, IfEmpty, Piece, env_entries};
+use cfgstore_client::environment::{MAX_VARIABLES, Part, Stored, Text, check_name};
 use cfgstore_client::environments::Variables;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -21,53 +22,111 @@ pub(crate) enum Question {
     Templates(Vec<String>),
     /// As the prompt of `cfgctl env set`.
     Typed {
-        name: String,
-        text: String,
-        literal: bool,
+        #[serde(flatten)]
+        edit: Edit,
         stored: BTreeMap<String, String>,
     },
+    /// Likewise for several variables of one environment. It also says which look like secrets.
+    Edits {
+        edits: Vec<Edit>,
+        stored: BTreeMap<String, String>,
+    },
+    /// Reads pasted `NAME=value` lines.
+    Lines(String),
+}
+
+#[derive(Deserialize)]
+pub(crate) struct Edit {
+    name: String,
+    text: String,
+    literal: bool,
 }
 
 pub(crate) fn answer(question: Question) -> Result<Value, Status> {
-    let parse = |value| Stored::parse(&from_base64(value).ok()?).ok();
     match question {
-        Question::Read(all) | Question::Templates(all) if all.len() > MAX_VARIABLES => Err(invalid(format!(
-            "a request has at most {MAX_VARIABLES} variables"
-        ))),
+        Question::Read(all) | Question::Templates(all) if all.len() > MAX_VARIABLES => Err(too_many()),
+        Question::Edits { edits, .. } if edits.len() > MAX_VARIABLES => Err(too_many()),
         Question::Read(all) => Ok(all.into_iter().map(|it| parse(it).map(describe)).collect()),
         Question::Templates(all) => {
             let texts = all.iter().map(|it| Text::parse(it).ok().map(Stored::Plain));
             Ok(texts.map(|it| it.map(describe)).collect())
         }
-        Question::Typed {
-            name,
-            text,
-            literal,
-            stored,
-        } => {
-            let (name, text) = (check_name(name.as_bytes()).map_err(invalid)?, &text);
-            let valid = stored
-                .into_iter()
-                .filter(|it| check_name(it.0.as_bytes()).is_ok());
-            let parsed = valid.filter_map(|(name, it)| Some((name, parse(it)?)));
-            let stored = &Variables::from_iter(parsed.take(MAX_VARIABLES));
-            let typed = Typed { name, text, stored };
-            let is_template = !literal && typed.has_references();
-            // The text may be a secret, so the answer only says what to replace in it.
-            let escape = (!is_template).then(|| json!(["${", Text::literal("${").template()]));
-            let url = typed
-                .broken_url()
-                .map(|it| it.hint("choose another value, or percent-encode it"));
-            let warnings = [
-                typed.misspelt_name(),
-                typed.emptied_secret(),
-                typed.stray_space(),
-                url,
-            ];
-            let warnings = Vec::from_iter(warnings.iter().flatten().map(ToString::to_string));
-            Ok(json!({ "escape": escape, "warnings": warnings }))
+        Question::Typed { edit, stored } => examine(&edit, &parse_all(stored)),
+        Question::Edits { edits, stored } => {
+            let stored = parse_all(stored);
+            let verdicts = edits.iter().map(|edit| {
+                let mut verdict = examine(edit, &stored)?;
+                verdict["looks_secret"] = is_secret_variable(&edit.name, &Text::literal(&edit.text)).into();
+                Ok(verdict)
+            });
+            verdicts.collect()
+        }
+        Question::Lines(text) => {
+            let entries = env_entries(text.as_bytes(), Dialect::Common).map_err(invalid)?;
+            if entries.len() > MAX_VARIABLES {
+                return Err(too_many());
+            }
+            entries.into_iter().map(read_line).collect()
         }
     }
+}
+
+fn too_many() -> Status {
+    invalid(format!("a request has at most {MAX_VARIABLES} variables"))
+}
+
+fn parse(value: String) -> Option<Stored> {
+    Stored::parse(&from_base64(value).ok()?).ok()
+}
+
+fn parse_all(stored: BTreeMap<String, String>) -> Variables {
+    let valid = stored
+        .into_iter()
+        .filter(|(name, _)| check_name(name.as_bytes()).is_ok());
+    let parsed = valid.filter_map(|(name, value)| Some((name, parse(value)?)));
+    parsed.take(MAX_VARIABLES).collect()
+}
+
+fn examine(Edit { name, text, literal }: &Edit, stored: &Variables) -> Result<Value, Status> {
+    let name = check_name(name.as_bytes()).map_err(invalid)?;
+    let typed = Typed { name, text, stored };
+    let is_template = !literal && typed.has_references();
+    // The text may be a secret, so the answer only says what to replace in it.
+    let escape = (!is_template).then(|| json!(["${", Text::literal("${").template()]));
+    let url = typed
+        .broken_url()
+        .map(|it| it.hint("choose another value, or percent-encode it"));
+    let warnings = [
+        typed.misspelt_name(),
+        typed.emptied_secret(),
+        typed.stray_space(),
+        typed.stray_quotes(),
+        url,
+    ];
+    let warnings = Vec::from_iter(warnings.iter().flatten().map(ToString::to_string));
+    Ok(json!({ "escape": escape, "warnings": warnings }))
+}
+
+fn read_line(Entry { name, pieces }: Entry) -> Result<Value, Status> {
+    // A line without `=` may be a part of a password, so the error does not quote it.
+    let pieces = pieces.ok_or_else(|| invalid("each line must have the form NAME=value"))?;
+    check_name(name.as_bytes()).map_err(invalid)?;
+    let parts = pieces.into_iter().map(|piece| match piece {
+        Piece::Text(text) => Ok(Part::Literal(text)),
+        Piece::Reference(name, IfEmpty::Nothing) => Ok(Part::Reference {
+            name,
+            default: String::new(),
+        }),
+        Piece::Reference(..) | Piece::Command => Err(invalid(format!(
+            "{name} has a default or a command; write out its value, or put it in single quotes"
+        ))),
+    });
+    let text: Text = parts.collect::<Result<_, _>>()?;
+    let template = text.template();
+    let looks_secret = is_secret_variable(&name, &text);
+    Ok(
+        json!({ "name": name, "template": template, "literal": text.as_literal(), "looks_secret": looks_secret }),
+    )
 }
 
 pub(crate) fn describe(stored: Stored) -> Value {

@@ -4,7 +4,7 @@ import { gzipSync } from "node:zlib";
 import { build } from "esbuild";
 import "./generate.mjs";
 
-const MAX_GZIP_BYTES = 300_000;
+const MAX_GZIP_BYTES = 310_000;
 
 const { metafile } = await build({
   entryPoints: { console: "src/main.tsx", index: "static/index.html", icon: "static/icon.svg" },

@@ -28,7 +28,7 @@ test("root manages users, roles and permissions", { only: "cluster", slow: true 
   assert.deepEqual((await world.call("auth/role/get", { role })).perm, [permission]);
   await inspect(page, "role");
 
-  await link(page, "Access").click();
+  await link(page, "People").click();
   await button(page, "Add a user").click();
   await fill(page, { Name: user, ...twice("first-secret"), "Repeat the password": "a slip" });
   await page.keyboard.press("Enter");
@@ -55,6 +55,7 @@ test("root manages users, roles and permissions", { only: "cluster", slow: true 
   allow(/status of 400.*auth\/(user|role)\/get/);
   await perform(page, `Delete the user ${user}`);
   await assert.rejects(authenticate("second-secret"), /authentication failed/);
+  await button(page, "Advanced").click();
   await link(page, "Roles").click();
   await link(page, role).click();
   await perform(page, `Delete the role ${role}`);
@@ -77,9 +78,11 @@ test("authentication is enabled and disabled", { only: "embedded", fresh: true, 
   await link(page, "All users").click();
   await perform(page, "Enable authentication");
   assert.ok((await world.call("auth/status")).enabled);
+  await button(page, "Advanced").click();
   await link(page, "Roles").click();
   await sees(row(page, "root"), "Full access");
   await inspect(page, "roles");
+  await link(page, "Authentication").click();
   await perform(page, "Disable authentication");
   await sees(page, "Authentication is off");
   assert.ok(!(await world.call("auth/status")).enabled);

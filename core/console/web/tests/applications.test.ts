@@ -2,20 +2,13 @@ import assert from "node:assert/strict";
 import type { Page } from "playwright-core";
 import { propose } from "./change-sets";
 import { answer, button, card, field, fill, gone, link, MARKUP, perform, row, sees, storage } from "./controls";
-import { base64, go, hold, passwordOf, type Task, test } from "./harness";
+import { base64, go, passwordOf, type Task, test } from "./harness";
+import { cell, cellEditor, choose, columns, dialog, edit, saveDraft, tick } from "./table";
 
 const SLOW = { slow: true };
 const FLAG = '{"state":"ENABLED","variants":{"on":true,"off":false},"defaultVariant":"on"}';
 
-const cell = (page: Page, name: string, environment: string) =>
-  page.getByRole("button", { name: `${name} in ${environment}:` });
-const dialog = (page: Page) => page.getByRole("dialog");
 const names = (page: Page) => page.locator("th[scope=row] strong").allInnerTexts();
-
-async function choose(page: Page, name: string, environment: string, ...buttons: string[]) {
-  await cell(page, name, environment).click();
-  for (const each of buttons) await button(dialog(page), each).first().click();
-}
 
 /** Declares staging and prod. */
 async function prepare({ world, prefix }: Task) {
@@ -41,25 +34,39 @@ test("a variable is added, copied, changed by two editors, deleted and brought b
   await button(page, "Different 1").click();
 
   const text = "line one\n  pa${ss ü";
-  await perform(page, "New variable", { Name: "BANNER", Value: text });
-  await sees(cell(page, "BANNER", "prod"), "Missing");
-  await choose(page, "BANNER", "prod", "Copy from another environment");
-  await answer(page, "Copy the value");
+  await button(page, "New variable").click();
+  await fill(dialog(page), { Name: "BANNER", Value: text });
+  await tick(dialog(page), "staging");
+  await task.inspect(page, "variable-new");
+  await answer(page);
+  await sees(page.locator(".matrix-value:focus"), "line one");
+  await page.keyboard.press("Shift");
+  const gap = await page.locator(".matrix-value:focus-visible").evaluate((value) => {
+    const { outlineWidth, outlineOffset } = getComputedStyle(value);
+    const ringBottom = value.getBoundingClientRect().bottom + Number.parseFloat(outlineWidth) + Number.parseFloat(outlineOffset);
+    return Math.round(Number(document.querySelector(".matrix-unsaved")?.getBoundingClientRect().top) - ringBottom);
+  });
+  assert.ok(gap >= 0, `the focus ring covers ${-gap} pixels of the line below it`);
+  await saveDraft(page);
+  await sees(cell(page, "BANNER", "staging"), "line one");
+  await choose(page, "BANNER", "staging");
+  await tick(cellEditor(page), "prod");
+  await saveDraft(page);
   assert.equal(await get("prod", "BANNER"), text);
 
-  await cell(page, "VAT", "prod").press("Enter");
-  await fill(dialog(page), { Value: "0.07" });
+  await edit(page, "VAT", "prod", "0.07");
   await set("prod", { VAT: "0.16" });
+  await sees(row(page, "VAT"), "somebody else has changed it");
+  await button(page, "Save").click();
   await sees(dialog(page), "0.16");
-  assert.ok(await button(page, "Save").isDisabled());
+  assert.ok(await button(page, "Save 1 change").isDisabled());
   await task.inspect(page, "variable-conflict");
-  await button(page, "Replace their change").click();
+  await button(page, "Keep my version").click();
   await answer(page);
-  await sees(page.locator(".matrix-value:focus"), "0.07");
+  await sees(cell(page, "VAT", "prod"), "0.07");
 
   await choose(page, "VAT", "prod", "Delete");
-  await sees(page, "Afterwards");
-  await answer(page);
+  await saveDraft(page);
   await sees(cell(page, "VAT", "prod"), "Missing");
   await choose(page, "VAT", "prod", "History", "Undo");
   await answer(page);
@@ -82,8 +89,20 @@ test("an unencrypted password is masked, warned of, and encrypted when it is cop
   }
   await showsNoSecret();
   await go(page, address);
-  await choose(page, "MAIL_PASSWORD", "staging", "Copy to another environment");
-  await sees(page, "Afterwards");
+  await page.setViewportSize({ width: 390, height: 844 });
+  await choose(page, "MAIL_PASSWORD", "staging");
+  const isWhole = await field(page, "Encrypt").evaluate((select) => {
+    // A touch screen gets this size.
+    select.style.fontSize = "16px";
+    const shown = select.clientWidth;
+    Object.assign(select.style, { flex: "none", width: "max-content" });
+    return shown >= select.clientWidth;
+  });
+  assert.ok(isWhole, "the choice of encryption is clipped");
+  await tick(cellEditor(page), "prod");
+  await button(page, "Use the stored secret").click();
+  await button(page, "Review").click();
+  await sees(dialog(page), "Encrypted");
   await showsNoSecret();
   await answer(page);
   assert.doesNotMatch(String(await world.get(`${prefix}prod/env/MAIL_PASSWORD`)), /hunter|undefined/);
@@ -91,35 +110,15 @@ test("an unencrypted password is masked, warned of, and encrypted when it is cop
 
 test("the Tab key crosses the table row by row", { only: "embedded" }, async (task) => {
   const page = await task.open((await prepare(task)).address);
-  await cell(page, "APP_NAME", "staging").focus();
+  await button(page, "APP_NAME").focus();
   for (const name of ["APP_NAME", "DB_PASSWORD", "SEARCH", "VAT"]) {
+    await button(page, name).and(page.locator(":focus")).waitFor();
+    await page.keyboard.press("Tab");
     for (const environment of ["staging", "prod"]) {
       await sees(page.locator(":focus"), `${name} in ${environment}:`);
       await page.keyboard.press("Tab");
     }
   }
-});
-
-test("a protected secret is replaced unread, through a proposal", { only: "cluster" }, async (task) => {
-  const { world, prefix, open, inspect, defer } = task;
-  const { get, address } = await prepare(task);
-  await world.cfgctl("protect", "set", "--approvals=1", "--role=leads", `${prefix}prod/`);
-  defer(() => world.call("protection/remove", { prefix: base64(`${prefix}prod/`) }));
-  const page = await open(address, { user: "author" });
-  await sees(page.getByRole("columnheader").last(), "Protected");
-  await choose(page, "DB_PASSWORD", "prod");
-  await sees(page, "You may not reveal this secret");
-  assert.deepEqual(await dialog(page).locator("button:enabled").allInnerTexts(), ["History", "Delete", "Cancel"]);
-  await fill(page, { "New value": "hunter-new" });
-  await inspect(page, "variable-secret");
-  assert.doesNotMatch(await storage(page), /hunter/);
-  await answer(page, "Propose");
-  await sees(row(page, "DB_PASSWORD"), "Needs approval");
-  assert.doesNotMatch(await page.content(), /hunter/);
-  const id = (await row(page, "DB_PASSWORD").getByRole("link").getAttribute("href"))?.replace(/\D+/, "");
-  await world.call("changesets/review", { id, verdict: "APPROVE" }, { user: "lead" });
-  await world.call("changesets/publish", { id });
-  assert.equal(await get("prod", "DB_PASSWORD"), "hunter-new");
 });
 
 test("a secret is revealed on request, copied, and restored unread", { ...SLOW, only: "cluster" }, async (task) => {
@@ -132,10 +131,11 @@ test("a secret is revealed on request, copied, and restored unread", { ...SLOW, 
   assert.doesNotMatch(await page.content(), /hunter/);
   await button(page, "Reveal").click();
   await sees(page, "hunter-staging");
-  await button(page, "Copy to another environment").click();
+  await tick(cellEditor(page), "prod");
+  await button(page, "Use the stored secret").click();
   await sees(page, "the same secret");
   await task.inspect(page, "variable-copy");
-  await answer(page);
+  await perform(page, "Review");
   assert.equal(await get("prod", "DB_PASSWORD"), "hunter-staging");
   assert.doesNotMatch((await page.content()) + (await storage(page)), /hunter/);
 
@@ -143,12 +143,12 @@ test("a secret is revealed on request, copied, and restored unread", { ...SLOW, 
   await choose(author, "DB_PASSWORD", "prod", "History");
   await sees(dialog(author), "Added");
   await task.inspect(author, "variable-history");
-  await button(author, "Restore").click();
+  await button(author, "Undo").first().click();
   await answer(author);
   assert.equal(await get("prod", "DB_PASSWORD"), "hunter-prod");
 });
 
-test("a variable's dialog knows of proposed secrets and temporary values", { ...SLOW, only: "embedded" }, async (task) => {
+test("the draft knows of proposed secrets and temporary values", { ...SLOW, only: "embedded" }, async (task) => {
   const { world, prefix } = task;
   const { address } = await prepare(task);
   const suggest = async (variable: object) =>
@@ -158,17 +158,16 @@ test("a variable's dialog knows of proposed secrets and temporary values", { ...
   await world.call("changesets/setperiod", { id, period: { start_unix_ms, end_unix_ms: start_unix_ms + 1 } });
   await world.call("changesets/publish", { id });
   const page = await task.open(address);
-  await choose(page, "SUPPLIER", "staging");
-  await fill(page, { Value: "b" });
-  await answer(page);
-  await sees(page, "SUPPLIER is saved encrypted");
-  await choose(page, "VAT", "prod", "Copy to another environment");
-  await sees(page, "only temporary");
-  await answer(page, "Cancel");
+  await edit(page, "SUPPLIER", "staging", "b");
+  await saveDraft(page);
+  assert.match(String(await world.get(`${prefix}staging/env/SUPPLIER`)), /\$sealed/);
   await choose(page, "VAT", "prod");
-  await fill(page, { Value: "0.05" });
-  await field(page, "Propose it, to review or schedule it first").check();
-  await answer(page, "Propose");
+  await tick(cellEditor(page), "staging");
+  await sees(page, "only temporary");
+  await page.keyboard.press("Escape");
+  await edit(page, "VAT", "prod", "0.05");
+  await button(page, "Review").click();
+  await answer(page, "Propose 1 change");
   await sees(page, "only for a while");
   await go(page, `/compare?source=${prefix}staging&target=${prefix}prod`);
   await sees(page, "values of the target are only temporary");
@@ -178,38 +177,6 @@ test("a variable's dialog knows of proposed secrets and temporary values", { ...
   await gone(page.locator("[aria-busy=true]").first());
   await button(page, "Undo the change of VAT").first().click();
   await sees(page, "had temporary values at that time");
-});
-
-test("a mistake is refused or warned of, and a late save overwrites nothing", SLOW, async (task) => {
-  const { set, get, address } = await prepare(task);
-  task.allow(/status of 4\d\d.*(environments\/write|console\/variables)/);
-  const page = await task.open(address);
-  await button(page, "New variable").click();
-  for (const Name of ["größe €", "LD_PRELOAD"]) {
-    await fill(dialog(page), { Name, Value: "1" });
-    await button(page, "Save").click();
-    await sees(page.getByRole("alert"), Name);
-  }
-  await answer(page, "Cancel");
-  await set("prod", { SENDER: `\${APP_NAME} team` });
-  await choose(page, "SENDER", "prod");
-  await fill(page, { Value: "${APP_NAME team" });
-  await button(page, "Save").click();
-  await sees(page.getByRole("alert"), "SENDER");
-  await answer(page, "Cancel");
-  await choose(page, "VAT", "prod");
-  await fill(page, { Value: "0,07" });
-  await button(page, "Save").click();
-  await button(page, "Save anyway").waitFor();
-  await task.inspect(page, "variable-warning");
-  await fill(page, { Value: "0.07" });
-  const send = await hold(page, "environments/write", () => button(page, "Save").click());
-  await set("prod", { VAT: "0.16" });
-  await send();
-  await page.getByRole("alert").waitFor();
-  await sees(page, "Somebody has changed VAT");
-  assert.equal(await get("prod", "VAT"), "0.16");
-  assert.equal(await field(page, "Value").inputValue(), "0.07");
 });
 
 test("a viewer of one environment sees only that", { ...SLOW, only: "cluster" }, async (task) => {
@@ -227,8 +194,8 @@ test("a viewer of one environment sees only that", { ...SLOW, only: "cluster" },
   await link(page.locator(".application-cards"), prefix.slice(1, -1)).click();
   await choose(page, "DB_PASSWORD", "prod");
   await sees(page, "You may not change");
-  assert.deepEqual(await dialog(page).getByRole("button").allInnerTexts(), ["History", "Close"]);
-  assert.deepEqual(await page.locator("thead th").allInnerTexts(), ["Name", "prod"]);
+  assert.deepEqual(await cellEditor(page).getByRole("button").allInnerTexts(), ["Close", "History"]);
+  assert.deepEqual(await columns(page), ["prod"]);
 });
 
 test("prefixes stand for environments, and the home page finds a flag", async ({
@@ -264,7 +231,7 @@ test("the home page understands the usual layouts", { ...SLOW, only: "embedded",
     /wiki/db/host /wiki/cache/host /wiki/live-chat/on /prod/mail/from /staging/mail/from`;
   for (const key of keys.split(/\s+/)) await task.world.put(key, "1");
   const page = await task.open("/compare");
-  for (const [name, columns] of Object.entries({
+  for (const [name, expected] of Object.entries({
     test: "dev prod",
     "teams/blog": "staging demo prod-eu",
     cdn: "eu us",
@@ -273,7 +240,7 @@ test("the home page understands the usual layouts", { ...SLOW, only: "embedded",
   })) {
     await link(page.locator(".application-cards"), name).click();
     await page.locator(".matrix").waitFor();
-    assert.equal((await page.locator("thead th").allInnerTexts()).join(" "), `Name ${columns}`);
+    assert.equal((await columns(page)).join(" "), expected);
     await page.goBack();
   }
 });
@@ -312,9 +279,9 @@ test("500 variables in five environments are filtered and edited", {
   const values = Object.fromEntries(Array.from({ length: 496 }, (_, at) => [`OPTION_${at}`, `value ${at}`]));
   for (const each of ["dev", "qa", "staging", "demo", "prod"]) await set(each, { ...values, OPTION_495: each });
   const page = await task.open(address);
-  await sees(cell(page, "OPTION_0", "prod"), "value 0");
-  await task.inspect(page, "application-large");
-  await button(page, "Show more variables (475 left)").click();
+  await sees(row(page, "OPTION_0"), "value 0");
+  await sees(row(page, "VAT"), "0.19");
+  assert.equal((await names(page)).length, 500);
   await button(page, "Different 2").click();
   await fill(page, { Filter: "option" });
   await gone(row(page, "APP_NAME"));
@@ -324,7 +291,8 @@ test("500 variables in five environments are filtered and edited", {
     if (request.url().endsWith("console/table")) reads += request.postDataJSON().flat().length;
   });
   await fill(page, { Value: "edited" });
-  await answer(page);
+  await task.inspect(page, "application-large");
+  await saveDraft(page);
   await sees(cell(page, "OPTION_495", "qa"), "edited");
   assert.equal(reads, 5);
 });

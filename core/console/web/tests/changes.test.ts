@@ -13,6 +13,7 @@ import {
   link,
   MARKUP,
   openKey,
+  more,
   perform,
   sees,
   setOffline,
@@ -29,7 +30,7 @@ async function draftValue(page: Page, key: string, value: string) {
   await openKey(page, key);
   await write(page, value);
   await button(page, "Add to draft").click();
-  await link(page, "Review and propose the draft").click();
+  await link(page, "Review the draft").click();
   await page.getByRole("heading", { name: "Your draft", level: 1 }).waitFor();
 }
 
@@ -42,15 +43,14 @@ test("one user proposes, and another approves while the leader is killed", { onl
   const author = await open("/changes?view=draft", { user: "author" });
   await sees(author, "Your draft is empty");
   await draftValue(author, key, '{"limit":12345678901234567890}');
-  await fill(author, { Description: `${title}\nThe sale starts on Monday.` });
+  await fill(author, { Reason: `${title}\nThe sale starts on Monday.` });
   await author.waitForFunction(() => sessionStorage.getItem("draft"));
   await author.reload();
   await sees(author.locator("del"), '"limit": 1.10');
   await inspect(author, "draft");
   await button(author, "Propose 1 change").click();
   await sees(author, "0 of 1 approval by the role leads");
-  assert.deepEqual(await actions(author), ["Copy to a new draft", "Discard", "Schedule", "Release in steps", "Publish"]);
-  assert.ok(await button(author, "Publish").isDisabled());
+  assert.deepEqual(await actions(author), ["More", "Discard", "Schedule"]);
 
   await link(card(lead, "Awaiting your review"), title).waitFor();
   await inspect(lead, "overview-reviewer");
@@ -100,7 +100,7 @@ test("a conflict and a violation are resolved in a new draft", async ({ world, p
   await sees(page, "1 schema violation");
   await sees(card(page, secret), "<sealed>");
   assert.doesNotMatch(await page.content(), /ciphertext/);
-  assert.ok(await button(page, "Publish").isDisabled());
+  await gone(button(page, "Publish"));
   await world.put(host, MARKUP);
   for (const [name, value] of Object.entries({ "The proposed change": "db2", "Changed since then": MARKUP })) {
     await sees(page.getByRole("figure", { name }), value);
@@ -109,8 +109,8 @@ test("a conflict and a violation are resolved in a new draft", async ({ world, p
   await perform(page, "Discard", { "Comment (optional)": "Outdated" });
   await sees(field(page, "Steps"), "Outdated");
 
-  await button(page, "Copy to a new draft").click();
-  await sees(page, "1 key below needs your decision");
+  await more(page, "Copy to a new draft");
+  await sees(page, "1 change below needs your decision");
   assert.ok(await button(page, "Propose 4 changes").isDisabled());
   await world.put(host, values[secret]);
   await sees(page.getByRole("figure", { name: "Changed since then" }), "<sealed>");
@@ -121,11 +121,11 @@ test("a conflict and a violation are resolved in a new draft", async ({ world, p
   await button(page, "Keep my version").press("Enter");
   await gone(button(page, "Keep my version"));
   await sees(card(page, port), `schema of ${port}`);
-  await perform(page, `Remove ${port} from the draft`);
+  await button(page, `Leave out ${port}`).click();
   await button(page, "Propose 3 changes").click();
   await perform(page, "Publish");
   assert.deepEqual(await Promise.all([host, port, old].map((key) => world.get(key))), ['"db2"', undefined, undefined]);
-  await link(page, "All change sets").click();
+  await link(page, "All proposals").click();
   await link(page, "Discarded").click();
   await sees(page, `#${id} by`);
   await inspect(page, "change-sets");
@@ -147,13 +147,13 @@ test("a viewer only reads, and root rejects or publishes with a reason", {
   assert.equal(await viewer.getByText("Salaries").count(), 0);
   allow(/status of 404.*changesets\/get/);
   await go(viewer, `/changes?id=${hidden}`);
-  await sees(viewer, `no change set ${hidden}`);
+  await sees(viewer, `no proposal ${hidden}`);
   await go(viewer, `/changes?id=${urgent}`);
   await sees(viewer, "0 of 1 approval");
   assert.deepEqual(await actions(viewer), []);
 
   const root = await open(`/changes?id=${urgent}`);
-  await button(root, "Emergency").click();
+  await more(root, "Publish in an emergency");
   await fill(root, { Reason: " " });
   assert.ok(await button(root.getByRole("dialog"), "Publish").isDisabled());
   await fill(root, { Reason: `Payments fail ${MARKUP}` });
@@ -164,7 +164,8 @@ test("a viewer only reads, and root rejects or publishes with a reason", {
   await perform(root, "Reject", { "Comment (optional)": "Too cheap" });
   await sees(root, "root rejected");
   assert.equal(await world.get(`${prefix}price`), undefined);
-  await perform(root, "Erase");
+  await more(root, "Delete");
+  await answer(root);
   await assert.rejects(world.call("changesets/get", { id: wrong }), { status: 404 });
   await sees(viewer, "Published in an emergency");
   await sees(viewer, `Payments fail ${MARKUP}`);
@@ -203,10 +204,11 @@ test("long lists come in pages, and a draft is not lost unasked", { slow: true }
   await button(page, "Show more (115 left)").click();
   await link(page, `${prefix}k174`).waitFor();
   await world.put(`${prefix}k239`, "2");
-  await button(page, "Copy to a new draft").click();
+  await more(page, "Copy to a new draft");
   await button(card(page, `${prefix}k239`), "Keep my version").waitFor();
   await go(page, `/changes?id=${id}`);
-  await perform(page, "Copy to a new draft");
+  await more(page, "Copy to a new draft");
+  await answer(page);
   await button(page, "Discard the draft").click();
   await sees(page, "You lose 140 changes");
   await page.keyboard.press("Escape");

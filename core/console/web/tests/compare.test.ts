@@ -9,6 +9,7 @@ const addToDraft = async (page: Page) => {
   await page.getByRole("button", { name: "to the draft" }).click();
   await page.waitForURL(/view=draft/);
 };
+const showOthers = (page: Page) => page.getByText("cannot be promoted here").click();
 const keeping = (...names: string[]) => JSON.stringify({ not_promoted: names });
 
 async function putAll(world: World, prefix: string, values: Record<string, string>) {
@@ -34,7 +35,9 @@ test("the selected rows become a change set", { world: "cluster" }, async ({ wor
   await sees(row(page, "banner"), MARKUP);
   assert.deepEqual(await row(page, "replicas").locator("ins:visible, del:visible").allInnerTexts(), ['  "b"']);
   await sees(page, `${prefix}prod/databse.user matches no key or path`);
-  for (const name of ["database.host", "password", "worker"]) assert.ok(await box(page, name).isDisabled());
+  for (const name of ["database.host", "password", "worker"]) await gone(box(page, name));
+  await showOthers(page);
+  await sees(row(page, "worker"), "has a lease");
   assert.doesNotMatch(await page.content(), /hunter2/);
   await button(page, "Select all but deletions").click();
   await box(page, "database.pool").uncheck();
@@ -44,7 +47,7 @@ test("the selected rows become a change set", { world: "cluster" }, async ({ wor
   await world.put(`${prefix}staging/banner`, "unseen");
   await sees(page, "unseen");
   await button(page, "Add 2 rows to the draft").click();
-  assert.match(await field(page, "Description").inputValue(), /^Promoted from .*staging\/ at revision \d+\.$/);
+  assert.match(await field(page, "Reason").inputValue(), /^Promoted from .*staging\/ at revision \d+\.$/);
   assert.doesNotMatch(await storage(page), /hunter2/);
   await button(page, "Propose 1 change").click();
   await button(page, "Publish").waitFor();
@@ -68,10 +71,11 @@ test("a change of the target or of its list stops the draft", async ({ world, pr
   await box(page, "b").check();
   await addToDraft(page);
   await world.put(`${prefix}prod/b`, "3");
-  await sees(page, "1 key below needs your decision first");
-  await sees(page, "Remove it, and compare again.");
+  await sees(page, "1 change below needs your decision first");
+  await sees(page, "Leave it out, and compare again.");
   await gone(button(page, "Keep my version"));
   await go(page, screen(prefix));
+  await showOthers(page);
   await sees(row(page, "3"), "The key is in your draft");
   allow(/status of 400.*differences/);
   await world.put(prefix, "hello");
@@ -83,7 +87,9 @@ test("a change of the target or of its list stops the draft", async ({ world, pr
 
 test("a list counts above a prefix with colons", async ({ world, prefix, open }) => {
   await putAll(world, prefix, { "staging:mail:a": "2", "prod:": keeping("mail:a") });
-  await sees(await open(`/compare?source=${prefix}staging:mail:&target=${prefix}prod:mail:`), "Excluded from promotion");
+  const page = await open(`/compare?source=${prefix}staging:mail:&target=${prefix}prod:mail:`);
+  await showOthers(page);
+  await sees(page, "Excluded from promotion");
 });
 
 test("what cannot be promoted says why", { only: "cluster", slow: true }, async (task) => {
@@ -93,6 +99,7 @@ test("what cannot be promoted says why", { only: "cluster", slow: true }, async 
   await world.cfgctl("release", "start", id);
   defer(() => world.cfgctl("release", "withdraw", id, "--reason=Done"));
   const page = await open(screen(prefix), { user: "viewer" });
+  await showOthers(page);
   await sees(page, "Locked by a canary release");
   await sees(page, "You may not change this key");
   allow(/status of 40.*differences/);
@@ -116,6 +123,7 @@ test("a keyring opens a sealed list", { slow: true }, async ({ world, prefix, op
   defer(() => ui.kill());
   await sees(await open(screen(prefix)), "must list what is not promoted, but is sealed");
   const page = await open(screen(prefix), { address: await ui.address() });
+  await showOthers(page);
   await sees(page, "Excluded from promotion");
   await sees(page, "Encrypted: use cfgctl promote --secrets");
   assert.doesNotMatch(await page.content(), /hunter2/);
@@ -130,5 +138,5 @@ test("a promotion tells its reviewer of temporary values", { only: "embedded" },
   await world.call("changesets/publish", { id });
   const page = await open(`/compare?source=${prefix}staging&target=${prefix}prod&only=price`);
   await button(page, "Add 1 row to the draft").click();
-  assert.ok((await field(page, "Description").inputValue()).includes(`temporary values (change set ${id})`));
+  assert.ok((await field(page, "Reason").inputValue()).includes(`temporary values (proposal ${id})`));
 });

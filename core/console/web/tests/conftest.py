@@ -4,6 +4,7 @@ The command line may instead name FILE.test.ts or "FILE.test.ts::the start of a 
 """
 
 import harness
+import pytest
 from harness import native
 
 
@@ -15,7 +16,11 @@ def run(*filters):
 class Browser(native.File):
     def collect(self):
         file = "" if self.path.name == "run.mjs" else self.path.name.replace(".test.ts", ": ")
-        return [self.test(name, run, file if name == "all" else file + name) for name in self.wanted()]
+        tests = [self.test(name, run, file if name == "all" else file + name) for name in self.wanted()]
+        # On a slow machine, the whole suite outlasts the bound of one test. Each of its waits has a bound of its own.
+        for test in tests if harness.LONG else []:
+            test.add_marker(pytest.mark.timeout(0))
+        return tests
 
 
 def pytest_collect_file(file_path, parent):

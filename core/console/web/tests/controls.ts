@@ -22,7 +22,7 @@ export const storage = (page: Page) => page.evaluate(() => JSON.stringify([sessi
 export const sees = (area: Area, text: string | RegExp) =>
   area.getByText(text).filter({ visible: true }).first().waitFor();
 export const gone = (locator: Locator) => locator.waitFor({ state: "detached" });
-export const connected = (page: Page) => sees(field(page, "Connection"), "Live");
+export const connected = (page: Page) => sees(field(page, "Connection"), "Online");
 
 /** Chromium may let a request pass just after the switch, so this waits until the page has noticed it. */
 export async function setOffline(page: Page, offline: boolean): Promise<void> {
@@ -39,6 +39,12 @@ export async function answer(page: Page, name?: string): Promise<void> {
   const dialog = page.locator("dialog");
   await (name ? button(dialog, name) : dialog.locator("[type=submit]")).click();
   await gone(dialog);
+}
+
+/** Chooses an action from the menu. */
+export async function more(page: Page, name: string): Promise<void> {
+  await button(page, "More").press("Enter");
+  await button(page, name).press("Enter");
 }
 
 /** Opens a dialog with a button, fills it in and submits it. */

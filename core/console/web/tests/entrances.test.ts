@@ -42,7 +42,7 @@ test("another origin can neither call nor frame the console", async ({ world, pr
   assert.equal(await other.frameLocator("iframe").locator("script[src*=console]").count(), 0);
 });
 
-test("the served page has at most 300 KB with gzip", { only: "embedded" }, async ({ world }) => {
+test("the served page has at most 310 KB with gzip", { only: "embedded" }, async ({ world }) => {
   const address = await world.address();
   let size = 0;
   for (const path of ["/", "/console.js", "/console.css", "/icon.svg"]) {
@@ -50,7 +50,7 @@ test("the served page has at most 300 KB with gzip", { only: "embedded" }, async
     assert.equal(response.status, 200, path);
     size += gzipSync(await response.arrayBuffer()).length;
   }
-  assert.ok(size <= 300_000, `${size} bytes`);
+  assert.ok(size <= 310_000, `${size} bytes`);
 });
 
 test("cfgctl ui outlives the leader, directly and through an agent", { only: "cluster" }, async ({

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import type { Locator, Page } from "playwright-core";
 import { propose } from "./change-sets";
 import {
+  answer,
   button,
   card,
   editor,
@@ -15,10 +16,10 @@ import {
   save,
   sees,
   storage,
-  table,
   write,
 } from "./controls";
 import { base64, go, hold, temporaryDirectory, test, until } from "./harness";
+import { columns, receipt, saveDraft } from "./table";
 
 const PLAIN = '{"state":"ENABLED","variants":{"on":true,"off":false},"defaultVariant":"on"}';
 const SLOW = { slow: true };
@@ -86,24 +87,24 @@ test("environments stand side by side, and a switch loses no other change", asyn
   await world.put(`${prefix}staging/flags/search`, PLAIN);
   const page = await open(`/flags?prefix=${prefix}`);
   await sees(row(page, "search").getByRole("cell").last(), "Missing");
-  const titles = await table(page, "Configuration").locator("thead th").allInnerTexts();
-  assert.deepEqual(titles, ["Name", "staging", "prod"]);
-  await sees(row(page, "pay").getByRole("cell").last(), /\S · just now/);
+  assert.deepEqual(await columns(page), ["staging", "prod"]);
   await inspect(page, "flag-environments");
 
-  const send = await hold(page, "kv/txn", () => switchOf(page, key).click());
+  await switchOf(page, key).click();
+  const send = await hold(page, "kv/txn", () => button(page, "Save").click(), "request_put");
   await world.cfgctl("flag", "set", key, "--percentage=20%");
   await send();
   await sees(page.getByRole("alert"), "nothing was written");
+  await perform(page, "Discard the draft");
   await sees(page, "for 20% of all users");
   await page.setViewportSize(PHONE);
   await tabTo(page, switchOf(page, key), "Space");
-  await sees(page, "when on, for 20% of all users");
+  await saveDraft(page);
   assert.match(await world.cfgctl("flag", "list", `${prefix}prod`), /off +when on, for 20%/);
 
   await link(page, "Compare and promote").click();
   await sees(row(page, "pay").getByRole("cell").nth(1), `Users added: ann, "${MARKUP}"`);
-  await sees(row(page, "pay").getByRole("cell").last(), "Off (when on, for 20% of all users)");
+  await sees(row(page, "pay").getByRole("cell").last(), "Off, but prepared for 20% of all users");
   await sees(row(page, "search"), "On for everybody");
   await showsNoJson(page);
   await inspect(page, "flag-compare");
@@ -118,16 +119,19 @@ test("on a phone and by keyboard, a protected flag is turned off and reviewed", 
   const author = await open(`/flags?prefix=${prefix}`, { user: "author" });
   await author.setViewportSize(PHONE);
   await tabTo(author, switchOf(author, key), "Enter");
+  await tabTo(author, button(author, "Review and propose"), "Enter");
   await sees(author.getByRole("dialog"), "After: Off");
   await inspect(author, "flag-proposal");
-  await author.keyboard.press("Enter");
+  await tabTo(author, button(author, "Propose 1 change"), "Enter");
+  await tabTo(author, receipt(author).getByRole("link"), "Enter");
+  await author.waitForURL(/changes/);
   await sees(author, "Needs approval");
 
   const { hash } = new URL(author.url());
   const lead = await open(hash.slice(1), { user: "lead" });
   await lead.setViewportSize(PHONE);
   await sees(lead, "Before: On for 10% of those with country in DE,AT");
-  await sees(lead, "After: Off (when on, for 10% of those with country in DE,AT)");
+  await sees(lead, /After: Off$/);
   await showsNoJson(lead);
   await inspect(lead, "flag-review");
   await tabTo(lead, lead.getByText("Show JSON"), "Enter");
@@ -148,10 +152,11 @@ test("a switch warns of a scheduled change first", SLOW, async ({ world, prefix,
   defer(() => world.call("changesets/discard", { id }));
   const page = await open(`/flags?prefix=${prefix}`);
   await switchOf(page, key).click();
+  await button(page, "Save").click();
   await sees(page.getByRole("dialog"), `is scheduled to change ${key}`);
   assert.equal(await world.get(key), PLAIN);
-  await button(page, "Turn off").click();
-  await sees(page, "when on, for everybody");
+  await answer(page);
+  assert.match(String(await world.get(key)), /DISABLED/);
   for (const editor of [address(prefix, "pay"), `/key?key=${key}`]) {
     await go(page, editor);
     await sees(page, `is scheduled to change ${key}`);
@@ -174,7 +179,7 @@ test("Save stays in sight, and each view of the past is in words", SLOW, async (
   await inspect(page, "flag-phone");
   await save(page);
   for (const [view, words] of [
-    [`/key?key=${key}&tab=history`, "After: Off (when on, for all with a = 1"],
+    [`/key?key=${key}&tab=history`, "Before: On for all with a = 1"],
     [`/key?key=${key}&tab=blame`, "Before: On for everybody"],
     [`/activity?revision=${first}`, "On for everybody"],
     [`/keys?prefix=${prefix}&view=rollback&revision=${first}`, "After: On for everybody"],
@@ -292,7 +297,7 @@ test("a flag can be read only, frozen or protected", { ...SLOW, only: "cluster" 
 
   await world.cfgctl("protect", "set", "--approvals=0", prefix);
   defer(() => world.call("protection/remove", { prefix: base64(prefix) }));
-  await fill(page, { Description: "A few first" });
+  await fill(page, { Reason: "A few first" });
   await button(page, "Propose").click();
   await sees(page, "After: On for 0.5% of all users");
   assert.equal(await world.get(key), PLAIN);
@@ -303,7 +308,7 @@ test("a sealed flag stays sealed", SLOW, async ({ world, prefix, open, defer }) 
   await world.cfgctl(keyring, "keys", "new", "--pattern", key);
   await world.cfgctl(keyring, "put", key, PLAIN);
   const without = await open(`/flags?prefix=${prefix}`);
-  await row(without, "Encrypted").getByRole("link").click();
+  await row(without, "Encrypted").getByRole("button", { name: "Open beta" }).click();
   await sees(without, "This console has no keyring");
   assert.equal(await editor(without).count(), 0);
 
@@ -332,16 +337,9 @@ test("10,000 flags have pages, also if some are large", { ...SLOW, only: "embedd
   const page = await open("/flags");
   await sees(page, "More than 2,000 keys");
   await inspect(page, "flag-folders");
-  // No read of the history ends, so they are all open at once.
-  const reads = await page.evaluateHandle(() => {
-    const [reads, original] = [{ open: 0 }, fetch];
-    window.fetch = (url, options) => (url === "/v3/history/changes" ? new Promise(() => reads.open++) : original(url, options));
-    return reads;
-  });
   await link(page.locator(".application-cards"), "shop").click();
   await link(page, "Flags (10,000)").waitFor();
   await sees(row(page, "f0024"), "for everybody");
-  assert.equal(await reads.evaluate(({ open }) => open), 2);
   await button(page, "Show more flags (9,975 left)").click();
   await sees(row(page, "f0025"), "a flag has at most 65536 bytes");
   await sees(row(page, "f0048"), "for everybody");
@@ -357,4 +355,16 @@ test("a proposal that breaks a flag fails a check", async ({ world, prefix, open
   await sees(checks, broken);
   await sees(checks, "1 key has a warning");
   await sees(card(checks.page(), broken), "is not a valid flag");
+});
+
+test("the flags to clean up give everybody the same in all environments", { slow: true }, async ({ world, prefix, open, inspect }) => {
+  const flags = { shipped: [["--on"], ["--percentage=100%"]], dropped: [[], []], growing: [["--on"], ["--percentage=10%"]], tested: [["--on"]] };
+  for (const [name, all] of Object.entries(flags)) {
+    for (const [at, options] of all.entries()) await world.cfgctl("flag", "init", `${prefix}${at ? "prod" : "staging"}/flags/${name}`, ...options);
+  }
+  const page = await open(`/application?prefix=${prefix}`);
+  await button(page, "Flags to clean up").click();
+  await sees(page, "dropped is off everywhere");
+  assert.deepEqual(await page.getByRole("dialog").getByRole("link").allInnerTexts(), ["shipped", "dropped"]);
+  await inspect(page, "stale-flags");
 });

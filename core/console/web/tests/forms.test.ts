@@ -279,7 +279,7 @@ test("a fee is found, changed and drafted with the keyboard, without JSON", { on
   await keyboard.type("5,90");
   await sees(page, "Fits the schema");
   await keyboard.press("Enter");
-  await hasFocus(field(page, "Comment"));
+  await hasFocus(field(page, "Reason"));
   await keyboard.type("New rates\n");
   await sees(page, /^Saved/);
   assert.equal(await world.get(key), STORED.replace("4.90", "5.90"));
@@ -305,7 +305,7 @@ test("a fee is found, changed and drafted with the keyboard, without JSON", { on
   await inspect(page, "form");
   await tabTo(button(page, "Add to draft"));
   await keyboard.press("Enter");
-  await link(page, "Review and propose the draft").press("Enter");
+  await link(page, "Review the draft").press("Enter");
   await sees(card(page, key).locator("li", { hasText: "Offer express delivery" }).locator("ins"), "On");
   await sees(card(page, key).locator("ins"), `${MARKUP} (“courier”)`);
   assert.doesNotMatch(await page.getByRole("main").innerText(), /[{}]|":/);

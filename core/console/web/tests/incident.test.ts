@@ -12,6 +12,11 @@ const shows = (page: Page, title: string, values: string[]) =>
   until(async () => assert.deepEqual(await entry(page, title).locator("del, ins").allInnerTexts(), values));
 const undo = (page: Page, title: string, name: string) => button(entry(page, title), `Undo the change of ${name}`).click();
 
+async function undoOnly(page: Page, title: string, name: string) {
+  await undo(page, title, name);
+  await field(page, `Undo only ${name}`).check();
+}
+
 test("Activity shows fields and canaries, and undoes one field", { only: "cluster" }, async (task) => {
   const { world, prefix, open, inspect, defer } = task;
   const key = `${prefix}prod/shipping`;
@@ -24,27 +29,27 @@ test("Activity shows fields and canaries, and undoes one field", { only: "cluste
   await world.call("releases/withdraw", { id, reason: "Errors" });
 
   const page = await open(`/activity?prefix=${prefix}`, { user: "author", forms: true });
-  assert.deepEqual(await field(page, "Main").getByRole("link").allInnerTexts(), ["Applications", "Change sets", "Activity", "Keys"]);
+  assert.deepEqual(await field(page, "Main").getByRole("link").allInnerTexts(), ["Applications", "Proposals", "Activity"]);
   await shows(page, "Free", ["4.90", "0", "2", "3", "••••••••", "••••••••"]);
   await sees(entry(page, "Free"), "lead");
   await sees(entry(page, "Later"), MARKUP);
   await shows(page, "Canary started", ["“db2”"]);
-  await sees(entry(page, "Canary rolled back"), "for 50% of the requests: Errors");
+  await sees(entry(page, "Canary undone"), "for 50% of the requests: Errors");
   await inspect(page, "activity-rows");
-  await undo(page, "Free", "Fee");
+  await undoOnly(page, "Free", "Fee");
   await sees(page.getByRole("dialog").locator("ins"), "4.90");
   await world.put(key, later.replace('"fee":0', '"fee":1'));
-  await button(page.getByRole("dialog"), "Undo").click();
-  await sees(page, "also replaces that later change");
+  await button(page, "Keep my version").click();
+  await gone(button(page, "Keep my version"));
   await answer(page, "Undo");
   assert.equal(await world.get(key), later.replace('"fee":0', '"fee":4.90'));
-  await undo(page, "Free", "Fee");
+  await undoOnly(page, "Free", "Fee");
   await sees(page, "There is nothing to undo");
   await answer(page, "Cancel");
 
   await world.call("protection/set", { rule: { prefix: base64(prefix), approvals: 1, role: "leads" } });
   defer(() => world.call("protection/remove", { prefix: base64(prefix) }));
-  await undo(page, "Free", "Days");
+  await undoOnly(page, "Free", "Days");
   await sees(page, "also replaces that later change");
   await inspect(page, "undo");
   await answer(page, "Propose");
@@ -67,6 +72,7 @@ test("a reviewer's phone shows the secret's name before Approve", { only: "clust
   await sees(page, "The secret changes");
   const [change, approve, menu] = await Promise.all([page.locator("ins"), button(page, "Approve"), field(page, "Main")].map((each) => each.boundingBox()));
   assert(change && approve && menu && change.y < approve.y && approve.y < PHONE.height && menu.height < 50);
+  assert.doesNotMatch(await page.content(), /would empty/);
   await inspect(page, "review-secret");
   await button(page, "Approve").click();
   await sees(page.getByRole("dialog"), "DB_PASSWORD");
@@ -84,6 +90,10 @@ test("a reviewer's phone shows the secret's name before Approve", { only: "clust
   await undo(page, "Move", "HOST");
   await answer(page);
   await until(async () => (await world.call("changesets/list")).change_sets.length === 3);
+
+  const emptying = await write([{ name: "DB_PASSWORD", template: "" }], { proposal: "Empty" }, "author");
+  await go(page, `/changes?id=${emptying.change_set}`);
+  await sees(page, "this would empty the secret DB_PASSWORD");
 });
 
 test("Activity reads only so much of large values", { only: "embedded", slow: true }, async ({ world, prefix, open }) => {
@@ -107,7 +117,7 @@ test("Undo keeps the rest of a group, and leaves a flag off", { slow: true }, as
   await world.cfgctl("flag", "disable", flag);
   const page = await open(`/activity?prefix=${prefix}`);
   for (const name of ["Pets › Dog", "Cars › Van", "Cars › Bus", "map"]) {
-    await undo(page, name === "map" ? "Narrow" : "Swap", name);
+    await (name === "map" ? undo(page, "Narrow", name) : undoOnly(page, "Swap", name));
     await answer(page, "Undo");
   }
   assert.deepEqual(JSON.parse(String(await world.get(fees))), { pets: { cat: 5 }, cars: { van: 1, bus: 2 } });

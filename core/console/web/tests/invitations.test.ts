@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { answer, button, field, fill, gone, link, perform, row, sees, storage } from "./controls";
 import { go, passwordOf, test } from "./harness";
+import { saveDraft } from "./table";
 
 const twice = (password: string) => ({ "New password": password, "Repeat the password": password });
 
@@ -82,7 +83,7 @@ test("the roles of one environment suffice to edit, propose, approve and look ba
   }
   const editor = await enter("editor", `/application?prefix=${prefix}`);
   await editor.getByRole("switch").click();
-  await editor.getByRole("switch", { checked: false }).waitFor();
+  await saveDraft(editor);
   const admin = await open("/rules?tab=protection");
   await button(admin, "Protect a prefix").click();
   await fill(admin, { Prefix: scope });
@@ -91,7 +92,7 @@ test("the roles of one environment suffice to edit, propose, approve and look ba
   await sees(editor.getByRole("columnheader").last(), "Protected");
   await editor.getByRole("button", { name: "DB_PASSWORD in prod:" }).click();
   await fill(editor, { "New value": "replaced" });
-  await answer(editor, "Propose");
+  await perform(editor, "Review and propose");
   const review = await row(editor, "DB_PASSWORD").getByRole("link").getAttribute("href");
   const approver = await enter("approver", review?.slice(1) ?? "");
   await perform(approver, "Approve");

@@ -22,10 +22,10 @@ test("create, check, compare, blame, delete and restore", async ({ world, prefix
   const first = '{"2":12345678901234567890123,"1":1.10,"port":5432}';
   await write(page, first);
   await sees(page, "Fits the schema");
-  await page.getByLabel("Comment").fill("é".repeat(513));
+  await page.getByLabel("Reason").fill("é".repeat(513));
   await button(page, "Save").click();
   await sees(page, "longer than 1024 bytes");
-  await page.getByLabel("Comment").fill(`${MARKUP} é`);
+  await page.getByLabel("Reason").fill(`${MARKUP} é`);
   await save(page);
   assert.equal(await world.get(key), first);
 
@@ -50,8 +50,8 @@ test("create, check, compare, blame, delete and restore", async ({ world, prefix
   await entry(page, "Deleted").waitFor();
   await entry(page, MARKUP).click();
   await sees(page.locator("ins"), "5432");
-  await button(page, "Restore…").click();
-  await answer(page, "Restore");
+  await button(page, "Undo later changes…").click();
+  await answer(page, "Undo");
   assert.equal(await world.get(key), first);
 });
 
@@ -117,14 +117,14 @@ test("protected keys lead to a proposal or to the draft", async ({ world, prefix
 
   await openKey(page, `${prefix}a`);
   await sees(editor(page), "22");
-  await page.getByLabel("Description").fill("Raise the limit");
+  await page.getByLabel("Reason").fill("Raise the limit");
   await button(page, "Propose").click();
   assert.deepEqual(await proposed(), [`${prefix}a`, "22"]);
   assert.equal(await world.get(`${prefix}a`), "1");
   await page.getByRole("link", { name: "Draft 1" }).waitFor();
 
   await go(page, `/keys?prefix=${prefix}&view=rollback&revision=${revision}`);
-  await button(page, "Propose rollback…").click();
+  await button(page, "Undo…").click();
   await answer(page, "Propose");
   assert.deepEqual(await proposed(), [`${prefix}b`, undefined]);
 });
@@ -163,7 +163,7 @@ test("a document of 1 MB is edited, compared and blamed", { slow: true }, async 
   await write(page, "1.", ["Control+Home", "ArrowRight"]);
   await page.keyboard.type("10,");
   await page.reload();
-  await page.getByLabel("Comment").fill("Add a number");
+  await page.getByLabel("Reason").fill("Add a number");
   await save(page);
   assert.ok((await world.get(key)) === `[1.10,${value.slice(1)}`);
   await link(page, "History").click();

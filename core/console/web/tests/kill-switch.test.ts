@@ -22,21 +22,22 @@ test("a reader with the role turns a flag off, and not on", { only: "cluster", s
   await inspect(rules, "kill-switch-rule");
 
   const page = await open(`/flags?prefix=${prefix}`, { user: "viewer" });
-  await sees(page, "turns off without a review");
-  await inspect(page, "kill-switch");
   const control = page.getByRole("switch", { name: checkout, exact: true });
-  await control.press("Space");
+  await control.click();
+  await answer(page);
   await sees(page, "checkout is off.");
   assert.match((await world.get(checkout)) ?? "", /DISABLED/);
   await until(() => control.isDisabled());
 
   const canary = button(page, `Turn off in the canary: ${search}`);
   await canary.click();
-  await sees(page, `Release ${change_set} is rolled back.`);
+  await answer(page);
+  await sees(page, `Release ${change_set} is undone.`);
   await gone(canary);
 
   await go(page, `/flags?prefix=${prefix}flags/&name=map`);
   await button(page, "Turn off now").click();
+  await answer(page);
   await sees(page, "map is off.");
   await gone(button(page, "Turn off now"));
   const again = JSON.parse(await world.cfgctl("--json", "flag", "enable", checkout, "--propose", "--comment=Again"));

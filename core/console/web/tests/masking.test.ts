@@ -1,8 +1,9 @@
 import assert from "node:assert/strict";
 import type { Page } from "playwright-core";
 import { propose } from "./change-sets";
-import { answer, button, field, fill, link, row, sees, storage } from "./controls";
+import { answer, button, field, fill, link, perform, row, sees, storage } from "./controls";
 import { go, test, until } from "./harness";
+import { dialog } from "./table";
 
 const FLAG = '{"state":"ENABLED","variants":{"on":{"api_key":"hunter-flag"},"off":{}},"defaultVariant":"on"}';
 
@@ -65,24 +66,23 @@ test("no response has an unencrypted secret until it is asked for", async ({ wor
   const cell = page.getByRole("button", { name: "DB_PASSWORD in prod:" });
   await cell.click();
   await fill(page, { "New value": "hunter-${new" });
-  await field(page, "Encryption").selectOption("PLAIN");
-  await answer(page, "Save");
+  await field(page, "Encrypt").selectOption("PLAIN");
+  await perform(page, "Review");
   await cell.click();
   await button(page, "History").click();
-  await button(page, "Restore").waitFor();
+  await button(dialog(page), "Undo").nth(1).waitFor();
   assert.deepEqual(await responsesWith(/hunter/), []);
 
-  await button(page, "Reveal").first().click();
+  await button(dialog(page), "Reveal").first().click();
   await sees(page, "hunter-${new");
   assert.ok((await responsesWith(/hunter/)).includes("/v3/history/changes"));
 
   // No mark is written back.
-  await button(page, "Undo").click();
-  await sees(page, "Afterwards");
+  await button(dialog(page), "Undo").first().click();
   await answer(page);
   assert.equal(await world.get(`${prefix}prod/env/DB_PASSWORD`), '"hunter-old"');
   await page.getByRole("switch").click();
-  await sees(page, "maps is off");
+  await perform(page, "Review");
   assert.match(String(await world.get(`${prefix}prod/flags/maps`)), /hunter-flag/);
 });
 

@@ -100,17 +100,17 @@ test("a release starts, shows both groups, and is withdrawn by the judge", {
   assert.equal(await cells(page, 1), "Step 1 label:ring=0 Canary 40 0 0 Baseline 0 0 0");
   assert.equal(await cells(page, 2), "Step 2 10% Canary 100 2 2% 1 1% Baseline 900 0 9 1%");
   const evidence = page.getByRole("progressbar", { name: "Evidence that the canary fails more" });
-  assert.equal(await evidence.getAttribute("aria-valuetext"), "46% of the rollback threshold");
+  assert.equal(await evidence.getAttribute("aria-valuetext"), "46% of the threshold for undoing");
   await inspect(page, "release");
 
   await report(2, [110, 12, 1], [990, 0, 9]);
   await sees(page.getByRole("status"), "12 of 110 requests with the change failed, and 0 of 990 without it");
-  await sees(field(page, "Decisions"), "canary analysis rolled back the release");
-  assert.equal(await evidence.getAttribute("aria-valuetext"), "Rollback threshold reached");
+  await sees(field(page, "Decisions"), "canary analysis undid the release");
+  assert.equal(await evidence.getAttribute("aria-valuetext"), "Threshold for undoing reached");
   assert.deepEqual(await actions(page), []);
   await inspect(page, "release-withdrawn");
-  await link(page, `Change set ${id}`).click();
-  await sees(page, "rolled back at step 2 of 4");
+  await link(page, `Proposal ${id}`).click();
+  await sees(page, "undone at step 2 of 4");
   await inspect(page, "change-set-withdrawn");
   await openKey(page, key);
   await button(page, "Save").click();
@@ -135,8 +135,8 @@ test("a rule demands a release, which is paused and advanced by hand", { world: 
   await go(page, `/changes?id=${id}`);
   await sees(page, "A release in steps is required");
   assert.deepEqual(
-    (await actions(page)).filter((name) => /Emergency|Release|Publish/.test(name)),
-    ["Emergency", "Release in steps"],
+    (await actions(page)).filter((name) => /Release|Publish/.test(name)),
+    ["Release in steps"],
   );
   await inspect(page, "change-set-gradual");
   await perform(page, "Release in steps", { Steps: "1% 10% 50%" });
@@ -183,9 +183,9 @@ test("a viewer only watches, and a writer withdraws with a reason", { only: "clu
   assert.deepEqual(await actions(lead), []);
   await inspect(lead, "change-set-releasing");
   await link(lead, "Open the release").click();
-  await perform(lead, "Roll back", { "Reason (optional)": `Too cheap ${MARKUP}` });
+  await perform(lead, "Undo the release", { "Reason (optional)": `Too cheap ${MARKUP}` });
   await sees(viewer.getByRole("status"), `Too cheap ${MARKUP}`);
-  await sees(viewer, "lead rolled back the release");
+  await sees(viewer, "lead undid the release");
   assert.equal(await world.get(key), undefined);
   await go(viewer, "/access");
   assert.doesNotMatch(await field(viewer, "You may read").innerText(), /_cfgstore/);

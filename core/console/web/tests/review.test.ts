@@ -44,7 +44,7 @@ test("a key that hides a path is named before it is written", async ({ world, pr
   await write(page, '"high"');
   await inspect(page, "hidden-path");
   await save(page, "Add to draft");
-  await link(page, "Review and propose the draft").click();
+  await link(page, "Review the draft").click();
   await sees(card(page, `${database}.port`), "also has a value at port");
 
   const values = { [`${database}.port`]: "1", [`${database}.bak`]: "1", [cache]: '{"ttl":1}', [`${cache}.ttl`]: "2" };

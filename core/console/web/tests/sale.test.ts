@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { propose } from "./change-sets";
-import { answer, button, card, fill, gone, link, MARKUP, openKey, perform, sees } from "./controls";
+import { answer, button, card, fill, gone, link, MARKUP, openKey, more, perform, sees } from "./controls";
 import { base64, go, test, type World } from "./harness";
 
 const PHONE = { width: 375, height: 700 };
@@ -47,7 +47,7 @@ test("a weekend sale is scheduled, approved once, and ended early", { only: "clu
   await answer(lead);
   await sees(author, "1 of 1 approval");
   await inspect(author, "sale");
-  await button(await open(`/changes?id=${id}`, { user: "root" }), "Emergency").waitFor();
+  await more(await open(`/changes?id=${id}`, { user: "root" }), "Publish in an emergency");
 
   await world.call("changesets/publish", { id, emergency_reason: "The weekend is here" });
   await openKey(author, key);
@@ -55,15 +55,15 @@ test("a weekend sale is scheduled, approved once, and ended early", { only: "clu
   await go(author, "/changes?state=scheduled");
   await link(author, `Free shipping ${MARKUP}`).press("Enter");
   await button(author, "End now").press("Enter");
-  await sees(author, `End change set ${id} now?`);
-  await gone(button(author, "Make permanent"));
+  await sees(author, `End proposal ${id} now?`);
+  await gone(button(author, "More"));
   await answer(author, "Propose");
-  await sees(author, `This reverts change set ${id}.`);
+  await sees(author, `This undoes proposal ${id}.`);
   assert.deepEqual(await read(world, key), { fee: 0, express: 9 });
   const revert = { id: Number(/id=(\d+)/.exec(author.url())?.[1]) };
   await world.call("changesets/review", { ...revert, verdict: "APPROVE" }, { user: "lead" });
   await world.call("changesets/publish", revert, { user: "author" });
-  await sees(lead, `Change set ${revert.id} reverted it.`);
+  await sees(lead, `Proposal ${revert.id} undid it.`);
   assert.deepEqual(await read(world, key), { fee: 5, express: 9 });
 });
 
@@ -85,14 +85,14 @@ test("a proposal from the time of a sale does not bring the sale back", { only: 
   await sees(card(page, "Scheduled"), "It ends on");
   await link(card(page, "Scheduled"), "Free for a day").click();
   await perform(page, "End now");
-  await link(page, `change set ${sale}`).click();
-  await sees(page, "reverted it.");
-  await gone(button(page, "Revert"));
+  await link(page, `proposal ${sale}`).click();
+  await sees(page, "undid it.");
+  await gone(button(page, "Undo"));
 
   await go(page, `/changes?id=${id}`);
   await sees(page.getByRole("figure", { name: "The proposed change" }).locator("ins"), "CH");
   await sees(page.getByRole("figure", { name: "Changed since then" }), "Shipping fee");
-  await button(page, "Copy to a new draft").press("Enter");
+  await more(page, "Copy to a new draft");
   await button(page, "Merge both changes").waitFor();
   await inspect(page, "draft-conflict");
   await button(page, "Merge both changes").press("Enter");
@@ -119,22 +119,22 @@ test("a revert keeps later edits, and warns of a scheduled change", { only: "clu
   await sees(page, "any write of that key makes it fail");
   await inspect(page, "key-scheduled");
   await go(page, `/changes?id=${id}`);
-  await button(page, "Revert").press("Enter");
+  await button(page, "Undo").press("Enter");
   const dialog = page.getByRole("dialog");
   await sees(dialog, `Somebody has changed ${key}.express since, and that change stays.`);
-  await sees(dialog, `Change set ${later} is scheduled for the same key`);
+  await sees(dialog, `Proposal ${later} is scheduled for the same key`);
   await inspect(page, "revert-dialog");
   await page.keyboard.press("Enter");
-  await sees(page, `This reverts change set ${id}.`);
+  await sees(page, `This undoes proposal ${id}.`);
   await sees(card(page, "Steps"), "author published");
   assert.deepEqual(await read(world, key), { fee: 5, express: 11, days: 2 });
 
   const sealing = await propose(world, "Encrypt it", { [key]: '{"$sealed":"v1.one.AA.AA"}' });
   await world.call("changesets/publish", { id: sealing });
   await go(page, `/changes?id=${sealing}`);
-  await button(page, "Revert").press("Enter");
+  await button(page, "Undo").press("Enter");
   await sees(dialog, "This would replace an encrypted value with plain text.");
-  assert.ok(await button(dialog, "Revert").isDisabled());
+  assert.ok(await button(dialog, "Undo").isDisabled());
 });
 
 test("a correction shows its value after the end, and becomes an amendment", { only: "cluster" }, async (task) => {
@@ -149,7 +149,7 @@ test("a correction shows its value after the end, and becomes an amendment", { o
 
   const reviewer = await open(`/changes?id=${id}`, { user: "root" });
   await button(reviewer, "Approve").press("Enter");
-  await sees(reviewer.getByRole("dialog").getByRole("figure", { name: `Change set ${sale} ends` }), "percent");
+  await sees(reviewer.getByRole("dialog").getByRole("figure", { name: `Proposal ${sale} ends` }), "percent");
   await inspect(reviewer, "sale-timeline");
   await answer(reviewer);
 
@@ -159,7 +159,7 @@ test("a correction shows its value after the end, and becomes an amendment", { o
   await fill(page, { "New end (optional)": `${day(5)}T00:00` });
   await page.getByLabel("New values").selectOption(String(id));
   await answer(page, "Propose");
-  await sees(page, `it replaces change set ${sale}`);
+  await sees(page, `it replaces proposal ${sale}`);
   await perform(page, "Publish");
   await sees(page, "As proposed, before it was merged");
   assert.deepEqual(await read(world, key), { unit: "euros", amount: 80 });

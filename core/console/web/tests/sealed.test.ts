@@ -17,12 +17,12 @@ test("a secret stays between the page and the keyring", async ({ world, prefix, 
   assert.equal(await editor(without).count(), 0);
   await link(without, "History").click();
   await entry(without, "Before sealing").click();
-  await button(without, "Restore…").click();
+  await button(without, "Undo later changes…").click();
   await sees(without, "would replace an encrypted value with plain text");
-  assert.ok(await button(without, "Restore").isDisabled());
+  assert.ok(await button(without, "Undo").isDisabled());
   await go(without, `/keys?prefix=${prefix}&view=rollback&revision=${revision}`);
   await sees(without, `This would replace 1 encrypted value with plain text: ${key}.`);
-  assert.ok(await button(without, "Roll back…").isDisabled());
+  assert.ok(await button(without, "Undo…").isDisabled());
   await without.close();
 
   const ui = world.ui([keyring]);
@@ -50,10 +50,10 @@ test("a secret stays between the page and the keyring", async ({ world, prefix, 
   }
   await go(page, `/keys?prefix=${prefix}&view=rollback&revision=${revision}`);
   await sees(page, "This would replace 1 encrypted value with plain text");
-  assert.ok(await button(page, "Roll back…").isDisabled());
+  assert.ok(await button(page, "Undo…").isDisabled());
   await go(page, `/key?key=${key}&tab=history&revision=${revision}`);
-  await button(page, "Restore…").click();
-  await answer(page, "Restore");
+  await button(page, "Undo later changes…").click();
+  await answer(page, "Undo");
   assert.match(await world.cfgctl(keyring, "get", key), /public/);
   assert.deepEqual(
     sent.map((value) => value.slice(0, 10)),

@@ -61,10 +61,11 @@ test("the first visit ends with PHP reading the variables", { only: "embedded", 
   mkdirSync(application);
   writeFileSync(`${application}/index.php`, "<?php echo getenv('MAIL_FROM_NAME'), '|', $_SERVER['DB_PASSWORD'];");
   writeFileSync(`${home}/cfgstore.ini`, `extension=${built("cfgstore.so")}\ncfgstore.data_dir=${world.server.dataDir}\ncfgstore.autostart=0\n`);
-  const host = [`CFGSTORE_LINKS=${home}/links`, `CFGSTORE_DATA_DIR=${world.server.dataDir}`, `PHP_INI_SCAN_DIR=${home}`];
+  const host = [`CFGSTORE_LINKS=${world.server.links}`, `CFGSTORE_DATA_DIR=${world.server.dataDir}`, `PHP_INI_SCAN_DIR=${home}`];
   const run = (...words: string[]) => new Process("env", [...host, ...words]).output();
   await run("sh", "-c", `${command} --yes`.replace(/^sudo cfgctl/, '"$0" --no-start --timeout 60'), built("cfgctl"));
   assert.equal(await run(installed("php"), `${application}/index.php`), "Café Müller team|hunter2-hunter2");
+  await sees(page, "Live on 1 of 1 host");
   writeFileSync(`${application}/.env`, FILE);
   assert.match(await world.cfgctl("env", "import", "shop/prod", application), /nothing to change/);
 
@@ -74,6 +75,8 @@ test("the first visit ends with PHP reading the variables", { only: "embedded", 
   await button(page, "Create an empty environment").click();
   await sees(page, "Created shop/staging");
   assert.match(await world.cfgctl("env", "list"), /shop\/staging/);
+  await go(page, "/start?link=shop/staging");
+  await sees(page, "env setup shop/staging /var/www/shop-staging");
   await go(page, "/start?link=shop/prod;date");
   await sees(page, "This environment does not exist");
 });
@@ -96,13 +99,15 @@ test("a later import explains its refusals, and is reviewed", { only: "cluster",
   }
   await paste('A=1\nB="open', /Line 2/);
   await paste(`A=\${MISSING}`, /choose the application's framework/);
-  await paste("VAT_RATE=0,07\nDB_PASSWORD=guess\nPER_PAGE=20", /have both changed: VAT_RATE; remove/);
+  await drop(page, Buffer.from("VAT_RATE=0,07\nDB_PASSWORD=guess\nPER_PAGE=20"));
+  await button(page, "Continue").click();
+  await sees(page, /have both changed: VAT_RATE; remove/);
   await inspect(page, "start-conflict");
   await page.getByRole("checkbox").check();
   await button(page, "Continue").click();
   await sees(page, "VAT_RATE changes from a number to text with a comma");
-  await sees(page, "Kept: you may not compare secrets");
-  await field(page, "Description").fill("The reduced rate");
+  await sees(page, "This import does not change DB_PASSWORD");
+  await field(page, "Reason").fill("The reduced rate");
   await inspect(page, "start-proposal");
   await button(page, "Propose 2 variables").click();
   await page.waitForURL(/changes\?id=/);

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { type Bytes, parseKey, prefixRange, showKey, toBytes } from "../src/lib/bytes";
 import { compareLines } from "../src/lib/lines";
 import { pretty, readable } from "../src/lib/values";
+import { inOwnWords, showComment } from "../src/lib/words";
 import { bytesOf, textOf } from "../src/screens/key/text";
 import { test } from "./harness";
 
@@ -39,4 +40,11 @@ test("a comparison has all lines of both versions, also beyond its limit", { onl
     assert.equal(lines.map((line) => (line.before ? line.text : "")).join(""), before);
     assert.equal(lines.map((line) => (line.after ? line.text : "")).join(""), after);
   }
+});
+
+test("the console's words replace the server's, but not in a command, a key or a comment", { only: "embedded" }, async () => {
+  assert.equal(inOwnWords("Change set 7 reverted it."), "Proposal 7 undid it.");
+  const kept = 'WITHDRAW and /bank/withdraw have "a change set here"; run `cfgctl change revert 7`';
+  assert.equal(inOwnWords(kept), kept);
+  assert.equal(showComment("change set 8: Revert change set 7: Let users withdraw"), "proposal 8: Undo proposal 7: Let users withdraw");
 });

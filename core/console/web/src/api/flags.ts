@@ -72,10 +72,18 @@ type Versions = [before: Bytes | undefined, after: Bytes | undefined];
 export const mayBeFlag = (key: Bytes, versions: Versions): boolean =>
   key.includes("flags/") && !versions.some(isSealed);
 
+/** The server says "off (when on, for everybody)". The audience of a flag that is off matters only if it changes. */
+function reworded(state: string | null, other: string | null): string | null {
+  const audience = /^off \(when on, (.*)\)$/s.exec(state ?? "")?.[1];
+  if (!audience) return state;
+  return other === `on ${audience}` ? "off" : `off, but prepared ${audience}`;
+}
+
 /** Returns null if neither version is a flag. */
 export async function describeChange(name: Bytes, values: Versions, signal: AbortSignal): Promise<FlagChange | null> {
   const versions = values.map((value) => (value === undefined ? null : sentText(value)));
-  return (await ask({ name, versions }, signal)).change ?? null;
+  const { change } = await ask({ name, versions }, signal);
+  return change ? { ...change, before: reworded(change.before, change.after), after: reworded(change.after, change.before) } : null;
 }
 
 /** Returns the folder and the name of a flag, or null if no version is one. */

@@ -2,7 +2,6 @@
 import { call, type Init, type VariableWrite, type VariableWriteSecrecy } from ".";
 import { type Bytes, prefixRange, toBytes } from "../lib/bytes";
 import { mayRead } from "../state/session";
-import { checkWrites, type Warning } from "./check";
 import { Code, hasCode, postJson } from "./http";
 import { isMasked } from "./secrets";
 
@@ -36,7 +35,7 @@ async function describe(question: object): Promise<(Variable | null)[]> {
 export async function readVariables(stored: Bytes[]): Promise<(Variable | null)[]> {
   const half = stored.length >> 1;
   if (stored.length > MAX_VARIABLES || (half && stored.join("").length > MAX_SENT_BYTES)) {
-    return [...(await readVariables(stored.slice(0, half))), ...(await readVariables(stored.slice(half)))];
+    return (await Promise.all([stored.slice(0, half), stored.slice(half)].map(readVariables))).flat();
   }
   return stored.length ? describe({ read: stored.map((value) => btoa(value)) }) : [];
 }
@@ -47,16 +46,6 @@ export async function inspectVariables(stored: Bytes[]): Promise<(Variable | nul
   return (await readVariables(stored)).map((each, at) => (isMasked(stored[at]) ? exposed : each));
 }
 
-/** Tries a write, and returns its result with the warnings. It fails if the store would refuse it. */
-export async function tryVariable(environment: string, write: Init<VariableWrite>, proposes: boolean) {
-  const request = { environment, variables: [write], dry_run: true };
-  const [result] = (await call("environments/write", request, { masked: true })).results;
-  const key = toBytes(`/${environment}/env/${write.name}`);
-  const all = result?.stored ? await checkWrites([{ key, value: result.stored }], proposes) : [];
-  // A mark says nothing of the value's type.
-  return { result, warnings: all.filter(({ kind }) => kind !== "misread_variable" || !isMasked(result?.stored)) };
-}
-
 /** The store audits each call. */
 export async function revealVariable(environment: string, name: string, stored: Bytes): Promise<Variable> {
   const [variable] = await describe(await call("environments/reveal", { environment, variables: [{ name, stored }] }));
@@ -64,31 +53,63 @@ export async function revealVariable(environment: string, name: string, stored: 
   return variable;
 }
 
-interface Choices {
+/** The new value of a variable, before the server has encrypted it. */
+export interface TypedValue {
+  text: string;
+  /** In a template, a broken reference is a mistake. Otherwise it may be a part of a password. */
+  syntax: "literal" | "template" | "unknown";
   secrecy: VariableWriteSecrecy;
-  /** The text has no references. */
-  literal: boolean;
-  /** The text is an edited template, in which a broken reference is a mistake and not a part of a password. */
-  isTemplate: boolean;
-  proposes: boolean;
+  /** The table masks it. */
+  isHidden: boolean;
 }
 
-/** Returns the write for a typed value, with its warnings. It fails if the store would refuse that. */
-export async function prepareVariable(environment: string, name: string, text: string, choices: Choices) {
-  const { secrecy, literal, isTemplate, proposes } = choices;
+export type NamedValue = TypedValue & { name: string };
+
+/** Reads `NAME=value` lines as a .env file has them. */
+export async function readLines(lines: string): Promise<NamedValue[]> {
+  type Line = { name: string; template: string; literal: string | null; looks_secret: boolean };
+  return (await postJson<Line[]>(PATH, { lines })).map(({ name, template, literal, looks_secret }) => ({
+    name,
+    text: literal ?? template,
+    syntax: literal === null ? "template" : "literal",
+    secrecy: "AUTOMATIC",
+    isHidden: looks_secret,
+  }));
+}
+
+export interface Examined {
+  template: string;
+  warnings: string[];
+  looksSecret: boolean;
+}
+
+/** Returns by name what a write takes for typed values, and their mistakes. It fails for an invalid name. */
+export async function examineValues(environment: string, values: Pick<NamedValue, "name" | "text" | "syntax">[]): Promise<Map<string, Examined>> {
   const folder = toBytes(`/${environment}/env/`);
-  const key = toBytes(folder + name);
   const range = mayRead(folder) ? call("kv/range", prefixRange(folder), { masked: true }) : undefined;
   const others = await range?.catch((error) =>
     hasCode(error, Code.PermissionDenied) ? undefined : Promise.reject(error),
   );
   const stored = Object.fromEntries(others?.kvs.map((it) => [it.key.slice(folder.length), btoa(it.value)]) ?? []);
-  const typed = await postJson<{ escape: [string, string] | null; warnings: string[] }>(PATH, {
-    typed: { name, text, literal, stored },
-  });
-  const template = isTemplate || !typed.escape ? text : text.split(typed.escape[0]).join(typed.escape[1]);
-  const write = { name, secrecy, template };
-  const { warnings: checked } = await tryVariable(environment, write, proposes);
-  const warnings = typed.warnings.map((cause): Warning => ({ kind: cause, key, cause, hint: null }));
-  return { write, warnings: [...warnings, ...checked] };
+  const edits = values.map(({ name, text, syntax }) => ({ name, text, literal: syntax === "literal" }));
+  type Verdict = { escape: [string, string] | null; warnings: string[]; looks_secret: boolean };
+  const verdicts = await postJson<Verdict[]>(PATH, { edits: { edits, stored } });
+  const examined = new Map<string, Examined>();
+  for (const [at, { name, text, syntax }] of values.entries()) {
+    const { escape: replacement, warnings, looks_secret } = verdicts[at] as Verdict;
+    const template = syntax === "template" || !replacement ? text : text.split(replacement[0]).join(replacement[1]);
+    examined.set(name, { template, warnings, looksSecret: looks_secret });
+  }
+  return examined;
+}
+
+/** Returns by name the warnings about new variables that an import has left out. Only a dry run of another import tells. */
+export async function examineAdded(environment: string, added: Init<VariableWrite>[], signal?: AbortSignal): Promise<Map<string, string>> {
+  if (!added.length) return new Map();
+  // An import refuses a reference to a variable that it leaves out.
+  const variables = added.map(({ name, secrecy, template = "" }) => ({ name, secrecy, template: template.includes("${") ? "" : template }));
+  // An import needs the environment's key. An edit of a plain variable does not, and must remain possible without it.
+  const answer = await call("environments/write", { environment, variables, import: true, dry_run: true }, { signal, masked: true }).catch(() => {});
+  const names = answer?.results.filter(({ kind }) => kind === "KEPT_OUT").map(({ name }) => name) ?? [];
+  return new Map(names.map((name) => [name, `an import has left out ${name}, so the application may get its value from elsewhere`]));
 }

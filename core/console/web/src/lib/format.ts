@@ -38,4 +38,4 @@ export const capitalised = (text: string): string => text.charAt(0).toUpperCase(
 
 /** Shows a role that the server has added, such as `cfgstore:editor:shop`, as "Editor of shop". */
 export const roleLabel = (role: string): string =>
-  role.replace(/^cfgstore:(viewer|editor|approver):/, (_, name) => `${capitalised(name)} of `);
+  role.replace(/^cfgstore:(viewer|editor|approver):/, (_, name) => `${capitalised(name)} of `).replace(/^cfgstore:reveal:/, "Reveals the secrets of ");

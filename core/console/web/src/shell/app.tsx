@@ -6,6 +6,7 @@ import Application from "../screens/applications";
 import Changes from "../screens/changes";
 import Cluster from "../screens/cluster";
 import Compare from "../screens/compare";
+import { Receipt } from "../screens/draft/receipt";
 import Flags from "../screens/flags";
 import Key from "../screens/key";
 import Keys from "../screens/keys";
@@ -72,6 +73,7 @@ function Shell() {
           </Notice>
         )}
         <Screen key={screen} name={screen} />
+        <Receipt />
         <Toasts />
         <small class="about">
           cfgstore {info.value?.version} ·{" "}

@@ -1,6 +1,6 @@
-import { Fragment } from "preact";
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { person, roleLabel } from "../lib/format";
+import { ADVANCED_TABS } from "../screens/access";
 import { readableBelow, PREFIX as SERVICES } from "../screens/services/instances";
 import { draft } from "../state/draft";
 import { hasUnsavedWork } from "../state/edits";
@@ -13,16 +13,28 @@ import { Badge, Button, Dialog, Icon, type IconName } from "../ui";
 
 const isRoot = () => identity.value.root;
 
-/** A screen that is not offered still opens by its address, and shows what the user may see of it. */
-const LINKS: [screen: string, label: string, icon: IconName, isOffered: () => boolean][] = [
-  ["overview", "Applications", "overview", () => true],
-  ["changes", "Change sets", "changes", mayReadKeys],
-  ["activity", "Activity", "activity", mayReadKeys],
-  ["keys", "Keys", "folder", mayReadKeys],
-  ["services", "Services", "services", () => readableBelow(SERVICES).length > 0],
-  ["cluster", "Cluster", "cluster", isRoot],
-  ["rules", "Rules", "rules", isRoot],
-  ["access", "Access", "access", isRoot],
+interface Link {
+  section: string;
+  label: string;
+  icon: IconName;
+  /** A screen that is not offered still opens by its address, and shows what the user may see of it. */
+  isOffered: () => boolean;
+  address?: string;
+}
+
+const LINKS: Link[] = [
+  { section: "overview", label: "Applications", icon: "overview", isOffered: () => true },
+  { section: "changes", label: "Proposals", icon: "changes", isOffered: mayReadKeys },
+  { section: "draft", label: "Draft", icon: "edit", isOffered: () => draft.value.length > 0, address: href("changes", { view: "draft" }) },
+  { section: "activity", label: "Activity", icon: "activity", isOffered: mayReadKeys },
+  { section: "access", label: "People", icon: "access", isOffered: isRoot },
+  { section: "cluster", label: "Cluster", icon: "cluster", isOffered: isRoot },
+];
+const ADVANCED: Link[] = [
+  { section: "keys", label: "Key-value store", icon: "folder", isOffered: mayReadKeys },
+  { section: "services", label: "Services", icon: "services", isOffered: () => readableBelow(SERVICES).length > 0 },
+  { section: "rules", label: "Rules", icon: "rules", isOffered: isRoot },
+  { section: "roles", label: "Roles", icon: "lock", isOffered: isRoot, address: href("access", { tab: "roles" }) },
 ];
 /** The screens that have no link of their own. */
 const PARENTS = new Map([
@@ -33,13 +45,26 @@ const PARENTS = new Map([
   ["key", "keys"],
   ["release", "changes"],
 ]);
-const CONNECTION = { connecting: "Connecting", live: "Live", lost: "Offline" };
+const CONNECTION = { connecting: "Connecting", live: "Online", lost: "Offline" };
+
+function currentSection(): string {
+  const { screen, query } = route.value;
+  if (draft.value.length && query.view === "draft") return "draft";
+  if (screen === "access" && (query.role || ADVANCED_TABS.has(query.tab ?? ""))) return "roles";
+  return PARENTS.get(screen) ?? screen;
+}
 
 export function Sidebar({ onSkip }: { onSkip: () => void }) {
-  const { screen, query } = route.value;
-  const drafted = draft.value.length;
-  const section = PARENTS.get(screen) ?? (drafted && query.view === "draft" ? "draft" : screen);
-  const current = (name: string) => (name === section ? "page" : undefined);
+  const section = currentSection();
+  const advanced = ADVANCED.filter(({ isOffered }) => isOffered());
+  const [isUnfolded, setUnfolded] = useState<boolean>();
+  const showsAdvanced = isUnfolded ?? advanced.some((each) => each.section === section);
+  const link = ({ section: own, label, icon, address = href(own) }: Link) => (
+    <a key={own} href={address} aria-current={own === section ? "page" : undefined}>
+      <Icon name={icon} />
+      {label} {own === "draft" && <Badge tone="warn">{draft.value.length}</Badge>}
+    </a>
+  );
   const menu = useRef<HTMLElement>(null);
   // On a phone, the menu scrolls sideways. `scrollIntoView` would also move the keyboard's starting point.
   useLayoutEffect(() => {
@@ -61,20 +86,14 @@ export function Sidebar({ onSkip }: { onSkip: () => void }) {
         </span>
       </div>
       <nav ref={menu} aria-label="Main">
-        {LINKS.filter(([, , , isOffered]) => isOffered()).map(([name, label, icon]) => (
-          <Fragment key={name}>
-            <a href={href(name)} aria-current={current(name)}>
-              <Icon name={icon} />
-              {label}
-            </a>
-            {name === "changes" && drafted > 0 && (
-              <a href={href("changes", { view: "draft" })} aria-current={current("draft")}>
-                <Icon name="edit" />
-                Draft <Badge tone="warn">{drafted}</Badge>
-              </a>
-            )}
-          </Fragment>
-        ))}
+        {LINKS.filter(({ isOffered }) => isOffered()).map(link)}
+        {advanced.length > 0 && (
+          <button type="button" aria-expanded={showsAdvanced} onClick={() => setUnfolded(!showsAdvanced)}>
+            <Icon name="down" />
+            Advanced
+          </button>
+        )}
+        {showsAdvanced && advanced.map(link)}
       </nav>
       <Account />
     </header>

@@ -1,6 +1,8 @@
-// The draft collects edits in this tab until they are proposed as one change set.
+// The draft collects edits in this tab until they are saved or proposed together.
+import { computed } from "@preact/signals";
 import { type Base, call } from "../api";
 import { exposeSecrets } from "../api/documents";
+import type { TypedValue } from "../api/variables";
 import type { Bytes } from "../lib/bytes";
 import { storedSignal, withhold } from "./stored";
 
@@ -8,6 +10,8 @@ import { storedSignal, withhold } from "./stored";
 export interface DraftEntry {
   key: Bytes;
   value?: Bytes;
+  /** Takes the place of `value` for a variable, which the server encrypts when it is saved. */
+  typed?: TypedValue;
   base?: Bytes;
   /** 0 if the key did not exist. */
   baseRevision: bigint;
@@ -15,11 +19,17 @@ export interface DraftEntry {
   conditions?: Base[];
 }
 
+export const isDeletion = ({ value, typed }: DraftEntry): boolean => value === undefined && !typed;
+
 /** Sorted by key. */
 export const draft = storedSignal<DraftEntry[]>("draft", []);
+export const draftByKey = computed(() => new Map(draft.value.map((entry) => [entry.key, entry])));
+export const draftReason = storedSignal<string>("draft-description", "");
 
 // All of the draft is withheld, because a part that survived a reload could be proposed by mistake.
 draft.subscribe(async (entries) => {
+  // Any variable may be a secret, whatever it looks like.
+  if (entries.some(({ typed }) => typed)) return;
   const all = entries.flatMap(({ key, value, base }) => [value, base].map((it) => [key, it ?? ""] as [Bytes, Bytes]));
   const hasSecret = await exposeSecrets(all.filter(([, value]) => value)).catch(() => undefined);
   if (hasSecret !== undefined && entries === draft.peek()) withhold("draft", hasSecret);
@@ -31,8 +41,14 @@ export function replaceDraft(entries: DraftEntry[]): void {
   draft.value = entries;
 }
 
-export function removeFromDraft(key: Bytes): void {
-  draft.value = draft.value.filter((entry) => entry.key !== key);
+export function removeFromDraft(...keys: Bytes[]): void {
+  const removed = new Set(keys);
+  draft.value = draft.value.filter(({ key }) => !removed.has(key));
+}
+
+export function discardDraft(): void {
+  draft.value = [];
+  draftReason.value = "";
 }
 
 /** Replaces an earlier entry for the same key. */

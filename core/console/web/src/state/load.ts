@@ -13,18 +13,18 @@ export interface Load<T> {
   error?: unknown;
 }
 
-interface LoadOptions {
+interface LoadOptions<T> {
   /** Selects the keys whose changes cause a refresh. The default is all keys. */
   live?: false | ((key: Bytes) => boolean);
-  /** For data that changes without an event on a key that the user may read. */
-  pollMs?: number;
+  /** For data that changes without an event on a key that the user may read. A function must stay the same one. */
+  pollMs?: number | ((data?: T) => number);
 }
 
 /** Loads data, and again after a change of keys, an action, a new login or a new connection. */
 export function useLoad<T>(
   load: (signal: AbortSignal) => Promise<T>,
   dependencies: unknown[],
-  { live = () => true, pollMs }: LoadOptions = {},
+  { live = () => true, pollMs }: LoadOptions<T> = {},
 ): Load<T> {
   const subject = useMemo(() => ({ load, live, pollMs }), [...dependencies, pollMs]);
   const [result, setResult] = useState<Load<T> & { subject?: unknown }>({});
@@ -65,7 +65,8 @@ export function useLoad<T>(
       const now = performance.now();
       restedAt = now + Math.max(MIN_PAUSE_MS, Math.min(3 * (now - startedAt), 5000));
       if (dueAt > 0) dueAt = Math.max(dueAt, restedAt);
-      schedule(now + (isOutage(error) ? RETRY_MS : (pollMs ?? Infinity)));
+      const pauseMs = typeof pollMs === "function" ? pollMs(data) : (pollMs ?? Infinity);
+      schedule(now + (isOutage(error) ? RETRY_MS : pauseMs));
     }
 
     function listener(keys?: Bytes[]) {

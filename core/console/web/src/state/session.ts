@@ -1,7 +1,7 @@
 import { computed, signal } from "@preact/signals";
 import { call, type IdentityResponse } from "../api";
 import { disconnected, postJson, token } from "../api/http";
-import { type Bytes, contains } from "../lib/bytes";
+import { type Bytes, contains, prefixRange } from "../lib/bytes";
 import { restart, storedSignal } from "./stored";
 
 interface Info {
@@ -27,6 +27,13 @@ export const mayRead = (key: Bytes): boolean => identity.value.readable.some((ra
 /** Every user may read the running steps of releases, so those do not count. */
 export const mayReadKeys = (): boolean => identity.value.readable.some(({ key }) => key !== "/_cfgstore/release/");
 export const mayWrite = (key: Bytes): boolean => identity.value.writable.some((range) => contains(range, key));
+
+export function mayWriteAllBelow(prefix: Bytes): boolean {
+  const { key, range_end } = prefixRange(prefix);
+  return identity.value.writable.some(
+    (range) => contains(range, key) && (range.range_end === range_end || contains(range, range_end)),
+  );
+}
 
 export async function loadInfo(): Promise<void> {
   info.value = await fetch("/console/info")

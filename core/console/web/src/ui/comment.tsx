@@ -6,7 +6,7 @@ const MAX_COMMENT_BYTES = 1024;
 /** The store would silently drop a comment that is too long or has control characters. */
 export function checkedComment(text: string): string {
   if (toBytes(text).length <= MAX_COMMENT_BYTES) return text.replace(/\p{Cc}/gu, " ").trim();
-  throw new Error(`The comment is longer than ${MAX_COMMENT_BYTES} bytes. Shorten it.`);
+  throw new Error(`The reason is longer than ${MAX_COMMENT_BYTES} bytes. Shorten it.`);
 }
 
 interface CommentProps {
@@ -19,6 +19,6 @@ interface CommentProps {
 export function CommentField({ proposal, ...field }: CommentProps) {
   const placeholder = proposal ? "Tell the reviewers why" : "Why? The history keeps this.";
   return (
-    <TextField label={proposal ? "Description" : "Comment"} required={proposal} placeholder={placeholder} {...field} />
+    <TextField label="Reason" required={proposal} placeholder={placeholder} {...field} />
   );
 }

@@ -34,13 +34,13 @@ export function Button({ kind, icon, small, submit, disabled, waiting, label, on
 }
 
 /** The policy forbids the browser's own submission, so every form is this one. */
-export function Form(props: { class?: string; onSubmit: () => void; children: ComponentChildren }) {
+export function Form(props: { class?: string; onSubmit: () => void; onEscape?: () => void; children: ComponentChildren }) {
   function submit(event: Event) {
     event.preventDefault();
     props.onSubmit();
   }
   return (
-    <form class={props.class ?? "stack"} onSubmit={submit}>
+    <form class={props.class ?? "stack"} onSubmit={submit} onKeyDown={({ key }) => key === "Escape" && props.onEscape?.()}>
       {props.children}
     </form>
   );

@@ -18,6 +18,7 @@ const PATHS = {
   play: "M8 5l11 7-11 7z",
   pause: "M9 6v12M15 6v12",
   next: "M6 6l6 6-6 6M13 6l6 6-6 6",
+  down: "M6 9l6 6 6-6",
   plus: "M12 5v14M5 12h14",
   close: "M6 6l12 12M18 6L6 18",
   copy: "M9 9h11v11H9zM5 15H4V4h11v1",

@@ -8,6 +8,7 @@ export * from "./flag-change";
 export * from "./form";
 export * from "./icon";
 export * from "./layout";
+export * from "./menu";
 export * from "./paged";
 export * from "./plot";
 export * from "./states";

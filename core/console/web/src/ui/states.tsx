@@ -1,5 +1,6 @@
 import type { ComponentChildren } from "preact";
 import { isOutage } from "../api";
+import { inOwnWords } from "../lib/words";
 import { connection, refresh } from "../state/live";
 import type { Load } from "../state/load";
 import { Button } from "./form";
@@ -60,19 +61,22 @@ export function ErrorNotice({ error, onRetry }: { error: unknown; onRetry?: () =
   );
   return (
     <Notice tone="bad" actions={retry}>
-      {withCode(describe(error))}
+      {withCode(inOwnWords(describe(error)))}
     </Notice>
   );
+}
+
+/** Shows why a load has failed. The shell reports an outage once for the whole page. */
+export function LoadError({ error }: { error: unknown }) {
+  return isOutage(error) && connection.value !== "live" ? null : <ErrorNotice error={error} onRetry={refresh} />;
 }
 
 /** Shows the data of `useLoad`, or that it is loading or has failed. */
 export function Loaded<T>({ load, children }: { load: Load<T>; children: (data: T) => ComponentChildren }) {
   const { data, error } = load;
-  // The shell reports an outage once for the whole page.
-  const reported = data !== undefined && isOutage(error) && connection.value !== "live";
   return (
     <>
-      {!reported && <ErrorNotice error={error} onRetry={refresh} />}
+      <LoadError error={error} />
       {data === undefined ? !error && <Loading /> : children(data)}
     </>
   );

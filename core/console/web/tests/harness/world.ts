@@ -36,6 +36,8 @@ export async function post(server: https.RequestOptions, path: string, body: obj
 export class Server {
   readonly dataDir = join(temporaryDirectory(), "store");
   readonly socket = join(this.dataDir, "cfgstore.sock");
+  /** The file with the links of its host. */
+  readonly links = join(temporaryDirectory(), "links");
   private readonly mirrorDir = join(temporaryDirectory(SHARED_MEMORY), "mirror");
   private process?: Process;
 
@@ -45,7 +47,7 @@ export class Server {
   async start(): Promise<this> {
     if (this.process?.isRunning) return this;
     const places = [`--data-dir=${this.dataDir}`, `--mirror-dir=${this.mirrorDir}`];
-    this.process = new Process(built("cfgstored"), [...places, ...this.flags]);
+    this.process = new Process("env", [`CFGSTORE_LINKS=${this.links}`, built("cfgstored"), ...places, ...this.flags]);
     await this.process.printed(/ serving: /);
     return this;
   }

@@ -22,7 +22,7 @@ const quantile = (numbers: number[], share: number) =>
   [...numbers].sort((a, b) => a - b)[Math.floor(numbers.length * share)] ?? NaN;
 
 /** All keys lie in one folder and have 1 KiB. Only the last value has the word that the search looks for. */
-async function createStore(keys: number): Promise<Embedded> {
+async function createStore(keys: number, variables: number): Promise<Embedded> {
   const world = new Embedded();
   await world.start();
   const put = (at: number) => {
@@ -33,6 +33,10 @@ async function createStore(keys: number): Promise<Embedded> {
     await world.call("kv/txn", {
       success: Array.from({ length: Math.min(128, keys - first) }, (_, at) => put(first + at)),
     });
+  }
+  for (const name of ["dev", "qa", "staging", "demo", "prod"]) {
+    const variable = (at: number) => ({ name: `OPTION_${at}`, template: `${at % 3 ? "value" : name} ${at}`, secrecy: at % 10 ? "PLAIN" : "SECRET" });
+    await world.call("environments/write", { environment: `blog/${name}`, variables: Array.from({ length: variables }, (_, at) => variable(at)), create: true });
   }
   return world;
 }
@@ -80,12 +84,22 @@ function frameTimes(page: Page): Promise<number[]> {
   });
 }
 
-async function measure(page: Page, world: Embedded): Promise<Times> {
+async function measure(page: Page, world: Embedded, variables: number): Promise<Times> {
   const times: Times = {};
   await enter(page, await world.address(), "/overview");
   // The server forbids caching, so a reload fetches everything again.
   const reload = () => page.reload({ waitUntil: "commit" });
   times["first screen: overview"] = await time(page, reload, ".shell main:not(:has(.loading)) .card");
+  const began = performance.now();
+  times["table: first screen"] = await time(page, () => go(page, "/application?prefix=/blog/"), ".matrix-value");
+  await painted(page, `.matrix tr:nth-child(${variables + 1}) .matrix-value`);
+  times["table: all rows"] = performance.now() - began;
+  await page.locator(".matrix-value").first().click();
+  const edits = [];
+  for (const key of "1234567890") edits.push(await time(page, () => page.keyboard.press(key), ".draft-bar"));
+  times["table: keystroke"] = quantile(edits, 0.5);
+  await page.keyboard.press("Escape");
+
   await go(page, `/keys?prefix=${FOLDER}`);
   times["first screen: list of keys"] = await time(page, reload, ROW);
 
@@ -109,16 +123,16 @@ async function measure(page: Page, world: Embedded): Promise<Times> {
 }
 
 const stores = [
-  { title: `${KEYS} keys, document of 1 MB`, world: await createStore(KEYS), bytes: 1e6, rounds: [] as Times[] },
-  { title: "1000 keys, document of 1 KB", world: await createStore(1000), bytes: 1e3, rounds: [] as Times[] },
+  { title: `${KEYS} keys, document of 1 MB, 5 × 500 variables`, world: await createStore(KEYS, 500), variables: 500, bytes: 1e6, rounds: [] as Times[] },
+  { title: "1000 keys, document of 1 KB, 5 × 80 variables", world: await createStore(1000, 80), variables: 80, bytes: 1e3, rounds: [] as Times[] },
 ];
 const browser = await launch();
 for (let round = 0; round < ROUNDS; round++) {
-  for (const { world, bytes, rounds } of stores) {
+  for (const { world, variables, bytes, rounds } of stores) {
     await world.put(DOCUMENT, catalogue(bytes));
     const page = await newPage(browser);
     await preferJson(page);
-    rounds.push(await measure(page, world));
+    rounds.push(await measure(page, world, variables));
     await page.context().close();
   }
 }

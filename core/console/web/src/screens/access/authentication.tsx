@@ -18,7 +18,7 @@ export function Authentication() {
   if (identity.value.auth_enabled) {
     const action = (
       <Confirm verb="Disable" object="authentication" done="Authentication is disabled." onConfirm={disable}>
-        Every client that reaches the store then has full access, and nobody can approve a change set.
+        Every client that reaches the store then has full access, and nobody can approve a proposal.
         {info.value?.login === "password" &&
           " This console stops working, because a member serves it only with authentication."}
       </Confirm>

@@ -9,16 +9,28 @@ import { Roles } from "./roles";
 import { UserPage } from "./user";
 import { Users } from "./users";
 
+const TABS = new Map([["", "Users"], ["invitations", "Invitations"]]);
+export const ADVANCED_TABS = new Map([["roles", "Roles"], ["hosts", "Users of hosts"], ["authentication", "Authentication"]]);
+
+const tabsOf = (labels: Map<string, string>, chosen: string) =>
+  [...labels].map(([tab, label]) => ({ label, href: href("access", { tab }), current: tab === chosen }));
+
 export default function Access() {
-  const { invite, tab = invite && "invitations", user, role } = route.value.query;
+  const { invite, tab = invite ? "invitations" : "", user, role } = route.value.query;
   if (!identity.value.root || tab === "account") return <OwnRights />;
   if (user) return <UserPage key={user} name={user} />;
   if (role) return <RolePage key={role} name={role} />;
-  const tabs = [
-    { label: "Users", href: href("access"), current: tab !== "roles" && tab !== "invitations" },
-    { label: "Invitations", href: href("access", { tab: "invitations" }), current: tab === "invitations" },
-    { label: "Roles", href: href("access", { tab: "roles" }), current: tab === "roles" },
-  ];
+  if (ADVANCED_TABS.has(tab)) {
+    return (
+      <>
+        <PageHeader title="Roles">Users have roles, and roles decide which keys they may read and write.</PageHeader>
+        <Tabs label="Roles and authentication" tabs={tabsOf(ADVANCED_TABS, tab)} />
+        {tab === "roles" && <Roles />}
+        {tab === "hosts" && <Users ofHosts />}
+        {tab === "authentication" && <Authentication />}
+      </>
+    );
+  }
   const action = (
     <a class="button primary" href={href("access", { invite: "/" })}>
       Invite a colleague
@@ -26,12 +38,12 @@ export default function Access() {
   );
   return (
     <>
-      <PageHeader title="Access" actions={action}>
-        Users have roles, and roles decide what they may see and change.
+      <PageHeader title="People" actions={action}>
+        An application’s settings show who may do what in each of its environments.
       </PageHeader>
-      <Authentication />
-      <Tabs label="Users and roles" tabs={tabs} />
-      {tab === "roles" ? <Roles /> : tab === "invitations" ? <Invitations /> : <Users />}
+      {!identity.value.auth_enabled && <Authentication />}
+      <Tabs label="Users and invitations" tabs={tabsOf(TABS, tab)} />
+      {tab === "invitations" ? <Invitations /> : <Users />}
     </>
   );
 }

@@ -1,26 +1,10 @@
 import { useState } from "preact/hooks";
 import { type CreatedInvitation, call, type ListInvitationsResponse } from "../../api";
-import { parseKey } from "../../lib/bytes";
 import { capitalised, count } from "../../lib/format";
 import { useLoad } from "../../state/load";
 import { info } from "../../state/session";
 import { Dialog, ErrorNotice, Select, TextField } from "../../ui";
-import { listDeclared, placeOf, prefixOf } from "../applications/environments";
-
-const scopeOf = (prefix: string) => prefix.replace(/^\/|\/$/g, "");
-
-/** Returns each application, followed by its environments. The suggested one may lie deeper than the listing goes. */
-async function readScopes(suggested: string, signal: AbortSignal): Promise<[string, string][]> {
-  const [{ entries }, declared] = await Promise.all([call("keys/list", { prefix: parseKey("/"), depth: 2 }, { signal }), listDeclared()]);
-  const scopes = new Map<string, string>(suggested ? [[suggested, suggested]] : []);
-  for (const key of [...entries.map(({ name }) => name), ...declared.map(prefixOf)]) {
-    const { application, environment } = placeOf(key, declared);
-    const [whole, part] = [scopeOf(application), scopeOf(application + environment)];
-    if (whole && key.startsWith(application)) scopes.set(whole, `${whole}, all environments`);
-    if (environment) scopes.set(part, part);
-  }
-  return [...scopes].sort();
-}
+import { readScopes, scopeOf } from "./ready-scopes";
 
 interface Props {
   suggested: string;

@@ -1,5 +1,6 @@
 import { useState } from "preact/hooks";
 import { call } from "../../api";
+import { roleLabel } from "../../lib/format";
 import { heartbeat } from "../../state/live";
 import { useLoad } from "../../state/load";
 import { href, navigate } from "../../state/router";
@@ -8,6 +9,8 @@ import { Button, Card, Confirm, Dialog, Empty, Loaded, PageHeader, toast } from 
 import { POLLED } from "../rules/rule-list";
 import { userLabels } from "./names";
 import { useNewPassword } from "./password";
+import { grantRole, LEVELS, readyRole } from "./ready-roles";
+import { readScopes } from "./ready-scopes";
 import { RoleSelect } from "./role-select";
 
 export function UserPage({ name }: { name: string }) {
@@ -30,7 +33,7 @@ export function UserPage({ name }: { name: string }) {
       </Button>
       {!essential && (
         <Confirm verb="Delete" object={`the user ${label}`} done="The user is deleted." onConfirm={remove}>
-          The user loses all access at once, and their approvals of open change sets stop counting.{warning}
+          The user loses all access at once, and their approvals of open proposals stop counting.{warning}
         </Confirm>
       )}
     </>
@@ -38,7 +41,7 @@ export function UserPage({ name }: { name: string }) {
   const row = (role: string) => (
     <li key={role} class="row">
       <div class="grow">
-        <a href={href("access", { role })}>{role}</a>
+        <a href={href("access", { role })}>{roleLabel(role)}</a>
       </div>
       {!(essential && role === "root") && (
         <Confirm
@@ -108,13 +111,15 @@ function PasswordDialog({ name, onClose }: { name: string; onClose: () => void }
 
 function GrantDialog({ name, granted, onClose }: { name: string; granted?: string[]; onClose: () => void }) {
   const [role, setRole] = useState("");
+  const scopes = useLoad((signal) => readScopes("", signal), [], { live: false }).data ?? [];
+  const ready = scopes.flatMap(([scope]) => LEVELS.map((level) => readyRole(level, scope)));
   async function grant() {
-    await call("auth/user/grant", { user: name, role });
+    await grantRole(name, role);
     toast("The role is granted.");
   }
   return (
     <Dialog title={`Grant a role to ${name}`} action="Grant" disabled={!role} onSubmit={grant} onClose={onClose}>
-      <RoleSelect label="Role" except={granted} value={role} onChange={setRole} />
+      <RoleSelect label="Role" ready={ready} except={granted} value={role} onChange={setRole} />
     </Dialog>
   );
 }

@@ -3,6 +3,7 @@ import { useMemo, useRef } from "preact/hooks";
 import type { Change, ChangeSet } from "../../api";
 import { parseKey } from "../../lib/bytes";
 import { authorName, count } from "../../lib/format";
+import { showComment, inOwnWords } from "../../lib/words";
 import { href } from "../../state/router";
 import { Badge, Loaded, Time } from "../../ui";
 import { useNaming } from "../changes/key-title";
@@ -86,7 +87,7 @@ function RevisionEntry({ changes, cut, prefix, exact, sets, ...shared }: Revisio
           {emergency && <Badge tone="bad">{set?.is_kill_switch ? "Kill switch" : "Emergency"}</Badge>}
           {set?.release && <Badge tone="good">Canary completed</Badge>}
           <a class="entry-title" href={set ? href("changes", { id: set.id }) : address}>
-            {emergency?.comment || (set?.is_kill_switch ? "Turned off without a review" : set ? titleOf(set) : comment)}
+            {emergency?.comment || (set?.is_kill_switch ? "Turned off without a review" : set ? titleOf(set) : showComment(comment))}
           </a>
           {set && !set.is_kill_switch && <small>{people?.map(({ kind, author }) => `${kind.toLowerCase()} by ${authorName(author)}`).join(", ")}</small>}
         </div>
@@ -110,13 +111,13 @@ function ReleaseEntry({ event, prefix = "", exact, reader, naming }: Options & S
   return (
     <Entry origin={step} address={releaseHref(set.id)} exact={exact}>
       <div class="feed-reason">
-        <Badge tone={isRollback ? "bad" : "info"}>Canary {isRollback ? "rolled back" : step.kind === "RELEASED" ? "started" : "advanced"}</Badge>
+        <Badge tone={isRollback ? "bad" : "info"}>Canary {isRollback ? "undone" : step.kind === "RELEASED" ? "started" : "advanced"}</Badge>
         <a class="entry-title" href={releaseHref(set.id)}>
           {titleOf(set)}
         </a>
         <small>
           for {audience}
-          {isRollback && step.comment && `: ${step.comment}`}
+          {isRollback && step.comment && `: ${inOwnWords(step.comment)}`}
         </small>
       </div>
       <ReleaseRows event={event} prefix={parseKey(prefix)} reader={reader} naming={naming} />

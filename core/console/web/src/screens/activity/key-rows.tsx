@@ -4,16 +4,16 @@ import { type Change, call } from "../../api";
 import { withValues } from "../../api/history";
 import { type Bytes, showKey } from "../../lib/bytes";
 import { count } from "../../lib/format";
-import { useAction, useLoad } from "../../state/load";
+import { useLoad } from "../../state/load";
 import { href, keyHref } from "../../state/router";
 import { mayWrite } from "../../state/session";
-import { Button, ErrorNotice, Masked, Transition } from "../../ui";
+import { Button, Masked, Transition } from "../../ui";
 import { rowHref } from "../applications/environments";
-import { UndoVariable } from "../applications/undo";
 import { nameOf, Place, type Naming } from "../changes/key-title";
 import type { ReleaseEvent } from "./releases";
 import { type Row, type Rows, rowsOf, type Versions } from "./rows";
-import { UndoDialog, versionsOf } from "./undo";
+import { UndoDialog } from "./undo";
+import { knowsPast, versionsOf } from "./undo-plan";
 
 export const KEYS_SHOWN = 4;
 const LANES = 3;
@@ -157,24 +157,18 @@ function Values({ row: { texts, isSecret, note }, absent }: { row: Row; absent?:
   );
 }
 
-export const knowsPast = (change: Change): boolean => change.has_previous_value || change.version === 1n;
-
 export function Undo({ change, naming, label, path }: { change: Change; naming: Naming; label?: string; path?: string[] }) {
-  const [opened, setOpened] = useState<Change>();
+  const [isOpen, setOpen] = useState(false);
   const { title, kind } = nameOf(change.key, naming);
-  // Undoing a field edits its document, which needs all of it.
-  const open = useAction(async () => setOpened(await withValues(change, undefined, kind === "Variable")));
-  const Dialog = kind === "Variable" ? UndoVariable : UndoDialog;
   // A key that expired has no author, and would return without its lease.
   const { user, client, address } = change.author ?? {};
   if (!mayWrite(change.key) || !kind || (change.kind === "DELETE" && !user && !client && !address)) return null;
   return (
     <>
-      <Button small icon="undo" label={`Undo the change of ${label || title}`} onClick={open.run}>
+      <Button small icon="undo" label={`Undo the change of ${label || title}`} onClick={() => setOpen(true)}>
         Undo
       </Button>
-      <ErrorNotice error={open.error} />
-      {opened && <Dialog change={opened} name={label || title} path={path} onClose={() => setOpened(undefined)} />}
+      {isOpen && <UndoDialog revisions={[change.revision]} part={{ key: change.key, path, name: label || title }} onClose={() => setOpen(false)} />}
     </>
   );
 }

@@ -3,6 +3,7 @@ import type { Change } from "../../api";
 import { readChanges } from "../../api/history";
 import { parseKey } from "../../lib/bytes";
 import { rangesBelow } from "../../lib/ranges";
+import { showComment } from "../../lib/words";
 import { refresh } from "../../state/live";
 import { useLoad } from "../../state/load";
 import { href, keyHref } from "../../state/router";
@@ -12,8 +13,8 @@ import { EffectBadge } from "../changes/difference";
 import { KeyTitle, useNaming } from "../changes/key-title";
 import { FieldChanges } from "../key/form/changes";
 import { Origin } from "./feed";
-import { knowsPast, Undo } from "./key-rows";
-import { versionsOf } from "./undo";
+import { Undo } from "./key-rows";
+import { knowsPast, versionsOf } from "./undo-plan";
 
 const FIRST_CHANGES = 25;
 
@@ -52,7 +53,7 @@ export function RevisionPage({ revision, prefix }: { revision: bigint; prefix: s
       )}
       {first?.comment && (
         <Card>
-          <p>{first.comment}</p>
+          <p>{showComment(first.comment)}</p>
         </Card>
       )}
       <Loaded load={load}>

@@ -4,9 +4,8 @@ import { type ChangeSet, call, type Environment, type KeyEntry, type KeyValue } 
 import { decode } from "../../api/codec";
 import { type Answer, askAll, sentText } from "../../api/flags";
 import { postJson } from "../../api/http";
-import { inspectVariables, readVariables, type Variable } from "../../api/variables";
+import { inspectVariables, type Variable } from "../../api/variables";
 import { type Bytes, prefixRange, showKey } from "../../lib/bytes";
-import { isSealed } from "../../lib/values";
 import { type Load, useLoad } from "../../state/load";
 import { identity } from "../../state/session";
 import { collect } from "../keys/pages";
@@ -18,7 +17,7 @@ export const MAX_KEYS = 50_000;
 const ALL_LEVELS = 2 ** 32 - 1;
 /** Beyond these, a value is read only when its row is shown. */
 const COMPARED = { keys: 6000, bytes: 16 << 20 };
-const REQUEST = { keys: 128, bytes: 2 << 20 };
+const REQUEST = { keys: 1000, bytes: 2 << 20 };
 /** The keys of further change sets are read by the next refresh. */
 const SETS_PER_REFRESH = 10;
 const PENDING_POLL_MS = 4000;
@@ -43,6 +42,12 @@ export interface Contents extends ReturnType<typeof readLayout> {
   listedUpTo?: Bytes;
   isCompared: boolean;
 }
+
+const valueIn = ({ stored }: Entry) => stored?.value ?? ("" as Bytes);
+
+/** Whether an environment has flags or settings among these keys. */
+export const hasOtherKeys = (prefix: Bytes, keys: Bytes[]): boolean =>
+  keys.some((key) => key.startsWith(prefix) && key !== prefix && !key.startsWith(`${prefix}env/`));
 
 /** Returns the first entries that fit, but at least one. */
 function within(limit: typeof COMPARED, entries: Entry[]): Entry[] {
@@ -69,6 +74,12 @@ async function readValues(entries: Entry[], signal: AbortSignal): Promise<void> 
     }
   }
   await Promise.all([work(), work()]);
+}
+
+async function describeVariables(entries: Entry[], declared: Environment[]): Promise<void> {
+  const lacking = entries.filter(({ name, variable }) => variable === undefined && environmentOf(name, declared));
+  const described = await inspectVariables(lacking.map(valueIn));
+  for (const [at, entry] of lacking.entries()) entry.variable = described[at];
 }
 
 /** Groups keys into rows. A row keeps its known entries unless one of its keys has changed. */
@@ -104,9 +115,7 @@ export function useContents(given: Bytes): Load<Contents> {
     const entries = new Map(all.map((entry) => [entry.name, entry]));
     const compared = within(COMPARED, all);
     await readValues(compared, signal);
-    const secrets = compared.filter((it) => !it.variable && isSealed(it.stored?.value) && environmentOf(it.name, declared));
-    const described = await readVariables(secrets.flatMap(({ stored }) => stored?.value ?? []));
-    for (const [at, entry] of secrets.entries()) entry.variable = described[at];
+    await describeVariables(compared, declared);
     const listedUpTo = cursor ? rows.at(-1)?.name : undefined;
     last.current = { ...layout, prefix, entries, declared, listedUpTo, isCompared: compared.length === all.length };
     return last.current;
@@ -117,28 +126,29 @@ export function useContents(given: Bytes): Load<Contents> {
 }
 
 /** Completes the entries of the rows in view. A cell keeps its earlier entry meanwhile, and thereby its focus. */
-export function useDetails({ entries, declared }: Contents, rows: Row[]): { ready: Map<Bytes, Entry>; error: unknown } {
+export function useDetails({ entries, declared }: Contents, rows: Row[]) {
   const ready = useRef(new Map<Bytes, Entry>()).current;
   const lacking = (rows: Row[]) =>
     rows.flatMap(({ keys }) => keys.flatMap((key) => entries.get(key) ?? [])).filter((it) => ready.get(it.name) !== it);
   async function read(signal: AbortSignal) {
     const wanted = lacking(rows);
     await readValues(wanted, signal);
-    const valueIn = ({ stored }: Entry) => stored?.value ?? ("" as Bytes);
     const flags = lacking(rows.filter(({ kind }) => kind === "flags"));
-    const variables = wanted.filter(({ name }) => environmentOf(name, declared));
     const questions = flags.map((entry) => ({ name: showKey(entry.name), definition: sentText(valueIn(entry)) }));
-    const [answers, texts] = await Promise.all([
+    const [answers] = await Promise.all([
       flags.length ? askAll(questions, signal) : [],
-      inspectVariables(variables.map(valueIn)),
+      describeVariables(wanted, declared),
     ]);
     signal.throwIfAborted();
     for (const [at, entry] of flags.entries()) entry.flag = answers[at];
-    for (const [at, entry] of variables.entries()) entry.variable = texts[at];
     for (const entry of wanted) ready.set(entry.name, entry);
   }
   const { error } = useLoad(read, [entries, JSON.stringify(rows.map(({ keys }) => keys))], { live: false });
-  return { ready, error };
+  function entryOf(key: Bytes): Entry | undefined {
+    const entry = entries.get(key);
+    return entry?.variable === undefined ? entry && ready.get(key) : entry;
+  }
+  return { entryOf, error };
 }
 
 /** Returns for each key below a prefix the change sets that are still going to change it. */

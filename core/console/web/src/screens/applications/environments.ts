@@ -17,12 +17,13 @@ const MAX_SIMILAR_FOLDERS = 12;
 
 export const prefixOf = ({ name }: Environment) => `/${name}/` as Bytes;
 export const variableKey = (environment: Environment, name: string) => `${prefixOf(environment)}env/${name}` as Bytes;
+export const variableName = (key: Bytes): string => key.slice(key.lastIndexOf("/") + 1);
 export const parentOf = (prefix: Bytes) => prefix.replace(/[^/]*\/$/, "") as Bytes;
 export const lastName = (prefix: Bytes): string => showKey(prefix.slice(parentOf(prefix).length, -1) as Bytes);
 export const titleOf = (application: Bytes): string => showKey(application).replace(/^\/|\/$/g, "") || "Top level";
 
 const stageOf = (prefix: Bytes) => STAGES.findIndex((names) => names.test(lastName(prefix)));
-const rankOf = (prefix: Bytes) => (stageOf(prefix) < 0 ? STAGES.length - 1.5 : stageOf(prefix));
+export const rankOf = (prefix: Bytes) => (stageOf(prefix) < 0 ? STAGES.length - 1.5 : stageOf(prefix));
 
 let listing: Promise<Environment[]> | undefined;
 
@@ -47,8 +48,6 @@ export const useDeclared = (): Environment[] | undefined =>
 /** Returns the environment of which the key is a variable. */
 export const environmentOf = (key: Bytes, declared: Environment[] = []): Environment | undefined =>
   declared.find((each) => key.startsWith(variableKey(each, "")) && key !== variableKey(each, ""));
-
-export const useEnvironmentOf = (key: Bytes): Environment | undefined => environmentOf(key, useDeclared());
 
 /** Whether a prefix is one environment of its parent. `/shop/` is an application even if it is declared. */
 export function isEnvironment(prefix: Bytes, declared: Environment[]): boolean {
@@ -76,6 +75,13 @@ export function placeOf(key: Bytes, declared: Environment[] = []): Place {
   const prefix = found ?? (flags ? parentOf(flags) : top);
   const name = key.slice(prefix.length) as Bytes;
   return found ? { application: parentOf(found), environment: lastName(found), name } : { application: prefix, name };
+}
+
+/** Returns the prefix of the environment to which a key belongs. */
+export function environmentPrefix(key: Bytes, declared: Environment[]): Bytes | undefined {
+  const { environment, name } = placeOf(key, declared);
+  const prefix = key.slice(0, key.length - name.length) as Bytes;
+  return environment || declared.some((each) => prefixOf(each) === prefix) ? prefix : undefined;
 }
 
 export const applicationHref = (application: Bytes): string => href("application", { prefix: showKey(application) });

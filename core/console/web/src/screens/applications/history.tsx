@@ -1,25 +1,32 @@
 import { useState } from "preact/hooks";
-import type { Change } from "../../api";
+import type { Environment } from "../../api";
 import { readChanges, withValues } from "../../api/history";
 import { inspectVariables } from "../../api/variables";
 import { showKey } from "../../lib/bytes";
+import { showComment } from "../../lib/words";
 import { useLoad } from "../../state/load";
 import { href } from "../../state/router";
 import { mayWrite } from "../../state/session";
 import { Button, Dialog, Loaded } from "../../ui";
 import { Origin } from "../activity/feed";
-import { RestoredTemporary } from "../changes/scheduled";
+import { UndoDialog } from "../activity/undo";
+import { knowsPast } from "../activity/undo-plan";
 import { variableKey } from "./environments";
-import { ReplaceVariable } from "./replace";
-import { UndoVariable } from "./undo";
 import { VariableValue, type Version } from "./variable-value";
 
 const CHANGES_SHOWN = 20;
 
-export function VariableHistory({ environment, name, onClose }: Version & { onClose: () => void }) {
+interface HistoryProps {
+  environment: Environment;
+  name: string;
+  /** Called in place of `onClose` once the dialog of an undo has closed. */
+  onUndo: () => void;
+  onClose: () => void;
+}
+
+export function VariableHistory({ environment, name, onUndo, onClose }: HistoryProps) {
   const key = variableKey(environment, name);
-  const [undone, setUndone] = useState<Change>();
-  const [restored, setRestored] = useState<Version>();
+  const [undone, setUndone] = useState<bigint>();
   async function read(signal: AbortSignal) {
     const changes = await readChanges({ key, descending: true, limit: BigInt(CHANGES_SHOWN) }, signal, true);
     const variables = await inspectVariables(changes.map(({ value }) => value));
@@ -31,39 +38,27 @@ export function VariableHistory({ environment, name, onClose }: Version & { onCl
   }
   const load = useLoad(read, [key], { live: (changed) => changed === key });
   const place = `${name} in ${environment.name}`;
-  if (undone) return <UndoVariable change={undone} onClose={onClose} />;
-  if (restored)
-    return (
-      <ReplaceVariable
-        title={`Restore ${place}`}
-        verb="Restore"
-        target={environment}
-        next={restored}
-        onClose={onClose}
-      >
-        {() => <RestoredTemporary name={key} revision={restored.revision ?? 0n} />}
-      </ReplaceVariable>
-    );
+  if (undone) return <UndoDialog revisions={[undone]} part={{ key, name }} onClose={onUndo} />;
   return (
     <Dialog title={`History of ${place}`} onClose={onClose}>
       <Loaded load={load}>
         {(rows) => (
           <ol class="stack variable-history">
-            {rows.map(({ change, version }, at) => (
+            {rows.map(({ change, version }) => (
               <li key={String(change.revision)} class="field">
                 <div class="row">
                   <div class="grow">
                     <strong>
-                      {change.comment ||
+                      {showComment(change.comment) ||
                         (change.kind === "DELETE" ? "Deleted" : change.version === 1n ? "Added" : "Changed")}
                     </strong>{" "}
                     <small>
                       <Origin change={change} />
                     </small>
                   </div>
-                  {mayWrite(key) && (!at || version.variable) && (
-                    <Button small icon="undo" onClick={() => (at ? setRestored(version) : setUndone(change))}>
-                      {at ? "Restore" : "Undo"}
+                  {mayWrite(key) && knowsPast(change) && (
+                    <Button small icon="undo" onClick={() => setUndone(change.revision)}>
+                      Undo
                     </Button>
                   )}
                 </div>

@@ -5,11 +5,13 @@ import { count } from "../../lib/format";
 import { useLoad, useSettled } from "../../state/load";
 import { href, route, setQuery } from "../../state/router";
 import { identity, mayReadKeys } from "../../state/session";
-import { Card, Empty, EnvironmentBadge, ErrorNotice, Loaded, Paged, TextField } from "../../ui";
+import { Card, Empty, EnvironmentBadge, LoadError, Loaded, Paged, TextField } from "../../ui";
+import { ArrivalInEnvironment } from "../arrival";
 import { isUnderFlags } from "../flags/folder";
 import { findDescribed } from "../keys/described";
 import { collect } from "../keys/pages";
 import { loadProtection, RULES_POLL_MS } from "../keys/protection";
+import { hasOtherKeys } from "./contents";
 import {
   applicationHref,
   environmentOf,
@@ -134,6 +136,8 @@ function Cards({ prefix, declared, rules }: Known & { prefix: Bytes }) {
       declared.map(prefixOf).filter((each) => environments.includes(each)),
     ) - 1;
   const flags = size("flags/", [prefix, ...environments]);
+  const names = own.map(({ name }) => name);
+  const arrival = (each: Bytes) => <ArrivalInEnvironment prefix={each} declared={declared} hasOtherKeys={hasOtherKeys(each, names)} />;
   const parts = [
     environments.length ? count(environments.length, "environment") : "No environments",
     flags > 0 && count(flags, "flag"),
@@ -147,16 +151,17 @@ function Cards({ prefix, declared, rules }: Known & { prefix: Bytes }) {
             <a href={applicationHref(prefix)}>{titleOf(prefix)}</a>
           </h2>
           <small>{data?.cursor ? `More than ${count(MAX_ENTRIES, "key")}` : data && parts.join(" · ")}</small>
-          <div class="badges">
-            {environments.slice(-ENVIRONMENTS_SHOWN).map((each) => (
+          {environments.slice(-ENVIRONMENTS_SHOWN).map((each) => (
+            <div key={each} class="application-environment">
               <EnvironmentBadge
-                key={each}
                 name={lastName(each)}
                 isProtected={rules.some((rule) => each.startsWith(rule.prefix) || rule.prefix.startsWith(each))}
               />
-            ))}
-          </div>
-          <ErrorNotice error={error} />
+              {data && arrival(each)}
+            </div>
+          ))}
+          {data && !environments.length && arrival(prefix)}
+          <LoadError error={error} />
         </li>
       )}
       {inner.map((each) => (

@@ -7,7 +7,7 @@ import { isUnderFlags } from "../flags/folder";
 import type { Contents } from "./contents";
 import { environmentOf, variableKey } from "./environments";
 
-export const KINDS = { flags: "Flags", settings: "Settings", variables: "Variables" };
+export const KINDS = { variables: "Variables", flags: "Flags", settings: "Settings" };
 export const STATES = { missing: "Missing", differs: "Different", review: "Awaiting review", scheduled: "Scheduled" };
 
 export type Kind = keyof typeof KINDS;
@@ -31,12 +31,12 @@ function kindOf(key: Bytes, path: Bytes, declared: Environment[]): Kind {
   return isUnderFlags(path) ? "flags" : "settings";
 }
 
-export function readRows(contents: Contents, columns: Bytes[], pending: Map<Bytes, ChangeSet[]>): Row[] {
+export function readRows(contents: Contents, columns: Bytes[], pending: Map<Bytes, ChangeSet[]>, drafted: Bytes[]): Row[] {
   const { prefix, entries, environments, applications, declared, listedUpTo } = contents;
   const folders = new Set([...environments, ...applications]);
   const declarations = new Set(declared.map((each) => variableKey(each, "")));
   const rows = new Map<string, Row>();
-  for (const key of [...entries.keys(), ...pending.keys()]) {
+  for (const key of [...entries.keys(), ...pending.keys(), ...drafted]) {
     const first = key.slice(0, key.indexOf("/", prefix.length) + 1) as Bytes;
     const folder = folders.has(first) ? first : prefix;
     const path = key.slice(folder.length) as Bytes;
@@ -48,6 +48,8 @@ export function readRows(contents: Contents, columns: Bytes[], pending: Map<Byte
     const sets = keys.flatMap((each) => pending.get(each) ?? []);
     const secrets = keys.flatMap((each) => entries.get(each)?.variable ?? []).filter(({ secret }) => secret);
     const lacksSecret = secrets.some(({ empty }) => empty) && secrets.some(({ empty }) => !empty);
+    const isNew = keys.every((each) => !entries.has(each));
+    const isAbsent = (each: Bytes) => !entries.has(each) && !(isNew && drafted.includes(each));
     rows.set(id, {
       id,
       kind,
@@ -56,7 +58,7 @@ export function readRows(contents: Contents, columns: Bytes[], pending: Map<Byte
       isShared,
       name: kind === "settings" ? showKey(path) : showKey(path).replace(/^(env|flags)\//, ""),
       missing:
-        lacksSecret || keys.some((each) => !entries.has(each) && mayRead(each) && !(listedUpTo && each > listedUpTo)),
+        lacksSecret || keys.some((each) => isAbsent(each) && mayRead(each) && !(listedUpTo && each > listedUpTo)),
       differs: new Set(keys.flatMap((each) => entries.get(each)?.group ?? [])).size > 1,
       review: sets.some(awaitsReview),
       scheduled: sets.some((set) => set.schedule || set.awaits_end),

@@ -6,9 +6,7 @@ import { hasMasked } from "../../api/secrets";
 import type { Bytes } from "../../lib/bytes";
 import { count } from "../../lib/format";
 import { isSealed, plainText, visible } from "../../lib/values";
-import { keyHref } from "../../state/router";
-import { mayWrite } from "../../state/session";
-import { Icon, Masked } from "../../ui";
+import { Masked } from "../../ui";
 import { describe, type Field, isGroup, readFields, trailOf } from "../key/form/fields";
 import { same } from "../key/form/json";
 import { Shape } from "../key/form/shape";
@@ -47,13 +45,12 @@ function wordsFor({ json, shape, fields }: Field): string {
 }
 
 interface SettingProps {
-  place: string;
   setting: Setting;
   /** The setting in each environment. */
   all: (Setting | undefined)[];
 }
 
-export function SettingValue({ place, setting, all }: SettingProps) {
+export function SettingValue({ setting, all }: SettingProps) {
   const { stored, leaves } = setting;
   const present = all.flatMap((each) => each?.leaves ?? []);
   function differs({ pointer, json }: Field) {
@@ -71,8 +68,7 @@ export function SettingValue({ place, setting, all }: SettingProps) {
     return visible(text.slice(0, MAX_LENGTH)) || "Empty";
   }
   return (
-    <a class="matrix-value" href={keyHref(stored.key)}>
-      <span class="sr-only">{place}: </span>
+    <>
       {leaves.has("") || !leaves.size ? (
         <span class="matrix-text">{show(leaves.get(""))}</span>
       ) : (
@@ -94,7 +90,6 @@ export function SettingValue({ place, setting, all }: SettingProps) {
           {fields.length > shown.length && <small>and {count(fields.length - shown.length, "more field")}</small>}
         </span>
       )}
-      <Icon name={mayWrite(stored.key) ? "edit" : "eye"} />
-    </a>
+    </>
   );
 }

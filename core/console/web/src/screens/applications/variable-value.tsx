@@ -1,6 +1,6 @@
 import { useState } from "preact/hooks";
 import type { Environment } from "../../api";
-import { inspectVariables, readVariables, revealVariable, type Variable } from "../../api/variables";
+import { readVariables, revealVariable, type Variable } from "../../api/variables";
 import type { Bytes } from "../../lib/bytes";
 import { visible } from "../../lib/values";
 import { useAction } from "../../state/load";
@@ -18,11 +18,6 @@ export interface Version {
   revision?: bigint;
   /** Reads `stored` again, without the mask. */
   unmask?: () => Promise<Bytes>;
-}
-
-export async function readVersion(environment: Environment, name: string, stored?: Bytes): Promise<Version> {
-  const [variable] = stored === undefined ? [] : await inspectVariables([stored]);
-  return { environment, name, stored, variable };
 }
 
 /** Fetches the text of a secret, whether it is encrypted or only masked. */
@@ -46,31 +41,19 @@ export function Excerpt({ variable }: Pick<Version, "variable">) {
   );
 }
 
-interface ValueProps {
-  label?: string;
-  version: Version;
-  /** Another version is encrypted, and may have the same text. */
-  besideSecret?: boolean;
-}
-
 /** Shows a whole value. A secret is fetched only on request, and is gone with this component. */
-export function VariableValue({ label, version, besideSecret }: ValueProps) {
+export function VariableValue({ version }: { version: Version }) {
   const { stored, variable } = version;
   function content() {
     if (stored === undefined) return <span class="muted">Not set</span>;
     if (!variable || variable.empty) return <Excerpt variable={variable} />;
-    return variable.secret || variable.isExposed || besideSecret ? (
+    return variable.secret || variable.isExposed ? (
       <Secret key={`${stored} ${version.revision}`} {...version} />
     ) : (
       <pre>{visible(variable.text ?? "")}</pre>
     );
   }
-  return (
-    <div class="field">
-      {label && <strong class="variable-label">{label}</strong>}
-      <div class="row variable-value">{content()}</div>
-    </div>
-  );
+  return <div class="row variable-value">{content()}</div>;
 }
 
 function Secret(version: Version) {

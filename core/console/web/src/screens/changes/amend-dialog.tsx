@@ -14,23 +14,23 @@ export function AmendDialog({ set: { id, period, differences }, form }: { set: C
   // A listing has only the common prefix of each change set's keys.
   const mayShareKey = ({ prefix, keys }: ChangeSet) => differences.some(({ key }) => (keys > 1n ? key.startsWith(prefix) : key === prefix));
   const own = open.data?.change_sets.filter((set) => set.may_discard && !set.conflicts && !set.period && mayShareKey(set)) ?? [];
-  const options = own.map((set): [string, string] => [String(set.id), `Change set ${set.id}: ${titleOf(set)}`]);
+  const options = own.map((set): [string, string] => [String(set.id), `Proposal ${set.id}: ${titleOf(set)}`]);
   const end = new Date(values.until).getTime() || 0;
   async function submit() {
     const request = { id, values_from: BigInt(values.from), end_unix_ms: BigInt(end), comment: values.comment };
     const { change_set } = await call("changesets/amend", { ...request, propose: true });
-    toast(`Change set ${change_set?.id} is proposed.`);
+    toast(`Proposal ${change_set?.id} is open.`);
     navigate(href("changes", { id: change_set?.id }));
   }
   return (
     <Dialog
-      title={`Amend or extend change set ${id}?`}
+      title={`Amend or extend proposal ${id}?`}
       action="Propose"
       disabled={!end && !values.from}
       onSubmit={submit}
       onClose={form.close}
     >
-      <p>A new change set replaces this one when it is published. Its end restores the values from before both.</p>
+      <p>A new proposal replaces this one when it is published. Its end restores the values from before both.</p>
       <TextField
         type="datetime-local"
         label="New end (optional)"

@@ -1,8 +1,12 @@
 import { type ChangeSet, call } from "../../api";
 import { isSealed } from "../../lib/values";
+import { showComment } from "../../lib/words";
 import { useLoad } from "../../state/load";
 import { href } from "../../state/router";
 import { Card, Diff, KeyLink, Loaded, Notice, Paged, PageHeader } from "../../ui";
+import { listDeclared } from "../applications/environments";
+import { ArrivalOfKeys } from "../arrival";
+import { readCurrent } from "../draft/plan";
 import { isReleased, ReleaseNotice } from "../release/status";
 import { Actions } from "./actions";
 import { Differences } from "./difference";
@@ -11,16 +15,28 @@ import { Warnings } from "./scheduled";
 import { Byline, POLLED, StateBadge, timesText, titleOf } from "./summary";
 import { Timelines } from "./timelines";
 
+/** The hosts are compared with today's values, which says nothing of a proposal that was undone or has ended. */
+function Effect({ set: { differences, revision } }: { set: ChangeSet }) {
+  const keys = differences.map(({ key }) => key);
+  const { data } = useLoad(async (signal) => readCurrent(keys, await listDeclared(), signal), [revision], { live: (key) => keys.includes(key) });
+  if (!data) return null;
+  const isInForce = differences.every(({ key, proposed }) => {
+    const stored = data.get(key);
+    return stored ? stored.mod_revision <= revision : proposed === undefined;
+  });
+  return isInForce ? <ArrivalOfKeys keys={keys} revision={revision} /> : <span class="muted">Changed again since</span>;
+}
+
 export function ChangeSetPage({ id }: { id: bigint }) {
   const load = useLoad(async (signal) => (await call("changesets/get", { id }, { signal })).change_set, [id], POLLED);
   const set = load.data;
   return (
     <>
       <PageHeader
-        title={set ? titleOf(set) : `Change set ${id}`}
+        title={set ? titleOf(set) : `Proposal ${id}`}
         above={
           <div>
-            <a href={href("changes")}>All change sets</a>
+            <a href={href("changes")}>All proposals</a>
           </div>
         }
       >
@@ -37,7 +53,7 @@ export function ChangeSetPage({ id }: { id: bigint }) {
 }
 
 function Content({ set }: { set: ChangeSet }) {
-  const [description, title] = [set.description.trim(), titleOf(set)];
+  const [description, title] = [showComment(set.description).trim(), titleOf(set)];
   const details = description.startsWith(title) ? description.slice(title.length).trim() : description;
   return (
     <>
@@ -52,12 +68,12 @@ function Content({ set }: { set: ChangeSet }) {
       <Warnings warnings={set.warnings} />
       {!!set.reverts && (
         <Notice>
-          This reverts <a href={href("changes", { id: set.reverts })}>change set {String(set.reverts)}</a>.
+          This undoes <a href={href("changes", { id: set.reverts })}>proposal {String(set.reverts)}</a>.
         </Notice>
       )}
       {set.state === "PUBLISHED" && (
-        <Notice tone="good">
-          These changes took effect in{" "}
+        <Notice tone="neutral" actions={<Effect set={set} />}>
+          Published in{" "}
           <a href={href("activity", { revision: set.revision })}>revision {String(set.revision)}</a>.
         </Notice>
       )}

@@ -1,9 +1,10 @@
 import type { ComponentChildren } from "preact";
 import type { ChangeSet, Difference, Violation } from "../../api";
+import type { Warning } from "../../api/check";
 import type { Bytes } from "../../lib/bytes";
 import { Badge, Card, Notice, Paged } from "../../ui";
 import { FieldChanges } from "../key/form/changes";
-import { WriteWarnings } from "../key/warnings";
+import { WarningList, WriteWarnings } from "../key/warnings";
 import { KeyTitle } from "./key-title";
 
 export function EffectBadge({ created, deleted }: { created: boolean; deleted: boolean }) {
@@ -26,14 +27,16 @@ interface DifferenceProps {
   difference: Difference;
   violations?: Violation[];
   /** The values of all keys of the change. */
-  together: Map<Bytes, Bytes | undefined>;
+  together?: Map<Bytes, Bytes | undefined>;
+  /** Without them, the card checks the change itself. */
+  warnings?: Warning[];
   /** Set for a stored change set. A closed one gets no warnings. */
   state?: ChangeSet["state"];
   isRevert?: boolean;
   actions?: ComponentChildren;
 }
 
-export function DifferenceCard({ difference, violations, together, state, isRevert, actions }: DifferenceProps) {
+export function DifferenceCard({ difference, violations, together, warnings, state, isRevert, actions }: DifferenceProps) {
   const { key, base, proposed, conflict } = difference;
   const title = (
     <KeyTitle name={key}>
@@ -54,7 +57,8 @@ export function DifferenceCard({ difference, violations, together, state, isReve
             .join("\n")}
         </Notice>
       )}
-      {state && state !== "OPEN" && state !== "RELEASING" ? (
+      <WarningList data={warnings} />
+      {warnings || (state && state !== "OPEN" && state !== "RELEASING") ? (
         shown
       ) : (
         <WriteWarnings write={{ key, value: proposed }} together={together} purpose={isRevert ? "revert" : state && "review"}>

@@ -1,6 +1,6 @@
 import { parseInteger, route } from "../../state/router";
 import { ChangeSetPage } from "./change-set";
-import { DraftPage } from "./draft";
+import { DraftPage } from "../draft/page";
 import { ListPage } from "./list";
 import "./changes.css";
 

@@ -9,9 +9,9 @@ import { ChangeSetRows, POLLED } from "./summary";
 const PAGE_SIZE = 25;
 const TABS = ["Open", "Scheduled", "Releasing", "Published", "Withdrawn", "Rejected", "Discarded", "All"];
 const NONE: Record<string, string> = {
-  All: "No change sets",
+  All: "No proposals",
   Releasing: "Nothing is being released",
-  Withdrawn: "No release was rolled back",
+  Withdrawn: "No release was undone",
 };
 
 export function ListPage() {
@@ -27,14 +27,14 @@ export function ListPage() {
     </a>
   );
   const tabs = TABS.map((label) => ({
-    label: label === "Withdrawn" ? "Rolled back" : label,
+    label: label === "Withdrawn" ? "Undone releases" : label,
     href: href("changes", { state: label.toLowerCase() }),
     current: label === tab,
   }));
   return (
     <>
-      <PageHeader title="Change sets" actions={draftLink}>
-        Proposals that are reviewed, and then published as one revision, at once or after a release in steps.
+      <PageHeader title="Proposals" actions={draftLink}>
+        Changes that are reviewed, and then published as one revision, at once or after a release in steps.
       </PageHeader>
       <Tabs label="States" tabs={tabs} />
       <Loaded load={load}>
@@ -44,8 +44,8 @@ export function ListPage() {
               {change_sets.length ? (
                 <ChangeSetRows sets={change_sets} />
               ) : (
-                <Empty icon="changes" title={NONE[tab] ?? `No ${tab.toLowerCase()} change sets`}>
-                  A change set comes from a draft in this console, or from <code>cfgctl apply --propose</code>. You see
+                <Empty icon="changes" title={NONE[tab] ?? `No ${tab.toLowerCase()} proposals`}>
+                  A proposal comes from a draft in this console, or from <code>cfgctl apply --propose</code>. You see
                   those whose keys you may read.
                 </Empty>
               )}

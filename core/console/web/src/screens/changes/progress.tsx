@@ -3,6 +3,7 @@ import type { ChangeSet, ChangeSetStep, ChangeSetStepKind, Requirement } from ".
 import { checkAll } from "../../api/check";
 import { showKey } from "../../lib/bytes";
 import { authorName, count, person, roleLabel } from "../../lib/format";
+import { inOwnWords } from "../../lib/words";
 import { useLoad } from "../../state/load";
 import { Card, Icon, type IconName, showWithZone, Time, type Tone } from "../../ui";
 import { isMet, isUnseen } from "./summary";
@@ -19,7 +20,7 @@ const STEPS: Record<ChangeSetStepKind, [verb: string, Tone, IconName]> = {
   ADVANCED: ["advanced the release", "info", "next"],
   PAUSED: ["paused the release", "warn", "pause"],
   RESUMED: ["resumed the release", "info", "play"],
-  WITHDRAWN: ["rolled back the release", "bad", "undo"],
+  WITHDRAWN: ["undid the release", "bad", "undo"],
   SCHEDULED: ["scheduled it", "info", "activity"],
   UNSCHEDULED: ["cancelled the schedule", "neutral", "undo"],
   MISSED: ["could not keep the schedule", "bad", "alert"],
@@ -28,6 +29,13 @@ const STEPS: Record<ChangeSetStepKind, [verb: string, Tone, IconName]> = {
 };
 
 const UTC_TIME = /\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z/g;
+
+/** The server writes the comments of some steps itself. */
+function commentOf(kind: ChangeSetStepKind, user: string, comment: string): string {
+  if (kind === "WITHDRAWN" && user) return comment;
+  if (kind === "SCHEDULED") return comment.replace(UTC_TIME, (time) => showWithZone(Date.parse(time)));
+  return ["ENDED", "CONFLICT", "MISSED", "UNSCHEDULED", "WITHDRAWN"].includes(kind) ? inOwnWords(comment) : comment;
+}
 
 interface ItemProps {
   tone: Tone;
@@ -110,7 +118,7 @@ export function Checks({ set }: { set: ChangeSet }) {
         )}
         {conflicts ? (
           <Item tone="bad" title={`${count(conflicts, "key has", "keys have")} changed since the proposal`}>
-            This change set cannot be published. Choose “Copy to a new draft” to resolve the conflict.
+            This proposal cannot be published. Choose “Copy to a new draft” under “More” to resolve the conflict.
           </Item>
         ) : (
           <Item tone="good" title={period ? "No conflict with later edits" : "No key has changed since the proposal"} />
@@ -136,7 +144,7 @@ export function Steps({ title, steps }: { title: string; steps: ChangeSetStep[] 
           );
           return (
             <Item key={`${kind} ${user} ${time_unix_ms}`} tone={tone} icon={icon} title={line}>
-              {kind === "SCHEDULED" ? comment.replace(UTC_TIME, (time) => showWithZone(Date.parse(time))) : comment}
+              {commentOf(kind, user, comment)}
             </Item>
           );
         })}

@@ -25,26 +25,26 @@ export function RevertDialog({ set: { id, awaits_end }, form }: RevertDialogProp
   const isUnsealing = load.data?.isUnsealing;
   async function submit() {
     const { change_set } = await call("changesets/revert", { id, ...values });
-    toast(change_set?.state === "OPEN" ? `Change set ${change_set.id} is proposed.` : `Change set ${id} is reverted.`);
+    toast(change_set?.state === "OPEN" ? `Proposal ${change_set.id} is open.` : `Proposal ${id} is undone.`);
     navigate(href("changes", { id: change_set?.id }));
   }
   return (
     <Dialog
       wide
-      title={awaits_end ? `End change set ${id} now?` : `Revert change set ${id}?`}
-      action={isProtected || values.propose ? "Propose" : awaits_end ? "End now" : "Revert"}
+      title={awaits_end ? `End proposal ${id} now?` : `Undo proposal ${id}?`}
+      action={isProtected || values.propose ? "Propose" : awaits_end ? "End now" : "Undo"}
       disabled={!load.data || isUnsealing}
       onSubmit={submit}
       onClose={form.close}
     >
       <p>
         The fields that it changed get their earlier values back, and later edits stay.
-        {isProtected && " The keys are protected, so this becomes a new change set for review."}
+        {isProtected && " The keys are protected, so this becomes a new proposal for review."}
       </p>
       {isUnsealing && (
         <Notice tone="bad">
-          This would replace an encrypted value with plain text. Restore each key in its history instead. With a
-          keyring, the console encrypts the restored value.
+          This would replace an encrypted value with plain text. Undo the change in each key’s history instead. With a
+          keyring, the console encrypts the earlier value.
         </Notice>
       )}
       <TextField label="Reason (optional)" {...field("comment")} />

@@ -44,11 +44,11 @@ export function ScheduleDialog({ set, form }: { set: ChangeSet; form: OpenForm<S
     if (release?.compare_responses) await checkCanCompare();
     if (merges) await call("changesets/setperiod", { id, period: next, from_permanent: values.whole });
     else await call("changesets/schedule", { id, schedule: { at_unix_ms: next.start_unix_ms, release } });
-    toast(`Change set ${id} is scheduled.`);
+    toast(`Proposal ${id} is scheduled.`);
   }
   return (
     <Dialog
-      title={`Schedule change set ${id}?`}
+      title={`Schedule proposal ${id}?`}
       action="Schedule"
       disabled={!start || endsTooEarly}
       onSubmit={submit}

@@ -1,6 +1,7 @@
 // Warns whoever is about to get in the way of a scheduled change.
 import { Code, call, hasCode } from "../../api";
 import { showKey, type Bytes } from "../../lib/bytes";
+import { inOwnWords } from "../../lib/words";
 import { useLoad } from "../../state/load";
 import { href } from "../../state/router";
 import { Notice } from "../../ui";
@@ -11,7 +12,7 @@ import { Timelines } from "./timelines";
 const NOW = 1;
 
 export function Warnings({ warnings = [] }: { warnings?: string[] }) {
-  return warnings.length ? <Notice tone="warn">{warnings.join("\n")}</Notice> : null;
+  return warnings.length ? <Notice tone="warn">{warnings.map(inOwnWords).join("\n")}</Notice> : null;
 }
 
 /** Shows the server's warnings about publishing a change set now, or at a time. */
@@ -57,7 +58,7 @@ export function TemporaryValues({ keys, revision, text = COPIED }: TemporaryProp
         <Notice key={String(set.id)} tone="warn">
           {text} See{" "}
           <a href={href("changes", { id: set.id })}>
-            change set {String(set.id)} ({titleOf(set)})
+            proposal {String(set.id)} ({titleOf(set)})
           </a>
           .
         </Notice>
@@ -66,7 +67,7 @@ export function TemporaryValues({ keys, revision, text = COPIED }: TemporaryProp
   );
 }
 
-/** For Undo and Restore, which bring back the value that a key had at a revision. */
+/** For an undo, which brings back the value that a key had at a revision. */
 export function RestoredTemporary({ name, revision }: { name: Bytes; revision: bigint }) {
   const text = "This had temporary values at that time. If one returns after its end, it stays for good.";
   return <TemporaryValues keys={{ key: name }} revision={revision} text={text} />;

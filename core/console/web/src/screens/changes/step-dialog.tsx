@@ -1,11 +1,14 @@
 import { type ChangeSet, call, type Period } from "../../api";
-import { count } from "../../lib/format";
+import { roleLabel } from "../../lib/format";
 import type { OpenForm } from "../../state/form";
+import { useAction } from "../../state/load";
 import { href, navigate } from "../../state/router";
-import { Dialog, Notice, showWithZone, TextField, toast } from "../../ui";
+import { identity } from "../../state/session";
+import { Button, Dialog, ErrorNotice, Notice, showWithZone, TextField, toast } from "../../ui";
+import { grantRole } from "../access/ready-roles";
 import { Differences } from "./difference";
 import { Collisions } from "./scheduled";
-import { isOverdue, timesText } from "./summary";
+import { demandsRelease, isOverdue, timesText } from "./summary";
 import { Timelines } from "./timelines";
 
 export interface StepForm {
@@ -25,7 +28,7 @@ interface Step {
   send: (id: bigint, comment: string, period?: Period, digest?: string) => Promise<unknown>;
 }
 
-const CLOSES = "This closes the change set permanently. No key changes, and it can still be copied to a new draft.";
+const CLOSES = "This closes the proposal permanently. No key changes, and it can still be copied to a new draft.";
 const STEPS: Record<StepForm["step"], Step> = {
   approve: {
     action: "Approve",
@@ -75,39 +78,65 @@ const STEPS: Record<StepForm["step"], Step> = {
     send: (id, emergency_reason) => call("changesets/publish", { id, emergency_reason }),
   },
   erase: {
-    action: "Erase",
-    done: "erased",
+    action: "Delete",
+    done: "deleted",
     danger: true,
     effect:
-      "This removes the change set permanently, for example because it contains a secret. Published values stay in the keys and their history.",
+      "This removes the proposal permanently, for example because it contains a secret. Published values stay in the keys and their history.",
     send: (id) => call("changesets/erase", { id }).then(() => navigate(href("changes"))),
   },
 };
 
+/** Whether one more approval is all that keeps it from being published now. */
+function lacksOneApproval(set: ChangeSet): boolean {
+  const missing = set.requirements.map(({ rule, approved_by }) => (rule?.approvals ?? 0) - approved_by.length).filter((each) => each > 0);
+  const isPlain = !set.schedule && !set.period && !set.timelines.length && !set.warnings.length && !demandsRelease(set);
+  return set.may_publish && isPlain && !set.conflicts && !set.violations?.count && missing.length < 2 && missing.every((each) => each === 1);
+}
+
+interface StepProps {
+  set: ChangeSet;
+  form: OpenForm<StepForm>;
+  /** The role that an administrator still needs to approve. */
+  takesRole?: string;
+}
+
 /** A repeated step does nothing, so the user can submit again after an outage. */
-export function StepDialog({ set, form }: { set: ChangeSet; form: OpenForm<StepForm> }) {
-  const { id, keys, timelines, differences } = set;
+export function StepDialog({ set, form, takesRole }: StepProps) {
+  const { id, timelines, differences } = set;
   const { step, comment, period, digest } = form.values;
   const { action, done, effect, danger, send } = STEPS[step];
   const emergency = step === "emergency";
   const publishes = emergency || step === "publish";
   async function submit() {
+    if (step === "approve" && takesRole) await grantRole(identity.value.user, takesRole);
     await send(id, comment.trim(), period, digest);
-    toast(`Change set ${id} is ${done}.`);
+    toast(`Proposal ${id} is ${done}.`);
   }
+  const approveAndPublish = useAction(async () => {
+    await submit();
+    await STEPS.publish.send(id, "");
+    toast(`Proposal ${id} is published.`);
+    form.close();
+  });
+  const both = step === "approve" && lacksOneApproval(set) && (
+    <Button waiting={approveAndPublish.busy} onClick={approveAndPublish.run}>
+      Approve and publish
+    </Button>
+  );
   return (
     <Dialog
       wide={step === "approve"}
-      title={`${action} change set ${id}${emergency ? " in an emergency" : ""}?`}
+      title={`${action} proposal ${id}${emergency ? " in an emergency" : ""}?`}
       action={action}
       danger={danger}
       disabled={emergency && !comment.trim()}
+      extra={both}
       onSubmit={submit}
       onClose={form.close}
     >
-      <p>
-        The change set has <strong>{count(keys, "key")}</strong>. {effect}
-      </p>
+      <p>{effect}</p>
+      {step === "approve" && takesRole && <Notice>Only the role {roleLabel(takesRole)} can approve this, so approving also gives you that role.</Notice>}
       {step === "approve" && period && (
         <Notice>
           You also approve that it starts on {showWithZone(period.start_unix_ms)} and{" "}
@@ -131,6 +160,7 @@ export function StepDialog({ set, form }: { set: ChangeSet; form: OpenForm<StepF
           {...form.field("comment")}
         />
       )}
+      <ErrorNotice error={approveAndPublish.error} />
     </Dialog>
   );
 }

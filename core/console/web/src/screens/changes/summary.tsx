@@ -1,8 +1,11 @@
 import type { ChangeSet, Requirement } from "../../api";
 import { showKey } from "../../lib/bytes";
 import { authorName, count } from "../../lib/format";
+import { showComment } from "../../lib/words";
 import { href } from "../../state/router";
+import { identity } from "../../state/session";
 import { Badge, showWithZone, Time } from "../../ui";
+import { mayTakeRole } from "../access/ready-roles";
 import { Place, useNaming } from "./key-title";
 
 /** Change sets have no watch. */
@@ -10,6 +13,12 @@ export const POLLED = { live: false, pollMs: 2000 } as const;
 const TITLE_LENGTH = 100;
 
 export const isMet = ({ rule, approved_by }: Requirement): boolean => approved_by.length >= (rule?.approvals ?? 0);
+
+/** Returns the role that an administrator lacks for an approval, and can take with it. */
+export function roleToTake({ state, may_approve, steps, requirements }: ChangeSet): string | undefined {
+  if (state !== "OPEN" || may_approve || steps[0]?.user === identity.value.user) return;
+  return requirements.find((each) => !isMet(each) && each.rule && mayTakeRole(each.rule.role))?.rule?.role;
+}
 
 /** An approval that no longer counts has no user. */
 export const hasApproval = ({ steps }: ChangeSet): boolean => steps.some(({ kind, user }) => kind === "APPROVED" && user);
@@ -28,7 +37,7 @@ export function timesText({ state, schedule, period, awaits_end, amends }: Chang
   const end = period?.end_unix_ms ? showWithZone(period.end_unix_ms) : "";
   if (awaits_end) return `It ends on ${end}.`;
   if (state !== "OPEN") return "";
-  if (amends) return `Once published, it replaces change set ${amends}, and ends on ${end}.`;
+  if (amends) return `Once published, it replaces proposal ${amends}, and ends on ${end}.`;
   if (schedule && isOverdue({ schedule })) {
     return `It was due on ${showWithZone(schedule.at_unix_ms)}, so an approval can start it at once.${end && ` It ends on ${end}.`}`;
   }
@@ -41,7 +50,7 @@ export function timesText({ state, schedule, period, awaits_end, amends }: Chang
 }
 
 export function titleOf({ description }: ChangeSet): string {
-  const line = [...description.trim().replace(/\n.*/s, "")];
+  const line = [...showComment(description).trim().replace(/\n.*/s, "")];
   return line.slice(0, TITLE_LENGTH).join("") + (line.length > TITLE_LENGTH ? "…" : "");
 }
 
@@ -55,7 +64,7 @@ export function StateBadge({ set }: { set: ChangeSet }) {
   if (set.state === "PUBLISHED") return <Badge tone="good">Published</Badge>;
   if (set.state === "REJECTED") return <Badge tone="bad">Rejected</Badge>;
   if (set.state === "DISCARDED") return <Badge>Discarded</Badge>;
-  if (set.state === "WITHDRAWN") return <Badge tone="bad">Rolled back</Badge>;
+  if (set.state === "WITHDRAWN") return <Badge tone="bad">Undone</Badge>;
   if (set.release?.paused) return <Badge tone="warn">Paused</Badge>;
   if (set.state === "RELEASING") return <Badge tone="info">Releasing</Badge>;
   if (set.conflicts) return <Badge tone="bad">In conflict</Badge>;
@@ -72,7 +81,7 @@ export function Byline({ set }: { set: ChangeSet }) {
   return (
     <span>
       #{String(set.id)} by {authorName(proposal?.author)} · <Time unixMs={proposal?.time_unix_ms ?? 0} /> ·{" "}
-      {count(set.keys, "key")}
+      {count(set.keys, "change")}
       {set.prefix && (
         <>
           {" "}

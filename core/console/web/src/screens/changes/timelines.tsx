@@ -39,7 +39,7 @@ function Values({ timeline, proposed }: { timeline: Timeline; proposed?: Differe
       </p>
       {!!edits_temporary && (
         <Notice tone="warn">
-          This changes a field that change set {String(edits_temporary)} has set only for a while. To correct the
+          This changes a field that proposal {String(edits_temporary)} has set only for a while. To correct the
           temporary value, choose “Amend or extend” on <a href={href("changes", { id: edits_temporary })}>its page</a>.
         </Notice>
       )}
@@ -68,7 +68,7 @@ function Values({ timeline, proposed }: { timeline: Timeline; proposed?: Differe
 
 function caption({ kind, change_set, at_unix_ms }: TimelineStep): string {
   if (kind === "WRITE") return "After this change";
-  return `Change set ${change_set} ${kind === "END" ? "ends" : "starts"} on ${showWithZone(at_unix_ms)}`;
+  return `Proposal ${change_set} ${kind === "END" ? "ends" : "starts"} on ${showWithZone(at_unix_ms)}`;
 }
 
 function excerpt(value: Bytes | undefined): string {

@@ -7,7 +7,7 @@ import { Figure, Pager, POLLED, pageOf } from "./parts";
 const TONES: Record<string, Tone> = { up: "good", advice: "info", warning: "warn", gone: "warn", unknown: "neutral" };
 const day = (secs: bigint) => (secs ? new Date(Number(secs) * 1000).toISOString().slice(0, 10) : "None");
 const rank = ({ state, retired }: NodeStatus) => (retired ? 2 : Number(state === "up"));
-const useStatus = () => useLoad(loadStatus, [], POLLED);
+export const useStatus = () => useLoad(loadStatus, [], POLLED);
 
 /** Finished jobs would fill many pages, so a long list omits them, as in `cfgctl cluster status`. */
 async function loadStatus(signal: AbortSignal) {
@@ -22,9 +22,10 @@ const notice = ({ level, message, remedy }: ClusterFinding) => (
   </Notice>
 );
 
+export const troublesOf = (findings: ClusterFinding[]) => findings.filter(({ level }) => level !== "advice").map(notice);
+
 export function Troubles() {
-  const findings = useStatus().data?.findings ?? [];
-  return <>{findings.filter(({ level }) => level !== "advice").map(notice)}</>;
+  return <>{troublesOf(useStatus().data?.findings ?? [])}</>;
 }
 
 export function Health() {

@@ -13,7 +13,7 @@ const BADGES = {
   stopped: ["neutral", "Stopped"],
 } as const;
 
-export function HostState({ host }: { host: Host }) {
+function HostState({ host }: { host: Host }) {
   const [tone, label] = BADGES[host.state];
   return <Badge tone={tone}>{label}</Badge>;
 }

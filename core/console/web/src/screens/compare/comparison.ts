@@ -2,6 +2,7 @@
 import { call } from "../../api";
 import { postJson } from "../../api/http";
 import { type Bytes, prefixRange } from "../../lib/bytes";
+import { inOwnWords } from "../../lib/words";
 import type { DraftEntry } from "../../state/draft";
 import { mayRead } from "../../state/session";
 
@@ -54,5 +55,5 @@ export async function compare(from: Bytes, to: Bytes, only: Bytes, reveals: bool
     });
   }
 
-  return { source, target, revision: BigInt(answer.revision), differences, frozen, merge, warnings: answer.warnings.map(sentence) };
+  return { source, target, revision: BigInt(answer.revision), differences, frozen, merge, warnings: answer.warnings.map(inOwnWords).map(sentence) };
 }

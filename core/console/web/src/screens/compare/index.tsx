@@ -2,7 +2,7 @@ import { useLayoutEffect, useState } from "preact/hooks";
 import { hasMasked } from "../../api/secrets";
 import { type Bytes, parseKey, prefixRange, showKey } from "../../lib/bytes";
 import { count } from "../../lib/format";
-import { addToDraft, draft } from "../../state/draft";
+import { addToDraft, draft, draftReason } from "../../state/draft";
 import { useAction, useLoad } from "../../state/load";
 import { href, keyHref, navigate, route } from "../../state/router";
 import { identity, mayWrite } from "../../state/session";
@@ -23,7 +23,6 @@ import {
 } from "../../ui";
 import { applicationHref, placeOf, titleOf } from "../applications/environments";
 import { EffectBadge } from "../changes/difference";
-import { description } from "../changes/draft";
 import { Place, useNaming } from "../changes/key-title";
 import { TemporaryValues, temporarySets } from "../changes/scheduled";
 import { type Comparison, compare, type Difference } from "./comparison";
@@ -36,7 +35,7 @@ const SKIPPED = {
   sealed: "Encrypted: use cfgctl promote --secrets",
   sealed_part: "Contains an encrypted secret",
   unnamed: "Has an empty name in its path",
-  variable: "A variable: copy it in the application's table",
+  variable: "A variable: use “Also in” in the application's table",
   own_variable: "A variable of the target only",
   missing_secret: "A secret that the target lacks: set it in the table",
   undeclared: "The target is no environment",
@@ -111,23 +110,21 @@ function Differences({ source, target, revision, differences, frozen, merge, war
   const promote = useAction(async () => {
     const temporary = await temporarySets(prefixRange(source), revision);
     const sets = temporary.map(({ id }) => id).join(", ");
-    const caution = sets && `The source had temporary values (change set ${sets}), and a copy of them has no end.`;
+    const caution = sets && `The source had temporary values (proposal ${sets}), and a copy of them has no end.`;
     addToDraft(...(await merge(selected)));
-    description.value = `${description.value}\nPromoted from ${showKey(source)} at revision ${revision}. ${caution}`.trim();
+    draftReason.value = `${draftReason.value}\nPromoted from ${showKey(source)} at revision ${revision}. ${caution}`.trim();
     navigate(href("changes", { view: "draft" }));
   });
 
   function name(row: Difference) {
-    const reason = obstacle(row);
     const toggle = () => select(ids.has(row.id) ? selected.filter((it) => it !== row) : [...selected, row]);
     return (
       <>
         <label class="checkbox mono">
-          <input type="checkbox" disabled={!!reason} checked={!reason && ids.has(row.id)} onChange={toggle} />
+          <input type="checkbox" checked={ids.has(row.id)} onChange={toggle} />
           {showKey(row.name)}
         </label>
-        {reason && <Badge>{reason}</Badge>}
-        {!reason && <EffectBadge created={row.before === undefined} deleted={row.after === undefined} />}
+        <EffectBadge created={row.before === undefined} deleted={row.after === undefined} />
       </>
     );
   }
@@ -138,6 +135,14 @@ function Differences({ source, target, revision, differences, frozen, merge, war
     cell: (row: Difference) => (row.before ?? row.after) !== undefined && <Side row={row} which={which} />,
   });
   const columns = [{ title: "Key or path", cell: name }, side("Source", "after"), side("Target", "before")];
+  const others = differences.filter(obstacle);
+  const explained = (row: Difference) => (
+    <>
+      <p class="mono">{showKey(row.name)}</p>
+      <Badge>{obstacle(row)}</Badge>
+    </>
+  );
+  const otherColumns = [{ title: "Key or path", cell: explained }, ...columns.slice(1)];
   const actions = open.length > 0 && (
     <>
       {selected.length > 0 && <Button onClick={() => select([])}>Select none</Button>}
@@ -162,11 +167,17 @@ function Differences({ source, target, revision, differences, frozen, merge, war
           Values that look like secrets are hidden.
         </Notice>
       )}
-      <Card flush title={count(differences.length, "difference")} actions={actions}>
-        <Paged items={differences}>
-          {(rows) => <Table label="Differences" columns={columns} rows={rows} rowKey={({ id }) => id} />}
+      <Card flush title={`${count(open.length, "difference")} to promote`} actions={actions}>
+        <Paged items={open}>
+          {(rows) => rows.length > 0 && <Table label="Differences" columns={columns} rows={rows} rowKey={({ id }) => id} />}
         </Paged>
       </Card>
+      {others.length > 0 && (
+        <details class="card">
+          <summary class="card-body">{count(others.length, "other difference")} cannot be promoted here</summary>
+          <Paged items={others}>{(rows) => <Table label="Other differences" columns={otherColumns} rows={rows} rowKey={({ id }) => id} />}</Paged>
+        </details>
+      )}
       <p class="muted">
         The key <a href={keyHref(target)}>{showKey(target)}</a> lists what is never promoted, as in{" "}
         <code>{'{"not_promoted": ["database.host"]}'}</code>. Secret variables that both sides have are not compared.

@@ -2,15 +2,15 @@ import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { type Answer, ask, MAX_SENT_LENGTH } from "../../api/flags";
 import { toText } from "../../lib/bytes";
 import { compact, pretty, visible } from "../../lib/values";
-import { useAction, useLoad } from "../../state/load";
+import { useLoad } from "../../state/load";
 import { mayWrite } from "../../state/session";
 import { Badge, Button, ErrorNotice, Field, Loading, Switch } from "../../ui";
 import { type EditFormProps, EditView } from "../key/edit-form";
 import { useEdit } from "../key/use-edit";
 import { descriptionOf, withDescription } from "./description";
 import { Audience, type Fields, fieldsOf, formOf, Warnings } from "./fields";
-import { kill, useKillSwitch } from "./kill-switch";
-import { audienceOf } from "./switch";
+import { KillDialog } from "./kill-dialog";
+import { useKillSwitch } from "./kill-switch";
 import { Trial } from "./trial";
 
 /** What the user has entered in the form, and the definition to which that applies. */
@@ -77,7 +77,7 @@ export function FlagEditor({ name, onHide, ...source }: EditFormProps & { name: 
     </Button>
   );
   const mayKill = useKillSwitch(key) && !overrides.unsaved && shown.enabled;
-  const turnOff = useAction(() => kill(key, name));
+  const [isKilling, setKilling] = useState(false);
   const render = () =>
     !shown.definition ? (
       <Loading />
@@ -107,19 +107,19 @@ export function FlagEditor({ name, onHide, ...source }: EditFormProps & { name: 
     <div class="flag">
       <p role="status">
         {shown.definition && <Badge tone={shown.enabled ? "good" : "neutral"}>{shown.enabled ? "On" : "Off"}</Badge>}{" "}
-        <strong>{audienceOf(shown)}</strong>
+        {shown.audience && <strong>{visible(shown.enabled ? shown.audience : `but prepared ${shown.audience}`)}</strong>}
         {overrides.unsaved && <small> · Not in effect until you save it.</small>}
       </p>
       <div class="stack">
         {mayKill && (
           <div class="row">
-            <Button kind="danger" disabled={turnOff.busy} onClick={turnOff.run}>
+            <Button kind="danger" onClick={() => setKilling(true)}>
               Turn off now
             </Button>
             <small>Kill switch: turns off without a review</small>
           </div>
         )}
-        <ErrorNotice error={turnOff.error} />
+        {isKilling && <KillDialog flagKey={key} name={name} onClose={() => setKilling(false)} />}
         <div class="stack flag-warnings">
           <Warnings warnings={applied.data?.warnings} />
         </div>

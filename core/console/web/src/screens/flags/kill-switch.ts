@@ -3,7 +3,6 @@ import type { Bytes } from "../../lib/bytes";
 import { rangesBelow } from "../../lib/ranges";
 import { useLoad } from "../../state/load";
 import { identity } from "../../state/session";
-import { toast } from "../../ui";
 import { covering, loadProtection, RULES_POLL_MS } from "../keys/protection";
 
 const CANDIDATES = "/_cfgstore/canary/" as Bytes;
@@ -39,9 +38,4 @@ export function useKillSwitch(key: Bytes): { isInRelease: boolean } | undefined 
   const read = async () =>
     (await mayKill(key)) ? { isInRelease: (await readCandidates()).has(CANDIDATES + key) } : null;
   return useLoad(read, [key], { live: false, pollMs: RULES_POLL_MS }).data ?? undefined;
-}
-
-export async function kill(key: Bytes, name: string): Promise<void> {
-  const { change_set, effects } = await call("changesets/killflag", { key });
-  toast([`${name} is ${change_set ? "off" : "already off"}.`, ...effects].join(" "));
 }

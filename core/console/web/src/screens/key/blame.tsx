@@ -5,6 +5,7 @@ import { toText } from "../../lib/bytes";
 import { authorName, count } from "../../lib/format";
 import { compareLines, linesOf } from "../../lib/lines";
 import { isSealed, plainText, visible } from "../../lib/values";
+import { showComment } from "../../lib/words";
 import { useLoad } from "../../state/load";
 import { keyHref } from "../../state/router";
 import { Button, Card, Empty, FlagWords, Loaded, Time } from "../../ui";
@@ -134,8 +135,8 @@ function Origin({ change }: { change: Change | undefined }) {
   const { key, revision, comment, author, time_unix_ms } = change;
   return (
     <small class="blame-origin">
-      <a class="ellipsis grow" title={comment} href={keyHref(key, { tab: "history", revision })}>
-        {comment || "No comment"}
+      <a class="ellipsis grow" title={showComment(comment)} href={keyHref(key, { tab: "history", revision })}>
+        {showComment(comment) || "No comment"}
       </a>
       <span class="ellipsis" title={authorName(author)}>
         {authorName(author)}

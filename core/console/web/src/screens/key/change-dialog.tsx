@@ -21,7 +21,7 @@ export function ChangeDialog({ subject, restore, onClose }: ChangeDialogProps) {
   const { key, secret, rules, frozenBy } = subject;
   // The base is what the user saw when the dialog opened, so a later change is never overwritten.
   const [seen] = useState(subject.stored);
-  const [comment, setComment] = useState(restore ? `Restore revision ${restore.revision}` : "");
+  const [comment, setComment] = useState(restore ? `Undo the changes after revision ${restore.revision}` : "");
   const prepare = async () => ({
     key,
     value: restore && (await toStored(key, restore.value, secret)),
@@ -39,14 +39,14 @@ export function ChangeDialog({ subject, restore, onClose }: ChangeDialogProps) {
     <Dialog
       wide
       danger={!restore}
-      title={restore ? "Restore this version?" : `Delete ${showKey(key)}?`}
-      action={rules.length ? "Propose" : restore ? "Restore" : "Delete"}
+      title={restore ? "Undo the changes after this version?" : `Delete ${showKey(key)}?`}
+      action={rules.length ? "Propose" : restore ? "Undo" : "Delete"}
       disabled={!entry || !!frozenBy}
       extra={entry && !seen?.lease && <Button onClick={keep}>Add to draft</Button>}
       onSubmit={() => entry && subject.submit(entry, comment)}
       onClose={onClose}
     >
-      <p>{rules.length ? "The key is protected, so this becomes a change set." : "Programs see the change at once."}</p>
+      <p>{rules.length ? "The key is protected, so this becomes a proposal." : "Programs see the change at once."}</p>
       {frozenBy !== undefined && <FrozenNotice id={frozenBy} />}
       <CommentField proposal={rules.length > 0} value={comment} onChange={setComment} />
       <Loaded load={load}>

@@ -1,9 +1,9 @@
-import type { ComponentChildren } from "preact";
-import { useMemo, useRef, useState } from "preact/hooks";
+import { type ComponentChildren, createContext } from "preact";
+import { useContext, useMemo, useRef, useState } from "preact/hooks";
 import type { Warning } from "../../api/check";
 import { toBytes } from "../../lib/bytes";
 import { count } from "../../lib/format";
-import type { Edit } from "../../state/edits";
+import { type Edit, editOf } from "../../state/edits";
 import { useSettled } from "../../state/load";
 import { mayWrite } from "../../state/session";
 import { Badge, Button, Card, Checkbox, CommentField, Editor, ErrorNotice, Form, Notice } from "../../ui";
@@ -25,6 +25,9 @@ interface EditViewProps extends Pick<EditFormProps, "subject" | "onHide"> {
   viewSwitch?: ComponentChildren;
 }
 
+/** Set in an application's table, whose bar saves the draft. The function closes the editor. */
+export const OnlyDraft = createContext<(() => void) | undefined>(undefined);
+
 export const focusOn = (selector: string) => document.querySelector<HTMLElement>(selector)?.focus();
 
 export function EditView({ subject, onHide, editing, refused, form, viewSwitch }: EditViewProps) {
@@ -45,6 +48,12 @@ export function EditView({ subject, onHide, editing, refused, form, viewSwitch }
   const blocked = conflict || finish.busy || !!refused || hasInvalid(edit);
   const json = isJsonFormat(edit.format);
   const type = (text: string) => change({ text, invalid: stillInvalid(edit, text) });
+
+  const onDrafted = useContext(OnlyDraft);
+  async function submit() {
+    await finish.run(onDrafted ? "draft" : "store");
+    if (!editOf(key)) onDrafted?.();
+  }
 
   const tools = (
     <>
@@ -110,30 +119,32 @@ export function EditView({ subject, onHide, editing, refused, form, viewSwitch }
         )}
         {!conflict && !writable && <ErrorNotice error={error} />}
         {writable ? (
-          <Form class={`toolbar save-bar ${pending || unsaved ? "pending" : ""}`} onSubmit={() => finish.run("store")}>
+          <Form class={`toolbar save-bar ${pending || unsaved ? "pending" : ""}`} onSubmit={submit}>
             <div class="save-status">
               <WarningList data={editing.warnings.data.filter(isBesideSave)} error={editing.warnings.error} />
               {!conflict && <ErrorNotice error={error} />}
               {form && obstacle}
             </div>
-            <CommentField
-              proposal={rules.length > 0}
-              value={comment.value}
-              onChange={(text) => {
-                comment.value = text;
-              }}
-            />
+            {!onDrafted && (
+              <CommentField
+                proposal={rules.length > 0}
+                value={comment.value}
+                onChange={(text) => {
+                  comment.value = text;
+                }}
+              />
+            )}
             <div class="row">
               <Button
                 submit
-                kind="primary"
+                kind={onDrafted ? undefined : "primary"}
                 disabled={!pending || blocked || !!frozenBy || !!check.data?.length}
-                waiting={editing.warnings.isOutdated}
+                waiting={!onDrafted && editing.warnings.isOutdated}
               >
-                {rules.length ? "Propose" : "Save"}
+                {onDrafted ? "Add to draft" : rules.length ? "Propose" : "Save"}
               </Button>
               {/* A publication would drop the lease. */}
-              {!stored?.lease && (
+              {!onDrafted && !stored?.lease && (
                 <Button disabled={!unsaved || blocked} onClick={() => finish.run("draft")}>
                   Add to draft
                 </Button>

@@ -33,7 +33,7 @@ export function FrozenNotice({ id }: { id: bigint }) {
   return (
     <Notice tone="warn">
       This key is frozen by <a href={releaseHref(id)}>release {String(id)}</a>, a canary rollout of a new value.
-      This page shows the stored value. Nobody can change it until the release is published or rolled back.
+      This page shows the stored value. Nobody can change it until the release is published or undone.
     </Notice>
   );
 }

@@ -3,6 +3,7 @@ import type { Change } from "../../api";
 import { readChanges } from "../../api/history";
 import type { Bytes } from "../../lib/bytes";
 import { authorName } from "../../lib/format";
+import { showComment } from "../../lib/words";
 import { useLoad } from "../../state/load";
 import { href, keyHref, parseInteger, route, setQuery } from "../../state/router";
 import { mayWrite } from "../../state/session";
@@ -82,12 +83,12 @@ function Comparison({ subject: { key, stored }, revision, changes, onRestore }: 
   const shown = load.data?.[0];
   const restore = shown?.kind === "PUT" && shown.value !== stored?.value && mayWrite(key) && (
     <Button small icon="undo" onClick={() => onRestore(shown)}>
-      Restore…
+      Undo later changes…
     </Button>
   );
   const others = changes.map((each): [string, string] => [
     String(each.revision),
-    `${showWithZone(each.time_unix_ms)} · ${each.comment.slice(0, 60) || authorName(each.author)}`,
+    `${showWithZone(each.time_unix_ms)} · ${showComment(each.comment).slice(0, 60) || authorName(each.author)}`,
   ]);
   return (
     <Card title={shown ? `Change by ${authorName(shown.author)}` : "Change"} actions={restore}>

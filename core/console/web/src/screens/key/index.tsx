@@ -6,6 +6,7 @@ import { href, keyHref, route } from "../../state/router";
 import { mayRead, mayWrite } from "../../state/session";
 import { Badge, Button, Card, Empty, Loaded, PageHeader, Tabs } from "../../ui";
 import { environmentOf, listDeclared, placeOf, rowHref } from "../applications/environments";
+import { ArrivalOfKeys } from "../arrival";
 import { Breadcrumbs } from "../keys/path";
 import { ProtectionBadges } from "../keys/protection";
 import { Blame } from "./blame";
@@ -110,6 +111,7 @@ export function Facts({ subject: { key, stored, rules, schemas } }: { subject: S
       ) : (
         <span>This key does not exist.{mayWrite(key) && " Enter a value to create it."}</span>
       )}
+      {stored && <ArrivalOfKeys keys={[key]} revision={stored.mod_revision} />}
       <ProtectionBadges rules={rules} />
       {schemas.map(({ pattern }) => (
         <a key={pattern} class="badge tone-info" title={pattern} href={href("rules", { tab: "schemas", pattern })}>

@@ -68,7 +68,7 @@ export function KeyEditor(props: EditFormProps) {
     const events = {
       onChange: editing.change,
       onJson: () => setView("json"),
-      onDone: () => focusOn(".save-bar input"),
+      onDone: () => focusOn(".save-bar :is(input, [type=submit])"),
     };
     return root && <DocumentForm root={root} writable={mayWrite(key)} {...state} {...events} />;
   }

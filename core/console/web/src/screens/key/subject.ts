@@ -38,7 +38,7 @@ async function read(key: Bytes, signal: AbortSignal): Promise<Reading> {
   return { revision: header?.revision ?? 0n, stored: kvs[0] };
 }
 
-export async function write({ key, value, baseRevision }: DraftEntry, keepLease: boolean, comment: string): Promise<Reading> {
+async function write({ key, value, baseRevision }: DraftEntry, keepLease: boolean, comment: string): Promise<Reading> {
   const change =
     value === undefined ? { request_delete_range: { key } } : { request_put: { key, value, ignore_lease: keepLease } };
   const { header, succeeded, responses } = await call(

@@ -79,7 +79,7 @@ export function ValueTab({ subject, form = keyForm }: { subject: Subject; form?:
           }
         >
           {drafted.value === undefined ? "Your draft deletes this key. " : "This is the value in your draft. "}
-          <a href={href("changes", { view: "draft" })}>Review and propose the draft</a>
+          <a href={href("changes", { view: "draft" })}>Review the draft</a>
         </Notice>
       )}
       {!!stored?.lease && <Notice>This key expires with its TTL or lease. Saving does not change when.</Notice>}

@@ -36,7 +36,7 @@ function Folder({ prefix }: { prefix: Bytes }) {
       {prefix && mayWrite(prefix) && (
         <a class="button" href={prefixHref(prefix, { view: "rollback" })}>
           <Icon name="undo" />
-          Roll back
+          Undo changes
         </a>
       )}
       {identity.value.writable.length > 0 && (
@@ -48,7 +48,7 @@ function Folder({ prefix }: { prefix: Bytes }) {
   );
   return (
     <>
-      <PageHeader title={lastName(prefix) || "Keys"} above={prefix && <Breadcrumbs name={prefix} />} actions={actions}>
+      <PageHeader title={lastName(prefix) || "Key-value store"} above={prefix && <Breadcrumbs name={prefix} />} actions={actions}>
         {prefix ? own.length > 0 && <ProtectionBadges rules={own} /> : "Browse the configuration, or search it."}
       </PageHeader>
       {editedKeys().length > 0 && (

@@ -21,7 +21,7 @@ export const versionsOf = (change: Change): Record<"before" | "after", Bytes | u
 export async function planRollback(prefix: Bytes, revision: bigint, signal: AbortSignal): Promise<Plan> {
   const request = { ...prefixRange(prefix), revision };
   const preview = await call("history/rollback", { ...request, dry_run: true }, { signal });
-  if (preview.unlisted) throw new Error("This rollback is too large for a preview. Use cfgctl rollback.");
+  if (preview.unlisted) throw new Error("This undo is too large for a preview. Use cfgctl rollback.");
   const rules = await loadProtection(signal);
   const versions = preview.changes.map((change) => ({ key: change.key, ...versionsOf(change) }));
   return {
@@ -48,7 +48,7 @@ export async function rollBack(plan: Plan, comment: string): Promise<bigint | un
   const result = await call("history/rollback", guarded(plan), { comment: checkedComment(comment) });
   const revision = result.header?.revision;
   if (outline(result) === outline(plan.preview)) return revision;
-  throw new Error(`The rollback also undid a change of the same moment. Check revision ${revision} in Activity.`);
+  throw new Error(`This also undid a change of the same moment. Check revision ${revision} in Activity.`);
 }
 
 /** Returns the id of the change set. */

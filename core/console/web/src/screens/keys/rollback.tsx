@@ -40,8 +40,8 @@ export function Rollback({ prefix }: { prefix: Bytes }) {
   const address = (revision: bigint | string) => prefixHref(prefix, { view: "rollback", revision });
   return (
     <>
-      <PageHeader title={`Roll back ${lastName(prefix)}`} above={<Breadcrumbs name={prefix} />}>
-        Restores all keys with this prefix at once. You can undo that in the same way.
+      <PageHeader title={`Undo changes in ${lastName(prefix)}`} above={<Breadcrumbs name={prefix} />}>
+        Gives all keys with this prefix their earlier values at once. You can undo that in the same way.
       </PageHeader>
       <div class="with-revisions">
         <Card flush title="Go back to">
@@ -81,7 +81,7 @@ function Preview({ prefix, revision }: { prefix: Bytes; revision: bigint }) {
     const together = new Map(changes.map((change) => [change.key, versionsOf(change).after]));
     const start = mayWrite(prefix) && (
       <Button kind="primary" disabled={!!load.error || secret !== undefined} onClick={() => setChosen(plan)}>
-        {plan.proposal ? "Propose rollback…" : "Roll back…"}
+        Undo…
       </Button>
     );
     return (
@@ -126,7 +126,7 @@ function Preview({ prefix, revision }: { prefix: Bytes; revision: bigint }) {
 }
 
 function Confirmation({ plan, onClose }: { plan: Plan; onClose: () => void }) {
-  const [comment, setComment] = useState(`Roll back to revision ${plan.request.revision}`);
+  const [comment, setComment] = useState(`Undo the changes after revision ${plan.request.revision}`);
   const [accepted, setAccepted] = useState(false);
   // The preview shows only its first keys.
   const writes = plan.preview.changes.map((change) => ({ key: change.key, value: versionsOf(change).after }));
@@ -134,23 +134,23 @@ function Confirmation({ plan, onClose }: { plan: Plan; onClose: () => void }) {
   const risky = !!warnings.data?.some(({ kind }) => kind === "dropped_lease");
   async function submit() {
     if (plan.proposal) navigate(href("changes", { id: await proposeRollback(plan, comment) }));
-    else toast(`Rolled back as revision ${await rollBack(plan, comment)}`);
+    else toast(`Undone in revision ${await rollBack(plan, comment)}`);
   }
   return (
     <Dialog
-      title={`Roll back ${count(plan.preview.changes.length, "key")}?`}
-      action={plan.proposal ? "Propose" : "Roll back"}
+      title={`Undo the changes of ${count(plan.preview.changes.length, "key")}?`}
+      action={plan.proposal ? "Propose" : "Undo"}
       disabled={!(warnings.data || warnings.error) || (risky && !accepted)}
       onSubmit={submit}
       onClose={onClose}
     >
       <p>
         {plan.proposal
-          ? "Protected keys would change, so this becomes a change set."
+          ? "Protected keys would change, so this becomes a proposal."
           : "Programs see the change at once."}
       </p>
       <WarningList {...warnings} />
-      {risky && <Checkbox label="Roll back anyway" checked={accepted} onChange={setAccepted} />}
+      {risky && <Checkbox label="Undo anyway" checked={accepted} onChange={setAccepted} />}
       <CommentField proposal={plan.proposal} value={comment} onChange={setComment} />
     </Dialog>
   );

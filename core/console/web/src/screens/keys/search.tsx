@@ -1,4 +1,4 @@
-import { useLayoutEffect, useMemo } from "preact/hooks";
+import { useMemo } from "preact/hooks";
 import { call, type KeyMatch } from "../../api";
 import { type Bytes, showKey } from "../../lib/bytes";
 import { useLoad } from "../../state/load";
@@ -16,18 +16,8 @@ const SCOPES: [string, string][] = [
 
 const focus = (selector: string) => document.querySelector<HTMLElement>(selector)?.focus();
 
-function focusOnSlash(event: KeyboardEvent): void {
-  if (event.key !== "/" || event.ctrlKey || event.metaKey || event.target instanceof HTMLInputElement) return;
-  event.preventDefault();
-  focus(".key-search input");
-}
-
 export function SearchBar() {
   const { query } = route.value;
-  useLayoutEffect(() => {
-    addEventListener("keydown", focusOnSlash);
-    return () => removeEventListener("keydown", focusOnSlash);
-  }, []);
   return (
     <Form class="toolbar key-search" onSubmit={() => focus('.virtual-list [tabindex="0"]')}>
       <TextField

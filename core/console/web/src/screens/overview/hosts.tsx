@@ -1,40 +1,32 @@
+import type { NodeStatus } from "../../api";
 import { count } from "../../lib/format";
-import { useLoad } from "../../state/load";
 import { href } from "../../state/router";
-import { Card, Loaded } from "../../ui";
-import { loadFleet } from "../cluster/fleet";
-import { HostState } from "../cluster/hosts";
-import { POLLED } from "../cluster/parts";
+import { Card, Loaded, Notice } from "../../ui";
+import { troublesOf, useStatus } from "../cluster/health";
 
-const HOSTS_SHOWN = 5;
+const FINDINGS_SHOWN = 5;
 
+const goneNotice = ({ name }: NodeStatus, at: number) => (
+  <Notice key={at} tone="warn">
+    <strong>Host {name} is not reporting</strong>
+  </Notice>
+);
+
+/** Shows the verdict of `cfgctl cluster status`. */
 export function HostsCard() {
   return (
-    <Card flush title="Hosts" actions={<a href={href("cluster", { tab: "hosts" })}>All hosts</a>}>
-      <Loaded load={useLoad(loadFleet, [], POLLED)}>
-        {({ hosts, incomplete }) => {
-          const running = hosts.filter(({ state }) => state !== "stopped");
-          const late = running.filter(({ state }) => state === "behind" || state === "silent");
+    <Card title="Hosts" actions={<a href={href("cluster", { tab: "hosts" })}>All hosts</a>}>
+      <Loaded load={useStatus()}>
+        {({ healthy, findings, hosts, has_tokens }) => {
+          // A manual cluster has no list of the hosts that it should have, so one that is gone causes no finding.
+          const gone = has_tokens ? [] : hosts.filter(({ state, retired }) => state === "gone" && !retired);
+          const troubles = [...troublesOf(findings), ...gone.map(goneNotice)];
           return (
-            <ul class="entries" aria-label="Hosts">
-              <li class="muted">
-                {late.length
-                  ? `${late.length} of ${count(running.length, "host")} may serve old values.`
-                  : `${count(running.length, "host reports", "hosts report")}, and none is behind.`}
-                {incomplete && " Some hosts may be missing from this list."}
-              </li>
-              {late.slice(0, HOSTS_SHOWN).map((host) => (
-                <li key={host.id} class="row">
-                  <div class="entry-text">
-                    <strong>{host.name}</strong>
-                    <small>
-                      {host.data_dir} · {host.revision ? `revision ${host.revision}` : "no data"}
-                    </small>
-                  </div>
-                  <HostState host={host} />
-                </li>
-              ))}
-            </ul>
+            <>
+              <p class="muted">The cluster is {healthy ? "healthy" : "unhealthy"}.</p>
+              {troubles.slice(0, FINDINGS_SHOWN)}
+              {troubles.length > FINDINGS_SHOWN && <a href={href("cluster", { tab: "health" })}>and {count(troubles.length - FINDINGS_SHOWN, "more finding")}</a>}
+            </>
           );
         }}
       </Loaded>

@@ -37,7 +37,7 @@ export default function Overview() {
             </a>
           }
         >
-          Your draft has {count(drafted, "change")} that you have not proposed yet.
+          Your draft has {count(drafted, "change")} that you have not saved or proposed yet.
         </Notice>
       )}
       <Applications />

@@ -3,7 +3,7 @@ import { useLoad } from "../../state/load";
 import { href } from "../../state/router";
 import { identity } from "../../state/session";
 import { Card, Loaded, Paged } from "../../ui";
-import { ChangeSetRows, isMet, POLLED } from "../changes/summary";
+import { ChangeSetRows, isMet, POLLED, roleToTake } from "../changes/summary";
 
 /** A store has at most 1,000 open change sets. Without a limit, the scheduled ones would not show their conflicts. */
 export async function listAll(request: Init<ListChangeSetsRequest>, signal: AbortSignal): Promise<ChangeSet[]> {
@@ -24,8 +24,9 @@ async function read(signal: AbortSignal) {
 }
 
 /** A change set in conflict needs its author, and one with all its approvals needs no further review. */
-function awaitsReview({ may_approve, conflicts, requirements, steps }: ChangeSet): boolean {
-  return may_approve && !conflicts && (!requirements.every(isMet) || !steps.some(({ kind }) => kind === "APPROVED"));
+function awaitsReview(set: ChangeSet): boolean {
+  const { may_approve, conflicts, requirements, steps } = set;
+  return (may_approve || !!roleToTake(set)) && !conflicts && (!requirements.every(isMet) || !steps.some(({ kind }) => kind === "APPROVED"));
 }
 
 export function Proposals() {
@@ -48,9 +49,9 @@ export function Proposals() {
             </>
           ) : (
             <Group
-              title="Open change sets"
+              title="Open proposals"
               sets={open}
-              none="There are no open change sets. To propose one, edit keys and add them to your draft."
+              none="There are no open proposals. To make one, edit values and review your draft."
             />
           )}
         </>
@@ -61,7 +62,7 @@ export function Proposals() {
 
 function Group({ title, sets, none }: { title: string; sets: ChangeSet[]; none?: string }) {
   return (
-    <Card flush title={title} actions={<a href={href("changes")}>All change sets</a>}>
+    <Card flush title={title} actions={<a href={href("changes")}>All proposals</a>}>
       {sets.length ? (
         <Paged items={sets}>{(shown) => <ChangeSetRows sets={shown} />}</Paged>
       ) : (

@@ -1,4 +1,5 @@
 import { call } from "../../api";
+import { inOwnWords } from "../../lib/words";
 import { useLoad } from "../../state/load";
 import { Card, Loaded } from "../../ui";
 import { POLLED, StateBadge, titleOf } from "../changes/summary";
@@ -27,7 +28,7 @@ export function Releases() {
                     {titleOf(set)}
                   </a>
                   <small>
-                    #{String(set.id)} is at {positionOf(set.release)}. {set.release.reason}
+                    #{String(set.id)} is at {positionOf(set.release)}. {inOwnWords(set.release.reason)}
                   </small>
                 </div>
                 {set.release.paused && <StateBadge set={set} />}

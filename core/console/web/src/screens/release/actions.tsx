@@ -16,7 +16,7 @@ export function Actions({ set, pause }: { set: Released; pause: Action<[resume: 
     <>
       {set.state === "RELEASING" && (set.may_release || set.may_reject) && (
         <Button kind="danger" icon="undo" onClick={() => withdraw({ reason: "" })}>
-          Roll back
+          Undo the release
         </Button>
       )}
       {set.state === "RELEASING" && !set.may_release && set.may_reject && !release.paused && !release.plan?.manual && (
@@ -45,7 +45,7 @@ function AdvanceDialog({ set: { id, state, release }, form }: { set: Released; f
   const hasEnded = state !== "RELEASING" || release.steps.length !== step;
   async function submit() {
     await call("releases/advance", { id, step });
-    toast(next ? `Step ${step} has ended.` : `Change set ${id} is published.`);
+    toast(next ? `Step ${step} has ended.` : `Proposal ${id} is published.`);
   }
   return (
     <Dialog
@@ -58,7 +58,7 @@ function AdvanceDialog({ set: { id, state, release }, form }: { set: Released; f
       <p>
         {next
           ? `Step ${step + 1} rolls the change out to ${audienceOf(next)}.${release.paused ? " The release resumes." : ""}`
-          : "All changes take effect in one revision, for every reader. After that, the release can no longer be rolled back here."}
+          : "All changes take effect in one revision, for every reader. After that, you undo it on its proposal."}
       </p>
       {hasEnded ? (
         <Notice>{state === "RELEASING" ? `Step ${step}` : "The release"} has ended in the meantime.</Notice>
@@ -73,23 +73,23 @@ function WithdrawDialog({ set: { id, state, keys }, form }: { set: Released; for
   const hasEnded = state !== "RELEASING";
   async function submit() {
     await call("releases/withdraw", { id, reason: form.values.reason.trim() });
-    toast(`Release ${id} is rolled back.`);
+    toast(`Release ${id} is undone.`);
   }
   return (
     <Dialog
       danger
-      title={`Roll back release ${id}?`}
-      action="Roll back"
+      title={`Undo release ${id}?`}
+      action="Undo"
       disabled={hasEnded}
       onSubmit={submit}
       onClose={form.close}
     >
       <p>
-        All requests go back to the published values of <strong>{count(keys, "key")}</strong>. This closes the change
-        set permanently, but you can still copy it to a new draft.
+        All requests go back to the published values of <strong>{count(keys, "key")}</strong>. This closes the
+        proposal permanently, but you can still copy it to a new draft.
       </p>
       <TextField label="Reason (optional)" {...form.field("reason")} />
-      {hasEnded && <Notice>The release was {state === "WITHDRAWN" ? "rolled back" : "published"} in the meantime.</Notice>}
+      {hasEnded && <Notice>The release was {state === "WITHDRAWN" ? "undone" : "published"} in the meantime.</Notice>}
     </Dialog>
   );
 }

@@ -31,7 +31,7 @@ export default function Release() {
       <PageHeader title="Release" />
       <Card>
         <Empty icon="changes" title="No release selected">
-          Choose one from the <a href={href("changes", { state: "releasing" })}>change sets</a>.
+          Choose one from the <a href={href("changes", { state: "releasing" })}>proposals</a>.
         </Empty>
       </Card>
     </>
@@ -63,7 +63,7 @@ function ReleasePage({ id }: { id: bigint }) {
         title={set ? `Canary release: ${titleOf(set)}` : `Release ${id}`}
         above={
           <div>
-            <a href={href("changes", { id })}>Change set {String(id)}</a>
+            <a href={href("changes", { id })}>Proposal {String(id)}</a>
           </div>
         }
         actions={set && <Actions set={set} pause={pause} />}

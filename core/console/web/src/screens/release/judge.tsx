@@ -12,7 +12,7 @@ function Evidence({ label, evidence }: { label: string; evidence: number }) {
   const percent = Math.floor(100 * part);
   return (
     <Meter danger label={label} part={part}>
-      {percent >= 100 ? "Rollback threshold reached" : percent > 0 ? `${percent}% of the rollback threshold` : "None"}
+      {percent >= 100 ? "Threshold for undoing reached" : percent > 0 ? `${percent}% of the threshold for undoing` : "None"}
     </Meter>
   );
 }
@@ -32,12 +32,12 @@ export function Judge({ set: { state, release } }: { set: Released }) {
       <Evidence label="Evidence that the canary fails more" evidence={release.evidence_of_failures} />
       <Evidence label="Evidence that the canary is slower" evidence={release.evidence_of_slowness} />
       <small>
-        The release rolls back automatically when a bar is full. It also rolls back when at least 20 requests and more
+        The release is undone automatically when a bar is full. It is also undone when at least 20 requests and more
         than {formatPercent(100 * (plan?.max_errors ?? 0))} of the canary or the baseline fail within a minute, unless
         the change fixes those failures. A request counts as slow after {showDuration(Number(plan?.slow_ms))}.
         {plan?.compare_responses
-          ? " Clearly different responses cause a rollback too."
-          : " Different responses do not cause a rollback."}
+          ? " Clearly different responses undo the release too."
+          : " Different responses do not undo the release."}
         {isRunning &&
           !hasLot(steps.at(-1)?.target) &&
           " This step adds no evidence, because its requests are not assigned at random."}

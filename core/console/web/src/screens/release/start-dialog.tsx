@@ -1,5 +1,4 @@
 import { type ChangeSet, call } from "../../api";
-import { count } from "../../lib/format";
 import type { OpenForm } from "../../state/form";
 import { navigate } from "../../state/router";
 import { Checkbox, Dialog, TextField } from "../../ui";
@@ -17,10 +16,10 @@ export function StartDialog({ set: { id, keys, timelines }, form }: { set: Chang
     navigate(releaseHref(id));
   }
   return (
-    <Dialog title={`Start a canary release of change set ${id}?`} action="Start" onSubmit={start} onClose={form.close}>
+    <Dialog title={`Start a canary release of proposal ${id}?`} action="Start" onSubmit={start} onClose={form.close}>
       <p>
-        The change goes to a growing percentage of requests, and rolls back automatically if they fail or slow down. It
-        is published after the last step. Until then, nobody can change its <strong>{count(keys, "key")}</strong>.
+        The change goes to a growing percentage of requests, and is undone automatically if they fail or slow down. It
+        is published after the last step. Until then, nobody can change {keys > 1 ? "its keys" : "its key"}.
         {timelines.length > 0 && " A scheduled start of the same key has to wait for the end of the release."}
       </p>
       <PlanFields form={form} />
@@ -42,7 +41,7 @@ export function PlanFields({ form: { values, field } }: { form: Pick<OpenForm<Pl
       <TextField required label="Time for each step" hint="Such as 30s, 5m or 2h." {...field("wait")} />
       <Checkbox label="Advance manually" checked={values.manual} onChange={field("manual").onChange} />
       <Checkbox
-        label="Compare responses, and roll back if their status codes or sizes clearly differ"
+        label="Compare responses, and undo the release if their status codes or sizes clearly differ"
         checked={values.compareResponses}
         onChange={field("compareResponses").onChange}
       />
@@ -64,7 +63,7 @@ export function PlanFields({ form: { values, field } }: { form: Pick<OpenForm<Pl
           <TextField label="Slow after" hint="A request that takes longer counts as slow." {...field("slow")} />
           <TextField
             label="Maximum error rate"
-            hint="The release rolls back if the canary or the baseline exceeds this rate within a minute, with at least 20 failures."
+            hint="The release is undone if the canary or the baseline exceeds this rate within a minute, with at least 20 failures."
             {...field("maxErrors")}
           />
         </div>

@@ -1,5 +1,6 @@
 // How other screens name a release and its state.
 import { type ChangeSet, call, type ReleaseProgress, type ReleaseProgressVerdict } from "../../api";
+import { inOwnWords } from "../../lib/words";
 import { href } from "../../state/router";
 import { Badge, Notice, type Tone } from "../../ui";
 import { audienceOf } from "./plan";
@@ -14,7 +15,7 @@ export const isReleased = (set: ChangeSet | undefined): set is Released => !!set
 /** Only this call has the counts and the verdict of the running step. */
 export async function loadStatus(id: bigint, signal: AbortSignal, masked = false): Promise<Released> {
   const set = (await call("releases/status", { id }, { signal, masked })).change_set;
-  if (!isReleased(set)) throw new Error(`Change set ${id} has no release.`);
+  if (!isReleased(set)) throw new Error(`Proposal ${id} has no release.`);
   return set;
 }
 
@@ -56,10 +57,10 @@ export function ReleaseNotice({ set: { id, state, release }, link }: { set: Rele
     <Notice tone={isWithdrawn ? "warn" : "good"} actions={action}>
       <strong>
         {isWithdrawn
-          ? `The release was rolled back at ${positionOf(release)}. No stored key has changed.`
+          ? `The release was undone at ${positionOf(release)}. No stored key has changed.`
           : "The release is complete, and the change is published."}
       </strong>
-      <p>{release.reason}</p>
+      <p>{inOwnWords(release.reason)}</p>
     </Notice>
   );
 }

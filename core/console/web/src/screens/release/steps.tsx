@@ -59,7 +59,7 @@ function PlanStep({ set, at }: { set: Released; at: number }) {
           {isRunning ? <strong>{audience}</strong> : audience}{" "}
           {step && !isRunning && (
             <small>
-              · {isWithdrawn ? "rolled back" : "ended"} after {showDuration(lengthMs(set, at))}
+              · {isWithdrawn ? "undone" : "ended"} after {showDuration(lengthMs(set, at))}
             </small>
           )}
         </div>

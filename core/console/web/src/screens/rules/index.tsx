@@ -5,7 +5,6 @@ import { Notifications } from "./notifications";
 import { Protection } from "./protection";
 import { RetentionRules } from "./retention";
 import { Schemas } from "./schemas";
-import "./rules.css";
 
 const TABS = [
   { name: "schemas", label: "Schemas", Content: Schemas },

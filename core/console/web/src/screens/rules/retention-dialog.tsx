@@ -79,7 +79,7 @@ export function RetentionDialog({ form, rules }: { form: OpenForm<RetentionForm>
         <>
           <Notice tone="warn">
             {count === 0
-              ? "This discards the whole history of these keys at once. Rollback and notifications stop working for them too."
+              ? "This discards the whole history of these keys at once. Undo and notifications stop working for them too."
               : "This keeps less than the current rule, and discards the older changes at once."}
           </Notice>
           <Checkbox

@@ -1,5 +1,4 @@
 import { type ComponentChildren, h } from "preact";
-import { useLayoutEffect } from "preact/hooks";
 import { type Bytes, showKey, toBytes } from "../../lib/bytes";
 import { formatNumber } from "../../lib/format";
 import { useLoad } from "../../state/load";
@@ -63,18 +62,8 @@ function Forbidden({ prefix }: { prefix: Bytes }) {
 
 const focus = (selector: string) => document.querySelector<HTMLElement>(selector)?.focus();
 
-function focusOnSlash(event: KeyboardEvent): void {
-  if (event.key !== "/" || event.ctrlKey || event.metaKey || event.target instanceof HTMLInputElement) return;
-  event.preventDefault();
-  focus(".services-filter input");
-}
-
 function Filter() {
   const { q = "", state = "" } = route.value.query;
-  useLayoutEffect(() => {
-    addEventListener("keydown", focusOnSlash);
-    return () => removeEventListener("keydown", focusOnSlash);
-  }, []);
   return (
     <Form class="toolbar services-filter" onSubmit={() => focus("main tbody a")}>
       <TextField

@@ -1,6 +1,7 @@
 // The console's server runs the import of cfgctl. A form holds secrets, so it exists only in memory.
 import type { VariableResult } from "../../api";
 import { postJson } from "../../api/http";
+import { examineAdded } from "../../api/variables";
 import { type Bytes, toBytes } from "../../lib/bytes";
 
 export interface ImportForm {
@@ -38,12 +39,13 @@ interface Write extends Pick<Outcome, "revisions"> {
 }
 
 /** Without `write`, this is a dry run. */
-export function runImport(form: ImportForm, encryption: Encryption, write?: Write): Promise<Outcome> {
+export async function runImport(form: ImportForm, encryption: Encryption, write?: Write): Promise<Outcome> {
   const chosen = (secret: boolean) => [...encryption.keys()].filter((name) => encryption.get(name) === secret);
   const question = {
     environment: `${form.application.trim()}/${form.environment.trim()}`.replace(/\s+/g, "-"),
     file_name: form.file?.name ?? ".env",
     content: btoa(form.file?.bytes ?? toBytes(form.pasted)),
+    is_pasted: !form.file,
     choices: {
       reader: form.reader || undefined,
       app_env: form.appEnv.trim() || undefined,
@@ -55,5 +57,11 @@ export function runImport(form: ImportForm, encryption: Encryption, write?: Writ
     revisions: write?.revisions,
     proposal: write?.proposes ? write.comment : "",
   };
-  return postJson("/console/import", question, { comment: write?.proposes ? undefined : write?.comment });
+  const outcome = await postJson<Outcome>("/console/import", question, { comment: write?.proposes ? undefined : write?.comment });
+  // Pasted lines are edits, which also add what an import has left out.
+  if (question.is_pasted && !write && !outcome.is_new) {
+    const added = outcome.variables.filter(({ kind }) => kind === "ADDED").map(({ name, value }) => ({ name, template: value?.template ?? "" }));
+    outcome.warnings.push(...(await examineAdded(outcome.environment, added)).values());
+  }
+  return outcome;
 }

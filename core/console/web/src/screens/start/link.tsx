@@ -1,29 +1,35 @@
 import { useRef, useState } from "preact/hooks";
-import { call } from "../../api";
+import type { Environment } from "../../api";
 import { askDocuments } from "../../api/documents";
 import { useLoad } from "../../state/load";
 import { href } from "../../state/router";
 import { identity } from "../../state/session";
 import { Button, Card, Empty, ErrorNotice, Loaded, TextField, toast } from "../../ui";
+import { listDeclared, prefixOf } from "../applications/environments";
+import { ArrivalInEnvironment } from "../arrival";
 
 export function LinkStep({ name }: { name: string }) {
   // The name comes from the address, and ends up in a command for root.
-  const exists = async () => (await call("environments/list", {})).environments.some((each) => each.name === name);
+  const find = async () => (await listDeclared()).find((each) => each.name === name) ?? null;
   return (
-    <Loaded load={useLoad(exists, [name], { live: false })}>
-      {(found) => (found ? <Instructions name={name} /> : <Empty title="This environment does not exist, or you may not see it" />)}
+    <Loaded load={useLoad(find, [name], { live: false })}>
+      {(found) => (found ? <Instructions environment={found} /> : <Empty title="This environment does not exist, or you may not see it" />)}
     </Loaded>
   );
 }
 
-function Instructions({ name }: { name: string }) {
+/** Two environments often share a server, and a second link of one directory would replace the first. */
+const usualDirectory = (name: string) => `/var/www/${name.replace(/\/prod$/, "").replaceAll("/", "-")}`;
+
+function Instructions({ environment }: { environment: Environment }) {
+  const { name } = environment;
   const application = name.replace(/\/[^/]*$/, "");
-  const [directory, setDirectory] = useState(`/var/www/${application}`);
+  const [directory, setDirectory] = useState(usualDirectory(name));
   const quoted = useLoad((signal) => askDocuments<string>({ shell_path: directory.trim() }, signal), [directory], { live: false });
   return (
     <>
-      <Card title="Run this on the application’s server">
-        <TextField mono label="The application’s directory" value={directory} onChange={setDirectory} />
+      <Card title="Run this on the application’s server" actions={<div role="status"><ArrivalInEnvironment prefix={prefixOf(environment)} declared={[environment]} /></div>}>
+        <TextField mono label="The application’s directory" hint="Each environment needs its own." value={directory} onChange={setDirectory} />
         <Command label="Copy the link command" text={quoted.data && `sudo cfgctl env setup ${name} ${quoted.data}`} />
         <ErrorNotice error={quoted.error} />
         <p class="muted">
@@ -32,8 +38,9 @@ function Instructions({ name }: { name: string }) {
         </p>
       </Card>
       <Card title="Then remove the moved lines from your file">
-        <p>Save the recovery key on the store’s server, and move it to your password manager. It restores the secrets of all environments from a backup.</p>
+        <p>First save the recovery key on the store’s server, and move it to your password manager. It restores the secrets of all environments from a backup.</p>
         <Command label="Copy the recovery command" text="sudo cfgctl env recovery-key recovery.key" />
+        <p>Once the application works with the link, run this on its server.</p>
         <Command label="Copy the clean command" text={quoted.data && `sudo cfgctl env clean ${quoted.data}`} />
       </Card>
       <div class="row end">

@@ -2,6 +2,7 @@ import { useRef, useState } from "preact/hooks";
 import { toBytes } from "../../lib/bytes";
 import { count } from "../../lib/format";
 import { visible } from "../../lib/values";
+import { inOwnWords } from "../../lib/words";
 import { useAction, useLoad } from "../../state/load";
 import { href, navigate } from "../../state/router";
 import { Badge, Button, Card, CommentField, checkedComment, Empty, EnvironmentBadge, ErrorNotice, Form, Masked, Notice, Switch, toast, withCode } from "../../ui";
@@ -9,11 +10,18 @@ import { covering, loadProtection } from "../keys/protection";
 import { type Encryption, type Imported, type ImportForm, type Outcome, runImport } from "./import";
 
 const KEPT: Partial<Record<Imported["kind"], string>> = {
-  KEPT_EDIT: "Kept: it was edited here",
-  KEPT_VALUE: "Kept: the file has only a default",
+  KEPT_EDIT: "Not imported: it was edited here",
+  KEPT_VALUE: "Not imported: the file has only a default",
   KEPT_OUT: "Left out, as in an earlier import",
-  KEPT_SECRET: "Kept: you may not compare secrets",
+  KEPT_SECRET: "Not imported: you may not compare secrets",
 };
+
+/** Secrets come first, then the texts that could be one, and last what stays as it is. */
+function rank({ secret, value }: Imported): number {
+  if (!value) return 3;
+  if (secret) return 0;
+  return /^(true|false|null|\d{0,5})$/.test(value.template ?? "") ? 2 : 1;
+}
 
 interface ReviewProps {
   form: ImportForm;
@@ -35,7 +43,12 @@ export function ReviewStep({ form, first, encryption, onChoose, onBack }: Review
   const variables = shown.current.variables.map((each) =>
     each.kind in KEPT ? each : { ...each, secret: encryption.get(each.name) ?? each.secret },
   );
+  // The order is that of the first result, so that a row does not jump when it is switched.
+  const ranks = new Map(first.variables.map((each) => [each.name, rank(each)]));
+  variables.sort((a, b) => (ranks.get(a.name) ?? 0) - (ranks.get(b.name) ?? 0));
+  const skipped = variables.filter(({ kind }) => kind === "KEPT_SECRET").map(({ name }) => name);
   const written = variables.filter(({ value }) => value);
+  const replaced = written.filter(({ kind }) => kind !== "ADDED").map(({ name }) => name);
   const exposed = first.variables.filter(({ name, secret }) => secret && encryption.get(name) === false);
   const rules = useLoad(loadProtection, [], { live: false });
   const proposes = written.some(({ name }) => covering(rules.data ?? [], toBytes(`/${environment}/env/${name}`)).length);
@@ -55,9 +68,15 @@ export function ReviewStep({ form, first, encryption, onChoose, onBack }: Review
       {!is_new && <Notice>{environment} exists already. Its applications get these changes {proposes ? "after a review" : "at once"}.</Notice>}
       {warnings.map((warning) => (
         <Notice key={warning} tone="warn">
-          Warning: {withCode(visible(warning))}
+          Warning: {withCode(visible(inOwnWords(warning)))}
         </Notice>
       ))}
+      {!form.file && replaced.length > 0 && (
+        <Notice tone="warn">These lines replace {replaced.join(", ")}, even if the stored values are newer. To keep the edits made here, go back and choose the file instead.</Notice>
+      )}
+      {skipped.length > 0 && (
+        <Notice tone="warn">This import does not change {skipped.join(", ")}. If the file has new secrets, go back and paste only their lines.</Notice>
+      )}
       <Card
         flush
         title={`${count(variables.length, "variable")}, ${variables.filter(({ secret }) => secret).length} encrypted`}
@@ -68,7 +87,7 @@ export function ReviewStep({ form, first, encryption, onChoose, onBack }: Review
         ) : (
           <Empty title="There are no variables to import">Go back to add a file, or add variables one by one later.</Empty>
         )}
-        <ul class="start-variables">
+        <ul class="start-variables" aria-label="Variables">
           {variables.map((each) => (
             <Row key={each.name} {...each} showsKind={!is_new} onChange={(on) => onChoose(new Map(encryption).set(each.name, on))} />
           ))}
@@ -81,7 +100,7 @@ export function ReviewStep({ form, first, encryption, onChoose, onBack }: Review
       )}
       {(proposes || !is_new) && <CommentField proposal={proposes} value={comment} onChange={setComment} />}
       <ErrorNotice error={error ?? preview.error ?? rules.error} />
-      <div class="row end">
+      <div class="row end sticky-actions">
         <Button onClick={onBack}>Back</Button>
         <Button submit kind="primary" waiting={busy} disabled={!preview.data || !rules.data || (!is_new && !written.length)}>
           {written.length ? action : is_new ? "Create an empty environment" : "Nothing to change"}

@@ -1,0 +1,77 @@
+// Writes the edits of one environment in one revision, or proposes them together.
+import { type Base, call, isOutage } from "../../api";
+import { type Bytes, showKey } from "../../lib/bytes";
+import { isDeletion, propose } from "../../state/draft";
+import { mayRead } from "../../state/session";
+import { checkedComment } from "../../ui";
+import { titleOf, variableName } from "../applications/environments";
+import { changesOf, type Group, type Item } from "./plan";
+import { variablesRequest } from "./plan-variables";
+
+const NAMES_IN_TITLE = 3;
+
+export interface Outcome {
+  prefix: Bytes;
+  keys: Bytes[];
+  /** One of these two is set. */
+  revision?: bigint;
+  proposal?: bigint;
+  /** What a kill switch has done. It may have written nothing, so its revision is not one to undo. */
+  killed?: string;
+}
+
+/** The title of a proposal for which the user gives no reason. */
+function titleFor(group: Group): string {
+  const items = changesOf(group);
+  const names = items.slice(0, NAMES_IN_TITLE).map(({ entry }) => showKey(variableName(entry.key) as Bytes));
+  if (items.length > names.length) names.push(`${items.length - names.length} more`);
+  let verb = "Change";
+  if (items.every(({ current }) => !current)) verb = "Add";
+  if (items.every(({ entry }) => isDeletion(entry))) verb = "Delete";
+  return `${verb} ${new Intl.ListFormat("en-GB").format(names)}${group.prefix && ` in ${titleOf(group.prefix)}`}`;
+}
+
+function basesOf(items: Item[]): Base[] {
+  const all = items.flatMap(({ entry }) => [{ key: entry.key, mod_revision: entry.baseRevision }, ...(entry.conditions ?? [])]);
+  return [...new Map(all.map((base) => [`${base.mod_revision} ${base.key}`, base])).values()];
+}
+
+async function writeWithVariables(group: Group, proposal: string, comment: string): Promise<Partial<Outcome>> {
+  const variables = group.items.flatMap(({ write, entry }) =>
+    write ? { ...write, base_revision: mayRead(entry.key) ? entry.baseRevision : undefined } : [],
+  );
+  const request = { ...variablesRequest(group), variables, bases: basesOf(group.items.filter(({ write }) => !write)), proposal };
+  const { header, change_set, has_other_keys } = await call("environments/write", request, { comment, masked: true });
+  // During an upgrade, the dry run and the write can reach different members.
+  if (request.other_keys?.length && !has_other_keys) {
+    throw new Error("An older member has taken only the variables. Check Activity and the open proposals.");
+  }
+  return change_set ? { proposal: change_set } : { revision: header?.revision };
+}
+
+async function writeKeys(group: Group, comment: string): Promise<Partial<Outcome>> {
+  const compare = basesOf(group.items).map((base) => ({ ...base, target: "MOD" as const }));
+  const success = changesOf(group).map(({ entry: { key }, stored, current }) =>
+    stored === undefined ? { request_delete_range: { key } } : { request_put: { key, value: stored, ignore_lease: !!current?.lease } },
+  );
+  const { header, succeeded } = await call("kv/txn", { compare, success }, { comment });
+  if (!succeeded) throw new Error("A value has changed in the meantime, so nothing was written. Check it, and try again.");
+  return { revision: header?.revision };
+}
+
+async function write(group: Group, proposes: boolean, reason: string): Promise<Partial<Outcome>> {
+  const description = proposes ? reason || titleFor(group) : "";
+  const comment = proposes ? "" : checkedComment(reason);
+  if (group.items.some(({ write }) => write)) return writeWithVariables(group, description, comment);
+  if (!proposes) return writeKeys(group, comment);
+  return { proposal: await propose(group.items.map(({ entry, stored }) => ({ ...entry, value: stored })), description) };
+}
+
+export async function send(group: Group, proposes: boolean, reason: string): Promise<Outcome> {
+  const result = await write(group, proposes, reason).catch((error) => {
+    if (!isOutage(error)) throw error;
+    const place = proposes ? "the open proposals" : "Activity";
+    throw new Error(`The store did not confirm the change, but may have made it. Check ${place} before you try again.\n${error.message}`);
+  });
+  return { ...result, prefix: group.prefix, keys: changesOf(group).map(({ entry }) => entry.key) };
+}

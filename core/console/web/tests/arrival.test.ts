@@ -1,0 +1,97 @@
+import assert from "node:assert/strict";
+import { answer, button, card, fill, gone, perform, sees, setOffline } from "./controls";
+import { base64, go, OUTAGE, test, until } from "./harness";
+import { Shop } from "./shop";
+import { dialog, edit, heading, receipt, saveDraft } from "./table";
+
+test("an editor sees a change arrive, and which host is overridden or stopped", { only: "cluster", slow: true }, async (task) => {
+  const { world, prefix } = task;
+  const shop = await Shop.create(task);
+  const [first, second] = [await shop.addHost("prod"), await shop.addHost("prod")];
+  const page = await shop.invite("editor");
+  await sees(heading(page, "prod"), "Live on 2 of 2 hosts");
+  await sees(heading(page, "staging"), "No host is linked");
+
+  await first.cfgctl("env", "override", `${shop.name}/prod`, "MAIL_HOST=local.test");
+  await edit(page, "MAIL_HOST", "prod", "new.test");
+  await saveDraft(page);
+  await receipt(page).getByText(/Live on 1 of 2 hosts · \S+ is overridden/).click();
+  await sees(dialog(page), "an override outranks the stored MAIL_HOST");
+  await task.inspect(page, "arrival");
+  await answer(page, "Close");
+  assert.deepEqual([await first.php("MAIL_HOST"), await second.php("MAIL_HOST")], ["local.test", "new.test"]);
+
+  await world.cfgctl("flag", "init", `${prefix}prod/flags/pay`, "--on");
+  await second.server.stop();
+  await page.getByRole("switch").click();
+  await saveDraft(page);
+  await sees(receipt(page), "is not reporting");
+  await go(page, "/overview");
+  await sees(page.locator(".application-environment", { hasText: "prod" }), /Live on 0 of .*is not reporting/);
+});
+
+test("an outage has one banner, and no verdict on the hosts", { only: "cluster", slow: true }, async (task) => {
+  task.allow(OUTAGE);
+  const page = await (await Shop.create(task)).invite("editor");
+  await sees(heading(page, "prod"), "No host is linked");
+  await setOffline(page, true);
+  await sees(heading(page, "prod"), "The hosts cannot be checked");
+  await go(page, "/overview");
+  await card(page, "Recent changes").waitFor();
+  await page.locator(".loading").first().waitFor({ state: "detached" });
+  assert.equal(await page.locator(".notice").count(), 1);
+});
+
+test("a member that gives no states does not make a host look outdated", { only: "cluster", slow: true }, async (task) => {
+  const shop = await Shop.create(task);
+  await shop.addHost("prod");
+  await task.world.cfgctl("flag", "init", `${task.prefix}prod/flags/pay`, "--on");
+  const page = await shop.invite("editor");
+  await page.route("**/hosts/check", (route) => route.continue({ postData: { ...route.request().postDataJSON(), with_states: false } }));
+  await page.reload();
+  await sees(heading(page, "prod"), "Live on 1 of 1 host");
+});
+
+test("a kill switch says where the flag is off", { only: "cluster", slow: true }, async (task) => {
+  const shop = await Shop.create(task);
+  await task.world.cfgctl("flag", "init", `${task.prefix}prod/flags/pay`, "--on");
+  await shop.protect(`--kill-switch=cfgstore:editor:${shop.name}`);
+  const host = await shop.addHost("prod");
+  const page = await shop.invite("editor");
+  await sees(heading(page, "prod"), "Live on 1 of");
+  await host.server.stop();
+  await page.getByRole("switch").click();
+  await answer(page);
+  await sees(receipt(page), "pay is off.");
+  await sees(receipt(page), /Live on .* is not reporting/);
+});
+
+test("a variable's name leads to its note, its hosts and the variables that use it", { only: "cluster", slow: true }, async (task) => {
+  const { world, prefix, defer } = task;
+  const shop = await Shop.create(task);
+  await shop.set("prod", { DB_URL: `mysql://shop:\${DB_PASSWORD}@db` });
+  const host = await shop.addHost("prod");
+  const admin = await task.open(shop.table);
+  await perform(admin, "DB_PASSWORD", { Note: "Rotated each quarter" });
+  const page = await shop.invite("editor", `${shop.name}/prod`);
+  await sees(page, "Rotated each quarter");
+  await button(page, "DB_PASSWORD").click();
+  await sees(dialog(page), "1 host gets it");
+  await sees(dialog(page), "Used in DB_URL");
+  await task.inspect(page, "about");
+  await answer(page, "Close");
+  await edit(page, "DB_PASSWORD", "prod", "hunter-new");
+  await saveDraft(page);
+  await until(async () => (await host.php("DB_PASSWORD")) === "hunter-new");
+  await perform(admin, "DB_PASSWORD", { Note: "" });
+  await gone(admin.getByText("Rotated each quarter"));
+
+  const pattern = `${prefix}prod/env/MAIL_HOST`;
+  await world.call("schemas/bind", { schema: { pattern, schema: base64('{"minLength":3}') } });
+  defer(() => world.call("schemas/unbind", { pattern }));
+  await button(admin, "MAIL_HOST").click();
+  await fill(admin, { Note: "Our relay" });
+  await button(admin, "Save the note").click();
+  await sees(admin, "has a schema");
+  await assert.rejects(shop.set("prod", { MAIL_HOST: "a" }), /schema/);
+});
