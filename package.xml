@@ -97,6 +97,7 @@
    <file name="core/cli/src/arguments/zookeeper.rs" role="src"/>
    <file name="core/cli/src/clients.rs" role="src"/>
    <file name="core/cli/src/commands/backup.rs" role="src"/>
+   <file name="core/cli/src/commands/backup/choice.rs" role="src"/>
    <file name="core/cli/src/commands/backup/plan.rs" role="src"/>
    <file name="core/cli/src/commands/backup/prefix.rs" role="src"/>
    <file name="core/cli/src/commands/backup/variables.rs" role="src"/>
@@ -148,18 +149,24 @@
    <file name="core/cli/src/commands/documents/plan.rs" role="src"/>
    <file name="core/cli/src/commands/documents/source.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint.rs" role="src"/>
+   <file name="core/cli/src/commands/entrypoint/application.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint/directory.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint/environment.rs" role="src"/>
+   <file name="core/cli/src/commands/entrypoint/outage_copy.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint/processes.rs" role="src"/>
+   <file name="core/cli/src/commands/entrypoint/reader.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint/server.rs" role="src"/>
+   <file name="core/cli/src/commands/entrypoint/signals.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint/start.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint/store.rs" role="src"/>
+   <file name="core/cli/src/commands/entrypoint/tree.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint/volume.rs" role="src"/>
    <file name="core/cli/src/commands/env.rs" role="src"/>
    <file name="core/cli/src/commands/env/access.rs" role="src"/>
    <file name="core/cli/src/commands/env/clean.rs" role="src"/>
    <file name="core/cli/src/commands/env/clean/files.rs" role="src"/>
    <file name="core/cli/src/commands/env/clean/known.rs" role="src"/>
+   <file name="core/cli/src/commands/env/compose.rs" role="src"/>
    <file name="core/cli/src/commands/env/explain.rs" role="src"/>
    <file name="core/cli/src/commands/env/explain/answer.rs" role="src"/>
    <file name="core/cli/src/commands/env/explain/command_line.rs" role="src"/>
@@ -168,6 +175,7 @@
    <file name="core/cli/src/commands/env/explain/sources.rs" role="src"/>
    <file name="core/cli/src/commands/env/explain/stored.rs" role="src"/>
    <file name="core/cli/src/commands/env/export.rs" role="src"/>
+   <file name="core/cli/src/commands/env/export/outage_copy.rs" role="src"/>
    <file name="core/cli/src/commands/env/framework.rs" role="src"/>
    <file name="core/cli/src/commands/env/import.rs" role="src"/>
    <file name="core/cli/src/commands/env/import/documents.rs" role="src"/>
@@ -195,6 +203,7 @@
    <file name="core/cli/src/commands/env/setup/configuration.php" role="src"/>
    <file name="core/cli/src/commands/env/setup/laravel.php" role="src"/>
    <file name="core/cli/src/commands/env/setup/layout.rs" role="src"/>
+   <file name="core/cli/src/commands/env/setup/nginx.rs" role="src"/>
    <file name="core/cli/src/commands/env/setup/plan.rs" role="src"/>
    <file name="core/cli/src/commands/env/setup/proof.rs" role="src"/>
    <file name="core/cli/src/commands/env/setup/symfony.php" role="src"/>
@@ -252,6 +261,7 @@
    <file name="core/cli/src/commands/tls.rs" role="src"/>
    <file name="core/cli/src/commands/tls/cluster.rs" role="src"/>
    <file name="core/cli/src/commands/token.rs" role="src"/>
+   <file name="core/cli/src/commands/token/read_only.rs" role="src"/>
    <file name="core/cli/src/commands/ui.rs" role="src"/>
    <file name="core/cli/src/commands/ui/browser.rs" role="src"/>
    <file name="core/cli/src/commands/users.rs" role="src"/>
@@ -309,6 +319,7 @@
    <file name="core/cli/src/views/host_server.rs" role="src"/>
    <file name="core/cli/src/views/hosts.rs" role="src"/>
    <file name="core/cli/src/views/leased.rs" role="src"/>
+   <file name="core/cli/src/views/left_behind.rs" role="src"/>
    <file name="core/cli/src/views/links.rs" role="src"/>
    <file name="core/cli/src/views/local.rs" role="src"/>
    <file name="core/cli/src/views/mod.rs" role="src"/>
@@ -326,6 +337,7 @@
    <file name="core/cli/src/views/tokens.rs" role="src"/>
    <file name="core/cli/src/views/usage.rs" role="src"/>
    <file name="core/cli/src/views/wait.rs" role="src"/>
+   <file name="core/cli/src/views/wrong_store.rs" role="src"/>
    <file name="core/client/Cargo.toml" role="src"/>
    <file name="core/client/src/autostart/backoff.rs" role="src"/>
    <file name="core/client/src/autostart/binary.rs" role="src"/>
@@ -469,6 +481,7 @@
    <file name="core/client/src/transport/replaced.rs" role="src"/>
    <file name="core/client/src/transport/tls.rs" role="src"/>
    <file name="core/client/src/transport/token.rs" role="src"/>
+   <file name="core/client/src/transport/turn.rs" role="src"/>
    <file name="core/client/src/transport/upstream.rs" role="src"/>
    <file name="core/client/src/variables.rs" role="src"/>
    <file name="core/client/src/variables/php.rs" role="src"/>
@@ -547,12 +560,14 @@
    <file name="core/console/web/src/api/variables.ts" role="src"/>
    <file name="core/console/web/src/lib/bytes.ts" role="src"/>
    <file name="core/console/web/src/lib/format.ts" role="src"/>
+   <file name="core/console/web/src/lib/keyboard.ts" role="src"/>
    <file name="core/console/web/src/lib/line-ends.ts" role="src"/>
    <file name="core/console/web/src/lib/lines.ts" role="src"/>
    <file name="core/console/web/src/lib/paths.ts" role="src"/>
    <file name="core/console/web/src/lib/places.ts" role="src"/>
    <file name="core/console/web/src/lib/ranges.ts" role="src"/>
    <file name="core/console/web/src/lib/values.ts" role="src"/>
+   <file name="core/console/web/src/lib/words.ts" role="src"/>
    <file name="core/console/web/src/main.tsx" role="src"/>
    <file name="core/console/web/src/screens/access/authentication.tsx" role="src"/>
    <file name="core/console/web/src/screens/access/directory.tsx" role="src"/>
@@ -562,6 +577,8 @@
    <file name="core/console/web/src/screens/access/names.ts" role="src"/>
    <file name="core/console/web/src/screens/access/own-rights.tsx" role="src"/>
    <file name="core/console/web/src/screens/access/password.tsx" role="src"/>
+   <file name="core/console/web/src/screens/access/ready-roles.ts" role="src"/>
+   <file name="core/console/web/src/screens/access/ready-scopes.ts" role="src"/>
    <file name="core/console/web/src/screens/access/role-select.tsx" role="src"/>
    <file name="core/console/web/src/screens/access/role.tsx" role="src"/>
    <file name="core/console/web/src/screens/access/roles.tsx" role="src"/>
@@ -578,29 +595,39 @@
    <file name="core/console/web/src/screens/activity/revision.tsx" role="src"/>
    <file name="core/console/web/src/screens/activity/revisions.ts" role="src"/>
    <file name="core/console/web/src/screens/activity/rows.ts" role="src"/>
+   <file name="core/console/web/src/screens/activity/undo-fields.ts" role="src"/>
+   <file name="core/console/web/src/screens/activity/undo-plan.ts" role="src"/>
    <file name="core/console/web/src/screens/activity/undo.tsx" role="src"/>
+   <file name="core/console/web/src/screens/applications/about.tsx" role="src"/>
+   <file name="core/console/web/src/screens/applications/actions.tsx" role="src"/>
+   <file name="core/console/web/src/screens/applications/add-variables.tsx" role="src"/>
    <file name="core/console/web/src/screens/applications/applications.css" role="src"/>
    <file name="core/console/web/src/screens/applications/contents.ts" role="src"/>
    <file name="core/console/web/src/screens/applications/environments.ts" role="src"/>
+   <file name="core/console/web/src/screens/applications/focus.ts" role="src"/>
    <file name="core/console/web/src/screens/applications/history.tsx" role="src"/>
    <file name="core/console/web/src/screens/applications/index.tsx" role="src"/>
+   <file name="core/console/web/src/screens/applications/line.tsx" role="src"/>
    <file name="core/console/web/src/screens/applications/list.tsx" role="src"/>
    <file name="core/console/web/src/screens/applications/new-key.tsx" role="src"/>
-   <file name="core/console/web/src/screens/applications/replace.tsx" role="src"/>
+   <file name="core/console/web/src/screens/applications/notes.ts" role="src"/>
+   <file name="core/console/web/src/screens/applications/row-editor.tsx" role="src"/>
    <file name="core/console/web/src/screens/applications/rows.ts" role="src"/>
    <file name="core/console/web/src/screens/applications/setting.tsx" role="src"/>
+   <file name="core/console/web/src/screens/applications/stage.ts" role="src"/>
+   <file name="core/console/web/src/screens/applications/stale-flags.tsx" role="src"/>
    <file name="core/console/web/src/screens/applications/table.tsx" role="src"/>
-   <file name="core/console/web/src/screens/applications/undo.tsx" role="src"/>
+   <file name="core/console/web/src/screens/applications/variable-editor.tsx" role="src"/>
+   <file name="core/console/web/src/screens/applications/variable-fields.tsx" role="src"/>
    <file name="core/console/web/src/screens/applications/variable-value.tsx" role="src"/>
-   <file name="core/console/web/src/screens/applications/variable.tsx" role="src"/>
-   <file name="core/console/web/src/screens/applications/write.tsx" role="src"/>
+   <file name="core/console/web/src/screens/arrival/arrival.css" role="src"/>
+   <file name="core/console/web/src/screens/arrival/hosts.ts" role="src"/>
+   <file name="core/console/web/src/screens/arrival/index.tsx" role="src"/>
    <file name="core/console/web/src/screens/changes/actions.tsx" role="src"/>
    <file name="core/console/web/src/screens/changes/amend-dialog.tsx" role="src"/>
    <file name="core/console/web/src/screens/changes/change-set.tsx" role="src"/>
    <file name="core/console/web/src/screens/changes/changes.css" role="src"/>
    <file name="core/console/web/src/screens/changes/difference.tsx" role="src"/>
-   <file name="core/console/web/src/screens/changes/draft-entry.tsx" role="src"/>
-   <file name="core/console/web/src/screens/changes/draft.tsx" role="src"/>
    <file name="core/console/web/src/screens/changes/index.tsx" role="src"/>
    <file name="core/console/web/src/screens/changes/key-title.tsx" role="src"/>
    <file name="core/console/web/src/screens/changes/list.tsx" role="src"/>
@@ -629,12 +656,24 @@
    <file name="core/console/web/src/screens/compare/comparison.ts" role="src"/>
    <file name="core/console/web/src/screens/compare/index.tsx" role="src"/>
    <file name="core/console/web/src/screens/compare/prefix-field.tsx" role="src"/>
+   <file name="core/console/web/src/screens/draft/bar.tsx" role="src"/>
+   <file name="core/console/web/src/screens/draft/draft.css" role="src"/>
+   <file name="core/console/web/src/screens/draft/key-card.tsx" role="src"/>
+   <file name="core/console/web/src/screens/draft/page.tsx" role="src"/>
+   <file name="core/console/web/src/screens/draft/plan-variables.ts" role="src"/>
+   <file name="core/console/web/src/screens/draft/plan.ts" role="src"/>
+   <file name="core/console/web/src/screens/draft/receipt.tsx" role="src"/>
+   <file name="core/console/web/src/screens/draft/review.tsx" role="src"/>
+   <file name="core/console/web/src/screens/draft/send.ts" role="src"/>
+   <file name="core/console/web/src/screens/draft/use-review.ts" role="src"/>
+   <file name="core/console/web/src/screens/draft/variable-change.tsx" role="src"/>
    <file name="core/console/web/src/screens/flags/description.ts" role="src"/>
    <file name="core/console/web/src/screens/flags/editor.tsx" role="src"/>
    <file name="core/console/web/src/screens/flags/fields.tsx" role="src"/>
    <file name="core/console/web/src/screens/flags/flags.css" role="src"/>
    <file name="core/console/web/src/screens/flags/folder.ts" role="src"/>
    <file name="core/console/web/src/screens/flags/index.tsx" role="src"/>
+   <file name="core/console/web/src/screens/flags/kill-dialog.tsx" role="src"/>
    <file name="core/console/web/src/screens/flags/kill-switch.ts" role="src"/>
    <file name="core/console/web/src/screens/flags/switch.tsx" role="src"/>
    <file name="core/console/web/src/screens/flags/trial.tsx" role="src"/>
@@ -707,11 +746,11 @@
    <file name="core/console/web/src/screens/rules/notification-dialog.tsx" role="src"/>
    <file name="core/console/web/src/screens/rules/notification-form.ts" role="src"/>
    <file name="core/console/web/src/screens/rules/notifications.tsx" role="src"/>
+   <file name="core/console/web/src/screens/rules/protection-dialog.tsx" role="src"/>
    <file name="core/console/web/src/screens/rules/protection.tsx" role="src"/>
    <file name="core/console/web/src/screens/rules/retention-dialog.tsx" role="src"/>
    <file name="core/console/web/src/screens/rules/retention.tsx" role="src"/>
    <file name="core/console/web/src/screens/rules/rule-list.tsx" role="src"/>
-   <file name="core/console/web/src/screens/rules/rules.css" role="src"/>
    <file name="core/console/web/src/screens/rules/schema-dialog.tsx" role="src"/>
    <file name="core/console/web/src/screens/rules/schemas.tsx" role="src"/>
    <file name="core/console/web/src/screens/services/index.tsx" role="src"/>
@@ -720,6 +759,13 @@
    <file name="core/console/web/src/screens/services/parts.tsx" role="src"/>
    <file name="core/console/web/src/screens/services/service.tsx" role="src"/>
    <file name="core/console/web/src/screens/services/services.css" role="src"/>
+   <file name="core/console/web/src/screens/settings/access-dialog.tsx" role="src"/>
+   <file name="core/console/web/src/screens/settings/environment-dialogs.tsx" role="src"/>
+   <file name="core/console/web/src/screens/settings/environments.tsx" role="src"/>
+   <file name="core/console/web/src/screens/settings/index.tsx" role="src"/>
+   <file name="core/console/web/src/screens/settings/people.tsx" role="src"/>
+   <file name="core/console/web/src/screens/settings/reveals.tsx" role="src"/>
+   <file name="core/console/web/src/screens/settings/team.ts" role="src"/>
    <file name="core/console/web/src/screens/start/import.ts" role="src"/>
    <file name="core/console/web/src/screens/start/index.tsx" role="src"/>
    <file name="core/console/web/src/screens/start/link.tsx" role="src"/>
@@ -761,6 +807,7 @@
    <file name="core/console/web/src/ui/icon.tsx" role="src"/>
    <file name="core/console/web/src/ui/index.ts" role="src"/>
    <file name="core/console/web/src/ui/layout.tsx" role="src"/>
+   <file name="core/console/web/src/ui/menu.tsx" role="src"/>
    <file name="core/console/web/src/ui/paged.tsx" role="src"/>
    <file name="core/console/web/src/ui/plot.tsx" role="src"/>
    <file name="core/console/web/src/ui/states.tsx" role="src"/>
@@ -822,6 +869,7 @@
    <file name="core/daemon/src/flags/backups.rs" role="src"/>
    <file name="core/daemon/src/flags/discovery.rs" role="src"/>
    <file name="core/daemon/src/flags/etcd_only.rs" role="src"/>
+   <file name="core/daemon/src/flags/image.rs" role="src"/>
    <file name="core/daemon/src/flags/limits.rs" role="src"/>
    <file name="core/daemon/src/flags/logs.rs" role="src"/>
    <file name="core/daemon/src/flags/metrics.rs" role="src"/>
@@ -839,6 +887,7 @@
    <file name="core/daemon/src/hooks/mod.rs" role="src"/>
    <file name="core/daemon/src/hooks/position.rs" role="src"/>
    <file name="core/daemon/src/hooks/runs.rs" role="src"/>
+   <file name="core/daemon/src/hooks/temporary.rs" role="src"/>
    <file name="core/daemon/src/host/automatic.rs" role="src"/>
    <file name="core/daemon/src/host/commands.rs" role="src"/>
    <file name="core/daemon/src/host/console.rs" role="src"/>
@@ -872,6 +921,7 @@
    <file name="core/daemon/src/listeners/zookeeper/words.rs" role="src"/>
    <file name="core/daemon/src/listeners/zookeeper/writes.rs" role="src"/>
    <file name="core/daemon/src/main.rs" role="src"/>
+   <file name="core/daemon/src/readiness.rs" role="src"/>
    <file name="core/daemon/src/rejection.rs" role="src"/>
    <file name="core/daemon/src/sys.rs" role="src"/>
    <file name="core/daemon/src/trace_ids.rs" role="src"/>
@@ -902,6 +952,7 @@
    <file name="core/documents/src/env.rs" role="src"/>
    <file name="core/documents/src/env_cakephp.rs" role="src"/>
    <file name="core/documents/src/env_codeigniter.rs" role="src"/>
+   <file name="core/documents/src/env_compose.rs" role="src"/>
    <file name="core/documents/src/env_entry.rs" role="src"/>
    <file name="core/documents/src/env_lines.rs" role="src"/>
    <file name="core/documents/src/env_print.rs" role="src"/>
@@ -1160,6 +1211,8 @@
    <file name="core/os/src/durable.rs" role="src"/>
    <file name="core/os/src/files.rs" role="src"/>
    <file name="core/os/src/lib.rs" role="src"/>
+   <file name="core/os/src/listen.rs" role="src"/>
+   <file name="core/os/src/machine.rs" role="src"/>
    <file name="core/os/src/poll.rs" role="src"/>
    <file name="core/os/src/process.rs" role="src"/>
    <file name="core/paths/Cargo.toml" role="src"/>
@@ -1167,6 +1220,7 @@
    <file name="core/paths/src/json.rs" role="src"/>
    <file name="core/paths/src/layers.rs" role="src"/>
    <file name="core/paths/src/lib.rs" role="src"/>
+   <file name="core/paths/src/outline.rs" role="src"/>
    <file name="core/paths/src/path.rs" role="src"/>
    <file name="core/paths/src/prefix.rs" role="src"/>
    <file name="core/paths/src/sealed.rs" role="src"/>
@@ -1358,6 +1412,7 @@
    <file name="core/replica/src/wal/writer.rs" role="src"/>
    <file name="core/saved/Cargo.toml" role="src"/>
    <file name="core/saved/src/copy.rs" role="src"/>
+   <file name="core/saved/src/exported.rs" role="src"/>
    <file name="core/saved/src/file.rs" role="src"/>
    <file name="core/saved/src/folder.rs" role="src"/>
    <file name="core/saved/src/lib.rs" role="src"/>
@@ -1488,6 +1543,7 @@
    <file name="core/server/src/features/environments/declaration.rs" role="src"/>
    <file name="core/server/src/features/environments/import.rs" role="src"/>
    <file name="core/server/src/features/environments/mod.rs" role="src"/>
+   <file name="core/server/src/features/environments/other_keys.rs" role="src"/>
    <file name="core/server/src/features/environments/plan.rs" role="src"/>
    <file name="core/server/src/features/environments/reveal.rs" role="src"/>
    <file name="core/server/src/features/fields.rs" role="src"/>
@@ -1556,6 +1612,7 @@
    <file name="core/server/src/features/status/mod.rs" role="src"/>
    <file name="core/server/src/features/status/probe.rs" role="src"/>
    <file name="core/server/src/features/status/processes.rs" role="src"/>
+   <file name="core/server/src/features/status/reachable.rs" role="src"/>
    <file name="core/server/src/framing.rs" role="src"/>
    <file name="core/server/src/grpc/channel.rs" role="src"/>
    <file name="core/server/src/grpc/deadline.rs" role="src"/>
@@ -1848,6 +1905,7 @@
    <file name="core/tls/src/verifier.rs" role="src"/>
    <file name="core/usage/Cargo.toml" role="src"/>
    <file name="core/usage/README.md" role="src"/>
+   <file name="core/usage/src/container.rs" role="src"/>
    <file name="core/usage/src/earlier.rs" role="src"/>
    <file name="core/usage/src/kept_cache.rs" role="src"/>
    <file name="core/usage/src/lib.rs" role="src"/>
@@ -1873,6 +1931,7 @@
    <file name="core/zookeeper/src/response.rs" role="src"/>
    <file name="core/zookeeper/src/response/decode.rs" role="src"/>
    <file name="core/zookeeper/src/response/encode.rs" role="src"/>
+   <file name="deploy/packages/links.sh" role="src"/>
    <file name="ffi/Cargo.toml" role="src"/>
    <file name="ffi/src/lib.rs" role="src"/>
    <file name="patches/skeptic/Cargo.toml" role="src"/>
@@ -1886,6 +1945,7 @@
    <file name="php-ext/c/env.c" role="src"/>
    <file name="php-ext/c/environ.c" role="src"/>
    <file name="php-ext/c/outcome.c" role="src"/>
+   <file name="php-ext/c/parameters.c" role="src"/>
    <file name="php-ext/c/secrets.c" role="src"/>
    <file name="php-ext/c/stream.c" role="src"/>
    <file name="php-ext/c/trace.c" role="src"/>
@@ -1954,6 +2014,7 @@
    <file name="php-ext/src/env/mod.rs" role="src"/>
    <file name="php-ext/src/env/opened.rs" role="src"/>
    <file name="php-ext/src/env/run.rs" role="src"/>
+   <file name="php-ext/src/env/supervision.rs" role="src"/>
    <file name="php-ext/src/env/sys.rs" role="src"/>
    <file name="php-ext/src/env/usage.rs" role="src"/>
    <file name="php-ext/src/env/worker.rs" role="src"/>
@@ -2006,7 +2067,7 @@
   <required>
    <php>
     <min>8.1.0</min>
-    <max>8.5.99</max>
+    <max>8.6.99</max>
    </php>
    <pearinstaller>
     <min>1.10.0</min>

@@ -6,13 +6,14 @@ use std::env;
 use std::error::Error;
 use std::process::Command;
 
-const C_FILES: [&str; 10] = [
+const C_FILES: [&str; 11] = [
     "c/config_cache.c",
     "c/encode.c",
     "c/engine.c",
     "c/env.c",
     "c/environ.c",
     "c/outcome.c",
+    "c/parameters.c",
     "c/secrets.c",
     "c/stream.c",
     "c/trace.c",

@@ -10,7 +10,6 @@
 #include "zend_enum.h"
 #include "zend_interfaces.h"
 #include "zend_smart_str.h"
-#include "ext/json/php_json.h"
 
 #define LEAF_OPTIONS (PHP_JSON_UNESCAPED_SLASHES | PHP_JSON_UNESCAPED_UNICODE | PHP_JSON_UNESCAPED_LINE_TERMINATORS)
 
@@ -68,11 +67,11 @@ static bool refuse(const step *at, const char *why)
 
 static bool encode_leaf(smart_str *json, zval *value, const step *at)
 {
-	php_json_error_code before = JSON_G(error_code);
-	JSON_G(error_code) = PHP_JSON_ERROR_NONE;
+	cfg_json_error before = CFG_JSON_ERROR;
+	CFG_JSON_ERROR_CODE = PHP_JSON_ERROR_NONE;
 	zend_result result = php_json_encode_ex(json, value, LEAF_OPTIONS, CFG_MAX_DEPTH);
-	php_json_error_code error = JSON_G(error_code);
-	JSON_G(error_code) = before;
+	php_json_error_code error = CFG_JSON_ERROR_CODE;
+	CFG_JSON_ERROR = before;
 	if (result == SUCCESS && error == PHP_JSON_ERROR_NONE) {
 		return true;
 	}

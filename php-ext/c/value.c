@@ -8,7 +8,6 @@
  */
 #include "php.h"
 #include "value.h"
-#include "ext/json/php_json.h"
 
 #define ALIGNED(size) ZEND_MM_ALIGNED_SIZE_EX(size, 8)
 #if PHP_VERSION_ID >= 80200
@@ -90,12 +89,12 @@ bool cfg_decode(zval *value, const uint8_t *bytes, size_t length)
 	/* The engine's scanner needs a zero byte after the text. */
 	zend_string *text = zend_string_init((const char *) bytes, length, 0);
 	/* The script's json_last_error() must not change. */
-	php_json_error_code before = JSON_G(error_code);
-	JSON_G(error_code) = PHP_JSON_ERROR_NONE;
+	cfg_json_error before = CFG_JSON_ERROR;
+	CFG_JSON_ERROR_CODE = PHP_JSON_ERROR_NONE;
 	/* The engine's decoder counts one level more than its encoder. */
 	zend_result result = php_json_decode_ex(value, ZSTR_VAL(text), ZSTR_LEN(text), PHP_JSON_OBJECT_AS_ARRAY, CFG_MAX_DEPTH + 1);
-	php_json_error_code error = JSON_G(error_code);
-	JSON_G(error_code) = before;
+	php_json_error_code error = CFG_JSON_ERROR_CODE;
+	CFG_JSON_ERROR = before;
 	if (result == SUCCESS || error == PHP_JSON_ERROR_NONE) {
 		zend_string_release_ex(text, 0);
 	} else {

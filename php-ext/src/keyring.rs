@@ -8,7 +8,7 @@ use cfgstore_client::ErrorKind;
 use cfgstore_client::seal::{LiveKeyring, Source};
 use cfgstore_common::IgnorePoison;
 
-use crate::engine::{protect, sys};
+use crate::engine::is_within_basedir;
 use crate::failure::{Failure, Result, invalid};
 
 /// The value of `cfgstore.keyring` at startup, and its source with the environment of that time.
@@ -46,9 +46,7 @@ pub fn check_allowed_in_script(location: &[u8]) -> Result {
         let message = "only php.ini may name a program that gives a keyring (cfgstore.keyring)";
         return Err(Failure::new(ErrorKind::Denied, message));
     }
-    // SAFETY: `path` is a C string.
-    let is_outside = || unsafe { sys::php_check_open_basedir_ex(path.as_ptr(), 0) } != 0;
-    if location.starts_with(b"/") && protect(is_outside)? {
+    if location.starts_with(b"/") && !is_within_basedir(&path)? {
         let message = format!(
             "the keyring {} is outside of open_basedir; php.ini may name it (cfgstore.keyring)",
             path.to_string_lossy()

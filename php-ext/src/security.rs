@@ -12,7 +12,7 @@ use std::sync::{LazyLock, Mutex};
 use cfgstore_client::{ErrorKind, PASSWORD_VARIABLE, Secret, SecuritySettings};
 use cfgstore_common::IgnorePoison;
 
-use crate::engine::{protect, sys};
+use crate::engine::{is_within_basedir, sys};
 use crate::failure::{Failure, Result, invalid};
 
 const PASSWORD_SETTING: &CStr = c"cfgstore.password";
@@ -129,8 +129,7 @@ pub fn of_arguments(arguments: [Option<&[u8]>; 7]) -> Result<SecuritySettings> {
     for (what, file) in files(&settings).filter(|(_, file)| file.is_absolute()) {
         let file = CString::new(file.as_os_str().as_bytes())
             .map_err(|_| invalid(format!("the path of the {what} has a NUL byte")))?;
-        // SAFETY: `file` is a C string.
-        if protect(|| unsafe { sys::php_check_open_basedir_ex(file.as_ptr(), 0) })? != 0 {
+        if !is_within_basedir(&file)? {
             let message = format!("the {what} is outside of open_basedir; php.ini may name it");
             return Err(Failure::new(ErrorKind::Denied, message));
         }

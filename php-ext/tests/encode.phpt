@@ -35,7 +35,10 @@ echo failure(fn () => $client->put('bad', $holder)), "\n";
 echo failure(fn () => $client->transaction()->put('bad', ['a' => NAN])), "\n";
 echo failure(function () use ($client) { $client['bad'] = ['b' => NAN]; }), "\n";
 check('nothing was written', !$client->has('bad'));
-json_decode('{'); $client->put('fine', 1); check('json_last_error() stays', json_last_error() === JSON_ERROR_SYNTAX);
+// Since PHP 8.6, the message has the error's position.
+json_decode("[1,\n2,"); $message = json_last_error_msg();
+$client->put('fine', 1); $client->putBytes('fine', 'no JSON'); $client->get('fine');
+check('json_last_error() stays', json_last_error() === JSON_ERROR_SYNTAX && json_last_error_msg() === $message);
 $list = [1, 2]; $mutator = new class($list) implements JsonSerializable { function __construct(public array &$l) {} function jsonSerialize(): mixed { $this->l = []; return 1; } };
 $list = [&$list2, $mutator, 3]; $client->put('mutated', $list);
 check('jsonSerialize() that writes to the value', $list === [] && $client->get('mutated') === [null, 1, 3]);

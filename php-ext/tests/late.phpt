@@ -17,6 +17,9 @@ class Handler implements SessionHandlerInterface {
     }
     public function destroy(string $id): bool { return true; }
     public function gc(int $max): int|false { return 0; }
+    // PHP 8.6 warns of a handler without these.
+    public function create_sid(): string { return 'x'; }
+    public function validateId(string $id): bool { return true; }
 }
 $client = new Cfgstore\Client(prefix: '/late/');
 session_set_save_handler(new Handler($client), false);

@@ -8,7 +8,8 @@ $lock = $client->lock('job', ttl: 60.0);
 $put = fn (int $value) => $client->transaction()->ifHeld($lock)->put('a', $value)->commit();
 
 // A debug build of PHP aborts if ArrayObject overwrites a typed reference, in any class.
-PHP_DEBUG || array_walk($lock, function (&$property) {}); // makes each property a reference, readonly or not
+// PHP 8.6 deprecates array_walk() on an object.
+PHP_DEBUG || @array_walk($lock, function (&$property) {}); // makes each property a reference, readonly or not
 $first = $put(1);
 $properties = @new ArrayObject($lock); // deprecated in PHP 8.5
 foreach ([5, str_repeat('x', 100), null] as $other) {
@@ -24,7 +25,7 @@ echo failure(fn () => $put(4)), "\n";
 $watch = $client->watch('a', 60.0, $first);
 $watch->rewind();
 $change = $watch->current();
-PHP_DEBUG || array_walk($change, function (&$property) {});
+PHP_DEBUG || @array_walk($change, function (&$property) {});
 check('a change by reference', $watch->key() === $first);
 $properties = @new ArrayObject($change);
 try { $properties['revision'] = 'none'; } catch (Error) {}

@@ -79,7 +79,7 @@ pub fn open_file(
 /// Like [`open_file`], with the directory for temporary files.
 pub fn open(path: &Path, skip_hash_check: bool) -> Result<(Manifest, SnapshotFile), SnapshotError> {
     let file = File::open(path).map_err(SnapshotError::io(path))?;
-    open_file(file, path, &std::env::temp_dir(), skip_hash_check)
+    open_file(file, path, &cfgstore_os::scratch_dir(), skip_hash_check)
 }
 
 /// Reads the manifest. With `snapshot`, it also extracts the snapshot there and verifies the archive's checksum.

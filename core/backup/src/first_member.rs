@@ -113,9 +113,9 @@ async fn check_majority(key: &Folder, backup: &Manifest, node: &Node, present: &
     let is_independent = |it: &Address| !present.members.contains(&it.peer_url());
     if votes.count() > voters.len() / 2 || working.iter().any(is_independent) {
         return Err(invalid(format!(
-            "the cluster still has a majority at {}, so a restore would split it. To replace one member, use \
-             `cfgctl cluster remove` and `cfgctl join`. To return to the backup, stop the other members first. For a \
-             drill, use `cfgctl backup verify`",
+            "the cluster still has a majority at {}, so a restore would split it. To repair a member's data, follow \
+             docs/wal-format.md. To replace its machine, use `cfgctl cluster remove` and `cfgctl join`. To return to \
+             the backup, stop the other members first. For a drill, use `cfgctl backup verify`",
             Vec::from_iter(working.iter().map(Address::endpoint)).join(", ")
         )));
     }

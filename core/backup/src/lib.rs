@@ -1,5 +1,7 @@
 //! The backups that `cfgstored` writes and `cfgctl` restores: their format, their names, their [`Restore`], and
 //! the local calls' messages.
+//!
+//! `open` reads backups and snapshots alike. Restoring one prefix is an ordinary write of `cfgctl`.
 
 mod archive;
 pub mod first_member;
@@ -16,6 +18,8 @@ pub use restore::{Jump, Restore, own_master_keys, read_recovery_key};
 
 /// Starts each warning about backups in a member's status. Clients of 0.3 depend on it.
 pub const WARNING_PREFIX: &str = "backups: ";
+/// The kind of the backups that soon follow changes of variables and encryption keys.
+pub const VARIABLES: &str = "variables";
 const TIME_FORMAT: &str = "%Y%m%dT%H%M%S%.3fZ";
 
 /// A file named `cfgstore-TIME-STORE-KIND.tar.gz`.
@@ -57,9 +61,12 @@ pub struct Overview {
     /// The keys of the variables that have changed last, each with a hash of its stored form.
     #[serde(default)]
     pub variables: Vec<(String, u64)>,
-    /// Whether an automatic backup of new secrets or encryption keys may be about to follow.
+    /// Whether an automatic backup of changed variables or encryption keys may be about to follow.
     #[serde(default)]
     pub expects_backup: bool,
+    /// Whether the running member reaches no majority.
+    #[serde(default)]
+    pub is_cut_off: bool,
 }
 
 /// Returns the directory for backups that no setting has chosen.

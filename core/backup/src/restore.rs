@@ -99,7 +99,10 @@ impl Restore {
 /// Reads the file of `--recovery-key`.
 pub fn read_recovery_key(file: &Path) -> Result<MasterKeys> {
     MasterKeys::read(file).map_err(|error| {
-        let hint = "name the file that `cfgctl env recovery-key` wrote";
+        let hint = match error.kind() {
+            std::io::ErrorKind::PermissionDenied => cfgstore_os::Machine::this().make_readable(),
+            _ => "name the file that `cfgctl env recovery-key` wrote".to_owned(),
+        };
         let is_key = MasterKeys::parse(file.as_os_str().as_encoded_bytes()).is_ok();
         let shown = if is_key { "this text".as_ref() } else { file };
         invalid(cause!("cannot use {} as the recovery key: {error}", shown.display()).hint(hint))

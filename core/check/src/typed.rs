@@ -47,6 +47,20 @@ impl Typed<'_> {
         Some(cause!("this adds the variable {}", self.name).hint(format!("did you mean {meant}?")))
     }
 
+    /// Reports quotes around the value. A `.env` file would drop them, but here they become a part of it.
+    pub fn stray_quotes(&self) -> Option<Message> {
+        let text = self.text.trim();
+        let is_enclosed =
+            |(open, close): (char, char)| text.strip_prefix(open).is_some_and(|rest| rest.ends_with(close));
+        let is_quoted = [('"', '"'), ('\'', '\''), ('“', '”'), ('‘', '’')]
+            .into_iter()
+            .any(is_enclosed);
+        is_quoted.then(|| {
+            cause!("the quotes around the value of {} become a part of it", self.name)
+                .hint("if that is not meant, remove them")
+        })
+    }
+
     /// Reports white space around one line, which pasting adds and a form does not show.
     pub fn stray_space(&self) -> Option<Message> {
         let cause = cause!(

@@ -35,11 +35,13 @@ pub(crate) fn check(change: &Change<'_>, facts: &Facts) -> Vec<Warning> {
             && !is_infinite(field.new)
             && schemas.iter().any(|it| declares_number(it, path))
     };
-    // A variable arrives as text, whatever its type here.
+    // A variable arrives as text, whatever its type here. Only `getString()` and a dotenv export need a string.
     let is_variable = |field: &Field<'_>, old: &Value| {
         field.depth == 1 && change.has_variables() && is_text(old) && is_text(field.new)
     };
     let mut warnings = Vec::<Warning>::new();
+    // These have their own limit, so that they displace no warning that asks or that `--strict` refuses.
+    let mut unquoted = Vec::new();
     change.visit(|field| match field.old {
         _ if !field.path.starts_with(&scope) => {}
         // The last warning stands for the rest, and its kind decides whether the user is asked.
@@ -51,7 +53,16 @@ pub(crate) fn check(change: &Change<'_>, facts: &Facts) -> Vec<Warning> {
             }
         }
         Some(old) if is_variable(field, old) => {
-            warnings.extend(changed_variable(change, &field.path, old, field.new))
+            warnings.extend(changed_variable(change, &field.path, old, field.new));
+            if matches!(old, Value::String(_))
+                && !is_compatible(old, field.new)
+                && unquoted.len() < MAX_WARNINGS_PER_KEY
+            {
+                unquoted.push(Warning {
+                    kind: Kind::UnquotedVariable,
+                    ..changed_type(change, field, old)
+                });
+            }
         }
         Some(Value::Number(_)) if allows_float(field) => {}
         Some(old) if !is_compatible(old, field.new) => warnings.push(changed_type(change, field, old)),
@@ -80,6 +91,7 @@ pub(crate) fn check(change: &Change<'_>, facts: &Facts) -> Vec<Warning> {
         };
         *last = change.warning(last.kind, format!("more values in {} {verdict}", change.name));
     }
+    warnings.extend(unquoted);
     warnings
 }
 

@@ -66,12 +66,17 @@ pub enum Kind {
     LaravelIdentity,
     /// A proposal encrypts what its reviewer would expect to read.
     HiddenFromReview,
+    /// A string in a document of variables becomes a number or a boolean.
+    UnquotedVariable,
 }
 
 impl Kind {
     /// Returns whether `--strict` refuses the write. A new kind must not, because released scripts use that option.
     pub fn is_strict(self) -> bool {
-        !matches!(self, Kind::LaravelIdentity | Kind::HiddenFromReview)
+        !matches!(
+            self,
+            Kind::LaravelIdentity | Kind::HiddenFromReview | Kind::UnquotedVariable
+        )
     }
 }
 

@@ -138,6 +138,9 @@ pub struct Connection {
     /// Do not start the embedded store when it is not running (`status` never does)
     #[arg(long, global = true)]
     pub no_start: bool,
+    /// Use the server that is this container's command, wherever its data directory is
+    #[arg(long, hide = true)]
+    pub main_server: bool,
     /// Timeout per call, such as 30 or 2m
     ///
     /// A plain number means seconds. Every duration can use the units ms, s, m, h, d and w, as in 1h30m.

@@ -74,6 +74,14 @@ impl Failure {
         }
     }
 
+    /// The usual advice for something missing is to create it, which would be wrong here.
+    pub fn in_wrong_store(mut self, hint: String) -> Failure {
+        if self.error.kind == ErrorKind::NotFound {
+            *self.error = Error::new(self.error.kind, Message::new(self.error.exact().cause));
+        }
+        self.with_hint(hint)
+    }
+
     pub fn not_found(key: &str) -> Failure {
         let message = cause!("key {key:?} does not exist");
         Error::new(ErrorKind::NotFound, message).into()

@@ -58,7 +58,7 @@ impl Login {
     /// Returns the identity that all of this user's commands with the token share.
     pub fn of_token(text: &[u8]) -> Result<Login> {
         let (token, user) = (Token::parse(text)?, cfgstore_os::effective_user_id());
-        let dir = Some(std::env::temp_dir()).filter(|dir| dir.is_absolute());
+        let dir = Some(cfgstore_os::scratch_dir()).filter(|dir| dir.is_absolute());
         let mut dir = dir.unwrap_or_else(|| PathBuf::from("/tmp"));
         dir.push(format!("cfgctl-{user}-{}", digest(&token)?));
         let found = cfgstore_os::create_dirs(&dir, 0o700).and_then(|()| dir.symlink_metadata());

@@ -1,4 +1,8 @@
 //! `cfgctl`, the command line of cfgstore.
+//!
+//! `commands/` has the commands, and `views/` what they share. Every writing command ends in `views/check.rs`.
+//! `doctor` examines each program in a child process with that program's user and environment, so that the client's
+//! own rules and the kernel decide.
 
 // Each module imports only the groups before its own, also inside the folders. See `core/common/tests/order.rs`.
 mod dotenv;
@@ -42,6 +46,7 @@ use clap::FromArgMatches;
 use crate::arguments::{Arguments, BackupCommand, Command, SnapshotCommand};
 use crate::failure::Failure;
 use crate::output::Output;
+use crate::views::wrong_store;
 
 fn main() -> ExitCode {
     if let Some(code) = cfgstore_process::write_manuals_if_asked(arguments::command, Some(completion::script))
@@ -61,6 +66,9 @@ fn main() -> ExitCode {
     let is_restore = matches!(arguments.command, Command::Snapshot(SnapshotCommand::Restore(_)));
     if clients::prefer_data_dir(&mut arguments.connection, &matches) && !is_restore {
         stderr::say("note: --data-dir overrides $CFGSTORE_ENDPOINTS; add --endpoints to use both");
+    }
+    if arguments.connection.main_server {
+        arguments.connection.data_dir = wrong_store::of_main_server();
     }
     let mut output = Output::new(arguments.json);
     if let Command::Entrypoint(entrypoint) = &arguments.command {
@@ -82,7 +90,13 @@ fn main() -> ExitCode {
     let run = async {
         let login = contexts::apply(&mut arguments.connection, names).await?;
         let patience = time::seconds(arguments.connection.timeout);
-        let result = commands::run(arguments, &mut output).await;
+        let doubt = wrong_store::describe(arguments.connection.clone(), name);
+        let mut result = commands::run(arguments, &mut output).await;
+        if let Some(doubt) = doubt {
+            result = result
+                .inspect(|_| stderr::say(&format!("warning: {doubt}")))
+                .map_err(|it| it.in_wrong_store(doubt));
+        }
         // A refused handshake does not say that the login has ended.
         if let Some(login) = login.filter(|_| result.as_ref().is_err_and(Failure::is_refused_handshake)) {
             login.refresh(std::time::Duration::ZERO, patience).await?;

@@ -59,6 +59,7 @@ fn ask(question: &str, goes_on_alone: bool) -> Result<(), Error> {
             "without an answer, this {outcome} in {PATIENCE_SECS} seconds"
         ));
     }
+    // Scripts for `expect` wait for this end of the line, so it stays even where silence means yes.
     eprint!("{question} [y/N] ");
     let patience = Timespec {
         tv_sec: PATIENCE_SECS,

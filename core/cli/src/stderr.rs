@@ -4,6 +4,7 @@ use std::io::{self, Write};
 use std::sync::LazyLock;
 
 use cfgstore_common::printable;
+use cfgstore_os::Machine;
 use indicatif::MultiProgress;
 
 /// All bars of the process. It draws on standard error, unless that is no terminal or a dumb one.
@@ -15,7 +16,7 @@ pub fn say(text: &str) {
 }
 
 pub fn hint(text: &str) {
-    say(&format!("hint: {text}"));
+    say(&format!("hint: {}", Machine::this().fit(text)));
 }
 
 /// Runs `print` while no bar is on the screen, so that its lines stay intact. Calls must not be nested.

@@ -22,6 +22,12 @@
 //!
 //! Every failure is an [`Error`] with a [`kind`](ErrorKind) that C, PHP and Python share, and reports whether
 //! a write may have happened.
+//!
+//! `Error::message` keeps a server's exact text, and `Error::for_people` gives its cause and its hint (`message.rs`).
+//!
+//! `calls/browse/` builds the pages of listings and searches, for members too, and suggests similar names.
+//! `variables` turns keys into environment variables for `cfgctl exec` and PHP. `settings/token.rs` parses tokens, to
+//! refuse a host of another cluster.
 
 // Each module imports only the groups before its own, also inside the folders. See `core/common/tests/order.rs`.
 mod fork;

@@ -1,6 +1,9 @@
 //! Small definitions that several crates of cfgstore share.
 //!
 //! An item belongs here only if it is needed by crates that do not otherwise depend on each other.
+//!
+//! `namespace.rs` declares cfgstore's own keys. `text::decode` turns every file that a person has saved into text,
+//! and `printable` keeps text from controlling a terminal.
 
 pub mod duration;
 mod hash;

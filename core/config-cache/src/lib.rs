@@ -11,6 +11,9 @@
 //! extension runs none of the application's code. The kernel holds all locks, so any process may be killed at any time.
 //!
 //! The extension owns whatever touches PHP's engine, and `cfgctl` reads the records through [`Reports`].
+//!
+//! `folder.rs` has the limits. The result never passes through opcache, which would leak it to other pools and to its
+//! file cache.
 
 mod error;
 mod inputs;

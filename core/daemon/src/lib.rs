@@ -2,12 +2,17 @@
 //!
 //! They are a library because each commit recompiles `main.rs`. Their log lines have targets below `cfgstore_server`,
 //! so that one filter of `--log-level` covers the whole server.
+//!
+//! `host/` restarts the server within the process when `cfgctl` gives the host another role, and `host/join.rs`
+//! decides what a token changes. `backups/` writes the automatic backups. This crate also has the server's
+//! integration tests.
 
 mod backups;
 mod flags;
 mod hooks;
 mod host;
 mod listeners;
+mod readiness;
 mod rejection;
 mod sys;
 mod trace_ids;

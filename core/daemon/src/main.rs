@@ -49,6 +49,9 @@ fn run(flags: Flags) -> Result<(), Box<dyn Error>> {
             "these flags are ignored because of --config-file or ETCD_CONFIG_FILE; move them into that file"
         );
     }
+    if let Some((cause, remedy)) = &flags.ignored_variables {
+        tracing::warn!("{cause}; {remedy}");
+    }
     if !flags.without_effect().is_empty() {
         tracing::warn!(
             flags = flags.without_effect().join(" "),
@@ -71,6 +74,12 @@ fn start_logging(logging: &Logging) -> Result<(), Box<dyn Error>> {
         .filter
         .parse()
         .map_err(|error| format!("--log-level: {error}"))?;
+    let only_module = filter.iter().find(|(module, _)| *module == logging.filter);
+    if let (Some((word, _)), false) = (only_module, logging.json) {
+        eprintln!(
+            "cfgstored: warning: --log-level {word:?} is not debug, info, warn or error, so only a module of that name logs"
+        );
+    }
     // These modules log every rejected request as an error, also during a normal stop. The caller receives the
     // error too and decides whether it matters.
     let filter = filter.with_target("openraft::raft::", LevelFilter::OFF);

@@ -20,7 +20,7 @@ use crate::format::decoded;
 use crate::pasted::fence;
 use crate::scanner::{Scanner, is_blank};
 use crate::value::{MAX_DOCUMENT_BYTES, Value};
-use crate::{env_cakephp, env_codeigniter};
+use crate::{env_cakephp, env_codeigniter, env_compose};
 
 pub(crate) fn parse(text: &str, budget: &mut Budget) -> Result<Value, ParseError> {
     let (mut variables, mut size_bytes) = (IndexMap::new(), 0);
@@ -57,6 +57,7 @@ pub(crate) fn placed_entries(bytes: &[u8], dialect: Dialect) -> Result<Vec<Place
         Dialect::Common | Dialect::Phpdotenv | Dialect::Symfony => entries(&text, dialect),
         Dialect::Codeigniter => env_codeigniter::entries(bytes, &text),
         Dialect::Cakephp => env_cakephp::entries(bytes, &text),
+        Dialect::Compose => env_compose::entries(bytes, &text),
     };
     read.map_err(|error| fence(&text, true, error.line).unwrap_or(error))
 }

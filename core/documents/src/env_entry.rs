@@ -15,6 +15,8 @@ pub enum Dialect {
     Codeigniter,
     /// josegonzalez/dotenv, which CakePHP uses.
     Cakephp,
+    /// The `env_file` of Docker Compose.
+    Compose,
 }
 
 /// One assignment.

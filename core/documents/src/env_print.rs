@@ -88,13 +88,17 @@ fn ended(line: String) -> String {
 /// Returns a line that is read as these pieces, if the dialect has one. It is not meant for `sh`.
 pub fn env_line(name: &str, pieces: &[Piece], dialect: Dialect) -> Option<String> {
     let lines = match dialect {
-        Dialect::Common | Dialect::Phpdotenv | Dialect::Symfony => spellings(name, pieces, dialect),
+        Dialect::Common | Dialect::Phpdotenv | Dialect::Symfony | Dialect::Compose => {
+            spellings(name, pieces, dialect)
+        }
         Dialect::Codeigniter => env_codeigniter::spellings(name, &spelled(pieces, str::to_owned)),
         Dialect::Cakephp => env_cakephp::spellings(name, &spelled(pieces, str::to_owned)),
     };
-    // CakePHP reads a reference only after the line of its target.
+    // CakePHP and Compose read a reference only after the line of its target.
     let targets = Vec::from_iter(pieces.iter().filter_map(|piece| match piece {
-        Piece::Reference(name, _) if dialect == Dialect::Cakephp => Some(format!("export {name}=\n")),
+        Piece::Reference(name, _) if matches!(dialect, Dialect::Cakephp | Dialect::Compose) => {
+            Some(format!("export {name}=\n"))
+        }
         _ => None,
     }));
     lines.into_iter().find(|line| {
@@ -113,20 +117,24 @@ fn spelled(pieces: &[Piece], spell: fn(&str) -> String) -> String {
 }
 
 fn spellings(name: &str, pieces: &[Piece], dialect: Dialect) -> Vec<String> {
+    let in_double_quotes = format!(
+        "\"{}\"",
+        spelled(pieces, |it| escaped(it).replace('\n', "\\n").replace('\r', "\\r"))
+    );
     let usual = match pieces {
         [] => String::new(),
         [Piece::Text(text)] if text.chars().all(|c| is_name_char(c) || "-+/:@,=".contains(c)) => text.clone(),
         [Piece::Text(text)] if !text.contains(['\'', '\n', '\r']) => format!("'{text}'"),
-        _ => format!(
-            "\"{}\"",
-            spelled(pieces, |it| escaped(it).replace('\n', "\\n").replace('\r', "\\r"))
-        ),
+        _ => in_double_quotes.clone(),
     };
-    let other = (dialect == Dialect::Symfony).then(|| {
-        spelled(pieces, |it| {
+    let other = match dialect {
+        Dialect::Symfony => Some(spelled(pieces, |it| {
             format!("'{}'", it.replace('\'', r#"'"'"'"#).replace('\r', r#"'"\r"'"#))
-        })
-    });
+        })),
+        // A last backslash would escape a single quote.
+        Dialect::Compose => Some(in_double_quotes),
+        _ => None,
+    };
     [usual]
         .into_iter()
         .chain(other)

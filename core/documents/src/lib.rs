@@ -5,6 +5,9 @@
 //! the environment, and a conversion that would lose information fails. [`diff()`] compares two documents.
 //!
 //! Documents are limited by [`MAX_DOCUMENT_BYTES`] and [`MAX_DEPTH`], also after expanding aliases and variables.
+//!
+//! `php/partial.rs` skips code, and omits what that code may change. `fuzz/` is the fuzzer of this crate and of
+//! flags.
 
 mod budget;
 mod diff;
@@ -12,6 +15,7 @@ mod emptied;
 mod env;
 mod env_cakephp;
 mod env_codeigniter;
+mod env_compose;
 mod env_entry;
 mod env_lines;
 mod env_print;

@@ -11,6 +11,8 @@
 //!
 //! The state machine applies [`check_name`], [`Stored::parse`] and [`check`], so a change of what they accept needs a
 //! new feature level.
+//!
+//! Before a proposal, the server's `context/variables.rs` adds the rules that need a key or a list that grows.
 
 #![forbid(unsafe_code)]
 

@@ -74,6 +74,8 @@ pub enum Reader {
     Codeigniter,
     /// josegonzalez/dotenv, as in CakePHP
     Cakephp,
+    /// Docker Compose, for the file that a service names as its `env_file`
+    Compose,
 }
 
 impl Reader {
@@ -85,6 +87,7 @@ impl Reader {
             Some(Reader::Symfony | Reader::SymfonyLegacy) => Dialect::Symfony,
             Some(Reader::Codeigniter) => Dialect::Codeigniter,
             Some(Reader::Cakephp) => Dialect::Cakephp,
+            Some(Reader::Compose) => Dialect::Compose,
         }
     }
 }

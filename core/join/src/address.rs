@@ -1,6 +1,7 @@
 //! Where a member listens.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, ToSocketAddrs, UdpSocket};
+use std::path::Path;
 use std::time::Duration;
 
 use cfgstore_client::{Error, ErrorKind, Result};
@@ -11,6 +12,8 @@ use tokio::net::TcpStream;
 use crate::{invalid, pb};
 
 const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
+/// Holds an address once an interface has had it, which never happens behind NAT.
+const OWN_ADDRESS_FILE: &str = "own-address";
 
 /// A member's address, as the others reach it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,6 +58,42 @@ impl Address {
         TcpListener::bind((self.host.as_str(), 0)).is_ok()
     }
 
+    /// Returns whether it is a name, for which DNS may give an outdated answer.
+    pub fn is_name(&self) -> bool {
+        self.host.parse::<IpAddr>().is_err()
+    }
+
+    /// Returns whether this machine had the address, and has it no longer. If it has it, that is recorded in `folder`.
+    /// This may wait for DNS.
+    pub fn track_absence(&self, folder: &Path) -> bool {
+        let had = self.was_local(folder);
+        let has = self.is_local();
+        if has && !had {
+            // A full disk has its own alarm.
+            let _ = cfgstore_os::replace_file(&folder.join(OWN_ADDRESS_FILE), self.host.as_bytes(), 0o600);
+        }
+        had && !has
+    }
+
+    fn was_local(&self, folder: &Path) -> bool {
+        std::fs::read_to_string(folder.join(OWN_ADDRESS_FILE)).is_ok_and(|host| host == self.host)
+    }
+
+    /// Returns whether a connection to the client port is accepted, while this machine listens for it.
+    pub async fn is_forwarded_here(&self) -> bool {
+        // A member that has moved still listens on its old address alone, so it would not answer.
+        let _listener = self.listen_on_outgoing_interface();
+        dial(&self.endpoint()).await.is_ok()
+    }
+
+    fn listen_on_outgoing_interface(&self) -> Option<TcpListener> {
+        let target = self.endpoint().to_socket_addrs().ok()?.next()?;
+        let socket = UdpSocket::bind(if target.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" }).ok()?;
+        // Connecting a UDP socket only chooses the route, and sends nothing.
+        socket.connect(target).ok()?;
+        TcpListener::bind((socket.local_addr().ok()?.ip(), self.client_port)).ok()
+    }
+
     /// Returns the client port and the peer port.
     pub fn ports(&self) -> [u16; 2] {
         [self.client_port, self.peer_port]
@@ -90,6 +129,15 @@ impl Address {
             _ => Ipv4Addr::UNSPECIFIED.into(),
         };
         self.ports().map(|port| SocketAddr::new(ip, port))
+    }
+
+    /// Like [`Address::to_bind`], but keeps to an IP address that [`Address::track_absence`] has recorded in `folder`.
+    /// An address that is late at boot looks like one behind NAT, and all interfaces may include a public one.
+    pub fn to_bind_again(&self, folder: &Path) -> [SocketAddr; 2] {
+        match self.host.parse() {
+            Ok(ip) if self.was_local(folder) => self.ports().map(|port| SocketAddr::new(ip, port)),
+            _ => self.to_bind(),
+        }
     }
 }
 

@@ -25,11 +25,18 @@ const QUICK_TIMEOUT: Duration = Duration::from_secs(3);
 /// Takes the place of a token's id in the proof of [`leave`].
 pub const LEAVE: &str = "leave";
 
+/// This refusal has no code, and the members of every version word it so.
+pub const UNKNOWN_TOKEN: &str = "the cluster does not know the token, which was revoked or has expired";
+
 /// Returns the refusal for a machine that was copied, or is the copy.
 pub fn shared_identity(name: &str) -> Message {
     cause!("another machine also runs as {name}, so one is a copy of the other")
         .hint("on the copy, run `cfgctl join TOKEN --name NEW` or `cfgctl leave --force`; if the copy is gone, restart cfgstored here")
 }
+
+/// A member's address is a part of the membership, which only a majority can change.
+pub const MAJORITY_HAS_MOVED: &str = "if most members have new addresses, give them the old ones back. Or run `cfgctl backup create` and \
+    `cfgctl backup restore --address NAME` on the last leader, and `cfgctl join TOKEN --address NAME` with its new tokens on the others";
 
 /// Returns a client for the member at `host:port`.
 pub fn client(endpoint: &str, tls: TlsOptions) -> Result<Client> {
@@ -134,6 +141,8 @@ pub struct Cluster {
     authority: String,
     /// This host's address towards the member that answered.
     pub own_ip: IpAddr,
+    /// Each restore changes it. An older member sends 0.
+    pub id: u64,
 }
 
 /// Fetches the CA that a token names. It sends nothing of the token.
@@ -166,6 +175,7 @@ pub fn discover(token: &Token) -> BoxFuture<'_, Result<Cluster>> {
             token,
             authority,
             own_ip,
+            id: found.cluster_id,
         })
     };
     // A frozen member accepts connections, and would delay each new container by a whole timeout.
@@ -198,7 +208,13 @@ impl Cluster {
 
     /// Returns whether a member that the identity in `folder` trusts has the token's CA.
     pub async fn has_issued(&self, folder: &Folder) -> Result<bool> {
-        match authorities(folder, &self.endpoints()[..1]).await {
+        // A member that has got another one's address fails the check of its name, although it has the right CA.
+        let asked = if folder.trusts(&self.token) {
+            self.endpoints()
+        } else {
+            &self.endpoints()[..1]
+        };
+        match authorities(folder, asked).await {
             Err(error) if is_transient(&error) => Err(error),
             found => Ok(found.is_ok_and(|found| found.contains(&self.authority))),
         }

@@ -119,4 +119,7 @@ pub struct Role {
     /// An older server ignores the token on a host that has joined.
     #[serde(default)]
     pub can_rejoin: bool,
+    /// Which variables the server's flags have overridden, and what to do about that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ignored_variables: Option<(String, String)>,
 }

@@ -8,7 +8,7 @@ use cfgstore_common::listed;
 use cfgstore_documents::{Dialect, Format, Piece, Value, env_entries};
 
 use crate::app_env::{self, APP_ENV};
-use crate::frameworks::{self, laravel, symfony};
+use crate::frameworks::{self, cakephp, codeigniter, laravel, symfony};
 use crate::{document_roots, file, name_of};
 
 /// The files in which a server keeps an application's values under any `APP_ENV`. In PHP, only the first ends a link at
@@ -127,12 +127,7 @@ fn entries(file: &Path) -> Vec<(String, Vec<Piece>)> {
         };
         return members.into_iter().filter_map(entry).collect();
     }
-    let dialect = if is_of_symfony(file) {
-        Dialect::Symfony
-    } else {
-        Dialect::Phpdotenv
-    };
-    match env_entries(text_of(file).as_bytes(), dialect) {
+    match env_entries(text_of(file).as_bytes(), dialect_of(file)) {
         Ok(entries) => entries
             .into_iter()
             .filter_map(|it| Some((it.name, it.pieces?)))
@@ -143,6 +138,18 @@ fn entries(file: &Path) -> Vec<(String, Vec<Piece>)> {
             .filter(|(_, value)| !value.trim_matches('=').is_empty())
             .map(|(name, value)| literal(name, value))
             .collect(),
+    }
+}
+
+fn dialect_of(file: &Path) -> Dialect {
+    if is_of_symfony(file) {
+        Dialect::Symfony
+    } else if file.parent().is_some_and(codeigniter::is_in_use) {
+        Dialect::Codeigniter
+    } else if file.ends_with(cakephp::DOTENV) && file.ancestors().nth(2).is_some_and(cakephp::is_in_use) {
+        Dialect::Cakephp
+    } else {
+        Dialect::Phpdotenv
     }
 }
 

@@ -47,7 +47,7 @@ pub use process::{Process, SWITCH, Switch};
 pub use reason::{Outcome, Reason};
 pub use role::Role;
 pub use switched::after_switch;
-pub use wording::{describe_unlisted_tools, log_line};
+pub use wording::{BECAUSE_OF_ENV_RUN, describe_unlisted_tools, log_line};
 
 /// Returns whether a list has a word, in upper or lower case.
 fn is_in(list: &[&str], word: &str) -> bool {

@@ -1,9 +1,9 @@
 //! What a process's variables and ancestors say about its link.
 
 use std::ffi::OsStr;
+use std::fs;
 use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
-use std::{fs, iter};
 
 use crate::app_env::APP_ENV;
 use crate::frameworks::symfony::FROM_FILES;
@@ -158,6 +158,6 @@ pub fn own_ancestors() -> Vec<Command> {
 }
 
 fn commands_from(parent: Option<u32>) -> Vec<Command> {
-    let ids = iter::successors(parent, |id| cfgstore_os::parent_process(*id));
+    let ids = parent.into_iter().flat_map(cfgstore_os::lineage);
     ids.take(MAX_ANCESTORS).filter_map(Command::of_process).collect()
 }

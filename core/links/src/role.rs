@@ -34,14 +34,16 @@ pub enum Role {
     FrankenPhp,
     /// The program of `cfgctl env run`.
     EnvRun,
+    /// A queue worker that would stop by itself if its PHP had pcntl.
+    WithoutPcntl,
 }
 
 use Role::{
     EnvRun, Fork, FrankenPhp, Horizon, Launcher, Octane, OctaneSwoole, Request, RoadRunner, StayingHorizon,
-    StayingMessenger, StayingQueue, Worker,
+    StayingMessenger, StayingQueue, WithoutPcntl, Worker,
 };
 
-const ALL: [Role; 14] = [
+const ALL: [Role; 15] = [
     Role::Command,
     Fork,
     Request,
@@ -56,6 +58,7 @@ const ALL: [Role; 14] = [
     RoadRunner,
     FrankenPhp,
     EnvRun,
+    WithoutPcntl,
 ];
 
 impl Role {
@@ -84,6 +87,14 @@ impl Role {
         }
     }
 
+    /// Returns whether it takes jobs from a queue.
+    pub fn is_queue_worker(self) -> bool {
+        matches!(
+            self,
+            Worker | WithoutPcntl | Horizon | StayingQueue | StayingMessenger | StayingHorizon
+        )
+    }
+
     /// Returns the role of a forked child.
     #[must_use]
     pub fn of_fork(self) -> Role {
@@ -108,7 +119,7 @@ impl Role {
             Role::Command | Launcher => "a command",
             Fork => "a forked process",
             Request => "a request",
-            Worker | StayingQueue | StayingMessenger => "a queue worker",
+            Worker | StayingQueue | StayingMessenger | WithoutPcntl => "a queue worker",
             Horizon | StayingHorizon => "Horizon",
             Octane | OctaneSwoole => "Octane",
             RoadRunner => "a worker of RoadRunner",
@@ -129,6 +140,9 @@ impl Role {
             Worker => "wait; it restarts after its job",
             Horizon => "wait; Horizon restarts once no long job runs and nothing is paused",
             StayingQueue => "run `php artisan queue:restart`",
+            WithoutPcntl => {
+                "run `php artisan queue:restart` or `php bin/console messenger:stop-workers`. It restarts by itself only with PHP's extension pcntl"
+            }
             StayingMessenger => "run `php bin/console messenger:stop-workers`",
             StayingHorizon => {
                 "run `php artisan horizon:terminate` on that host, as its user; by default, it takes no job until the running ones end"

@@ -10,6 +10,9 @@ use crate::{
     Decision, KEEP_CONFIG_CACHE, Link, NO_CHILDREN, NO_RESTART, Outcome, Reason, SWITCH, TOOL_PREFIX, tools,
 };
 
+/// The words for [`Reason::EnvRun`]. They also hold for a program that no link could reach.
+pub const BECAUSE_OF_ENV_RUN: &str = "`cfgctl env run` sets them, and turns links off";
+
 /// Returns a line about a link for PHP's log. `remedy` may be empty.
 pub fn log_line(cause: &str, remedy: &str) -> String {
     let separator = if remedy.is_empty() { "" } else { "; " };
@@ -66,7 +69,7 @@ impl Decision {
             Reason::UnreadableLinks(error) => format!("PHP {}", error.message),
             Reason::TestRunner => "it runs tests, which could empty the linked database".into(),
             Reason::UnderTestRunner => "a test runner has started it".into(),
-            Reason::EnvRun(_) => "`cfgctl env run` sets them, and turns links off".into(),
+            Reason::EnvRun(_) => BECAUSE_OF_ENV_RUN.into(),
             Reason::SwitchedOff => format!("it has {SWITCH}=off"),
             Reason::ServerSwitchedOff => format!("its web server has {SWITCH}=off"),
             Reason::LooksLikeTest => "it looks like a test".into(),

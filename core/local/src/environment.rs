@@ -142,6 +142,7 @@ impl Basis {
 }
 
 /// An environment before it is decrypted.
+#[derive(Clone)]
 pub struct Variables {
     /// The values by their names.
     pub stored: BTreeMap<String, Stored>,

@@ -6,6 +6,8 @@
 //!
 //! The PHP extension has one `Source` per thread. The C library and the Python module use [`Store`], which
 //! shares a `Source` between threads. `docs/c-and-python.md` describes its guarantees.
+//!
+//! A circuit breaker, which forked workers share, keeps web requests from waiting through an outage.
 
 mod breaker;
 pub mod environment;

@@ -15,6 +15,9 @@
 //!
 //! This crate does not depend on networking, Raft or gRPC. Only a publisher starts threads, to write and to free
 //! large files.
+//!
+//! It also has the pages in which PHP workers count their requests and their lots. `model/` checks the memory order
+//! of `shared.rs` with loom.
 
 pub mod acl;
 mod changes;

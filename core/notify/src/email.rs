@@ -15,6 +15,7 @@ const MAX_VALUE_CHARS: usize = 500;
 /// Builds an e-mail dated `now_unix_ms`. Fails if the rule has an invalid address.
 pub(crate) fn email(message: &Message, rule: &Email, now_unix_ms: i64) -> Result<lettre::Message, String> {
     let mut lines = text::lines(message, MAX_CHANGES, MAX_VALUE_CHARS);
+    lines.extend(message.url().map(str::to_owned));
     lines.push(String::new());
     lines.push(format!("Sent by cfgstore for the rule {}.", message.rule));
     headers(message, rule, now_unix_ms)?

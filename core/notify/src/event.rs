@@ -10,6 +10,9 @@ pub struct Event {
     /// The id of the change set.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub change_set: Option<i64>,
+    /// The page of the change set, if the team has a console.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub url: Option<String>,
     /// The prefix that the keys share.
     pub prefix: String,
     /// The description of the change set, or the new rule of protection.

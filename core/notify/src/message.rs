@@ -65,6 +65,11 @@ impl Message {
         format!("{}.{}.{:x}", self.rule, self.revision, self.cluster_id)
     }
 
+    /// Returns the address of the event's page in the console.
+    pub(crate) fn url(&self) -> Option<&str> {
+        self.event.as_ref()?.url.as_deref()
+    }
+
     /// Returns the comment of the event, or else that of the revision.
     pub(crate) fn reason(&self) -> &str {
         let of_event = self.event.as_ref().map(|event| &event.comment);

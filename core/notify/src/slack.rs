@@ -14,7 +14,11 @@ const MAX_BLOCK_CHARS: usize = 3_900;
 /// Builds the request body. `channel` may be empty.
 pub(crate) fn body(message: &Message, channel: &str) -> Vec<u8> {
     // Mattermost cannot be told to ignore markup. Only in a code block does it leave mentions and Markdown alone.
-    let text = format!("```\n{}\n```", block(message));
+    let mut text = format!("```\n{}\n```", block(message));
+    // Inside the block, the address would be no link.
+    if let Some(url) = message.url() {
+        text = format!("{text}\n{}", escape(url));
+    }
     let mut body = json!({"text": text, "unfurl_links": false, "unfurl_media": false});
     if !channel.is_empty() {
         body["channel"] = channel.into();

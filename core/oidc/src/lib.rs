@@ -8,6 +8,8 @@
 //!
 //! The person's name is the claim `name`, or else `preferred_username` or `email`. The server keeps at most 64 letters,
 //! marks, digits, spaces and `@.-_+'` of it, and writes it to the audit log as `local_user`.
+//!
+//! The server's `features/sign_on.rs` makes the user and the token.
 
 #![forbid(unsafe_code)]
 

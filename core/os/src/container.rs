@@ -6,12 +6,18 @@ use std::path::Path;
 /// Docker, Podman and Kubernetes leave these marks. php-fpm clears the environment, so a pod also counts by the
 /// header that the kubelet writes into its hosts file.
 pub fn is_inside() -> bool {
-    let is_pod = || std::fs::read("/etc/hosts").is_ok_and(|hosts| hosts.starts_with(b"# Kubernetes-managed"));
+    is_of_podman_or_kubernetes() || Path::new("/.dockerenv").exists()
+}
+
+pub(crate) fn is_of_podman_or_kubernetes() -> bool {
     std::env::var_os("KUBERNETES_SERVICE_HOST").is_some()
-        || ["/.dockerenv", "/run/.containerenv"]
-            .iter()
-            .any(|mark| Path::new(mark).exists())
-        || is_pod()
+        || Path::new("/run/.containerenv").exists()
+        || std::fs::read("/etc/hosts").is_ok_and(|hosts| hosts.starts_with(b"# Kubernetes-managed"))
+}
+
+/// Returns whether this is a whole system.
+pub fn runs_systemd() -> bool {
+    Path::new("/run/systemd/system").is_dir()
 }
 
 /// Ends an error about a store that this user may not use or start. Outside a container, it is empty.

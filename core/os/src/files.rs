@@ -113,3 +113,11 @@ pub fn is_out_of_space(error: &io::Error) -> bool {
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
     )
 }
+
+/// Returns the directory for temporary files. A container with a read-only root may have only shared memory.
+pub fn scratch_dir() -> std::path::PathBuf {
+    let usual = std::env::temp_dir();
+    let is_usable = std::env::var_os("TMPDIR").is_some()
+        || rustix::fs::access(&usual, rustix::fs::Access::WRITE_OK).is_ok();
+    if is_usable { usual } else { "/dev/shm".into() }
+}

@@ -1,24 +1,32 @@
 //! Safe wrappers for the system calls that several crates need and the standard library lacks, and the [`data_dir`].
 //!
 //! A call that only one crate makes stays in that crate's module `sys`.
+//!
+//! `data_dir` names every file of the data directory, says whether the store or the host owns it, and replaces a
+//! store in steps that survive a crash.
 
 mod accounts;
 pub mod container;
 pub mod data_dir;
 mod durable;
 mod files;
+mod listen;
+mod machine;
 mod poll;
 mod process;
 
 pub use accounts::{User, effective_user_id, group_id, group_members, group_name};
 pub use durable::{StagedFile, create_dirs, replace_file, write_files};
 pub use files::{
-    ByteLock, free_bytes, is_byte_locked, is_out_of_space, locked_ranges, set_byte_lock, try_lock, unlock,
+    ByteLock, free_bytes, is_byte_locked, is_out_of_space, locked_ranges, scratch_dir, set_byte_lock,
+    try_lock, unlock,
 };
+pub use listen::listen_ahead;
+pub use machine::Machine;
 pub use poll::{Epoll, Event, is_readable};
 pub use process::{
-    block_all_signals, clock_ticks_per_sec, close, count_forks, forks, on_fork_in_child, parent_process,
-    process_start,
+    block_all_signals, clock_ticks_per_sec, close, count_forks, forks, has_signal, lineage, on_fork_in_child,
+    parent_process, process_start,
 };
 
 /// Returns the milliseconds since 1970 by this host's clock, or 0 if the clock is before that year.

@@ -61,6 +61,20 @@ pub fn parent_process(id: u32) -> Option<u32> {
     field_of_living(id, 4)
 }
 
+/// Returns a process and its ancestors. They end with 0, as soon as a parent is outside this namespace.
+pub fn lineage(process: u32) -> impl Iterator<Item = u32> {
+    std::iter::successors(Some(process), |it| parent_process(*it))
+}
+
+/// Returns whether a process has a signal in a mask. `mask` begins a line of its status, such as `SigIgn:`.
+pub fn has_signal(process: u32, mask: &str, signal: libc::c_int) -> bool {
+    let status = std::fs::read_to_string(format!("/proc/{process}/status")).unwrap_or_default();
+    let bits = status
+        .lines()
+        .find_map(|it| u64::from_str_radix(it.strip_prefix(mask)?.trim(), 16).ok());
+    bits.unwrap_or(0) >> (signal - 1) & 1 == 1
+}
+
 /// Returns when a process that has not ended was started, in [ticks](clock_ticks_per_sec) since the boot.
 pub fn process_start(id: u32) -> Option<u64> {
     field_of_living(id, 22)

@@ -3,7 +3,8 @@
 use std::borrow::Cow;
 use std::collections::HashMap;
 
-use crate::json::{self, Container, MAX_DEPTH};
+use crate::json::{self, Item, MAX_DEPTH};
+use crate::outline::Outline;
 use crate::sealed;
 
 /// Maximum number of layers.
@@ -160,6 +161,8 @@ type Member<'a> = (&'a str, [Option<&'a str>; 2]);
 
 /// Merges two objects. Recursion would overflow a thread of musl, which has 128 KiB.
 fn merge(target: &str, patch: &str) -> String {
+    let (targets, patches) = (Outline::of(target), Outline::of(patch));
+    let members = |target: &str, patch: &str| paired(targets.members(target), patches.members(patch));
     let mut text = String::from("{");
     let mut open = vec![members(target, patch).into_iter()];
     while let Some(innermost) = open.last_mut() {
@@ -185,11 +188,10 @@ fn merge(target: &str, patch: &str) -> String {
     text
 }
 
-fn members<'a>(target: &'a str, patch: &'a str) -> Vec<Member<'a>> {
+fn paired<'a>(target: &[Item<'a>], patch: &[Item<'a>]) -> Vec<Member<'a>> {
     let (mut result, mut positions) = (Vec::<Member>::new(), HashMap::new());
-    for (side, text) in [target, patch].into_iter().enumerate() {
-        let object = Container::of(text).filter(|container| container.is_object);
-        for item in object.map_or(Vec::new(), |object| object.items) {
+    for (side, items) in [target, patch].into_iter().enumerate() {
+        for item in items {
             let name = item.name.unwrap_or_default();
             let identity = item.decoded_name().ok_or(name);
             let position = *positions.entry(identity).or_insert(result.len());

@@ -10,6 +10,7 @@
 pub mod edit;
 pub mod json;
 mod layers;
+mod outline;
 pub mod path;
 pub mod prefix;
 pub mod sealed;

@@ -113,7 +113,18 @@ fn layers_hide_or_patch_later_ones() {
         r#"{"a":1}"#
     );
     assert_eq!(combine(true, &[]), None);
-    let deep = r#"{"a":"#.repeat(5_000) + "1" + &"}".repeat(5_000);
+    assert_eq!(
+        combine(
+            true,
+            &[
+                r#" { "a\"{" : { "é" : "}:,\\" } } "#,
+                r#"{"a\"{":{"l":[{"x":"]"},{}]},"e":{}}"#
+            ]
+        )
+        .unwrap(),
+        r#"{"a\"{":{"l":[{"x":"]"},{}],"é":"}:,\\"},"e":{}}"#
+    );
+    let deep = r#"{"a":"#.repeat(100_000) + "1" + &"}".repeat(100_000);
     assert_eq!(combine(true, &[&deep, &deep]).unwrap(), deep);
 }
 

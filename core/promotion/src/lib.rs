@@ -2,6 +2,9 @@
 //!
 //! `cfgctl` and the console read both [`Side`]s and the target's [`outer_keys`], build a [`Plan`], and propose the
 //! [merged](Key::merged) values as a change set.
+//!
+//! This crate has the only three-way merge. `cfgctl` and the console merge edits with it, and members scheduled and
+//! reverted change sets.
 
 #![forbid(unsafe_code)]
 

@@ -9,6 +9,9 @@
 //! for long, or it keeps the whole buffer alive.
 //!
 //! Each service `X` generates the module `x_client`. `build.rs` says which also have `x_server`.
+//!
+//! `rpc.rs` states the permission and the other properties of each call. `error_code.rs` has the codes by which
+//! callers tell errors apart. The client matches text only for etcd and older servers.
 
 // Generated items have documentation only where the .proto files have comments.
 #![allow(missing_docs, clippy::doc_lazy_continuation, clippy::large_enum_variant)]

@@ -28,6 +28,8 @@ pub struct MemberConfig {
     /// TCP addresses for connections from other members. Empty for a single-member cluster that will not
     /// grow.
     pub listen_peers: Vec<SocketAddr>,
+    /// Whether to listen also on a TCP address that no interface has yet, instead of failing.
+    pub listens_ahead: bool,
     /// Additional Unix sockets for connections from members on the same host.
     pub listen_peer_sockets: Vec<PathBuf>,
     /// Like `listen_peers`, for connections with TLS. Requires `peer_tls`.
@@ -93,14 +95,13 @@ pub struct MemberConfig {
     pub fatal: FatalHook,
     /// Callback for each compaction.
     pub on_compaction: CompactionHook,
+    /// Receives the TCP addresses for peers as soon as they are bound, before the member reads its log or calls others.
+    pub bound: Option<tokio::sync::mpsc::UnboundedSender<Vec<SocketAddr>>>,
 
     pub(crate) clock: Clock,
     /// Addresses to use instead of peer URLs.
     #[cfg(test)]
     pub(crate) reach: std::collections::BTreeMap<String, String>,
-    /// Receives the addresses of `listen_peers` as soon as they are bound.
-    #[cfg(test)]
-    pub(crate) bound: Option<tokio::sync::mpsc::UnboundedSender<Vec<SocketAddr>>>,
 }
 
 impl MemberConfig {
@@ -112,6 +113,7 @@ impl MemberConfig {
             peer_urls: Vec::new(),
             client_urls: Vec::new(),
             listen_peers: Vec::new(),
+            listens_ahead: false,
             listen_peer_sockets: Vec::new(),
             listen_peers_tls: Vec::new(),
             peer_tls: None,
@@ -142,7 +144,6 @@ impl MemberConfig {
             clock: Clock::default(),
             #[cfg(test)]
             reach: std::collections::BTreeMap::new(),
-            #[cfg(test)]
             bound: None,
         }
     }

@@ -9,8 +9,8 @@ use crate::snapshot::SnapshotError;
 
 /// A copy of a data directory is no remedy, because it lacks the member's latest votes and entries.
 const RECOVERY: &str = "To recover, remove this member (`cfgctl member remove`) and add it again with an empty data \
-    directory; a single store needs `cfgctl snapshot restore`, or the last resort in docs/wal-format.md. In a cluster \
-    from `cfgctl cluster create`, use `cfgctl cluster remove` and `cfgctl join` instead, or on its only member `cfgctl backup restore`";
+    directory; a single store needs `cfgctl backup restore`, `cfgctl snapshot restore` into an empty directory, or the last resort in docs/wal-format.md. In a cluster \
+    from `cfgctl cluster create`, remove no member, but follow the first option of that page, or on its only member use `cfgctl backup restore`";
 
 /// A setting that contradicts another or is out of range.
 #[derive(Clone, Debug, Error)]

@@ -15,6 +15,9 @@
 //!   purged, while the sled checkpoint only speeds up startup.
 //! - `raft_thread`, `platform`, `disk`: threads, sockets and files, which tests can simulate.
 //!
+//! `health.rs` alone decides whether a member makes progress, and `maintenance/scrub.rs` replaces its files after a
+//! redaction. Members also exchange notices outside Raft. `simulation` runs a whole cluster in virtual time.
+//!
 //! # Invariants
 //!
 //! - A write is acknowledged only after it is durable on a quorum, and applied and published on this member.

@@ -74,7 +74,6 @@ pub(crate) async fn open(
     config.validate()?;
     config.fatal = config.fatal.unless_displaced(disk.clone());
     let listeners = Listeners::bind(&config)?;
-    #[cfg(test)]
     if let Some(bound) = &config.bound {
         let _ = bound.send(listeners.addresses());
     }

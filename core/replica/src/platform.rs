@@ -200,13 +200,17 @@ impl Drop for SocketFile {
 }
 
 impl Listener {
-    /// Binds a TCP address.
-    pub(crate) fn bind(address: SocketAddr) -> io::Result<Listener> {
+    /// Binds a TCP address. With `ahead`, no interface needs to have it yet.
+    pub(crate) fn bind(address: SocketAddr, ahead: bool) -> io::Result<Listener> {
         #[cfg(test)]
         if simulation::is_running() {
             return Ok(Listener::Simulated(simulation::listen(address)?, address));
         }
-        let listener = TcpListener::bind(address)?;
+        let listener = if ahead {
+            cfgstore_os::listen_ahead(address)?
+        } else {
+            TcpListener::bind(address)?
+        };
         listener.set_nonblocking(true)?;
         let address = listener.local_addr()?;
         Ok(Listener::Tcp(listener, address))

@@ -10,6 +10,8 @@ use cfgstore_client::seal::Keyring;
 use cfgstore_mirror::{ReadError, Snapshot};
 use serde::{Deserialize, Serialize};
 
+use crate::file;
+
 const HEADING: &str = "cfgstore saved copy 1";
 
 /// The published variables of an environment, with the keys of its secrets.
@@ -26,7 +28,7 @@ pub struct SavedCopy {
     /// The data keys, as the mirror offers them. Empty without a grant.
     pub keys: String,
     /// The declaration and the variables, as the store has them.
-    entries: BTreeMap<String, String>,
+    pub(crate) entries: BTreeMap<String, String>,
 }
 
 /// What a running store lacks, although nobody has taken it from this host.
@@ -105,21 +107,11 @@ impl SavedCopy {
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let json = serde_json::to_string(self).expect("strings and numbers are JSON");
-        format!("{HEADING}\n{:08x}\n{json}\n", crc32c::crc32c(json.as_bytes())).into()
+        file::with_checksum(HEADING, self).into()
     }
 
     pub(crate) fn decode(bytes: &[u8], environment: &Name) -> Result<SavedCopy, &'static str> {
-        let mut lines = bytes.split(|it| *it == b'\n');
-        let [heading, checksum, json] = [(); 3].map(|()| lines.next().unwrap_or_default());
-        if heading != HEADING.as_bytes() {
-            return Err("it is damaged, or of a newer version");
-        }
-        let is_whole = checksum == format!("{:08x}", crc32c::crc32c(json)).as_bytes();
-        let copy: SavedCopy = serde_json::from_slice(json)
-            .ok()
-            .filter(|_| is_whole)
-            .ok_or("it is damaged")?;
+        let copy: SavedCopy = file::checked(HEADING, bytes)?;
         let folder = environment.folder();
         match copy.entries.keys().all(|it| it.starts_with(&folder)) {
             true => Ok(copy),

@@ -9,9 +9,30 @@ use std::path::Path;
 use cfgstore_client::environment::{MAX_ENVIRONMENT_BYTES, Name};
 use cfgstore_client::trust;
 use cfgstore_os::StagedFile;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 /// JSON's escapes and encryption enlarge an environment.
-const MAX_FILE_BYTES: u64 = 16 * MAX_ENVIRONMENT_BYTES as u64;
+pub const MAX_FILE_BYTES: u64 = 16 * MAX_ENVIRONMENT_BYTES as u64;
+
+pub fn with_checksum(heading: &str, content: &impl Serialize) -> String {
+    let json = serde_json::to_string(content).expect("strings and numbers are JSON");
+    format!("{heading}\n{:08x}\n{json}\n", crc32c::crc32c(json.as_bytes()))
+}
+
+/// Reverses [`with_checksum`].
+pub fn checked<T: DeserializeOwned>(heading: &str, bytes: &[u8]) -> Result<T, &'static str> {
+    let mut lines = bytes.split(|it| *it == b'\n');
+    let [first, checksum, json] = [(); 3].map(|()| lines.next().unwrap_or_default());
+    if first != heading.as_bytes() {
+        return Err("it is damaged, or of a newer version");
+    }
+    let is_whole = checksum == format!("{:08x}", crc32c::crc32c(json)).as_bytes();
+    serde_json::from_slice(json)
+        .ok()
+        .filter(|_| is_whole)
+        .ok_or("it is damaged")
+}
 
 /// No environment has a plus in its name.
 pub fn name_of(environment: &Name) -> String {
@@ -57,9 +78,14 @@ pub fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
 }
 
 pub fn remove(path: &Path) -> io::Result<()> {
-    match fs::remove_file(path) {
+    sync_removal(path, fs::remove_file(path))
+}
+
+/// `cfgctl` and the server both remove what a user has lost, so the file or its folder may be gone at any step.
+pub fn sync_removal(path: &Path, removed: io::Result<()>) -> io::Result<()> {
+    match removed.and_then(|()| sync_parent(path)) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        removed => removed.and_then(|()| sync_parent(path)),
+        result => result,
     }
 }
 
@@ -72,6 +98,18 @@ pub fn create_folder(path: &Path, mode: u32) -> io::Result<()> {
     sync_parent(path)
 }
 
-pub fn sync_parent(path: &Path) -> io::Result<()> {
+fn sync_parent(path: &Path) -> io::Result<()> {
     File::open(path.with_file_name("."))?.sync_all()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_removal_succeeds_if_the_folder_goes_before_its_sync() {
+        let path = Path::new("/nonexistent/shop+prod");
+        assert!(sync_removal(path, Ok(())).is_ok());
+        assert!(sync_removal(path, Err(ErrorKind::PermissionDenied.into())).is_err());
+    }
 }

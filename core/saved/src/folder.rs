@@ -1,5 +1,6 @@
 //! The folder with the saved copies for the readers of one mirror.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File, Permissions};
 use std::io::{self, Write};
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
@@ -62,6 +63,11 @@ impl Folder {
             .filter(|it| it.file_type().is_ok_and(|kind| kind.is_dir()))
             .map(|it| Folder(it.path()))
             .collect()
+    }
+
+    /// Lists those that have a copy in any folder.
+    pub fn all_environments(paths: &HostPaths) -> BTreeSet<Name> {
+        Folder::all(paths).iter().flat_map(Folder::environments).collect()
     }
 
     /// Lists those that have a copy.
@@ -148,7 +154,6 @@ impl Folder {
 
     /// Removes the folder with its copies.
     pub fn remove_all(&self) -> io::Result<()> {
-        fs::remove_dir_all(&self.0)?;
-        file::sync_parent(&self.0)
+        file::sync_removal(&self.0, fs::remove_dir_all(&self.0))
     }
 }

@@ -9,10 +9,12 @@
 //! The server writes each [`SavedCopy`], and `cfgctl` the [`Overrides`]. `cfgstore-local` decides when a program reads them.
 
 mod copy;
+mod exported;
 mod file;
 mod folder;
 mod overrides;
 
 pub use copy::{Lack, SavedCopy, digest};
+pub use exported::ExportedCopy;
 pub use folder::{Folder, Readers};
 pub use overrides::{Overrides, SealedOverrides};

@@ -15,6 +15,8 @@
 //! default. Use `pattern` to constrain strings. [`Schema::warnings`] names every such keyword.
 //!
 //! This crate does no I/O and starts no threads.
+//!
+//! A stored schema never changes its meaning, and one that older members cannot compile needs a feature level.
 
 mod compile;
 mod draft;

@@ -14,6 +14,9 @@
 //! `docs/sealed-values.md` describes the format and the threat model.
 //!
 //! This crate does no network I/O. Secrets never appear in messages or `Debug` output and are zeroed on drop.
+//!
+//! The server's `secrets/` holds a cluster's keys and decides who gets them, and its `features/secrets` creates and
+//! replaces them. Agents receive theirs with their permissions.
 
 #![forbid(unsafe_code)]
 

@@ -60,6 +60,10 @@ pub struct Context {
     /// The result of [`Config::transport_warnings`] at startup.
     pub(crate) transport_warnings: Vec<String>,
     pub(crate) certificates: Arc<Certificates>,
+    /// Whether the other members have reached this one since its start.
+    pub(crate) was_reached: std::sync::atomic::AtomicBool,
+    /// Starts the task that finds that out.
+    pub(crate) reachability_wanted: tokio::sync::Notify,
     /// The replica of the store.
     pub member: Member,
     pub(crate) auth: Authenticator,
@@ -123,6 +127,8 @@ impl Context {
         let is_standalone = config.peer_urls.is_empty() && member.members().len() == 1;
         Context {
             transport_warnings: config.transport_warnings(),
+            was_reached: false.into(),
+            reachability_wanted: Default::default(),
             certificates,
             response_budget: MemoryBudget::new(config.max_pending_response_bytes),
             anonymous_requests: MemoryBudget::with_allowance(config.max_pending_bytes(), LOGIN_BYTES),
@@ -167,7 +173,7 @@ impl Context {
     }
 
     /// Reports a server with `--require-membership` that has only a private store.
-    pub(crate) fn membership_finding(&self) -> Option<Finding> {
+    pub fn membership_finding(&self) -> Option<Finding> {
         let message = "this server has --require-membership, but belongs to no cluster";
         let remedy = "run `cfgctl join` here, or `cfgctl cluster create` for a new cluster; if it has lost its data, \
                       first run `cfgctl cluster remove NAME` on another member";

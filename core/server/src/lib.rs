@@ -9,6 +9,11 @@
 //!
 //! The modules are declared below in groups, and each imports only the groups before its own.
 //! `core/common/tests/order.rs` holds this order, and lists its exceptions.
+//!
+//! - `listeners/` has the sockets, `grpc/` reads calls, `admission/` identifies callers, and `context` proposes
+//!   commands.
+//! - `service/` serves etcd's API, and `features/` cfgstore's own. `discovery/` finds services for callers.
+//! - `host/` publishes the mirror, and `agent/` follows remote members.
 
 // Definitions that know nothing of a server.
 mod framing;

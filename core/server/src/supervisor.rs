@@ -1,5 +1,6 @@
 //! The link to a program that restarts its server in another role.
 
+use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
@@ -48,6 +49,8 @@ pub struct Supervisor {
     pub console: watch::Sender<Option<(String, String)>>,
     /// Where people open that console.
     pub console_url: watch::Sender<Option<String>>,
+    /// Receives a starting member's addresses for peers, which are the last that it binds.
+    pub bound: Option<mpsc::UnboundedSender<Vec<SocketAddr>>>,
     lock: Arc<OnceLock<Arc<DataDirLock>>>,
 }
 
@@ -60,6 +63,7 @@ impl Supervisor {
             backups: Default::default(),
             console: Default::default(),
             console_url: Default::default(),
+            bound: None,
             lock: Arc::default(),
         }
     }

@@ -22,6 +22,9 @@
 //! This crate must not do I/O, read a clock, generate random numbers, start threads or use async code, and it
 //! depends on no cfgstore crate but `cfgstore-common`. Time, ids and the caller's identity arrive with the
 //! commands, so every member computes the same state.
+//!
+//! It also has the change log, redaction, users and roles, protection and the record of reveals.
+//! `change_log/eviction.rs` decides whose changes a full change log loses.
 
 mod alarm;
 mod auth;
@@ -74,6 +77,7 @@ pub use alarm::{Alarm, AlarmKind, MAX_ALARMS};
 pub use auth::{
     Access, Auth, AuthCommand, AuthError, AuthItem, KeySet, MAX_AUTH_BYTES, MAX_NAME_BYTES,
     MAX_ROLE_PERMISSIONS, MAX_USER_ROLES, Permission, PermissionKind, ROOT, Role, Secret, SiteRole, User,
+    application_permissions,
 };
 pub use budget::MAX_TXN_KEYS;
 pub use bump::{BumpTooLarge, REVISION_BUMP};

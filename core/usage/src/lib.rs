@@ -7,6 +7,7 @@
 
 mod values;
 
+pub mod container;
 pub mod earlier;
 pub mod kept_cache;
 mod record;

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use cfgstore_links::{Command, Link, Role, frameworks};
 
+use crate::container::{MainWorker, outranked};
 use crate::earlier::{self, Earlier};
 use crate::{Activity, Cause, Fingerprint, Laggard, Records, Tag, Values, kept_cache};
 
@@ -21,7 +22,8 @@ pub fn laggard(cause: Cause, name: &str) -> Laggard {
 
 /// Returns whether a laggard ends or restarts without anybody's help.
 pub fn goes_by_itself(laggard: &Laggard) -> bool {
-    laggard.cause() == Cause::OldValues && Role::with_number(laggard.role).follows_changes()
+    laggard.cause() == Cause::Starting
+        || laggard.cause() == Cause::OldValues && Role::with_number(laggard.role).follows_changes()
 }
 
 /// What is known about the processes of a host at one moment.
@@ -35,6 +37,10 @@ pub struct Survey {
     pub workers: Vec<(String, Option<u64>)>,
     /// Whether some of these could not be read.
     pub is_incomplete: bool,
+    /// The environment of a container's worker that is starting.
+    pub starting: Option<Tag>,
+    /// The names to which a container gives its own values.
+    pub outranked: Option<(Tag, String)>,
 }
 
 impl Survey {
@@ -46,6 +52,9 @@ impl Survey {
             records: records.unwrap_or_default(),
             earlier: earlier.unwrap_or_default(),
             workers: Vec::new(),
+            // A worker says that it leaves before its record ends, so this must be read last.
+            starting: MainWorker::unproven(),
+            outranked: outranked(),
         }
     }
 
@@ -86,6 +95,13 @@ impl Survey {
             .count() as u32
     }
 
+    /// Octane's server may have a PHP without the extension, which keeps the variables that it has inherited.
+    fn has_unseen_workers(&self, launcher: u32) -> bool {
+        let is_its = |id: u32| cfgstore_os::lineage(id).skip(1).any(|it| it == launcher);
+        Command::of_process(launcher).is_some_and(|it| it.subcommand().starts_with("octane:"))
+            && !self.records.holders.iter().any(|it| is_its(it.id))
+    }
+
     /// Returns what lacks these values, with similar processes in one item. `links` are those of the environment.
     pub fn laggards<'a>(&self, wanted: Values, links: impl IntoIterator<Item = &'a Link>) -> Vec<Laggard> {
         let mut groups = BTreeMap::new();
@@ -106,7 +122,7 @@ impl Survey {
         for holder in self.records.holders.iter().filter(|it| is_other(it.values)) {
             let cause = match holder.values.fingerprint {
                 Fingerprint::OWN_SECRET => Cause::OwnSecret,
-                _ if holder.role == Role::Launcher => continue,
+                _ if holder.role == Role::Launcher && !self.has_unseen_workers(holder.id) => continue,
                 _ if holder.role.follows_changes()
                     && self.records.activities.get(&holder.id) == Some(&Activity::Paused) =>
                 {
@@ -141,11 +157,25 @@ impl Survey {
                 &link.directory.to_string_lossy(),
             ))
         };
+        // Requests get the stored values anyway.
+        let has_commands = self
+            .records
+            .holders
+            .iter()
+            .any(|it| it.values.tag == wanted.tag && it.role != Role::Request);
+        let outranked = self
+            .outranked
+            .iter()
+            .filter(|it| it.0 == wanted.tag && has_commands);
+        let starting =
+            (self.starting == Some(wanted.tag) && groups.is_empty()).then(|| laggard(Cause::Starting, ""));
         let unseen = self.is_incomplete.then(|| laggard(Cause::UnseenProcesses, ""));
         links
             .into_iter()
             .filter_map(cache)
             .chain(unseen)
+            .chain(outranked.map(|it| laggard(Cause::OwnVariables, &it.1)))
+            .chain(starting)
             .chain(groups.into_values())
             .collect()
     }

@@ -21,6 +21,7 @@ pub fn state_of(cause: Cause) -> &'static str {
     match cause {
         Cause::OldValues
         | Cause::OwnSecret
+        | Cause::OwnVariables
         | Cause::Paused
         | Cause::Override
         | Cause::Unsaved
@@ -32,6 +33,7 @@ pub fn state_of(cause: Cause) -> &'static str {
         | Cause::UnseenCache
         | Cause::CodeigniterCache
         | Cause::Arriving
+        | Cause::Starting
         | Cause::Unreadable
         | Cause::UnseenProcesses => UNKNOWN,
     }
@@ -81,6 +83,14 @@ pub fn describe(environment: &Name, laggard: &Laggard) -> UsageFinding {
         Cause::OwnSecret => (
             format!("{who} was started with a variable that outranks a stored secret"),
             "restart its parent if that began before the link. Otherwise remove the variable from its unit, shell or container, and restart it",
+        ),
+        Cause::OwnVariables => (
+            format!("the container's commands have its own {name} instead of the stored value"),
+            "remove its env_file, envFrom or those variables, and create the container again",
+        ),
+        Cause::Starting => (
+            "its worker is starting".into(),
+            "if this lasts, read the container's log",
         ),
         Cause::Paused if role == Role::Horizon => (
             format!("{who} is paused, and has old values"),

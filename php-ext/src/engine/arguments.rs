@@ -64,25 +64,25 @@ fn coerce_slowly(argument: &mut Zval, mask: u32) -> bool {
     }
     let (converted, expected) = match mask & !Type::NULL {
         Type::INT => (
-            parse(argument, sys::zend_parse_arg_long_slow).map(|value| argument.set_long(value)),
+            parse(argument, sys::cfg_parse_long).map(|value| argument.set_long(value)),
             ffi::_zend_expected_type_Z_EXPECTED_LONG,
         ),
         Type::FLOAT => (
-            parse(argument, sys::zend_parse_arg_double_slow).map(|value| argument.set_double(value)),
+            parse(argument, sys::cfg_parse_double).map(|value| argument.set_double(value)),
             ffi::_zend_expected_type_Z_EXPECTED_DOUBLE,
         ),
         Type::BOOL => (
-            parse(argument, sys::zend_parse_arg_bool_slow).map(|value| argument.set_bool(value)),
+            parse(argument, sys::cfg_parse_bool).map(|value| argument.set_bool(value)),
             ffi::_zend_expected_type_Z_EXPECTED_BOOL,
         ),
         Type::ARRAY => (None, ffi::_zend_expected_type_Z_EXPECTED_ARRAY),
         // The engine converts to a string in place.
         Type::STRING => (
-            parse(argument, sys::zend_parse_arg_str_slow).map(drop),
+            parse(argument, sys::cfg_parse_string).map(drop),
             ffi::_zend_expected_type_Z_EXPECTED_STRING,
         ),
         _ => (
-            parse(argument, sys::zend_parse_arg_str_slow).map(drop),
+            parse(argument, sys::cfg_parse_string).map(drop),
             ffi::_zend_expected_type_Z_EXPECTED_ARRAY_OR_STRING,
         ),
     };
@@ -217,10 +217,10 @@ impl<'a> FromZvalMut<'a> for Id<'a> {
             return Some(Id(EMPTY));
         }
         if Type::allows(Type::INT | Type::OBJECT, argument) {
-            let (position, mut text) = (position(argument), ptr::null_mut());
-            // SAFETY: both pointers are valid, and the argument belongs to the running call. The engine converts
-            // it in place, or leaves it for `Text` to reject.
-            unsafe { sys::zend_parse_arg_str_weak(argument, &raw mut text, position) };
+            let position = position(argument);
+            // SAFETY: the argument belongs to the running call. The engine converts it in place, or leaves it for
+            // `Text` to reject.
+            unsafe { sys::cfg_coerce_to_string(argument, position) };
         }
         Text::from_zval_mut(argument).map(|text| Id(text.0))
     }

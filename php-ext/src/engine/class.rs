@@ -7,7 +7,6 @@ use std::mem::offset_of;
 use std::ptr;
 use std::sync::atomic::{AtomicPtr, Ordering};
 
-use ext_php_rs::args::ArgInfo;
 use ext_php_rs::builders::{ClassBuilder, EnumBuilder, FunctionBuilder};
 use ext_php_rs::class::RegisteredClass;
 use ext_php_rs::enum_::RegisteredEnum;
@@ -123,11 +122,7 @@ impl Class {
     /// Adds the types in `mask` to a parameter, which makes it a union.
     pub fn widen_parameter(self, method: &str, index: usize, mask: u32) {
         // SAFETY: the table holds the internal functions of this class.
-        unsafe {
-            parameters(lookup(&self.entry().function_table, method))[index]
-                .type_
-                .type_mask |= mask
-        };
+        unsafe { *parameter_types(lookup(&self.entry().function_table, method), index) |= mask };
     }
 
     pub fn declare_readonly<T: ToPhp>(self, name: &str) {
@@ -224,13 +219,16 @@ pub fn complete_function(name: &str) {
     };
 }
 
+/// Returns the mask of the types that a parameter accepts.
+///
 /// # Safety
 /// `function` must be a function of this module, and the module must be starting.
-unsafe fn parameters<'a>(function: *mut zend_function) -> &'a mut [ArgInfo] {
+unsafe fn parameter_types<'a>(function: *mut zend_function, index: usize) -> &'a mut u32 {
     // SAFETY: the signatures are on the heap, and nothing else uses them yet.
     unsafe {
         let function = &(*function).internal_function;
-        std::slice::from_raw_parts_mut(function.arg_info, function.num_args as usize)
+        let parameters = std::slice::from_raw_parts_mut(function.arg_info, function.num_args as usize);
+        &mut parameters[index].type_.type_mask
     }
 }
 
@@ -238,16 +236,17 @@ unsafe fn parameters<'a>(function: *mut zend_function) -> &'a mut [ArgInfo] {
 /// declare.
 ///
 /// # Safety
-/// See [`parameters`].
+/// See [`parameter_types`].
 pub(super) unsafe fn complete_signature(function: *mut zend_function, may_return_this: bool) {
     // SAFETY: names and defaults are C strings, and the return type precedes the first parameter.
     unsafe {
-        for (index, parameter) in (0..).zip(parameters(function)) {
-            if SENSITIVE_PARAMETERS.contains(&CStr::from_ptr(parameter.name)) {
+        for index in 0..(*function).internal_function.num_args {
+            if SENSITIVE_PARAMETERS.contains(&CStr::from_ptr(sys::cfg_parameter_name(function, index))) {
                 sys::cfg_mark_sensitive(function, index);
             }
-            if !parameter.default_value.is_null() && CStr::from_ptr(parameter.default_value) != c"null" {
-                parameter.type_.type_mask &= !Type::NULL;
+            let default = sys::cfg_parameter_default(function, index);
+            if !default.is_null() && CStr::from_ptr(default) != c"null" {
+                *parameter_types(function, index as usize) &= !Type::NULL;
             }
         }
         let returned = &mut (*(*function).internal_function.arg_info.sub(1)).type_.type_mask;

@@ -29,6 +29,12 @@ pub fn protect<T>(body: impl FnOnce() -> T) -> Result<T> {
     })
 }
 
+/// Returns whether `open_basedir` lets the running script name an absolute path.
+pub fn is_within_basedir(path: &CStr) -> Result<bool> {
+    // SAFETY: `path` is a C string.
+    protect(|| unsafe { sys::php_check_open_basedir_ex(path.as_ptr(), 0) } == 0)
+}
+
 /// Returns the frame of the running function, or null outside of a script.
 pub fn current_frame() -> *mut ExecuteData {
     // SAFETY: every PHP thread has executor globals.

@@ -1,5 +1,5 @@
 //! Declarations of the C part, and of engine items that ext-php-rs does not bind. They are the same in PHP
-//! 8.1 to 8.5.
+//! 8.1 to 8.6.
 
 use std::ffi::{c_char, c_int, c_void};
 
@@ -8,8 +8,8 @@ use ext_php_rs::types::{ZendHashTable, ZendObject, ZendStr, Zval};
 use ext_php_rs::zend::{ClassEntry, ModuleEntry};
 
 const _: () = assert!(
-    matches!(ext_php_rs::ffi::ZEND_MODULE_API_NO, 20210902..=20250925),
-    "cfgstore supports PHP 8.1 to 8.5; compare this file with the headers before adding a version"
+    matches!(ext_php_rs::ffi::ZEND_MODULE_API_NO, 20210902..=20260924),
+    "cfgstore supports PHP 8.1 to 8.6; compare this file with the headers before adding a version"
 );
 
 pub const SUCCESS: c_int = 0;
@@ -50,6 +50,13 @@ unsafe extern "C" {
     pub fn cfg_remove_variable(name: *const c_char);
     pub fn cfg_run_interrupt();
     pub fn cfg_mark_sensitive(function: *mut zend_function, index: u32);
+    pub fn cfg_parameter_name(function: *const zend_function, index: u32) -> *const c_char;
+    pub fn cfg_parameter_default(function: *const zend_function, index: u32) -> *const c_char;
+    pub fn cfg_parse_long(argument: *mut Zval, result: *mut i64, number: u32) -> bool;
+    pub fn cfg_parse_double(argument: *mut Zval, result: *mut f64, number: u32) -> bool;
+    pub fn cfg_parse_bool(argument: *mut Zval, result: *mut bool, number: u32) -> bool;
+    pub fn cfg_parse_string(argument: *mut Zval, result: *mut *mut ZendStr, number: u32) -> bool;
+    pub fn cfg_coerce_to_string(argument: *mut Zval, number: u32);
     pub fn cfg_array_find(array: &ZendHashTable, key: *const u8, length: usize) -> Option<&Zval>;
     pub fn cfg_array_insert(array: &mut ZendHashTable, key: *const u8, length: usize, value: &Zval);
     pub safe fn cfg_enum_value(value: &Zval) -> Option<&Zval>;
@@ -100,11 +107,6 @@ unsafe extern "C" {
     ) -> c_int;
     pub safe fn zend_memory_usage(real_usage: bool) -> usize;
     pub fn zend_objects_not_comparable(left: *mut Zval, right: *mut Zval) -> c_int;
-    pub fn zend_parse_arg_bool_slow(argument: *mut Zval, result: *mut bool, number: u32) -> bool;
-    pub fn zend_parse_arg_double_slow(argument: *mut Zval, result: *mut f64, number: u32) -> bool;
-    pub fn zend_parse_arg_long_slow(argument: *mut Zval, result: *mut i64, number: u32) -> bool;
-    pub fn zend_parse_arg_str_slow(argument: *mut Zval, result: *mut *mut ZendStr, number: u32) -> bool;
-    pub fn zend_parse_arg_str_weak(argument: *mut Zval, result: *mut *mut ZendStr, number: u32) -> bool;
     pub fn zend_string_hash_func(string: *mut ZendStr) -> u64;
     pub fn zend_unregister_ini_entries(module: c_int);
     pub fn zend_update_property(

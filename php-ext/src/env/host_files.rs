@@ -83,7 +83,8 @@ impl HostFiles {
             );
             left_out::log_quietly(log_line(
                 &cause,
-                "`sudo cfgctl doctor` says why cfgstored does not serve it",
+                &cfgstore_os::Machine::this()
+                    .fit("`sudo cfgctl doctor` says why cfgstored does not serve it"),
             ))?;
         }
         let saved = saved.map(Rc::new);

@@ -25,6 +25,7 @@ pub fn startup() {
     if !has_shell() {
         return;
     }
+    super::supervision::startup();
     drop_marked(false);
     // SAFETY: only one thread runs. This command sets the name again if it is a tool itself.
     unsafe { env::remove_var(TOOL_SITE) };

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::{env, ptr};
 
+use cfgstore_client::container;
 use cfgstore_links::frameworks::{self, laravel, symfony};
 use cfgstore_links::process::TOOL_SITE;
 use cfgstore_links::{
@@ -88,6 +89,13 @@ impl Environment {
             return self.without_variables(decision);
         };
         let command = self.command.borrow().clone();
+        if command.is_some() && !container::await_start() {
+            let line = log_line(
+                "this container has not got its variables yet",
+                "its log says what it waits for",
+            );
+            return left_out::stop(line).map(|()| ptr::null_mut());
+        }
         let is_tool = matches!(decision.reason, Reason::Tool(_) | Reason::ChildOfTool);
         let purpose = Purpose {
             empties_secrets: command.as_deref().is_some_and(symfony::dumps_variables),
@@ -106,9 +114,9 @@ impl Environment {
                 // SAFETY: a command has one thread.
                 unsafe { env::set_var(TOOL_SITE, site) };
             }
-            self.usage.begin_command(place, &command, variant.recorded)?;
+            let role = self.usage.begin_command(place, &command, variant.recorded)?;
             report_unused_edits(&command, place, &variant)?;
-            self.worker.watch(place, &command, &variant)?;
+            self.worker.watch(place, &command, &variant, role)?;
             self.opened.variant.replace(Some(variant.clone()));
         } else {
             self.usage

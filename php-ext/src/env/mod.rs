@@ -19,6 +19,7 @@ mod linked;
 mod links;
 mod opened;
 mod run;
+mod supervision;
 mod sys;
 mod usage;
 mod worker;

@@ -67,12 +67,14 @@ impl Usage {
     }
 
     #[cold]
-    pub fn begin_command(&self, place: &Place, command: &Command, values: Values) -> Result {
+    pub fn begin_command(&self, place: &Place, command: &Command, values: Values) -> Result<Role> {
         let (mut role, effective) = (Role::of(command, &AT_START), in_effect(place, values));
         // SAFETY: the name is a C string.
         let has_pcntl = unsafe { !sys::cfg_function_handler(c"pcntl_signal".as_ptr()).is_null() };
         if has_pcntl && effective == values {
             role = role.stopping_under(&place.link);
+        } else if effective == values && role.stopping_under(&place.link) == Role::Worker {
+            role = Role::WithoutPcntl;
         }
         self.keep(&globals().registry.default_scope()?.store, effective, role);
         if let Some(application) = with_kept_cache(place).filter(|_| frameworks::applies_dotenv(command)) {
@@ -86,7 +88,7 @@ impl Usage {
         static FOLLOW_FORKS: Once = Once::new();
         // Otherwise a child only appears under the id of its parent.
         FOLLOW_FORKS.call_once(|| _ = cfgstore_os::on_fork_in_child(record_fork));
-        Ok(())
+        Ok(role)
     }
 
     /// Without a record, a command for another `APP_ENV` would look like one from before the link.

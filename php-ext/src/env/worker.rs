@@ -19,6 +19,7 @@ use cfgstore_links::frameworks::{self, laravel, symfony};
 use cfgstore_links::{Command, NO_RESTART, Place, Role, log_line};
 use cfgstore_local::Source;
 use cfgstore_mirror::boot_ms;
+use cfgstore_usage::container::{MainWorker, Stage};
 use cfgstore_usage::{Activity, Records};
 use ext_php_rs::types::Zval;
 use ext_php_rs::zend::ExecuteData;
@@ -26,8 +27,8 @@ use ext_php_rs::zend::ExecuteData;
 use super::declared::Variant;
 use super::facts::AT_START;
 use super::hooks::Original;
-use super::left_out;
 use super::sys::{self, Handler};
+use super::{left_out, supervision};
 use crate::engine::sys::cfg_has_exception;
 use crate::engine::{protect, zval};
 use crate::failure::{Result, boundary};
@@ -40,6 +41,8 @@ const STAGGER_MS: u64 = 3_000;
 const LONG_JOB_SECS: RangeInclusive<u32> = 2..=30;
 /// A busy Horizon may always have such a job.
 const MAX_QUIET_WAIT_MS: u64 = 600_000;
+/// A worker that cannot reach its queue gives up within this time.
+const TRIAL_MS: u64 = 3_000;
 const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The classes that call [`FUNCTIONS`] only outside of a job, and stop in good order on SIGTERM.
@@ -72,16 +75,20 @@ struct Watch {
     role: Role,
     started_ms: u64,
     due_since_ms: Option<u64>,
+    lacks_pcntl: bool,
+    /// Its last announcement, if it is a container's command.
+    main: Option<MainWorker>,
 }
 
 /// The code that has called one of [`FUNCTIONS`].
 struct Caller<'a> {
     class: &'a [u8],
     activity: Option<Activity>,
+    is_quitting: bool,
 }
 
 impl Worker {
-    pub fn watch(&self, place: &Rc<Place>, command: &Command, variant: &Variant) -> Result {
+    pub fn watch(&self, place: &Rc<Place>, command: &Command, variant: &Variant, role: Role) -> Result {
         let store = &globals().registry.default_scope()?.store;
         let options = Options {
             call_timeout: TIMEOUT,
@@ -98,6 +105,8 @@ impl Worker {
             role: Role::of(command, &AT_START),
             started_ms: now_ms(),
             due_since_ms: None,
+            lacks_pcntl: role == Role::WithoutPcntl,
+            main: supervision::begin(command, role, variant.recorded),
         })));
         static WRAP: Once = Once::new();
         WRAP.call_once(|| {
@@ -120,6 +129,9 @@ impl Worker {
         let Some(mut watch) = self.0.take() else {
             return Ok(());
         };
+        if now_ms() >= watch.started_ms + TRIAL_MS && !caller.is_quitting {
+            watch.report_survival(caller);
+        }
         watch.is_recognised |= is_in_loop;
         if watch.is_recognised != is_in_loop || !watch.is_due() {
             self.0.set(Some(watch));
@@ -143,6 +155,9 @@ impl Worker {
             is_in_loop && !watch.place.link.has(NO_RESTART) && protect(|| sys::cfg_handles_sigterm())?;
         let outcome = match stops {
             true => "stops, so that its supervisor starts it with the new ones",
+            false if watch.lacks_pcntl => {
+                "keeps the old ones until you restart it, because its PHP lacks pcntl"
+            }
             false => "keeps the old ones until you restart it",
         };
         let (name, id) = (watch.place.link.environment(), std::process::id());
@@ -151,6 +166,7 @@ impl Worker {
             "",
         ))?;
         if stops {
+            watch.announce(Stage::Leaving);
             // SAFETY: pcntl's handler only queues the signal.
             unsafe { libc::raise(libc::SIGTERM) };
         } else {
@@ -161,6 +177,25 @@ impl Worker {
 }
 
 impl Watch {
+    /// Horizon's master needs no database, so only one of its workers can show that the values work.
+    fn report_survival(&mut self, caller: &Caller<'_>) {
+        if self.role != Role::StayingHorizon {
+            self.announce(Stage::Working);
+        } else if self.main.is_some() {
+            MainWorker::prolong();
+        } else if caller.class == laravel::QUEUE_LOOP {
+            static CONFIRMED: Once = Once::new();
+            CONFIRMED.call_once(MainWorker::confirm);
+        }
+    }
+
+    fn announce(&mut self, stage: Stage) {
+        if let Some(main) = self.main.as_mut().filter(|it| it.stage != stage) {
+            main.stage = stage;
+            main.announce();
+        }
+    }
+
     /// Makes the status name the command that restarts this process.
     fn ask_for_restart(&self) {
         globals().env.usage.with_record(|it| {
@@ -177,7 +212,7 @@ impl Watch {
         let has_occupied_child = || {
             let records = Records::read(&self.source.socket_dir()).unwrap_or_default();
             records.activities.into_iter().any(|(id, activity)| {
-                let mut ancestors = std::iter::successors(Some(id), |it| cfgstore_os::parent_process(*it));
+                let mut ancestors = cfgstore_os::lineage(id);
                 !matches!(activity, Activity::JobSince(secs) if boot_secs().saturating_sub(secs) < long_secs)
                     && ancestors.any(|it| it == std::process::id())
             })
@@ -254,8 +289,18 @@ unsafe extern "C" fn check_after<const INDEX: usize>(frame: *mut ExecuteData, re
             }
             _ => None,
         };
+        let is_quitting = class == laravel::QUEUE_LOOP
+            && laravel::QUITTING
+                .iter()
+                .any(|name| sys::cfg_caller_has(frame, name.as_ptr(), true));
         if !cfg_has_exception() {
-            boundary(|| globals().env.worker.check(&Caller { class, activity }));
+            boundary(|| {
+                globals().env.worker.check(&Caller {
+                    class,
+                    activity,
+                    is_quitting,
+                })
+            });
         }
     }
 }

@@ -40,7 +40,7 @@ pub struct BackupVerify {
 #[command(group(ArgGroup::new("partial").args(["dry_run", "comment", "propose", "strict"]).multiple(true)
     .requires("prefix").conflicts_with_all(OF_WHOLE_RESTORE)))]
 pub struct BackupRestore {
-    /// The backup or snapshot [default: the newest, or the newest that has the prefix]
+    /// The backup or snapshot [default: the newest, or the newest that has the prefix; while the store works, those that followed a change of variables come last]
     pub file: Option<PathBuf>,
     /// Write only this folder or key into the running store, and delete nothing
     #[arg(long, conflicts_with_all = OF_WHOLE_RESTORE)]

@@ -25,6 +25,14 @@ pub struct Entrypoint {
     #[arg(long, env = "CFGSTORE_START_TIMEOUT", hide_env = true, default_value = "20s")]
     #[arg(value_parser = super::positive_seconds, value_name = "DURATION")]
     pub start_timeout: f64,
+    /// Start from this file of `cfgctl env export --outage-copy` if the cluster does not answer [env: CFGSTORE_OUTAGE_COPY]
+    #[arg(long, env = "CFGSTORE_OUTAGE_COPY", hide_env = true, value_name = "FILE")]
+    pub outage_copy: Option<OsString>,
+    /// Start a queue worker again when it exits for a change of its variables [env: CFGSTORE_RESTART_WORKERS]
+    ///
+    /// Any other exit still ends the container.
+    #[arg(long, env = "CFGSTORE_RESTART_WORKERS", hide_env = true, value_parser = clap::builder::FalseyValueParser::new())]
+    pub restart_workers: bool,
     /// The application and its arguments
     #[arg(required = true, trailing_var_arg = true)]
     pub command: Vec<OsString>,

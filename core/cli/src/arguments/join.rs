@@ -100,6 +100,11 @@ pub struct CreateToken {
     /// A user may read and write the environment's prefix, and so may a host without --prefix and --role.
     #[arg(long = "env", value_name = "ENVIRONMENT")]
     pub environments: Vec<String>,
+    /// Keep a host from changing variables, as a container's application should be
+    ///
+    /// It may write the other keys of each --env and --prefix, and the Composer package's state. A --prefix does not protect an environment that is created later.
+    #[arg(long, requires = "environments", conflicts_with = "roles")]
+    pub read_only_variables: bool,
     /// Grant this role; can be repeated
     #[arg(long = "role", value_name = "ROLE")]
     pub roles: Vec<String>,

@@ -1,5 +1,6 @@
 //! `cfgctl backup`. A restore prepares the new store here, so that it also works if the server cannot start.
 
+mod choice;
 mod plan;
 mod prefix;
 mod variables;
@@ -7,14 +8,15 @@ mod verify;
 
 use std::fs::{self, File};
 use std::os::unix::fs::OpenOptionsExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::ExitCode;
 
 use cfgstore_backup::{Backup, Overview, default_dir, list, open_file};
 use cfgstore_backup::{Jump, Restore, first_member, own_master_keys, read_recovery_key};
-use cfgstore_client::{Address, Client, cause, host::HostPaths};
+use cfgstore_client::{Address, Client, cause, container, host::HostPaths};
 use cfgstore_common::listed;
 use cfgstore_join::HOST_USER_PREFIX;
+use cfgstore_os::Machine;
 use cfgstore_os::data_dir::{self, Replace, Stage};
 use cfgstore_replica::MemberConfig;
 use cfgstore_saved::Folder;
@@ -26,14 +28,15 @@ use crate::failure::{Failure, is_outage};
 use crate::output::Output;
 use crate::question;
 use crate::views::local::{LocalServer, become_owner, failed, host_paths, lock, lock_stopped};
-use crate::views::restore::warn_of_keys;
-use crate::{clients, stderr, time};
+use crate::views::restore::{warn_of_keys, warn_of_unseen_hosts, warn_of_users};
+use crate::{clients, time};
 
 pub async fn run(
     connection: &Connection,
     command: BackupCommand,
     out: &mut Output,
 ) -> Result<ExitCode, Failure> {
+    let connection = &with_shared_store(connection.clone());
     let done = match command {
         BackupCommand::Verify(wish) => return verify::run(connection, wish, out).await,
         BackupCommand::Restore(wish) => match &wish.prefix {
@@ -62,6 +65,16 @@ pub async fn run(
         }
     };
     done.map(|()| ExitCode::SUCCESS)
+}
+
+/// Of the containers that share a standalone store, only the first runs it. The others have an agent, which has no backups.
+fn with_shared_store(mut connection: Connection) -> Connection {
+    if let Some(store) = container::file(container::SHARED_STORE).and_then(|it| it.read_link().ok())
+        && connection.endpoints.contains(container::PREFIX)
+    {
+        connection.endpoints = format!("unix://{}", store.display());
+    }
+    connection
 }
 
 fn confirm(effect: &str, output: &mut Output) -> Result<(), Failure> {
@@ -106,25 +119,6 @@ async fn connect_as_owner(connection: &Connection) -> Result<(Option<LocalServer
         Err(_) => return server.map(|_| Default::default()),
     };
     Ok((server.ok(), overview))
-}
-
-fn newest(present: &Overview) -> Result<PathBuf, Failure> {
-    let dir = &present.backup_dir;
-    let all = list(dir).map_err(failed(dir))?;
-    if let Some(Backup { file, .. }) = all.iter().find(|it| it.time_ms > all[0].time_ms) {
-        stderr::say(&format!(
-            "warning: {file:?} is skipped, because it is dated in the future"
-        ));
-    }
-    let file = all.into_iter().next().map(|it| it.file);
-    if let (Some(earlier), Some(own)) = (&present.orphan, &file)
-        && earlier != own
-    {
-        return Err(Failure::invalid(format!(
-            "name the backup to restore: {earlier:?} is from before this store started empty, and {own:?} from after"
-        )));
-    }
-    file.ok_or_else(|| Failure::invalid(cause!("{} has no backups", dir.display()).hint("name a file")))
 }
 
 /// After the restore, nothing knows these names any more.
@@ -188,8 +182,18 @@ async fn restore(connection: &Connection, wish: BackupRestore, output: &mut Outp
     let recovery_key = wish.recovery_key.as_deref().map(read_recovery_key).transpose()?;
     let (server, mut present) = connect_as_owner(connection).await?;
     add_saved_copies(&mut present);
-    let path = wish.file.clone().map_or_else(|| newest(&present), Ok)?;
-    let file = opened.map_or_else(|| File::open(&path).map_err(failed(&path)), Ok)?;
+    let path = wish
+        .file
+        .clone()
+        .map_or_else(|| choice::for_whole_store(&present), Ok)?;
+    let file = opened
+        .map_or_else(|| File::open(&path), Ok)
+        .map_err(|error| match error.kind() {
+            std::io::ErrorKind::PermissionDenied => {
+                failed(&path)(error).with_hint(Machine::this().make_readable())
+            }
+            _ => failed(&path)(error),
+        })?;
 
     let parent = present.data_dir.join(data_dir::STAGED);
     cfgstore_os::create_dirs(&parent, 0o700).map_err(failed(&parent))?;
@@ -220,7 +224,11 @@ async fn restore(connection: &Connection, wish: BackupRestore, output: &mut Outp
 
     let backup = format!("the backup of {}", time::utc(manifest.time_ms));
     warn_of_keys(&restored, output);
+    warn_of_users(&restored, output);
     warn_of_missing(&present, &restored.loaded.store.state(), output);
+    if member.is_some() && present.environments.is_empty() {
+        warn_of_unseen_hosts(&restored, output);
+    }
     // Only a store that nobody has written to is at revision 1.
     if !wish.yes && present.revision != 1 {
         confirm(
@@ -235,7 +243,10 @@ async fn restore(connection: &Connection, wish: BackupRestore, output: &mut Outp
     } else {
         let _stopped = lock_stopped(&HostPaths::new(&present.data_dir))?;
         data_dir::commit(&staged, Replace::Store).map_err(|it| failed(&it.0)(it.1))?;
-        text.push_str("\nThis takes effect when the server starts: `systemctl start cfgstored`.");
+        text.push_str(&format!(
+            "\nThis takes effect when the server starts: {}.",
+            Machine::this().start()
+        ));
     }
     if let Some(member) = &member {
         text.push_str(&format!(

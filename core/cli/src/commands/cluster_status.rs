@@ -38,6 +38,16 @@ fn time(secs: u64) -> Option<String> {
     (secs > 0).then(|| utc((secs as i64).saturating_mul(1_000)))
 }
 
+/// Returns those that no finding names, because containers may come and go.
+fn silent_hosts(status: &ClusterStatus) -> Vec<String> {
+    status
+        .hosts
+        .iter()
+        .filter(|it| it.silent && it.retired)
+        .map(|it| it.name.clone())
+        .collect()
+}
+
 fn to_json(status: &ClusterStatus) -> Value {
     let node = |it: &NodeStatus| {
         json!({
@@ -52,6 +62,7 @@ fn to_json(status: &ClusterStatus) -> Value {
         "failures_tolerated": is_complete.then_some(status.failures_tolerated),
         "members": Vec::from_iter(status.members.iter().map(node)),
         "hosts": Vec::from_iter(status.hosts.iter().map(node)),
+        "silent_hosts": is_complete.then(|| silent_hosts(status).len()),
         "ca_expires": time(status.ca_expires),
         "last_backup": time(status.last_backup),
         "findings": Vec::from_iter(status.findings.iter().map(health::to_json)),
@@ -94,6 +105,10 @@ fn print_details(status: &ClusterStatus, output: &mut Output) -> std::io::Result
         output.line("… and more hosts, which --json lists")?;
     }
     output.line(&format!("\nhosts up     {up} of {expected}"))?;
+    let silent = silent_hosts(status);
+    if !silent.is_empty() {
+        output.line(&format!("hosts silent {}, killed or cut off with old values: {}. `cfgctl cluster remove NAME` forgets one that is gone", silent.len(), cfgstore_common::listed(silent)))?;
+    }
     output.line(&format!("CA expires   {}", when(status.ca_expires)))?;
     output.line(&format!("last backup  {}", when(status.last_backup)))
 }

@@ -6,6 +6,7 @@ use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use cfgstore_client::{Client, ErrorKind, Secret, cause};
 use cfgstore_common::text::decode_or_keep;
 use cfgstore_console::team::{Enable, Enabled, Settings};
+use cfgstore_os::Machine;
 use serde_json::json;
 
 use crate::arguments::{Connection, ConsoleCommand, EnableConsole};
@@ -47,6 +48,9 @@ pub async fn run(
     if let Some(warning) = warning {
         output.warn(&format!("warning: {warning}"));
     }
+    if Machine::this() == Machine::Container && asked.listen.is_none() && listen.ip().is_loopback() {
+        output.warn(&format!("warning: the console listens on the container's loopback, which only `kubectl port-forward` reaches; for a published port, add --listen 0.0.0.0:{} --allow-plain-text", listen.port()));
+    }
     let (url, admin) = (asked.url, admin.or(found.administrators.into_iter().next()));
     let mut text = match (admin.as_ref().map(quoted), &password) {
         (Some(name), Some(password)) => {
@@ -63,7 +67,10 @@ pub async fn run(
         text += "The member has a copy of the certificate, so repeat this command after each renewal.\n";
     }
     let json = json!({ "enabled": true, "url": url, "listen": listen, "user": admin, "password": password });
-    output.print(format!("{text}The console is at {url}"), json)
+    output.print(
+        Machine::this().fit(&format!("{text}The console is at {url}")),
+        json,
+    )
 }
 
 fn request(asked: &EnableConsole) -> Result<Enable, Failure> {

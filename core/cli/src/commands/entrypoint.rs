@@ -2,57 +2,88 @@
 
 mod directory;
 mod environment;
+mod tree;
 mod volume;
 
+mod reader;
 mod server;
+mod signals;
 
+mod outage_copy;
 mod processes;
 mod store;
 
 mod start;
 
-use std::process::{Command, ExitCode};
+mod application;
+
+use std::path::Path;
+use std::process::ExitCode;
+
+use cfgstore_client::Error;
+use cfgstore_client::environment::Name;
+use cfgstore_usage::container::MainWorker;
 
 use crate::arguments::{Connection, Entrypoint};
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::views::program::report_start;
-use crate::{sys, time};
+use crate::views::local::failed;
+use crate::{stderr, sys};
+use application::Application;
 use directory::Directory;
+use outage_copy::OutageCopy;
 use processes::Processes;
+use reader::Reader;
+use server::Server;
 use store::Store;
 
 /// It must run on the process's only thread, and outside a runtime.
 pub fn run(connection: Connection, arguments: &Entrypoint, output: &Output) -> Result<ExitCode, Failure> {
     sys::init::become_init();
     let directory = Directory::create()?;
-    let (store, servers) = Store::prepare(connection, arguments.group.as_deref(), &directory)?;
+    let (store, mut servers) = Store::prepare(connection, arguments.group.as_deref(), &directory)?;
     let link = environment::link(arguments.environment.as_deref(), store.is_standalone)?;
     // An opt-out depends on the stored APP_ENV. Until that is known, `docker exec` must not run PHP on its defaults.
     directory.write_links(link.as_ref())?;
+    MainWorker::prepare().map_err(failed(&directory.path))?;
 
+    let name: Option<Name> = link
+        .as_ref()
+        .map(|it| it.environment().parse())
+        .transpose()
+        .map_err(Error::from)?;
+    let file = arguments.outage_copy.as_ref().filter(|it| !it.is_empty());
+    let copy = file.and_then(|it| open_copy(Path::new(it), name.as_ref(), &mut servers));
+    let reader = Reader::new(store.socket.clone(), name)?;
     let mut processes = Processes::new(servers);
-    let (variables, fingerprint) = start::wait(
-        &mut processes,
-        &store,
-        link.as_ref(),
-        time::seconds(arguments.start_timeout),
-    )?;
-    let variables = match &link {
-        Some(link) => environment::for_application(link, variables, &arguments.command)?,
-        None => Some(variables),
+    let mut application = Application {
+        arguments,
+        directory: &directory,
+        store,
+        link,
+        reader,
+        copy,
+        outranked: Vec::new(),
     };
-    // Web requests and cron do not see the container's variables, and would still follow the link.
-    if variables.is_none() {
-        directory.remove_link()?;
-    }
-    let variables = variables.unwrap_or_default();
-    let _record = link
-        .filter(|_| !variables.is_empty())
-        .and_then(|it| environment::record(&it, fingerprint, store.place.data_dir(), &arguments.command));
-    let mut command = Command::new(&arguments.command[0]);
-    match sys::init::spawn(command.args(&arguments.command[1..]).envs(variables)) {
-        Ok(application) => processes.supervise(application).map(sys::exit_code),
-        Err(error) => Ok(report_start(&arguments.command[0], &error, output)),
+    application.run(&mut processes, output)
+}
+
+/// A wrong copy must not stop a container whose cluster works.
+fn open_copy(file: &Path, name: Option<&Name>, servers: &mut [Server]) -> Option<OutageCopy> {
+    match OutageCopy::open(file, name, servers.first().and_then(Server::token)) {
+        Ok(copy) => {
+            servers[0].exported_from = Some(copy.saved.cluster_id);
+            Some(copy)
+        }
+        // The setting is not quoted, because somebody may have given it the copy's text.
+        Err(reason) => {
+            stderr::say(&format!(
+                "warning: the file in CFGSTORE_OUTAGE_COPY is refused: {reason}"
+            ));
+            stderr::hint(
+                "to start during an outage, mount the output of `cfgctl env export ENV --outage-copy` there",
+            );
+            None
+        }
     }
 }

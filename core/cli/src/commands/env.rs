@@ -2,6 +2,7 @@
 
 mod access;
 mod clean;
+mod compose;
 mod explain;
 mod export;
 mod framework;

@@ -7,6 +7,7 @@ use cfgstore_join::local::{self, Role};
 use cfgstore_join::{Folder, Kind, pb};
 use cfgstore_links::file::readable_links;
 use cfgstore_mirror::{Publisher, PublisherOptions};
+use cfgstore_os::Machine;
 use serde_json::json;
 
 use crate::arguments::{ClusterCreate, Connection, Join};
@@ -65,10 +66,17 @@ pub async fn create(
     };
     let (member, host) = (token(Kind::Member, 2).await?, token(Kind::Host, 1).await?);
     warn_of_rights(&role, output);
-    let name = role.node.unwrap_or_default().name;
+    if !create.nat {
+        warn_of_changing_address(
+            &request.address,
+            "`cfgctl backup create` and `cfgctl backup restore --address NAME`",
+            output,
+        );
+    }
+    let (name, options) = (role.node.unwrap_or_default().name, Machine::this().join_options());
     let mut text = format!(
         "This host is the cluster's member {name}, at {}.\n\n\
-         To add two more members, run this on each:\n  sudo cfgctl join {member}\n\n\
+         To add two more members, run this on each:\n  sudo cfgctl join {member}{options}\n\n\
          To add an application host, which may read and write all keys:\n  sudo cfgctl join {host}\n\n\
          These tokens are secret, and expire in an hour. `cfgctl token create` prints more.",
         request.address.endpoint()
@@ -80,7 +88,7 @@ pub async fn create(
         ));
     }
     output.print(
-        text,
+        Machine::this().fit(&text),
         json!({ "name": name, "member_token": member, "host_token": host }),
     )
 }
@@ -118,6 +126,13 @@ pub async fn join(connection: &Connection, join: Join, output: &mut Output) -> R
     warn_of_rights(&role, output);
     let node = role.node.unwrap_or_default();
     warn_of_brought(&server.0, &node.name, output).await;
+    if let Some(address) = &node.address {
+        warn_of_changing_address(
+            address,
+            "`cfgctl join TOKEN --address NAME` with a new token",
+            output,
+        );
+    }
     let mut text = match &node.address {
         Some(address) => format!(
             "This host is the cluster's member {}, at {}.",
@@ -146,6 +161,19 @@ pub async fn join(connection: &Connection, join: Join, output: &mut Output) -> R
         text.push_str("\nAdd a third member, so that the cluster survives the loss of any one.");
     }
     output.print(text, json!({ "name": node.name, "kind": node.kind, "granted": changed.granted, "revoked": changed.revoked }))
+}
+
+fn warn_of_changing_address(address: &cfgstore_join::Address, commands: &str, output: &mut Output) {
+    let is_ip = address
+        .host
+        .parse()
+        .is_ok_and(|it: std::net::IpAddr| !it.is_loopback());
+    if Machine::this() == Machine::Container && is_ip && address.is_local() {
+        output.warn(&format!(
+            "warning: the cluster knows this member as {}, but a container may get another IP address at each start; unless this one is fixed, run {commands}, where NAME is the container's name in DNS",
+            address.host
+        ));
+    }
 }
 
 /// Prints the steps that move each linked environment of a former single host into the cluster.
@@ -218,11 +246,12 @@ pub async fn leave(connection: &Connection, force: bool, output: &mut Output) ->
             let _ = Publisher::open(PublisherOptions::linked(link)).and_then(Publisher::remove);
         }
     }
+    let later = format!(
+        "This takes effect when the server starts: {}.",
+        Machine::this().start()
+    );
     let (state, changed) = match &server {
-        None => (
-            "This takes effect when the server starts: `systemctl start cfgstored`.",
-            Default::default(),
-        ),
+        None => (&*later, Default::default()),
         Some(server) => match server.switch("leave", &local::Leave { force }).await? {
             (Role { node: None, .. }, changed) => ("It now has an empty store of its own.", changed),
             (_, changed) => (

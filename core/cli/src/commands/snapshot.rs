@@ -16,7 +16,7 @@ use crate::clients::connect_running;
 use crate::failure::Failure;
 use crate::output::{Output, human_bytes};
 use crate::progress::Progress;
-use crate::views::restore::warn_of_keys;
+use crate::views::restore::{warn_of_keys, warn_of_users};
 
 pub async fn run(
     connection: &Connection,
@@ -136,6 +136,7 @@ fn restore(restore: &Restore, data_dir: &Path, output: &mut Output) -> Result<()
     let member = restored.write(Jump::By(restore.bump_revision), &config)?;
     drop(progress);
     warn_of_keys(&restored, output);
+    warn_of_users(&restored, output);
     let state = restored.loaded.store.state();
     if restore.initial_cluster.is_some() && !state.auth().is_enabled() {
         output.warn(

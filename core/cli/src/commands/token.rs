@@ -1,7 +1,10 @@
 //! `cfgctl token`.
 
+mod read_only;
+
 use cfgstore_client::{Client, Secret};
 use cfgstore_join::{Token, now, pb};
+use cfgstore_os::Machine;
 use serde_json::{Value, json};
 
 use crate::arguments::{CreateToken, TokenCommand};
@@ -49,16 +52,29 @@ fn id_of(given: &Secret) -> String {
     Token::parse(given.expose().as_bytes()).map_or_else(|_| given.expose().to_owned(), |token| token.id())
 }
 
-async fn create(client: &Client, asked: CreateToken, output: &mut Output) -> Result<(), Failure> {
+async fn create(client: &Client, mut asked: CreateToken, output: &mut Output) -> Result<(), Failure> {
     for prefix in asked.prefixes.iter().filter(|prefix| is_open_ended(prefix)) {
         output.warn(&format!(
             "warning: {prefix:?} does not end with /, so it covers all keys that begin with it"
         ));
     }
+    if asked.read_only_variables {
+        asked.roles = vec![read_only::create_role(client, &asked).await?];
+        asked.prefixes.clear();
+    }
+    let machine = Machine::this();
+    let options = if asked.kind == "member" {
+        machine.join_options()
+    } else {
+        ""
+    };
+    let join = machine.fit(&format!(
+        "run `sudo cfgctl join TOKEN{options}` on the new machine"
+    ));
     let usage = match (asked.kind.as_str(), asked.reusable) {
         ("user", false) => "use it with `cfgctl login TOKEN`",
         ("user", true) => "set it as CFGSTORE_TOKEN",
-        (_, false) => "run `sudo cfgctl join TOKEN` on the new machine",
+        (_, false) => &join,
         (_, true) => "set it as CFGSTORE_JOIN_TOKEN",
     };
     let request = pb::CreateTokenRequest {

@@ -7,18 +7,15 @@ use cfgstore_client::host::HostPaths;
 use cfgstore_client::{
     Access, Address, Client, ErrorCode, ErrorKind, Permission, Secret, SecuritySettings, cause,
 };
-use cfgstore_common::listed;
-use cfgstore_join::{now, pb};
 use serde_json::json;
-use std::collections::BTreeSet;
 
 use crate::arguments::{AuthCommand, Connection, PermissionKeys, RoleCommand, Security, UserCommand};
 use crate::clients::options;
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::security::new_password;
-use crate::value::quoted;
 use crate::value::{to_line, to_text};
+use crate::views::left_behind::left_behind;
 
 const ROOT: &str = "root";
 /// The smallest key, and also the end of a range that has no end.
@@ -73,82 +70,6 @@ pub async fn auth(connection: &Connection, command: AuthCommand, output: &mut Ou
             )
         }
     }
-}
-
-/// Describes the access and the knowledge that outlast a user. etcd and older servers know of none.
-async fn left_behind(client: &Client, user: &str) -> Vec<String> {
-    let is_user = |author: &str| {
-        author
-            .strip_prefix(user)
-            .is_some_and(|it| it.is_empty() || it.starts_with('/'))
-    };
-    let mut left = Vec::new();
-    let (mut tokens, mut of_unknown) = (
-        client
-            .tokens(&pb::ListTokensRequest {})
-            .await
-            .unwrap_or_default()
-            .tokens,
-        Vec::new(),
-    );
-    // The logins from a user's token outlast its expiry.
-    tokens.retain(|it| it.user != user && (it.expires > now() || it.uses > 0));
-    for token in tokens {
-        let id = &token.id;
-        if is_user(&token.creator) {
-            let used = match token.kind.as_str() {
-                "host" | "member" if token.uses > 0 => {
-                    ", and check in `cfgctl cluster status` who has joined with it"
-                }
-                _ => "",
-            };
-            left.push(format!(
-                "{user} created the {} token {id}; end it with `cfgctl token revoke {id}`{used}",
-                token.kind
-            ));
-        } else if token.creator.is_empty() {
-            of_unknown.push(token.id);
-        }
-    }
-    if !of_unknown.is_empty() {
-        left.push(format!(
-            "{user} may have created these tokens, whose creator is unknown: {}",
-            listed(of_unknown)
-        ));
-    }
-    let invitations = client
-        .invitations(&pb::ListInvitationsRequest {})
-        .await
-        .unwrap_or_default()
-        .invitations;
-    for invitation in invitations
-        .into_iter()
-        .filter(|it| it.state == "open" && is_user(&it.invited_by))
-    {
-        left.push(format!(
-            "{user} has the link of an open invitation; end it with `cfgctl invite revoke {}`",
-            quoted(invitation.user)
-        ));
-    }
-    let request = pb::ListRevealsRequest {
-        environment: String::new(),
-        person: user.to_owned(),
-    };
-    let revealed = client.reveals(&request).await.unwrap_or_default().reveals;
-    let mut environments = BTreeSet::from_iter(revealed.into_iter().map(|it| it.environment));
-    if environments.remove("") {
-        left.push(format!(
-            "{user} has saved the recovery key; replace it with `cfgctl env rotate --master FILE`"
-        ));
-    }
-    if !environments.is_empty() {
-        left.push(format!(
-            "{user} has revealed secrets of {}; change those that `cfgctl env access --reveals --person {}` lists",
-            listed(environments),
-            quoted(user)
-        ));
-    }
-    left
 }
 
 /// The group of a store's directory, to which the packages add PHP's user, has access only without authentication.
@@ -250,8 +171,9 @@ pub async fn user(client: &Client, command: UserCommand, output: &mut Output) ->
             output.print(format!("User {user} created"), json!({ "added": user }))
         }
         UserCommand::Delete { user } => {
+            let roles = client.user_roles(&user).await.unwrap_or_default();
             client.delete_user(&user).await?;
-            let left = left_behind(client, &user).await;
+            let left = left_behind(client, &user, roles.iter().any(|it| it == ROOT)).await;
             output.print(
                 format!("User {user} deleted"),
                 json!({ "deleted": user, "left_behind": left }),

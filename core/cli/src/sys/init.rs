@@ -6,7 +6,9 @@ use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::process::{Command, ExitStatus};
 use std::time::Duration;
 
-use rustix::process::{WaitOptions, getpid, set_child_subreaper, wait};
+use rustix::process::{
+    Signal, WaitOptions, getpid, kill_process, kill_process_group, set_child_subreaper, wait,
+};
 
 /// Makes signals wait for [`next_signal`], and orphans become this process's children.
 pub fn become_init() {
@@ -32,13 +34,23 @@ pub fn next_signal(timeout: Duration) -> Option<c_int> {
     }
 }
 
-/// Returns a child that has exited.
+/// Returns a child that has exited. It continues those that Ctrl-Z has suspended, because no shell would.
 pub fn reap() -> Option<(u32, ExitStatus)> {
-    let (id, status) = wait(WaitOptions::NOHANG).ok()??;
-    Some((
-        id.as_raw_nonzero().get().cast_unsigned(),
-        ExitStatus::from_raw(status.as_raw()),
-    ))
+    loop {
+        let (id, status) = wait(WaitOptions::NOHANG | WaitOptions::UNTRACED).ok()??;
+        match status.stopping_signal() {
+            None => {
+                return Some((
+                    id.as_raw_nonzero().get().cast_unsigned(),
+                    ExitStatus::from_raw(status.as_raw()),
+                ));
+            }
+            Some(libc::SIGTSTP) => {
+                _ = kill_process_group(id, Signal::CONT).or_else(|_| kill_process(id, Signal::CONT))
+            }
+            Some(_) => {}
+        }
+    }
 }
 
 /// Starts a child in its own process group. If that has this process's terminal as its input, it takes it over, so that
@@ -56,6 +68,16 @@ pub fn spawn(command: &mut Command) -> io::Result<u32> {
         })
     };
     Ok(command.spawn()?.id())
+}
+
+/// Takes the terminal back from a child of [`spawn`] that has ended, so that the next one gets it.
+pub fn reclaim_terminal(child: u32) {
+    // SAFETY: these calls take no pointers. SIGTTOU is blocked, so a background process may make them.
+    unsafe {
+        if libc::tcgetpgrp(libc::STDIN_FILENO) == child.cast_signed() {
+            libc::tcsetpgrp(libc::STDIN_FILENO, libc::getpgrp());
+        }
+    }
 }
 
 /// Removes a variable, also from the memory that `/proc` shows to the application.

@@ -27,6 +27,13 @@ pub struct Exposure {
     pub commands: Vec<String>,
 }
 
+impl Exposure {
+    fn describe(&self) -> String {
+        let commands = self.commands.iter().map(|command| format!("\n    {command}"));
+        format!("{}; {}{}", self.cause, self.steps, String::from_iter(commands))
+    }
+}
+
 /// What the running PHP processes of a user show.
 #[derive(Default)]
 struct PhpUser {
@@ -85,6 +92,26 @@ impl Site<'_> {
 impl HostServer {
     /// `pool_users` are known from php-fpm's settings. An idle pool may have no process.
     pub fn exposures(&self, links: &[Link], pool_users: &BTreeSet<u32>) -> Vec<Exposure> {
+        self.find_exposures(links, pool_users, None)
+    }
+
+    /// Like [`HostServer::warnings`], but also names the users whose pages have more rights than the `moved` site needs.
+    pub fn warnings_after_move(
+        &self,
+        links: &[Link],
+        pool_users: &BTreeSet<u32>,
+        moved: &Name,
+    ) -> Vec<String> {
+        let found = self.find_exposures(links, pool_users, Some(moved));
+        found.iter().map(Exposure::describe).collect()
+    }
+
+    fn find_exposures(
+        &self,
+        links: &[Link],
+        pool_users: &BTreeSet<u32>,
+        moved: Option<&Name>,
+    ) -> Vec<Exposure> {
         let sites = Vec::from_iter(links.iter().filter(|it| !it.is_of_everything()).map(Site::of));
         if sites.is_empty() {
             return Vec::new();
@@ -99,7 +126,7 @@ impl HostServer {
         users.remove(&0);
         users
             .keys()
-            .filter_map(|uid| self.exposure(*uid, &users, &sites))
+            .filter_map(|uid| self.exposure(*uid, &users, &sites, moved))
             .collect()
     }
 
@@ -107,16 +134,16 @@ impl HostServer {
     pub fn warnings(&self, links: &[Link], pool_users: &BTreeSet<u32>, of: Option<&Name>) -> Vec<String> {
         let mut found = self.exposures(links, pool_users);
         found.retain(|it| of.is_none_or(|name| it.environments.contains(name.as_str())));
-        found
-            .iter()
-            .map(|it| {
-                let commands = it.commands.iter().map(|command| format!("\n    {command}"));
-                format!("{}; {}{}", it.cause, it.steps, String::from_iter(commands))
-            })
-            .collect()
+        found.iter().map(Exposure::describe).collect()
     }
 
-    fn exposure(&self, uid: u32, users: &BTreeMap<u32, PhpUser>, sites: &[Site<'_>]) -> Option<Exposure> {
+    fn exposure(
+        &self,
+        uid: u32,
+        users: &BTreeMap<u32, PhpUser>,
+        sites: &[Site<'_>],
+        moved: Option<&Name>,
+    ) -> Option<Exposure> {
         let (route, mirrors) = self.route(uid, &users[&uid])?;
         let keys = mirrors
             .iter()
@@ -125,7 +152,14 @@ impl HostServer {
         let (own, others): (Vec<_>, Vec<_>) = sites.iter().partition(|it| it.is_run_by(uid, users));
         let has = |sites: &[&Site<'_>], name: &str| sites.iter().any(|it| it.link.environment() == name);
         environments.retain(|it| has(&others, it) && !has(&own, it));
-        environments.first()?;
+        let serves_moved = users[&uid].serves_pages && moved.is_some_and(|it| has(&own, it.as_str()));
+        let ability = match route {
+            _ if !environments.is_empty() => {
+                format!("can read the secrets of {}", listed(environments.clone()))
+            }
+            Route::Group(_) if serves_moved => "has all of this host's rights in the store".to_owned(),
+            _ => return None,
+        };
         let mut commands = Vec::new();
         let (reason, steps) = match route {
             Route::Owner => (
@@ -153,9 +187,8 @@ impl HostServer {
             }
         };
         let cause = format!(
-            "the user {} runs PHP and can read the secrets of {}, because {reason}",
-            User::name_of(uid),
-            listed(environments.clone())
+            "the user {} runs PHP and {ability}, because {reason}",
+            User::name_of(uid)
         );
         Some(Exposure {
             environments,
@@ -229,7 +262,7 @@ fn describe_leaving(commands: &[String], uid: u32, own: &[&Site<'_>]) -> String 
         names => format!("access only to {names}"),
     };
     format!(
-        "after these commands it has {kept}, so first link any other site that it serves with --unix-user {name}. Restart its queue workers last:"
+        "after these commands it has {kept}, so first link any other site that it serves with --unix-user {name}. Skip them if its code reads other keys with Cfgstore\\Client. Restart its queue workers last:"
     )
 }
 

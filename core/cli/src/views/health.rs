@@ -6,6 +6,7 @@ use cfgstore_client::health::{Finding, Topic, conclude, of_warning};
 use cfgstore_client::{Client, ErrorKind, Result};
 use cfgstore_common::printable;
 use cfgstore_join::pb::{ClusterStatus, ClusterStatusRequest};
+use cfgstore_os::Machine;
 use serde_json::{Value, json};
 
 use crate::joined::{Joined, ON_A_MEMBER};
@@ -64,7 +65,8 @@ pub async fn find(client: &Client) -> Result<ClusterStatus> {
 
 pub fn to_text(it: &Finding) -> String {
     let arrow = if it.remedy.is_empty() { "" } else { "\n  -> " };
-    let (message, remedy) = (printable(&it.message), printable(&it.remedy));
+    let remedy = Machine::this().fit(&it.remedy);
+    let (message, remedy) = (printable(&it.message), printable(&remedy));
     format!("{}: {message}{arrow}{remedy}", it.level)
 }
 

@@ -9,7 +9,7 @@ use cfgstore_check::{is_at_least, is_recent};
 use cfgstore_client::blocking::Mode;
 use cfgstore_client::environment::Name;
 use cfgstore_client::{Address, Error, ErrorKind, Options, Result, cause};
-use cfgstore_links::deployment::{copies, fixed_part};
+use cfgstore_links::deployment::{copies, fixed_part, live_first};
 use cfgstore_links::{
     Command, Facts, Link, Links, NO_RESTART, Process, Program, Reason, Role, decide, dotenv, frameworks,
     is_application, process,
@@ -90,6 +90,13 @@ impl Php {
 /// Returns whether an extension of this version obeys `tool:NAME` and `cache-config`, and finds the mirror of a site's user.
 pub fn knows_new_options(version: &str) -> bool {
     is_at_least(version, [0, 5])
+}
+
+/// Returns the live copy of a link's directory, if that is a Laravel application.
+pub fn live_laravel(directory: &Path) -> Option<PathBuf> {
+    live_first(directory)
+        .next()
+        .filter(|it| frameworks::laravel::is_in_use(it))
 }
 
 pub fn ignores_cache_config(program: &str) -> String {

@@ -8,6 +8,7 @@ use std::time::Duration;
 use cfgstore_client::{Address, Client, Error, ErrorCode, ErrorKind, MAY_HAVE_HAPPENED, Options, cause};
 use cfgstore_client::{host::HostPaths, trust};
 use cfgstore_join::local::{Changed, Role};
+use cfgstore_os::Machine;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep};
@@ -143,8 +144,9 @@ impl LocalServer {
                 _ => sleep(POLL).await,
             }
         }
-        Err(Failure::unreachable(
-            "the server is not ready in its new role yet; see its log (journalctl -u cfgstored), and repeat the command".to_owned(),
-        ))
+        Err(Failure::unreachable(format!(
+            "the server is not ready in its new role yet; see its log ({}), and repeat the command",
+            Machine::this().log()
+        )))
     }
 }

@@ -12,6 +12,7 @@ pub mod host_copy;
 pub mod host_server;
 pub mod hosts;
 pub mod leased;
+pub mod left_behind;
 pub mod links;
 pub mod local;
 pub mod restart;
@@ -28,5 +29,6 @@ pub mod program;
 pub mod recoverable;
 pub mod usage;
 pub mod wait;
+pub mod wrong_store;
 
 pub mod proposal;

@@ -48,7 +48,7 @@ pub async fn check(connection: &Connection, environment: &Name) -> Result<Recove
     }
     let mut is_saved = has_backup(&overview, environment, &variables)?;
     if !is_saved && overview.expects_backup {
-        stderr::say("note: waiting for the backup of the new secrets");
+        stderr::say("note: waiting for the backup of the new values");
         let deadline = Instant::now() + MAX_WAIT;
         while overview.expects_backup && Instant::now() < deadline {
             sleep(POLL).await;
@@ -114,6 +114,6 @@ fn load(path: &Path) -> Option<Loaded> {
     options
         .read(true)
         .custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK);
-    let (_, snapshot) = open_file(options.open(path).ok()?, path, &std::env::temp_dir(), false).ok()?;
+    let (_, snapshot) = open_file(options.open(path).ok()?, path, &cfgstore_os::scratch_dir(), false).ok()?;
     snapshot.load().ok()
 }

@@ -1,5 +1,8 @@
 //! What `snapshot restore` and `backup restore` share.
 
+use cfgstore_common::listed;
+use cfgstore_join::HOST_USER_PREFIX;
+
 use crate::output::Output;
 
 /// Names the secrets that a restored store cannot decrypt, and says if it goes back to a replaced master key.
@@ -16,6 +19,41 @@ pub fn warn_of_keys(restore: &cfgstore_backup::Restore, output: &mut Output) {
             "warning: these secrets are locked until the server gets the recovery key, from `cfgctl env unlock FILE` or \
              its --master-key-file: {}",
             locked.join(", ")
+        ));
+    }
+}
+
+/// The present store may be lost, so nobody can tell which of the backup's users were deleted since.
+pub fn warn_of_users(restore: &cfgstore_backup::Restore, output: &mut Output) {
+    let state = restore.loaded.store.state();
+    let names = state.auth().users().map(|(name, _)| name.to_string());
+    let (hosts, people): (Vec<_>, Vec<_>) = names
+        .filter(|it| it != "root")
+        .partition(|it| it.starts_with(HOST_USER_PREFIX));
+    // Every joined cluster has the users of its own members.
+    if !people.is_empty() {
+        output.warn(&format!(
+            "warning: this brings back the backup's users ({}) with their logins, rights and tokens; afterwards, repeat \
+             each `user delete`, `token revoke` and `cluster remove` since the backup",
+            listed(people.into_iter().chain(hosts))
+        ));
+    }
+}
+
+/// A new machine cannot compare the backup with what the sites run on. Only their hosts know that.
+pub fn warn_of_unseen_hosts(restore: &cfgstore_backup::Restore, output: &mut Output) {
+    let names = listed(
+        restore
+            .loaded
+            .store
+            .state()
+            .environments()
+            .map(ToString::to_string),
+    );
+    if !names.is_empty() {
+        output.warn(&format!(
+            "warning: the sites of {names} return to the backup's values once their hosts reach this machine; if a variable has changed \
+             since, run `sudo cfgctl env export ENV --host-copy -o last.env` on such a host before that, and import that file here with --overwrite"
         ));
     }
 }

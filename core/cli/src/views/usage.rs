@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::iter::successors;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -14,10 +13,10 @@ use cfgstore_links::deployment::children;
 use cfgstore_links::{Link, Process, Role, file};
 use cfgstore_local::Source;
 use cfgstore_os::data_dir::LINKED_PROCESSES;
-use cfgstore_os::{clock_ticks_per_sec, parent_process, process_start};
+use cfgstore_os::{clock_ticks_per_sec, lineage, process_start};
 use cfgstore_usage::earlier::{self, Earlier};
 use cfgstore_usage::wording::{describe, unknown};
-use cfgstore_usage::{Fingerprint, Laggard, Survey, Tag, Values, goes_by_itself};
+use cfgstore_usage::{Cause, Fingerprint, Laggard, Survey, Tag, Values, goes_by_itself};
 use serde_json::json;
 
 use super::host_copy::with_source;
@@ -101,6 +100,20 @@ impl HostUsage {
         )
     }
 
+    /// Returns the processes that have any values of an environment, and keep them until somebody acts.
+    pub fn lasting_holders(&self, name: &Name) -> Vec<UsageFinding> {
+        let nothing = Values {
+            tag: Tag::of(name),
+            fingerprint: Fingerprint::UNKNOWN,
+        };
+        let is_lasting = |it: &&Laggard| it.cause() == Cause::OldValues && !goes_by_itself(it);
+        let all = self.survey.laggards(nothing, []);
+        all.iter()
+            .filter(is_lasting)
+            .map(|it| describe(name, it))
+            .collect()
+    }
+
     /// Returns those of the findings that the host's report lacks.
     pub fn unreported(self, name: &Name) -> Vec<UsageFinding> {
         let survey = Survey {
@@ -138,7 +151,7 @@ fn unrecorded(command: &RunningCommand, survey: &Survey, files_age: Duration) ->
         // The record of `env run` is an inherited descriptor, or belongs to an ancestor.
         let is_recorded = children(Path::new(&format!("/proc/{id}/fd")))
             .any(|it| it.read_link().is_ok_and(|file| file.ends_with(LINKED_PROCESSES)))
-            || successors(Some(id), |it| parent_process(*it)).any(|it| survey.has_record(it, tag));
+            || lineage(id).any(|it| survey.has_record(it, tag));
         let is_own = Process::with_id(id)?.run?.environment == command.link.environment();
         return Earlier::new(id, tag, command.role).filter(|_| is_own && !is_recorded);
     }

@@ -104,7 +104,7 @@ impl Waiter {
                         .chain(are_all_gone.then(|| "all known hosts are lost or stopped".to_owned()))
                         .chain(survey.gaps)
                         .chain(is_any_silent.then(|| {
-                            "--wait waits for a silent host until --lost-after has passed".to_owned()
+                            "--wait waits for a silent host until --lost-after has passed. If it is gone, as a killed container is, run `cfgctl cluster remove NAME`, or add --lost-after 30s".to_owned()
                         })),
                 );
             return Err(Failure::unconfirmed(format!(

@@ -127,6 +127,7 @@ impl Fleet {
             key: span.key,
             range_end: span.range_end,
             revision: 0,
+            with_states: false,
         };
         let first = check(client, request.clone()).await?;
         let is_relayed =

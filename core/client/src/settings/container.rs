@@ -6,6 +6,9 @@
 use std::ffi::OsString;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use cfgstore_os::container::runs_systemd;
 
 use crate::settings::environment;
 use crate::settings::trust;
@@ -22,6 +25,10 @@ pub const AGENT: &str = "agent";
 pub const NOT_JOINED: &str = "/proc/this-host-has-not-joined-yet";
 /// A symbolic link to the data directory that the entrypoint was given.
 pub const VOLUME: &str = "volume";
+/// A symbolic link to the socket of a standalone store that another container may run.
+pub const SHARED_STORE: &str = "shared-store";
+/// Exists until the entrypoint can read the variables.
+pub const STARTING: &str = "starting";
 /// The variable that names a container's environment.
 pub const ENVIRONMENT_VARIABLE: &str = "CFGSTORE_ENVIRONMENT";
 /// Tells a server that the directory of its socket alone decides who may use it, and that its token is piped.
@@ -29,15 +36,13 @@ pub const STARTED_BY_ENTRYPOINT: &str = "CFGSTORE_STARTED_BY_ENTRYPOINT";
 
 /// Identifies one run of the entrypoint to its agent.
 pub const RUN_VARIABLE: &str = "CFGSTORE_CONTAINER_RUN";
+/// Tells the agent the id of the store from which the container has an exported copy.
+pub const EXPORTED_FROM_VARIABLE: &str = "CFGSTORE_CONTAINER_EXPORTED_FROM";
 /// A symbolic link with the name of each has the entrypoint's value.
 pub const APPLIED_VARIABLES: [&str; 3] = [ENVIRONMENT_VARIABLE, "CFGSTORE_CONFIG", "CFGSTORE_LINKS"];
+const MAX_START_WAIT: Duration = Duration::from_secs(20);
 /// The kernel's fixed number for the machine's own namespace of process ids.
 const FIRST_PID_NAMESPACE: u64 = 0xefff_fffc;
-
-/// Returns whether this is a whole system, to which an entrypoint must not dictate a store.
-pub fn runs_systemd() -> bool {
-    Path::new("/run/systemd/system").is_dir()
-}
 
 /// Returns the directory, which need not exist.
 pub fn dir() -> std::io::Result<PathBuf> {
@@ -56,6 +61,18 @@ pub fn file(name: &str) -> Option<PathBuf> {
     };
     let counts = found.is_dir() && (trust::is_trusted(found.uid()) || is_contained());
     Some(dir.join(name)).filter(|it| counts && it.symlink_metadata().is_ok())
+}
+
+/// Lets a command of `docker exec` wait for the join, as the container's own does. Returns whether that has finished.
+pub fn await_start() -> bool {
+    let deadline = Instant::now() + MAX_START_WAIT;
+    while file(STARTING).is_some() {
+        if Instant::now() >= deadline {
+            return false;
+        }
+        std::thread::sleep(Duration::from_millis(20));
+    }
+    true
 }
 
 /// Returns a variable, unless the entrypoint has applied that value for all processes.

@@ -92,9 +92,14 @@ const SYSTEM_DATA_DIR: &str = "/var/lib/cfgstore";
 const AGENTS_DIR: &str = "/var/lib/cfgstore-agents";
 /// The runtime directory of `cfgstored.service`, which systemd keeps while the service restarts or is stopped.
 pub const SERVICE_DIR: &str = "/run/cfgstored";
-/// Early in a boot, only these show that the service is going to start.
+/// Early in a boot, only this shows that the service is going to start.
 const ENABLED_UNIT: &str = "/etc/systemd/system/multi-user.target.wants/cfgstored.service";
-const SYSTEMD_DIR: &str = "/run/systemd/system";
+const SERVICE_USER: &str = "cfgstore";
+
+/// Returns whether systemd starts the packaged service at each boot.
+pub fn is_service_enabled() -> bool {
+    Path::new(ENABLED_UNIT).exists() && cfgstore_os::container::runs_systemd()
+}
 
 fn resolve_data_dir(variable: impl Fn(&str) -> Option<PathBuf>, use_system: bool) -> PathBuf {
     if let Some(dir) = variable(DATA_DIR_VARIABLE) {
@@ -165,8 +170,15 @@ impl HostPaths {
     /// the client started during a restart would keep the service from starting.
     pub fn belongs_to_service(&self) -> bool {
         self.data_dir == Path::new(SYSTEM_DATA_DIR)
-            && (Path::new(SERVICE_DIR).is_dir()
-                || Path::new(ENABLED_UNIT).exists() && Path::new(SYSTEMD_DIR).is_dir())
+            && (Path::new(SERVICE_DIR).is_dir() || self.awaits_service())
+    }
+
+    /// A unit can be enabled without being started, as when policy-rc.d forbids that. So clients keep starting the
+    /// store until the service has taken over its directory.
+    fn awaits_service(&self) -> bool {
+        let is_of_service =
+            |owner| cfgstore_os::User::named(SERVICE_USER).is_some_and(|user| user.uid == owner);
+        is_service_enabled() && self.data_dir.metadata().is_ok_and(|it| is_of_service(it.uid()))
     }
 
     /// Returns whether the host has created or joined a cluster.

@@ -28,6 +28,7 @@ use crate::transport::interrupt;
 use crate::transport::login::Login;
 use crate::transport::pin::{self, ClusterPin};
 use crate::transport::refusal::Failure;
+use crate::transport::turn::Turn;
 
 const BACKOFF_FIRST: Duration = Duration::from_millis(20);
 const BACKOFF_LAST: Duration = Duration::from_millis(500);
@@ -50,8 +51,7 @@ pub(crate) struct Connections {
     shared: Mutex<Option<Connection>>,
     /// An unshared connection that no call uses any more.
     spare: Mutex<Option<Connection>>,
-    /// Held while connecting, so that concurrent calls share one new connection.
-    connecting: tokio::sync::Mutex<()>,
+    connecting: Turn,
     /// The endpoint to try first, modulo their number.
     preferred: AtomicUsize,
     /// If set, only servers of this cluster are accepted.
@@ -83,7 +83,7 @@ impl Connections {
             },
             shared: Mutex::default(),
             spare: Mutex::default(),
-            connecting: tokio::sync::Mutex::default(),
+            connecting: Turn::default(),
             preferred: AtomicUsize::new(0),
             cluster: None,
             persistent: true,
@@ -140,13 +140,19 @@ impl Connections {
         if let Some(connection) = self.ready_shared() {
             return Ok(connection);
         }
-        if interrupt::has_interrupted() && self.connecting.try_lock().is_err() {
+        if interrupt::has_interrupted() && self.connecting.is_taken() {
             // The lock may be held by the interrupted call, which cannot resume until this call returns.
             return self.dedicated(deadline).await;
         }
-        let Ok(_connecting) = timeout_at(deadline, self.connecting.lock()).await else {
-            return Err(self.unreachable("another call of this client is still connecting", None));
-        };
+        let renewed = self
+            .connecting
+            .run(deadline, Box::pin(self.renew_shared(deadline)))
+            .await;
+        renewed
+            .unwrap_or_else(|| Err(self.unreachable("another call of this client is still connecting", None)))
+    }
+
+    async fn renew_shared(&self, deadline: Instant) -> Result<Connection> {
         if let Some(connection) = self.ready_shared() {
             return Ok(connection);
         }

@@ -10,6 +10,7 @@ pub(crate) mod interrupt;
 pub(crate) mod listed_members;
 pub(crate) mod refusal;
 pub(crate) mod token;
+mod turn;
 
 pub(crate) mod tls;
 

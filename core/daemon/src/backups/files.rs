@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use cfgstore_backup::{Backup, Manifest, file_name, list, open_file, pack};
-use cfgstore_client::seal::is_managed;
 use cfgstore_client::seal::master::{CHECKS_KEY, DATA_KEYS_PREFIX};
 use cfgstore_etcd_snapshot::EtcdSnapshot;
 use cfgstore_join::Folder;
@@ -77,8 +76,8 @@ impl Files {
         Ok(manifest)
     }
 
-    /// Returns whether a secret or an encryption key is newer than `saved_revision`. A deletion needs no backup.
-    pub fn has_new_secrets(&self) -> bool {
+    /// Returns whether a variable or an encryption key is newer than `saved_revision`. A deletion needs no backup.
+    pub fn has_new_variables(&self) -> bool {
         let (state, saved) = (
             self.ctx.member.state(),
             self.saved_revision.load(Ordering::Relaxed),
@@ -92,7 +91,7 @@ impl Files {
             || state.environments().any(|environment| {
                 let mut variables = state.variables(environment).into_iter();
                 is_new(&format!("{DATA_KEYS_PREFIX}{environment}"))
-                    || variables.any(|it| it.mod_revision() > saved && is_managed(it.value()))
+                    || variables.any(|it| it.mod_revision() > saved)
             })
     }
 
@@ -116,10 +115,10 @@ impl Files {
         let (own, mut surplus) = (self.own()?, Vec::new());
         let kept = own.iter().position(|it| it.kind != super::UNCONFIRMED);
         let mut older = Vec::from_iter(own.iter().skip(kept.unwrap_or(0) + 1));
-        // Those of secrets can be frequent, so they go first, and displace no others.
-        older.retain(|it| kind != super::SECRETS || it.kind == kind);
+        // Those of variables can be frequent, so they go first, and displace no others.
+        older.retain(|it| kind != super::VARIABLES || it.kind == kind);
         // Somebody had a reason for each manual one, so those go last.
-        older.sort_by_key(|it| (it.kind != super::MANUAL, it.kind == super::SECRETS));
+        older.sort_by_key(|it| (it.kind != super::MANUAL, it.kind == super::VARIABLES));
         while free < needed {
             let full = || io::Error::other(format!("{} MiB must be free", needed >> 20));
             let file = &older.pop().ok_or_else(full)?.file;

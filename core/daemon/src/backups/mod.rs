@@ -10,10 +10,11 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use cfgstore_backup::{Backup, Overview, WARNING_PREFIX, default_dir, unpack};
+use cfgstore_backup::{Backup, Overview, VARIABLES, WARNING_PREFIX, default_dir, unpack};
 use cfgstore_common::IgnorePoison;
 use cfgstore_join::{HOST_USER_PREFIX, now};
-use cfgstore_os::data_dir::LOST_BACKUP_HOOK;
+use cfgstore_os::Machine;
+use cfgstore_os::data_dir::{LOST_BACKUP_HOOK, STARTED_EMPTY, set_mark};
 use cfgstore_server::{BackupState, Collector, Context, Samples, catalog};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
@@ -27,11 +28,10 @@ const TICK: Duration = Duration::from_secs(2);
 const DAY: Duration = Duration::from_secs(24 * 3_600);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(300);
 const HOOK_TIMEOUT: Duration = Duration::from_secs(1_800);
-/// Lets one backup cover a series of new secrets, and bounds the rate of such backups.
-const SECRETS_DELAY: Duration = Duration::from_secs(8);
+/// Lets one backup cover a series of changes, and bounds the rate of such backups.
+const VARIABLES_DELAY: Duration = Duration::from_secs(8);
 const MANUAL: &str = "manual";
 const SCHEDULED: &str = "scheduled";
-const SECRETS: &str = "secrets";
 /// Taken without a majority, so its data may be of any age.
 const UNCONFIRMED: &str = "unconfirmed";
 
@@ -68,7 +68,7 @@ pub(crate) async fn overview(flags: &BackupFlags, data_dir: &Path, backups: Opti
         (overview.cluster_id, overview.revision) = (member.cluster_id(), state.revision());
         overview.environments = state.environments().map(ToString::to_string).collect();
         overview.variables = newest_variables(&state);
-        overview.expects_backup = !backups.interval.is_zero() && backups.files.has_new_secrets();
+        overview.expects_backup = !backups.interval.is_zero() && backups.files.has_new_variables();
         overview.hosts = state
             .auth()
             .users()
@@ -77,7 +77,8 @@ pub(crate) async fn overview(flags: &BackupFlags, data_dir: &Path, backups: Opti
         overview
             .hosts
             .retain(|name| members.iter().all(|it| it.name != *name));
-        if backups.is_confirmed().await {
+        overview.is_cut_off = !backups.is_confirmed().await;
+        if !overview.is_cut_off {
             overview.members = members.iter().flat_map(|it| it.peer_urls.clone()).collect();
             let voters = members.into_iter().filter(|it| !it.is_learner);
             overview.voters = voters.flat_map(|it| it.peer_urls).collect();
@@ -129,7 +130,7 @@ impl Backups {
             tokio::join!(
                 backups.report_lost_data(),
                 backups.schedule(),
-                backups.follow_secrets(),
+                backups.follow_variables(),
                 backups.copy()
             );
         }
@@ -160,7 +161,9 @@ impl Backups {
     async fn report_lost_data(&self) {
         // Until a member has the data, it does not know the id of a restored cluster.
         self.files.ctx.member.ready().await;
+        let mark = self.files.ctx.config.data_dir.join(STARTED_EMPTY);
         while let Some(Backup { store, .. }) = self.orphan().await {
+            set_mark(&mark, true);
             let dir = self.files.dir.display();
             let problem = format!(
                 "DATA MAY BE LOST: this store started empty, but {dir} has backups of an earlier one. If this was a \
@@ -170,6 +173,7 @@ impl Backups {
             self.report("data", Some(problem));
             sleep(TICK).await;
         }
+        set_mark(&mark, false);
         self.report("data", None);
     }
 
@@ -184,7 +188,7 @@ impl Backups {
                 "none has left this machine since the restore, which lost the --on-backup command; set it again \
                  ({file:?} names its program), or do without it: `sudo rm {file:?}`"
             );
-            self.report("hook", Some(problem));
+            self.report("hook", Some(Machine::this().fit(&problem)));
             sleep(TICK).await;
         }
         self.report("hook", None);
@@ -234,22 +238,22 @@ impl Backups {
     }
 
     /// Runs beside the schedule, so that its failures delay no other backup.
-    async fn follow_secrets(&self) {
+    async fn follow_variables(&self) {
         let mut delay = TICK;
         while !self.interval.is_zero() {
             sleep(delay).await;
             let started = Instant::now();
-            let problem = self.save_new_secrets().await.err();
-            let worked = started.elapsed().saturating_sub(SECRETS_DELAY);
+            let problem = self.save_new_variables().await.err();
+            let worked = started.elapsed().saturating_sub(VARIABLES_DELAY);
             delay = problem.as_ref().map_or(worked, |_| 2 * delay);
             delay = delay.clamp(TICK, MAX_RETRY_DELAY);
-            self.report(SECRETS, problem);
+            self.report(VARIABLES, problem);
         }
     }
 
-    async fn save_new_secrets(&self) -> Result<(), String> {
+    async fn save_new_variables(&self) -> Result<(), String> {
         let is_needed = |files: &Files| -> io::Result<bool> {
-            if !files.has_new_secrets() {
+            if !files.has_new_variables() {
                 return Ok(false);
             }
             // The schedule takes the first backup, and reports a directory that cannot be read.
@@ -258,12 +262,12 @@ impl Backups {
                 return Ok(false);
             };
             files.recall(&newest.file);
-            Ok(files.has_new_secrets())
+            Ok(files.has_new_variables())
         };
         if self.on_disk(is_needed).await? {
-            sleep(SECRETS_DELAY).await;
+            sleep(VARIABLES_DELAY).await;
             if self.is_confirmed().await && self.on_disk(is_needed).await? {
-                self.on_disk(|files| files.write(SECRETS)).await?;
+                self.on_disk(|files| files.write(VARIABLES)).await?;
             }
         }
         Ok(())
@@ -303,7 +307,7 @@ impl Backups {
             }
             problems.insert(source, problem);
         }
-        // A full disk gives the schedule and the secrets the same problem.
+        // A full disk gives the schedule and the variables the same problem.
         let mut all = Vec::from_iter(problems.values().cloned());
         all.dedup();
         self.state.send_modify(|state| state.problems = all);
@@ -316,7 +320,13 @@ impl Backups {
         let (files, dir) = (self.files.clone(), self.files.dir.display());
         let done = tokio::task::spawn_blocking(move || work(&files)).await;
         done.unwrap_or_else(|error| Err(error.into())).map_err(|error| {
-            format!("cannot back up to {dir}: {error}; check its owner and free space, or set --backup-dir")
+            let remedy = match error.kind() {
+                io::ErrorKind::ReadOnlyFilesystem => {
+                    "under systemd, add it to the unit's ReadWritePaths= (see docs/service.md)"
+                }
+                _ => "check its owner and free space",
+            };
+            format!("cannot back up to {dir}: {error}; {remedy}, or set --backup-dir")
         })
     }
 }

@@ -56,6 +56,8 @@ impl Logs {
             "info" => "info,openraft=warn",
             // The libraries would log every frame of every connection.
             "debug" => "debug,openraft=info,h2=info,hyper=info,hyper_util=info,tower=info,sled=info",
+            // Any other word would name a module, and so hide the errors of all others.
+            "warning" => "warn",
             // etcd's levels that tracing does not have.
             "dpanic" | "panic" | "fatal" => "error",
             other => other,

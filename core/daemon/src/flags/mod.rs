@@ -8,6 +8,7 @@ mod auth;
 mod backups;
 mod discovery;
 mod etcd_only;
+mod image;
 mod limits;
 mod logs;
 mod metrics;
@@ -57,6 +58,12 @@ pub struct Flags {
     /// The flags of the command line that a configuration file has overridden.
     #[arg(skip)]
     pub overridden: Vec<String>,
+    /// The other flags are the defaults of an image, which give way where they would make the start fail
+    #[arg(long, hide = true)]
+    image_defaults: bool,
+    /// Which variables the command line has overridden, and what to do about that.
+    #[arg(skip)]
+    pub ignored_variables: Option<(String, String)>,
     /// The file from which a server that a client has started took flags.
     #[arg(skip)]
     pub autostart_file: Option<PathBuf>,

@@ -46,7 +46,11 @@ const MAX_CONFIG_FILE_BYTES: u64 = 1 << 20;
 impl Flags {
     /// Parses the flags of this process. The output of `--help` and `--version` is also returned as an error.
     pub fn from_process(version: &str) -> Result<Flags, clap::Error> {
-        Flags::read(std::env::args_os().collect(), std::env::vars_os().collect()).map_err(|error| {
+        Flags::read_with_defaults(
+            &Vec::from_iter(std::env::args_os()),
+            &Vec::from_iter(std::env::vars_os()),
+        )
+        .map_err(|error| {
             if error.kind() != ErrorKind::DisplayVersion {
                 return error;
             }
@@ -68,6 +72,7 @@ impl Flags {
         let (typed, mut overridden) = (names_in(&arguments), Vec::new());
         let arguments = with_environment(arguments, &environment);
         let matches = command().try_get_matches_from(&arguments)?;
+        let mut ignored = outranked(&environment, &typed, &matches);
         let given = matches
             .get_one::<String>("config_file")
             .filter(|path| !path.is_empty());
@@ -77,6 +82,7 @@ impl Flags {
             (Some(path), _) => {
                 let of_file = from_file(Path::new(path), arguments.first())?;
                 overridden = differing(&typed, [&matches, &of_file]);
+                ignored.clear();
                 of_file
             }
             (None, Some(path)) => with_autostart_file(path, arguments).map_err(|reason| {
@@ -90,6 +96,21 @@ impl Flags {
         let mut flags = Flags::from_arg_matches(&matches)?;
         flags.autostart_file = found;
         flags.overridden = overridden;
+        let remedy = match flags.image_defaults {
+            true => "those flags are the image's, so give the container the command `cfgstored` alone",
+            false => "remove each variable or its flag",
+        };
+        flags.ignored_variables = (!ignored.is_empty())
+            .then(|| {
+                (
+                    format!(
+                        "the server ignores {}, because its flags take precedence",
+                        ignored.join(", ")
+                    ),
+                    remedy.to_owned(),
+                )
+            })
+            .or_else(|| misspelt(&environment));
         let unused = etcd_only::check(&matches)
             .map_err(|error| command().error(ErrorKind::ValueValidation, error.to_string()))?;
         flags.without_effect = unused.iter().map(|name| format!("--{name}")).collect();
@@ -130,7 +151,7 @@ fn long_names(is_wanted: fn(&Arg) -> bool) -> BTreeSet<String> {
     names.map(str::to_owned).collect()
 }
 
-fn names_in(arguments: &[OsString]) -> BTreeSet<String> {
+pub(super) fn names_in(arguments: &[OsString]) -> BTreeSet<String> {
     arguments
         .iter()
         .filter_map(|argument| argument.to_str()?.strip_prefix("--"))
@@ -150,30 +171,65 @@ fn differing(names: &BTreeSet<String>, sources: [&ArgMatches; 2]) -> Vec<String>
     command().get_arguments().filter_map(differs).collect()
 }
 
+/// Returns the name and the value of the flag for which a variable may stand. Other programs use the prefix too, as in
+/// `ETCD_ENDPOINTS`, `ETCD_UNSUPPORTED_ARCH` and the variables of linked containers.
+pub(super) fn flag_of((variable, value): &(OsString, OsString)) -> Option<(String, &str)> {
+    let name = variable
+        .to_str()?
+        .strip_prefix(ENVIRONMENT_PREFIX)?
+        .to_ascii_lowercase()
+        .replace('_', "-");
+    let (name, value) = (current_name(&name), value.to_str()?);
+    (!AGENT_ONLY.contains(&name) && !value.is_empty()).then(|| (name.to_owned(), value))
+}
+
+/// Returns the variables to whose flags the command line gives other values.
+fn outranked(
+    environment: &[(OsString, OsString)],
+    typed: &BTreeSet<String>,
+    matches: &ArgMatches,
+) -> Vec<String> {
+    let differs = |variable: &(OsString, OsString)| {
+        let (name, value) = flag_of(variable).filter(|it| typed.contains(&it.0))?;
+        let id = command()
+            .get_arguments()
+            .find(|it| it.get_long() == Some(&name))?
+            .get_id()
+            .clone();
+        let given = Vec::from_iter(matches.get_raw(id.as_str())?.map(|it| it.to_string_lossy()));
+        (given.join(",") != value).then(|| variable.0.to_string_lossy().into_owned())
+    };
+    environment.iter().filter_map(differs).collect()
+}
+
+/// Describes the first variable that almost names a flag, and its remedy. Other unknown ones may be for other programs.
+fn misspelt(environment: &[(OsString, OsString)]) -> Option<(String, String)> {
+    let known = long_names(|flag| flag.get_long().is_some_and(|it| !AGENT_ONLY.contains(&it)));
+    environment.iter().find_map(|entry @ (variable, _)| {
+        let (name, _) = flag_of(entry).filter(|(name, _)| !known.contains(name))?;
+        let meant = cfgstore_common::closest(&name, known.iter().map(String::as_str))?;
+        Some((
+            format!(
+                "the server ignores {}, because it has no such setting",
+                variable.display()
+            ),
+            format!(
+                "did you mean {ENVIRONMENT_PREFIX}{}?",
+                meant.to_ascii_uppercase().replace('-', "_")
+            ),
+        ))
+    })
+}
+
 /// Appends the flags from the environment that the command line does not set.
 fn with_environment(mut arguments: Vec<OsString>, environment: &[(OsString, OsString)]) -> Vec<OsString> {
     let given = names_in(&arguments);
     let known = long_names(|_| true);
-    let mut found: Vec<String> = Vec::new();
-    for (variable, value) in environment {
-        let (Some(variable), Some(value)) = (variable.to_str(), value.to_str()) else {
-            continue;
-        };
-        let Some(name) = variable.strip_prefix(ENVIRONMENT_PREFIX) else {
-            continue;
-        };
-        let name = name.to_ascii_lowercase().replace('_', "-");
-        let name = current_name(&name).to_owned();
-        // Other programs use this prefix too, as in ETCD_ENDPOINTS, ETCD_UNSUPPORTED_ARCH and container link
-        // variables.
-        if !AGENT_ONLY.contains(&name.as_str())
-            && known.contains(&name)
-            && !given.contains(&name)
-            && !value.is_empty()
-        {
-            found.push(format!("--{name}={value}"));
-        }
-    }
+    let flags = environment
+        .iter()
+        .filter_map(flag_of)
+        .filter(|(name, _)| known.contains(name) && !given.contains(name));
+    let mut found = Vec::from_iter(flags.map(|(name, value)| format!("--{name}={value}")));
     found.sort();
     arguments.extend(found.into_iter().map(OsString::from));
     arguments

@@ -301,6 +301,7 @@ fn logs() {
     let asked = logging(&["--log-format=json", "--log-outputs=stdout", "--log-level=fatal"]).unwrap();
     assert!(asked.json && asked.stdout);
     assert_eq!(asked.filter, "error");
+    assert_eq!(logging(&["--log-level=warning"]).unwrap().filter, "warn");
     for (argument, flag) in [
         ("--log-outputs=/var/log/x", "--log-outputs"),
         ("--logger=capnslog", "--logger"),

@@ -13,7 +13,7 @@ use serde::ser::SerializeMap;
 use serde::{Serialize, Serializer};
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader};
 
-use super::Hook;
+use super::{Hook, temporary};
 use crate::sys;
 
 /// Maximum number of bytes logged from each of stdout and stderr. The rest is read and discarded.
@@ -60,6 +60,7 @@ fn prepare(words: &[String]) -> Command {
     command
         .env_remove(join_token::VARIABLE)
         .env_remove(join_token::FILE_VARIABLE);
+    temporary::provide(&mut command);
     sys::restore_limit(&mut command);
     command
 }

@@ -6,6 +6,7 @@
 mod command;
 mod position;
 mod runs;
+pub(crate) mod temporary;
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -3,10 +3,12 @@
 use std::sync::LazyLock;
 use std::time::Duration;
 
+use cfgstore_client::container::EXPORTED_FROM_VARIABLE;
 use cfgstore_client::host::HostPaths;
 use cfgstore_client::join_token::{self, VARIABLE as TOKEN_VARIABLE};
-use cfgstore_client::{ErrorKind, Result, Secret};
+use cfgstore_client::{Error, ErrorKind, Result, Secret};
 use cfgstore_join::{Folder, Kind, Node, Token, enroll, is_half_over, local};
+use cfgstore_mirror::Snapshot;
 use cfgstore_os::data_dir;
 use cfgstore_replica::{Member, MemberConfig};
 use cfgstore_server::{Agent, remove_mirrors};
@@ -17,6 +19,7 @@ use super::commands::refused;
 use super::join::{self, own_content};
 use super::settings::{has_entrypoint, is_autostarted};
 use super::{Host, LOG, Outcome};
+use crate::readiness;
 use crate::rejection::Rejected;
 
 pub(super) const TICK: Duration = Duration::from_secs(1);
@@ -149,7 +152,7 @@ pub(super) async fn join_at_start(host: &Host) -> Outcome<bool> {
     let Some(token) = token_of_environment()? else {
         return Ok(false);
     };
-    host.flags.check_for_joining()?;
+    host.check_flags_before_join(token.kind)?;
     host.lock()?;
     if data_dir::role(&host.data_dir).has_store {
         let mut config = MemberConfig::new(&host.data_dir);
@@ -179,6 +182,40 @@ pub(super) async fn join_at_start(host: &Host) -> Outcome<bool> {
     keep_joining(host, !is_autostarted()).await.map(|()| false)
 }
 
+/// Returns the stores of the copies on which a container can run.
+fn stores_of_copies(host: &Host) -> Vec<u64> {
+    let in_volume = Snapshot::open_file(&host.data_dir.join(data_dir::LAST_COPY)).map(|it| it.cluster_id());
+    let exported = std::env::var(EXPORTED_FROM_VARIABLE)
+        .ok()
+        .and_then(|it| it.parse().ok());
+    in_volume
+        .into_iter()
+        .chain(exported)
+        .filter(|_| has_entrypoint())
+        .collect()
+}
+
+/// Decides whether a failed join ends the server, and with it a container.
+///
+/// Only the store of a container's copy can take that away. A stranger at the members' addresses fails in TLS, and a
+/// restored store does not know the tokens that are younger than its backup.
+async fn is_refusal(host: &Host, error: &Error) -> bool {
+    if enroll::is_transient(error) {
+        return false;
+    }
+    let stores = stores_of_copies(host);
+    match (error.kind, token_of_environment()) {
+        _ if stores.is_empty() => true,
+        (ErrorKind::Tls, _) => false,
+        (ErrorKind::Denied, Ok(Some(token))) if error.message.contains(enroll::UNKNOWN_TOKEN) => {
+            enroll::discover(&token)
+                .await
+                .is_ok_and(|it| it.id == 0 || stores.contains(&it.id))
+        }
+        _ => true,
+    }
+}
+
 /// A canceled attempt can be repeated.
 pub(super) async fn keep_joining(host: &Host, may_retry: bool) -> Outcome<()> {
     let mut delay = TICK;
@@ -189,10 +226,11 @@ pub(super) async fn keep_joining(host: &Host, may_retry: bool) -> Outcome<()> {
             .then(async |_turn| join_by_itself(host, &token).await)
             .await
     {
-        if !(may_retry && enroll::is_transient(&error)) {
+        if !may_retry || is_refusal(host, &error).await {
             return Err(Rejected(format!("cannot join with {TOKEN_VARIABLE}: {}", error.message)).into());
         }
         tracing::warn!(target: LOG, reason = error.message, "cannot join the cluster yet; retrying");
+        readiness::report();
         sleep(delay).await;
         delay = MAX_RETRY_DELAY.min(2 * delay);
     }
@@ -254,7 +292,8 @@ pub(super) async fn renew(host: &Host, agent: &Agent) -> Outcome<()> {
         if is_unregistered
             && logged.is_empty()
             && host.is_new_container.get()
-            && let Some(error) = result.as_ref().err().filter(|it| !enroll::is_transient(it))
+            && let Err(error) = &result
+            && is_refusal(host, error).await
         {
             return Err(Rejected(format!("cannot join with {TOKEN_VARIABLE}: {}", error.message)).into());
         }

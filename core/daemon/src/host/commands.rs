@@ -102,6 +102,7 @@ async fn role(host: &Host, running: &Running) -> Result<local::Role> {
         is_ready: is_ready && node.as_ref().is_none_or(|node| !node.is_founding),
         is_autostarted: is_autostarted(),
         can_rejoin: true,
+        ignored_variables: host.flags.ignored_variables.clone(),
         refusal: host.refusal.borrow().clone(),
         node,
     })

@@ -52,7 +52,7 @@ fn failed(error: impl ToString) -> Message {
     Message::new(error.to_string())
 }
 
-fn site(settings: &Settings) -> Result<Site> {
+fn site(settings: &Settings, folder: &Path) -> Result<Site> {
     let url = cfgstore_oidc::protected_url(&settings.url).map_err(failed)?;
     let (origin, has_tls) = (url.origin().ascii_serialization(), settings.files.is_some());
     let name = url.host_str().unwrap_or_default().to_owned();
@@ -64,7 +64,7 @@ fn site(settings: &Settings) -> Result<Site> {
     let listen = settings.listen.unwrap_or_else(|| match url.scheme() {
         "https" if !has_tls => (Ipv4Addr::LOCALHOST, PORT_FOR_PROXY).into(),
         _ if name == "localhost" => (Ipv4Addr::LOCALHOST, address.client_port).into(),
-        _ => address.to_bind()[0],
+        _ => address.to_bind_again(folder)[0],
     });
     if url.as_str() != format!("{origin}/") || listen.port() == 0 {
         return Err(cause!("the console needs a fixed port, and a URL without a path")
@@ -121,7 +121,14 @@ fn load(folder: &Path) -> Result<Option<(Settings, Option<String>)>> {
             .and_then(|json| Ok(serde_json::from_slice(&json)?))
             .map_err(|error| cause!("cannot read {}/{SETTINGS}: {error}", folder.display()))?,
     };
-    let (files, site) = (KeyFiles::named(folder, "tls"), site(&settings)?);
+    let (files, site) = (KeyFiles::named(folder, "tls"), site(&settings, folder)?);
+    if !site.listen.ip().is_unspecified() {
+        let address = Address {
+            host: site.listen.ip().to_string(),
+            ..Address::default()
+        };
+        address.track_absence(folder);
+    }
     let pem = [&files.cert_file, &files.key_file].map(|it| fs::read_to_string(it).unwrap_or_default());
     let checked = files.check_for_browsers(&pem, &site.name);
     let flaw = checked.unwrap_or_else(|error| Some(error.to_string()));
@@ -180,7 +187,7 @@ impl Serving {
             };
         };
         command.clone_from(&settings.command);
-        let (member, site) = (member(running)?.0, site(&settings)?);
+        let (member, site) = (member(running)?.0, site(&settings, &host.data_dir.join(CONSOLE))?);
         let mut wanted = (site, host.flags.oidc.is_set());
         let is_open = self.open.as_ref() == Some(&wanted);
         // Passwords work even if single sign-on does not.
@@ -213,7 +220,7 @@ impl Serving {
     }
 
     async fn check(&self, host: &Host, running: &Running, request: &Enable) -> Result<Enabled> {
-        let site = site(&request.settings)?;
+        let site = site(&request.settings, &host.data_dir.join(CONSOLE))?;
         if let Some(files) = &request.settings.files {
             let [cert_file, key_file] = files.clone().map(Into::into);
             let checked = KeyFiles { cert_file, key_file }.check_for_browsers(&request.pem, &site.name);

@@ -1,6 +1,6 @@
 //! Makes this machine match a token: its cluster, the members' addresses, its role and its rights.
 
-use cfgstore_client::{ErrorKind, Result, cause};
+use cfgstore_client::{Error, ErrorKind, Result, cause};
 use cfgstore_common::listed;
 use cfgstore_common::namespace::{CHANGE_PREFIX, JOBS, is_reserved};
 use cfgstore_join::enroll::{self, Cluster};
@@ -101,9 +101,9 @@ pub(super) async fn prepare(
         token,
     };
     let Some(node) = host.node()? else {
-        return joining.enroll(None).await.map(Some);
+        return joining.enroll_with_keys(None).await.map(Some);
     };
-    let Relation { is_foreign, record } = relation(&host.folder(), &node, &joining.cluster).await?;
+    let Relation { is_foreign, record } = joining.relation(&node).await?;
     let working = running
         .and_then(Running::context)
         .filter(|it| it.member.is_current());
@@ -168,7 +168,7 @@ pub(super) async fn prepare(
                 .hint("omit --keep-rights, and use a token with the --prefix and --env that it needs"),
         )),
         _ if is_related => joining
-            .enroll(Some(&node).filter(|it| !it.is_ephemeral))
+            .enroll_with_keys(Some(&node).filter(|it| !it.is_ephemeral))
             .await
             .map(Some),
         _ => {
@@ -179,6 +179,38 @@ pub(super) async fn prepare(
 }
 
 impl Joining<'_> {
+    /// Members that have swapped their addresses fail each other's checks, as those of another cluster would.
+    async fn relation(&self, node: &Node) -> Result<Relation> {
+        let folder = self.host.folder();
+        let found = relation(&folder, node, &self.cluster).await;
+        let is_cut_off = self
+            .running
+            .and_then(Running::context)
+            .is_some_and(|it| !it.member.is_current());
+        // A member that has moved can still win an election, although the others cannot pass a call on to it.
+        let has_moved = || node.address.as_ref().is_some_and(|it| !it.is_local());
+        match found {
+            found if node.kind != Kind::Member || self.request.set_aside || !folder.trusts(&self.token) => {
+                return found;
+            }
+            Err(error) if error.kind == ErrorKind::Tls => {}
+            found if !is_cut_off && !has_moved() => return found,
+            Ok(Relation {
+                is_foreign: true,
+                record: Err(error),
+            }) if !enroll::is_unregistered(&error) => {}
+            found => return found.map_err(|it| it.with_hint(enroll::MAJORITY_HAS_MOVED)),
+        }
+        let message = cause!(
+            "the token is for this cluster, but no majority answers at {}",
+            self.cluster.endpoints().join(", ")
+        );
+        Err(Error::new(
+            ErrorKind::Unavailable,
+            message.hint(enroll::MAJORITY_HAS_MOVED),
+        ))
+    }
+
     /// Returns where a member is to listen.
     fn address(&self, present: Option<&Address>) -> Result<Option<Address>> {
         let mut address = self
@@ -218,7 +250,7 @@ impl Joining<'_> {
         if held.ports() != wanted.ports() || enroll::bind(wanted).await.is_ok() {
             return Ok(true);
         }
-        if held != *wanted && !wanted.is_local() && dial(&wanted.endpoint()).await.is_err() {
+        if held != *wanted && !wanted.is_local() && !wanted.is_forwarded_here().await {
             return Err(invalid(
                 cause!("{} does not lead to this host", wanted.host).hint("correct --address"),
             ));
@@ -298,6 +330,20 @@ impl Joining<'_> {
             }
             Ok(())
         }))
+    }
+
+    /// A restored cluster may lack the keys of its secrets, so a host that joins by itself brings its own. They end with
+    /// the first report that lacks their grant.
+    async fn enroll_with_keys(&self, previous: Option<&Node>) -> Result<Commit> {
+        let (commit, dir) = (self.enroll(previous).await?, &self.host.data_dir);
+        if self.running.is_none()
+            && self.token.kind == Kind::Host
+            && let Ok(keys) = std::fs::read(dir.join(data_dir::LAST_KEYS))
+        {
+            let staged = Stage::Join.path(dir).join(data_dir::LAST_KEYS);
+            cfgstore_os::replace_file(&staged, &keys, 0o600).map_err(|it| data_dir::Error(staged, it))?;
+        }
+        Ok(commit)
     }
 
     /// Describes what runs on this machine.

@@ -23,11 +23,13 @@ use cfgstore_join::{Folder, Kind, Node};
 use cfgstore_os::data_dir::{self, Replace, Stage};
 use cfgstore_process::{Termination, TerminationSignals};
 use cfgstore_server::{LocalCall, Supervisor};
+use cfgstore_tls::PrivateKey;
 use tokio::sync::mpsc;
 
 use crate::backups::Backups;
+use crate::hooks::temporary;
 use crate::rejection::{Rejected, is_unknown_member};
-use crate::{Flags, Hooks};
+use crate::{Flags, Hooks, readiness};
 use running::Running;
 
 /// The target of these log lines.
@@ -66,26 +68,32 @@ pub fn serve(flags: Flags) -> futures_util::future::LocalBoxFuture<'static, Outc
 
 async fn run(flags: Flags) -> Outcome<()> {
     let (sender, mut calls) = mpsc::channel(MAX_WAITING_CALLS);
+    let (on_bound, mut bound) = mpsc::unbounded_channel();
+    let mut supervisor = Supervisor::new(sender);
+    supervisor.bound = Some(on_bound);
     let host = Host {
         data_dir: flags.data_dir(),
         flags,
         turn: Default::default(),
         is_new_container: settings::has_entrypoint().into(),
         refusal: Default::default(),
-        supervisor: Supervisor::new(sender),
+        supervisor,
         console: Default::default(),
     };
+    temporary::choose_directory(&host.data_dir);
     let mut signals = TerminationSignals::new()?;
     LazyLock::force(&automatic::PIPED_TOKEN);
     loop {
         let hooks = host.flags.hooks()?;
         let running = tokio::select! {
             running = host.start() => running?,
+            never = readiness::report_slow_start(&mut bound) => match never {},
             Termination { name, .. } = signals.next() => return Err(format!("interrupted by {name} during startup").into()),
         };
-        running.mark_if_networked();
+        running.set_marks();
         let _hooks = Hooks::start(hooks, running.socket(), running.data_dir(), running.registry())?;
         let backups = host.backups(&running);
+        readiness::report();
         let end = tokio::select! {
             // An agent that has already been refused must not report that it is ready.
             biased;
@@ -124,6 +132,30 @@ async fn run(flags: Flags) -> Outcome<()> {
 /// The shutdown would wait for a call that nobody answers.
 async fn refuse(calls: &mut mpsc::Receiver<LocalCall>) {
     while calls.recv().await.is_some() {}
+}
+
+/// Nothing but its key proves who a host is, so no member can replace that file.
+fn check_key(folder: &Folder, node: &Node) -> Outcome<()> {
+    // A key that this process may not read can be intact.
+    let is_lost = std::fs::File::open(folder.identity().key_file).map_or_else(
+        |error| error.kind() == std::io::ErrorKind::NotFound,
+        |file| !std::io::read_to_string(file).is_ok_and(|it| PrivateKey::parse(&it).is_ok()),
+    );
+    let Some(error) = folder.key().err().filter(|_| is_lost) else {
+        return Ok(());
+    };
+    let otherwise = match node.kind == Kind::Member && node.members.len() == 1 {
+        true => "run `cfgctl backup restore`, which loses the writes since the backup".to_owned(),
+        false => format!(
+            "run `cfgctl cluster remove {}` on a member, and then `cfgctl leave --force` and `cfgctl join TOKEN` here. Linked sites fail in between, and the token needs their --env",
+            node.name
+        ),
+    };
+    Err(format!(
+        "{}; put the file back if you can. Otherwise {otherwise}",
+        error.message
+    )
+    .into())
 }
 
 impl Host {
@@ -166,6 +198,9 @@ impl Host {
         let (mut node, folder) = (self.node()?, self.folder());
         if let Some(node) = node.as_mut().filter(|node| node.is_founding) {
             node.founded = cfgstore_join::now();
+        }
+        if let Some(node) = &node {
+            check_key(&folder, node)?;
         }
         if node.as_ref().is_some_and(|node| node.kind == Kind::Host) {
             self.lock()?;

@@ -56,9 +56,11 @@ impl Running {
     }
 
     /// Lets clients tell a private store from a shared one without a call.
-    pub fn mark_if_networked(&self) {
+    pub fn set_marks(&self) {
         let is_private = matches!(self, Running::Member(server) if server.urls().is_empty());
         data_dir::set_mark(&self.data_dir().join(data_dir::NETWORKED), !is_private);
+        let awaits_cluster = self.context().is_some_and(|it| it.membership_finding().is_some());
+        data_dir::set_mark(&self.data_dir().join(data_dir::AWAITS_CLUSTER), awaits_cluster);
     }
 
     /// Returns 0 for an agent.

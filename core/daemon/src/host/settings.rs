@@ -1,6 +1,6 @@
 //! Combines the flags with the host's role.
 
-use cfgstore_join::{Address, Folder, MEMBER_HOST, Node};
+use cfgstore_join::{Address, Folder, Kind, MEMBER_HOST, Node};
 use cfgstore_replica::{Bootstrap, InitialMember};
 use cfgstore_server::{Agent, AgentConfig, Config, ListenAddress, Listener, Server, StartError};
 use cfgstore_tls::AllowedNames;
@@ -39,6 +39,17 @@ impl Host {
         let mut config = self.flags.complete_agent(config, Default::default())?;
         config.metrics.prefixes.clear();
         Ok(Settings::Agent(config.into(), self.flags.listeners()?))
+    }
+
+    /// A join may wait long for its cluster, so this finds the mistakes that do not depend on it.
+    pub(super) fn check_flags_before_join(&self, kind: Kind) -> Result<(), StartError> {
+        self.flags.check_for_joining()?;
+        if kind == Kind::Member {
+            self.flags.member_config()?;
+            self.flags.listeners().map(drop)
+        } else {
+            self.seed_settings().map(drop)
+        }
     }
 
     /// Fails if the flags do not allow the role. It changes nothing.
@@ -83,7 +94,7 @@ impl Host {
 }
 
 fn make_member(config: &mut Config, node: &Node, address: &Address, folder: &Folder) {
-    let [clients, peers] = address.to_bind();
+    let [clients, peers] = address.to_bind_again(&folder.0);
     (config.name, config.node) = (node.name.clone(), Some(node.clone()));
     (config.secure, config.refuse_cluster, config.max_learners) = (true, false, usize::MAX);
     config.listen = vec![ListenAddress::TcpTls(clients)];

@@ -177,6 +177,23 @@ fn wrong_flags_are_refused_with_their_name() {
 }
 
 #[test]
+fn a_misspelt_log_level_gets_a_warning() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut child = command(&dir, &["--log-level=inof"])
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let ready = BufReader::new(child.stdout.take().unwrap()).lines().next();
+    child.kill().unwrap();
+    let said = String::from_utf8(child.wait_with_output().unwrap().stderr).unwrap();
+    assert!(
+        ready.is_some() && said.contains("\"inof\" is not debug"),
+        "{said}"
+    );
+}
+
+#[test]
 fn json_logs_include_the_ready_message() {
     let dir = tempfile::tempdir().unwrap();
     let mut child = command(&dir, &["--log-format=json"])

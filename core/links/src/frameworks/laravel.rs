@@ -48,6 +48,8 @@ pub const PAUSES: [(&[u8], &CStr, bool); 3] = [
     (HORIZON_LOOP, c"working", false),
     (br"Laravel\Horizon\Supervisor", c"working", false),
 ];
+/// [`QUEUE_LOOP`] sets one of these properties if its database refuses it, sleeps once more, and exits with 0.
+pub const QUITTING: [&CStr; 2] = [c"shouldQuit", c"lostConnection"];
 /// In this method, Horizon's classes look paused while they wait for their children.
 pub const HORIZON_ENDING: &CStr = c"terminate";
 /// Horizon does not replace a worker again within this time, and its queue would have none meanwhile.
@@ -63,11 +65,17 @@ pub(crate) const LAUNCHERS: &[&str] = &[
     "octane:start",
     "octane:swoole",
     "queue:listen",
-    "schedule:work",
+    SCHEDULE_LOOP,
     "serve",
 ];
+/// With one of these, a worker is meant to end soon.
+pub const ENDING_OPTIONS: [&str; 2] = ["--once", "--stop-when-empty"];
 /// This command ends with its tasks.
-pub(super) const SCHEDULER: &str = "schedule:run";
+pub const SCHEDULER: &str = "schedule:run";
+/// This one starts that every minute.
+pub const SCHEDULE_LOOP: &str = "schedule:work";
+/// The shell of a task in the background runs this command last.
+pub const TASK_END: &str = "schedule:finish";
 /// Without a link, an edit of `.env` takes effect after one of these.
 pub(super) const APPLYING: &[&str] = &["config:cache", "config:clear", "optimize", "optimize:clear"];
 pub(super) const TEST_COMMANDS: &[&str] = &["dusk", "dusk:fails", "pest", "pest:dusk", "test"];

@@ -38,6 +38,8 @@ files! {
     Store LAST_RIGHTS "last.rights" "The permissions that apply to an agent's last copy and to a seed.";
     Store LEFT "left" "Marks a host that has left its cluster.";
     Store LOST_BACKUP_HOOK "lost-backup-hook" "Marks a store that was restored from a member with `--on-backup`.";
+    Store STARTED_EMPTY "started-empty" "Marks a store beside which there are backups of an earlier one.";
+    Store AWAITS_CLUSTER "awaits-cluster" "Marks a server with `--require-membership` that belongs to no cluster.";
     Host SOCKET "cfgstore.sock" "The socket for local programs.";
     Host LOCK "lock" "Locked by the running server.";
     Host AUTOSTART_LOCK "autostart.lock" "Locked by a client that starts the server.";
@@ -59,6 +61,7 @@ files! {
     Host LOG "cfgstored.log" "The log of such a server.";
     Host OLD_LOG "cfgstored.log.old" "Its previous log.";
     Host HOOKS "hooks" "The last change that each hook has handled.";
+    Host HOOK_TMP "hook-tmp" "The temporary files of hooks and health checks, where `/tmp` is read-only.";
     Host REGISTRATIONS "registrations-1" "The host's instances of services.";
     Host SELF_SIGNED "fixtures" "Self-signed certificates, where etcd puts them.";
     Host AGENTS "agents" "The data directories of the agents that clients start.";

@@ -59,13 +59,14 @@ impl Listeners {
     /// Binds all configured peer addresses.
     pub(crate) fn bind(config: &MemberConfig) -> Result<Listeners, OpenError> {
         let error = |address| |source| OpenError::Listen { address, source };
+        let bind = |address| Listener::bind(address, config.listens_ahead);
         let tcp = config.listen_peers.iter();
-        let tcp = tcp.map(|address| Listener::bind(*address).map_err(error(address.to_string())));
+        let tcp = tcp.map(|address| bind(*address).map_err(error(address.to_string())));
         let unix = config.listen_peer_sockets.iter();
         let unix = unix.map(|path| Listener::bind_unix(path).map_err(error(path.display().to_string())));
         let plain = tcp.chain(unix).map(|listener| Ok((listener?, None)));
         let bind_tls = |address| match &config.peer_tls {
-            Some(tls) => Ok((Listener::bind(address)?, Some(tls.clone()))),
+            Some(tls) => Ok((bind(address)?, Some(tls.clone()))),
             None => Err(std::io::Error::other("TLS needs a peer certificate")),
         };
         let tls = config.listen_peers_tls.iter();

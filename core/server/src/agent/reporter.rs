@@ -9,6 +9,8 @@ use std::time::Duration;
 use cfgstore_client::fleet::{REPORT_INTERVAL, ReportStream};
 use cfgstore_client::{Client, ErrorKind};
 use cfgstore_proto::cfgstore::v1::HostReport;
+use cfgstore_usage::Values;
+use cfgstore_usage::container::MainWorker;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::task::JoinHandle;
@@ -70,6 +72,7 @@ impl Reporter {
         self.mirror.counted().await;
         let last = || HostReport {
             stopped: true,
+            failed_worker: MainWorker::failed().map_or(0, Values::word),
             pools: Vec::new(),
             ..self.report()
         };

@@ -243,6 +243,8 @@ impl Config {
         member.refuse_cluster = self.refuse_cluster;
         member.strict_reconfig_check = self.strict_reconfig_check;
         member.max_learners = self.max_learners;
+        member.bound = self.supervisor.as_ref().and_then(|it| it.bound.clone());
+        member.listens_ahead = self.node.is_some();
         member.chooses_voters = self.node.is_some();
         // The configured limit applies to the request. The command in the log is larger: each operation has
         // some overhead, and an `apply` contains each key twice. The member must not reject a request that

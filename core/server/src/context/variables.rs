@@ -136,7 +136,7 @@ impl Writer<'_> {
     }
 
     /// The puts may be in different branches of a transaction.
-    fn check_puts(&self, writes: &[Write<'_>], intent: Intent) -> Result<(), Status> {
+    pub fn check_puts(&self, writes: &[Write<'_>], intent: Intent) -> Result<(), Status> {
         let (folder, allowed) = (
             self.environment.folder(),
             allowed_names(self.state, self.environment),

@@ -99,9 +99,25 @@ impl ReadyRole {
                 self.of(scope)
             )
         });
+        // A kill switch counts only the role that it names, although "editor of shop" sounds as if it covered shop/prod.
+        let for_other_editors = state.protections().iter().filter(|rule| {
+            let overlaps = rule.prefix.starts_with(&own) || own.starts_with(&rule.prefix);
+            let role = &rule.kill_switch_role;
+            *self != VIEWER && overlaps && role.starts_with(EDITOR.prefix) && !roles.contains(role)
+        });
+        let kill_switches = for_other_editors.take(MAX_WARNINGS).map(|rule| {
+            format!(
+                "this user cannot use the kill switch below {}, which needs the role {}; grant that too, or let the \
+                 rule name {}",
+                rule.prefix.escape_ascii(),
+                rule.kill_switch_role,
+                EDITOR.of(scope)
+            )
+        });
         changed
             .chain(secrets.take(MAX_WARNINGS))
             .chain(approvals)
+            .chain(kill_switches)
             .collect()
     }
 }

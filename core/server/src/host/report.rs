@@ -114,6 +114,12 @@ impl HostIdentity {
             revision,
             mirror_age_ms: boot_ms().saturating_sub(mirror.metrics().confirmed_boot_ms.load(Relaxed)),
             stopped: false,
+            failed_worker: 0,
+            container_name: if self.container == 0 {
+                String::new()
+            } else {
+                host_name()
+            },
             identity: mirror.host().identity,
             labels: mirror.host().labels.clone(),
             releases: mirror.release_counts(),

@@ -1,6 +1,7 @@
 //! The endpoints `/health`, `/livez` and `/readyz`, compatible with etcd.
 
 use std::collections::HashSet;
+use std::sync::atomic::Ordering::Relaxed;
 
 use cfgstore_store::AlarmKind;
 use tonic::body::Body;
@@ -85,6 +86,15 @@ impl Probe {
             Probe::Health => {
                 let serializable = values(query, "serializable").next() == Some("true");
                 health(ctx, &excluded, serializable).await
+            }
+            Probe::Checks(Kind::Readyz, _)
+                if values(query, "reachable").any(|it| it != "false") && !ctx.was_reached.load(Relaxed) =>
+            {
+                ctx.reachability_wanted.notify_one();
+                text(
+                    StatusCode::SERVICE_UNAVAILABLE,
+                    "[-]reachable failed: the other members have not reached this one yet\n\n",
+                )
             }
             Probe::Checks(kind, checks) => {
                 let verbose = values(query, "verbose").next().is_some();

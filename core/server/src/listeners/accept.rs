@@ -71,6 +71,13 @@ impl Listener for Http {
 
     fn bind<'a>(&'a mut self, config: &'a mut HostConfig) -> BoxFuture<'a, Result<Vec<Port>, StartError>> {
         Box::pin(async move {
+            // A joined member's address may be late or gone. It must still serve its host, and take `cfgctl join`.
+            if matches!(self, Http::Clients)
+                && config.node.is_some()
+                && let [ListenAddress::TcpTls(address)] = config.listen[..]
+            {
+                return Ok(vec![Port::bind_ahead(address)?]);
+            }
             let mut socket = vec![ListenAddress::Unix(config.socket_path())];
             let mut ports = Port::bind_all(match self {
                 Http::Clients => &mut config.listen,
@@ -78,7 +85,12 @@ impl Listener for Http {
                 Http::WithoutGrpc => &mut config.listen_http,
                 Http::Monitoring => &mut config.listen_metrics,
             })
-            .await?;
+            .await
+            .map_err(|error| match self {
+                Http::WithoutGrpc => error.caused_by("--listen-client-http-urls"),
+                Http::Monitoring => error.caused_by("--listen-metrics-urls"),
+                Http::Clients | Http::HostSocket(_) => error,
+            })?;
             for port in &mut ports {
                 match self {
                     Http::HostSocket(rules) => {

@@ -169,7 +169,7 @@ impl Listener {
     }
 }
 
-fn listen_error(address: &ListenAddress, source: io::Error) -> StartError {
+pub(super) fn listen_error(address: &ListenAddress, source: io::Error) -> StartError {
     let address = address.to_string();
     match source.kind() {
         io::ErrorKind::AddrInUse => StartError::AddressInUse { address },

@@ -1,7 +1,11 @@
 //! A listening socket together with the URL schemes that it serves.
 
+use std::net::SocketAddr;
+
+use tokio::net::TcpListener;
+
 use crate::config::ListenAddress;
-use crate::net::listen::Listener;
+use crate::net::listen::{Listener, listen_error};
 use crate::start_error::StartError;
 
 /// As in etcd, an address that is listed with `http` and with `https` serves both on one socket.
@@ -34,6 +38,18 @@ impl Port {
         }
         *urls = ports.iter().flat_map(|port| port.urls.clone()).collect();
         Ok(ports)
+    }
+
+    /// Binds a port for TLS, even if no interface has the address yet.
+    pub(crate) fn bind_ahead(address: SocketAddr) -> Result<Port, StartError> {
+        let url = ListenAddress::TcpTls(address);
+        let listener = cfgstore_os::listen_ahead(address)
+            .and_then(TcpListener::from_std)
+            .map_err(|error| listen_error(&url, error))?;
+        Ok(Port {
+            listener: Listener::Tcp(listener),
+            urls: vec![url],
+        })
     }
 
     pub(crate) fn serves_tls(&self) -> bool {

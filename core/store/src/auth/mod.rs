@@ -17,7 +17,7 @@ pub use command::AuthCommand;
 pub use error::AuthError;
 pub use key_set::KeySet;
 pub use role::{Permission, PermissionKind, Role};
-pub use site::SiteRole;
+pub use site::{SiteRole, application_permissions};
 pub use user::{Secret, User};
 
 use std::fmt;

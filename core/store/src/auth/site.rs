@@ -109,6 +109,31 @@ impl Sites {
     }
 }
 
+/// Returns what the readers of some sites may do, and the use of further prefixes without a write to the variables of
+/// `all` environments.
+pub fn application_permissions(own: &[Name], prefixes: &[String], all: &[Name]) -> Vec<Permission> {
+    let (sites, mut permissions) = (Sites::new(all.iter()), Vec::new());
+    for name in own {
+        let role = sites.role(SiteRole {
+            environment: name.as_str(),
+            writes_variables: false,
+        });
+        permissions.extend(role.iter().flat_map(|it| it.permissions()).cloned());
+    }
+    for prefix in prefixes {
+        permissions.extend(permit(PermissionKind::Read, prefix, Vec::new()));
+        let folders = all.iter().map(Name::folder);
+        if !folders.clone().any(|it| prefix.starts_with(&it)) {
+            permissions.extend(permit(
+                PermissionKind::Write,
+                prefix,
+                folders.filter(|it| it.starts_with(prefix)).collect(),
+            ));
+        }
+    }
+    permissions
+}
+
 /// The Composer package keeps its locks, cached values and maintenance mode under the second.
 fn prefixes_of(environment: &Name) -> [String; 2] {
     [environment.prefix(), format!("/{environment}.state/")]

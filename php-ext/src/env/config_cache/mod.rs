@@ -31,8 +31,7 @@ use ext_php_rs::types::ZendStr;
 use super::declared::Variant;
 use super::facts::{SAPI, Sapi, server_variable};
 use super::left_out;
-use crate::engine::sys::php_check_open_basedir_ex;
-use crate::engine::{protect, zval};
+use crate::engine::{is_within_basedir, zval};
 use crate::failure::Result;
 use crate::module::globals;
 use builder::Builder;
@@ -72,8 +71,7 @@ fn may_use(file: &Path) -> Result<bool> {
     let Some(path) = path.filter(|_| file.is_absolute()) else {
         return Ok(false);
     };
-    // SAFETY: the path is a C string.
-    protect(|| unsafe { php_check_open_basedir_ex(path.as_ptr(), 0) } == 0)
+    is_within_basedir(&path)
 }
 
 impl ConfigCache {

@@ -86,6 +86,9 @@ pub struct ExportVariables {
     /// Read what this host's sites have, with their overrides. This needs no server
     #[arg(long)]
     pub host_copy: bool,
+    /// Write the copy from which `cfgctl entrypoint` starts a new container during an outage. It has the secrets
+    #[arg(long, conflicts_with_all = ["without_secrets", "host_copy", "reader"])]
+    pub outage_copy: bool,
     /// Write for this library alone
     #[arg(long)]
     pub reader: Option<Reader>,

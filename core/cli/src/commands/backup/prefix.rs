@@ -3,13 +3,13 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use cfgstore_backup::{Restore, list, own_master_keys, read_recovery_key};
+use cfgstore_backup::{Restore, own_master_keys, read_recovery_key};
 use cfgstore_client::environment::Declaration;
 use cfgstore_client::{Apply, Client, Error, ErrorCode, ErrorKind, KeyDifference, Range, Txn, cause};
 use serde_json::json;
 
 use super::plan::{Plan, belong_together, select};
-use super::{confirm, failed, host_paths, look_up};
+use super::{choice, confirm, host_paths, look_up};
 use crate::arguments::{BackupRestore, Connection};
 use crate::failure::Failure;
 use crate::output::Output;
@@ -89,15 +89,12 @@ async fn find(
 ) -> Result<(PathBuf, String, Restore), Failure> {
     let recovery_key = wish.recovery_key.as_deref().map(read_recovery_key).transpose()?;
     let mut files = Vec::from_iter(wish.file.clone());
+    let mut backups = Vec::new();
     if files.is_empty() {
         let dir = look_up(connection).await?.backup_dir;
-        // The directory also has the backups of clusters to which this machine once belonged.
-        let store = format!(
-            "{:x}",
-            client.range(&Range::key(closed(prefix))).await?.cluster_id
-        );
-        let all = list(&dir).map_err(failed(&dir))?;
-        files.extend(all.into_iter().filter(|it| it.store == store).map(|it| it.file));
+        let cluster_id = client.range(&Range::key(closed(prefix))).await?.cluster_id;
+        backups = choice::for_running_store(&dir, cluster_id)?;
+        files.extend(backups.iter().map(|it| it.file.clone()));
     }
     for file in files {
         let (manifest, snapshot) = cfgstore_backup::open(&file, false)?;
@@ -110,6 +107,7 @@ async fn find(
             .iter()
             .any(|it| Declaration::parse(it.value()).is_none())
         {
+            choice::name_skipped(&backups, &file);
             // A machine that has left its cluster still has that one's keys.
             let own = own_master_keys(host_paths(connection)?.data_dir());
             return Ok((file, source, Restore::new(loaded, recovery_key, own)?));

@@ -12,7 +12,7 @@ use cfgstore_replica::{MemberConfig, read_restored};
 use cfgstore_store::KeyRange;
 use serde_json::json;
 
-use super::{failed, host_paths, look_up, newest, plan::select};
+use super::{choice::newest, failed, host_paths, look_up, plan::select};
 use crate::arguments::{BackupVerify, Connection};
 use crate::failure::Failure;
 use crate::output::Output;
@@ -86,8 +86,10 @@ fn rehearse(restore: &mut Restore, manifest: &Manifest) -> Result<(), Failure> {
     // The directory gets no master key, and an interruption must not leave it behind.
     let (masters, _ignored) = (std::mem::take(&mut restore.masters), Signals::new()?);
     let private = PermissionsExt::from_mode(0o700);
-    let dir = tempfile::Builder::new().permissions(private).tempdir();
-    let dir = dir.map_err(failed(&std::env::temp_dir()))?;
+    let dir = tempfile::Builder::new()
+        .permissions(private)
+        .tempdir_in(cfgstore_os::scratch_dir());
+    let dir = dir.map_err(failed(&cfgstore_os::scratch_dir()))?;
     let config = MemberConfig::new(dir.path());
     let member = restore.write(Jump::Beyond(0), &config)?;
     if let Some((keychain, (name, address))) = manifest.keychain.as_ref().zip(manifest.members.first()) {

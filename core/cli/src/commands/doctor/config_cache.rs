@@ -4,14 +4,14 @@ use std::path::Path;
 
 use cfgstore_common::listed;
 use cfgstore_config_cache::{Reports, State};
-use cfgstore_links::deployment::{copies, live_first};
+use cfgstore_links::deployment::copies;
 use cfgstore_links::frameworks::laravel;
 use cfgstore_links::{Link, file};
 
 use super::finding::{Check, Report};
 use super::program::Program;
 use super::{php, servers};
-use crate::views::links::{ignores_cache_config, knows_new_options};
+use crate::views::links::{ignores_cache_config, knows_new_options, live_laravel};
 
 pub fn examine(programs: &[Program], report: &mut Report) {
     let mut links = Vec::new();
@@ -22,7 +22,7 @@ pub fn examine(programs: &[Program], report: &mut Report) {
         } else {
             &link.directory
         };
-        let application = live_first(directory).next().filter(|it| laravel::is_in_use(it));
+        let application = live_laravel(directory);
         links.push((format!("link of {}", link.directory.display()), link, application));
     }
     for pool in programs.iter().filter(|it| it.pool.is_some()) {

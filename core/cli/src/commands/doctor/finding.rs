@@ -101,33 +101,28 @@ impl Report {
         self.add(Level::Warning, check, message, remedy);
     }
 
-    pub fn warning_with_commands(
-        &mut self,
-        check: Check,
-        message: String,
-        remedy: String,
-        commands: Vec<String>,
-    ) {
-        self.findings.push(Finding {
-            level: Level::Warning,
-            check,
-            message,
-            remedy: Some(remedy),
-            commands,
-        });
-    }
-
     pub fn problem(&mut self, check: Check, message: String, remedy: &str) {
         self.add(Level::Problem, check, message, remedy);
     }
 
     pub fn add(&mut self, level: Level, check: Check, message: String, remedy: &str) {
+        self.add_with_commands(level, check, message, remedy, Vec::new());
+    }
+
+    pub fn add_with_commands(
+        &mut self,
+        level: Level,
+        check: Check,
+        message: String,
+        remedy: &str,
+        commands: Vec<String>,
+    ) {
         self.findings.push(Finding {
             level,
             check,
             message,
             remedy: Some(remedy.to_owned()),
-            commands: Vec::new(),
+            commands,
         });
     }
 

@@ -16,6 +16,7 @@ use super::{service, start};
 use crate::output::human_bytes;
 use crate::server_process::{Process, is_server, outdated_warning};
 use crate::value::quoted;
+use crate::views::local::LocalServer;
 
 /// The default of `cfgstore.stale_after`.
 const STALE_AFTER: Duration = Duration::from_secs(30);
@@ -50,10 +51,20 @@ pub async fn examine(program: &Program, options: &Options, report: &mut Report) 
         );
         return false;
     }
+    let is_left_disabled = service::is_left_disabled(&paths);
+    if is_left_disabled {
+        let message = "cfgstored.service is disabled, so its settings do not apply".to_owned();
+        report.warning(Check::Service, message, service::ENABLE);
+    }
     let server = match UnixStream::connect(&socket).await.map_err(|error| error.kind()) {
         Err(ErrorKind::PermissionDenied) => {
             let message = format!("{name} may not use {}", socket.display());
-            report.problem(Check::Permissions, message, &explain_denial(&socket));
+            let remedy = if is_left_disabled {
+                service::ENABLE.to_owned()
+            } else {
+                explain_denial(&socket)
+            };
+            report.problem(Check::Permissions, message, &remedy);
             return false;
         }
         Err(ErrorKind::NotFound | ErrorKind::ConnectionRefused | ErrorKind::NotADirectory) => {
@@ -72,13 +83,23 @@ pub async fn examine(program: &Program, options: &Options, report: &mut Report) 
     };
     let status = async {
         let address = Address::Unix(socket.clone());
-        Client::new(Options {
+        let client = Client::new(Options {
             address,
             autostart: false,
             ..options.clone()
-        })?
-        .agent_status()
-        .await
+        })?;
+        let status = client.agent_status().await?;
+        // The server refuses other users this call, and records that.
+        let is_owner = socket.metadata().is_ok_and(|it| {
+            [0, std::os::unix::fs::MetadataExt::uid(&it)].contains(&cfgstore_os::effective_user_id())
+        });
+        if is_owner
+            && let Ok(role) = LocalServer(client).role().await
+            && let Some((cause, remedy)) = role.ignored_variables
+        {
+            report.warning(Check::Server, cause, &remedy);
+        }
+        Ok::<_, cfgstore_client::Error>(status)
     };
     let status = status.await;
     let read_log = |paths: &HostPaths| service::read_log(server.as_ref(), paths);

@@ -8,7 +8,6 @@ use cfgstore_check::is_recent;
 use cfgstore_client::Options;
 use cfgstore_common::listed;
 use cfgstore_links::deployment::{fixed_part, live_first};
-use cfgstore_links::frameworks::laravel;
 use cfgstore_links::{KEEP_CONFIG_CACHE, Link, Links, describe_unlisted_tools, document_roots, dotenv, file};
 use cfgstore_os::{User, effective_user_id};
 
@@ -19,7 +18,7 @@ use super::servers::{self, is_for_host};
 use super::{START_TIME, fpm, php, run_probes, service};
 use crate::sys::host::Account;
 use crate::views::links::{
-    Verdict, inner_applications, knows_new_options, named_users, not_following, owner, running,
+    Verdict, inner_applications, knows_new_options, live_laravel, named_users, not_following, owner, running,
 };
 use crate::views::usage::{HostUsage, environment_of};
 
@@ -66,6 +65,13 @@ pub fn examine_all(programs: &[Program], options: Option<&Options>, timeout: Dur
     let commands = running(&all);
     let verdicts = Host::new(programs, &[], report, false).try_links(all.lines(), &all, timeout);
     for (link, mut verdict) in all.lines().iter().zip(verdicts) {
+        let (users, own) = (named_users(link), effective_user_id());
+        // A site's user is meant to fail at its neighbours' links.
+        if own != 0 && !users.is_empty() && !users.contains(&own) && verdict.working.is_empty() {
+            let message = format!("the link of {} is for other users", link.directory.display());
+            report.unexamined(Check::Php, message, php::AS_ROOT);
+            continue;
+        }
         if !fixed_part(&link.directory).try_exists().unwrap_or(true) {
             verdict.warnings.push("the directory does not exist".into());
         }
@@ -416,9 +422,7 @@ fn describe_closed_dotenv(link: &Link, tried: &Verdict) -> Option<String> {
     if tried.unreadable.is_empty() || link.has(KEEP_CONFIG_CACHE) {
         return None;
     }
-    let application = live_first(&link.directory)
-        .next()
-        .filter(|it| laravel::is_in_use(it))?;
+    let application = live_laravel(&link.directory)?;
     let loaded = dotenv::files(&application, app_env.as_deref());
     let (program, file) = tried
         .unreadable

@@ -39,7 +39,7 @@ pub fn run(script: &Script<'_>) -> Result<String, String> {
     let mut account = Account::with_id(script.user);
     let scratch = tempfile::Builder::new()
         .permissions(PermissionsExt::from_mode(0o700))
-        .tempdir()
+        .tempdir_in(cfgstore_os::scratch_dir())
         .and_then(|it| chown(it.path(), Some(script.user), None).map(|()| it));
     let scratch = scratch.map_err(|it| format!("cannot create a temporary folder: {it}"))?;
     let mut settings = BTreeMap::new();

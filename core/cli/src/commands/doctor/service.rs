@@ -18,6 +18,22 @@ const LAST_SYSTEM_UID: u32 = 999;
 /// The beginnings of the names of services that are certainly not those of cfgstored.
 const OTHER_SERVICES: [&str; 6] = ["php", "apache2", "httpd", "cron", "gunicorn", "uwsgi"];
 
+/// The remedy for [`is_left_disabled`]. The unit creates the data directory, or takes it over.
+pub const ENABLE: &str = "check /etc/cfgstore/member.env, and run `systemctl enable --now cfgstored` as root";
+
+/// Returns whether the service for this directory is installed and has settings, but nobody has enabled it. The packages
+/// leave it so if they find such settings, because those may name certificates that do not exist yet.
+pub fn is_left_disabled(paths: &HostPaths) -> bool {
+    let has_unit = |root| Path::new(root).join("systemd/system/cfgstored.service").is_file();
+    paths.data_dir() == Path::new("/var/lib/cfgstore")
+        && !paths.belongs_to_service()
+        && !cfgstore_client::host::is_service_enabled()
+        && cfgstore_os::container::runs_systemd()
+        && ["/etc", "/usr/lib"].into_iter().any(has_unit)
+        && fs::metadata("/etc/cfgstore/member.env").is_ok_and(|file| file.len() > 0)
+        && !Path::new("/etc/cfgstore/agent.env").exists()
+}
+
 /// Returns the service in whose control group a process runs.
 fn service_of(process: &Process) -> Option<String> {
     let groups = fs::read_to_string(format!("/proc/{}/cgroup", process.id)).ok()?;

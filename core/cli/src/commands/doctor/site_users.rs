@@ -6,7 +6,7 @@ use cfgstore_links::file::readable_links;
 use cfgstore_links::site_users::SiteUsers;
 use cfgstore_os::User;
 
-use super::finding::{Check, Report};
+use super::finding::{Check, Level, Report};
 use super::links::pool_users;
 use super::program::Program;
 use super::servers::is_for_host;
@@ -30,7 +30,13 @@ pub fn mark_other_pools(programs: &mut [Program]) {
 pub fn examine(server: &HostServer, programs: &[Program], report: &mut Report) {
     let links = readable_links();
     for found in server.exposures(&links, &pool_users(programs)) {
-        report.warning_with_commands(Check::Permissions, found.cause, found.steps, found.commands);
+        report.add_with_commands(
+            Level::Warning,
+            Check::Permissions,
+            found.cause,
+            &found.steps,
+            found.commands,
+        );
     }
     if let Some(status) = server
         .status

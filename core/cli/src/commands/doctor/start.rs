@@ -12,6 +12,7 @@ use rustix::fs::{Access, access};
 
 use super::finding::{Check, Report};
 use super::program::Program;
+use super::service;
 use crate::sys::host::Account;
 use crate::value::quoted;
 
@@ -59,18 +60,20 @@ pub fn examine(program: &Program, options: &Options, paths: &HostPaths, report: 
             .is_some_and(|home| {
                 options.data_dir.is_none() && dir == Path::new(home).join(".local/share/cfgstore")
             });
-        let wanted = quoted(if is_fallback {
+        let wanted = if is_fallback {
             Path::new("/var/lib/cfgstore")
         } else {
             &dir
-        });
-        let remedy = if existing == dir {
+        };
+        let remedy = if service::is_left_disabled(&HostPaths::new(wanted)) {
+            service::ENABLE.to_owned()
+        } else if existing == dir {
             format!(
                 "start the server as the directory's owner, or run `chown -R {user}: {}` as root",
                 quoted(&dir)
             )
         } else {
-            format!("run `install -d -m 750 -o {user} {wanted}` as root")
+            format!("run `install -d -m 750 -o {user} {}` as root", quoted(wanted))
         };
         let message = format!(
             "{absent}, and {name} cannot write to {} to start one: {error}",

@@ -21,7 +21,7 @@ pub struct Directory {
 
 impl Directory {
     pub fn create() -> Result<Directory, Failure> {
-        if container::runs_systemd() && std::process::id() != 1 {
+        if cfgstore_os::container::runs_systemd() && std::process::id() != 1 {
             let message =
                 cause!("this command is for containers, and would redirect every program of this machine");
             return Err(Failure::invalid(
@@ -43,6 +43,7 @@ impl Directory {
             }
             fs::create_dir(&path)?;
             fs::set_permissions(&path, Permissions::from_mode(0o755))?;
+            File::create(path.join(container::STARTING))?;
             File::open(&path).and_then(|it| try_lock(&it).map(|_| it))
         };
         match create() {
@@ -110,6 +111,11 @@ impl Directory {
     pub fn remove_link(&self) -> Result<(), Failure> {
         let all = file::read(&self.path.join(container::LINKS))?;
         self.write(container::LINKS, all.split_once('\n').unwrap_or_default().1)
+    }
+
+    pub fn finish_start(&self) {
+        // It is gone already when a worker starts again.
+        let _ = fs::remove_file(self.path.join(container::STARTING));
     }
 
     fn write(&self, name: &str, text: &str) -> Result<(), Failure> {

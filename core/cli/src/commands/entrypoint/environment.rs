@@ -9,7 +9,7 @@ use cfgstore_client::cause;
 use cfgstore_client::container::ENVIRONMENT_VARIABLE;
 use cfgstore_join::Token;
 use cfgstore_links::deployment::children;
-use cfgstore_links::dotenv::{displaced_by_laravel, overwriting};
+use cfgstore_links::dotenv::{assignments, displaced_by_laravel, overwriting};
 use cfgstore_links::frameworks::application_of_console;
 use cfgstore_links::{
     CACHE_CONFIG, Facts, KEEP_CONFIG_CACHE, Link, Links, NO_CHILDREN, NO_RESTART, Outcome, Process, Program,
@@ -52,6 +52,15 @@ fn is_option(word: &str) -> bool {
     }
 }
 
+/// An import of `.env.example` stores its empty secrets.
+fn describe_blanked(file: &Path, variables: &Variables) -> Option<String> {
+    let is_blanked = |(name, value): &(String, String)| {
+        !value.is_empty() && variables.get(name).is_some_and(String::is_empty)
+    };
+    let names = cfgstore_common::listed(assignments(file).into_iter().filter(is_blanked).map(|it| it.0));
+    (!names.is_empty()).then(|| format!("the stored {names} is empty, and hides the value in {}; if that is the right one, store it with `cfgctl env set`", file.display()))
+}
+
 /// Looks for the application beside the command's script, and where images usually have it.
 fn dotenv_problems(variables: &Variables, command: &[OsString]) -> impl Iterator<Item = String> {
     let of_scripts = command.iter().map(Path::new).filter_map(application_of_console);
@@ -64,7 +73,10 @@ fn dotenv_problems(variables: &Variables, command: &[OsString]) -> impl Iterator
     let displaced = places
         .clone()
         .find_map(|it| displaced_by_laravel(it, app_env?, is_set));
-    displaced.into_iter().chain(
+    let blanked = places
+        .clone()
+        .find_map(|it| describe_blanked(&it.join(".env"), variables));
+    displaced.into_iter().chain(blanked).chain(
         places
             .find_map(|it| overwriting(it, |name| variables.contains_key(name)).pop())
             .map(|it| it.sentence),

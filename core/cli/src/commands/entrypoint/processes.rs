@@ -1,38 +1,48 @@
 //! Passes on signals, reaps children, and ends a container's processes in order.
 
 use std::ffi::c_int;
-use std::io::IsTerminal;
+use std::iter;
 use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::time::{Duration, Instant};
-use std::{fs, iter};
 
-use cfgstore_os::parent_process as parent;
-use libc::{SIGCHLD, SIGHUP, SIGINT, SIGKILL, SIGPIPE, SIGQUIT, SIGTERM, SIGWINCH};
+use cfgstore_os::{has_signal, lineage, parent_process as parent};
+use libc::{SIGCHLD, SIGHUP, SIGKILL, SIGPIPE, SIGTERM};
 
 use super::server::Server;
+use super::signals::{Forwarder, is_stop};
+use super::tree::remaining;
 use crate::failure::Failure;
 use crate::stderr;
 use crate::sys::{init, send_signal};
 
 const POLL: Duration = Duration::from_millis(5);
+const TASK_POLL: Duration = Duration::from_millis(50);
 const IDLE_POLL: Duration = Duration::from_millis(500);
 /// The remaining processes get this long to exit, and then the agent. Docker kills a container after ten seconds.
 const GRACE: Duration = Duration::from_secs(4);
 
 /// Dropping it stops the servers.
-pub struct Processes(Vec<Server>);
+pub struct Processes {
+    servers: Vec<Server>,
+    forwarder: Forwarder,
+}
 
 impl Processes {
     pub fn new(servers: Vec<Server>) -> Processes {
-        Processes(servers)
+        Processes {
+            servers,
+            forwarder: Forwarder::default(),
+        }
     }
 
     /// Waits for a moment before the application starts. Fails if the container must stop.
     pub fn poll(&mut self, waited: Duration) -> Result<(), Failure> {
-        self.0.iter_mut().try_for_each(Server::start_if_due)?;
-        let is_stop = |it: &c_int| [SIGHUP, SIGINT, SIGQUIT, SIGTERM].contains(it) || is_apaches_stop(*it);
-        if let Some(signal) = init::next_signal((waited / 10).clamp(POLL, IDLE_POLL)).filter(is_stop) {
+        self.servers.iter_mut().try_for_each(Server::start_if_due)?;
+        if let Some(signal) = self
+            .next_signal((waited / 10).clamp(POLL, IDLE_POLL))
+            .filter(|it| *it == SIGHUP || is_stop(*it))
+        {
             return Err(Failure::interrupted(
                 signal,
                 "stopped before the application started",
@@ -44,39 +54,61 @@ impl Processes {
         }
     }
 
+    fn next_signal(&mut self, timeout: Duration) -> Option<c_int> {
+        init::next_signal(timeout).inspect(|it| self.forwarder.is_stopping |= is_stop(*it))
+    }
+
     fn note_exit(&mut self, process: u32) -> Option<&Server> {
-        let server = self.0.iter_mut().find(|it| it.process == Some(process))?;
+        let server = self.servers.iter_mut().find(|it| it.process == Some(process))?;
         server.process = None;
         Some(server)
     }
 
-    /// Returns when the application and everything else that could hold a lock has ended.
-    pub fn supervise(&mut self, application: u32) -> Result<ExitStatus, Failure> {
-        let result = self.wait_for(application);
+    pub fn is_stopping(&self) -> bool {
+        self.forwarder.is_stopping
+    }
+
+    /// Ends what the command has left, which its next run would start again. The commands of `docker exec` go on.
+    pub fn end_leftovers(&mut self) {
+        self.end(|all| {
+            let mut own = all.others();
+            own.retain(|id| lineage(*id).any(|it| it == std::process::id()));
+            own
+        });
+    }
+
+    /// Returns when everything that could hold a lock has ended.
+    pub fn finish(&mut self, signs_off: bool) {
         self.end(Processes::others);
         // The application may have ended because its agent crashed.
         let deadline = Instant::now() + GRACE / 2;
-        while result.is_ok() && self.0[0].is_down() && Instant::now() < deadline {
+        while signs_off && self.servers.first().is_some_and(Server::is_down) && Instant::now() < deadline {
             let _ = self.poll(Duration::ZERO);
         }
-        result
     }
 
-    fn wait_for(&mut self, application: u32) -> Result<ExitStatus, Failure> {
+    /// Calls `meanwhile` about twice a second until the application has ended.
+    pub fn wait_for(
+        &mut self,
+        application: u32,
+        mut meanwhile: impl FnMut() -> Result<(), Failure>,
+    ) -> Result<ExitStatus, Failure> {
+        let mut last_call = Instant::now();
         let (mut awaited, mut forwarded, mut result) = (vec![application], None, None);
         let mut daemons = Vec::new();
         loop {
-            if let Some(signal) = init::next_signal(IDLE_POLL).filter(|it| ![SIGCHLD, SIGPIPE].contains(it)) {
+            let patience = if self.forwarder.release() {
+                TASK_POLL
+            } else {
+                IDLE_POLL
+            };
+            if let Some(signal) = self
+                .next_signal(patience)
+                .filter(|it| ![SIGCHLD, SIGPIPE].contains(it))
+            {
                 (forwarded, daemons) = (Some(signal), self.children(signal));
                 for &process in &awaited {
-                    send_signal(
-                        process,
-                        if would_miss_stop(process, signal) {
-                            SIGTERM
-                        } else {
-                            signal
-                        },
-                    );
+                    self.forwarder.forward(process, signal);
                 }
             }
             while let Some((process, status)) = init::reap() {
@@ -86,7 +118,7 @@ impl Processes {
                         if let Some(signal) = forwarded.filter(|it| status.signal() == Some(*it)) {
                             let mut heirs = self.children(signal);
                             heirs.retain(|it| !awaited.contains(it) && !daemons.contains(it));
-                            heirs.iter().for_each(|it| send_signal(*it, signal));
+                            heirs.iter().for_each(|it| self.forwarder.forward(*it, signal));
                             awaited.extend(heirs);
                         }
                         awaited.retain(|it| *it != process);
@@ -105,8 +137,12 @@ impl Processes {
                     }
                 }
             }
+            if last_call.elapsed() >= IDLE_POLL && !self.is_stopping() {
+                meanwhile()?;
+                last_call = Instant::now();
+            }
             // Reads go on without the server, so its failure must not take the application down.
-            if let Err(failure) = self.0.iter_mut().try_for_each(Server::start_if_due) {
+            if let Err(failure) = self.servers.iter_mut().try_for_each(Server::start_if_due) {
                 stderr::say(&format!("warning: {}", failure.message()));
             }
         }
@@ -120,7 +156,7 @@ impl Processes {
     }
 
     fn others(&self) -> Vec<u32> {
-        remaining(&Vec::from_iter(self.0.iter().filter_map(|it| it.process)))
+        remaining(&Vec::from_iter(self.servers.iter().filter_map(|it| it.process)))
     }
 
     /// Sends SIGTERM to the listed processes, and SIGKILL to those that are listed after the grace period.
@@ -129,7 +165,7 @@ impl Processes {
             let deadline = Instant::now() + limit;
             list(self).into_iter().for_each(|it| send_signal(it, signal));
             while !list(self).is_empty() && Instant::now() < deadline {
-                init::next_signal(POLL);
+                self.next_signal(POLL);
                 iter::from_fn(init::reap).for_each(|it| _ = self.note_exit(it.0));
             }
         }
@@ -138,37 +174,10 @@ impl Processes {
 
 impl Drop for Processes {
     fn drop(&mut self) {
-        for at in 0..self.0.len() {
-            self.end(|all| Vec::from_iter(all.0[at].process));
+        for at in 0..self.servers.len() {
+            self.end(|all| Vec::from_iter(all.servers[at].process));
         }
     }
-}
-
-/// Without a terminal, there is no window whose size could change.
-fn is_apaches_stop(signal: c_int) -> bool {
-    signal == SIGWINCH && !std::io::stdout().is_terminal()
-}
-
-/// A worker in Apache's image gets that image's stop signal, and would ignore it until it is killed.
-fn would_miss_stop(process: u32, signal: c_int) -> bool {
-    let catches = |signal| has_signal(process, "SigCgt:", signal);
-    let program = |id: u32| fs::read_link(format!("/proc/{id}/exe")).ok();
-    // With --watch, cfgctl catches the signal only to pass it on.
-    let child_would = || {
-        program(process) == program(std::process::id())
-            && remaining(&[])
-                .into_iter()
-                .any(|it| parent(it) == Some(process) && would_miss_stop(it, signal))
-    };
-    is_apaches_stop(signal) && catches(SIGTERM) && (!catches(SIGWINCH) || child_would())
-}
-
-fn has_signal(process: u32, mask: &str, signal: c_int) -> bool {
-    let status = fs::read_to_string(format!("/proc/{process}/status")).unwrap_or_default();
-    let bits = status
-        .lines()
-        .find_map(|it| u64::from_str_radix(it.strip_prefix(mask)?.trim(), 16).ok());
-    bits.unwrap_or(0) >> (signal - 1) & 1 == 1
 }
 
 fn gave_up(status: ExitStatus) -> Failure {
@@ -176,17 +185,4 @@ fn gave_up(status: ExitStatus) -> Failure {
         "the container stops, because cfgstored has failed ({status})"
     ))
     .with_hint("its message above names the cause")
-}
-
-/// Lists this process's descendants, except the servers. Process 1 also lists those of `docker exec`, which end with it.
-fn remaining(servers: &[u32]) -> Vec<u32> {
-    let own = std::process::id();
-    let is_remaining = |id: &u32| {
-        let mut line = iter::successors(Some(*id), |it| parent(*it)).take_while(|it| !servers.contains(it));
-        *id != own && line.any(|it| it == own || (it, own) == (0, 1))
-    };
-    let all = fs::read_dir("/proc").into_iter().flatten().flatten();
-    all.filter_map(|it| it.file_name().to_str()?.parse().ok())
-        .filter(is_remaining)
-        .collect()
 }

@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use cfgstore_client::autostart::{STARTED_BY_CLIENT, as_owner_of, find_binary, pass_members, pass_token};
-use cfgstore_client::container::{RUN_VARIABLE, STARTED_BY_ENTRYPOINT};
+use cfgstore_client::container::{EXPORTED_FROM_VARIABLE, RUN_VARIABLE, STARTED_BY_ENTRYPOINT};
 use cfgstore_client::host::HostPaths;
 use cfgstore_client::{Options, Secret};
 
@@ -35,6 +35,8 @@ pub struct Server {
     /// `None` while another container runs this server.
     pub claim: Option<File>,
     pub process: Option<u32>,
+    /// The store of the container's exported copy.
+    pub exported_from: Option<u64>,
     /// Tells a restarted container from a restarted agent.
     run: u64,
     started: Instant,
@@ -49,6 +51,7 @@ impl Server {
             agent: None,
             is_open: true,
             claim: None,
+            exported_from: None,
             run: cfgstore_os::now_unix_ms(),
             process: None,
             started: Instant::now(),
@@ -64,8 +67,15 @@ impl Server {
         Ok(self.claim.is_some())
     }
 
+    pub fn token(&self) -> Option<&cfgstore_join::Token> {
+        match &self.agent {
+            Some((Upstream::Token(_, token), _)) => Some(token),
+            _ => None,
+        }
+    }
+
     pub fn awaits_join(&self) -> bool {
-        matches!(self.agent, Some((Upstream::Token(..), _))) && !self.paths.has_joined()
+        self.token().is_some() && !self.paths.has_joined()
     }
 
     /// Returns whether this is an agent that cannot sign off yet.
@@ -96,6 +106,10 @@ impl Server {
         );
         command.envs(self.is_open.then_some((STARTED_BY_ENTRYPOINT, "1")));
         command.env(RUN_VARIABLE, self.run.to_string());
+        command.envs(
+            self.exported_from
+                .map(|it| (EXPORTED_FROM_VARIABLE, it.to_string())),
+        );
         if let Some((upstream, place)) = &self.agent {
             command
                 .arg("--socket")

@@ -2,85 +2,125 @@
 
 use std::time::{Duration, Instant};
 
-use cfgstore_client::blocking::{Client, Mode};
 use cfgstore_client::container::{self, ENVIRONMENT_VARIABLE};
-use cfgstore_client::environment::{Name, Stored};
-use cfgstore_client::{Address, Error, ErrorKind, Message, Options, cause, join_token};
-use cfgstore_links::{Link, Process};
-use cfgstore_local::Source;
-use cfgstore_local::environment::entries;
-use cfgstore_usage::Fingerprint;
+use cfgstore_client::{Error, ErrorKind, Message, cause, join_token};
 
-use super::environment::Variables;
+use super::outage_copy::OutageCopy;
 use super::processes::Processes;
+use super::reader::{Found, PATIENCE, Reader};
 use super::store::Store;
 use crate::failure::Failure;
 use crate::stderr;
 
-/// For this long, a slow cluster is preferred to an old copy, and a new host's permissions may still arrive.
-const PATIENCE: Duration = Duration::from_secs(2);
+/// A join with a working cluster takes less, even during an election.
+const COPY_DELAY: Duration = Duration::from_secs(4);
 
 /// Returns the variables of the linked environment.
 pub fn wait(
     processes: &mut Processes,
     store: &Store,
-    link: Option<&Link>,
+    reader: &Reader,
+    mut copy: Option<&mut OutageCopy>,
     timeout: Duration,
-) -> Result<(Variables, Fingerprint), Failure> {
-    let name: Option<Name> = link
-        .map(|it| it.environment().parse())
-        .transpose()
-        .map_err(Error::from)?;
-    let options = Options {
-        address: Address::Unix(store.place.socket()),
-        call_timeout: PATIENCE,
-        ..Options::default()
-    };
-    let (client, began) = (Client::new(options.clone(), Mode::NoThread)?, Instant::now());
-    let (mut serving_since, mut has_said_why) = (None, false);
-    let variables = loop {
+) -> Result<Found, Failure> {
+    let (began, mut serving_since, mut has_said_why) = (Instant::now(), None, false);
+    let exported = copy
+        .as_ref()
+        .map(|it| it.saved.revision)
+        .filter(|it| *it > store.revision_in_volume);
+    loop {
         processes.poll(began.elapsed())?;
-        let is_late = began.elapsed() >= timeout;
-        // The client's own retries would wait longer than a start takes.
-        let status = store
-            .place
-            .socket()
-            .exists()
-            .then(|| client.agent_status().ok()?)
-            .flatten();
+        let (is_late, status) = (began.elapsed() >= timeout, reader.status());
         let is_final = is_late
             || status.is_some() && serving_since.get_or_insert_with(Instant::now).elapsed() >= PATIENCE;
+        let mut needs_copy = exported.is_some() && (is_late || began.elapsed() >= COPY_DELAY);
         let failure = match status {
             Some(status) if status.publish_failed => {
-                return Err(Failure::unreachable(status.last_error).with_hint("give /dev/shm more space, as with --shm-size"));
+                return Err(Failure::unreachable(status.last_error)
+                    .with_hint("give /dev/shm more space, as with --shm-size"));
             }
             Some(status) if status.mirror_generation > 0 => {
                 let is_current = status.last_error.is_empty();
-                match read(&options, name.as_ref(), is_current) {
-                    Ok(variables) if is_current => break variables,
-                    Ok(variables) if is_final => {
-                        stderr::say(&format!("warning: starting with a stored copy of revision {}", status.mirror_revision));
-                        break variables;
+                match reader.read(is_current) {
+                    Ok(found) if is_current => return Ok(found),
+                    Ok(_) if exported > Some(status.mirror_revision) => no_answer(store, timeout),
+                    Ok(found) if is_final => {
+                        stderr::say(&format!(
+                            "warning: starting with a stored copy of revision {}",
+                            status.mirror_revision
+                        ));
+                        return Ok(found);
                     }
                     Ok(_) => continue,
-                    Err(error) if is_current && is_final => return Err(explain(error, store)),
-                    Err(error) => {
-                        if is_final && !std::mem::replace(&mut has_said_why, true) {
-                            stderr::say(&format!("waiting: {error}"));
+                    Err(error) if is_current => {
+                        if is_final
+                            && (copy.is_none()
+                                || error.kind != ErrorKind::Sealed
+                                || reader.is_refusal(&error))
+                        {
+                            return Err(explain(error, store));
+                        }
+                        needs_copy = is_final;
+                        if needs_copy {
+                            stderr::say(
+                                "warning: the cluster has no keys for the secrets; after a restore, run `cfgctl env unlock FILE` on a member",
+                            );
                         }
                         error.into()
                     }
+                    Err(error) => {
+                        needs_copy &= !reader.is_withdrawn();
+                        if is_final && !std::mem::replace(&mut has_said_why, true) {
+                            stderr::say(&format!("waiting: {error}"));
+                        }
+                        store
+                            .other_user
+                            .as_ref()
+                            .map_or(error.clone().into(), |_| explain(error, store))
+                    }
                 }
             }
-            _ => Failure::unreachable(
-                cause!("the store has not answered within {timeout:?}, and this container has no copy of it")
-                    .hint("see the messages above; to start during an outage, keep /var/lib/cfgstore on a volume"),
-            ),
+            _ => no_answer(store, timeout),
         };
-        if is_late {
-            return Err(failure);
+        match copy.as_mut() {
+            Some(copy) if needs_copy => return copy.serve(&store.place),
+            _ if is_late => return Err(failure),
+            _ => {}
+        }
+    }
+}
+
+fn no_answer(store: &Store, timeout: Duration) -> Failure {
+    let hint = match &store.other_user {
+        Some(hint) => hint,
+        None if store.has_other_copy => {
+            "the volume has only the copy of another token or user id; start with those until the cluster returns"
+        }
+        None => {
+            "see the messages above; to start during an outage, keep /var/lib/cfgstore on a volume, or set CFGSTORE_OUTAGE_COPY"
         }
     };
+    Failure::unreachable(
+        cause!("the store has not answered within {timeout:?}, and this container has no copy of it")
+            .hint(hint),
+    )
+}
+
+/// The usual advice is for hosts, which outlive a grant.
+fn explain(error: Error, store: &Store) -> Failure {
+    let hint = match &store.other_user {
+        Some(hint) => hint.clone(),
+        None if store.is_standalone => format!(
+            "set {}, or import the environment in a container that names none",
+            join_token::VARIABLE
+        ),
+        None => "compare the name with `cfgctl env list`, and use a token that was created with --env for it"
+            .to_owned(),
+    };
+    Error::new(error.kind, Message::new(error.exact().cause).hint(hint)).into()
+}
+
+pub fn warn_of_unused_grant(store: &Store) {
     if !store.is_standalone && container::file(container::LINKS).is_none() {
         let granted = cfgstore_mirror::all_offered_keys(&store.place.mirror_link()).unwrap_or_default();
         if let Some((name, _)) = granted.first() {
@@ -89,51 +129,4 @@ pub fn wait(
             ));
         }
     }
-    Ok(variables)
-}
-
-fn read(options: &Options, name: Option<&Name>, is_current: bool) -> Result<(Variables, Fingerprint), Error> {
-    let mut source = Source::with_options(options.clone(), Mode::NoThread)?;
-    let snapshot = source.newest()?;
-    if snapshot.ranges().is_empty() {
-        let message = cause!("the cluster lets this container read nothing");
-        return Err(Error::new(
-            ErrorKind::Denied,
-            message.hint("see the messages above, and use a new token"),
-        ));
-    }
-    let Some(name) = name else {
-        return Ok((Variables::new(), Fingerprint::NONE));
-    };
-    let folder = name.folder();
-    let stored = entries(&snapshot, &folder)?;
-    let has_secrets = stored
-        .iter()
-        .any(|it| Stored::parse(it.value).is_ok_and(|it| it.is_secret()));
-    if has_secrets && !is_current && source.environment_keyring(name)?.is_none() {
-        let message = cause!("the cluster is unreachable, and a seed has no keys for the secrets of {name}")
-            .hint("keep /var/lib/cfgstore on a volume, so that only the first start needs the cluster");
-        return Err(Error::new(ErrorKind::Unavailable, message));
-    }
-    let container = Process::current();
-    source
-        .variables(name, &stored)?
-        .overridden_by(&source.overrides(name)?)?
-        .resolve(|it, _| container.of_shell(it))
-        .map(|it| (it.values, it.fingerprint))
-}
-
-/// The usual advice is for hosts, which outlive a grant.
-fn explain(error: Error, store: &Store) -> Failure {
-    let hint = match store.is_standalone {
-        true => format!(
-            "set {}, or import the environment in a container that names none",
-            join_token::VARIABLE
-        ),
-        false => {
-            "compare the name with `cfgctl env list`, and use a token that was created with --env for it"
-                .to_owned()
-        }
-    };
-    Error::new(error.kind, Message::new(error.exact().cause).hint(hint)).into()
 }

@@ -1,13 +1,16 @@
 //! Decides which store a container uses, and which servers that takes.
 
-use std::path::Path;
+use std::os::unix::fs::{MetadataExt, symlink};
+use std::path::{Path, PathBuf};
 
 use cfgstore_client::host::{HostPaths, default_data_dir};
 use cfgstore_client::join_token::{self, FILE_VARIABLE, VARIABLE};
-use cfgstore_client::{Address, Options, RequireEndpoints, cause};
+use cfgstore_client::{Address, Options, RequireEndpoints, cause, container};
 use cfgstore_join::{Folder, Kind, Token};
+use cfgstore_mirror::Snapshot;
 
 use super::directory::Directory;
+use super::reader::Reader;
 use super::server::{Server, Upstream};
 use super::volume::Volume;
 use crate::arguments::Connection;
@@ -22,10 +25,28 @@ const OF_MEMBERS: &str = "ENDPOINTS USER PASSWORD PASSWORD_FILE CACERT CERT KEY 
 pub struct Store {
     /// Where the container's programs find the socket and the mirror.
     pub place: HostPaths,
+    pub socket: PathBuf,
     pub is_standalone: bool,
+    /// That of the agent's own copy, or 0.
+    pub revision_in_volume: i64,
+    /// Whether the volume has a copy for another token or user.
+    pub has_other_copy: bool,
+    /// What to do if the standalone store that another user runs refuses this one.
+    pub other_user: Option<String>,
 }
 
 impl Store {
+    fn at(socket: PathBuf, is_standalone: bool) -> Store {
+        Store {
+            place: HostPaths::new(socket.with_file_name("")),
+            socket,
+            is_standalone,
+            revision_in_volume: 0,
+            has_other_copy: false,
+            other_user: None,
+        }
+    }
+
     /// Directs the container's programs to the store. The servers are in the order in which they must stop.
     pub fn prepare(
         connection: Connection,
@@ -56,8 +77,10 @@ impl Store {
             servers.push(server);
             if is_first {
                 directory.write_settings(&format!("data_dir = \"{}\"\n", volume.path.display()), &wanted)?;
-                return Ok((Store { place, is_standalone }, servers));
+                return Ok((Store::at(place.socket(), is_standalone), servers));
             }
+            symlink(place.socket(), directory.path.join(container::SHARED_STORE))
+                .map_err(failed(&directory.path))?;
             // The other container's mirror is not visible here. When that container ends, this one runs the store too.
             let options = Options {
                 address: Address::Unix(place.socket()),
@@ -68,15 +91,54 @@ impl Store {
                 Server::new(Volume::at(scratch)?.path, None),
             )
         };
-        let place = HostPaths::new(directory.for_agent(agent.owner, group)?);
-        directory.write_settings(
-            &format!("endpoints = unix://{}\n", place.socket().display()),
-            &wanted,
-        )?;
-        agent.agent = Some((upstream, place.clone()));
-        servers.insert(0, agent);
-        Ok((Store { place, is_standalone }, servers))
+        let revision_in_volume = Snapshot::open_file(&agent.paths.last_copy()).map_or(0, |it| it.revision());
+        let of_node = if revision_in_volume == 0 && !is_standalone {
+            cut_off_agent(&upstream)
+        } else {
+            None
+        };
+        let socket = match of_node {
+            Some(socket) => socket,
+            None => {
+                let place = HostPaths::new(directory.for_agent(agent.owner, group)?);
+                agent.agent = Some((upstream, place.clone()));
+                servers.insert(0, agent);
+                place.socket()
+            }
+        };
+        directory.write_settings(&format!("endpoints = unix://{}\n", socket.display()), &wanted)?;
+        let store = Store {
+            revision_in_volume,
+            has_other_copy: revision_in_volume == 0
+                && volume
+                    .folders()
+                    .iter()
+                    .any(|it| HostPaths::new(it).last_copy().exists()),
+            other_user: advise_same_user(&volume).filter(|_| is_standalone),
+            ..Store::at(socket, is_standalone)
+        };
+        Ok((store, servers))
     }
+}
+
+/// Returns the socket of a node's agent that has lost its members. A second agent could copy nothing from it, but
+/// programs can read its mirror.
+fn cut_off_agent(upstream: &Upstream) -> Option<PathBuf> {
+    let Upstream::Members(options) = upstream else {
+        return None;
+    };
+    let (Address::Unix(socket), None) = (&options.address, &options.credentials) else {
+        return None;
+    };
+    let reader = Reader::new(socket.clone(), None).ok()?;
+    (!reader.status()?.last_error.is_empty() && reader.read(false).is_ok()).then(|| socket.clone())
+}
+
+fn advise_same_user(volume: &Volume) -> Option<String> {
+    let user = HostPaths::new(&volume.path).lock().metadata().ok()?.uid();
+    (user != 0 && user != volume.owner.unwrap_or_else(cfgstore_os::effective_user_id)).then(|| {
+        format!("another container runs this store as user {user}; run both as the same user, or give the volume to that one with `chown {user} {}`", volume.path.display())
+    })
 }
 
 /// Gives an agent its folder in the volume, or a temporary one if that is full.

@@ -11,14 +11,15 @@ use std::{fs, io};
 use cfgstore_client::environment::Name;
 use cfgstore_client::{Client, Error, cause};
 use cfgstore_common::listed;
+use cfgstore_import::Reader;
 use cfgstore_links::deployment::{children, live_first};
 use cfgstore_links::file::readable_links;
 use cfgstore_links::frameworks::laravel::CONFIG_CACHE;
 use cfgstore_links::{KEEP_CONFIG_CACHE, Link, Links, describe_unlisted_tools, dotenv};
 use serde_json::json;
 
-use super::jobs;
 use super::site::Site;
+use super::{compose, jobs};
 use crate::arguments::Connection;
 use crate::arguments::env::Clean;
 use crate::failure::Failure;
@@ -35,7 +36,7 @@ use crate::{clients, question};
 use files::Dotenv;
 use known::Known;
 
-const OTHER_READERS: &str = "Tests, tools that the link does not name, programs other than PHP, and unlinked applications or hosts that share these files lose these lines. The application's own backups keep the old files.";
+const OTHER_READERS: &str = "Tests, tools that the link does not name, programs other than PHP, and unlinked applications or hosts that share these files lose these lines, so give tests their own values, such as Laravel's APP_KEY. The application's own backups keep the old files.";
 
 pub async fn run(
     connection: &Connection,
@@ -113,7 +114,21 @@ pub async fn run(
             .filter(|it| it.working.is_empty())
             .flat_map(|it| it.failing),
     );
+    let env_files = Vec::from_iter(copies.iter().flat_map(|it| compose::env_files(it)));
     for (file, _) in &changes {
+        if env_files.iter().any(|it| it.path == file.real) {
+            let cause = format!(
+                "Compose gives {} to containers, which the link does not reach; replace that env_file as in docs/compose.md",
+                file.real.display()
+            );
+            // With another reader, the Compose file may serve only developers.
+            match site.reader() {
+                Some(Reader::Compose) => obstacles.push(format!(
+                    "{cause}. If Compose does not run here, repeat `env setup` with --reader and your framework's reader"
+                )),
+                _ => check::print(&[cause]),
+            }
+        }
         for job in jobs::naming(&file.real) {
             let (job, file) = (job.display(), file.real.display());
             check::print(&[format!(

@@ -13,8 +13,8 @@ use cfgstore_client::{Error, cause};
 use cfgstore_links::frameworks::symfony;
 use cfgstore_links::process::own_ancestors;
 use cfgstore_links::{
-    Decision, Facts, KEEP_CONFIG_CACHE, Link, Links, Outcome, Program, Reason, Request, TOOL_PREFIX, decide,
-    file, tools,
+    BECAUSE_OF_ENV_RUN, Decision, Facts, KEEP_CONFIG_CACHE, Link, Links, Outcome, Program, Reason, Request,
+    TOOL_PREFIX, decide, file, tools,
 };
 
 use crate::arguments::Connection;
@@ -181,10 +181,7 @@ fn verdict(question: &Question, decision: &Decision, stored: &Stored) -> Answer 
         answer.outcome = Gets::Unknown;
     } else if let Some(environment) = run {
         // `cfgctl env run` needs neither a link nor the extension.
-        answer.restate(
-            "env_run",
-            "`cfgctl env run` sets them, and turns links off".into(),
-        );
+        answer.restate("env_run", BECAUSE_OF_ENV_RUN.into());
         answer.grant(&environment);
     } else if let Some(obstacle) = &question.php.obstacle {
         answer.restate("no_extension", obstacle.clone());

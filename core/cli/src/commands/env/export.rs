@@ -1,5 +1,7 @@
 //! `cfgctl env export`.
 
+mod outage_copy;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IsTerminal};
 use std::os::unix::fs::MetadataExt;
@@ -11,6 +13,7 @@ use cfgstore_client::{Client, Error, cause};
 use cfgstore_common::listed;
 use cfgstore_documents::{Dialect, IfEmpty, Piece, env_entries, env_line, is_symfony_name};
 use cfgstore_import::{MAX_FILE_BYTES, Reader};
+use cfgstore_saved::ExportedCopy;
 use serde_json::json;
 
 use super::reading::Reading;
@@ -19,8 +22,16 @@ use crate::failure::Failure;
 use crate::input::read_file;
 use crate::output::Output;
 use crate::views::check;
+use crate::views::local::failed;
 
 pub async fn run(client: &Client, arguments: &ExportVariables, output: &mut Output) -> Result<(), Failure> {
+    if arguments.outage_copy {
+        return write_copy(
+            &outage_copy::read(client, &arguments.environment).await?,
+            arguments,
+            output,
+        );
+    }
     let (environment, dialect) = (&arguments.environment, Reader::dialect(arguments.reader));
     let reading = Reading::new(client, environment, 0, arguments.host_copy).await?;
     let (mut stored, mut omitted) = (reading.stored.clone(), Vec::new());
@@ -95,6 +106,23 @@ pub async fn run(client: &Client, arguments: &ExportVariables, output: &mut Outp
     }
 }
 
+fn write_copy(copy: &ExportedCopy, arguments: &ExportVariables, output: &mut Output) -> Result<(), Failure> {
+    let (text, count) = (copy.encode(), copy.variables.len());
+    match arguments.file.as_deref().filter(|it| *it != Path::new("-")) {
+        Some(path) => {
+            save(path, &text, arguments.force).map_err(failed(path))?;
+            output.print(
+                format!("{count} variables in {}", path.display()),
+                json!({ "count": count, "revision": copy.revision }),
+            )
+        }
+        None if output.is_json() || io::stdout().is_terminal() => {
+            output.print(text.trim_end().to_owned(), json!({ "copy": text }))
+        }
+        None => Ok(output.styled_line(text.trim_end())?),
+    }
+}
+
 fn is_for_symfony(dialect: Dialect) -> bool {
     matches!(dialect, Dialect::Common | Dialect::Symfony)
 }
@@ -107,6 +135,8 @@ fn unwritable(name: &str, dialect: Dialect) -> Failure {
         .hint("choose one with --reader"),
         Dialect::Codeigniter => cause!("nothing is exported, because CodeIgniter would not read {name} back")
             .hint("give it a value of one line, without the text ${NAME}, and of at most 6000 bytes"),
+        Dialect::Compose => cause!("nothing is exported, because Compose would not read {name} back")
+            .hint("remove the control characters from its value"),
         Dialect::Cakephp => cause!("nothing is exported, because CakePHP would not read {name} back")
             .hint("avoid dots and a leading digit in its name, and backslashes and CR in its value"),
     })

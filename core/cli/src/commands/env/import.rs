@@ -16,9 +16,11 @@ use cfgstore_import::{APP_ENV, Choices, DUMP, Plan, Reader, Reading, Seen, Tool,
 use cfgstore_links::deployment::Directory;
 use cfgstore_links::file::readable_links;
 use cfgstore_links::{Link, dotenv};
+use cfgstore_os::Machine;
 use cfgstore_saved::Lack;
 use serde_json::json;
 
+use super::compose;
 use super::framework::Sources;
 use super::write::write;
 use crate::arguments::Connection;
@@ -77,6 +79,9 @@ pub async fn prepare(
         }
     }
     let files = load(&mut reading, path, chosen)?;
+    if stored.is_empty() || reading.reader != Some(Reader::Compose) {
+        check::print(&compare_with_compose(path, &files, reading.reader));
+    }
     if files.is_empty() && !converts {
         return Err(Failure::invalid(
             cause!("{} has no .env file", path.display())
@@ -177,7 +182,8 @@ pub async fn run(
             ""
         };
         stderr::hint(&format!(
-            "give the variables to the application with `sudo cfgctl env link {environment} {dir}`{also}"
+            "give the variables to the application with {}{also}",
+            Machine::this().link(environment.as_str(), &dir)
         ));
         if results.iter().any(|it| it.secret) {
             stderr::hint(
@@ -186,6 +192,54 @@ pub async fn run(
         }
     }
     Ok(())
+}
+
+/// A container's variables outrank what its framework reads from the same file.
+fn compare_with_compose(path: &Path, imported: &[String], reader: Option<Reader>) -> Vec<String> {
+    let dir = path.parent().filter(|_| !path.is_dir()).unwrap_or(path);
+    let compare = |file: compose::EnvFile| {
+        let name = imported.iter().find(|it| file.is(&dir.join(it)))?;
+        let read = |reader| {
+            values_from(
+                &dir.join(name),
+                None,
+                &Sources {
+                    reader,
+                    files: Vec::new(),
+                },
+            )
+        };
+        let ours = read(reader.filter(|it| *it != Reader::Compose))?;
+        let names = match read(Some(Reader::Compose)) {
+            _ if file.is_raw => {
+                return Some(format!(
+                    "Compose passes {name} on with `format: raw`, so containers have its quotes and comments in their values; compare the result with `docker compose config`"
+                ));
+            }
+            Some(theirs) => listed(
+                theirs
+                    .into_iter()
+                    .filter(|(name, it)| ours.get(name).map(Seen::value) != Some(it.value()))
+                    .map(|it| it.0),
+            ),
+            None => "some lines".to_owned(),
+        };
+        let advice = match reader {
+            Some(Reader::Compose) => {
+                "Compose's values are imported, so if PHP runs outside the containers, name its --reader"
+            }
+            _ => "to store what the containers have, add --reader compose",
+        };
+        (!names.is_empty()).then(|| {
+            format!(
+                "{name} is an env_file of Compose, which reads {names} differently than PHP does; {advice}"
+            )
+        })
+    };
+    let real = dir.join(".").canonicalize().unwrap_or_default();
+    // A project often keeps such a file in a folder such as docker/php.
+    let named = BTreeSet::from_iter(real.ancestors().take(3).flat_map(compose::env_files));
+    named.into_iter().filter_map(compare).collect()
 }
 
 /// The secrets are readable from now on, even before the directory has its link.

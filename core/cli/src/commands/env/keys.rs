@@ -6,6 +6,7 @@ use std::path::Path;
 use cfgstore_backup::read_recovery_key;
 use cfgstore_client::{Client, cause};
 use cfgstore_join::pb;
+use cfgstore_os::Machine;
 use cfgstore_os::StagedFile;
 use serde_json::json;
 
@@ -49,12 +50,7 @@ pub async fn run(client: &Client, command: SecretsCommand, output: &mut Output) 
                 "{environment} has a new encryption key. Each secret keeps its old one until you change it."
             );
             if recovery_key_lost {
-                text.push_str(match has_new_master_key {
- Some(true) => "\nSave the new recovery key with `cfgctl env recovery-key FILE`.",
- Some(false) => "\nThe members have the recovery key, so it has not changed. `cfgctl env recovery-key FILE` saves it again.\n\
-                        If somebody may have found it, replace it with `cfgctl env rotate --master FILE`.",
- None => "\nSave the recovery key with `cfgctl env recovery-key FILE`. It has changed only if no member had it.",
-});
+                text.push_str(recovery_key_advice(has_new_master_key));
             }
             output.print(
                 text + &still_locked(&locked),
@@ -80,6 +76,20 @@ pub async fn run(client: &Client, command: SecretsCommand, output: &mut Output) 
                 format!("The recovery key is accepted.{}", still_locked(&locked)),
                 json!({ "locked": locked }),
             )
+        }
+    }
+}
+
+/// The next step after `--recovery-key-lost`.
+fn recovery_key_advice(has_new_master_key: Option<bool>) -> &'static str {
+    match has_new_master_key {
+        Some(true) => "\nSave the new recovery key with `cfgctl env recovery-key FILE`.",
+        Some(false) => {
+            "\nThe members have the recovery key, so it has not changed. `cfgctl env recovery-key FILE` saves it again.\n\
+            If somebody may have found it, replace it with `cfgctl env rotate --master FILE`."
+        }
+        None => {
+            "\nSave the recovery key with `cfgctl env recovery-key FILE`. It has changed only if no member had it."
         }
     }
 }
@@ -117,7 +127,9 @@ fn save(file: &Path, content: &str) -> Result<(), Failure> {
             ErrorKind::AlreadyExists => {
                 cause!("{} exists already", file.display()).hint("choose another name")
             }
-            _ => cause!("cannot write {}: {error}", file.display()),
+            _ => {
+                cause!("cannot write {}: {error}", file.display()).hint(Machine::this().save_elsewhere(file))
+            }
         })
     })
 }

@@ -33,7 +33,7 @@ use crate::output::Output;
 use crate::time::seconds;
 use crate::views::host_server::{HostServer, expected_place};
 use crate::views::links::{Examiner, Verdict, read, running};
-use crate::views::usage::HostUsage;
+use crate::views::usage::{HostUsage, environment_of};
 pub use file::LinksFile;
 use lines::{NewLines, covered};
 use users::Admissions;
@@ -155,7 +155,10 @@ pub async fn make(
     if !arguments.force
         && let Some(server) = HostServer::find(connection).await
     {
-        exposures = server.warnings(all.lines(), &verdict.pool_users, None);
+        exposures = match proof {
+            Some(_) => server.warnings_after_move(all.lines(), &verdict.pool_users, &arguments.environment),
+            None => server.warnings(all.lines(), &verdict.pool_users, None),
+        };
         if let Some(admissions) = &admissions {
             verdict.warnings.extend(admissions.open_port().await);
         }
@@ -342,6 +345,21 @@ async fn read_with_grant(
     Ok(read(options, name)?)
 }
 
+/// Nothing reports these processes once their environment has lost its last link, and Swoole keeps its values through a reload.
+fn describe_holders(connection: &Connection, removed: &Link, remaining: &Links) -> Vec<String> {
+    let find = || {
+        let options = clients::options(connection, false).ok()?;
+        Some(HostUsage::find(&options, &[])?.lasting_holders(&environment_of(removed)?))
+    };
+    if remaining.lines().iter().any(|it| it.has_environment_of(removed)) {
+        return Vec::new();
+    }
+    let holders = find().unwrap_or_default().into_iter();
+    holders
+        .map(|it| format!("{} from {}; {}", it.message, removed.environment(), it.next_step))
+        .collect()
+}
+
 async fn unlink(
     connection: &Connection,
     directory: &Path,
@@ -426,6 +444,7 @@ async fn unlink(
     verdict
         .warnings
         .extend(saved::remove_unused(connection, earlier.lines(), &all));
+    verdict.warnings.extend(describe_holders(connection, &link, &all));
     verdict
         .warnings
         .iter()

@@ -1,7 +1,10 @@
 //! `cfgctl env access --reveals`.
 
+use std::collections::BTreeSet;
+
 use cfgstore_client::Client;
 use cfgstore_client::environment::Name;
+use cfgstore_common::listed;
 use cfgstore_common::person::readable;
 use cfgstore_join::pb;
 use serde_json::{Value, json};
@@ -59,10 +62,33 @@ pub async fn run(
     for gap in &found.gaps {
         output.line(&format!("Gap: {}.", describe(gap)))?;
     }
+    if !request.person.is_empty() {
+        name_others(client, &request, &found.reveals).await;
+    }
     stderr::hint(
         "programs that decrypt on their host leave no record; `cfgctl env access ENV` lists their unix users",
     );
     Ok(())
+}
+
+/// One person may have a unix user, a login and an account of the console, and reveals under sudo count as root's.
+async fn name_others(client: &Client, asked: &pb::ListRevealsRequest, shown: &[pb::RecordedReveal]) {
+    let everybody = pb::ListRevealsRequest {
+        person: String::new(),
+        ..asked.clone()
+    };
+    let all = client.reveals(&everybody).await.unwrap_or_default().reveals;
+    let others = all
+        .iter()
+        .filter(|it| shown.iter().all(|own| own.person != it.person));
+    let names = listed(BTreeSet::from_iter(
+        others.map(|it| readable(&it.person).to_string()),
+    ));
+    if !names.is_empty() {
+        stderr::hint(&format!(
+            "the record also names {names}; if this person has used sudo or another of these names, ask again without --person"
+        ));
+    }
 }
 
 fn time(unix_ms: i64) -> Option<String> {

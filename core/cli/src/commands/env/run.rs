@@ -34,6 +34,7 @@ pub async fn run(
     running: &Running,
     output: &mut Output,
 ) -> Result<ExitCode, Failure> {
+    cfgstore_client::container::await_start();
     let process = Process::current();
     let withheld = Vec::from_iter(process.inherited.into_keys());
     let of_outer_run = process.run.map(|it| it.names).unwrap_or_default();

@@ -2,6 +2,8 @@
 
 mod layout;
 
+mod nginx;
+
 mod users;
 
 mod plan;
@@ -17,7 +19,7 @@ use cfgstore_client::variables::php::is_reserved;
 use cfgstore_client::{Client, ErrorKind, cause};
 use cfgstore_common::listed;
 use cfgstore_import::APP_ENV;
-use cfgstore_links::{Links, dotenv, is_application};
+use cfgstore_links::{CACHE_CONFIG, Links, dotenv, file, is_application};
 use cfgstore_local::environment::Resolved;
 use cfgstore_os::User;
 use serde_json::json;
@@ -86,6 +88,7 @@ pub async fn run(
     };
     let proof = Proof::new(&plan, arguments, examiner)?;
     show(&plan, &imported, &proof.describe(), output)?;
+    check::print(describe_other_sites(&plan).as_slice());
     if let Some(import) = &import {
         check::print(&import.warnings);
         check_older_readers(client, name, false).await?;
@@ -106,6 +109,7 @@ pub async fn run(
         gaps.replace([
             describe_unstored(&plan, variables),
             describe_empty(&plan, variables),
+            describe_server_array(&plan, variables),
         ]);
         Site {
             is_importing: false,
@@ -305,7 +309,7 @@ fn next_steps(
         && !plan.site.is_importing
         && !plan.link.cache_config
         && !plan.link.keep_config_cache
-        && !arguments.no_cache_config
+        && !plan.site.declined.contains(CACHE_CONFIG)
     {
         steps.push(
             "If your deployments run config:cache or optimize, repeat this command with --cache-config."
@@ -336,6 +340,22 @@ fn next_steps(
     steps
 }
 
+/// Two sites may share an environment on purpose, but a mistyped name would give away its secrets.
+fn describe_other_sites(plan: &Plan) -> Option<String> {
+    let (site, links) = (&plan.site, file::readable_links());
+    let others = links
+        .iter()
+        .filter(|it| it.environment() == site.environment && !site.has(it));
+    let directories = listed(others.map(|it| it.directory.display().to_string()));
+    if directories.is_empty() || plan.is_repeated() {
+        return None;
+    }
+    Some(format!(
+        "{} already serves {directories}, whose secrets this site and its users get too; another application needs an environment of its own",
+        site.environment
+    ))
+}
+
 /// An environment may have got a few variables before the move, which then imports nothing.
 fn describe_unstored(plan: &Plan, stored: &Resolved) -> Option<String> {
     let own = import::values_from(&plan.application, plan.app_env.as_ref(), &plan.site.sources())
@@ -363,6 +383,17 @@ fn describe_empty(plan: &Plan, stored: &Resolved) -> Option<String> {
     (!plan.site.is_importing && !names.is_empty()).then(|| {
         format!(
             "these secrets are empty, so the site may fail until you set them with `cfgctl env set`: {names}"
+        )
+    })
+}
+
+/// Bedrock's loader leaves `$_SERVER` alone, because plugins write that array to logs. A link fills it.
+fn describe_server_array(plan: &Plan, stored: &Resolved) -> Option<String> {
+    let entries = Vec::from_iter(stored.secrets.iter().map(|it| format!("$_SERVER['{it}']")));
+    (plan.site.framework == Framework::Bedrock && !entries.is_empty()).then(|| {
+        format!(
+            "unlike Bedrock, a link also puts the secrets into $_SERVER, which some plugins log; to keep them out, add this line to config/application.php: unset({});",
+            entries.join(", ")
         )
     })
 }

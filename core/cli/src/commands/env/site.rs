@@ -37,7 +37,7 @@ pub struct Site {
     pub has_usual_files: bool,
     /// Their real paths in the plan. No other symbolic link may lead a later command out of the site.
     pub real_files: Vec<PathBuf>,
-    /// The users and tools that somebody has left out, as the words of a link.
+    /// The users, tools and options that somebody has left out, as the words of a link.
     pub declined: BTreeSet<String>,
     /// Whether this host has begun the import, and has not linked yet.
     pub is_importing: bool,

@@ -95,7 +95,7 @@ pub async fn run(
                 for it in &host.findings {
                     output.warn(&format!(
                         "waiting for {}: {}; {}",
-                        cell(&host.name),
+                        title(host),
                         it.message,
                         it.next_step
                     ));
@@ -165,11 +165,20 @@ async fn add_to_own_host(client: &Client, status: &mut EnvironmentStatus, findin
     }
 }
 
+/// A container that has taken over an identity in its volume has the name of an earlier one.
+fn title(host: &EnvironmentOnHost) -> String {
+    if host.name.starts_with(&host.container) {
+        cell(&host.name)
+    } else {
+        format!("{} (container {})", cell(&host.name), cell(&host.container))
+    }
+}
+
 /// Says why an old password must stay.
 fn obstacle(status: &EnvironmentStatus) -> Option<String> {
     let counted = Vec::from_iter(status.hosts.iter().filter(|it| it.state != LOST));
     let others = counted.iter().filter(|it| it.state != CURRENT);
-    let others = listed(others.map(|it| format!("{} is {}", cell(&it.name), it.state)));
+    let others = listed(others.map(|it| format!("{} is {}", title(it), it.state)));
     if !others.is_empty() {
         Some(others)
     } else if !status.incomplete.is_empty() {
@@ -193,7 +202,7 @@ fn print(
     if output.is_json() {
         let host = |it: &EnvironmentOnHost| {
             let findings = Vec::from_iter(it.findings.iter().map(to_json));
-            json!({"name": it.name, "data_dir": it.data_dir, "state": it.state, "current_processes": it.current, "findings": findings})
+            json!({"name": it.name, "container": it.container, "data_dir": it.data_dir, "state": it.state, "current_processes": it.current, "findings": findings})
         };
         let hosts = Vec::from_iter(status.hosts.iter().map(host));
         return Ok(output.json(&json!({"environment": name.as_str(), "current": is_current, "complete": status.incomplete.is_empty(), "hosts": hosts}))?);
@@ -212,7 +221,7 @@ fn print(
                 count => format!("requests, and {count} workers or commands"),
             });
         }
-        let mut title = cell(&host.name);
+        let mut title = title(host);
         if status.hosts.iter().filter(|it| it.name == host.name).count() > 1 {
             title = format!("{title} ({})", cell(&host.data_dir));
         }

@@ -7,8 +7,10 @@ use cfgstore_client::environment::{Name, Text};
 use cfgstore_client::environments::{
     ResultKind, Secrecy, VariableResult, VariableWrite, WriteVariablesRequest, WriteVariablesResponse,
 };
-use cfgstore_client::{Client, Range};
+use cfgstore_client::{Client, Error, ErrorKind, Range};
 use cfgstore_common::listed;
+use cfgstore_links::file;
+use cfgstore_os::{User, effective_user_id};
 use serde_json::json;
 
 use super::access::warn_of_inheritance;
@@ -54,7 +56,7 @@ pub async fn write(
             comment,
         )
     };
-    let planned = send(true).await?;
+    let planned = send(true).await.map_err(|it| explain_denial(it, environment))?;
     let is_skipped = |(asked, result): &(&VariableWrite, &VariableResult)| {
         // A password in git is a dummy, but whoever edits an ordinary line expects an effect.
         let is_ordinary = match asked.secrecy() {
@@ -125,6 +127,24 @@ pub async fn write(
             .await?;
     }
     printed.map(|()| done.results)
+}
+
+/// A site's user could edit its `.env`, and needs to learn why it cannot change the variables.
+fn explain_denial(error: Error, environment: &Name) -> Failure {
+    if error.kind != ErrorKind::Denied {
+        return error.into();
+    }
+    let links = file::readable_links();
+    let mut users = links
+        .iter()
+        .filter(|it| it.environment() == environment.as_str())
+        .flat_map(|it| it.users());
+    match users.find(|(name, may_write)| !may_write && User::id_of(name) == Some(effective_user_id())) {
+        Some((name, _)) => Failure::from(error).with_hint(format!(
+            "the link lets {name} only read; use sudo, or have root repeat `cfgctl env setup` with --unix-writer {name}"
+        )),
+        None => error.into(),
+    }
 }
 
 /// Returns the variables that have a value in plaintext, and are going to be encrypted.

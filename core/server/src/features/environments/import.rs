@@ -67,10 +67,7 @@ impl Entry {
         let published = |id: &i64| {
             records::get(writer.state, *id).filter(|it| it.state() == pb::change_set::State::Published)
         };
-        let live = writer
-            .stored(name)
-            .and_then(|it| writer.open(name, it).ok())
-            .map(|it| it.template());
+        let live = live_template(writer, name);
         let record = writer.state.get(writer.environment.key(name).as_bytes());
         let has_written = |it: &mut Proposal| {
             published(&it.change_set)
@@ -108,6 +105,11 @@ impl Entry {
     }
 }
 
+/// Returns `None` if the variable is absent, or cannot be decrypted.
+fn live_template(writer: &Writer<'_>, name: &str) -> Option<String> {
+    Some(writer.open(name, writer.stored(name)?).ok()?.template())
+}
+
 /// Returns the write that takes the old values of some variables out of the record. They keep their precedence, and a
 /// file that still has such a value conflicts at its next import.
 pub fn redaction(
@@ -125,10 +127,7 @@ pub fn redaction(
     };
     let before = entries.clone();
     for (name, entry) in &mut entries {
-        let live = writer
-            .stored(name)
-            .and_then(|it| writer.open(name, it).ok())
-            .map(|it| it.template());
+        let live = live_template(writer, name);
         for line in entry
             .imported
             .iter_mut()

@@ -2,6 +2,7 @@
 
 mod declaration;
 pub(super) mod import;
+mod other_keys;
 mod plan;
 mod reveal;
 
@@ -54,6 +55,7 @@ fn describe<'a, T>(
     request: &Request<T>,
     environment: &str,
     names: impl ExactSizeIterator<Item = &'a String>,
+    other_keys: &[pb::KeyWrite],
 ) -> Result<Name, Status> {
     let environment: Name = environment.parse().map_err(refusal)?;
     if names.len() > MAX_VARIABLES {
@@ -63,10 +65,11 @@ fn describe<'a, T>(
         .map(|it| check_name(it.as_bytes()))
         .collect::<Result<_, _>>()
         .map_err(refusal)?;
+    let others = other_keys::describe(other_keys);
     request.describe(|_| match names.len() {
-        0 => format!("environment {environment}"),
+        0 => format!("environment {environment}{others}"),
         count => format!(
-            "environment {environment}, variables ({count}) {}",
+            "environment {environment}, variables ({count}) {}{others}",
             names.join(" ")
         ),
     });
@@ -84,7 +87,7 @@ impl Environments {
         request: Request<pb::DeclareEnvironmentRequest>,
     ) -> Reply<pb::EnvironmentResponse> {
         let asked = request.get_ref();
-        let environment = describe(&request, &asked.environment, asked.allow.iter())?;
+        let environment = describe(&request, &asked.environment, asked.allow.iter(), &[])?;
         let header = Some(self.create(&request, &environment, asked).await?);
         Ok(Response::new(pb::EnvironmentResponse { header }))
     }
@@ -93,7 +96,7 @@ impl Environments {
         &self,
         request: Request<pb::DeleteEnvironmentRequest>,
     ) -> Reply<pb::EnvironmentResponse> {
-        let environment = describe(&request, &request.get_ref().environment, [].iter())?;
+        let environment = describe(&request, &request.get_ref().environment, [].iter(), &[])?;
         let state = self.ctx.read_as_root(&request.caller()).await?;
         let command = declaration::delete(&state, &request.caller(), &environment)?;
         let header = Some(self.commit(&request, &command).await?.ok_or_else(contention)?);
@@ -131,6 +134,7 @@ impl Environments {
             &request,
             &asked.environment,
             asked.variables.iter().map(|it| &it.name),
+            &asked.other_keys,
         )?;
         for _ in 0..MAX_PROPOSAL_ATTEMPTS {
             self.ctx.linearizable().await?;
@@ -157,6 +161,7 @@ impl Environments {
                 header: Some(self.ctx.header(state.revision())),
                 results: plan.results.clone(),
                 change_set: 0,
+                has_other_keys: !asked.other_keys.is_empty() || !asked.bases.is_empty(),
                 overriding_hosts: self.hosts.overriding(&environment, |name| {
                     asked.variables.iter().any(|it| it.name == name)
                 }),
@@ -172,7 +177,7 @@ impl Environments {
                 // The plan has shown that the environment will not stay empty.
                 self.create(&request, &environment, &declaration).await?;
                 continue;
-            } else if !asked.proposal.is_empty() && plan.changes_variables() {
+            } else if !asked.proposal.is_empty() && plan.changes_keys() {
                 let (ctx, description) = (self.ctx.clone(), asked.proposal.clone());
                 let propose =
                     move |state: &State, caller: &Caller| plan.proposal(&ctx, state, caller, &description);
@@ -196,6 +201,7 @@ impl Environments {
             &request,
             &asked.environment,
             asked.variables.iter().map(|it| &it.name),
+            &[],
         )?;
         self.ctx.linearizable().await?;
         let (ctx, state) = (self.ctx.clone(), self.ctx.member.state());

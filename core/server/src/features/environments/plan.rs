@@ -17,7 +17,7 @@ use pb::variable_write::Secrecy;
 use tonic::{Code, Status};
 
 use super::import::{self, Base, Line, Verdict};
-use super::{contention, declaration};
+use super::{contention, declaration, other_keys};
 use crate::context::variables::{Writer, allowed_names, refusal};
 use crate::context::{Context, PUT_COST_BYTES};
 use crate::features::change_sets::forecast::Forecast;
@@ -42,9 +42,9 @@ pub struct Plan {
 
 /// Returns the keys that a change set encrypts. Whoever corrects a proposal does not expect to choose that again.
 fn proposed_secrets(state: &State, environment: &Name) -> BTreeSet<Bytes> {
-    let folder = environment.folder();
+    let prefix = environment.prefix();
     records::newest_first(state)
-        .filter(|it| it.prefix.starts_with(folder.as_bytes()))
+        .filter(|it| it.prefix.starts_with(prefix.as_bytes()))
         .flat_map(|it| records::differences(state, it.id).unwrap_or_default())
         .filter(|it| it.proposed.as_deref().is_some_and(is_managed))
         .map(|it| it.key)
@@ -114,6 +114,14 @@ impl Plan {
             keys.extend(may_read.then_some(key));
             plan.results.push(result);
         }
+        other_keys::check(&writer, request)?;
+        for pb::KeyWrite { key, value } in &request.other_keys {
+            if state.get(key).map(Record::value) != value.as_deref() {
+                plan.writes.insert(key.clone(), value.clone());
+            }
+            keys.push(key.clone());
+        }
+        keys.extend(request.bases.iter().map(|it| it.key.clone()));
         plan.revisions = keys
             .iter()
             .map(|key| (key.clone(), revision_of(state, key)))
@@ -248,9 +256,11 @@ impl Plan {
                 .check_unprotected(KeyRange::Single(key))
                 .map_err(|it| errors::of_command(it.into()))?;
         }
+        let folder = writer.environment.folder();
         let writes = Vec::from_iter(
             self.writes
                 .iter()
+                .filter(|(key, _)| key.starts_with(folder.as_bytes()))
                 .map(|(key, value)| (&key[..], value.as_deref())),
         );
         match writes.is_empty() {
@@ -275,7 +285,7 @@ impl Plan {
         Ok(())
     }
 
-    pub fn changes_variables(&self) -> bool {
+    pub fn changes_keys(&self) -> bool {
         !self.writes.is_empty()
     }
 
@@ -285,10 +295,9 @@ impl Plan {
 
     /// An import stores each value once more, in its record.
     pub fn cost_bytes(&self) -> usize {
-        self.results
-            .iter()
-            .map(|it| PUT_COST_BYTES + 2 * it.stored.len())
-            .sum()
+        let puts = self.results.len().max(self.writes.len());
+        let value_bytes: usize = self.writes.values().flatten().map(Bytes::len).sum();
+        puts * PUT_COST_BYTES + 2 * value_bytes
     }
 
     pub fn command(&self) -> Result<Command, Status> {

@@ -118,6 +118,7 @@ impl Hosts {
             key,
             range_end,
             revision,
+            with_states,
         } = request.into_inner();
         // An older state could lack the permission that lets a host read the keys.
         let state = self
@@ -131,7 +132,7 @@ impl Hosts {
             self.urgent.checked.notify_one();
         }
         let mut readers = HashMap::new();
-        self.respond(None, false, move |entry| {
+        self.respond(None, with_states, move |entry| {
             let is_reader = readers
                 .entry(entry.user.clone())
                 .or_insert_with(|| may_read_any(&state, entry.user.clone(), KeyRange::new(&key, &range_end)));

@@ -88,7 +88,9 @@ impl Budget {
         }
         if self.usage_bytes < MAX_USAGE_BYTES {
             report.usage.clone_from(&entry.report.usage);
-            self.usage_bytes += report.usage.as_ref().map_or(0, Message::encoded_len);
+            report.container_name.clone_from(&entry.report.container_name);
+            self.usage_bytes +=
+                report.container_name.len() + report.usage.as_ref().map_or(0, Message::encoded_len);
         }
         report
     }

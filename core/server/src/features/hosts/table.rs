@@ -41,6 +41,7 @@ impl Entry {
     pub fn new(user: Option<String>, mut report: HostReport, received: Instant) -> Entry {
         for (text, max) in [
             (&mut report.name, MAX_NAME_BYTES),
+            (&mut report.container_name, MAX_NAME_BYTES),
             (&mut report.version, MAX_NAME_BYTES),
             (&mut report.data_dir, MAX_PATH_BYTES),
         ] {
@@ -69,6 +70,7 @@ impl Entry {
             keyless_links: String::new(),
             overrides: Vec::new(),
             usage: None,
+            container_name: String::new(),
             missing_role: String::new(),
             local_readers: None,
             pools: Vec::new(),

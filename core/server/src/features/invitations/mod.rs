@@ -40,6 +40,13 @@ pub(crate) struct Invitations {
     updating: tokio::sync::Mutex<()>,
 }
 
+/// Returns the address of the team's console. A member that does not serve it knows it from the last invitation.
+pub(super) fn console_url(ctx: &Context, newest_first: &[Record]) -> Option<String> {
+    let supervisor = ctx.config.supervisor.as_ref();
+    let own = supervisor.and_then(|it| it.console_url.borrow().clone());
+    own.or_else(|| Some(newest_first.first()?.console_url.clone()))
+}
+
 pub(super) fn start(ctx: &Arc<Context>, join: &Arc<Join>) -> Invitations {
     Invitations {
         ctx: ctx.clone(),
@@ -104,7 +111,7 @@ impl Invitations {
             request.describe(|_| format!("user {}, {} of {scope}", asked.user, role.name));
             let mut all = records::newest_first(state, self.ctx.cluster_id());
             let url = Some(asked.console_url.clone()).filter(|it| !it.is_empty());
-            let url = url.unwrap_or_else(|| self.console_url(&all));
+            let url = url.or_else(|| console_url(&self.ctx, &all)).unwrap_or_default();
             if all.len() >= MAX_RECORDS {
                 let oldest = all.iter().rfind(|it| it.stage != Stage::Open).ok_or_else(|| {
                     let message = cause!("{MAX_RECORDS} invitations are open").hint("revoke some");
@@ -158,7 +165,7 @@ impl Invitations {
             description: it.description.to_owned(),
         });
         Ok(Response::new(pb::ListInvitationsResponse {
-            console_url: self.console_url(&all),
+            console_url: console_url(&self.ctx, &all).unwrap_or_default(),
             invitations: all.into_iter().map(Record::into_wire).collect(),
             roles: roles.into(),
         }))
@@ -211,13 +218,6 @@ impl Invitations {
             Ok(())
         };
         self.update(caller, revoke).await
-    }
-
-    fn console_url(&self, newest_first: &[Record]) -> String {
-        let supervisor = self.ctx.config.supervisor.as_ref();
-        let own = supervisor.and_then(|it| it.console_url.borrow().clone());
-        own.or_else(|| Some(newest_first.first()?.console_url.clone()))
-            .unwrap_or_default()
     }
 
     /// Proposes the command that `plan` fills in, and plans again if its comparisons fail.

@@ -23,9 +23,10 @@ const MAX_SKEW_SECS: u64 = 2;
 const PORT_CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(super) fn unknown_token() -> Status {
-    Status::permission_denied(
-        "the cluster does not know the token, which was revoked or has expired; get a new one with `cfgctl token create`",
-    )
+    Status::permission_denied(format!(
+        "{}; get a new one with `cfgctl token create`",
+        cfgstore_join::enroll::UNKNOWN_TOKEN
+    ))
 }
 
 /// Adds the identity for a request with a verified secret, or finds that of an earlier attempt.
@@ -285,8 +286,13 @@ impl Join {
             let mut answer = vec![0; key.0.len()];
             let read = async { dial(&target).await.ok()?.read_exact(&mut answer).await.ok() };
             if tokio::time::timeout(PORT_CHECK_TIMEOUT, read).await.is_err() || answer != key.0 {
+                let first = if address.is_name() {
+                    "if this host has just started, DNS may still give its previous address, so repeat the command for a minute. Otherwise "
+                } else {
+                    ""
+                };
                 return Err(Status::failed_precondition(format!(
-                    "the member {} cannot reach this host at {target}; open that port in the firewall, or correct --address",
+                    "the member {} cannot reach this host at {target}; {first}open that port in the firewall, or correct --address",
                     self.node()?.name
                 )));
             }

@@ -2,11 +2,13 @@
 
 use std::ops::ControlFlow;
 
-use cfgstore_notify::{Event, EventKind, Rule};
+use cfgstore_notify::{Event, EventKind, Message, Rule};
 use cfgstore_proto::cfgstore::v1::change_set_step::Kind as Step;
 use cfgstore_store::{KeyRange, LoggedChange, PROTECT_PREFIX, Record, State, prefix_range_end};
 
+use crate::context::Context;
 use crate::features::change_sets::records;
+use crate::features::invitations;
 
 /// The kinds with their numbers in `Notification.kinds`.
 pub(super) const KINDS: [(EventKind, i32); 17] = [
@@ -42,6 +44,7 @@ pub(super) fn of(state: &State, rule: &Rule, record: &Record) -> Option<Event> {
         return overlaps(prefix).then(|| Event {
             kind: EventKind::Protection,
             change_set: None,
+            url: None,
             prefix: text(prefix),
             description: text(if record.is_tombstone() {
                 b"removed"
@@ -65,10 +68,21 @@ pub(super) fn of(state: &State, rule: &Rule, record: &Record) -> Option<Event> {
     Some(Event {
         kind,
         change_set: Some(set.id),
+        url: None,
         prefix: text(&set.prefix),
         description: set.description,
         comment: step.comment,
     })
+}
+
+/// Returns the message with a link to its change set, if it has one and the console's address is known.
+pub(super) fn with_link(ctx: &Context, message: &Message) -> Option<Message> {
+    let id = message.event.as_ref()?.change_set?;
+    let invited = invitations::records::newest_first(&ctx.member.state(), ctx.cluster_id());
+    let console = invitations::console_url(ctx, &invited)?;
+    let mut linked = message.clone();
+    linked.event.as_mut()?.url = Some(format!("{}/#/changes?id={id}", console.trim_end_matches('/')));
+    Some(linked)
 }
 
 /// Returns whether a change rewrote a change set without a step, as when an approval is voided.

@@ -1,6 +1,5 @@
 //! Notices that this member's machine has lost the address at which the others know it.
 
-use std::fs;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -14,23 +13,13 @@ use crate::features::hosts::Hosts;
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The check of a name asks DNS.
 const NAME_INTERVAL: Duration = Duration::from_secs(10);
-/// Holds the address once an interface has had it, which never happens behind NAT.
-const FILE_NAME: &str = "own-address";
 
 /// Never returns.
 pub(super) async fn watch(ctx: Arc<Context>, hosts: Arc<Hosts>, address: Address) {
-    let file = Folder::of_host(&ctx.config.data_dir).0.join(FILE_NAME);
     loop {
-        let (file, own) = (file.clone(), address.clone());
-        let is_lost = tokio::task::spawn_blocking(move || {
-            let had = fs::read_to_string(&file).is_ok_and(|it| it == own.host);
-            let has = own.is_local();
-            if has && !had {
-                // A full disk has its own alarm.
-                let _ = cfgstore_os::replace_file(&file, own.host.as_bytes(), 0o600);
-            }
-            had && !has
-        });
+        let folder = Folder::of_host(&ctx.config.data_dir);
+        let own = address.clone();
+        let is_lost = tokio::task::spawn_blocking(move || own.track_absence(&folder.0));
         // The address may be forwarded here by now. A follower knows that from its leader's calls.
         let has_moved = is_lost.await.unwrap_or(false)
             && (ctx.member.status().is_leader || !ctx.member.is_current())
@@ -50,7 +39,11 @@ pub(super) async fn watch(ctx: Arc<Context>, hosts: Arc<Hosts>, address: Address
                 let _ = tokio::time::timeout(2 * INTERVAL, ctx.member.move_leader(other.id)).await;
             }
         }
-        let is_ip = address.host.parse::<std::net::IpAddr>().is_ok();
-        tokio::time::sleep(if is_ip { INTERVAL } else { NAME_INTERVAL }).await;
+        tokio::time::sleep(if address.is_name() {
+            NAME_INTERVAL
+        } else {
+            INTERVAL
+        })
+        .await;
     }
 }

@@ -8,9 +8,10 @@ use std::time::{Duration, Instant};
 use cfgstore_client::environment::Name;
 use cfgstore_common::prefix_range_end;
 use cfgstore_join::{HOST_USER_PREFIX, now, pb};
+use cfgstore_os::Machine;
 use cfgstore_store::{KeyRange, State};
 use cfgstore_usage::wording::{LOST, describe, state_of_host, unknown};
-use cfgstore_usage::{Cause, Fingerprint, Tag, laggard};
+use cfgstore_usage::{Cause, Fingerprint, Tag, Values, laggard};
 use futures_util::future::join_all;
 use tonic::Status;
 
@@ -22,7 +23,8 @@ use crate::features::join::records::Records;
 use crate::grpc::unread::bounded;
 use crate::grpc::{Reply, Request};
 
-const REVIVE: &str = "start cfgstored there. If the host is gone for good, run `cfgctl cluster remove NAME`, or add --lost-after";
+/// The kubelet waits for up to five minutes before it starts a container again.
+const MAX_RESTART_DELAY: Duration = Duration::from_secs(360);
 /// A host could report thousands, and each becomes two sentences.
 const MAX_FINDINGS_OF_HOST: usize = 20;
 
@@ -138,7 +140,11 @@ impl Question<'_> {
             }
         }
         for name in absent {
-            let findings = vec![unknown("silent", "no report of the host is known".into(), REVIVE)];
+            let findings = vec![unknown(
+                "silent",
+                "no report of the host is known".into(),
+                Machine::Host.revive(),
+            )];
             let state = self.state_of(&findings, hosts.listened(began));
             status.hosts.push(pb::EnvironmentOnHost {
                 name,
@@ -160,8 +166,15 @@ impl Question<'_> {
         let (report, silence) = (&entry.report, entry.received.elapsed());
         let usage = report.usage.as_ref();
         let own = usage.and_then(|it| it.environments.iter().find(|it| it.tag == self.tag.0));
+        let wanted = Values {
+            tag: self.tag,
+            fingerprint: self.stored,
+        };
+        let has_failed = report.failed_worker == wanted.word() && silence < MAX_RESTART_DELAY;
         // A container's programs end before its agent.
-        if report.stopped && report.container != 0 || own.is_none() && !self.may_read(entry.user.clone()) {
+        if report.stopped && report.container != 0 && !has_failed
+            || own.is_none() && !self.may_read(entry.user.clone())
+        {
             return;
         }
         let scan_age = Duration::from_millis(usage.map_or(0, |it| it.age_ms)).min(OVERDUE);
@@ -169,21 +182,31 @@ impl Question<'_> {
         if is_reporting(entry) && !is_stuck {
             status.age_ms = status.age_ms.max((silence + scan_age).as_millis() as u64);
         }
-        if own.is_none() && !is_stuck && usage.is_some_and(|it| !it.is_cut) {
+        if own.is_none() && !has_failed && !is_stuck && usage.is_some_and(|it| !it.is_cut) {
             return;
         }
         let of_cause = |cause| describe(&self.name, &laggard(cause, ""));
         let (mut current, secs) = (0, silence.as_secs());
-        let findings = match own {
+        let machine = if report.container == 0 {
+            Machine::Host
+        } else {
+            Machine::Container
+        };
+        let mut findings = match own {
+            _ if has_failed => vec![unknown(
+                "failed_worker",
+                format!("its worker ended {secs}s ago, soon after it had started with the stored values"),
+                "read the container's log, and correct the value. If the cause lay elsewhere and the container is gone, add --lost-after 30s",
+            )],
             _ if report.stopped => vec![unknown(
                 "silent",
                 format!("its cfgstored stopped {secs}s ago, and its sites keep their last values"),
-                REVIVE,
+                machine.revive(),
             )],
             _ if !is_reporting(entry) => vec![unknown(
                 "silent",
                 format!("the host has been silent for {secs}s"),
-                REVIVE,
+                machine.revive(),
             )],
             _ if usage.is_none() && report.local_readers.is_none() => vec![unknown(
                 "old_host",
@@ -206,9 +229,13 @@ impl Question<'_> {
             _ => vec![of_cause(Cause::UnseenProcesses)],
         };
         status.is_arriving |= findings.contains(&of_cause(Cause::Arriving));
+        for finding in &mut findings {
+            finding.next_step = machine.fit(&finding.next_step);
+        }
         status.hosts.push(pb::EnvironmentOnHost {
             name: name.into(),
             data_dir: report.data_dir.clone(),
+            container: report.container_name.clone(),
             state: self.state_of(
                 &findings,
                 if is_reporting(entry) {

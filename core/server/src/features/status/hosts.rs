@@ -68,6 +68,7 @@ pub(super) fn judge(records: &Records, known: &Hosts, processes: &Processes, sta
             certificate_expires: identity.map_or(0, |it| it.certificate_expires),
             version: entry.map(|it| it.report.version.clone()).unwrap_or_default(),
             retired: state == NodeState::Gone && may_leave,
+            silent: state == NodeState::Gone && entry.is_some_and(|it| !it.report.stopped),
         });
     }
     for (state, names) in by_state {

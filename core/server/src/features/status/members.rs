@@ -122,7 +122,19 @@ pub(super) fn judge(
         };
         let (at, is_own) = (member.peer_urls.join(", "), member.id == ctx.member_id);
         let finish = or_remove(identity.map_or(START, |_| "repeat `cfgctl join` on it"));
-        let relocate = relocation(member, identity.is_some(), majority == 1 && !member.is_learner);
+        let mut relocate = relocation(member, identity.is_some(), majority == 1 && !member.is_learner);
+        if identity.is_some() && leader.is_none() && reached < majority {
+            relocate = format!("{relocate}; {}", cfgstore_join::enroll::MAJORITY_HAS_MOVED);
+        }
+        let after_dns = |remedy: &str| match identity
+            .and_then(|it| it.1.address.as_ref())
+            .is_some_and(Address::is_name)
+        {
+            true => {
+                format!("if it has just started, wait a minute for the caches of DNS. Otherwise {remedy}")
+            }
+            false => remedy.to_owned(),
+        };
         // A follower that cannot send its report still responds to heartbeats.
         let is_blocked = leader == Some(ctx.member_id)
             && peers
@@ -132,12 +144,12 @@ pub(super) fn judge(
             _ if !member.started => note(Joining, Member, "has not finished joining", &finish),
             _ if is_own && has_moved || report.is_none() && processes.has_moved(name) => {
                 let what = format!("no longer has its address {at}");
-                note(Down, Topic::Address, &what, &relocate)
+                note(Down, Topic::Address, &what, &after_dns(&relocate))
             }
             _ if is_own && is_unreachable => {
                 let what = format!("reaches the others, but they cannot reach it at {at}");
                 let remedy = format!("open that port. If the address has changed, {relocate}");
-                note(Down, Topic::Address, &what, &remedy)
+                note(Down, Topic::Address, &what, &after_dns(&remedy))
             }
             _ if is_own && has_old_ca => {
                 let what = "has missed a rotation of the CA, and the others work without it";
@@ -175,7 +187,7 @@ pub(super) fn judge(
                         "correct the wrong one, for example with `timedatectl set-ntp true`",
                     )
                 }
-                _ => note(Down, Member, "is down", &or_remove(START)),
+                _ => note(Down, Member, "is down", &after_dns(&or_remove(START))),
             },
             Some(_) if is_unreachable => Unknown,
             Some(_) if is_blocked => note(Stalled, Stall, &format!("is stalled: {Link}"), UNSTALL),
@@ -217,6 +229,7 @@ pub(super) fn judge(
             certificate_expires: report.certificate_expires,
             version: report.version,
             retired: false,
+            silent: false,
         });
     }
     // It is enough that one member follows a piece of advice.

@@ -7,6 +7,7 @@ mod hosts;
 mod members;
 pub(super) mod probe;
 pub(super) mod processes;
+mod reachable;
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -54,6 +55,7 @@ pub(super) fn start(
     tasks: &mut Tasks,
 ) -> Arc<StatusService> {
     tasks.spawn(probe::respond(ctx.clone(), mirror.clone()));
+    tasks.spawn(reachable::confirm(ctx.clone()));
     if let Some(address) = ctx.config.node.as_ref().and_then(|it| it.address.clone()) {
         tasks.spawn(address::watch(ctx.clone(), hosts.clone(), address));
     }

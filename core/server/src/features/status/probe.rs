@@ -6,6 +6,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use cfgstore_client::health::{Finding, Topic, of_warning};
 use cfgstore_client::seal::master::{CHECKS_KEY, lines};
 use cfgstore_join::pb;
+use cfgstore_os::Machine;
 use cfgstore_proto::ErrorCode::{self, AuthDisabled, BackupProblem, SecretsLocked};
 use cfgstore_tls::Expiry;
 use prost::Message;
@@ -41,8 +42,7 @@ pub(super) fn own_report(ctx: &Context, mirror: &Mirror) -> pb::MemberReport {
     let backups = backups.map(|it| it.borrow().clone()).unwrap_or_default();
     let mut findings = Vec::from_iter(backups.problems.iter().map(|it| finding(BackupProblem, it, "")));
     if backups.is_enabled && !backups.has_hook {
-        let remedy = "put ETCD_ON_BACKUP=COMMAND in a member's /etc/cfgstore/member.env, and run \
-                      `systemctl restart cfgstored`; see docs/backup.md";
+        let remedy = Machine::this().copy_backups();
         findings.push(Topic::Backup.advice("backups never leave the machine that takes them", remedy));
     }
     let mut warnings = certificates.warnings(false);

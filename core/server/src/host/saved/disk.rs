@@ -34,7 +34,7 @@ impl Saver {
         }
     }
 
-    /// A slow disk skips pictures.
+    /// A slow disk skips pictures, but not the first. Only that one is certain to show that a store is new.
     pub fn send(&mut self, picture: Picture) {
         if let Some((pictures, _)) = &self.running {
             pictures.send_replace(picture);
@@ -44,16 +44,21 @@ impl Saver {
     }
 
     fn start(&mut self, first: Picture) -> io::Result<()> {
-        let (sender, mut pictures) = watch::channel(first);
-        pictures.mark_changed();
+        let (sender, mut pictures) = watch::channel(first.clone());
         let layout = self.layout.clone();
         let body = move || {
             let runtime = Builder::new_current_thread()
                 .build()
                 .expect("a runtime without drivers needs no resources");
             let mut disk = Disk::default();
-            while runtime.block_on(pictures.changed()).is_ok() && !layout.lock.is_displaced() {
-                let picture = pictures.borrow_and_update().clone();
+            let later = std::iter::from_fn(|| {
+                runtime.block_on(pictures.changed()).ok()?;
+                Some(pictures.borrow_and_update().clone())
+            });
+            for picture in [first].into_iter().chain(later) {
+                if layout.lock.is_displaced() {
+                    break;
+                }
                 note(&layout, disk.follow(&layout, &picture));
                 *layout.usage.saved.lock().ignore_poison() = disk.digests();
             }

@@ -33,6 +33,17 @@ struct Picture {
     authority: Authority,
 }
 
+impl Picture {
+    fn can_replace(&self, name: &Name) -> bool {
+        let mut contents = self
+            .mirrors
+            .values()
+            .flatten()
+            .flat_map(|it| it.environments.get(name));
+        self.is_current && contents.any(|it| matches!(it, Content::Present(copy) if copy.is_usable()))
+    }
+}
+
 #[derive(Clone)]
 struct Shown {
     readers: Readers,
@@ -70,17 +81,19 @@ pub(crate) struct SavedCopies {
     layout: Arc<Layout>,
     pub authority: Authority,
     linked: BTreeSet<Name>,
+    /// The copies from before this start that no link names. A pool may have one from `cfgstore.environment`, which
+    /// shows only with a request. So each stays until the store could replace it.
+    unclaimed: BTreeSet<Name>,
     last: Option<Picture>,
     saver: Saver,
 }
 
 impl SavedCopies {
     pub fn new(layout: &Arc<Layout>) -> SavedCopies {
+        let found = Folder::all_environments(&layout.paths);
         SavedCopies {
-            linked: Folder::all(&layout.paths)
-                .iter()
-                .flat_map(Folder::environments)
-                .collect(),
+            linked: found.clone(),
+            unclaimed: found,
             saver: Saver::new(layout),
             layout: layout.clone(),
             authority: Authority::Files,
@@ -100,7 +113,9 @@ impl SavedCopies {
                 .iter()
                 .filter_map(|it| it.environment().parse().ok())
                 .collect();
+            self.unclaimed.retain(|it| !self.linked.contains(it));
         }
+        self.linked.extend(self.unclaimed.iter().cloned());
         self.linked.extend(
             self.layout
                 .usage
@@ -123,6 +138,7 @@ impl SavedCopies {
             is_current,
             authority: self.authority,
         };
+        self.unclaimed.retain(|it| !picture.can_replace(it));
         self.saver.send(self.last.insert(picture).clone());
     }
 

@@ -195,6 +195,10 @@ impl Dotenv {
                 Some(FOR_BUILD)
             } else if [APP_ENV, codeigniter::APP_ENV, wordpress::APP_ENV].contains(&&**name) {
                 Some("a program without the link must know where it runs")
+            } else if name == "DB_CONNECTION" {
+                Some(
+                    "a PHP without the extension would otherwise migrate Laravel's default SQLite file, and report success",
+                )
             } else if !known.has(name, pieces, seen(name).filter(|_| has_references)) {
                 Some("the store never had these values; it outranks them, so store or delete them yourself")
             } else {

@@ -1,15 +1,13 @@
 //! What `link` and `unlink` do about the option `cache-config`.
 
 use cfgstore_config_cache::{Inputs, remove_for_all_users};
-use cfgstore_links::deployment::live_first;
-use cfgstore_links::frameworks::laravel;
 use cfgstore_links::{KEEP_CONFIG_CACHE, Link, Links};
+
+use crate::views::links::live_laravel;
 
 /// Returns the next step towards a fast Laravel, if there is one.
 pub fn advice(link: &Link) -> Option<String> {
-    let application = live_first(&link.directory)
-        .next()
-        .filter(|it| laravel::is_in_use(it))?;
+    let application = live_laravel(&link.directory)?;
     if link.has(KEEP_CONFIG_CACHE) {
         None
     } else if !link.caches_config() {

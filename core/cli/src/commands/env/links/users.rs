@@ -219,12 +219,19 @@ impl Admissions {
                             name, environment, ..
                         }: &SiteUser| {
             format!(
-                "the unix user {name} {verb} its access to {environment}; if it may have kept the keys, run \
+                "the unix user {name} {verb} its access to {environment} through a link; if it may have kept the keys, run \
                  `cfgctl env rotate {environment}`, and change the passwords"
             )
         };
         for user in present.iter().filter(is_removed) {
-            Folder::of_mirror(&self.paths.site_link(user.uid)).remove(&user.environment)?;
+            let folder = Folder::of_mirror(&self.paths.site_link(user.uid));
+            folder.remove(&user.environment).map_err(|error| {
+                Failure::invalid(cause!(
+                    "cannot remove the copy of {} that was saved for {}: {error}",
+                    user.environment,
+                    user.name
+                ))
+            })?;
         }
         Ok(present.iter().filter(is_removed).map(describe).collect())
     }

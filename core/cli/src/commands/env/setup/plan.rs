@@ -6,17 +6,20 @@ use std::time::Duration;
 
 use cfgstore_client::cause;
 use cfgstore_config_cache::Inputs;
-use cfgstore_import::APP_ENV;
+use cfgstore_import::{APP_ENV, Reader};
 use cfgstore_links::deployment::{copies, is_same};
 use cfgstore_links::file::readable_links;
 use cfgstore_links::{
-    CACHE_CONFIG, KEEP_CONFIG_CACHE, Link, Links, NO_CHILDREN, NO_RESTART, TOOL_PREFIX, USER_PREFIX, tools,
+    CACHE_CONFIG, KEEP_CONFIG_CACHE, Link, Links, NO_CHILDREN, NO_RESTART, TOOL_PREFIX, USER_PREFIX, dotenv,
+    tools,
 };
 use cfgstore_os::{User, effective_user_id};
 
 use super::layout::{Layout, directory_named, links_of};
+use super::nginx;
 use super::users::{Search, Servers, Users, owner};
 use crate::arguments::env::{Framework, NewLink, Setup};
+use crate::commands::env::compose;
 use crate::commands::env::framework::Sources;
 use crate::commands::env::import::find_files;
 use crate::commands::env::site::{Site, name_of_reader};
@@ -31,6 +34,7 @@ pub struct Plan {
     /// The link that the application has now.
     pub present: Option<Link>,
     pub servers: Servers,
+    pub nginx: Vec<nginx::Parameter>,
     pub users: Users,
     pub link: NewLink,
 }
@@ -95,6 +99,7 @@ impl Plan {
                 ..Servers::default()
             }
         };
+        let nginx = nginx::parameters(|text| search.is_mentioned_in(text));
         let mut users = search.users(&servers);
         for &uid in &known {
             users.entry(uid).or_insert_with(|| ["named".into()].into());
@@ -126,6 +131,7 @@ impl Plan {
             app_env,
             present,
             servers,
+            nginx,
             users,
             link,
         })
@@ -212,6 +218,11 @@ fn new_site(
     declined.extend(
         &words(USER_PREFIX, &arguments.removed_users) | &words(TOOL_PREFIX, &arguments.removed_tools),
     );
+    if arguments.no_cache_config {
+        declined.insert(CACHE_CONFIG.into());
+    } else if arguments.cache_config {
+        declined.remove(CACHE_CONFIG);
+    }
     Ok(Site {
         environment: arguments.environment.to_string(),
         root: layout.root.clone(),
@@ -251,7 +262,30 @@ fn sources(
     } else if !arguments.files.is_empty() {
         sources.files.clone_from(&arguments.files);
     }
+    if recorded.is_none()
+        && arguments.reader.is_none()
+        && are_env_files(application, arguments.app_env.as_deref(), &sources.files)
+    {
+        sources.reader = Some(Reader::Compose);
+    }
     Ok(sources)
+}
+
+/// Returns whether Compose gives the application all its files.
+fn are_env_files(application: &Path, app_env: Option<&str>, chosen: &[String]) -> bool {
+    let files = match chosen {
+        [] => dotenv::files(application, app_env),
+        _ => chosen
+            .iter()
+            .map(|it| application.join(it))
+            .filter(|it| it.exists())
+            .collect(),
+    };
+    let of_compose = compose::env_files(application);
+    !files.is_empty()
+        && files
+            .iter()
+            .all(|file| of_compose.iter().any(|it| !it.is_raw && it.is(file)))
 }
 
 fn add_files(
@@ -298,7 +332,8 @@ fn options(arguments: &Setup, site: &Site, application: &Path, repeated: Option<
     let had = |option| repeated.is_some_and(|it| it.has(option));
     let keep_config_cache = arguments.keep_config_cache
         || had(KEEP_CONFIG_CACHE) && !arguments.cache_config && !arguments.no_cache_config;
-    let caches = Inputs::of(application, None).versions().is_some() || had(CACHE_CONFIG);
+    let has_cache = Inputs::of(application, None).versions().is_some();
+    let caches = has_cache && !site.declined.contains(CACHE_CONFIG) || had(CACHE_CONFIG);
     let found = tools::unlisted(application, &Link::of_everything(&site.environment));
     let mut tools = BTreeSet::from_iter(found.into_iter().map(String::from).chain(arguments.tools.clone()));
     tools.retain(|it| !site.declined.contains(&format!("{TOOL_PREFIX}{it}")));

@@ -14,6 +14,7 @@ use cfgstore_local::environment::Resolved;
 use cfgstore_os::{User, effective_user_id};
 use serde::Deserialize;
 
+use super::nginx::Parameter;
 use super::plan::Plan;
 use super::users::owner;
 use crate::arguments::env::{Framework, Setup};
@@ -104,7 +105,12 @@ impl<'a> Proof<'a> {
         if plan.site.framework == Framework::Cakephp && plan.present.is_none() {
             check_cakephp(&own, stored)?;
         }
-        if self.runners.is_empty() && is_configured && plan.present.is_none() {
+        let of_nginx = replaced_parameters(plan, stored);
+        changed.extend(of_nginx.iter().cloned());
+        // Without a cache, Laravel's env() also works outside of config/, where no comparison of settings sees it.
+        let may_miss_variables =
+            plan.site.framework == Framework::Laravel && !plan.site.is_importing && !self.runs_on_cache();
+        if (self.runners.is_empty() || may_miss_variables) && is_configured && plan.present.is_none() {
             let differs = |(name, it): &(&String, &Seen)| {
                 stored.values.get(*name).is_some_and(|value| *value != it.value())
             };
@@ -120,6 +126,8 @@ impl<'a> Proof<'a> {
         {
             let hint = if !plan.site.is_importing {
                 "check that this environment is meant for this site. If the stored values are the right ones, add --allow-changes"
+            } else if !of_nginx.is_empty() {
+                "a link outranks nginx's fastcgi_param. Move those values into the site's dotenv files, and delete their lines in nginx, which would outlive a rotation. Or add --allow-changes"
             } else if self.runs_on_cache() {
                 "the site runs on its configuration cache, which is older than .env, or was built with further variables. Put those into .env, and run `php artisan config:cache`. If a service provider sets these keys, add --allow-changes"
             } else {
@@ -258,6 +266,17 @@ impl<'a> Proof<'a> {
             Failure::invalid(cause!("nothing was linked, because {who} cannot load the configuration {how} a link: {why}").hint(hint))
         })
     }
+}
+
+/// Names each value of nginx that the link would replace, with its file.
+fn replaced_parameters(plan: &Plan, stored: &Resolved) -> Vec<String> {
+    let is_replaced = |it: &&Parameter| {
+        plan.present.is_none() && stored.values.get(&it.name).is_some_and(|new| *new != it.value)
+    };
+    let replaced = plan.nginx.iter().filter(is_replaced);
+    replaced
+        .map(|it| format!("{} of {}", it.name, it.file.display()))
+        .collect()
 }
 
 /// CakePHP takes either all of its file or nothing.

@@ -46,7 +46,7 @@ pub fn owner(path: &Path) -> Option<u32> {
 }
 
 impl Search<'_> {
-    fn is_mentioned_in(&self, text: &str) -> bool {
+    pub fn is_mentioned_in(&self, text: &str) -> bool {
         words(text).any(|word| {
             [&*self.site.root, self.named]
                 .iter()

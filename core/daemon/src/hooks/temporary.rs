@@ -1,0 +1,38 @@
+//! Gives commands a place for temporary files where `/tmp` is read-only, as in our systemd units and in many pods.
+//!
+//! `PrivateTmp=` would instead hide the host's files and sockets in `/tmp` from the commands that use them.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::{Once, OnceLock};
+
+use cfgstore_os::data_dir::HOOK_TMP;
+use rustix::fs::{Access, access};
+
+use super::LOG;
+
+const VARIABLE: &str = "TMPDIR";
+
+static DIRECTORY: OnceLock<PathBuf> = OnceLock::new();
+
+/// Decides whether the commands of this process need a directory. It changes no file.
+pub(crate) fn choose_directory(data_dir: &Path) {
+    if std::env::var_os(VARIABLE).is_none()
+        && access("/tmp", Access::WRITE_OK).is_err()
+        && let Ok(directory) = std::path::absolute(data_dir.join(HOOK_TMP))
+    {
+        DIRECTORY.get_or_init(|| directory);
+    }
+}
+
+/// Passes that directory to a command. The first call deletes what the commands of an earlier server have left.
+pub(super) fn provide(command: &mut Command) {
+    static CLEARED: Once = Once::new();
+    let Some(directory) = DIRECTORY.get() else { return };
+    CLEARED.call_once(|| drop(std::fs::remove_dir_all(directory)));
+    if let Err(error) = cfgstore_os::create_dirs(directory, 0o700) {
+        tracing::warn!(target: LOG, directory = %directory.display(), %error, "cannot create the directory for temporary files");
+        return;
+    }
+    command.env(VARIABLE, directory);
+}

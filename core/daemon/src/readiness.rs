@@ -1,0 +1,46 @@
+//! Tells our systemd units that the server has accepted its settings and ports, so that `systemctl start` can return.
+//!
+//! The units wait for a file, for a limited time. With `Type=notify`, systemd would kill a working server whose message
+//! never arrives, as when a drop-in starts an older version, or a wrapper that clears the environment.
+
+use std::convert::Infallible;
+use std::env;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::time::Duration;
+
+use cfgstore_client::host::SERVICE_DIR;
+use tokio::sync::mpsc::UnboundedReceiver;
+
+/// The runtime directories of `cfgstored.service` and `cfgstore-agent.service`.
+const DIRECTORIES: [&str; 2] = [SERVICE_DIR, "/run/cfgstore"];
+/// Holds systemd's id of the last start that succeeded.
+const FILE_NAME: &str = "started";
+/// A few mistakes show only when the store opens. That is usually quick, so a member gets this much time for it.
+const TIME_TO_OPEN: Duration = Duration::from_secs(2);
+
+/// Does nothing outside our units. It may be called again.
+pub(crate) fn report() {
+    let (Ok(directories), Ok(id)) = (env::var("RUNTIME_DIRECTORY"), env::var("INVOCATION_ID")) else {
+        return;
+    };
+    // A drop-in may add further directories.
+    for directory in directories.split(':').filter(|it| DIRECTORIES.contains(it)) {
+        if let Err(error) =
+            cfgstore_os::replace_file(&Path::new(directory).join(FILE_NAME), id.as_bytes(), 0o644)
+        {
+            tracing::warn!(target: "cfgstored", directory, %error, "cannot tell systemd that the server has started");
+        }
+    }
+}
+
+/// Reports for a member that has bound its ports, but still replays its log or waits for other members.
+pub(crate) async fn report_slow_start(bound: &mut UnboundedReceiver<Vec<SocketAddr>>) -> Infallible {
+    if bound.recv().await.is_some() {
+        // Only the first start of the process matters to systemd.
+        bound.close();
+        tokio::time::sleep(TIME_TO_OPEN).await;
+        report();
+    }
+    std::future::pending().await
+}

@@ -1,0 +1,76 @@
+//! The members of all objects of a JSON text, found in one pass.
+//!
+//! A parser that returns one level reads everything below it too. A descent with it would read a document once for each level.
+
+use std::collections::HashMap;
+
+use crate::json::{Item, MAX_DEPTH};
+
+/// It omits the objects within lists, and those beyond [`MAX_DEPTH`].
+pub(crate) struct Outline<'a> {
+    by_first_byte: HashMap<*const u8, Vec<Item<'a>>>,
+}
+
+/// An object whose end has not been read yet.
+struct Open<'a> {
+    start: usize,
+    members: Vec<Item<'a>>,
+    /// The name of the member that is being read, and the offset after its colon.
+    current: Option<(&'a str, usize)>,
+}
+
+impl<'a> Outline<'a> {
+    /// `text` must be valid JSON.
+    pub fn of(text: &'a str) -> Outline<'a> {
+        let mut by_first_byte = HashMap::new();
+        let mut open = Vec::<Open>::new();
+        let mut omitted_levels = 0_usize;
+        let mut last_string = "";
+        let mut bytes = text.bytes().enumerate();
+        while let Some((at, byte)) = bytes.next() {
+            let is_deepest = open.len() == MAX_DEPTH;
+            match (byte, open.last_mut()) {
+                (b'"', _) => last_string = &text[at..=closing_quote(&mut bytes).unwrap_or(at)],
+                (b'{', _) if omitted_levels == 0 && !is_deepest => open.push(Open {
+                    start: at,
+                    members: Vec::new(),
+                    current: None,
+                }),
+                (b'{' | b'[', _) => omitted_levels += 1,
+                (b'}' | b']', _) if omitted_levels > 0 => omitted_levels -= 1,
+                _ if omitted_levels > 0 => {}
+                (b':', Some(object)) => object.current = Some((last_string, at + 1)),
+                (b',' | b'}', Some(object)) => {
+                    if let Some((name, start)) = object.current.take() {
+                        object.members.push(Item {
+                            name: Some(name),
+                            value: text[start..at].trim_ascii(),
+                        });
+                    }
+                    if byte == b'}'
+                        && let Some(object) = open.pop()
+                    {
+                        by_first_byte.insert(text[object.start..].as_ptr(), object.members);
+                    }
+                }
+                _ => {}
+            }
+        }
+        Outline { by_first_byte }
+    }
+
+    /// Returns the members of a value that is a part of the text. Any other value has none.
+    pub fn members(&self, value: &str) -> &[Item<'a>] {
+        self.by_first_byte.get(&value.as_ptr()).map_or(&[], Vec::as_slice)
+    }
+}
+
+fn closing_quote(bytes: &mut impl Iterator<Item = (usize, u8)>) -> Option<usize> {
+    loop {
+        match bytes.next()? {
+            (at, b'"') => return Some(at),
+            (_, b'\\') => drop(bytes.next()),
+            _ => {}
+        }
+    }
+}

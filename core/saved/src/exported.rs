@@ -1,0 +1,81 @@
+//! The file from which a new container starts during an outage.
+//!
+//! It has the three lines of a saved copy, under the heading `cfgstore exported copy 1`. Its secrets are decrypted,
+//! because a data key would also open their later values.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cfgstore_client::environment::{Name, Stored, Text};
+use cfgstore_client::seal::{Keyring, managed_id};
+use serde::{Deserialize, Serialize};
+
+use crate::{Lack, SavedCopy, file};
+
+const HEADING: &str = "cfgstore exported copy 1";
+
+/// The variables of an environment at one revision.
+#[derive(Serialize, Deserialize)]
+pub struct ExportedCopy {
+    /// The name of the environment.
+    pub environment: String,
+    /// The store.
+    pub cluster_id: u64,
+    /// The certificates of its CAs, one of which a token names.
+    pub authorities: Vec<String>,
+    /// A revision at which the values were current.
+    pub revision: i64,
+    /// The time of the export.
+    pub unix_ms: u64,
+    /// The declaration, as the store has it.
+    pub declaration: String,
+    /// The template of each variable.
+    pub variables: BTreeMap<String, String>,
+    /// The names of those that the store encrypts.
+    pub secrets: BTreeSet<String>,
+}
+
+impl ExportedCopy {
+    /// The limit for its file.
+    pub const MAX_BYTES: usize = file::MAX_FILE_BYTES as usize;
+
+    /// Returns the text of the file.
+    pub fn encode(&self) -> String {
+        file::with_checksum(HEADING, self)
+    }
+
+    /// Reads a file, which may have passed through the shell or the editor of any system.
+    pub fn decode(bytes: &[u8]) -> Result<ExportedCopy, &'static str> {
+        let text = cfgstore_common::text::decode(bytes).map_err(|_| "it is damaged")?;
+        match text.trim() {
+            "" => Err("it is empty"),
+            text if !text.starts_with("cfgstore ") => Err("it is another kind of file"),
+            text => file::checked(HEADING, text.as_bytes()),
+        }
+    }
+
+    /// Returns the form that programs read, with a key of its own. It serves until somebody removes it.
+    pub fn to_saved(&self, name: &Name) -> Result<SavedCopy, String> {
+        let keyring = Keyring::generate(&managed_id(0), Vec::new())?;
+        let mut entries = BTreeMap::from([(name.folder(), self.declaration.clone())]);
+        for (variable, template) in &self.variables {
+            let (key, text) = (
+                name.key(variable),
+                Text::parse(template).map_err(|it| it.of(variable).to_string())?,
+            );
+            let stored = match self.secrets.contains(variable) {
+                true => Stored::seal(key.as_bytes(), text, &keyring).map_err(|it| it.to_string())?,
+                false => Stored::Plain(text),
+            };
+            entries.insert(key, String::from_utf8_lossy(&stored.encode()).into_owned());
+        }
+        Ok(SavedCopy {
+            cluster_id: self.cluster_id,
+            revision: self.revision,
+            // No mirror has this digest, so workers restart once there is one.
+            digest: self.unix_ms,
+            stands_in: Some(Lack::Environment),
+            keys: keyring.to_line().to_string(),
+            entries,
+        })
+    }
+}
