@@ -16,7 +16,7 @@ PLATFORM :=
 TEST_BUILD :=
 # What `make test-long` runs: one or more of SUITES. Each is also a target of its own, test-NAME.
 SUITE :=
-SUITES := applications cache-config console consul containers flags frameworks join monitoring packages php-debug php-memory \
+SUITES := applications boot cache-config console consul containers flags frameworks join monitoring packages php-debug php-memory \
 	php-types php-versions platforms previous reads releases situations sso upgrade zookeeper
 # What `make test-previous` runs, as arguments of pytest in the last release's source. Default: all of that suite.
 TESTS :=
@@ -26,7 +26,7 @@ export GIT_OPTIONAL_LOCKS := 0
 .PHONY: help setup setup-test build demo demo-stop check audit test test-full test-all test-php-debug test-php-memory test-php-types test-php-versions test-monitoring
 .PHONY: install uninstall packages test-packages lint test-flags test-frameworks test-zookeeper test-consul test-platforms test-releases test-situations test-join test-reads test-previous test-upgrade freeze-release soak fuzz
 .PHONY: bench bench-php bench-links bench-musl bench-languages bench-cluster bench-monitoring bench-cfgctl bench-discovery bench-releases fmt clean
-.PHONY: generate test-cache-config test-long docs test-containers bench-entrypoint test-applications console demo-console test-console test-sso bench-console screenshot
+.PHONY: generate test-boot test-cache-config test-long docs test-containers bench-entrypoint test-applications console demo-console test-console test-sso bench-console screenshot
 
 help:
 	@echo "make demo               Runs a PHP shop on cfgstore with php-fpm and nginx."
@@ -65,6 +65,7 @@ help:
 	@echo
 	@echo "Suites of make test-long:"
 	@echo "  applications  Runs WordPress, MediaWiki, Roundcube, phpMyAdmin and DokuWiki on the store (needs root)."
+	@echo "  boot          Boots the Debian packages in qemu, under a real systemd (needs root, on x86-64)."
 	@echo "  cache-config  Takes a cached Laravel through 200 changes under traffic, and kills its processes (needs root)."
 	@echo "  console       Runs all tests of the console in Chromium; make test-full runs the quick ones."
 	@echo "  consul        Runs the discovery tests with HAProxy, Traefik, Prometheus and Patroni (needs micromamba)."
@@ -75,11 +76,11 @@ help:
 	@echo "  monitoring    Runs the monitoring tests with 150 MB of data and further receivers (needs root)."
 	@echo "  packages      Installs cfgstore by every route on clean systems (needs root and micromamba)."
 	@echo "  php-debug     Runs the extension's tests in a thread-safe debug build of PHP."
-	@echo "  php-memory    Runs the extension's tests under valgrind; make test-full runs ten of them."
+	@echo "  php-memory    Runs the extension's tests under valgrind; make test-full runs eight of them."
 	@echo "  php-types     Checks the types of new PHP source with Mago, which it compiles first."
-	@echo "  php-versions  Runs the extension's tests in PHP 8.1, 8.4 and 8.5 (needs micromamba)."
+	@echo "  php-versions  Runs the extension's tests in PHP 8.1, 8.4, 8.5 and 8.6 (needs micromamba)."
 	@echo "  platforms     Builds and tests the files for musl and, with qemu, for ARM64 (needs root and micromamba)."
-	@echo "  previous      Runs the last release's tests of joins, environments, containers and its Composer package (needs root)."
+	@echo "  previous      Runs the last release's tests of joins, environments, containers, PHP, Python and cfgctl (needs root)."
 	@echo "  reads         Runs php-fpm with shared values through writes, reloads and kills for 20 minutes."
 	@echo "  releases      Runs the tests of releases with ten hosts, and with one that is stale."
 	@echo "  situations    Runs every feature through restarts, outages, restores and the like; make test-full runs the quick cells."
@@ -170,6 +171,10 @@ test-packages:
 	@php=$$(scripts/get-php.sh 8.4) && PHP_CONFIGS="$$php $$PHP_CONFIGS" $(MAKE) --no-print-directory packages
 	@CFGSTORE_BUILD_DIR=$(BUILD)/portable tests/run --long -m long -rfEP tests/packages
 
+test-boot:
+	@scripts/setup.sh test-boot
+	@tests/run --long -v tests/boot
+
 test-platforms:
 	@scripts/test/test-platforms.sh $(PLATFORM)
 
@@ -181,7 +186,7 @@ test-php-memory:
 	@tests/run --long -n auto php-ext/tests -k valgrind
 
 test-php-types:
-	@scripts/setup.sh test test-frameworks
+	@scripts/setup.sh test test-frameworks parsers
 	@CFGSTORE_BUILD_DIR=. tests/run --long scripts/lint -k php_types
 
 test-console:
@@ -214,8 +219,9 @@ test-containers test-join test-reads test-releases test-situations: test-%:
 # Today's tests of the same areas say what to install.
 test-previous: export CFGSTORE_PREVIOUS_TESTS = $(TESTS)
 test-previous:
-	@$(if $(CFGSTORE_BUILD_DIR),,scripts/test/prepare.sh tests/{join,environments,containers} bindings/php)
-	@CFGSTORE_BUILD_DIR="$(or $(CFGSTORE_BUILD_DIR),build/test)" tests/run --long -m long -sv tests/compat/test_previous.py
+	@$(if $(CFGSTORE_BUILD_DIR),,scripts/test/prepare.sh tests/{join,environments,containers,compat} bindings/php)
+	@CFGSTORE_BUILD_DIR="$(or $(CFGSTORE_BUILD_DIR),build/test)" tests/run --long -m long -sv tests/compat/test_previous.py \
+		$(if $(TESTS)$(CFGSTORE_BUILD_DIR),-k released_package)
 
 test-upgrade:
 	@CFGSTORE_OLD_COMMIT=$(OLD) tests/run --long -s tests/compat/test_upgrade.py

@@ -10,15 +10,18 @@ x-image: &image
 x-application: &application
   <<: *image
   entrypoint: [cfgctl, entrypoint, docker-php-entrypoint]
-  environment:
+  environment: &environment
     CFGSTORE_JOIN_TOKEN_FILE: /run/join/token
     CFGSTORE_ENVIRONMENT: shop/dev
   user: www-data
   working_dir: /app
   volumes: [&code "./examples/shop:/app", "token:/run/join:ro", "agents:/var/lib/cfgstore"]
   depends_on: {setup: {condition: service_completed_successfully}}
-  # A worker exits when a variable changes.
+  # PHP runs once the container has its variables. An image's own check would suit only its web server.
+  healthcheck: {test: [CMD, php, -r, ";"], interval: 5s, start_period: 30s}
   restart: unless-stopped
+  # Allow for your longest job or task.
+  stop_grace_period: 90s
 
 services:
   shop:
@@ -29,6 +32,7 @@ services:
   worker:
     <<: *application
     command: [php, worker.php]
+    environment: {<<: *environment, CFGSTORE_RESTART_WORKERS: "1"}
 
   store:
     <<: *image
@@ -41,6 +45,7 @@ services:
     environment: {CFGSTORE_DATA_DIR: /store/data}
     user: root
     volumes: ["store:/store"]
+    healthcheck: {test: [CMD, cfgctl, --no-start, endpoint, health], interval: 5s, start_period: 30s}
     # The console has no TLS here, so publish it only on loopback.
     ports: ["127.0.0.1:${CONSOLE_PORT:-2390}:2390"]
     # Its log would bury the password. `docker compose logs store` shows it.
@@ -59,17 +64,19 @@ services:
         if [ ! -e /store/prepared ]; then
           ctl cluster create --name store --address store --nat >/dev/null
           ctl apply -f config --prefix /shop/
-          ctl env import shop/dev .env.example
+          # The empty secrets of .env.example would hide those of a .env.
+          if [ -e .env ]; then ctl env import shop/dev .env; else ctl env import shop/dev .env.example; fi
           rm -f /run/join/token
           touch /store/prepared
         fi
         [ -s /run/join/token ] ||
-          ctl token create host --env shop/dev --prefix /shop/ --reusable --ttl 3650d >/run/join/token
+          ctl token create host --env shop/dev --prefix /shop/ --read-only-variables --reusable --ttl 3650d >/run/join/token
         ctl console enable http://localhost:${CONSOLE_PORT:-2390} --listen 0.0.0.0:2390 --allow-plain-text
     environment: {CFGSTORE_DATA_DIR: /store/data}
     user: root
     working_dir: /app
     volumes: [*code, "store:/store", "token:/run/join"]
+    healthcheck: {disable: true}
     depends_on: [store]
 
 volumes:

@@ -43,5 +43,6 @@ VOLUME /var/lib/cfgstore
 EXPOSE 2379 2380
 # The check uses the socket in the data directory, so it needs neither a certificate nor a password.
 # It fails without a majority and during an alarm. Podman and buildah keep it only with `--format docker`.
-HEALTHCHECK --interval=10s --timeout=10s --start-period=60s CMD ["cfgctl", "--no-start", "endpoint", "health"]
-CMD ["cfgstored", "--listen-client-urls", "http://0.0.0.0:2379", "--auto-compaction-retention", "24h"]
+HEALTHCHECK --interval=10s --timeout=10s --start-period=60s CMD ["cfgctl", "--no-start", "--main-server", "endpoint", "health"]
+# These flags outrank ETCD_* variables, unless the server could not start with them.
+CMD ["cfgstored", "--image-defaults", "--listen-client-urls", "http://0.0.0.0:2379", "--auto-compaction-retention", "24h"]

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
 # Prints the path of a php-config for the given PHP version. Its --php-binary runs on this machine, and its phpize is
 # in the same folder. A PHP that the machine lacks is put into target/ once:
-#   8.2, 8.4            Debian 12's and Debian 13's packages. For musl, the headers of their source, and a build of 8.2
-#                       for this machine's processor
-#   8.2-zts, 8.4-zts    a minimal thread-safe command line, compiled from that source
+#   8.2, 8.4, 8.6       the packages of Debian 12, 13 and experimental. For musl, the headers of their source, and a build
+#                       of 8.2 for this machine's processor
+#   those with -zts     a minimal thread-safe command line, compiled from that source
 #   8.2-debug           a thread-safe build with the engine's checks for leaks, reference counts and immutable values
 #   others              conda-forge, which has 8.1 and 8.5 and needs micromamba
 # To use a version that no source has, such as 8.3, install it with the prefix target/php-versions/VERSION.
@@ -18,14 +18,17 @@ use_platform "${2:-$own_platform}"
 name=$1 version=${1%-*}
 prefix=$(realpath -m "${CARGO_TARGET_DIR:-target}")/php-versions/$name
 [ "$platform" = "$own_platform" ] || prefix=$platform_folder/php-$name
-declare -A debian_suites=([8.2]=bookworm [8.4]=trixie)
+declare -A debian_suites=([8.2]=bookworm [8.4]=trixie [8.6]=experimental)
 
 # Unpacks PHP with its libraries, and writes wrappers that run it with that suite's C library.
 # shellcheck disable=SC2016 # the wrappers expand these
 from_debian() {
     local root=$prefix/root libraries package program
     use_debian deb "${debian_suites[$version]}" "$work" "${debian_arch:-}"
-    "${apt[@]}" install --download-only --no-install-recommends "php$version"-{cli,cgi,fpm,apcu,intl,mbstring,xml,sqlite3,mysql}
+    local packages=("php$version"-{cli,cgi,fpm,intl,mbstring,xml,sqlite3,mysql})
+    # Debian builds APCu only for a suite's default PHP.
+    [ "${debian_suites[$version]}" = experimental ] || packages+=("php$version-apcu")
+    "${apt[@]}" install --download-only --no-install-recommends "${packages[@]}"
     (cd "$work/archives" && "${apt[@]}" download "php$version-dev")
     mkdir -p "$root" "$prefix/bin"
     for package in "$work"/archives/*.deb; do dpkg-deb -x "$package" "$root"; done
@@ -109,9 +112,9 @@ if [ ! -x "$prefix/bin/php-config" ]; then
     rm -rf "$work" "$prefix"
     fetch_libc >&2
     case $name/$platform in
-        8.[24]/*-gnu) from_debian ;;
-        8.2/"$(uname -m)"-musl | 8.[24]-*/"$own_platform") from_source ;;
-        8.[24]/*-musl) headers_only ;;
+        8.[246]/*-gnu) from_debian ;;
+        8.2/"$(uname -m)"-musl | 8.[246]-*/"$own_platform") from_source ;;
+        8.[246]/*-musl) headers_only ;;
         *.[0-9]/"$own_platform") from_conda ;;
         *) echo "get-php: there is no source for PHP $name on $platform: install it with the prefix $prefix" && exit 1 ;;
     esac >&2

@@ -94,6 +94,14 @@ if [[ " $* " == *" php "* ]] && ! extensions=$("${PHP_CONFIG:-php-config}" --ext
     fail "nothing was changed, because ${PHP_CONFIG:-php-config} does not run. Install PHP's development files (php-dev)," \
         'set PHP_CONFIG, or leave out the extension with PARTS="server c"'
 fi
+if [[ $remove && -z $root ]]; then
+    # shellcheck source=deploy/packages/links.sh
+    . "$source/deploy/packages/links.sh"
+    case " $* " in
+        *" server "*) warn_of_missing_server ;;
+        *" php "*) warn_of_missing_extension PHP ;;
+    esac
+fi
 for part; do
     case $part in
         server | c-runtime | c-dev | php) "$part" ;;

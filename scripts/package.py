@@ -119,9 +119,11 @@ def describe(phps: list[Php]) -> list[Package]:
     # Debian has no thread-safe PHP, and the php-fpm of other distributions is not thread-safe either.
     for php in (php for php in phps if not php.version.endswith("-zts")):
         prefix = f"php{php.version}"
+        # Distributions write 8.6.0RC3 with a tilde, which sorts before 8.6.0, and Debian also in lower case.
+        oldest = re.sub(r"(alpha|beta|RC)", r"~\1", php.oldest).replace("-dev", "~")
         # For the virtual package alone, apt might choose Apache's module.
-        depends = f"cfgstore (>= {{version}}), {prefix}-common (>= {php.oldest}), {prefix}-cli | phpapi-{php.api}"
-        requires = f"cfgstore >= {{version}}, php(zend-abi) = {php.api}-64, php-common >= {php.oldest}"
+        depends = f"cfgstore (>= {{version}}), {prefix}-common (>= {oldest.lower()}), {prefix}-cli | phpapi-{php.api}"
+        requires = f"cfgstore >= {{version}}, php(zend-abi) = {php.api}-64, php-common >= {oldest}"
         packages.append(Package(
             "php", f"cfgstore extension for PHP {php.version}", f"{prefix}-cfgstore", f"{prefix}-cfgstore", "php",
             {"Depends": depends}, {"Requires": requires}, php,
@@ -312,8 +314,8 @@ def script(package: Package, suffix: str) -> str | None:
     file = SOURCE / f"{'php' if package.php else package.deb}.{suffix}"
     if not file.exists():
         return None
-    text = re.sub(r"# shellcheck source=host.sh\n", "", file.read_text())
-    text = text.replace(". ./host.sh\n", (SOURCE / "host.sh").read_text())
+    inclusion = re.compile(r"# shellcheck source=(\S+)\n\. \./\1\n")
+    text = inclusion.sub(lambda found: (SOURCE / found[1]).read_text(), file.read_text())
     return text.replace("@PHP@", package.php.version) if package.php else text
 
 

@@ -77,6 +77,7 @@ need_for() {
             test-packages)
                 need_for packages nspawn hosts openssl yaml
                 need socat:socat mmdebstrap:mmdebstrap lintian:lintian buildah:buildah bwrap:bubblewrap cgi-fcgi:libfcgi-bin curl:curl ;;
+            test-boot) need_for mkfs && need qemu-system-x86_64:qemu-system-x86 mmdebstrap:mmdebstrap ;;
             test-platforms) need /usr/share/doc/busybox-static:busybox-static ;;
             setcap) need setcap:libcap2-bin ;;
             php-debug) need pkg-config:pkg-config autoconf:autoconf automake:automake libtoolize:libtool ;;
@@ -91,12 +92,12 @@ need_for() {
             chromium | faketime | openssl | strace | valgrind) need "$name:$name" ;;
             dig) need dig:bind9-dnsutils ;;
             etcd) need etcd:etcd-server etcdctl:etcd-client ;;
-            fcgi) need cgi-fcgi:libfcgi-bin ;;
             gevent | yaml) need "$python/$name:python3-$name" ;;
             go) need go:golang-go ;;
             hosts) need mount:mount setpriv:util-linux ip:iproute2 systemd-analyze:systemd ;;
             java) need mvn:maven javac:default-jdk-headless ;;
             mkfs) need mkfs.ext4:e2fsprogs ;;
+            nft) need nft:nftables ;;
             nginx) need nginx:nginx-light ;;
             nspawn) need systemd-nspawn:systemd-container pkg-config:pkgconf cmake:cmake pgrep:procps ;;
             parsers) need /usr/share/php/{Dotenv:php-vlucas-phpdotenv,Symfony/Component/{Dotenv:php-symfony-dotenv,Yaml:php-symfony-yaml}} ;;

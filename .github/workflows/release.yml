@@ -109,7 +109,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        php: ["8.1", "8.2", "8.3", "8.4", "8.5"]
+        php: ["8.1", "8.2", "8.3", "8.4", "8.5", "8.6"]
         system: [bookworm, alpine]
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
@@ -125,9 +125,12 @@ jobs:
         run: |
           version=${GITHUB_REF_NAME#v}
           name=dist/cfgstore-$version-php$PHP-$SYSTEM image=php-with-cfgstore:$version-$PHP-fpm-$SYSTEM
+          # Until a version of PHP is released, its official images have another tag.
+          base=php:$PHP-fpm-$SYSTEM
+          [ "$PHP" != 8.6 ] || docker pull "$base" || base=php:$PHP-rc-fpm-$SYSTEM
           build() {
             docker buildx build --provenance=false --file deploy/php.Dockerfile --build-arg "CFGSTORE_COMMIT=$GITHUB_SHA" \
-              --build-arg "PHP_IMAGE=php:$PHP-fpm-$SYSTEM" --build-arg "RUST_IMAGE=rust:1-$SYSTEM" "$@" .
+              --build-arg "PHP_IMAGE=$base" --build-arg "RUST_IMAGE=rust:1-$SYSTEM" "$@" .
           }
           mkdir dist
           build --target files --output type=tar,dest=- | gzip >"$name-$(uname -m).tar.gz"

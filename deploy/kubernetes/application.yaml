@@ -80,6 +80,8 @@ spec:
         - name: php-fpm
           # Your application, on the image of deploy/php.Dockerfile.
           image: registry.example.org/shop:TAG
+          # This replaces the image's `cfgctl entrypoint`, which would start a second agent.
+          command: [php-fpm]
           ports:
             - {name: fastcgi, containerPort: 9000}
           env:

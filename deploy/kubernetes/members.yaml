@@ -148,8 +148,9 @@ spec:
             httpGet: {path: /livez, port: metrics}
             timeoutSeconds: 5
             failureThreshold: 6
+          # A rolling update must wait until the others have found the new address, or the next stop ends the majority.
           readinessProbe:
-            httpGet: {path: /readyz, port: metrics}
+            httpGet: {path: "/readyz?reachable=true", port: metrics}
             periodSeconds: 5
             timeoutSeconds: 5
           resources:

@@ -9,7 +9,16 @@ BACKUPS=/var/backups/cfgstore
 CLAIM=/run/cfgstored
 
 systemd_runs() { [ -d /run/systemd/system ]; }
-is_active() { systemd_runs && systemctl --quiet is-active "$1"; }
+
+# For up to 30 seconds, a unit's server runs although the unit is not active yet. It must not pass for a client's server.
+is_active() {
+    systemd_runs || return 1
+    for _ in $(seq 40); do
+        [ "$(systemctl show --property=SubState "$1" 2>/dev/null)" = SubState=start-post ] || break
+        sleep 1
+    done
+    systemctl --quiet is-active "$1"
+}
 
 # The variables of the administrator's shell must not select another store.
 control() { env -i PATH=/usr/sbin:/usr/bin cfgctl "$@"; }
@@ -75,12 +84,28 @@ own_setup() {
     fi
 }
 
+# Settings outlive a purge, and may name certificates that do not exist yet. So the administrator enables their service.
+advise_service() {
+    command -v systemctl >/dev/null || return 0
+    if [ -e /etc/cfgstore/agent.env ]; then
+        unit=cfgstore-agent
+    elif [ -s /etc/cfgstore/member.env ] || [ -e /etc/systemd/system/cfgstored.service ]; then
+        unit=cfgstored
+    else
+        return 0
+    fi
+    if is_active cfgstored || is_active cfgstore-agent; then return 0; fi
+    echo "cfgstore: the service does not run. Check its settings in /etc/cfgstore, and run: systemctl enable --now $unit"
+    echo "cfgstore: then run cfgctl doctor, which says if PHP's user still needs access."
+}
+
 # Prepares the host for both ways to run the store, because an image that is built without systemd may boot with it.
 # Fails on a host that must stay as it is.
 set_up() {
     reason=$(own_setup)
     if [ -n "$reason" ]; then
         echo "cfgstore: $reason, so no service or permission was changed, and running servers were not restarted."
+        advise_service
         return 1
     fi
     install -d -m 755 $AGENTS
@@ -103,6 +128,8 @@ set_up() {
     [ -e $BACKUPS ] || install -d -m 700 -o "$(stat -L -c %u $STORE)" $BACKUPS || true
 }
 
+report_failed_start() { echo "cfgstore: the service did not start; see journalctl -u $1" >&2; }
+
 start_service() {
     { systemd_runs && systemctl --quiet is-enabled cfgstored.service && policy_allows start; } || return 0
     (
@@ -113,7 +140,7 @@ start_service() {
             flock --wait 60 9 && control stop --data-dir $STORE >/dev/null
         fi
         service_do start cfgstored.service
-    ) || echo "cfgstore: the service did not start; see journalctl -u cfgstored" >&2
+    ) || report_failed_start cfgstored
 }
 
 # Stops the servers that clients have started, and will start again. Nothing might start any other server again.
@@ -142,7 +169,7 @@ restart_servers() {
         return
     fi
     if is_active cfgstored; then
-        service_do try-restart cfgstored.service || true
+        service_do try-restart cfgstored.service || report_failed_start cfgstored
     elif systemd_runs && systemctl --quiet is-failed cfgstored.service; then
         # This version may be the repair.
         systemctl reset-failed cfgstored.service || true
@@ -151,9 +178,9 @@ restart_servers() {
         start_service
     fi
     if is_active cfgstore-agent; then
-        service_do try-restart cfgstore-agent.service || true
+        service_do try-restart cfgstore-agent.service || report_failed_start cfgstore-agent
     elif systemd_runs && systemctl --quiet is-enabled cfgstore-agent.service; then
-        service_do start cfgstore-agent.service || true
+        service_do start cfgstore-agent.service || report_failed_start cfgstore-agent
     fi
     stop_autostarted
 }

@@ -21,7 +21,7 @@ esac
 
 read -ra configs <<<"${PHP_CONFIGS:-}"
 if [ "$platform" = "$own_platform" ]; then
-    [ -n "${PHP_VERSIONS:-}" ] || configs=(/usr/bin/php-config8.[1-5] "${configs[@]}")
+    [ -n "${PHP_VERSIONS:-}" ] || configs=(/usr/bin/php-config8.[1-6] "${configs[@]}")
     [[ ${#configs[@]} -gt 0 || -n ${PHP_VERSIONS:-} ]] || configs=("${PHP_CONFIG:-php-config}")
 else
     [[ ${#configs[@]} -gt 0 || -n ${PHP_VERSIONS:-} ]] || PHP_VERSIONS=8.2

@@ -5,7 +5,7 @@
 # --apt prints only the names of the missing Debian packages, and succeeds.
 set -euo pipefail
 shopt -s nullglob
-oldest_php=8.1 newest_php=8.5
+oldest_php=8.1 newest_php=8.6
 
 only_apt=false
 if [ "${1:-}" = --apt ]; then only_apt=true && shift; fi

@@ -10,6 +10,8 @@ use_debian() {
     repository=${DEBIAN_MIRROR:-$(debian_mirror)}
     : "${repository:?apt knows no Debian mirror. Install debian-archive-keyring, and set DEBIAN_MIRROR to the URL of one}"
     echo "$type [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $repository $suite main" >"$state/parts/suite.list"
+    # The suite experimental is incomplete, and takes the other packages from sid.
+    [ "$suite" != experimental ] || sed -i 'p; s/ experimental main$/ sid main/' "$state/parts/suite.list"
     touch "$state/status"
     apt=(apt-get -qq -o Dir::Etc::sourcelist=/dev/null -o "Dir::Etc::sourceparts=$state/parts" -o "Dir::State=$state"
         -o "Dir::State::status=$state/status" -o "Dir::Cache=$state" -o APT::Sandbox::User=root -o Acquire::Languages=none

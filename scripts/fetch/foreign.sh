@@ -43,9 +43,16 @@ etcd_clients() (
     fi
 )
 
+compose() {
+    [ ! -x "$out/compose-5/bin/docker-compose" ] && command -v micromamba >/dev/null || return 0
+    rm -rf "$out/compose-5"
+    micromamba create -qy -p "$out/compose-5" --override-channels -c conda-forge docker-compose=5 >/dev/null
+}
+
 for name; do
     case $name in
         etcd-clients) etcd_clients ;;
+        compose) compose ;;
         consul) tests/foreign/consul/fetch.sh "$out" ;;
         zookeeper) tests/foreign/zookeeper/fetch.sh zookeeper ;;
         zookeeper-clients) tests/foreign/zookeeper/fetch.sh kazoo go-zookeeper ;;

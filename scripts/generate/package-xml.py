@@ -20,6 +20,7 @@ SOURCES = [
     *(f"php-ext/{name}" for name in ("Cargo.toml", "Makefile.frag", "build.rs", "c", "config.m4", "src")),
     *(f"scripts/{name}.sh" for name in ("build", "build-console", "build/check-tools", "build/rustc-lto", "install")),
     "scripts/build/npm-packages.mjs",
+    "deploy/packages/links.sh",
 ]
 TESTS = re.compile(r"/(\w+_)?tests(/|\.rs$)|/fuzz/|/mirror/model/")
 # Cargo refuses a workspace in which a member or a declared target lacks its file, even if it builds neither.
@@ -63,7 +64,7 @@ TEMPLATE = """\
   <required>
    <php>
     <min>8.1.0</min>
-    <max>8.5.99</max>
+    <max>8.6.99</max>
    </php>
    <pearinstaller>
     <min>1.10.0</min>

@@ -115,6 +115,9 @@ def php_types(files: list[Path]) -> Iterator[Check]:
             includes.append(f"{output(REPOSITORY / 'scripts/fetch/get-framework.sh', framework, suite)}/{folder}")
         else:
             includes.append("/usr/share/php/Psr")
+        if framework == "symfony":
+            # `env setup` uses this component, which the bundle's tests do without.
+            includes.append("/usr/share/php/Symfony/Component/Dotenv")
         paths = [file for file in typed if frameworks[file] == framework]
         settings = {
             "php-version": "8.2",

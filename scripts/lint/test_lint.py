@@ -47,7 +47,9 @@ def test_each_tool_refuses_its_faulty_file():
     assert refusals({name: faulty for name, _, _, faulty in FILES}) == {check for _, check, _, _ in FILES}
 
 
+# A slow machine compiles Mago for longer than the usual bound.
 @pytest.mark.long
+@pytest.mark.timeout(0)
 def test_php_types_of_the_repository():
     assert subprocess.call([LINT, "--php-types"]) == 0
 

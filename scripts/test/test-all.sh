@@ -34,6 +34,7 @@ run test-containers root
 run test-applications root
 run test-monitoring root
 run test-zookeeper root
+run test-boot root
 run test-previous root
 run test-upgrade
 run test-platforms root micromamba

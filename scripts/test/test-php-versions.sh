@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
 # Builds the extension for other PHP versions and runs its tests with each. Needs cfgstored in $CFGSTORE_BUILD_DIR (default: build).
 # get-php.sh fetches them.
-# usage: test-php-versions.sh [VERSION…]    default: 8.1 8.4 8.5 (`make test` covers the machine's own)
+# usage: test-php-versions.sh [VERSION…]    default: 8.1 8.4 8.5 8.6 (`make test` covers the machine's own)
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
-[ $# -gt 0 ] || set -- 8.1 8.4 8.5
+[ $# -gt 0 ] || set -- 8.1 8.4 8.5 8.6
 
 failed=()
 for version; do

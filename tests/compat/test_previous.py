@@ -33,6 +33,8 @@ SUITES = {
     ],
     **{name: [f"bindings/php/tests/{name}"] for name in ("Package", "Laravel", "Symfony", "WordPress")},
 }
+# These call each interface once. The others take too long for CI.
+IN_EVERY_RUN = "Conformance", "Cfgctl", "Package"
 # These compare the package with all names of the extension, which may have gained some.
 SAME_VERSION_ONLY = [f"--ignore=bindings/php/tests/Package/{name}Test.php" for name in ("Interfaces", "Polyfill")]
 LONG_SUITES = {
@@ -102,6 +104,7 @@ def test_c(world, source):
             run(program, world.store("--listen-client-urls", "http://127.0.0.1:0").url)
 
 
+@pytest.mark.long
 @pytest.mark.root
 @pytest.mark.timeout(1800)
 def test_cfgctl_in_rust(world, source):
@@ -117,8 +120,10 @@ def test_cfgctl_in_rust(world, source):
     native.run("env", "-C", crate, program, "--test-threads=1")
 
 
-def class_for(arguments):
+def class_for(name, arguments):
     class Suite:
+        pytestmark = [] if name in IN_EVERY_RUN else [pytest.mark.long]
+
         def test(self, source):
             run_pytest(source, *arguments)
 
@@ -126,4 +131,4 @@ def class_for(arguments):
 
 
 # Each class can have its own worker.
-globals().update({f"Test{name}": class_for(arguments) for name, arguments in SUITES.items()})
+globals().update({f"Test{name}": class_for(name, arguments) for name, arguments in SUITES.items()})

@@ -286,8 +286,11 @@ class Writes:
     def reveals(self):
         variables = [{"name": "DB_PASSWORD", "template": "example"}]
         self.v3("environments/write", environment=self.name, create=True, variables=variables)
+        # Without authentication, only a member's socket reveals a secret.
+        cfgctl = self.clients.build / "cfgctl", "--endpoints", self.member.server.socket, "--timeout=60"
         # It raises the feature level if it can, and works even if it cannot.
-        require(self.cfgctl("env", "get", self.name, "DB_PASSWORD").stdout == b"example\n", "the secret is revealed")
+        revealed = self.clients.run(*cfgctl, "env", "get", self.name, "DB_PASSWORD").stdout
+        require(revealed == b"example\n", "the secret is revealed")
 
     def redaction(self):
         for value in "12":

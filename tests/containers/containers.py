@@ -1,5 +1,6 @@
 """Containers without an image: namespaces on this machine's root, which they cannot write."""
 
+import contextlib
 import os
 import shlex
 import signal
@@ -48,9 +49,14 @@ def as_user(user, env):
 
 
 class Container:
-    """Starts `command` as process 1. It has 64 MiB of /dev/shm unless `shm` is given."""
+    """Starts `command` as process 1. It has 64 MiB of /dev/shm unless `shm` is given.
 
-    def __init__(self, world, *command, env=None, user=0, volume=None, shm=None, name=None, **options):
+    `prepare` are further shell commands for its mounts, and `outside` a program that chooses its network.
+    """
+
+    def __init__(
+        self, world, *command, env=None, user=0, volume=None, shm=None, name=None, prepare=(), outside=(), **options
+    ):
         self.env, self.user = env or {}, user
         (world.dir / "app").mkdir(0o755, exist_ok=True)
         mounts = {BIN: BUILD, APP: world.dir / "app", "/var/lib/cfgstore": volume, "/dev/shm": shm}
@@ -60,20 +66,37 @@ class Container:
             f"mkdir {BIN} {APP} /var/lib/cfgstore",
             *(f"mount -n --bind {shlex.quote(str(source))} {path}" for path, source in mounts.items() if source),
             *([] if shm else ["mount -n -t tmpfs -o size=64m shm /dev/shm"]),
-            "mount -n -t tmpfs -o ro tmpfs /tmp",
+            f"cd {APP}",
+            *prepare,
+            "if [ -d /run/tmp ]; then mount -n --bind /run/tmp /tmp; else mount -n -t tmpfs -o ro tmpfs /tmp; fi",
             *(f"mount -n -o remount,bind,ro {path}" for path in ("/", "/run", "/var/lib")),
-            f'cd {APP} && exec "$@"',
+            'exec "$@"',
         ]
-        namespaces = "unshare", "--uts", "--ipc", "--pid", "--kill-child", "--mount-proc"
+        namespaces = *outside, "unshare", "--uts", "--ipc", "--pid", "--kill-child", "--mount-proc"
         line = *namespaces, "sh", "-ec", "\n".join(steps), "-", *as_user(user, self.env), *command
         self.process = world.spawn(*line, **options)
         self.log = self.process.log
+        world.callback(self.remove)
+
+    def remove(self):
+        """If `unshare` is killed, its processes live a moment longer, and write to a volume that is being deleted.
+
+        If their process 1 is killed instead, `unshare` ends only after all of them.
+        """
+        # A test may have suspended `unshare`. The world then kills it.
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError, subprocess.TimeoutExpired):
+            if self.process.poll() is None:
+                for child in self.children().split():
+                    os.kill(int(child), signal.SIGKILL)
+                    self.process.wait(10)
+
+    def children(self):
+        return Path(f"/proc/{self.process.pid}/task/{self.process.pid}/children").read_text()
 
     @property
     def pid(self):
-        children = Path(f"/proc/{self.process.pid}/task/{self.process.pid}/children")
         assert self.process.poll() is None, self.log()
-        return int(eventually(children.read_text))
+        return int(eventually(self.children))
 
     def until(self, text):
         """Waits for some output, and returns the container."""

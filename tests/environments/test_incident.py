@@ -198,6 +198,16 @@ def test_a_first_join_keeps_the_site_and_its_steps_move_the_environment(world, u
     eventually(lambda: page() == php(users, store).stdout == "mysql://db2")
 
 
+def test_a_first_join_keeps_the_copy_of_a_pool_with_a_setting(users):
+    store, member = declare(users.store()), create(users.store())
+    settings = f"cfgstore.data_dir={store.dir}", f"cfgstore.environment={PROD}"
+    pool, page = Fpm(users.world, *settings, workers=1, env=store.env()), users.directory(PROD) / "index.php"
+    eventually(lambda: pool.respond(page)[1] == PASSWORD and copies(store))
+    store.ctl("join", token(member, "host"), "--name=web", "--set-aside")
+    assert store.restart().ctl("env", "get", PROD, "DB_PASSWORD", "--host-copy").strip() == PASSWORD
+    assert pool.respond(page)[1] == PASSWORD
+
+
 def test_damaged_certificates_are_replaced(world, pair):
     member, web = pair
     (web.dir / "cluster/node.crt").write_text("")
@@ -264,7 +274,7 @@ def test_a_mistyped_token_leaves_the_copy(users, pair):
 def test_the_copy_stands_in_for_what_a_running_store_has_lost(users, store, lost):
     switch_off(store)
     run("rm", "-rf", *lost, cwd=store.dir)
-    store.start()
+    store.start().ctl("put", "/early", "1")
     eventually(lambda: users.password(store, SHOP) == PASSWORD)
     assert "note" in store.restart().ctl("env", "explain", users.directory(PROD))
     assert users.password(store, SHOP) == PASSWORD

@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import re
 import shutil
 import socket
 import subprocess
@@ -14,7 +15,7 @@ from environments.saved import change, copies
 from environments.unix_users import BLOG, SHOP, Users
 from harness import eventually, run
 from harness.fpm import Fpm
-from join.joining import add_host, add_member, create
+from join.joining import add_host, add_member, create, voters
 
 pytestmark = pytest.mark.isolated
 
@@ -168,6 +169,24 @@ class TestSingleHost(Role):
 
 class TestMember(Role):
     role = "member"
+
+    def test_the_site_runs_while_a_damaged_log_is_replaced(self, world):
+        site = Site(world, self.role)
+        add_member(site.leader, site.users.store())
+        site.change_password()
+        switch_off(site.host)
+        for file in site.host.dir.glob("wal/*.wal"):
+            file.write_text("damage" * 1000)
+        assert not site.boot()
+        manual = (harness.ROOT / "docs/wal-format.md").read_text()
+        run("sh", "-ec", re.search(r"sh -c 'cd /var/lib/cfgstore && (.*)'", manual)[1], cwd=site.host.dir)
+        site.host.start()
+        site.change_password()
+        site.check("a start without the log")
+        add_member(site.leader, site.host)
+        site.change_password()
+        site.check("the join")
+        eventually(lambda: len(voters(site.leader)) == 3, "the member's vote")
 
 
 class TestApplicationHost(Role):

@@ -122,6 +122,19 @@ class TestSingleHost(Role):
         return [install(hosts, "a")] * 2
 
 
+class TestOneSite:
+    def test_setup_takes_its_user_out_of_the_group(self, world):
+        host = install(Hosts(world, ["a"]), "a")
+        add_sites(host, {"shop": "www-data"})
+        printed = host.run("cfgctl --timeout 60 env setup shop/prod /var/www/shop --yes")
+        assert "www-data runs PHP and has all of this host's rights" in printed
+        save_key = "runuser -u www-data -- cfgctl env recovery-key $(mktemp -u) && echo allowed; :"
+        assert "allowed" in host.run(save_key)
+        host.run("\n".join([*re.findall(r"^    sudo (.*)", printed, re.MULTILINE), "truncate -s0 /var/www/shop/.env"]))
+        assert "allowed" not in host.run(save_key)
+        eventually(lambda: page(host, "shop") == "secret-of-shop")
+
+
 class TestMember(Role):
     names = ["a"]
 

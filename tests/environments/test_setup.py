@@ -38,6 +38,31 @@ def test_each_framework_moves_in_and_leaves_by_the_advice(move, framework):
     assert move.sh(f"stat -c %a {dotenv}") == "640\n"
 
 
+def test_bedrock_is_told_how_to_keep_its_secrets_out_of_the_server_array(move):
+    move.write(SKELETONS["bedrock"][0] | {".env": DOTENV})
+    (line,) = re.findall(r"unset\(.*;", move.setup().stderr)
+    move.write({"show.php": f"<?php {line} echo $_SERVER['DB_PASSWORD'] ?? 'only ', getenv('DB_PASSWORD');"})
+    assert move.sh("php show.php") == f"only {PASSWORD}"
+
+
+def test_a_cleaned_laravel_cannot_fall_back_to_sqlite(move):
+    move.write(SKELETONS["laravel"][0] | {".env": DOTENV + "DB_CONNECTION=mysql\n"}).plan("--no-check")
+    move.clean()
+    assert (move.dir / ".env").read_text().endswith("APP_ENV=prod\nDB_CONNECTION=mysql\n")
+
+
+@pytest.mark.parametrize("has_containers", [True, False])
+def test_no_file_is_cleaned_that_compose_gives_to_containers(move, has_containers):
+    move.write({".env": DOTENV, "compose.yaml": "services: {app: {env_file: .env}}"}).plan()
+    assert "docs/compose.md" in refusal(move.host, "env", "clean", move.dir, "--yes")
+    if has_containers:
+        move.write({"compose.yaml": "services: {app: {environment: {CFGSTORE_ENVIRONMENT: shop/prod}}}"})
+    else:
+        move.plan("--reader=laravel")
+        assert "warning: Compose gives" in move.host.try_ctl("env", "clean", move.dir, "--dry-run").stderr
+    assert "Cleaned" in move.clean()
+
+
 def test_an_application_without_a_dotenv_file_is_told_what_to_do(move):
     assert "docs/existing-applications.md" in move.write({"index.php": ""}).refusal()
     assert "docs/wordpress.md" in move.write({"wp-config.php": ""}).refusal()
@@ -51,6 +76,12 @@ def test_cakephp_takes_all_of_its_file_or_nothing(move):
     move.write(SKELETONS["cakephp"][0] | {"config/.env": DOTENV.replace("Shop", "")})
     assert "the store lacks APP_NAME, DB_HOST" in move.refusal("--except=DB_HOST")
     assert "enable the dotenv block" in move.write({"config/bootstrap.php": "// new Dotenv"}).refusal()
+
+
+def test_an_untouched_line_of_codeigniter_is_no_ignored_edit(move):
+    move.write(SKELETONS["codeigniter"][0] | {".env": DOTENV + "COLOUR=a#b\n"}).plan()
+    assert move.host.ctl("env", "get", PROD, "COLOUR") == "a#b\n"
+    assert '"ignored":[]' in move.host.ctl("env", "explain", move.dir, "--json")
 
 
 def test_the_cache_of_codeigniter_is_reported(move):
@@ -99,12 +130,43 @@ def test_link_and_unlink_cover_every_line_and_a_repetition_undoes_nothing(move):
     assert move.links.read_text() == ""
 
 
+def test_a_repetition_leaves_a_declined_cache_off(move):
+    move.write(SKELETONS["laravel"][0] | {".env": DOTENV, "bootstrap/cache/config.php": "<?php return [];"})
+    for options, chosen in (["--no-cache-config"], []), ([], []), (["--cache-config"], ["cache-config"]):
+        assert move.plan("--no-check", *options)["options"] == chosen
+
+
 def test_an_existing_environment_must_fit_the_files(move):
     declare(move.host)
     assert "other values for NAME" in move.write({".env": "NAME=Blog\n"}).refusal()
     assert "other values for DB_PASSWORD" in move.write({".env": "DB_PASSWORD=of-another-site\n"}).refusal()
     assert "now has other values" in move.setup("--allow-changes").stdout
     assert "lacks MORE, which stay" in move.write({".env": "MORE=1\n"}).setup().stderr
+
+
+def test_no_value_that_nginx_passes_is_replaced_unasked(move):
+    block = "server { # a site\n  root %s/public;\n  location / {\n    %s;\n  }\n}\n"
+    blocks = block % (move.dir, "include snippets/shop") + block % ("/srv/blog", "fastcgi_param APP_NAME Blog")
+    nginx = {
+        "nginx.conf": "http {\n  include /etc/nginx/sites/*;\n}\n",
+        "sites/all": blocks,
+        "snippets/shop": 'fastcgi_param DB_HOST  "db 2";\ninclude snippets/shop;\n',
+    }
+    move.write({".env": DOTENV, "public/index.php": ""} | {f"../etc/nginx/{name}": it for name, it in nginx.items()})
+    mount = f"mount -t overlay -o lowerdir={move.world.dir}/etc:/etc overlay /etc"
+    setup = f"unshare --mount sh -c '{mount} && cfgctl --timeout=60 env setup {PROD} . --yes' 2>&1"
+    assert "for DB_HOST of /etc/nginx/snippets/shop\n" in move.sh(f"! {setup}")
+    assert not move.links.exists()
+    move.write({".env": DOTENV.replace("db1", "'db 2'")})
+    assert "Linked" in move.sh(setup) and move.host.ctl("env", "get", PROD, "DB_HOST") == "db 2\n"
+
+
+def test_the_plan_names_another_site_of_the_environment(move):
+    top = move.write({"shop/.env": DOTENV, "blog/.env": "TITLE=Blog\n"}).dir
+    move.dir = top / "shop"
+    assert "already serves" not in move.setup().stderr
+    move.dir = top / "blog"
+    assert f"already serves {top}/shop" in move.setup("--dry-run").stderr
 
 
 def test_a_new_staging_site_learns_what_it_still_lacks(move):
@@ -140,6 +202,14 @@ def test_the_proof_finds_what_only_the_cache_has_made_work(move):
     assert move.host.ctl("env", "get", PROD, "DB_HOST") == "db2\n"
     move.clean()
     assert (move.dir / LARAVEL.cache).exists()
+
+
+@pytest.mark.fetches(*FETCH)
+def test_an_existing_environment_must_fit_what_laravel_reads_outside_its_configuration(move):
+    move.install(LARAVEL).write({".env": DOTENV + "STRIPE_SECRET=live\n"})
+    move.host.ctl("env", "import", PROD, move.dir)
+    move.host.ctl("env", "set", PROD, "STRIPE_SECRET=sandbox")
+    assert "other values for STRIPE_SECRET\n" in move.refusal()
 
 
 @pytest.mark.fetches(*FETCH)

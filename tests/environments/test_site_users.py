@@ -54,7 +54,15 @@ def test_a_user_has_its_environment_and_nothing_else(users, store, host):
         (DEPLOY, "put /shop/limit 1", 5),
     ]:
         assert users.ctl(host, user, *command.split()).returncode == code, (user, command)
+    assert f"--unix-writer {SHOP}" in users.ctl(host, SHOP, "env", "set", PROD, "NAME=Defaced").stderr
     assert DEPLOY in store.ctl("history", "/shop/prod/env/NAME")
+
+
+def test_doctor_leaves_a_neighbours_link_to_root(users, store):
+    users.link(store, PROD, "--unix-user", SHOP)
+    users.link(store, STAGING, "--unix-user", BLOG)
+    said = users.ctl(store, SHOP, "doctor").stdout
+    assert f"{users.directory(STAGING)} is for other users" in said and f"{users.directory(STAGING)}:" not in said
 
 
 def test_running_programs_follow_the_links_of_their_user(world, users, store, host):

@@ -74,8 +74,9 @@ def test_each_kind_of_process_gets_the_step_that_works(site):
     for line in steps:
         site.write(line.split("php ")[1].split()[0], DAEMON)
     steps[f"{CTL} env run {ENV} -- sh -c 'echo ready; sleep 3600'"] = "restart it"
+    steps["php artisan octane:start"] = "start it again"
     started = {start(site, line): step for line, step in steps.items()}
-    for line in "php artisan octane:start", "php artisan schedule:work", "APP_ENV=other php daemon.php":
+    for line in "php artisan schedule:work", "APP_ENV=other php daemon.php":
         start(site, line)
     site.links.touch()
     watched = start(site, f"{CTL} env run {ENV} --watch -- php daemon.php")
@@ -88,6 +89,13 @@ def test_each_kind_of_process_gets_the_step_that_works(site):
         kill_group(process)
     until_current(site.host)
     assert watched.log().count("ready") == 2
+
+
+def test_unlink_names_the_processes_that_keep_the_stored_values(site):
+    site.write("vendor/laravel/octane/bin/swoole-server", DAEMON)
+    server = start(site, "php vendor/laravel/octane/bin/swoole-server")
+    said = site.host.try_ctl("env", "unlink", site.dir, "--force").stderr
+    assert f"(process {server.pid}) has old values from {ENV}; run `php artisan octane:stop`" in said
 
 
 def test_a_fork_has_the_values_of_its_parent_and_a_new_program_does_not(site):

@@ -32,9 +32,11 @@ def free_port():
 
 
 def connect(address):
-    """Returns a connection to a loopback port, or to the Unix socket at a path."""
+    """Returns a connection to a loopback port, to a host and a port, or to the Unix socket at a path."""
     if isinstance(address, int):
-        return socket.create_connection(("127.0.0.1", address), PATIENCE_SECS)
+        address = "127.0.0.1", address
+    if isinstance(address, tuple):
+        return socket.create_connection(address, PATIENCE_SECS)
     with socket.socket(socket.AF_UNIX) as connection:
         # With a timeout, a full backlog would be an error and not a wait.
         connection.connect(str(address))

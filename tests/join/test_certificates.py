@@ -164,3 +164,22 @@ def test_a_full_store_renews_and_removes(world):
     eventually(lambda: not before & {file(host, "node.crt") for host in (a, web)})
     a.ctl("cluster", "remove", web.name)
     assert web.name not in a.ctl("user", "list")
+
+
+def test_a_damaged_key_names_the_repair(world):
+    def refusal(host):
+        host.stop()
+        (host.dir / "cluster/node.key").write_text("")
+        return harness.run(harness.BUILD / "cfgstored", "--data-dir", host.dir, check=False).stderr
+
+    member = create(world.store())
+    web = add_host(member, world.store())
+    assert f"`cfgctl cluster remove {web.name}` on a member, and then `cfgctl leave --force`" in refusal(web)
+    member.ctl("cluster", "remove", web.name)
+    web.ctl("leave", "--force")
+    add_host(member, web.start()).ctl("put", "/a", "1")
+
+    backup = member.ctl("backup", "create").strip()
+    assert "run `cfgctl backup restore`" in refusal(member)
+    member.ctl("backup", "restore", backup, "--yes")
+    assert member.start().ctl("get", "/a").strip() == "1"

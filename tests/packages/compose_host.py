@@ -6,12 +6,12 @@ import os
 import subprocess
 from pathlib import Path
 
-from packages.container_host import Container, Failed, Network, new_directory, run, tools
+from packages.container_host import Container, Failed, Network, new_directory, run, tools, wait_for
 
 # Any other setting fails the test, because ignoring it would prove nothing.
 SETTINGS = {
-    "attach", "build", "command", "depends_on", "entrypoint", "environment", "image", "networks", "ports",
-    "pull_policy", "restart", "stop_signal", "user", "volumes", "working_dir",
+    "attach", "build", "command", "depends_on", "entrypoint", "environment", "healthcheck", "image", "networks",
+    "ports", "pull_policy", "restart", "stop_grace_period", "stop_signal", "user", "volumes", "working_dir",
 }
 MAX_REPLICAS = 3
 
@@ -94,6 +94,8 @@ class Project:
             self._start_ended(name)
             while len(replicas) < int(scale.get(name, 1)):
                 replicas.append(self._create(service, host_name(name, len(replicas))))
+            if test := service.get("healthcheck", {}).get("test"):
+                wait_for(f"the health of {name}", lambda last=replicas[-1], check=test[1:]: last.succeeds(*check))
 
     def _create(self, service, host):
         for port in service.get("ports", []):

@@ -62,8 +62,8 @@ class Artefacts:
     def install(self, machine: Machine, files: str) -> str:
         return machine.run(f"dpkg --install {files}" if self.python else f"{APT} install {files}")
 
-    def remove(self, machine: Machine, action: str, names: str) -> None:
-        machine.run(f"dpkg --{action} {names}" if self.python else f"{APT} {action} {names}")
+    def remove(self, machine: Machine, action: str, names: str) -> str:
+        return machine.run(f"dpkg --{action} {names}" if self.python else f"{APT} {action} {names}")
 
     def start_php(self, machine: Machine) -> None:
         machine.run(f"command -v php-fpm8.2 || {APT} install php8.2-fpm; service php8.2-fpm start")
@@ -128,8 +128,11 @@ def remove_and_purge(artefacts: Artefacts, machine: Machine) -> None:
     machine.run("cfgctl --data-dir /tmp/other put key 1; cfgctl --data-dir /tmp/other stop; rm -rf /tmp/member/mirror/")
     machine.wait("! pgrep -f 'data-dir /tmp/membe[r]'")
     machine.run("setsid sh -c 'while [ ! -e quiet ]; do c/example; sleep 0.02; done; rm quiet' &>/dev/null &")
-    artefacts.remove(machine, "remove", "php8.2-cfgstore cfgstore")
-    machine.run("touch quiet")
+    machine.write("/etc/cfgstore/links", "# /srv/old = old/prod\n/srv/shop = shop/prod\n")
+    printed = artefacts.remove(machine, "remove", "php8.2-cfgstore cfgstore")
+    if printed.count("/srv/shop") != 2 or "/srv/old" in printed:
+        raise Failed(f"each package should name the linked site:\n{printed}")
+    machine.run("rm /etc/cfgstore/links; touch quiet")
     machine.wait("test ! -e quiet")
     machine.run("pgrep -c -x cfgstored || true; test -e /var/lib/cfgstore/identity; test ! -e /run/cfgstored", "0")
     machine.run("service php8.2-fpm restart >/dev/null; php -m 2>&1 | grep -ci cfgstore || true", "0")
@@ -390,7 +393,8 @@ def rpm(artefacts: Artefacts) -> str:
         is_service(machine)
         if machine.run(SERVER_PID) == before:
             raise Failed("the upgrade did not restart the server")
-        machine.run(f"rpm --erase {names}")
+        machine.write("/etc/cfgstore/links", "/srv/shop = shop/prod\n")
+        machine.run(f"rpm --erase {names} &>erased; grep -c /srv/shop erased", "2")
         machine.run("pgrep -c -x cfgstored || true; ls /var/lib/cfgstore/identity", "0\n…identity")
     print("NOT CHECKED: the RPMs on a distribution that uses them: dnf, their dependencies, its PHP and SELinux")
     return report

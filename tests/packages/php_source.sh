@@ -34,10 +34,10 @@ overlay() {
 # Prints the files that package.xml lists.
 listed() { sed -n 's/.*<file name="\([^"]*\)".*/\1/p' "$repository/package.xml"; }
 
-# The old time makes cargo keep what the first case has compiled from the same files.
+# The files keep their times, so cargo compiles only what has changed since the last case or run.
 unpack() {
     mkdir -p "$source"
-    listed | tar -c -C "$repository" -T - --mtime=2000-01-01 | tar -x -C "$source"
+    listed | tar -c -C "$repository" -T - | tar -x -C "$source"
     find "$source" -type d -exec touch -d 2000-01-01 {} +
 }
 
@@ -91,11 +91,11 @@ case_pie_options() {
 
 case_wrong_php() {
     local version
-    for version in 7.4.33:70433 8.0.30:80030 8.6.0-dev:80600; do
+    for version in 7.4.33:70433 8.0.30:80030 8.7.0-dev:80700; do
         # shellcheck disable=SC2016
         printf '#!/bin/sh\n[ "$1" = --vernum ] && echo %s || echo %s\n' "${version#*:}" "${version%:*}" >"$scratch/php-config"
         chmod +x "$scratch/php-config"
-        fails_with "PHP ${version%:*}" "needs PHP 8.1 to 8.5" -- env PHP_CONFIG="$scratch/php-config" "$tools" php
+        fails_with "PHP ${version%:*}" "needs PHP 8.1 to 8.6" -- env PHP_CONFIG="$scratch/php-config" "$tools" php
     done
     printf '#!/bin/sh\necho 80100 0\n' >"$scratch/php" && chmod +x "$scratch/php"
     fails_with "one installation" -- env PHP="$scratch/php" "$tools" php

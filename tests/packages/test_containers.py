@@ -41,9 +41,11 @@ COPY local /usr/local
 """
 PHP_IMAGE = """
 ENV PHP_INI_DIR=/usr/local/etc/php PHP_INI_SCAN_DIR=/usr/local/etc/php/conf.d
-RUN mkdir -p $PHP_INI_DIR/conf.d && printf '%s\\n' '[global]' error_log=/tmp/fpm.log '[www]' user=www-data \\
+RUN mkdir -p $PHP_INI_DIR/conf.d /usr/local/etc/php-fpm.d \\
+    && printf '%s\\n' '[global]' error_log=/tmp/fpm.log '[www]' user=www-data \\
     group=www-data listen=9000 pm=static pm.max_children=2 >/usr/local/etc/php-fpm.conf
 RUN cd /usr/local/bin && printf '%s\\n' '#!/bin/sh' 'exec "$@"' >docker-php-entrypoint \\
+    && printf '%s\\n' '#!/bin/sh' 'php --ri "$1"' >docker-php-ext-install \\
     && printf '%s\\n' '#!/bin/sh' 'exec php-fpm8.2 -F -O -y /usr/local/etc/php-fpm.conf' >php-fpm && chmod +x *
 ENTRYPOINT ["docker-php-entrypoint"]
 STOPSIGNAL SIGQUIT

@@ -41,7 +41,7 @@ class TestCompiling:
         change_machine(world, case)
 
     @pytest.mark.root
-    @pytest.mark.parametrize("version", ["8.2", "8.1", "8.4", "8.4-zts", "8.5"])
+    @pytest.mark.parametrize("version", ["8.2", "8.1", "8.4", "8.4-zts", "8.5", "8.6"])
     def test_phpize(self, world, version):
         change_machine(world, "phpize", harness.fetch("scripts/get-php.sh", version).stdout.strip())
 

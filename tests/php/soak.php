@@ -1,6 +1,7 @@
 <?php
 // A typical request: it reads existing and missing keys and lists a prefix. Some requests also write, lock,
 // watch, or fail on purpose.
+set_exception_handler(fn (Throwable $error) => print($error::class . ': ' . $error->getMessage()));
 $n = (int) $_GET['n'];
 $config = new Cfgstore\Client(prefix: '/soak/');
 $document = 'document/' . $n % 20;

@@ -44,6 +44,17 @@ def set_control_group(host, process, path):
     host.sh(f"echo 0::{path} >group-{process}; mount --bind group-{process} /proc/{process}/cgroup")
 
 
+def test_a_service_that_has_settings_but_is_disabled(store):
+    with new_host(store) as host:
+        host.sh("mkdir -p /run/systemd/system /etc/systemd/system /etc/cfgstore")
+        host.sh("touch /etc/systemd/system/cfgstored.service; echo ETCD_ON_BACKUP=true >/etc/cfgstore/member.env")
+        host.start_fpm("[www]\nuser = www-data\n")
+        enable = ".*systemctl enable --now cfgstored"
+        expect(host.doctor(), f"warning service {enable}", f"problem permissions {enable}")
+        host.sh("rm /etc/cfgstore/member.env")
+        assert not has(host.doctor(), enable)
+
+
 def test_a_healthy_host_has_no_finding(store):
     with new_host(store) as host:
         host.sh("install -d -m 750 -o www-data -g www-data /var/lib/cfgstore; mkdir /run/cfgstored")

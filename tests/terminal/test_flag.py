@@ -9,6 +9,7 @@ def test_it_asks_before_everybody_else_loses_a_flag(store):
         terminal.wait_for("Before: on for everybody. After: on for the user bob.")
         if answer:
             terminal.wait_for("[y/N]")
+            assert terminal.text().rstrip().endswith("[y/N]") and "without an answer, this goes on" in terminal.text()
             terminal.send(answer)
         assert (terminal.wait() == 0) == is_written
         assert ("bob" in store.run("get", f"flags/{name}")) == is_written

@@ -27,6 +27,14 @@ def test_a_changed_type_is_named_with_its_spelling(store: Store) -> None:
             assert expected in said and bool(expected) == bool(said), (old, new, said)
 
 
+def test_a_variable_that_loses_its_quotes_is_named_without_a_question(store: Store) -> None:
+    store.run("put", "/app/env", '{"DB_PORT":"3306"}')
+    terminal = store.terminal("cfgctl", "--timeout=60", "set", "/app/env.DB_PORT", "3307")
+    terminal.send("n\r")
+    terminal.wait_for("from a string to a number")
+    assert terminal.wait() == 0
+
+
 def test_a_float_is_expected_where_the_schema_says_number(store: Store) -> None:
     (store.dir / "schema.json").write_text('{"properties":{"fee":{"type":"number"}}}')
     store.run("put", "k", '{"fee":5,"days":1}')
@@ -78,7 +86,7 @@ def test_a_terminal_at_which_nobody_sits_does_not_hold_up_a_command(store: Store
     store.run("flag", "init", "flags/f", "--on")
     typed, fed = (store.terminal("bash", "--norc") for _ in range(2))
     typed.send("cfgctl --timeout=60 put typed 1; exit\r")
-    typed.wait_for("Write it?")
+    typed.wait_for("Write it? [y/N]")
     fed.send("cfgctl --timeout=60 put fed 1\nexit $?\n")
     commands = "set remote 1", "flag set flags/f --add-user 7"
     remote = [store.terminal("cfgctl", "--timeout=60", *it.split()) for it in commands]

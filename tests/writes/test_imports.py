@@ -79,7 +79,8 @@ def test_a_variable_is_stored_as_the_text_that_was_meant(ctl):
     ctl('put /app/env {"A":"x"}')
     hashes = [(it, it) for it in ("12e4567", "0e12345")]
     for argument, stored in *hashes, ('--text {"a":1}', '{"a":1}'), ("30", 30), ("true", True):
-        assert ctl(f"set /app/env.A {argument}").stderr == ""
+        said = ctl(f"set /app/env.A {argument}").stderr
+        assert "from a string to a number" in said if stored == 30 else said == ""
         assert json.loads(ctl("get /app/env.A").stdout) == stored
 
 

@@ -129,6 +129,8 @@ spec:
       containers:
         - name: php-fpm
           image: *image
+          # This replaces the image's `cfgctl entrypoint`, which would start a second agent.
+          command: [php-fpm]
           ports:
             - {name: fastcgi, containerPort: 9000}
           env: *env

@@ -32,6 +32,10 @@ spec:
             - {name: CFGSTORE_ENVIRONMENT, value: shop/prod}
             - name: CFGSTORE_JOIN_TOKEN
               valueFrom: {secretKeyRef: {name: shop-token, key: token}}
+            # A new pod starts from this copy while the cluster does not answer.
+            - {name: CFGSTORE_OUTAGE_COPY, value: /run/outage-copy/copy}
+            # Without a copy, it waits unready, which is quicker than the kubelet's restarts.
+            - {name: CFGSTORE_START_TIMEOUT, value: 1h}
           ports:
             - {name: fastcgi, containerPort: 9000}
           # php-fpm starts only when the keys and the environment are readable. A later outage does not fail this probe.
@@ -50,6 +54,12 @@ spec:
             - {name: cfgstore, mountPath: /var/lib/cfgstore}
             - {name: shm, mountPath: /dev/shm}
             - {name: tmp, mountPath: /tmp}
+            - {name: outage-copy, mountPath: /run/outage-copy, readOnly: true}
+            # What Laravel writes.
+            - {name: laravel, mountPath: /var/www/html/storage/framework/cache, subPath: cache}
+            - {name: laravel, mountPath: /var/www/html/storage/framework/sessions, subPath: sessions}
+            - {name: laravel, mountPath: /var/www/html/storage/framework/views, subPath: views}
+            - {name: laravel, mountPath: /var/www/html/storage/logs, subPath: logs}
       volumes:
         # The pod's identity and its last copy of the keys, so that the container can restart during an outage.
         - name: cfgstore
@@ -60,3 +70,7 @@ spec:
         # For PHP's uploads and OPcache's lock file.
         - name: tmp
           emptyDir: {}
+        - name: laravel
+          emptyDir: {}
+        - name: outage-copy
+          secret: {secretName: shop-copy, optional: true}

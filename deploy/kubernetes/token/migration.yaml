@@ -9,6 +9,8 @@ spec:
   template:
     spec:
       restartPolicy: Never
+      # Allow for your longest migration.
+      terminationGracePeriodSeconds: 90
       automountServiceAccountToken: false
       enableServiceLinks: false
       securityContext:
@@ -20,7 +22,8 @@ spec:
         - name: migration
           image: registry.example.org/shop:TAG
           command: [cfgctl, entrypoint]
-          args: [php, artisan, migrate, --force]
+          # The trap lets it finish within the grace period. It has no outage copy, which could name an old database.
+          args: [sh, -c, "trap '' TERM QUIT INT; exec php artisan migrate --force"]
           env:
             - {name: CFGSTORE_ENVIRONMENT, value: shop/prod}
             - name: CFGSTORE_JOIN_TOKEN
@@ -33,10 +36,16 @@ spec:
             - {name: cfgstore, mountPath: /var/lib/cfgstore}
             - {name: shm, mountPath: /dev/shm}
             - {name: tmp, mountPath: /tmp}
+            - {name: laravel, mountPath: /var/www/html/storage/framework/cache, subPath: cache}
+            - {name: laravel, mountPath: /var/www/html/storage/framework/sessions, subPath: sessions}
+            - {name: laravel, mountPath: /var/www/html/storage/framework/views, subPath: views}
+            - {name: laravel, mountPath: /var/www/html/storage/logs, subPath: logs}
       volumes:
         - name: cfgstore
           emptyDir: {}
         - name: shm
           emptyDir: {medium: Memory, sizeLimit: 512Mi}
         - name: tmp
+          emptyDir: {}
+        - name: laravel
           emptyDir: {}

@@ -13,6 +13,8 @@ spec:
       template:
         spec:
           restartPolicy: Never
+          # Allow for your longest task.
+          terminationGracePeriodSeconds: 90
           automountServiceAccountToken: false
           enableServiceLinks: false
           securityContext:
@@ -29,6 +31,7 @@ spec:
                 - {name: CFGSTORE_ENVIRONMENT, value: shop/prod}
                 - name: CFGSTORE_JOIN_TOKEN
                   valueFrom: {secretKeyRef: {name: shop-token, key: token}}
+                - {name: CFGSTORE_OUTAGE_COPY, value: /run/outage-copy/copy}
               securityContext:
                 allowPrivilegeEscalation: false
                 readOnlyRootFilesystem: true
@@ -37,6 +40,11 @@ spec:
                 - {name: cfgstore, mountPath: /var/lib/cfgstore}
                 - {name: shm, mountPath: /dev/shm}
                 - {name: tmp, mountPath: /tmp}
+                - {name: outage-copy, mountPath: /run/outage-copy, readOnly: true}
+                - {name: laravel, mountPath: /var/www/html/storage/framework/cache, subPath: cache}
+                - {name: laravel, mountPath: /var/www/html/storage/framework/sessions, subPath: sessions}
+                - {name: laravel, mountPath: /var/www/html/storage/framework/views, subPath: views}
+                - {name: laravel, mountPath: /var/www/html/storage/logs, subPath: logs}
           volumes:
             - name: cfgstore
               emptyDir: {}
@@ -44,3 +52,7 @@ spec:
               emptyDir: {medium: Memory, sizeLimit: 512Mi}
             - name: tmp
               emptyDir: {}
+            - name: laravel
+              emptyDir: {}
+            - name: outage-copy
+              secret: {secretName: shop-copy, optional: true}

@@ -5,7 +5,7 @@ metadata:
   name: shop-worker
 spec:
   replicas: 2
-  # A worker has no probe. This outlasts the entrypoint's start timeout, so pods that cannot join stop a rollout.
+  # A worker has no probe. This outlasts the entrypoint's start timeout, so pods that cannot start stop a rollout.
   minReadySeconds: 30
   selector:
     matchLabels:
@@ -33,6 +33,9 @@ spec:
             - {name: CFGSTORE_ENVIRONMENT, value: shop/prod}
             - name: CFGSTORE_JOIN_TOKEN
               valueFrom: {secretKeyRef: {name: shop-token, key: token}}
+            - {name: CFGSTORE_OUTAGE_COPY, value: /run/outage-copy/copy}
+            # The kubelet would delay each further restart after a change, by up to five minutes.
+            - {name: CFGSTORE_RESTART_WORKERS, value: "1"}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -41,6 +44,11 @@ spec:
             - {name: cfgstore, mountPath: /var/lib/cfgstore}
             - {name: shm, mountPath: /dev/shm}
             - {name: tmp, mountPath: /tmp}
+            - {name: outage-copy, mountPath: /run/outage-copy, readOnly: true}
+            - {name: laravel, mountPath: /var/www/html/storage/framework/cache, subPath: cache}
+            - {name: laravel, mountPath: /var/www/html/storage/framework/sessions, subPath: sessions}
+            - {name: laravel, mountPath: /var/www/html/storage/framework/views, subPath: views}
+            - {name: laravel, mountPath: /var/www/html/storage/logs, subPath: logs}
       volumes:
         - name: cfgstore
           emptyDir: {}
@@ -48,3 +56,7 @@ spec:
           emptyDir: {medium: Memory, sizeLimit: 512Mi}
         - name: tmp
           emptyDir: {}
+        - name: laravel
+          emptyDir: {}
+        - name: outage-copy
+          secret: {secretName: shop-copy, optional: true}

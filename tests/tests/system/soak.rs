@@ -119,9 +119,13 @@ fn memory_and_descriptors_stay_flat_under_load() {
             processes.iter_mut().for_each(Process::sample);
             std::thread::sleep(every);
         }
-        for thread in load {
-            thread.join().expect("the load");
-        }
+        let has_failed = load.into_iter().any(|thread| thread.join().is_err());
+        assert!(
+            !has_failed,
+            "a request failed; has the member exited: {}; the agent's log: {:?}",
+            remote.member().has_exited(),
+            std::fs::read_to_string(remote.agent_dir().join("cfgstored.log"))
+        );
     });
     println!(
         "{} requests in {} s",

@@ -1,0 +1,57 @@
+# A Laravel application and its store on one machine (see docs/compose.md). Add your web server and your database.
+x-application: &application
+  # Your image, with the lines of docs/images.md. Give it no env_file, which would outrank the store.
+  image: shop
+  user: www-data
+  environment: &environment
+    CFGSTORE_ENVIRONMENT: shop/prod
+    CFGSTORE_JOIN_TOKEN_FILE: /run/secrets/token
+  secrets: [token]
+  # With the copy in this volume, containers start while the store is down.
+  volumes: ["agents:/var/lib/cfgstore"]
+  # PHP runs once the container has its variables.
+  healthcheck: {test: [CMD, php, -r, ";"], interval: 5s, start_period: 30s}
+  depends_on: {migration: {condition: service_completed_successfully}}
+  restart: unless-stopped
+  stop_signal: SIGTERM
+  # Allow for your longest job or task.
+  stop_grace_period: 90s
+
+services:
+  php-fpm:
+    <<: *application
+    command: [php-fpm]
+    environment: {<<: *environment, CFGSTORE_START_TIMEOUT: 1h}
+    stop_signal: SIGQUIT
+
+  worker:
+    <<: *application
+    command: [php, artisan, "queue:work"]
+    environment: {<<: *environment, CFGSTORE_RESTART_WORKERS: "1"}
+
+  scheduler:
+    <<: *application
+    command: [php, artisan, "schedule:work"]
+
+  migration:
+    <<: *application
+    # The trap lets it finish within the grace period.
+    command: [sh, -c, "trap '' TERM QUIT INT; exec php artisan migrate --force"]
+    depends_on: [store]
+    restart: "no"
+
+  store:
+    image: cfgstore
+    # Without its volume, this member takes no writes until it is restored.
+    command: [cfgstored, --require-membership, --auto-compaction-retention=24h]
+    volumes: ["store:/var/lib/cfgstore", "backups:/var/backups/cfgstore"]
+    restart: unless-stopped
+    stop_grace_period: 60s
+
+secrets:
+  token: {file: secrets/token}
+
+volumes:
+  agents:
+  backups:
+  store:
