@@ -136,14 +136,17 @@ async fn refuse(calls: &mut mpsc::Receiver<LocalCall>) {
 
 /// Nothing but its key proves who a host is, so no member can replace that file.
 fn check_key(folder: &Folder, node: &Node) -> Outcome<()> {
-    // A key that this process may not read can be intact.
+    let Err(error) = folder.key() else {
+        return Ok(());
+    };
+    // A key that this process may not read, or that has another owner, can be intact.
     let is_lost = std::fs::File::open(folder.identity().key_file).map_or_else(
         |error| error.kind() == std::io::ErrorKind::NotFound,
         |file| !std::io::read_to_string(file).is_ok_and(|it| PrivateKey::parse(&it).is_ok()),
     );
-    let Some(error) = folder.key().err().filter(|_| is_lost) else {
+    if !is_lost {
         return Ok(());
-    };
+    }
     let otherwise = match node.kind == Kind::Member && node.members.len() == 1 {
         true => "run `cfgctl backup restore`, which loses the writes since the backup".to_owned(),
         false => format!(
