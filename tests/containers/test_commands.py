@@ -23,7 +23,11 @@ class Worker {
         pcntl_signal(SIGUSR1, fn () => print "alive\n");
         echo 'working with ', getenv('TITLE'), "\n";
         while (!$quits) usleep(20_000);
-        while (file_exists('hold')) usleep(20_000);
+        if (file_exists('hold')) {
+            $quits = false;
+            echo "holding\n";
+            while (!$quits) usleep(20_000);
+        }
         exit((int) getenv('STATUS'));
     }
 }
@@ -101,8 +105,7 @@ def test_a_stop_while_the_worker_leaves_ends_the_container(world, member):
     container = start(world, *WORKER.split(), env=member.settings | RESTART).until("working with Shop")
     app_file(world, "hold", "")
     member.ctl("env", "set", "shop/prod", "TITLE=New")
-    os.kill(container.until("have changed").pid, signal.SIGTERM)
-    (world.dir / "app/hold").unlink()
+    os.kill(container.until("holding").pid, signal.SIGTERM)
     assert container.wait() == 0 and "working with New" not in container.log()
 
 
