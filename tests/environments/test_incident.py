@@ -1,8 +1,12 @@
 """Saved copies and overrides: who reads them, what ends them, and the steps of docs/incident.md."""
 
+import functools
 import json
+import os
 import re
 import shlex
+import signal
+import time
 
 import harness
 import pytest
@@ -196,6 +200,55 @@ def test_a_first_join_keeps_the_site_and_its_steps_move_the_environment(world, u
         assert (page(), users.password(store, SHOP)) == ("mysql://db1", PASSWORD)
     member.ctl("env", "set", PROD, "DB_HOST=db2")
     eventually(lambda: page() == php(users, store).stdout == "mysql://db2")
+
+
+def join_first(users, store):
+    """Returns a call for each step that the join prints: export, import and grant."""
+    member = create(users.store())
+    said = store.try_ctl("join", token(member, "host"), "--name=web", "--set-aside").stderr
+    printed = zip([store, member, member], re.findall(r"^    sudo cfgctl (.*)", said, re.MULTILINE), strict=True)
+    return [functools.partial(host.ctl, *command.split(), cwd=users.world.dir) for host, command in printed]
+
+
+def await_ordinary_copies(store):
+    eventually(lambda: all('"stands_in":null' in it.read_text() for it in copies(store)))
+
+
+def test_a_program_may_start_while_its_copy_stops_standing_in(world, users, store):
+    def stop_before_copy(*command):
+        # A program looks for this folder just before it reads its copy.
+        options = f"--trace-path={store.dir}/saved/mirror/.", "--trace=%%stat", "--inject=%%stat:signal=STOP:when=1"
+        tracer = world.spawn("strace", "--follow-forks", *options, *command, env=store.env())
+        eventually(lambda: "stopped by SIGSTOP" in tracer.log())
+        return tracer
+
+    move = join_first(users, store)
+    programs = [
+        stop_before_copy(*users.php_command(SHOP, users.directory(PROD) / "url.php")),
+        stop_before_copy(harness.BUILD / "cfgctl", "env", "get", PROD, "DB_URL", "--host-copy"),
+    ]
+    for step in move:
+        step()
+    await_ordinary_copies(store)
+    for program in programs:
+        os.killpg(program.pid, signal.SIGCONT)
+        assert program.wait(harness.PATIENCE_SECS) == 0 and "mysql://db1" in program.log(), program.log()
+
+
+def test_a_worker_leaves_a_deleted_mirror_once_its_copy_stops_standing_in(users, store):
+    export, import_, grant = join_first(users, store)
+    export()
+    page = serve(users, store)
+    assert page() == "mysql://db1"
+    switch_off(store)
+    import_()
+    grant()
+    store.start()
+    await_ordinary_copies(store)
+    # A worker looks at its copy once a second, and by itself it would leave the silent mirror after three.
+    end = time.monotonic() + 1.5
+    while time.monotonic() < end:
+        assert page() == "mysql://db1"
 
 
 def test_a_first_join_keeps_the_copy_of_a_pool_with_a_setting(users):

@@ -87,12 +87,17 @@ impl Source {
         if let Some(saved) = self.saved_without_mirror(name)? {
             return Ok(Basis::Saved(saved));
         }
-        Ok(match self.newest() {
-            Ok(snapshot) => self
-                .saved_in_place_of(&snapshot, name)
-                .map_or(Basis::Mirror(snapshot), Basis::Saved),
-            Err(error) => Basis::Saved(self.saved_after(error, name)?),
-        })
+        self.basis_beside_mirror(name)
+            .or_else(|error| self.saved_after(error, name).map(Basis::Saved))
+    }
+
+    fn basis_beside_mirror(&mut self, name: &Name) -> Result<Basis> {
+        let snapshot = self.newest()?;
+        if let Some(saved) = self.saved_in_place_of(&snapshot, name) {
+            return Ok(Basis::Saved(saved));
+        }
+        self.expect_successor();
+        self.newest().map(Basis::Mirror)
     }
 
     /// Returns the published variables in a copy.

@@ -21,8 +21,8 @@ use cfgstore_client::{
 use cfgstore_mirror::{Changed, ReadError, Reader, Snapshot};
 
 use crate::error::from_mirror;
-pub use outage::Need;
 use outage::Outage;
+pub use outage::{Need, is_outage};
 
 /// An agent counts as dead after this many milliseconds without a heartbeat. It sends one every second.
 pub const SILENT_MS: u64 = 3_000;
@@ -79,6 +79,8 @@ pub struct Source {
     invisible_mirror: Option<PathBuf>,
     view: u64,
     next_check_ms: u64,
+    /// Whether that check looks for another mirror, although the open one has not fallen silent yet.
+    expects_successor: bool,
     stale_ms: u64,
     restart_not_before: Option<Instant>,
     /// When a process that reads a saved copy may ask the server again.
@@ -196,6 +198,7 @@ impl Source {
             invisible_mirror: None,
             view: 0,
             next_check_ms: 0,
+            expects_successor: false,
             stale_ms: 0,
             restart_not_before: None,
             next_attempt: None,
@@ -353,6 +356,12 @@ impl Source {
     /// Makes the next [`Source::advance`] check the mirror's age, even if that is not due yet.
     pub fn check_early(&mut self) {
         self.next_check_ms = 0;
+    }
+
+    /// Makes the next [`Source::advance`] leave a deleted mirror at once. Nobody retires that of a killed server.
+    pub fn expect_successor(&mut self) {
+        self.check_early();
+        self.expects_successor = true;
     }
 
     /// Returns the mirror's directory, once the mirror is open.

@@ -109,9 +109,13 @@ impl Cache {
             if let Some(saved) = saved {
                 return known.of_saved(&saved, link, purpose);
             }
-            match known.of_mirror(scope.clone(), link, purpose) {
+            let has_copy = match known.of_mirror(scope.clone(), link, purpose) {
                 Err(failure) => known.files.recover(failure, store, &known.name)?,
                 variant => return variant,
+            };
+            if !has_copy {
+                store.refresh_mirror()?;
+                return known.of_mirror(scope.clone(), link, purpose);
             }
             known.variants.take();
         }

@@ -6,6 +6,7 @@ use std::rc::Rc;
 use cfgstore_client::environment::Name;
 use cfgstore_links::file::CHECK_EVERY_MS;
 use cfgstore_links::log_line;
+use cfgstore_local::is_outage;
 use cfgstore_saved::{SavedCopy, SealedOverrides};
 
 use super::left_out;
@@ -56,9 +57,10 @@ impl HostFiles {
         Ok(store.source().saved_in_place_of(&snapshot, name))
     }
 
-    /// Switches to the saved copy after a failed read of the mirror, or returns that failure.
+    /// Switches to the saved copy after a failed read of the mirror, or returns that failure. Returns `false` if only a
+    /// newer view of the mirror can help.
     #[cold]
-    pub fn recover(&self, failure: Failure, store: &Store, name: &Name) -> Result {
+    pub fn recover(&self, failure: Failure, store: &Store, name: &Name) -> Result<bool> {
         let error = match failure {
             Failure::Store(error) if !refuses_stale() => error,
             other => return Err(other),
@@ -69,10 +71,12 @@ impl HostFiles {
             .and_then(|it| source.saved_in_place_of(it, name))
         {
             Some(saved) => saved,
-            None => source.saved_after(*error, name)?,
+            None if is_outage(&error) => source.saved_after(*error, name)?,
+            None => return Ok(false),
         };
         drop(source);
-        self.take(Some(saved), name).map(drop)
+        self.take(Some(saved), name)?;
+        Ok(true)
     }
 
     fn take(&self, saved: Option<SavedCopy>, name: &Name) -> Result<bool> {

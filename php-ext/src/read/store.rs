@@ -425,6 +425,13 @@ impl Store {
         Ok(self.revision())
     }
 
+    /// Moves to the newest view, even if that is in the successor of a deleted mirror.
+    pub fn refresh_mirror(&self) -> Result {
+        self.source().expect_successor();
+        self.invalidate();
+        self.ensure_view()
+    }
+
     pub fn pin(&self) -> Result<i64> {
         self.ensure_view()?;
         self.request.pinned.set(true);

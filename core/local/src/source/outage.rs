@@ -187,7 +187,8 @@ impl Source {
     }
 }
 
-pub(super) fn is_outage(error: &Error) -> bool {
+/// Returns whether an error means that the server or the members are out of reach.
+pub fn is_outage(error: &Error) -> bool {
     matches!(
         error.kind,
         ErrorKind::Unavailable | ErrorKind::Timeout | ErrorKind::NotSynced

@@ -103,6 +103,10 @@ impl Source {
     }
 
     /// Returns the copy if it is newer than the mirror, or stands in for it.
+    ///
+    /// The server ends a stand-in only after its mirror has the environment. So if this returns `None` for a snapshot
+    /// that lacks it, the caller must look for a newer one before it fails, after
+    /// [`Source::expect_successor`].
     pub fn saved_in_place_of(&self, snapshot: &Snapshot, environment: &Name) -> Option<SavedCopy> {
         let copy = self.saved_copy(environment).ok()??;
         let is_better = match self.staleness() {
