@@ -87,3 +87,13 @@ def test_a_new_machine_says_how_to_keep_the_newer_values_of_the_hosts(world):
     lost.kill()
     done = world.store().try_ctl("backup", "restore", backup, "--name=new", *placement(world.host("new")))
     assert done.returncode == 0 and f"the sites of {PROD} return to the backup's values" in done.stderr, done.stderr
+
+
+def test_a_new_machine_without_links_says_how_to_link_its_sites(world):
+    backup = declare(world.store()).ctl("backup", "create").strip()
+    for name, links in ("bare", ""), ("linked", f"{world.dir} = {PROD}\n"):
+        (file := world.dir / f"{name}.links").write_text(links)
+        new = world.host(name, variables={"CFGSTORE_LINKS": str(file)}).start()
+        done = new.try_ctl("backup", "restore", backup)
+        assert done.returncode == 0, done.stderr
+        assert (f"a site of {PROD}, run `sudo cfgctl env setup" in done.stderr) == (name == "bare")

@@ -28,7 +28,7 @@ use crate::failure::{Failure, is_outage};
 use crate::output::Output;
 use crate::question;
 use crate::views::local::{LocalServer, become_owner, failed, host_paths, lock, lock_stopped};
-use crate::views::restore::{warn_of_keys, warn_of_unseen_hosts, warn_of_users};
+use crate::views::restore::{warn_of_keys, warn_of_lost_links, warn_of_unseen_hosts, warn_of_users};
 use crate::{clients, time};
 
 pub async fn run(
@@ -226,8 +226,11 @@ async fn restore(connection: &Connection, wish: BackupRestore, output: &mut Outp
     warn_of_keys(&restored, output);
     warn_of_users(&restored, output);
     warn_of_missing(&present, &restored.loaded.store.state(), output);
-    if member.is_some() && present.environments.is_empty() {
-        warn_of_unseen_hosts(&restored, output);
+    if present.environments.is_empty() {
+        if member.is_some() {
+            warn_of_unseen_hosts(&restored, output);
+        }
+        warn_of_lost_links(&restored, output);
     }
     // Only a store that nobody has written to is at revision 1.
     if !wish.yes && present.revision != 1 {

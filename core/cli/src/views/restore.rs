@@ -2,6 +2,8 @@
 
 use cfgstore_common::listed;
 use cfgstore_join::HOST_USER_PREFIX;
+use cfgstore_links::file;
+use cfgstore_os::Machine;
 
 use crate::output::Output;
 
@@ -42,18 +44,27 @@ pub fn warn_of_users(restore: &cfgstore_backup::Restore, output: &mut Output) {
 
 /// A new machine cannot compare the backup with what the sites run on. Only their hosts know that.
 pub fn warn_of_unseen_hosts(restore: &cfgstore_backup::Restore, output: &mut Output) {
-    let names = listed(
-        restore
-            .loaded
-            .store
-            .state()
-            .environments()
-            .map(ToString::to_string),
-    );
+    let names = environments(restore);
     if !names.is_empty() {
         output.warn(&format!(
             "warning: the sites of {names} return to the backup's values once their hosts reach this machine; if a variable has changed \
              since, run `sudo cfgctl env export ENV --host-copy -o last.env` on such a host before that, and import that file here with --overwrite"
         ));
     }
+}
+
+/// A new machine may also replace one that served sites. Containers get their links from the entrypoint.
+pub fn warn_of_lost_links(restore: &cfgstore_backup::Restore, output: &mut Output) {
+    let names = environments(restore);
+    let has_no_links = file::read(&file::path()).is_ok_and(|it| file::parse(&it).is_empty());
+    if !names.is_empty() && has_no_links && matches!(Machine::this(), Machine::Host) {
+        output.warn(&format!(
+            "warning: a backup has no links; if this machine serves a site of {names}, run `sudo cfgctl env setup ENV DIR` for it afterwards"
+        ));
+    }
+}
+
+fn environments(restore: &cfgstore_backup::Restore) -> String {
+    let state = restore.loaded.store.state();
+    listed(state.environments().map(ToString::to_string))
 }
