@@ -8,9 +8,10 @@ use thiserror::Error;
 use crate::snapshot::SnapshotError;
 
 /// A copy of a data directory is no remedy, because it lacks the member's latest votes and entries.
-const RECOVERY: &str = "To recover, remove this member (`cfgctl member remove`) and add it again with an empty data \
-    directory; a single store needs `cfgctl backup restore`, `cfgctl snapshot restore` into an empty directory, or the last resort in docs/wal-format.md. In a cluster \
-    from `cfgctl cluster create`, remove no member, but follow the first option of that page, or on its only member use `cfgctl backup restore`";
+const RECOVERY: &str = "To recover, follow docs/wal-format.md. A member of a cluster from `cfgctl cluster create` joins again \
+    without its log; do not remove it. In a cluster that was set up with flags, remove the member (`cfgctl member remove`) and \
+    add it again with an empty data directory. A single store or a cluster's only member needs `cfgctl backup restore`, \
+    `cfgctl snapshot restore` into an empty directory, or that page's last resort";
 
 /// A setting that contradicts another or is out of range.
 #[derive(Clone, Debug, Error)]
