@@ -169,11 +169,11 @@ test-all:
 test-packages:
 	@scripts/setup.sh test-packages
 	@php=$$(scripts/get-php.sh 8.4) && PHP_CONFIGS="$$php $$PHP_CONFIGS" $(MAKE) --no-print-directory packages
-	@CFGSTORE_BUILD_DIR=$(BUILD)/portable tests/run --long -m long -rfEP tests/packages
+	@CFGSTORE_BUILD_DIR=$(BUILD)/portable tests/run --long -m long -rfEP tests/operations/packages
 
 test-boot:
 	@scripts/setup.sh test-boot
-	@tests/run --long -v tests/boot
+	@tests/run --long -v tests/operations/boot
 
 test-platforms:
 	@scripts/test/test-platforms.sh $(PLATFORM)
@@ -193,33 +193,36 @@ test-console:
 	@tests/run --long $(WEB)
 
 test-sso:
-	@tests/run --long $(WEB)/tests/sso.test.ts tests/sso
+	@tests/run --long $(WEB)/tests/sso.test.ts tests/operations/sso
 
 test-frameworks:
 	@tests/run --long -n 4 bindings/php
 
 test-cache-config:
-	@tests/run --long -rP tests/environments/test_cache_config*.py
+	@tests/run --long -rP tests/features/environments/test_cache_config*.py
 
 test-applications:
-	@tests/run --long tests/applications
+	@tests/run --long tests/features/applications
 
 test-flags:
-	@tests/run --long -rP tests/flags/test_oracle.py
+	@tests/run --long -rP tests/features/flags/test_oracle.py
 
 test-monitoring test-zookeeper: test-%:
 	@tests/run --long -n 2 tests/foreign/$*
 
 test-consul:
-	@tests/run --long -n 4 tests/discovery
+	@tests/run --long -n 4 tests/features/discovery
 
-test-containers test-join test-reads test-releases test-situations: test-%:
-	@tests/run --long -n 4 tests/$*
+test-containers test-join: test-%:
+	@tests/run --long -n 4 tests/operations/$*
+
+test-reads test-releases test-situations: test-%:
+	@tests/run --long -n 4 tests/features/$*
 
 # Today's tests of the same areas say what to install.
 test-previous: export CFGSTORE_PREVIOUS_TESTS = $(TESTS)
 test-previous:
-	@$(if $(CFGSTORE_BUILD_DIR),,scripts/test/prepare.sh tests/{join,environments,containers,compat} bindings/php)
+	@$(if $(CFGSTORE_BUILD_DIR),,scripts/test/prepare.sh tests/{operations/{join,containers},features/environments,compat} bindings/php)
 	@CFGSTORE_BUILD_DIR="$(or $(CFGSTORE_BUILD_DIR),build/test)" tests/run --long -m long -sv tests/compat/test_previous.py \
 		$(if $(TESTS)$(CFGSTORE_BUILD_DIR),-k released_package)
 
@@ -232,7 +235,7 @@ freeze-release:
 
 bench-php: setup-test build
 	@scripts/setup.sh bench-php
-	@$(BENCH) tests/reads/bench.py
+	@$(BENCH) tests/features/reads/bench.py
 	@php-ext/bench/bench.sh
 
 # The newest Laravel needs PHP 8.4. In a shared target directory, each run would compile the extension twice.
@@ -240,8 +243,8 @@ bench-links: setup-test build
 	@scripts/setup.sh bench-php
 	@config=$$(scripts/get-php.sh 8.4) && PHP_CONFIG=$$config CARGO_TARGET_DIR=$${CARGO_TARGET_DIR:-target}/bench-php-8.4 \
 		scripts/build.sh $(BUILD)/php-8.4 php
-	@$(BENCH) tests/environments/bench_laravel.py
-	@$(BENCH) tests/environments/bench.py
+	@$(BENCH) tests/features/environments/bench_laravel.py
+	@$(BENCH) tests/features/environments/bench.py
 
 bench-musl: MUSL := $(shell uname -m)-musl
 bench-musl: build
@@ -263,17 +266,17 @@ bench-monitoring: setup-test build
 	@$(BENCH) unshare --net tests/foreign/monitoring/bench.py
 
 bench-cfgctl: build
-	@$(BENCH) tests/terminal/bench.py
+	@$(BENCH) tests/features/terminal/bench.py
 
 bench-discovery: build
-	@$(BENCH) tests/discovery/bench.py
+	@$(BENCH) tests/features/discovery/bench.py
 
 bench-releases: setup-test build
-	@$(BENCH) tests/releases/bench.py
+	@$(BENCH) tests/features/releases/bench.py
 
 bench-entrypoint: build
 	@scripts/setup.sh bench-entrypoint
-	@$(BENCH) /usr/bin/python3 -m containers.bench
+	@$(BENCH) /usr/bin/python3 -m operations.containers.bench
 
 bench-console: setup-test console build
 	@CFGSTORE_BUILD_DIR="$(abspath $(BUILD))" npm --prefix $(WEB) run --silent bench

@@ -2057,10 +2057,10 @@
    <file name="scripts/build/npm-packages.mjs" role="src"/>
    <file name="scripts/build/rustc-lto.sh" role="src"/>
    <file name="scripts/install.sh" role="src"/>
-   <file name="tests/Cargo.toml" role="src"/>
-   <file name="tests/src/lib.rs" role="src"/>
-   <file name="tests/support/Cargo.toml" role="src"/>
-   <file name="tests/support/src/lib.rs" role="src"/>
+   <file name="tests/harness/support/Cargo.toml" role="src"/>
+   <file name="tests/harness/support/src/lib.rs" role="src"/>
+   <file name="tests/system/Cargo.toml" role="src"/>
+   <file name="tests/system/src/lib.rs" role="src"/>
   </dir>
  </contents>
  <dependencies>

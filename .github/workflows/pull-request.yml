@@ -47,4 +47,4 @@ jobs:
         with:
           persist-credentials: false
       - name: Run the demo with Docker
-        run: tests/packages/compose_demo.py
+        run: tests/operations/packages/compose_demo.py

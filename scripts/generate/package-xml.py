@@ -24,7 +24,7 @@ SOURCES = [
 ]
 TESTS = re.compile(r"/(\w+_)?tests(/|\.rs$)|/fuzz/|/mirror/model/")
 # Cargo refuses a workspace in which a member or a declared target lacks its file, even if it builds neither.
-UNBUILT_MEMBERS = "ffi", "bindings/python", "tests", "tests/support"
+UNBUILT_MEMBERS = "ffi", "bindings/python", "tests/harness/support", "tests/system"
 WORKSPACE = [
     *(f"{member}/{name}" for member in UNBUILT_MEMBERS for name in ("Cargo.toml", "src/lib.rs")),
     "core/mirror/tests/processes.rs",

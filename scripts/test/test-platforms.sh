@@ -44,7 +44,7 @@ unpack() {
 scripts/setup.sh test-platforms
 CARGO_TARGET_DIR=$target/model cargo test --quiet --locked --manifest-path core/mirror/model/Cargo.toml
 # The tests move data between the platform's programs and this machine's.
-scripts/test/prepare.sh php-ext/tests tests/platforms tests/packages
+scripts/test/prepare.sh php-ext/tests tests/operations/platforms tests/operations/packages
 for name; do
     use_platform "$name"
     [[ ${#runner[@]} -eq 0 || $libc = gnu ]] || { echo "test-platforms: there is no PHP to test $platform with" >&2 && exit 2; }
@@ -65,7 +65,7 @@ for name; do
         export PATH=$build/path:$php/bin:$PATH PHP_CONFIG=$config CFGSTORE_PYTHON=$python CFGSTORE_BUILD_DIR=$build
         export CFGSTORE_PLATFORM=$platform
         tests/run -q -n 4 -k "not valgrind" "${tests[@]}" || status=1
-        tests/run -q --long tests/platforms/test_build.py && exit "$status"
+        tests/run -q --long tests/operations/platforms/test_build.py && exit "$status"
     ) || status=1
 done
 exit "$status"

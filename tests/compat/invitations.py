@@ -1,6 +1,6 @@
 """The stored data of invitations, and an approval for an environment by its application's approver."""
 
-from secure.inviting import accept, invite, login
+from operations.secure.inviting import accept, invite, login
 
 # What each fixture holds.
 FILES = {"store": ["store", "secrets"], "backup": ["backup.db", "secrets"]}

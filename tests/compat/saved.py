@@ -5,7 +5,7 @@ import shutil
 
 from compat.environments import DOTENV, ENV, linked
 from compat.workspace import Server
-from environments.keys import switch_off
+from features.environments.keys import switch_off
 from harness import eventually
 
 # A data directory for each value of a copy's `stands_in`.

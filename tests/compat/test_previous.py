@@ -19,17 +19,18 @@ PRODUCT = [
     *(path.relative_to(ROOT) for path in ROOT.glob("bindings/*/*") if path.name != "tests"),
     "php-ext/tracing", "php-ext/cfgstore.stub.php", "php-ext/README.md", "Cargo.toml", "CHANGELOG.md", "scripts",
     "deploy", "core/os/src/data_dir/mod.rs",
-    # The release shares the unpacked frameworks with today's tests, and another list would replace them.
-    "tests/applications/packages.txt", "tests/environments/packages.txt",
 ]
+# The release shares the unpacked frameworks with today's tests, and other lists would replace them.
+PACKAGE_LISTS = "tests/features/applications/packages.txt", "tests/features/environments/packages.txt"
 SUITES = {
     "Phpt": ["php-ext/tests", "-k", "not valgrind"],
     "Python": ["bindings/python/tests"],
     "Conformance": ["tests/conformance"],
-    "Terminal": ["tests/terminal"],
+    "Terminal": ["tests/features/terminal"],
     "Cfgctl": [
-        "tests/flags/test_cfgctl.py", "tests/discovery/test_cfgctl.py", "tests/environments/test_promote.py",
-        "tests/values", "tests/test_error_messages.py", "tests/test_other_programs.py",
+        "tests/features/flags/test_cfgctl.py", "tests/features/discovery/test_cfgctl.py",
+        "tests/features/environments/test_promote.py", "tests/features/values",
+        "tests/features/test_error_messages.py", "tests/features/test_other_programs.py",
     ],
     **{name: [f"bindings/php/tests/{name}"] for name in ("Package", "Laravel", "Symfony", "WordPress")},
 }
@@ -38,13 +39,22 @@ IN_EVERY_RUN = "Conformance", "Cfgctl", "Package"
 # These compare the package with all names of the extension, which may have gained some.
 SAME_VERSION_ONLY = [f"--ignore=bindings/php/tests/Package/{name}Test.php" for name in ("Interfaces", "Polyfill")]
 LONG_SUITES = {
-    **{name: ["--long", f"tests/{name}"] for name in ("environments", "containers", "join")},
+    "environments": ["--long", "tests/features/environments"],
+    "containers": ["--long", "tests/operations/containers"],
+    "join": ["--long", "tests/operations/join"],
     "composer": ["bindings/php/tests", *SAME_VERSION_ONLY],
 }
 if selected := shlex.split(os.environ.get("CFGSTORE_PREVIOUS_TESTS", "")):
     LONG_SUITES = {"selected": [*selected, *SAME_VERSION_ONLY]}
 # The release's own pytest bounds each of its tests.
 pytestmark = pytest.mark.timeout(0)
+
+
+def as_in(source, path):
+    """Returns today's path of a test as a release has it. Up to 0.5.0, the areas lie directly in `tests`."""
+    if (source / "tests/features").exists():
+        return path
+    return re.sub(r"\btests/(features|operations)/", "tests/", path)
 
 
 def unpack(world, package):
@@ -61,6 +71,8 @@ def unpack(world, package):
     for path in product:
         shutil.rmtree(folder / path, ignore_errors=True)
     run("cp", "-a", "--parents", *product, folder, cwd=ROOT)
+    for path in PACKAGE_LISTS:
+        shutil.copy(ROOT / path, folder / as_in(folder, path))
     for difference in tomllib.loads((ROOT / "tests/compat/differences.toml").read_text()).get(COMMIT, []):
         if difference.get("package", package) != package:
             continue
@@ -73,6 +85,7 @@ def unpack(world, package):
 def run_pytest(source, *arguments):
     env = {name: value for name, value in os.environ.items() if not name.startswith("PYTEST_")}
     env.pop("UPDATE_TRANSCRIPTS", None)
+    arguments = [as_in(source, argument) for argument in arguments]
     native.run("env", "-C", source, sys.executable, "-m", "pytest", "-q", *arguments, env=env)
 
 

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # A substitute for `apt install -y FILE…`, where each file holds the name of a package. Building and unpacking the real
-# packages would take longer than the guide, and tests/packages does that. The server's package runs its real script.
+# packages would take longer than the guide, and tests/operations/packages does that. The server's package runs its real script.
 set -eu
 [ "$1 $2" = "install -y" ]
 source=$(readlink /run/hosts)/../source

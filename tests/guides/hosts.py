@@ -103,7 +103,7 @@ class Hosts(Shell):
 
 @dataclass
 class Host:
-    """One of the hosts, with the methods of a machine of tests/packages."""
+    """One of the hosts, with the methods of a machine of tests/operations/packages."""
 
     hosts: Hosts
     name: str

@@ -1,4 +1,4 @@
-"""Follows docs/cluster.md while php-fpm serves requests. tests/packages does the same under systemd."""
+"""Follows docs/cluster.md while php-fpm serves requests. tests/operations/packages does the same under systemd."""
 
 import contextlib
 import itertools

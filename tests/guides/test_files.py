@@ -74,7 +74,7 @@ def test_compose():
     for name in "abc":
         where, service = f"compose.yaml, {name}", compose["services"][name]
         check_variables(service["environment"], where, flags)
-        # tests/packages/test_containers.py runs the check. The image has no other program that could do it.
+        # tests/operations/packages/test_containers.py runs the check. The image has no other program that could do it.
         if service["healthcheck"]["test"][:2] != ["CMD", "/usr/bin/cfgctl"]:
             raise Failed(f"{where}: the health check does not use cfgctl")
         for volume in service["volumes"]:

@@ -19,7 +19,7 @@ def free_port():
     while True:
         port, reservation = next(_ports), socket.socket(socket.AF_UNIX)
         try:
-            # This is the lock of tests/support/src/free_port.rs.
+            # This is the lock of tests/harness/support/src/free_port.rs.
             reservation.bind(f"\0cfgstore-test-port-{port}")
             for kind in (socket.SOCK_STREAM, socket.SOCK_DGRAM):
                 with socket.socket(type=kind) as probe:

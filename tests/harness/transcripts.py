@@ -1,4 +1,4 @@
-"""Keeps the exact wording of messages in tests/transcripts, so that other tests need only assert codes and facts.
+"""Keeps the exact wording of messages in tests/features/transcripts, so that other tests assert only codes and facts.
 
     with Transcript(world, "missing-key") as transcript:
         assert transcript.ctl(store, "get", "/a").returncode == 1
@@ -14,7 +14,7 @@ from .processes import ROOT
 
 
 class Transcript:
-    def __init__(self, world, name, folder=ROOT / "tests/transcripts"):
+    def __init__(self, world, name, folder=ROOT / "tests/features/transcripts"):
         self.world, self.file, self.entries = world, folder / f"{name}.txt", []
 
     def add(self, action, output):

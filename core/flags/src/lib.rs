@@ -2,7 +2,7 @@
 //!
 //! A [`Flag`] is compiled once, and evaluated for a [`Context`]. A [`Form`] stands for the rules that people write
 //! without JsonLogic. Where the implementations of JsonLogic differ, we follow flagd's evaluator for Python, with which
-//! `tests/flags` compares ours.
+//! `tests/features/flags` compares ours.
 //!
 //! `change.rs` puts a change into words, and callers show the values too unless it is `complete`. Servers keep no
 //! state for flags.

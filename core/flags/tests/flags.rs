@@ -1,4 +1,4 @@
-//! The frozen bucketing, the refusals, the limits and the forms. `tests/flags` compares the operators with flagd's.
+//! The frozen bucketing, the refusals, the limits and the forms. `tests/features/flags` compares the operators with flagd's.
 
 use cfgstore_flags::{
     Code, Conditions, Flag, FlagChange, Form, Kind, audience, audience_warning, hash_of_subject,

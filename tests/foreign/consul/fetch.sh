@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Fetches and builds Consul and its clients for tests/discovery, unpatched and in pinned versions, in FOLDER/consul.
+# Fetches and builds Consul and its clients for tests/features/discovery, unpatched and in pinned versions, in FOLDER/consul.
 # It installs nothing outside that folder, and a second run reuses the downloads.
 # usage: fetch.sh FOLDER [--full | --server]
 #   --full    also consul-template, HAProxy, Traefik, Prometheus, Patroni and PostgreSQL

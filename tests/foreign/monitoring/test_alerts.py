@@ -46,7 +46,7 @@ def etcd_alerts():
 def firing(**expected):
     """Asserts that these alerts fire for these servers or pools, and that no other alert is even pending."""
     equal(len(query("up")), 5)
-    # tests/join/test_health.py checks the alerts that repeat the status, which have a topic.
+    # tests/operations/join/test_health.py checks the alerts that repeat the status, which have a topic.
     alerts = query('ALERTS{topic=""}' if expected else "ALERTS")
     equal(
         {(alert["alertname"], alert.get("instance", alert.get("pool")), alert["alertstate"]) for alert in alerts},

@@ -1,7 +1,7 @@
 //! The files of a data directory, and the [`commit`] that replaces some of them.
 //!
 //! A restore or a move to another cluster sets aside what the store owns, and keeps what the host owns. So every file
-//! needs a line in the table below, which `tests/join/test_data_directory.py` compares with directories in use.
+//! needs a line in the table below, which `tests/operations/join/test_data_directory.py` compares with directories in use.
 
 mod switch;
 

@@ -1,4 +1,4 @@
-//! `cfgctl cp`, `mv`, `exec` and `edit`, change sets, and the hints. tests/terminal has the questions of `edit`.
+//! `cfgctl cp`, `mv`, `exec` and `edit`, change sets, and the hints. tests/features/terminal has the questions of `edit`.
 
 mod copy;
 mod edit;

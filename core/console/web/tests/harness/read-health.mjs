@@ -1,4 +1,4 @@
-// For tests/join/test_health.py: opens the console at an address, and answers each line with what its pages say on health.
+// For tests/operations/join/test_health.py: opens the console at an address, and answers each line with what its pages say on health.
 import { createInterface } from "node:readline";
 import { chromium } from "playwright-core";
 

@@ -294,7 +294,7 @@ async fn run(server: &TestServer, agent: Option<&Path>, anonymous: &Session, bad
     grant_lease(anonymous).await;
     let mut wrong = Vec::new();
     for &(name, request, [no_token, invalid, b, a], admitted) in ROWS {
-        // A host's socket serves these itself. tests/discovery/test_registry.py checks their permissions there.
+        // A host's socket serves these itself. tests/features/discovery/test_registry.py checks their permissions there.
         if agent.is_some() && (admitted == NOT_LOCAL || name.starts_with("Enrollment/")) {
             continue;
         }

@@ -1,0 +1,23 @@
+"""What the tests of saved copies share."""
+
+import json
+import stat
+
+from features.environments.keys import PROD
+from harness import eventually
+
+
+def copies(host):
+    return sorted(host.dir.glob(f"saved/*/{PROD.replace('/', '+')}"))
+
+
+def change(writer, host, *assignments, readers=2):
+    """Sets variables, and waits until the host has saved them for all readers."""
+    revision = json.loads(writer.ctl("env", "set", PROD, *assignments, "--json"))["revision"]
+
+    def is_saved(copy):
+        # The folder of a site's user opens only after its first copy is written.
+        is_open = copy.parent.name == "mirror" or copy.parent.stat().st_mode & stat.S_IXGRP != 0
+        return is_open and json.loads(copy.read_text().splitlines()[2])["revision"] >= revision
+
+    eventually(lambda: [is_saved(it) for it in copies(host)] == [True] * readers, "the saved copies")

@@ -1,0 +1,42 @@
+"""What the tests of `cfgctl env status` share."""
+
+import json
+
+from features.environments.keys import PROD
+from harness import PATIENCE_SECS, eventually
+
+DAEMON = "<?php echo 'ready'; sleep(3600);"
+
+
+def hosts(asker, *options):
+    """Returns the hosts of the status by their names."""
+    done = asker.try_ctl("env", "status", PROD, "--json", *options)
+    assert done.stdout, done.stderr
+    status = json.loads(done.stdout)
+    assert done.returncode == (0 if status["current"] else 8), done.stderr
+    return {it["name"]: it for it in status["hosts"]}
+
+
+def until_found(asker, *causes):
+    """Waits until the findings have exactly these causes, and returns their text."""
+    found = []
+
+    def has_causes():
+        found[:] = (it for host in hosts(asker).values() for it in host["findings"])
+        print(found)
+        return sorted(it["cause"] for it in found) == sorted(causes)
+
+    eventually(has_causes, f"the findings {causes}")
+    return "\n".join(f"{it['message']}; {it['next_step']}" for it in found)
+
+
+def until_current(asker, *options):
+    assert "Not seen:" in asker.ctl("env", "status", PROD, "--wait", f"--wait-timeout={PATIENCE_SECS}", *options)
+
+
+def start(site, line):
+    """Starts a command in the site's directory, and waits until it prints "ready"."""
+    process = site.world.spawn("sh", "-c", f"exec env {line}", env=site.host.env(), cwd=site.dir)
+    eventually(lambda: "ready" in process.log() or process.poll() is not None, line)
+    assert "ready" in process.log()
+    return process

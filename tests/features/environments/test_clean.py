@@ -1,0 +1,92 @@
+"""What `cfgctl env clean` removes, keeps and refuses."""
+
+import json
+
+import pytest
+from features.environments.keys import PROD, refusal
+from features.environments.moving import PASSWORD, SKELETONS, Move
+from features.environments.status import DAEMON, start
+from features.environments.unix_users import SHOP
+from harness import kill_group
+
+pytestmark = pytest.mark.root
+KEPT = """# The shop
+APP_ENV=production
+APP_NAME=Shop
+VITE_NAME="${APP_NAME}"
+PROXY=squid
+HTTP_PROXY=http://${PROXY}
+UNSET=1
+TARGET=2
+"""
+
+
+@pytest.fixture
+def move(world):
+    return Move(world)
+
+
+def test_only_lines_without_a_use_and_with_a_stored_value_go(move):
+    moved = f'DB_PASSWORD={PASSWORD}\nexport URL="db/${{DB_PASSWORD}}" # main\nPEM="a\nb"\nEMPTY=\n'
+    move.write({f"releases/{it}/{name}": "" for it in "12" for name in ("artisan", "bootstrap/cache/config.php")})
+    move.write({"shared/.env": f"{KEPT}{moved}EDITED=1\nHOST=db1\n", "shared/.env.bak": moved})
+    move.sh("ln -s releases/2 current; for it in releases/*; do ln -s ../../shared/.env $it; done")
+    move.sh(f"chown {SHOP}:daemon shared/.env; chmod 640 shared/.env")
+    move.plan("--no-check")
+    move.host.ctl("env", "set", PROD, "DB_PASSWORD=rotated")
+    move.host.ctl("env", "unset", PROD, "UNSET")
+    move.host.ctl("env", "override", PROD, "HOST=db2")
+    move.sh("sed -i 's/EDITED=1/EDITED=${TARGET}/; s/db1/db2/' shared/.env")
+    assert "EDITED HOST, because the store never had" in move.clean()
+    comment, rest = (move.dir / "current/.env").read_text().split("\n", 1)
+    assert PROD in comment and rest.strip() == f"{KEPT}EDITED=${{TARGET}}\nHOST=db2"
+    assert move.sh("test -L current/.env; stat -c '%U %G %a' shared/.env") == f"{SHOP} daemon 640\n"
+    assert [it.name for it in move.dir.glob("releases/*/bootstrap/cache/*")] == ["config.cfgstore"] * 2
+    move.host.ctl("env", "set", PROD, f"DB_PASSWORD={PASSWORD}")
+    again = move.host.try_ctl("env", "clean", move.dir / "current")
+    assert "Nothing is left" in again.stdout and ".env.bak stays as it is, and holds" in again.stderr
+
+
+def test_it_refuses_while_the_files_are_needed(move):
+    move.write({".env": f"DB_PASSWORD={PASSWORD}\n", "daemon.php": DAEMON})
+    command = "env", "clean", move.dir, "--yes"
+    assert "env setup" in refusal(move.host, *command)
+    daemon = start(move, "php daemon.php")
+    assert f"(process {daemon.pid})" in move.setup().stdout
+    (ini := move.world.dir / "ini/cfgstore.ini").rename(ini.with_suffix(".off"))
+    said = refusal(move.host, *command)
+    assert all(it in said for it in (f"(process {daemon.pid})", "recovery key", "does not load the extension")), said
+    assert PASSWORD in (move.dir / ".env").read_text()
+    kill_group(daemon)
+    ini.with_suffix(".off").rename(ini)
+    move.clean()
+    assert PASSWORD not in (move.dir / ".env").read_text()
+
+
+def test_files_of_git_and_of_other_sites_stay(move):
+    move.write(SKELETONS["bedrock"][0] | {".env.local": "B=2\n", "../blog/.env": "B=2\n"})
+    move.sh("git init -q; git add .env")
+    move.plan()
+    move.sh("ln -sf ../blog/.env .env.local")
+    printed = move.clean()
+    assert "git tracks it" in printed and "outside the site" in printed
+    assert move.sh("cat .env ../blog/.env") == "A=1\nB=2\n"
+
+
+def test_the_dump_of_symfony_keeps_what_is_not_stored(move):
+    dump = rf"<?php return ['APP_ENV' => 'prod', 'DB_PASSWORD' => '{PASSWORD}', 'HTTP_NAME' => 'it\'s \\'];"
+    files = {".env.local": f"APP_ENV=prod\nDB_PASSWORD={PASSWORD}\n", ".env.local.php": dump}
+    move.write(SKELETONS["symfony"][0] | files).plan("--no-check")
+    move.clean()
+    kept = json.loads(move.sh("""php -r 'echo json_encode(require ".env.local.php");'"""))
+    assert kept == {"APP_ENV": "prod", "HTTP_NAME": "it's \\"} and move.sh(f"grep -rl {PASSWORD} . || true") == ""
+
+
+def test_the_first_format_of_the_sites_opens(move):
+    move.write({"secrets.env": "A=1\n"}).host.ctl("env", "import", PROD, move.dir / "secrets.env")
+    move.links.write_text(f"{move.dir} = {PROD}\n")
+    record = """[{"environment": "shop/prod", "root": "DIR", "directories": ["DIR"], "framework": "other",
+        "reader": "phpdotenv", "files": ["secrets.env"], "has_usual_files": false, "real_files": ["DIR/secrets.env"],
+        "declined": ["tool:wp"], "is_importing": false}]"""
+    move.write({f"{move.links}.sites": record.replace("DIR", str(move.dir))})
+    assert "remove  A" in move.clean()

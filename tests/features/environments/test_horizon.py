@@ -1,0 +1,50 @@
+"""A change restarts no queue that is paused, and no Horizon that would wait for a long job."""
+
+import os
+import signal
+import time
+from pathlib import Path
+
+import pytest
+from features.environments.status import start
+from features.environments.test_links import Site
+from harness import PATIENCE_SECS, eventually
+
+LONG_JOB_SECS = 2
+
+
+@pytest.fixture
+def site(world):
+    site = Site(world).linked()
+    site.write("artisan", Path(__file__).with_name("horizon.php").read_text())
+    return site
+
+
+def change_twice(site):
+    """An ordinary worker stops after each change, so the others have had their occasion."""
+    for host in "db2", "db3":
+        worker = site.world.spawn("php", site.dir / "artisan", "queue:work", env=site.host.env())
+        eventually(worker.log)
+        site.set(f"HOST={host}")
+        assert worker.wait(PATIENCE_SECS) == 0
+
+
+@pytest.mark.parametrize("paused", ["queue:work", "horizon", "horizon:supervisor"])
+def test_a_pause_outlasts_a_change(site, paused):
+    top = start(site, f"php artisan {paused.removesuffix(':supervisor')}")
+    process = int(eventually((site.dir / paused).read_text)) if "supervisor" in paused else top.pid
+    os.kill(process, signal.SIGUSR2)
+    change_twice(site)
+    assert f"(process {process}) is paused" in site.host.ctl("env", "links") and top.poll() is None
+    os.kill(process, signal.SIGCONT)
+    assert top.wait(PATIENCE_SECS) == 0
+
+
+def test_horizon_restarts_after_its_long_job(site):
+    job = site.write("job", "")
+    master = start(site, "php artisan horizon")
+    time.sleep(LONG_JOB_SECS)
+    change_twice(site)
+    assert "once no long job runs" in site.host.ctl("env", "links") and master.poll() is None
+    job.unlink()
+    assert master.wait(PATIENCE_SECS) == 0

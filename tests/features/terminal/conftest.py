@@ -1,0 +1,7 @@
+import pytest
+from features.terminal.terminal import Store
+
+
+@pytest.fixture
+def store(world):
+    return Store(world)

@@ -1,0 +1,80 @@
+"""Signals a real Laravel in the middle of its work, with and without the entrypoint."""
+
+import contextlib
+import os
+import signal
+import socket
+import subprocess
+
+import pytest
+import yaml
+from features.environments.frameworks import FETCH
+from harness import ROOT, eventually
+
+from operations.containers.containers import WWW_DATA, folder
+from operations.containers.engine import Instance
+from operations.containers.images import DOTENV, VARIABLES, Server, Shop
+
+pytestmark = [pytest.mark.isolated, pytest.mark.fetches(*FETCH)]
+SERVICES = yaml.safe_load((ROOT / "deploy/application/compose.yaml").read_text())["services"]
+SIGNALS = "TERM", "QUIT", "INT", "WINCH"
+MIGRATE = ["php", "artisan", "migrate", "--force"]
+# The work, its command, the signals that cut it short anyway, and those for which "Stop a container" names the case.
+TABLE = {
+    "request": ("request", SERVICES["php-fpm"]["command"], ["TERM", "INT"], []),
+    "job": ("job", SERVICES["worker"]["command"], [], ["INT"]),
+    "task": ("task", SERVICES["scheduler"]["command"], [], []),
+    "background task": ("task", ["env", "IN_BACKGROUND=1", *SERVICES["scheduler"]["command"]], [], []),
+    "task of a CronJob": ("task", ["php", "artisan", "schedule:run"], [], []),
+    "migration": ("migration", SERVICES["migration"]["command"], [], []),
+    "migration without the trap": ("migration", MIGRATE, [], ["TERM", "QUIT", "INT"]),
+}
+# CI tries each kind of work in the recipe's way, and `make test-containers` the other ways too.
+WORK = {row[0] for row in TABLE.values()}
+
+
+def settings(engine):
+    volume = {"/var/lib/cfgstore": folder(engine.world, *Server.volume)}
+    store = Instance(engine, "store", Server(), ["cfgstored"], mounts=volume)
+    store.ctl("cluster", "create", "--address=store")
+    store.ctl("env", "import", "shop/prod", "-", stdin=DOTENV)
+    token = store.ctl("token", "create", "--env=shop/prod", "--reusable", "--ttl=1d").split()[0]
+    return {"CFGSTORE_JOIN_TOKEN": token, "CFGSTORE_ENVIRONMENT": "shop/prod", "CFGSTORE_START_TIMEOUT": "1h"}
+
+
+def begin(engine, name, work, command, env):
+    shop = Shop(engine.world)
+    options = {"user": WWW_DATA, "mounts": {"/tmp": folder(engine.world)}}
+    if work == "job":
+        enqueue = "sh", "-c", f"{' '.join(MIGRATE)} && php artisan shop:enqueue"
+        assert Instance(engine, name, shop, enqueue, VARIABLES, **options).container.wait() == 0
+    (shop.shared / f"{work}.hold").touch()
+    instance = Instance(engine, name, shop, (shop.entrypoint if env else []) + command, env or VARIABLES, **options)
+    if work == "request":
+        engine.world.enter_context(eventually(instance.send_request)).shutdown(socket.SHUT_WR)
+    return instance
+
+
+@pytest.mark.parametrize("row", [it if it in WORK else pytest.param(it, marks=pytest.mark.long) for it in TABLE])
+def test_no_work_is_lost_that_a_plain_container_finishes(engine, row):
+    (work, command, always_lost, named), ours = TABLE[row], settings(engine)
+    for env, lost in (None, always_lost), (ours, always_lost + named):
+        instances = {it: begin(engine, f"{it.lower()}{bool(env):d}", work, command, env) for it in SIGNALS}
+        for instance in instances.values():
+            eventually((instance.image.shared / work).exists)
+        for name, instance in instances.items():
+            os.kill(instance.container.pid, signal.Signals[f"SIG{name}"])
+        # A signal that does harm gets the time for that.
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            instance.container.process.wait(1)
+        for name, instance in instances.items():
+            if name in lost:
+                instance.container.wait()
+                assert instance.image.result(work) == ""
+                continue
+            (instance.image.shared / f"{work}.hold").unlink()
+            assert eventually(lambda it=instance: it.image.result(work), instance.name) == "First swordfish"
+            if env and name != "WINCH":
+                instance.container.wait()
+                mutexes = (instance.image.code / "storage/framework/cache").rglob("*")
+                assert not any(it.is_file() for it in mutexes)

@@ -1,7 +1,0 @@
-import pytest
-from terminal.terminal import Store
-
-
-@pytest.fixture
-def store(world):
-    return Store(world)
