@@ -3,7 +3,10 @@
 //! `make test-full` runs for 20 seconds, which detects a leak in every request. `make soak` runs for half an hour
 //! to detect rare leaks.
 
-use cfgstore_tests::{Fpm, FpmOptions, HttpConnection, Remote, descriptors, memory_kib};
+use cfgstore_tests::{
+    Fpm, FpmOptions, HttpConnection, Remote, descriptors, machine_pressure, memory_kib, waits_of,
+};
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
@@ -19,6 +22,8 @@ const SERVER_NOISE_KIB: u64 = 12 << 10;
 /// Tolerated growth in descriptors, such as a connection or the next log file.
 const DESCRIPTORS_NOISE: usize = 6;
 const SAMPLES: u32 = 90;
+/// A request that takes this long makes the test note what each process waits for. That alone is no failure.
+const SLOW_REQUEST: Duration = Duration::from_secs(1);
 
 /// Samples of one process's resource usage.
 struct Process {
@@ -59,6 +64,33 @@ impl Process {
         let grown = memory.1 > memory.0 + self.noise_kib || descriptors.1 > descriptors.0 + DESCRIPTORS_NOISE;
         (grown || memory.0 == 0 || descriptors.0 == 0).then_some(summary)
     }
+}
+
+/// When each connection sent its latest request.
+struct Requests([Mutex<Instant>; WORKERS]);
+
+impl Requests {
+    fn new() -> Requests {
+        Requests(std::array::from_fn(|_| Mutex::new(Instant::now())))
+    }
+
+    fn begin(&self, connection: usize) {
+        *self.0[connection].lock().expect("no panic") = Instant::now();
+    }
+
+    fn ages(&self) -> Vec<Duration> {
+        let age = |sent: &Mutex<Instant>| sent.lock().expect("no panic").elapsed();
+        self.0.iter().map(age).collect()
+    }
+}
+
+/// Describes the processes at this moment. After a timeout, they no longer wait for what caused it.
+fn describe(requests: &Requests, processes: &[Process]) -> String {
+    let mut text = format!("the latest requests were sent {:.1?} ago\n", requests.ages());
+    for process in processes {
+        text += &format!("  {} ({})\n{}", process.name, process.pid, waits_of(process.pid));
+    }
+    text + "  the machine\n" + &machine_pressure()
 }
 
 /// Skips the first quarter of the samples as warm-up. Returns the medians of the first and last third of the
@@ -110,21 +142,30 @@ fn memory_and_descriptors_stay_flat_under_load() {
     let min_requests = (WORKER_NOISE_KIB << 10).div_ceil(LEAK_BYTES) * 2 * WORKERS as u64;
     let (served, end) = (AtomicU64::new(0), Instant::now() + soak_time());
     let is_over = || Instant::now() >= end && served.load(Ordering::Relaxed) >= min_requests;
+    let requests = Requests::new();
     std::thread::scope(|scope| {
+        let (fpm, served, requests) = (&fpm, &served, &requests);
         let load: Vec<_> = (0..WORKERS)
-            .map(|_| scope.spawn(|| request_until(&fpm, &served, is_over)))
+            .map(|number| scope.spawn(move || request_until(fpm, served, || requests.begin(number), is_over)))
             .collect();
+
         let every = soak_time() / SAMPLES;
+        let mut during_slow_request = "no request was slow\n".to_owned();
         while !load.iter().any(|thread| thread.is_finished()) {
             processes.iter_mut().for_each(Process::sample);
+            if requests.ages().iter().any(|age| *age > SLOW_REQUEST) {
+                during_slow_request = describe(requests, &processes);
+            }
             std::thread::sleep(every);
         }
+
+        let at_the_end = describe(requests, &processes);
         let has_failed = load.into_iter().any(|thread| thread.join().is_err());
         assert!(
             !has_failed,
-            "a request failed; has the member exited: {}; the agent's log: {:?}",
-            remote.member().has_exited(),
-            std::fs::read_to_string(remote.agent_dir().join("cfgstored.log"))
+            "a request failed.\nDuring the last slow request: {during_slow_request}\
+             After the failure: {at_the_end}The agent's log:\n{}",
+            std::fs::read_to_string(remote.agent_dir().join("cfgstored.log")).unwrap_or_default()
         );
     });
     println!(
@@ -138,12 +179,13 @@ fn memory_and_descriptors_stay_flat_under_load() {
     assert!(faults.is_empty(), "resource usage grew: {faults:#?}");
 }
 
-fn request_until(fpm: &Fpm, served: &AtomicU64, is_over: impl Fn() -> bool) {
+fn request_until(fpm: &Fpm, served: &AtomicU64, begin: impl Fn(), is_over: impl Fn() -> bool) {
     let mut connection = HttpConnection::open(fpm.port()).expect("connect");
     let every = Duration::from_secs(1) * WORKERS as u32 / rate();
     let mut next = Instant::now();
     while !is_over() {
         let n = served.fetch_add(1, Ordering::Relaxed);
+        begin();
         let response = connection.get(&format!("/soak.php?n={n}")).expect("request");
         assert_eq!((response.status, &response.body[..]), (200, "ok"), "request {n}");
         // Do not catch up after a delay.

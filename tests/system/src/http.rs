@@ -2,7 +2,8 @@
 
 use std::io::{BufRead, BufReader, Read, Result, Write};
 use std::net::{TcpStream, ToSocketAddrs};
-use std::time::Duration;
+
+use crate::TIMEOUT;
 
 /// One keep-alive connection.
 #[derive(Debug)]
@@ -34,7 +35,8 @@ impl HttpConnection {
     pub fn open_at(address: impl ToSocketAddrs) -> Result<HttpConnection> {
         let stream = TcpStream::connect(address)?;
         stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(Duration::from_secs(30)))?;
+        // PHP's calls give up after half of this time, so a hang ends with PHP's error.
+        stream.set_read_timeout(Some(TIMEOUT))?;
         Ok(HttpConnection {
             stream: BufReader::new(stream),
         })

@@ -18,6 +18,7 @@ mod process;
 mod remote;
 mod stop;
 mod tls;
+mod waits;
 mod zookeeper;
 
 pub use apache::Apache;
@@ -36,4 +37,5 @@ pub use process::{
 pub use remote::Remote;
 pub use stop::StopOnDrop;
 pub use tls::{Authority, TlsMode, TlsProxy};
+pub use waits::{machine_pressure, waits_of};
 pub use zookeeper::{Ensemble, zookeeper_mode, zookeeper_session};
