@@ -17,6 +17,7 @@ run() {
 
 run test
 run test-full
+run test-repetitions
 run test-flags
 run test-releases
 run test-situations

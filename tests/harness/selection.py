@@ -5,7 +5,7 @@ import os
 
 import pytest
 
-from . import ROOT, suites
+from . import BUILD, ROOT, repetitions, suites
 
 NEEDS_ROOT = "it needs root"
 PHP_LACKS = "this PHP lacks"
@@ -45,9 +45,26 @@ def deselect(config, items, condition):
     items[:] = [item for item in items if not condition(item)]
 
 
+def mark_repetitions(config, items):
+    groups = repetitions.read((ROOT / repetitions.LIST).read_text())
+    repeated = repetitions.among(groups, [item.nodeid for item in items])
+    for item in items:
+        if item.nodeid in repeated:
+            item.add_marker("repetition")
+            item.add_marker("long")
+
+    # Only a run without paths, on the build of `make test-full`, collects every test.
+    is_whole = config.args_source == config.ArgsSource.TESTPATHS and not config.getoption("quick")
+    if is_whole and (BUILD / "compiler.log").exists():
+        in_ci = {item.nodeid for item in items if not item.get_closest_marker("long")}
+        if mistakes := repetitions.mistakes(groups, in_ci, repeated):
+            raise pytest.UsageError("\n".join(mistakes))
+
+
 # pytest's own hook applies -m, and must see the marker `quick`.
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config, items):
+    mark_repetitions(config, items)
     for item in items:
         if any(map(item.get_closest_marker, ("root", "isolated"))):
             if os.geteuid() != 0:

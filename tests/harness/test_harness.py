@@ -3,7 +3,7 @@
 import sys
 
 import pytest
-from harness import ROOT, Transcript, environment, run
+from harness import ROOT, Transcript, environment, repetitions, run
 
 PROBE = """
 import subprocess
@@ -36,3 +36,15 @@ def test_a_transcript_changes_only_on_request(world, monkeypatch):
     with pytest.raises(AssertionError, match=r"-hello\n\+goodbye"):
         record("goodbye")
     record("hello")
+
+
+def test_a_repetition_needs_its_twin_in_ci():
+    groups = repetitions.read("# A comment\na.py::test[php]\n    a.py::test[*]\n")
+    repeated = repetitions.among(groups, ["a.py::test[php]", "a.py::test[c]", "a.py::test_other"])
+    assert repeated == {"a.py::test[c]"}
+    assert not repetitions.mistakes(groups, {"a.py::test[php]"}, repeated)
+
+    (without_twin,) = repetitions.mistakes(groups, {"a.py::test_other"}, repeated)
+    assert "a.py::test[php], which CI does not run" in without_twin
+    (unused,) = repetitions.mistakes(groups, {"a.py::test[php]"}, set())
+    assert "matches no test" in unused
