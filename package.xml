@@ -11,10 +11,10 @@
   <email>cfgstore@example.org</email>
   <active>yes</active>
  </lead>
- <date>2027-01-02</date>
+ <date>2027-01-04</date>
  <version>
-  <release>0.5.0</release>
-  <api>0.5.0</api>
+  <release>0.6.0</release>
+  <api>0.6.0</api>
  </version>
  <stability>
   <release>beta</release>
