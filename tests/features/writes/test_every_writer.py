@@ -118,11 +118,18 @@ OTHERS = {
     "publish": "change publish {proposed}",
 }
 
+# CI takes only some kinds through these. tests/repetitions.txt lists the rest.
+FURTHER_WRITERS = "set", "edit", "cp", "mv", "rollback", "import", "promote"
+
+
+def encoded(text):
+    return base64.b64encode(text.encode()).decode()
+
 
 class Cell:
     """A key of its own that had the new value before it got the old one, so that every writer can make the change."""
 
-    def __init__(self, world, host, case):
+    def __init__(self, world, host, case, writer):
         self.world, self.host, self.case, self.numbers = world, host, case, []
         number = next(NUMBERS)
         self.name, self.prefix, self.source = case.name, f"/cells/{number}/", f"/sources/{number}/"
@@ -138,20 +145,33 @@ class Cell:
         else:
             self.write(self.key, self.before)
         self.revision = self.write(self.key, self.after)
-        self.published = self.write(self.key, self.before, "--propose", "--comment=x")
-        self.ctl("change", "publish", self.published)
+        if writer == "revert":
+            self.published = self.propose(self.before)
+            self.ctl("change", "publish", self.published)
+        else:
+            self.write(self.key, self.before)
         if case.prepare:
             case.prepare(self)
 
     def ctl(self, *arguments):
         return self.host.ctl(*arguments, cwd=self.world.dir).strip()
 
-    def write(self, key, value, *options):
-        return self.ctl(*(["put", key, value] if value else ["del", key]), *options).split()[-1]
+    def write(self, key, value):
+        """Returns the revision. A call costs far less than a start of cfgctl."""
+        route, fields = ("kv/put", {"value": encoded(value)}) if value else ("kv/deleterange", {})
+        return self.host.call(route, {"key": encoded(key)} | fields)["header"]["revision"]
+
+    def stored(self):
+        found = self.host.call("kv/range", {"key": encoded(self.key)}).get("kvs")
+        return found and base64.b64decode(found[0]["value"]).decode()
+
+    def propose(self, value):
+        command = ["put", self.key, value] if value else ["del", self.key]
+        return self.ctl(*command, "--propose", "--comment=x").split()[-1]
 
     def run(self, command):
         if "{proposed}" in command:
-            self.proposed = self.write(self.key, self.after, "--propose", "--comment=x")
+            self.proposed = self.propose(self.after)
         env = self.host.env(EDITOR=f"cp {self.file}", CFGSTORE_KEYRING=self.case.keyring, TMPDIR=self.world.dir)
         words = command.format(**vars(self)).split()
         return harness.run(harness.BUILD / "cfgctl", "--timeout=60", *words, env=env, cwd=self.world.dir, check=False)
@@ -165,6 +185,14 @@ def applies(case, writer):
         return writer in case.only.split()
     for_flags = writer in ("flag", "import")
     return writer not in ["field", "del", *case.without.split()] and (case.name.startswith("flags/") or not for_flags)
+
+
+def groups_of_writers():
+    for case in CASES:
+        for group in "main", "further":
+            writers = [it for it in PROPOSERS | OTHERS if (it in FURTHER_WRITERS) == (group == "further")]
+            if writers := [it for it in writers if applies(case, it)]:
+                yield pytest.param(case, writers, id=f"{case.kind}-{group}")
 
 
 @pytest.fixture
@@ -199,13 +227,11 @@ def test_the_writers_of_variables_warn_of_a_new_name_for_laravel(world, host):
         assert done.returncode == 0 and "strand queued jobs" in done.stderr, (command, done.stderr)
 
 
-@pytest.mark.parametrize("case", CASES, ids=lambda case: case.kind)
-def test_cfgctl_warns_and_writes_unless_it_is_strict(world, host, case):
+@pytest.mark.parametrize(("case", "writers"), list(groups_of_writers()))
+def test_cfgctl_warns_and_writes_unless_it_is_strict(world, host, case, writers):
     wrong = []
-    for writer, command in (PROPOSERS | OTHERS).items():
-        if not applies(case, writer):
-            continue
-        cell = Cell(world, host, case)
+    for writer in writers:
+        cell, command = Cell(world, host, case, writer), (PROPOSERS | OTHERS)[writer]
         modes = {} if writer in ("show", "publish") else {" --strict": 2}
         # A change set cannot hold a key with a lease.
         if case.kind == "dropped_lease" and writer in ("revert", "show", "publish"):
@@ -220,7 +246,7 @@ def test_cfgctl_warns_and_writes_unless_it_is_strict(world, host, case):
                 wrong.append(f"{writer}{mode}: {done.returncode} {said}")
             assert writer == "show" or PASSWORD not in said, (writer, mode)
             if code:
-                assert host.try_ctl("get", cell.key).stdout.strip() == (cell.before or ""), writer
+                assert cell.stored() == cell.before, writer
     assert not wrong, "\n".join(wrong)
 
 
@@ -233,8 +259,8 @@ def test_the_console_warns(world, host, keyring):
     assert harness.request("POST", f"{url}console/check", {"writes": []}).status == 401
     headers = {"Authorization": harness.request("POST", f"{url}console/session", {"code": code}).json()["token"]}
     for case in (it for it in CASES if applies(it, "console") and it.keyring == keyring):
-        cell = Cell(world, host, case)
-        key, value = (it and base64.b64encode(it.encode()).decode() for it in (cell.key, cell.after))
+        cell = Cell(world, host, case, "console")
+        key, value = (it and encoded(it) for it in (cell.key, cell.after))
         found = harness.request("POST", f"{url}console/check", {"writes": [{"key": key, "value": value}]}, headers)
         assert any(it["kind"] == case.kind and cell.has_warning(it["cause"]) for it in found.json()), found.text
     assert harness.request("POST", f"{url}console/check", {"writes": [{"key": key}] * 17}, headers).status == 400
