@@ -1,5 +1,6 @@
 """What the images of the manual contain, made from its Dockerfiles and this machine's PHP."""
 
+import functools
 import json
 import re
 import shutil
@@ -21,10 +22,30 @@ VARIABLES = {
 }
 DOTENV = "".join(f"{name}={value}\n" for name, value in VARIABLES.items())
 POOL = "[global]\nerror_log=/dev/null\n[www]\nlisten=9000\npm=static\npm.max_children=1\nclear_env=no\n"
+# Loading all the extensions that this machine has would slow down each start of PHP.
+EXTENSIONS = "ctype", "dom", "fileinfo", "iconv", "mbstring", "pdo", "pdo_sqlite", "posix", "tokenizer"
 # Debian's PHP has pcntl built in, and the official image's has not.
 NO_PCNTL = """disable_functions=pcntl_signal,pcntl_async_signals,pcntl_alarm,pcntl_signal_dispatch
 auto_prepend_file=/run/image/no-pcntl.php"""
 HIDE_PCNTL = r"<?php namespace Illuminate\Queue; function extension_loaded($name) { return false; }"
+
+
+@functools.cache
+def libraries(world):
+    """Returns Laravel's files for /run/libraries. They are thousands, so an overlay takes the place of a copy."""
+    layers = folder(world, 0o755)
+    # The autoloaders have absolute paths, and a container may not see the clone, as when that is in /tmp.
+    for path in LIBRARIES.rglob("*autoload*.php"):
+        if not path.is_symlink():
+            changed = layers / "changed" / path.relative_to(LIBRARIES)
+            changed.parent.mkdir(parents=True, exist_ok=True)
+            changed.write_text(path.read_text().replace(str(LIBRARIES), "/run/libraries"))
+    # The options of an overlay cannot hold every path.
+    (layers / "original").symlink_to(LIBRARIES)
+    (layers / "merged").mkdir()
+    run("mount", "-n", "-t", "overlay", "-o", "lowerdir=changed:original", "none", "merged", cwd=layers)
+    world.callback(run, "umount", "-n", "--lazy", layers / "merged")
+    return layers / "merged"
 
 
 class Image:
@@ -66,6 +87,7 @@ class Shop(Image):
         settings = "".join(re.findall(r"printf '(.*)' >/usr/local/etc/php-fpm.d/", dockerfile)).replace(r"\n", "\n")
         has_pcntl = re.search("docker-php-ext-install .*pcntl", dockerfile)
         for name, text in {
+            "extensions.ini": "".join(f"extension={it}\n" for it in EXTENSIONS),
             "image.ini": f"extension={BIN}/cfgstore.so\n{'' if has_pcntl else NO_PCNTL}\n",
             "no-pcntl.php": HIDE_PCNTL,
             "fpm.conf": POOL + settings,
@@ -74,14 +96,9 @@ class Shop(Image):
         }.items():
             (files / name).write_text(text)
             (files / name).chmod(0o755)
-        # The autoloaders have absolute paths, and a container may not see the clone, as when that is in /tmp.
-        libraries = files / "libraries"
-        run("cp", "-a", LIBRARIES, libraries)
-        for path in libraries.rglob("*autoload*.php"):
-            if not path.is_symlink():
-                path.write_text(path.read_text().replace(str(LIBRARIES), "/run/libraries"))
-        self.env |= {"PATH": f"/run/image:{PATH}", "PHP_INI_SCAN_DIR": ":/run/image"}
-        self.mounts = {"/run/image": files, "/run/libraries": libraries, "/run/shared": self.shared, CODE: self.code}
+        self.env |= {"PATH": f"/run/image:{PATH}", "PHP_INI_SCAN_DIR": "/run/image"}
+        self.mounts = {"/run/image": files, "/run/libraries": libraries(world), "/run/shared": self.shared}
+        self.mounts[CODE] = self.code
 
     def result(self, work):
         """Returns what a request, job, task or migration has written."""
