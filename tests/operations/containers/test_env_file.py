@@ -4,7 +4,7 @@ import json
 import random
 
 import pytest
-from harness import FOREIGN, ROOT, run
+from harness import FOREIGN, LONG, ROOT, run
 
 COMPOSE = FOREIGN / "compose-5/bin/docker-compose"
 PARTS = [*"ab #'\"\\${}:=\t\nné", " #", "$$", "$B", "${B}", "${C:-c d}", "${E:-e}", "${B:?x}", "\\$", '\\"', "\\'"]
@@ -20,7 +20,8 @@ def config(*arguments):
 
 def test_a_file_has_the_values_of_compose_or_is_refused_with_its_line(world):
     store, choose, expected = world.store(), random.Random(1), {}
-    odd = [it + "".join(choose.choices(PARTS, k=choose.randint(1, 5))) + it for it in ["", "'", '"'] * 40]
+    quotes = ["", "'", '"'] * (40 if LONG else 6)
+    odd = [it + "".join(choose.choices(PARTS, k=choose.randint(1, 5))) + it for it in quotes]
     for number, value in enumerate(USUAL + odd):
         file, name = world.dir / f"read{number}", f"e{number}"
         file.write_text(f"B=bee\nE=\n{choose.choice(['A=', 'export A = ', 'A: '])}{value}\n")

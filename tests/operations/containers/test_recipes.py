@@ -6,7 +6,7 @@ import re
 import pytest
 from features.environments.frameworks import FETCH
 from guides.pages import section
-from harness import ROOT, eventually
+from harness import LONG, ROOT, eventually
 
 from operations.containers.compose import Compose
 from operations.containers.images import CODE, DOTENV, VARIABLES, Server, Shop
@@ -131,9 +131,9 @@ def test_kubernetes_follows_changes_and_outlives_its_members(world, engine):
     assert web.exits == worker.exits == 0
 
 
-def test_three_rolling_updates_keep_the_quorum_with_cached_names(world, engine):
+def test_rolling_updates_keep_the_quorum_with_cached_names(world, engine):
     cluster, engine.caches_names = kubernetes(engine, Shop(world)), True
-    for name in 3 * cluster.members[::-1]:
+    for name in (3 if LONG else 1) * cluster.members[::-1]:
         cluster.pods[name].stop()
         # Only the two others can commit this, one of which has just been replaced.
         other = cluster.pods[next(it for it in cluster.members if it != name)]

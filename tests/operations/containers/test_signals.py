@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import shutil
 import signal
 import socket
 import subprocess
@@ -9,7 +10,7 @@ import subprocess
 import pytest
 import yaml
 from features.environments.frameworks import FETCH
-from harness import ROOT, eventually
+from harness import LONG, ROOT, eventually
 
 from operations.containers.containers import WWW_DATA, folder
 from operations.containers.engine import Instance
@@ -42,12 +43,20 @@ def settings(engine):
     return {"CFGSTORE_JOIN_TOKEN": token, "CFGSTORE_ENVIRONMENT": "shop/prod", "CFGSTORE_START_TIMEOUT": "1h"}
 
 
-def begin(engine, name, work, command, env):
-    shop = Shop(engine.world)
-    options = {"user": WWW_DATA, "mounts": {"/tmp": folder(engine.world)}}
-    if work == "job":
-        enqueue = "sh", "-c", f"{' '.join(MIGRATE)} && php artisan shop:enqueue"
-        assert Instance(engine, name, shop, enqueue, VARIABLES, **options).container.wait() == 0
+def as_www_data(engine):
+    return {"user": WWW_DATA, "mounts": {"/tmp": folder(engine.world)}}
+
+
+def database_with_a_job(engine):
+    shop, enqueue = Shop(engine.world), ("sh", "-c", f"{' '.join(MIGRATE)} && php artisan shop:enqueue")
+    assert Instance(engine, "enqueue", shop, enqueue, VARIABLES, **as_www_data(engine)).container.wait() == 0
+    return shop.shared / "database"
+
+
+def begin(engine, name, work, command, env, database):
+    shop, options = Shop(engine.world), as_www_data(engine)
+    if database:
+        shutil.copyfile(database, shop.shared / "database")
     (shop.shared / f"{work}.hold").touch()
     instance = Instance(engine, name, shop, (shop.entrypoint if env else []) + command, env or VARIABLES, **options)
     if work == "request":
@@ -58,8 +67,11 @@ def begin(engine, name, work, command, env):
 @pytest.mark.parametrize("row", [it if it in WORK else pytest.param(it, marks=pytest.mark.long) for it in TABLE])
 def test_no_work_is_lost_that_a_plain_container_finishes(engine, row):
     (work, command, always_lost, named), ours = TABLE[row], settings(engine)
-    for env, lost in (None, always_lost), (ours, always_lost + named):
-        instances = {it: begin(engine, f"{it.lower()}{bool(env):d}", work, command, env) for it in SIGNALS}
+    database = database_with_a_job(engine) if work == "job" else None
+    # A plain container has nothing of cfgstore, so it checks only the table.
+    plain = [(None, always_lost)] if LONG else []
+    for env, lost in *plain, (ours, always_lost + named):
+        instances = {it: begin(engine, f"{it.lower()}{bool(env):d}", work, command, env, database) for it in SIGNALS}
         for instance in instances.values():
             eventually((instance.image.shared / work).exists)
         for name, instance in instances.items():
