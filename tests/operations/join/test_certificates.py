@@ -13,7 +13,7 @@ from operations.join.joining import add_host, add_member, create, shifted_clock,
 TRAFFIC = """
     $store = new Cfgstore\\Client;
     $lock = $store->lock($key = "/traffic/" . getmypid(), ttl: 30);
-    for ($n = 1; !file_exists("stop"); $n++, usleep(100_000)) {
+    for ($n = 1; !file_exists("stop"); $n++, usleep(PAUSE)) {
         $store->put($key, $n);
         $store->get($key) === $n && $lock->isHeld() or throw new Exception("lost at $n");
     }
@@ -54,7 +54,8 @@ def test_traffic_through_renewals_and_a_rotation(world):
     members = three_members(world, f"--certificate-ttl={ttl}")
     hosts = [*members, web := add_host(members[0], world.store())]
     settings = ["cfgstore.timeout=5"] if harness.LONG else []
-    programs = [world.spawn(*host.php_command(TRAFFIC, *settings), env=host.env()) for host in hosts]
+    code = TRAFFIC.replace("PAUSE", "100_000" if harness.LONG else "400_000")
+    programs = [world.spawn(*host.php_command(code, *settings), env=host.env()) for host in hosts]
     first_ca = file(web, "ca.crt")
     for number in range(renewals):
         before = file(web, "node.crt")
@@ -172,14 +173,18 @@ def test_a_damaged_key_names_the_repair(world):
         (host.dir / "cluster/node.key").write_text("")
         return harness.run(harness.BUILD / "cfgstored", "--data-dir", host.dir, check=False).stderr
 
+    def while_down(host, *command):
+        # The command waits for the server until its timeout.
+        harness.run(host.build / "cfgctl", f"--endpoints={host.socket}", "--timeout=0.2", *command, env=host.env())
+
     member = create(world.store())
     web = add_host(member, world.store())
     assert f"`cfgctl cluster remove {web.name}` on a member, and then `cfgctl leave --force`" in refusal(web)
     member.ctl("cluster", "remove", web.name)
-    web.ctl("leave", "--force")
+    while_down(web, "leave", "--force")
     add_host(member, web.start()).ctl("put", "/a", "1")
 
     backup = member.ctl("backup", "create").strip()
     assert "run `cfgctl backup restore`" in refusal(member)
-    member.ctl("backup", "restore", backup, "--yes")
+    while_down(member, "backup", "restore", backup, "--yes")
     assert member.start().ctl("get", "/a").strip() == "1"
