@@ -28,7 +28,10 @@ class Artefacts:
     out: Path
     roots: dict[str, Path]
     python: Path | None = None
-    """The folder of Python's module in the quick test, whose root is this machine's and which has no wheel."""
+    """The folder of Python's module in the quick test, whose root is this machine's.
+
+    That test has no wheel, and its static library is empty.
+    """
 
     def one(self, pattern: str) -> str:
         found = [*self.out.glob(pattern), *self.out.glob(f"other-php/{pattern}")]
@@ -147,7 +150,7 @@ def remove_and_purge(artefacts: Artefacts, machine: Machine) -> None:
 
 def life_cycle(artefacts: Artefacts, machine: Machine) -> str:
     usage.shared_store(machine, has_cron=not artefacts.python)
-    usage.c_example(machine)
+    usage.c_example(machine, links_statically=not artefacts.python)
     report = upgrade(artefacts, machine)
     move_to_cluster(artefacts, machine)
     remove_and_purge(artefacts, machine)

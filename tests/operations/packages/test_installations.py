@@ -18,9 +18,14 @@ class TestBuild:
             yield
 
     def test_autostart(self):
-        out = Path(tempfile.mkdtemp(dir="/run"))
+        build, out = (Path(tempfile.mkdtemp(dir="/run")) for _ in range(2))
         out.chmod(0o755)
-        native.run("scripts/package.py", "--fast", "--only=deb", BUILD, out)
+        # Stripping and linking the static library would be a third of the work. test_destdir and test_dist link it.
+        (build / "libcfgstore.a").write_text("!<arch>\n")
+        for path in BUILD.iterdir():
+            if path.name != "libcfgstore.a":
+                (build / path.name).symlink_to(path)
+        native.run("scripts/package.py", "--fast", "--only=deb", build, out)
         installations.autostart(installations.Artefacts(out, {"bookworm": Path("/")}, BUILD / "python"))
 
     def test_destdir(self):

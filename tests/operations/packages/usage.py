@@ -60,8 +60,9 @@ def python_example(machine: Machine, python: str, host: str = "db1") -> None:
     machine.run(f"{python} /tmp/example.py", f"{host}\n…watched")
 
 
-def c_example(machine: Machine, prefix: str | None = None) -> None:
+def c_example(machine: Machine, prefix: str | None = None, *, links_statically: bool = True) -> None:
     """Builds /tmp/c/example with pkg-config, and a shared and a static one with CMake."""
+    targets = ["example", "static"] if links_statically else ["example"]
     machine.run("rm -rf c; mkdir c")
     machine.write("/tmp/c/example.c", example("c"))
     machine.write("/tmp/c/CMakeLists.txt", CMAKE)
@@ -71,9 +72,9 @@ def c_example(machine: Machine, prefix: str | None = None) -> None:
         cd c
         cc -Wall -Werror example.c -o example $(pkg-config --cflags --libs cfgstore) \
             {f"-Wl,-rpath,{prefix}/lib" if prefix else ""}
-        cmake -B build >/dev/null; cmake --build build >/dev/null
-        ./example; build/example; build/static""",
-        f"{DATABASE}\n{DATABASE}\n{DATABASE}",
+        cmake -B build >/dev/null; cmake --build build --target {" ".join(targets)} >/dev/null
+        ./example; {"; ".join(f"build/{target}" for target in targets)}""",
+        "\n".join([DATABASE] * (1 + len(targets))),
     )
 
 
