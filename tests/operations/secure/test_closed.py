@@ -1,6 +1,7 @@
 """A member with `--secure` serves no data on any port while authentication is off."""
 
 import base64
+import contextlib
 import functools
 import http.client
 import json
@@ -52,10 +53,13 @@ class Member:
         context.load_cert_chain(self.tls / "root.crt", self.tls / "root.key")
         return context
 
-    def https(self, path, body=None):
-        """Returns the unread response of the client port."""
+    def connect(self):
         place = self.address, self.ports["client"]
-        connection = http.client.HTTPSConnection(*place, context=self.context, timeout=PATIENCE_SECS)
+        return http.client.HTTPSConnection(*place, context=self.context, timeout=PATIENCE_SECS)
+
+    def https(self, path, body=None, connection=None):
+        """Returns the unread response of the client port."""
+        connection = connection or self.connect()
         method, text = ("GET", None) if body is None else ("POST", json.dumps(body))
         connection.request(method, path, text, self.token)
         return connection.getresponse()
@@ -106,8 +110,10 @@ def assert_closed(member):
     own = [path.lower() for path in re.findall(r'rpc\("/cfgstore\.v1\.([\w/]+)"', table)]
     routes = own + re.findall(r'\.json\(&\["([^"]+)"', table)
     assert len(routes) > 80
-    for route in routes:
-        answers[route] = member.https(f"/v3/{route}", {}).read().decode()
+    # A handshake costs far more than a refusal.
+    with contextlib.closing(member.connect()) as connection:
+        for route in routes:
+            answers[route] = member.https(f"/v3/{route}", {}, connection).read().decode()
     answers["console"] = harness.request("POST", member.url("console") + "/v3/kv/range", RANGE).text
     for path in f"kv{KEY}", "kv/?recurse", "catalog/services", "agent/services", "session/list", "status/leader":
         answers[path] = host.http("GET", f"/v1/{path}").text
