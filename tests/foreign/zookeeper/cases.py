@@ -2,6 +2,7 @@
 import random
 
 from foreign.zookeeper.wire import Long, Op
+from harness import LONG
 
 READ, WRITE, CREATE, DELETE, ADMIN, ALL = 1, 2, 4, 8, 16, 31
 OPEN = [(ALL, "world", "anyone")]
@@ -164,7 +165,7 @@ def test_random_requests(t, p):
         mode, op = choice([0, 0, 0, EPHEMERAL]), choice([Op.create, Op.create2])
         return choice([create(path, data, mode, op=op), write(path, data, version), delete(path, version)])
 
-    for _ in range(1000):
+    for _ in range(1000 if LONG else 200):
         path = choice(paths)
         acl = [(choice([ALL] * 6 + [ALL - READ, ALL - WRITE, ALL - CREATE, ALL - DELETE]), "world", "anyone")]
         t.do(choice([
