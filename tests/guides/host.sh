@@ -21,7 +21,10 @@ rm -rf /etc/cfgstore /var/lib/cfgstore* /var/backups/cfgstore /usr/{,local/}bin/
     /etc/php/*/mods-available/cfgstore.ini /etc/php/*/*/conf.d/*cfgstore.ini
 sed -i '/^cfgstore:/d' /etc/{passwd,group,shadow,gshadow}
 
-for program in systemctl journalctl deb-systemd-{helper,invoke}; do install "$here/systemctl.py" "/usr/bin/$program"; done
+install "$here/systemctl.py" /usr/lib/
+for program in systemctl journalctl deb-systemd-{helper,invoke}; do
+    install "$here/systemctl.sh" "/usr/bin/$program"
+done
 for program in apt scp ssh; do install "$here/$program.sh" "/usr/bin/$program"; done
 ln -s "$(dirname "$1")" /run/hosts
 install -d -o www-data -g www-data /run/php

@@ -1,10 +1,8 @@
-#!/usr/bin/python3 -S
-"""A substitute for systemctl, journalctl and Debian's wrappers that runs a service as its unit file describes it.
+"""The part of systemctl.sh that runs a service as its unit file describes it.
 
 It refuses a directive that it does not know, so that a unit cannot gain one whose effect goes untested.
 """
 
-import configparser
 import os
 import re
 import shlex
@@ -31,13 +29,13 @@ DIRECTORIES = {"StateDirectory": Path("/var/lib"), "RuntimeDirectory": Path("/ru
 
 
 def read_service(name: str) -> dict[str, str]:
-    parser = configparser.ConfigParser(interpolation=None, strict=False)
-    parser.optionxform = str
     files = [Path(f"{place}/systemd/system/{name}.service") for place in ("/etc", "/lib")]
-    if not (file := next(filter(parser.read, files), None)):
+    if not (file := next(filter(Path.exists, files), None)):
         sys.exit(f"Unit {name}.service not found.")
-    service = dict(parser["Service"])
-    service["ExecStartPre"] = "\n".join(re.findall(r"^ExecStartPre=(.*)$", file.read_text(), re.MULTILINE))
+    section = file.read_text().partition("[Service]\n")[2].partition("\n[")[0]
+    settings = re.findall(r"^(\w+) *= *(.*)$", section, re.MULTILINE)
+    service = dict(settings)
+    service["ExecStartPre"] = "\n".join(value for directive, value in settings if directive == "ExecStartPre")
     if unknown := set(service) - set(f"{APPLIED} {IGNORED}".split()):
         sys.exit(f"{name}.service: the substitute for systemctl does not know {unknown}")
     return service
@@ -153,32 +151,20 @@ def stop(name: str) -> None:
 
 
 def main() -> None:
-    words = [word.removesuffix(".service") for word in sys.argv[1:] if word != "--quiet"]
-    match [Path(sys.argv[0]).name, *words]:
-        case ["journalctl", "-u", name, "-o", "cat"]:
-            os.execvp("cat", ["cat", str(STATE / f"{name}.log")])
+    match [word.removesuffix(".service") for word in sys.argv[1:] if word != "--quiet"]:
         case ["systemctl" | "deb-systemd-invoke", "start", name]:
             start(name)
         case ["systemctl", "stop", name]:
             stop(name)
-        case ["systemctl" | "deb-systemd-helper", "enable", *now, name]:
+        case ["systemctl", "enable", "--now", name]:
             Path(f"/run/{name}.enabled").touch()
-            if now == ["--now"]:
-                start(name)
+            start(name)
         case ["systemctl", "disable", "--now", name]:
             Path(f"/run/{name}.enabled").unlink(missing_ok=True)
             stop(name)
         case ["systemctl", "restart", name] | ["deb-systemd-invoke", "try-restart", name]:
             stop(name)
             start(name)
-        case ["systemctl", "is-active", name]:
-            sys.exit(0 if is_active(name) else 3)
-        case ["systemctl", "is-enabled", name]:
-            sys.exit(0 if Path(f"/run/{name}.enabled").exists() else 1)
-        case ["systemctl", "is-failed", _]:
-            sys.exit(1)
-        case ["systemctl", "daemon-reload"] | ["systemctl", "reset-failed", _] | [_, "update-state", _]:
-            pass
         case command:
             sys.exit(f"the substitute does not know {command}")
 
