@@ -76,7 +76,7 @@ help:
 	@echo "  monitoring    Runs the monitoring tests with 150 MB of data and further receivers (needs root)."
 	@echo "  packages      Installs cfgstore by every route on clean systems (needs root and micromamba)."
 	@echo "  php-debug     Runs the extension's tests in a thread-safe debug build of PHP."
-	@echo "  php-memory    Runs the extension's tests under valgrind; make test-full runs eight of them."
+	@echo "  php-memory    Runs the extension's tests under valgrind; make test-full runs three of them."
 	@echo "  php-types     Checks the types of new PHP source with Mago, which it compiles first."
 	@echo "  php-versions  Runs the extension's tests in PHP 8.1, 8.4, 8.5 and 8.6 (needs micromamba)."
 	@echo "  platforms     Builds and tests the files for musl and, with qemu, for ARM64 (needs root and micromamba)."

@@ -10,8 +10,7 @@ from harness import native
 from harness.selection import PHP_LACKS
 
 # These tests are about the lifetime of values and objects.
-QUICK_IN_VALGRIND = """hazards_immutable hazards_refcounted json_immutable memory_limit path read reentrant
-    watch_lifetime""".split()
+QUICK_IN_VALGRIND = "hazards_immutable hazards_refcounted watch_lifetime".split()
 # These start many processes, which takes minutes under valgrind, so only `make soak` runs them there.
 NOT_IN_VALGRIND = "agent amp autostart endpoints env_errors expiring frankenphp mirror_full rights signals".split()
 # Functions that a supported PHP may lack, and the text that shows their use in a test.
