@@ -22,7 +22,9 @@ mod waits;
 mod zookeeper;
 
 pub use apache::Apache;
-pub use cfgstore_test_support::{HttpSink, Mail, Posted, SmtpSink, TIMEOUT, free_port, wait_for, wait_until};
+pub use cfgstore_test_support::{
+    HttpSink, Mail, Posted, SmtpSink, TIMEOUT, ci_or_long, free_port, wait_for, wait_until,
+};
 pub use cluster::{Calls, ClientCertificates, Cluster, Kind, Member, MemberClient, Read};
 pub use fpm::{Fpm, FpmOptions};
 pub use host::{Host, build_dir, client_of, etcdctl_command, foreign, succeed};
