@@ -210,6 +210,24 @@ impl MemberClient {
         self.runtime.block_on(self.calls.put(key, value))
     }
 
+    /// Appends `bytes` to the members' logs but nothing to their state, with a transaction whose put is skipped.
+    pub fn pad_log(&self, bytes: usize) -> Result<(), Status> {
+        let put = pb::PutRequest {
+            key: Bytes::from_static(b"padding"),
+            value: vec![b'v'; bytes].into(),
+            ..Default::default()
+        };
+        // A transaction without comparisons always takes its other branch.
+        let txn = pb::TxnRequest {
+            failure: vec![pb::RequestOp {
+                request: Some(pb::request_op::Request::RequestPut(put)),
+            }],
+            ..Default::default()
+        };
+        let mut kv = pb::kv_client::KvClient::new(self.calls.channel());
+        self.runtime.block_on(self.calls.within(kv.txn(txn))).map(drop)
+    }
+
     /// Reads one key.
     pub fn get(&self, key: &[u8], serializable: bool) -> Result<Read, Status> {
         let key = Bytes::copy_from_slice(key);

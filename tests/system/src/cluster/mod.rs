@@ -447,10 +447,12 @@ impl Cluster {
             names.min().expect("a segment")
         };
         let first = oldest();
-        let value = vec![b'v'; 1 << 20];
         // The bound is on the bytes, because one on the whole time would demand a throughput.
         let is_purged = (0..1024).any(|_| {
-            wait_until("a large put", || client.put(b"bulk", &value).is_ok());
+            // Large values would enlarge each snapshot, and with it the log that must precede the next one.
+            wait_until("a large entry", || client.pad_log(1 << 20).is_ok());
+            // The snapshot must contain changes that the absent member has missed.
+            wait_until("a put", || client.put(b"bulk", b"v").is_ok());
             oldest() != first
         });
         assert!(is_purged, "the leader has not purged its log after 1 GiB");
