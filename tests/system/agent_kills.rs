@@ -2,11 +2,12 @@
 //! lock may stay held.
 
 use cfgstore_client::{LockOptions, PutOptions};
-use cfgstore_tests::{Fpm, FpmOptions, HttpConnection, Process, Remote, StopOnDrop, is_root, wait_until};
+use cfgstore_tests::{
+    Fpm, FpmOptions, HttpConnection, Process, Remote, StopOnDrop, ci_or_long, is_root, wait_until,
+};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-const KILLS: usize = 100;
 /// Every nth signal is SIGTERM, as from a service manager, instead of SIGKILL.
 const SIGTERM_ONE_IN: usize = 10;
 /// Before every nth signal, the agent loses its socket or its mirror.
@@ -15,7 +16,9 @@ const WORKERS: usize = 4;
 const LOCKS: u64 = 7;
 
 #[test]
-fn clients_survive_a_hundred_agent_restarts() {
+fn clients_survive_many_agent_restarts() {
+    // The smaller number still includes both signals and both removals.
+    let kills = ci_or_long(2 * REMOVAL_ONE_IN + 1, 100);
     let remote = Remote::start();
     let member = remote.client();
     let put = |n: u64| {
@@ -81,7 +84,7 @@ fn clients_survive_a_hundred_agent_restarts() {
             );
             sees
         };
-        for kill in 1..=KILLS {
+        for kill in 1..=kills {
             let agents = remote.host.servers();
             assert!(agents.len() <= 1, "one agent: {agents:?}");
             if kill % (2 * REMOVAL_ONE_IN) == 0 {
@@ -138,7 +141,7 @@ fn clients_survive_a_hundred_agent_restarts() {
     }
     wait_until("no lock's key to be left", || remote.member_keys() == ["counter"]);
     println!(
-        "{KILLS} agent restarts: {} requests, {} changes, each seen once",
+        "{kills} agent restarts: {} requests, {} changes, each seen once",
         served.load(Ordering::Relaxed),
         written.load(Ordering::Relaxed)
     );

@@ -3,7 +3,7 @@
 //! With `CFGSTORE_TEST_CLUSTER=etcd`, all scenarios of the files `cluster*.rs` run against Debian's etcd
 //! instead.
 
-use cfgstore_tests::{Cluster, Kind, Load, LoadOptions, wait_until};
+use cfgstore_tests::{Cluster, Kind, Load, LoadOptions, ci_or_long, wait_until};
 use tonic::{Code, Status};
 
 fn load_on(cluster: &Cluster) -> Load {
@@ -126,7 +126,7 @@ fn a_rolling_restart_fails_no_read_and_loses_no_write() {
 fn leadership_moves_under_load() {
     let cluster = Cluster::start(3, Kind::under_test());
     let load = load_on(&cluster);
-    for _ in 0..5 {
+    for _ in 0..ci_or_long(2, 5) {
         let leader = cluster.leader();
         let next = (leader + 1) % 3;
         let id = cluster.id(next);
@@ -150,7 +150,7 @@ fn leadership_moves_under_load() {
 fn a_leader_that_was_stopped_answers_no_stale_read() {
     let mut cluster = Cluster::start(3, Kind::under_test());
     let load = load_on(&cluster);
-    for round in 0..3 {
+    for round in 0..ci_or_long(1, 3) {
         let old = cluster.leader();
         let client = cluster.client(old);
         let stale = format!("stale {round}");

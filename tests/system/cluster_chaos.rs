@@ -1,12 +1,10 @@
-//! Injects a random sequence of faults. `CFGSTORE_SEED` reproduces a sequence.
+//! Injects a random sequence of faults. `CFGSTORE_SEED` reproduces a sequence, and `CFGSTORE_CHAOS_STEPS` sets
+//! its length.
 
-use cfgstore_tests::{Cluster, Kind, Load, LoadOptions};
+use cfgstore_tests::{Cluster, Kind, Load, LoadOptions, ci_or_long};
 use rand::rngs::StdRng;
 use rand::seq::IteratorRandom;
 use rand::{RngExt, SeedableRng};
-
-/// Number of faults per run, unless `CFGSTORE_CHAOS_STEPS` is set.
-const STEPS: usize = 8;
 
 #[test]
 fn random_faults_violate_no_guarantee() {
@@ -16,7 +14,7 @@ fn random_faults_violate_no_guarantee() {
             .map(|value| value.parse().expect("a number"))
     };
     let seed = number("CFGSTORE_SEED").unwrap_or_else(rand::random);
-    let steps = number("CFGSTORE_CHAOS_STEPS").map_or(STEPS, |steps| steps as usize);
+    let steps = number("CFGSTORE_CHAOS_STEPS").unwrap_or(ci_or_long(4, 8));
     println!("to reproduce: CFGSTORE_SEED={seed}");
     let mut random = StdRng::seed_from_u64(seed);
     let mut cluster = Cluster::with_flags(3, Kind::under_test(), &["--snapshot-count=200"]);

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use cfgstore_tests::{Cluster, Kind, Load, LoadOptions};
+use cfgstore_tests::{Cluster, Kind, Load, LoadOptions, ci_or_long};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
@@ -158,7 +158,8 @@ fn a_network_that_loses_packets_loses_no_write() {
     let cluster = Cluster::in_namespaces(3, Kind::under_test(), &[]);
     let load = Load::start(&cluster.endpoints(), LoadOptions::default());
     load.wait_for_writes(100);
-    let seconds = std::env::var("CFGSTORE_LOAD_SECONDS").map_or(8, |value| value.parse().expect("a number"));
+    let seconds = std::env::var("CFGSTORE_LOAD_SECONDS")
+        .map_or(ci_or_long(2, 8), |value| value.parse().expect("a number"));
     let end = Instant::now() + Duration::from_secs(seconds);
     while Instant::now() < end {
         let from = random.random_range(0..3);

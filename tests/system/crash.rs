@@ -2,10 +2,9 @@
 //! applied, reads continue, and writes recover automatically.
 
 use cfgstore_client::Range;
-use cfgstore_tests::{Host, Process, wait_until};
+use cfgstore_tests::{Host, Process, ci_or_long, wait_until};
 use std::collections::HashSet;
 
-const KILLS: usize = 50;
 const WRITES_BETWEEN_KILLS: usize = 20;
 
 /// The outcomes that the writer reported for its puts.
@@ -56,6 +55,7 @@ impl Outcomes {
 
 #[test]
 fn nothing_acknowledged_is_lost_and_reads_continue() {
+    let kills = ci_or_long(15, 50);
     let host = Host::new();
     let script = |name: &str| format!("{}/php/{name}", env!("CARGO_MANIFEST_DIR"));
     host.php_code("(new Cfgstore\\Client())->put('counter', 0);");
@@ -70,7 +70,7 @@ fn nothing_acknowledged_is_lost_and_reads_continue() {
 
     let mut outcomes = Outcomes::default();
     let mut last = outcomes.wait_for_writes(&writer, WRITES_BETWEEN_KILLS);
-    for _ in 0..KILLS {
+    for _ in 0..kills {
         let before = host.servers();
         assert_eq!(before.len(), 1, "one store: {before:?}");
         host.end_servers(libc::SIGKILL);
@@ -140,7 +140,7 @@ fn nothing_acknowledged_is_lost_and_reads_continue() {
         "unexpected exceptions: {classes:?}"
     );
     println!(
-        "{KILLS} kills: {} writes acknowledged, {} refused, {} unknown ({classes:?}), {} stored; {reads}",
+        "{kills} kills: {} writes acknowledged, {} refused, {} unknown ({classes:?}), {} stored; {reads}",
         acknowledged.len(),
         refused.len(),
         unknown.len(),

@@ -2,7 +2,7 @@
 
 use cfgstore_client::blocking::Client;
 use cfgstore_client::{ErrorKind, LockOptions, Range};
-use cfgstore_tests::{Cluster, Fpm, FpmOptions, Host, HttpConnection, Kind, Remote, wait_until};
+use cfgstore_tests::{Cluster, Fpm, FpmOptions, Host, HttpConnection, Kind, Remote, ci_or_long, wait_until};
 use std::time::{Duration, Instant};
 
 /// A lock must be free this soon after its holder is gone.
@@ -199,7 +199,7 @@ fn tokens_increase_across_restarts_and_membership_changes() {
             .unwrap_or_else(|_| panic!("no token: {printed}"))
     };
     let mut tokens = vec![("at first", token(&cluster))];
-    for _ in 0..20 {
+    for _ in 0..ci_or_long(3, 20) {
         tokens.push(("again", token(&cluster)));
     }
     host.end_servers(libc::SIGKILL);

@@ -1,11 +1,9 @@
 //! PHP reads a mirror whose generations are replaced as fast as they can be published.
 
 use cfgstore_mirror::{Change, Entry, Origin, Publisher, PublisherOptions};
-use cfgstore_tests::{Host, Process};
+use cfgstore_tests::{Host, Process, ci_or_long};
 use std::time::Instant;
 
-/// Number of different generations that each reader must see.
-const VALUES: usize = 1000;
 const PADDING_KEYS: i64 = 100;
 
 fn entry<'a>(key: &'a str, value: &'a str, revision: i64) -> Entry<'a> {
@@ -42,6 +40,7 @@ fn readers_of_both_kinds_see_whole_generations() {
         restored: false,
     };
     publisher.publish_full(origin, entries).expect("publish");
+    let generations_per_reader = ci_or_long(100, 1000);
     let readers: Vec<Process> = ["immutable", "refcounted"]
         .into_iter()
         .flat_map(|mode| [(mode, "request"), (mode, "latest")])
@@ -57,7 +56,7 @@ fn readers_of_both_kinds_see_whole_generations() {
             }
             php.arg("-f")
                 .arg(std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("php/generations.php"));
-            Process::spawn(php.arg(VALUES.to_string()))
+            Process::spawn(php.arg(generations_per_reader.to_string()))
         })
         .collect();
     let began = Instant::now();

@@ -1,7 +1,7 @@
-//! Sends each call its most expensive allowed request on a store with 300,000 keys, while a probe writes and reads.
+//! Sends each call its most expensive allowed request on a store with many keys, while a probe writes and reads.
 //!
 //! The test fails if a call or the probe fails. It prints the probe's longest wait but does not assert it, because
-//! that depends on the machine. `docs/performance.md` has the measured values.
+//! that depends on the machine. `docs/performance.md` has the values of a long run.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,7 +13,7 @@ use cfgstore_proto::etcdserverpb::{self as pb, kv_client::KvClient, lease_client
 use cfgstore_proto::etcdserverpb::{maintenance_client::MaintenanceClient, watch_client::WatchClient};
 use cfgstore_proto::v3electionpb::{self, election_client::ElectionClient};
 use cfgstore_proto::v3lockpb::{self, lock_client::LockClient};
-use cfgstore_tests::{Calls, Cluster, Kind, MemberClient};
+use cfgstore_tests::{Calls, Cluster, Kind, MemberClient, ci_or_long};
 use pb::compare::{CompareResult, CompareTarget, TargetUnion};
 use pb::range_request::{SortOrder, SortTarget};
 use pb::request_op::Request;
@@ -21,7 +21,6 @@ use tokio_stream::StreamExt;
 use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 
-const KEYS: usize = 300_000;
 const MAX_MESSAGE_BYTES: usize = 1 << 30;
 const LEASE: i64 = 7;
 const PREFIX: &[u8] = b"many/";
@@ -31,6 +30,11 @@ const CONCURRENT_TXNS: usize = 32;
 const KEYS_PER_TXN: usize = 128;
 /// Time limit of each expensive call.
 const CALL_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// With fewer than 8,000 keys, the largest transaction would not cover a million.
+fn keys() -> usize {
+    ci_or_long(10_000, 300_000)
+}
 
 fn bytes(text: &'static [u8]) -> Bytes {
     Bytes::from_static(text)
@@ -97,11 +101,11 @@ async fn load(channel: &Channel) {
     history.set_retention(retention).await.expect("a history");
     let mut writing = tokio::task::JoinSet::new();
     for (prefix, lease) in [("leased/", LEASE), ("many/", 0)] {
-        for first in (0..KEYS).step_by(KEYS_PER_TXN) {
+        for first in (0..keys()).step_by(KEYS_PER_TXN) {
             if writing.len() == CONCURRENT_TXNS {
                 writing.join_next().await.expect("one").expect("a task");
             }
-            let puts = (first..KEYS.min(first + KEYS_PER_TXN)).map(|number| {
+            let puts = (first..keys().min(first + KEYS_PER_TXN)).map(|number| {
                 op(Request::RequestPut(pb::PutRequest {
                     key: format!("{prefix}{number:08}").into(),
                     value: format!("{{\"number\":{number}}}").into(),
@@ -168,6 +172,7 @@ async fn call(name: &str, channel: Channel, loaded_at: i64) -> Result<(), Status
     let mut history = HistoryClient::new(channel.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES);
     let mut maintenance =
         MaintenanceClient::new(channel.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES);
+    let within_limit = 900_000 / keys();
     let reads = |count| vec![op(Request::RequestRange(sorted())); count];
     let txn = |success: Vec<_>| pb::TxnRequest {
         success,
@@ -205,16 +210,16 @@ async fn call(name: &str, channel: Channel, loaded_at: i64) -> Result<(), Status
             );
         }
         "RangeStream" => drain(kv.range_stream(everything()).await?.into_inner(), |_| false).await?,
-        "Txn, reads that cover a million keys" => drop(kv.txn(txn(reads(3))).await?),
+        "Txn, reads that cover a million keys" => drop(kv.txn(txn(reads(within_limit))).await?),
         "Txn, reads that cover more" => refused(kv.txn(txn(reads(128))).await),
-        "Txn, comparisons that cover a million keys" => drop(kv.txn(compared(3)).await?),
+        "Txn, comparisons that cover a million keys" => drop(kv.txn(compared(within_limit)).await?),
         "Txn, comparisons that cover more" => refused(kv.txn(compared(128)).await),
         "Txn, a put and reads that cover a million keys" => {
-            let ops = [vec![op(put(b"put"))], reads(3)].concat();
+            let ops = [vec![op(put(b"put"))], reads(within_limit)].concat();
             drop(kv.txn(txn(ops)).await?);
         }
-        "Watch, all changes with previous values" => watch(channel, 1, KEYS).await?,
-        "Watch, two revisions that change all keys" => watch(channel, loaded_at + 1, 2 * KEYS).await?,
+        "Watch, all changes with previous values" => watch(channel, 1, keys()).await?,
+        "Watch, two revisions that change all keys" => watch(channel, loaded_at + 1, 2 * keys()).await?,
         "LeaseTimeToLive with keys" => {
             let mut leases = LeaseClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
             let request = pb::LeaseTimeToLiveRequest {
@@ -255,7 +260,7 @@ async fn call(name: &str, channel: Channel, loaded_at: i64) -> Result<(), Status
             let request = v1::ChangesRequest {
                 key: bytes(PREFIX),
                 range_end: bytes(PREFIX_END),
-                limit: KEYS as u64,
+                limit: keys() as u64,
                 ..Default::default()
             };
             drain(history.changes(request).await?.into_inner(), |_| false).await?;
@@ -290,7 +295,7 @@ async fn call(name: &str, channel: Channel, loaded_at: i64) -> Result<(), Status
         "History.Rollback" => {
             drop(history.rollback(rollback(false)).await?);
             let count = kv.range(sorted()).await?.into_inner().count;
-            assert_eq!(count, KEYS as i64, "all keys are there again");
+            assert_eq!(count, keys() as i64, "all keys are there again");
         }
         "Compact" => {
             let now = kv

@@ -4,7 +4,7 @@
 use crate::fpm::pair::{Seen, Write, write_first_pair, write_pair, write_pairs_until};
 use cfgstore_client::blocking::Client;
 use cfgstore_tests::{
-    Fpm, FpmOptions, Host, HttpConnection, StopOnDrop, client_of, free_port, mappings, wait_until,
+    Fpm, FpmOptions, Host, HttpConnection, StopOnDrop, ci_or_long, client_of, free_port, mappings, wait_until,
 };
 use serde_json::Value;
 use std::collections::HashSet;
@@ -16,8 +16,6 @@ use std::time::{Duration, Instant};
 
 /// The server responds to a write after this time, even if the mirror does not show it yet.
 const MIRROR_WAIT_NS: i64 = 1_000_000_000;
-/// The load runs longer than planned if necessary to reach this number of writes.
-const MIN_WRITES: u64 = 720;
 const WORKERS: usize = 8;
 /// A reader keeps one generation (a base file and a delta file) mapped while it opens the next.
 const MIRROR_MAPPINGS_AT_MOST: usize = 8;
@@ -97,7 +95,9 @@ fn write_and_read(host: &Host, fpm: &Fpm, client: &Client) -> (Vec<Write>, Vec<S
         let a_thread_has_exited = || load.iter().any(|thread| thread.is_finished());
 
         let until = Instant::now() + load_time();
-        let is_enough = || Instant::now() >= until && writes.load(Ordering::Relaxed) >= MIN_WRITES;
+        // The load runs longer than planned if necessary to reach this number of writes.
+        let min_writes = ci_or_long(180, 720);
+        let is_enough = || Instant::now() >= until && writes.load(Ordering::Relaxed) >= min_writes;
         while !is_enough() && !writer.is_finished() && !a_thread_has_exited() {
             std::thread::sleep(Duration::from_millis(10));
         }
@@ -155,10 +155,10 @@ fn write_and_read_back(fpm: &Fpm, stop: &AtomicBool) {
     }
 }
 
-/// 8 seconds of load; more under `make soak`.
+/// `make soak` sets a longer time.
 fn load_time() -> Duration {
     let seconds = std::env::var("CFGSTORE_LOAD_SECONDS")
         .ok()
         .and_then(|text| text.parse().ok());
-    Duration::from_secs(seconds.unwrap_or(8))
+    Duration::from_secs(seconds.unwrap_or(ci_or_long(2, 8)))
 }
