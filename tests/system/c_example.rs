@@ -22,22 +22,30 @@ fn build(directory: &Path, linking: &[&str]) -> PathBuf {
     directory.join("quickstart")
 }
 
-#[test]
-fn the_example_in_c_runs_over_three_members_and_over_an_etcd() {
-    let (shared, fixed) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let programs = [build(shared.path(), &[]), build(fixed.path(), &["STATIC=1"])];
+fn run_on_each_store(linking: &[&str]) {
+    let directory = tempfile::tempdir().unwrap();
+    let program = build(directory.path(), linking);
     let example = |cluster: &Cluster| {
-        for program in &programs {
-            let printed = succeed(Command::new(program).arg(cluster.endpoints().join(",")));
-            assert!(
-                printed.ends_with("holding the lock, token granted\ndone\n"),
-                "{printed}"
-            );
-        }
+        let printed = succeed(Command::new(&program).arg(cluster.endpoints().join(",")));
+        assert!(
+            printed.ends_with("holding the lock, token granted\ndone\n"),
+            "{printed}"
+        );
     };
+
     let mut members = Cluster::start(3, Kind::Cfgstored);
     example(&members);
     members.kill(members.leader());
     example(&members);
     example(&Cluster::start(1, Kind::Etcd));
+}
+
+#[test]
+fn the_example_in_c_runs_over_three_members_and_over_an_etcd() {
+    run_on_each_store(&[]);
+}
+
+#[test]
+fn the_example_in_c_also_runs_with_the_static_library() {
+    run_on_each_store(&["STATIC=1"]);
 }

@@ -11,33 +11,45 @@ use crate::foreign::{
 
 const PASSWORD: &str = "correct horse";
 
-/// Returns each client's scenario, with the name of its user.
-fn clients() -> [(&'static str, Command); 4] {
-    [
-        ("etcdctl", Command::new(scenario("etcdctl/restricted.sh"))),
-        ("go", Command::new(foreign("bin/restricted"))),
+/// A client's scenario, with the name of its user.
+type Client = (&'static str, Command);
+
+fn go_client() -> Client {
+    ("go", Command::new(foreign("bin/restricted")))
+}
+
+fn other_clients() -> Vec<Client> {
+    let mut etcdctl = Command::new(scenario("etcdctl/restricted.sh"));
+    etcdctl.env("ETCDCTL", foreign("bin/etcdctl"));
+    vec![
+        ("etcdctl", etcdctl),
         ("jetcd", java("Restricted")),
         ("python", python("restricted.py")),
     ]
 }
 
+fn all_clients() -> Vec<Client> {
+    let mut clients = other_clients();
+    clients.push(go_client());
+    clients
+}
+
 /// Enables authentication, and runs each client as a restricted user whose credentials `identify` supplies.
-fn run_clients(cluster: &Cluster, identify: impl Fn(&mut Command, &str)) {
+fn run_clients(cluster: &Cluster, clients: Vec<Client>, identify: impl Fn(&mut Command, &str)) {
     cluster.etcdctl(&["role", "add", "app"]);
     for prefix in ["app/", "/locks/"] {
         cluster.etcdctl(&["role", "grant-permission", "app", "readwrite", prefix, "--prefix"]);
     }
-    for (user, _) in clients() {
+    for (user, _) in &clients {
         cluster.etcdctl(&["user", "add", &format!("{user}:{PASSWORD}")]);
         cluster.etcdctl(&["user", "grant-role", user, "app"]);
     }
     cluster.etcdctl(&["user", "add", "root:secret"]);
     cluster.etcdctl(&["auth", "enable"]);
 
-    for (user, mut client) in clients() {
+    for (user, mut client) in clients {
         client
             .env("ENDPOINTS", cluster.endpoints().join(","))
-            .env("ETCDCTL", foreign("bin/etcdctl"))
             .env("WORK_DIR", cluster.directory());
         if let Some(ca_file) = cluster.tls_settings().and_then(|tls| tls.ca_file) {
             client.env("ETCDCTL_CACERT", ca_file);
@@ -60,27 +72,44 @@ fn tls_cluster(certificates: ClientCertificates) -> Cluster {
 }
 
 #[test]
-fn clients_with_a_password() {
-    run_clients(
-        &Cluster::with_flags(MEMBERS, Kind::under_test(), FLAGS),
-        by_password,
-    );
+fn the_go_client_with_a_password() {
+    let cluster = Cluster::with_flags(MEMBERS, Kind::under_test(), FLAGS);
+    run_clients(&cluster, vec![go_client()], by_password);
+}
+
+#[test]
+fn other_clients_with_a_password() {
+    let cluster = Cluster::with_flags(MEMBERS, Kind::under_test(), FLAGS);
+    run_clients(&cluster, other_clients(), by_password);
 }
 
 #[test]
 fn clients_with_a_password_over_tls() {
-    run_clients(&tls_cluster(ClientCertificates::Ignored), by_password);
+    run_clients(
+        &tls_cluster(ClientCertificates::Ignored),
+        all_clients(),
+        by_password,
+    );
 }
 
-#[test]
-fn clients_with_a_certificate() {
+fn run_with_certificates(clients: Vec<Client>) {
     let cluster = tls_cluster(ClientCertificates::Required);
-    run_clients(&cluster, |client, user| {
+    run_clients(&cluster, clients, |client, user| {
         let files = cluster.authority().client(user);
         client
             .env("ETCDCTL_CERT", files.cert_file)
             .env("ETCDCTL_KEY", files.key_file);
     });
+}
+
+#[test]
+fn the_go_client_with_a_certificate() {
+    run_with_certificates(vec![go_client()]);
+}
+
+#[test]
+fn other_clients_with_a_certificate() {
+    run_with_certificates(other_clients());
 }
 
 #[test]

@@ -116,43 +116,57 @@ impl Setup {
     }
 }
 
+fn log_in_with_a_password(kind: Kind) {
+    let setup = Setup::new(kind, ClientCertificates::Ignored);
+    let (ca, file) = (
+        setup.cluster.authority().certificate_file(),
+        setup.host.path("password"),
+    );
+    std::fs::write(&file, "hunter2\n").unwrap();
+    let (ca, file) = (
+        ("CACERT", ca.to_str().unwrap()),
+        ("PASSWORD_FILE", file.to_str().unwrap()),
+    );
+    let (user, password) = (("USER", "shop"), ("PASSWORD", "hunter2"));
+    setup.expect(DONE, "/shop/a", &[ca, user, password]);
+    setup.expect(DONE, "/shop/b", &[ca, user, file, ("SERVER_NAME", "localhost")]);
+    setup.expect(DENIED, "/other", &[ca, user, password]);
+    setup.expect(NO_TLS, "/shop/a", &[ca, user, password, ("SERVER_NAME", "other")]);
+    setup.expect(NO_LOGIN, "/shop/a", &[ca]);
+    setup.expect(NO_LOGIN, "/shop/a", &[ca, user, ("PASSWORD", "hunter3")]);
+}
+
 #[test]
 fn each_language_logs_in_with_a_password_over_tls() {
-    for kind in [Kind::Etcd, Kind::Cfgstored] {
-        let setup = Setup::new(kind, ClientCertificates::Ignored);
-        let (ca, file) = (
-            setup.cluster.authority().certificate_file(),
-            setup.host.path("password"),
-        );
-        std::fs::write(&file, "hunter2\n").unwrap();
-        let (ca, file) = (
-            ("CACERT", ca.to_str().unwrap()),
-            ("PASSWORD_FILE", file.to_str().unwrap()),
-        );
-        let (user, password) = (("USER", "shop"), ("PASSWORD", "hunter2"));
-        setup.expect(DONE, "/shop/a", &[ca, user, password]);
-        setup.expect(DONE, "/shop/b", &[ca, user, file, ("SERVER_NAME", "localhost")]);
-        setup.expect(DENIED, "/other", &[ca, user, password]);
-        setup.expect(NO_TLS, "/shop/a", &[ca, user, password, ("SERVER_NAME", "other")]);
-        setup.expect(NO_LOGIN, "/shop/a", &[ca]);
-        setup.expect(NO_LOGIN, "/shop/a", &[ca, user, ("PASSWORD", "hunter3")]);
-    }
+    log_in_with_a_password(Kind::Cfgstored);
+}
+
+#[test]
+fn each_language_logs_in_with_a_password_over_tls_at_etcd() {
+    log_in_with_a_password(Kind::Etcd);
+}
+
+fn log_in_with_a_certificate(kind: Kind) {
+    let setup = Setup::new(kind, ClientCertificates::Required);
+    let authority = setup.cluster.authority();
+    let (ca, shop) = (authority.certificate_file(), authority.client("shop"));
+    let files = [
+        ("CACERT", &ca),
+        ("CERT", &shop.cert_file),
+        ("KEY", &shop.key_file),
+    ];
+    let settings = files.map(|(name, file)| (name, file.to_str().unwrap()));
+    setup.expect(DONE, "/shop/a", &settings);
+    setup.expect(DENIED, "/other", &settings);
+    setup.expect(NO_TLS, "/shop/a", &settings[..1]);
 }
 
 #[test]
 fn each_language_is_identified_by_a_client_certificate() {
-    for kind in [Kind::Etcd, Kind::Cfgstored] {
-        let setup = Setup::new(kind, ClientCertificates::Required);
-        let authority = setup.cluster.authority();
-        let (ca, shop) = (authority.certificate_file(), authority.client("shop"));
-        let files = [
-            ("CACERT", &ca),
-            ("CERT", &shop.cert_file),
-            ("KEY", &shop.key_file),
-        ];
-        let settings = files.map(|(name, file)| (name, file.to_str().unwrap()));
-        setup.expect(DONE, "/shop/a", &settings);
-        setup.expect(DENIED, "/other", &settings);
-        setup.expect(NO_TLS, "/shop/a", &settings[..1]);
-    }
+    log_in_with_a_certificate(Kind::Cfgstored);
+}
+
+#[test]
+fn each_language_is_identified_by_a_client_certificate_at_etcd() {
+    log_in_with_a_certificate(Kind::Etcd);
 }
