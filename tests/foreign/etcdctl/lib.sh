@@ -23,12 +23,14 @@ normalize() {
 
 # Prints a command, runs it, and prints its two output streams in a fixed order.
 ctl() {
-    printf '$ etcdctl %s\n' "$*" | normalize
     local status=0
     timeout -k 1 30 "$ETCDCTL" --endpoints "$ENDPOINTS" "$@" >"$WORK_DIR/out" 2>"$WORK_DIR/err" || status=$?
-    normalize <"$WORK_DIR/out"
+    # Starting sed costs a good part of what the command does, so it runs as seldom as possible.
+    { printf '$ etcdctl %s\n' "$*" && cat "$WORK_DIR/out"; } | normalize
     # 3.4 prints an error of the server as a structured line and as text; both versions end with the text.
-    normalize <"$WORK_DIR/err" | grep -E '^Error:|etcdserver:|is (un)?healthy' | sed -E 's/.*(etcdserver: [^")]*).*/error: \1/'
+    if [ -s "$WORK_DIR/err" ]; then
+        normalize <"$WORK_DIR/err" | grep -E '^Error:|etcdserver:|is (un)?healthy' | sed -E 's/.*(etcdserver: [^")]*).*/error: \1/'
+    fi
     [ "$status" -eq 0 ] || echo "exit $status"
 }
 
