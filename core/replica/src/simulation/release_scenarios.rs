@@ -99,9 +99,15 @@ fn releases_survive_a_killed_leader_at_every_step() {
 }
 
 #[test]
-fn releases_survive_a_member_that_is_cut_off_at_every_step() {
+fn releases_survive_a_leader_that_is_cut_off_at_every_step() {
     scenario(|world| {
         strike_at_every_move(world, isolate);
+    });
+}
+
+#[test]
+fn releases_survive_a_follower_that_is_cut_off_at_every_step() {
+    scenario(|world| {
         strike_at_every_move(world, |world, leader| isolate(world, (leader + 1) % FIRST));
     });
 }

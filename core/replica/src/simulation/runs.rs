@@ -8,6 +8,7 @@ use std::sync::Mutex;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
+use cfgstore_test_support::ci_or_long;
 use rand::seq::IndexedRandom;
 
 use super::faults::{self, Fault};
@@ -254,12 +255,16 @@ fn invariants_hold_under_random_faults() {
 /// A failing seed is useful only if it can be reproduced.
 #[test]
 fn a_seed_repeats_a_run_exactly() {
-    let run = |seed| run_in_child(seed, &[("CFGSTORE_SIMULATION_MINUTES", "3")]);
-    let (first, again, other) = (run(7), run(7), run(8));
-    let trace = |report: &Report| report.line().map(|(_, trace, _)| trace.to_owned());
-    assert!(trace(&first).is_some(), "{}", first.text);
-    assert_eq!(trace(&first), trace(&again));
-    assert_ne!(trace(&first), trace(&other));
+    let trace = |seed, minutes| {
+        let report = run_in_child(seed, &[("CFGSTORE_SIMULATION_MINUTES", minutes)]);
+        let (_, trace, _) = report.line().unwrap_or_else(|| panic!("{}", report.text));
+        trace.to_owned()
+    };
+    let minutes = ci_or_long("1", "3");
+    assert_eq!(trace(7, minutes), trace(7, minutes));
+
+    // The start of the cluster is enough to tell two seeds apart.
+    assert_ne!(trace(7, "0"), trace(8, "0"));
 }
 
 /// Shows that the simulation can detect bugs.

@@ -2,6 +2,8 @@
 
 use std::sync::mpsc;
 
+use cfgstore_test_support::ci_or_long;
+
 use super::runs::in_virtual_time;
 use super::world::{FIRST, World, random};
 use super::{checks, faults, network, workload};
@@ -57,7 +59,7 @@ fn all_members_write_again_when_their_leader_regains_its_quorum() {
         if let Some(other) = (0..FIRST).find(|host| Some(*host) != leader) {
             world.kill(other);
         }
-        for _ in 0..20 {
+        for _ in 0..ci_or_long(8, 20) {
             // The cut lasts longer than the keep-alive timeout.
             let lasts_ms = random(5_000, 7_000);
             faults::links(world, lasts_ms, faults::cut, |_, _| true);
@@ -80,7 +82,7 @@ pub(super) fn highest_term(world: &World) -> u64 {
 /// Stops the leader several times. After one election, each other member must complete a write and a read within
 /// `limit_ms`. A message takes 1 ms meanwhile.
 fn check_failovers(world: &mut World, limit_ms: u64, stop: impl Fn(&mut World, usize)) {
-    for _ in 0..6 {
+    for _ in 0..ci_or_long(3, 6) {
         let (leader, term) = (world.leader().unwrap(), highest_term(world));
         let until_ms = world.now_ms + limit_ms;
         faults::links(world, limit_ms, |link| link.jitter_ms = 0, |_, _| true);
