@@ -44,44 +44,51 @@ async fn wait_for_recovery(host: &Host) {
 
 #[tokio::test]
 async fn the_mirror_stays_readable_while_members_are_unreachable() {
-    for member in [Member::cfgstored(), Member::etcd()] {
-        let (proxy, direct) = (Proxy::to(member.address()), member.client());
-        let host = Host::start(&[&proxy]).await;
-        let (client, mut reader) = (host.client(), host.reader());
-        put(&client, "a", "1").await;
-        let mut watch = client.watch(WatchOptions::prefix("").from_revision(1)).unwrap();
-        assert_eq!(soon(watch.next()).await.unwrap().changes[0].value, "1");
+    read_while_unreachable(Member::cfgstored()).await;
+}
 
-        proxy.redirect(None);
-        wait_for_error(&host, &proxy.url()).await;
-        assert_eq!(value(&reader.snapshot().unwrap(), "a").as_deref(), Some("1"));
-        let heartbeat = reader.heartbeat_boot_ms();
-        let error = client.put("a", "x", &PutOptions::default()).await.unwrap_err();
-        assert_eq!(
-            (error.kind, error.maybe_committed),
-            (ErrorKind::Unavailable, false)
-        );
-        assert!(error.message.contains(&proxy.url()), "{error}");
-        put(&direct, "a", "2").await;
-        direct.delete("a", &DeleteOptions::default()).await.unwrap();
-        put(&direct, "b", "3").await;
-        assert_eq!(reader.heartbeat_boot_ms(), heartbeat, "the heartbeat must stop");
+#[tokio::test]
+async fn the_mirror_stays_readable_while_etcd_is_unreachable() {
+    read_while_unreachable(Member::etcd()).await;
+}
 
-        proxy.redirect(Some(member.address()));
-        mirrored(&mut reader, "b", Some("3")).await;
-        assert_eq!(value(&reader.snapshot().unwrap(), "a"), None);
-        eventually("it is confirmed", async || reader.heartbeat_boot_ms() > heartbeat).await;
-        wait_for_recovery(&host).await;
-        // Forwarded watches continue too, without a gap.
-        let mut seen = Vec::new();
-        while seen.len() < 3 {
-            let batch = soon(watch.next()).await.unwrap();
-            seen.extend(batch.changes.into_iter().map(|change| change.key));
-        }
-        assert_eq!(seen, ["a", "a", "b"]);
-        put(&client, "c", "4").await;
-        assert_eq!(value(&reader.snapshot().unwrap(), "c").as_deref(), Some("4"));
+async fn read_while_unreachable(member: Member) {
+    let (proxy, direct) = (Proxy::to(member.address()), member.client());
+    let host = Host::start(&[&proxy]).await;
+    let (client, mut reader) = (host.client(), host.reader());
+    put(&client, "a", "1").await;
+    let mut watch = client.watch(WatchOptions::prefix("").from_revision(1)).unwrap();
+    assert_eq!(soon(watch.next()).await.unwrap().changes[0].value, "1");
+
+    proxy.redirect(None);
+    wait_for_error(&host, &proxy.url()).await;
+    assert_eq!(value(&reader.snapshot().unwrap(), "a").as_deref(), Some("1"));
+    let heartbeat = reader.heartbeat_boot_ms();
+    let error = client.put("a", "x", &PutOptions::default()).await.unwrap_err();
+    assert_eq!(
+        (error.kind, error.maybe_committed),
+        (ErrorKind::Unavailable, false)
+    );
+    assert!(error.message.contains(&proxy.url()), "{error}");
+    put(&direct, "a", "2").await;
+    direct.delete("a", &DeleteOptions::default()).await.unwrap();
+    put(&direct, "b", "3").await;
+    assert_eq!(reader.heartbeat_boot_ms(), heartbeat, "the heartbeat must stop");
+
+    proxy.redirect(Some(member.address()));
+    mirrored(&mut reader, "b", Some("3")).await;
+    assert_eq!(value(&reader.snapshot().unwrap(), "a"), None);
+    eventually("it is confirmed", async || reader.heartbeat_boot_ms() > heartbeat).await;
+    wait_for_recovery(&host).await;
+    // Forwarded watches continue too, without a gap.
+    let mut seen = Vec::new();
+    while seen.len() < 3 {
+        let batch = soon(watch.next()).await.unwrap();
+        seen.extend(batch.changes.into_iter().map(|change| change.key));
     }
+    assert_eq!(seen, ["a", "a", "b"]);
+    put(&client, "c", "4").await;
+    assert_eq!(value(&reader.snapshot().unwrap(), "c").as_deref(), Some("4"));
 }
 
 #[tokio::test]
@@ -147,9 +154,12 @@ async fn another_store_behind_the_same_address_is_refused() {
 
     proxy.redirect(Some(second.address()));
     wait_for_error(&host, "belongs to cluster").await;
-    let error = client.get("a").await.unwrap_err();
+    // Each call is retried until its timeout, so they wait together.
+    let options = PutOptions::default();
+    let (read, written) = tokio::join!(client.get("a"), client.put("b", "x", &options));
+    let error = read.unwrap_err();
     assert!(error.message.contains("belongs to cluster"), "{error}");
-    let error = client.put("b", "x", &PutOptions::default()).await.unwrap_err();
+    let error = written.unwrap_err();
     assert_eq!(
         (error.kind, error.maybe_committed),
         (ErrorKind::Unavailable, false)

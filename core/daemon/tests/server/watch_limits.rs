@@ -56,16 +56,18 @@ async fn a_slow_watch_whose_history_is_compacted_is_cancelled() {
     let server = TestServer::start().await;
     let mut slow = Watches::open(server.connect().await).await;
     slow.create(watch_prefix("k")).await;
-    let value = "x".repeat(20_000);
-    for i in 0..2_000 {
-        server.put(&format!("k{i}"), &value).await;
+    // Far more than the windows and the queue (1,024 events) hold.
+    let value = "x".repeat(4_000);
+    for round in 0..30 {
+        let keys = Vec::from_iter((0..100).map(|i| format!("k{round}/{i}")));
+        futures_util::future::join_all(keys.iter().map(|key| server.put(key, &value))).await;
     }
-    server.compact(2_001).await;
+    server.compact(3_001).await;
     let mut next = 2;
     loop {
         let response = slow.next().await;
         if response.canceled {
-            assert_eq!((response.compact_revision, response.events.len()), (2_001, 0));
+            assert_eq!((response.compact_revision, response.events.len()), (3_001, 0));
             break;
         }
         for event in &response.events {
@@ -77,7 +79,7 @@ async fn a_slow_watch_whose_history_is_compacted_is_cancelled() {
             next += 1;
         }
     }
-    assert!(next < 2_001);
+    assert!(next < 3_001);
 }
 
 #[tokio::test]

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use cfgstore_proto::etcdserverpb as pb;
 use cfgstore_proto::etcdserverpb::watch_create_request::FilterType;
+use cfgstore_test_support::ci_or_long;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
@@ -244,7 +245,7 @@ async fn run(seed: u64) {
 
 #[tokio::test]
 async fn every_watch_sees_every_event_once_in_order() {
-    for seed in 0..6 {
+    for seed in 0..ci_or_long(1, 6) {
         run(seed).await;
     }
 }

@@ -1,5 +1,6 @@
 //! Calls every RPC and every JSON path with every kind of caller, on a member and through an agent.
 
+use std::collections::hash_map::{Entry, HashMap};
 use std::path::Path;
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD as BASE64, Engine};
@@ -293,6 +294,8 @@ async fn run(server: &TestServer, agent: Option<&Path>, anonymous: &Session, bad
     };
     grant_lease(anonymous).await;
     let mut wrong = Vec::new();
+    // A login computes a password hash, so its token is used for as long as it is valid.
+    let mut tokens = HashMap::new();
     for &(name, request, [no_token, invalid, b, a], admitted) in ROWS {
         // A host's socket serves these itself. tests/features/discovery/test_registry.py checks their permissions there.
         if agent.is_some() && (admitted == NOT_LOCAL || name.starts_with("Enrollment/")) {
@@ -312,7 +315,10 @@ async fn run(server: &TestServer, agent: Option<&Path>, anonymous: &Session, bad
                     "none" => None,
                     "bad" => Some(bad.to_owned()),
                     "expired" => Some(expired.to_owned()),
-                    user => Some(anonymous.token(user).await),
+                    user => Some(match tokens.entry(user) {
+                        Entry::Occupied(known) => String::clone(known.get()),
+                        Entry::Vacant(unknown) => unknown.insert(anonymous.token(user).await).clone(),
+                    }),
                 };
                 let result = outcome(match (json_path, token) {
                     (Some(path), token) => {
@@ -325,6 +331,9 @@ async fn run(server: &TestServer, agent: Option<&Path>, anonymous: &Session, bad
                     (None, Some(token)) => grpc.with("token", &token).call(name, request).await,
                     (None, None) => grpc.call(name, request).await,
                 });
+                if name.starts_with("Auth/") && caller == "root" {
+                    tokens.clear();
+                }
                 match (name, result.as_str()) {
                     ("Auth/AuthDisable", OK) => drop(anonymous.ok("Auth/AuthEnable", "").await),
                     ("Lease/LeaseRevoke", OK) => grant_lease(anonymous).await,
