@@ -174,9 +174,7 @@ fn keys_are_rotated_and_dropped() {
     for server in [Server::etcd(), Server::cfgstored()] {
         let path = keyring(&server, &["/secret/*"]);
         server.ok(&["put", "/secret/before", "\"in plaintext\""]);
-        for number in 0..150 {
-            server.ok(&["put", &format!("/other/{number:03}"), "1"]);
-        }
+        server.put_all((0..150).map(|number| (format!("/other/{number:03}"), "1".to_owned())));
         server.ok(&with(&path, &["put", "/secret/a", SECRET]));
         let link = server.dir.path().join("link");
         symlink(&path, &link).unwrap();

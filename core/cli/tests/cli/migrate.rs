@@ -15,23 +15,12 @@ fn grant(etcd: &Server, ttl: &str) -> String {
 /// lease.
 fn fill(etcd: &Server) -> String {
     let lease = grant(etcd, "5000");
-    for number in 0..450 {
-        let key = format!("app/{number:03}");
-        if number % 100 == 7 {
-            etcd.etcdctl(&["put", &key, "leased", "--lease", &lease]);
-        } else if number % 5 == 0 {
-            etcd.etcdctl(&["put", &key, &format!("value {number}")]);
-        }
+    let (leased, plain): (Vec<_>, Vec<_>) = (0..450).partition(|number| number % 100 == 7);
+    for number in leased {
+        etcd.etcdctl(&["put", &format!("app/{number:03}"), "leased", "--lease", &lease]);
     }
-    // Write the rest in transactions, because one process per key would be slow.
-    let puts: String = (0..450)
-        .filter(|number| number % 100 != 7 && number % 5 != 0)
-        .map(|number| format!("put app/{number:03} v{number}\n"))
-        .collect();
-    for chunk in puts.lines().collect::<Vec<_>>().chunks(100) {
-        let txn = format!("\n{}\n\n\n", chunk.join("\n"));
-        run_txn(etcd, &txn);
-    }
+    let entry = |number| (format!("app/{number:03}"), format!("value {number}"));
+    etcd.put_all(plain.into_iter().map(entry));
     etcd.etcdctl(&["put", "other", "o"]);
     lease
 }

@@ -54,14 +54,8 @@ fn keys_and_prefixes_are_copied_and_moved() {
 #[test]
 fn more_keys_than_one_list_holds_move_in_one_revision() {
     for server in [Server::etcd(), Server::cfgstored()] {
-        // Each round doubles the keys, to 2,048.
-        server.ok(&words("put /a/k 1"));
-        for round in 0..11 {
-            prepare(
-                &server,
-                &["cp --prefix /a /b", &format!("mv --prefix /b /a/{round}")],
-            );
-        }
+        server.put_all((0..1024).map(|number| (format!("/a/{number}"), "1".to_owned())));
+        prepare(&server, &["cp --prefix /a /b", "mv --prefix /b /a/copy"]);
         let moved = json(&server.ok(&words("--json mv --prefix /a /c")));
         assert_eq!(moved["keys"].as_array().unwrap().len(), 2048);
         let found = json(&server.ok(&words("--json get --prefix /")));

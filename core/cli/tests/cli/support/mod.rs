@@ -4,8 +4,10 @@ use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Output, Stdio};
 
-use cfgstore_test_support::{etcd_command, free_port};
-pub use cfgstore_test_support::{etcdctl, wait_until};
+use cfgstore_client::blocking::{Client, Mode};
+use cfgstore_client::{Address, Options, Txn};
+use cfgstore_test_support::{TIMEOUT, etcd_command, free_port};
+pub use cfgstore_test_support::{ci_or_long, etcdctl, wait_until};
 use tempfile::TempDir;
 
 /// A running server, killed on drop.
@@ -99,6 +101,22 @@ impl Server {
         self.kill();
         change(&self.dir.path().join("store"));
         self.restart_cfgstored();
+    }
+
+    /// Writes many keys in a few transactions, because one process per key would be slow.
+    pub fn put_all(&self, entries: impl Iterator<Item = (String, String)>) {
+        let options = Options {
+            address: Address::parse(&self.endpoint).unwrap(),
+            call_timeout: TIMEOUT,
+            ..Options::default()
+        };
+        let client = Client::new(options, Mode::NoThread).unwrap();
+
+        for batch in Vec::from_iter(entries).chunks(100) {
+            let puts = batch.iter().cloned();
+            let txn = puts.fold(Txn::new(), |txn, (key, value)| txn.put(key, value));
+            client.txn(txn).unwrap();
+        }
     }
 
     /// Runs etcdctl against this server.
