@@ -7,6 +7,7 @@ use proptest::prelude::*;
 use proptest::test_runner::TestRunner;
 
 use crate::as_php::compare;
+use crate::scaled;
 
 /// Each rule is a letter and its alternatives, separated by `¦`. `§` and a letter stand for a rule.
 type Grammar = [(char, &'static str)];
@@ -122,10 +123,17 @@ fn ordinary_php_files_are_read_as_php_reads_them() {
 
 #[test]
 fn odd_php_expressions_never_differ() {
-    assert!(compare_generated(Format::Php, PHP, "<?php return [§a §o §a, §p§a];", 3000) >= 50);
-    assert!(compare_generated(Format::Php, PHP, "<?php return §p§i §o §i §o §p§i §o §i;", 3000) >= 50);
-    assert!(compare_generated(Format::Php, PHP, "<?php return §E;", 3000) >= 20);
-    assert!(compare_generated(Format::Php, PHP, "<?php return §Q;", 2000) >= 50);
+    assert!(compare_generated(Format::Php, PHP, "<?php return [§a §o §a, §p§a];", scaled(3000)) >= 50);
+    assert!(
+        compare_generated(
+            Format::Php,
+            PHP,
+            "<?php return §p§i §o §i §o §p§i §o §i;",
+            scaled(3000)
+        ) >= 50
+    );
+    assert!(compare_generated(Format::Php, PHP, "<?php return §E;", scaled(3000)) >= 20);
+    assert!(compare_generated(Format::Php, PHP, "<?php return §Q;", scaled(2000)) >= 50);
 }
 
 const INI: &Grammar = &[
@@ -168,7 +176,7 @@ fn odd_ini_files_never_differ() {
         "a[§T]=1\n",
         "[§T]\na=1\n",
     ] {
-        assert!(compare_generated(Format::Ini, INI, start, 2000) >= 15);
+        assert!(compare_generated(Format::Ini, INI, start, scaled(2000)) >= 15);
     }
 }
 

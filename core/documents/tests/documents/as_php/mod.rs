@@ -8,6 +8,8 @@ use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;
 
+use crate::scaled;
+
 mod generated;
 mod settings;
 
@@ -149,7 +151,7 @@ fn php_agrees_on_printed_files() {
         });
     let mut runner = TestRunner::deterministic();
     let mut files = Vec::new();
-    for _ in 0..1000 {
+    for _ in 0..scaled(1000) {
         let value = document.new_tree(&mut runner).unwrap().current();
         for format in [Format::Ini, Format::Php] {
             if let Ok(file) = format.print(&value) {
@@ -159,7 +161,7 @@ fn php_agrees_on_printed_files() {
         }
     }
     let printed = files.len();
-    assert!(printed > 1200, "{printed}");
+    assert!(printed > scaled(1200), "{printed}");
     assert_eq!(compare(files), printed);
 }
 

@@ -9,6 +9,8 @@ use proptest::sample::select;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;
 
+use crate::scaled;
+
 /// Constants and functions last as long as the process, so each run replaces `_N` in their names.
 const CHECK: &str = r#"
 spl_autoload_register(fn ($class) => require $argv[1] . strtr(substr($class, 8), '\\', '/') . '.php');
@@ -78,7 +80,7 @@ fn statement() -> impl Strategy<Value = String> {
 fn php_agrees_on_every_imported_setting() {
     let (mut runner, mut files) = (TestRunner::deterministic(), Vec::new());
     let statements = prop::collection::vec(statement(), 1..7);
-    for _ in 0..3000 {
+    for _ in 0..scaled(3000) {
         let mut text =
             "<?php define('Z_N', 0); $a = 1; $b = 2; $i = 1; $c = ['x' => 1, 'y' => 2, 'l' => [1]];\n"
                 .to_owned();
@@ -90,7 +92,7 @@ fn php_agrees_on_every_imported_setting() {
         let (value, omissions) = parsed.unwrap_or_else(|error| panic!("{text}\n{error}"));
         files.push((text, value.to_json(), omissions.code.is_empty()));
     }
-    assert!(files.iter().filter(|(.., is_whole)| *is_whole).count() > 50);
+    assert!(files.iter().filter(|(.., is_whole)| *is_whole).count() > scaled(50));
     let fake = concat!(env!("CARGO_MANIFEST_DIR"), "/../../bindings/php/src");
     let mut php = Command::new("php")
         .args(["-n", "-dmemory_limit=1G", "-r", CHECK, fake])

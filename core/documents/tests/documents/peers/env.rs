@@ -7,6 +7,7 @@ use proptest::prelude::*;
 use proptest::sample::select;
 
 use crate::peers::batch::{self, Reading, generate, pieces};
+use crate::scaled;
 
 const PHPDOTENV: &str = "require_once 'Dotenv/autoload.php'; return (object) Dotenv\\Dotenv::parse($text);";
 
@@ -70,10 +71,10 @@ fn odd_files_are_read_alike_or_refused() {
         select(&["", "\n", "\nC='z'\n", "\r\nC=\"z\"", "\n# z\"\nC=z"][..]),
     )
         .prop_map(|(first, start, value, end, last)| format!("A={first}\n{start}{value}{end}{last}"));
-    let (read, needless) = compare(&generate(file, 6000));
+    let (read, needless) = compare(&generate(file, scaled(6000)));
     // Those refusals are for undefined names, no-break spaces and the like, which both readers pass over.
     assert!(
-        read > 3000 && needless < 100,
+        read > scaled(3000) && needless < scaled(100),
         "{read} read, {needless} refused needlessly"
     );
 }
@@ -140,7 +141,7 @@ fn exports_are_read_back_by_every_reader() {
                 .into(),
         )
     };
-    let (values, files): (Vec<Value>, Vec<String>) = generate(pieces(ODD, 7).prop_map(of), 2000)
+    let (values, files): (Vec<Value>, Vec<String>) = generate(pieces(ODD, 7).prop_map(of), scaled(2000))
         .into_iter()
         .filter_map(|value| match Format::Env.print(&value) {
             Ok(file) => Some((value, file)),
@@ -150,7 +151,7 @@ fn exports_are_read_back_by_every_reader() {
             }
         })
         .unzip();
-    assert!(files.len() > 1850, "{}", files.len());
+    assert!(files.len() > scaled(1850), "{}", files.len());
 
     // With -e and no programs to find, anything that the shell tried to run would end it.
     let script: String = files

@@ -6,6 +6,7 @@ use cfgstore_documents::{Format, Value};
 use proptest::prelude::*;
 
 use crate::peers::batch::{self, Reading, generate, pieces};
+use crate::scaled;
 
 const PIECES: &[&str] = &[
     "a",
@@ -66,10 +67,10 @@ fn files_and_exports_are_read_as_java_does() {
         let last = file.trim_end_matches(['\r', '\n']).rsplit(['\r', '\n']).next();
         last.is_none_or(|line| line.trim_start() != "\\")
     });
-    let mut files = generate(file, 4200);
+    let mut files = generate(file, scaled(4200));
     let text = || prop_oneof![3 => pieces(PIECES, 5), 1 => any::<String>()];
     let members = prop::collection::btree_map(text(), text().prop_map(Value::String), 0..4);
-    for members in generate(members, 500) {
+    for members in generate(members, scaled(500)) {
         let value = Value::Object(members.into_iter().rev().collect());
         let file = Format::Properties.print(&value).unwrap();
         assert!(file.is_ascii(), "{file:?}");
@@ -91,5 +92,5 @@ fn files_and_exports_are_read_as_java_does() {
             }
         }
     }
-    assert!(read > 3300, "{read}");
+    assert!(read > scaled(3300), "{read}");
 }

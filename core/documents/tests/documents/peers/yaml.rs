@@ -8,6 +8,7 @@ use proptest::prelude::*;
 use proptest::sample::select;
 
 use crate::peers::batch::{self, Reading};
+use crate::scaled;
 
 fn symfony(files: &[String]) -> Vec<Reading> {
     let body = r#"require_once "Symfony/Component/Yaml/autoload.php";
@@ -122,8 +123,8 @@ fn scalars_are_read_as_in_symfony_or_refused() {
             !place.starts_with('{') || !scalar.contains([' ', ','])
         })
         .prop_map(|(scalar, place)| place.replace('@', &scalar));
-    let alike = compare_with_symfony(&batch::generate(files, 6000));
-    assert!(alike > 4000, "{alike}");
+    let alike = compare_with_symfony(&batch::generate(files, scaled(6000)));
+    assert!(alike > scaled(4000), "{alike}");
 }
 
 /// What follows the colon of a name, in lines. `*a` and `*b` are mappings.
@@ -181,12 +182,12 @@ fn ordinary_files_are_read_as_in_symfony() {
     let files = (frame, mapping(after_colon())).prop_map(|((head, end), body)| {
         format!("{head}a: &a {{p: 1, q: ~}}\nb: &b\n  r: [3]\n  <<: *a\n  q: 4\n\n{body}{end}")
     });
-    let files = batch::generate(files, 1000);
+    let files = batch::generate(files, scaled(1000));
     for file in &files {
         Format::Yaml.parse(file.as_bytes()).expect(file);
     }
     let alike = compare_with_symfony(&files);
-    assert!(alike > 900, "{alike}");
+    assert!(alike > scaled(900), "{alike}");
 }
 
 fn value() -> impl Strategy<Value = Value> {
@@ -215,7 +216,7 @@ fn value() -> impl Strategy<Value = Value> {
 
 #[test]
 fn printed_yaml_reads_back_in_symfony_and_pyyaml() {
-    let mut values = batch::generate(value(), 1500);
+    let mut values = batch::generate(value(), scaled(1500));
     values.extend([1024, 1025].map(|length| Value::Object(vec![("n".repeat(length), Value::Null)])));
     let printed = values
         .into_iter()
@@ -227,7 +228,7 @@ fn printed_yaml_reads_back_in_symfony_and_pyyaml() {
             }
         });
     let (values, files): (Vec<_>, Vec<_>) = printed.unzip();
-    assert!(files.len() > 1350, "{}", files.len());
+    assert!(files.len() > scaled(1350), "{}", files.len());
     let mut wrong = Vec::new();
     for (reader, readings) in [("Symfony", symfony(&files)), ("PyYAML", pyyaml(&files))] {
         for ((value, file), theirs) in values.iter().zip(&files).zip(readings) {
@@ -261,7 +262,7 @@ fn json_is_read_as_by_json_decode() {
             }
             String::from_iter(file)
         });
-    let files = batch::generate(files, 3000);
+    let files = batch::generate(files, scaled(3000));
     let readings = batch::php(
         "return json_decode($text, true, 513, JSON_THROW_ON_ERROR);",
         &files,
@@ -275,5 +276,8 @@ fn json_is_read_as_by_json_decode() {
             (ours, theirs) => panic!("{file:?}: {ours:?} and {theirs:?}"),
         }
     }
-    assert!(alike > 1500 && refused > 500, "{alike} and {refused}");
+    assert!(
+        alike > scaled(1500) && refused > scaled(500),
+        "{alike} and {refused}"
+    );
 }
