@@ -13,7 +13,7 @@ use cfgstore_store::tree::{Acl, AclEntry, Id, Import, ImportedNode, Session, Sta
 use cfgstore_store::{
     AuthCommand, Caller, Command, CommandError, FeatureLevel, KeyRange, Secret, State, Store,
 };
-use cfgstore_test_support::Etcd;
+use cfgstore_test_support::{Etcd, ci_or_long};
 
 fn client(etcd: &Etcd) -> Client {
     Client::new(Options {
@@ -107,16 +107,16 @@ async fn etcd_restores_our_snapshot() {
     assert!(content(&load(&etcd::save(&etcd, directory.path())).state()) == content(&state));
 }
 
-/// 100,000 keys, large values, leases, deletes, history before and after a compaction.
+/// Many keys, large values, leases, deletes, history before and after a compaction.
 #[tokio::test]
 async fn an_etcd_snapshot_survives_a_round_trip() {
-    const KEYS: usize = 100_000;
     const PER_TXN: usize = 5_000;
+    let keys = ci_or_long(15_000, 100_000);
     let etcd = Etcd::with_flags(&["--max-txn-ops=10000"]);
     let client = client(&etcd);
     let lease = client.lease_grant(Duration::from_secs(3000)).await.unwrap();
     client.lease_grant(Duration::from_secs(7000)).await.unwrap();
-    for start in (0..KEYS).step_by(PER_TXN) {
+    for start in (0..keys).step_by(PER_TXN) {
         let puts = (start..start + PER_TXN).fold(Txn::new(), |txn, number| {
             let lease = if number % 1000 == 1 { lease } else { 0 };
             txn.put_with_lease(format!("key/{number:06}"), format!("value {number}"), lease)

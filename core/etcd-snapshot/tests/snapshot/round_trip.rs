@@ -243,10 +243,10 @@ fn foreign_files_and_missing_checksums_are_detected() {
 fn a_truncated_file_is_refused() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("file");
-    save(&varied().state(), &path);
-    let good = fs::read(&path).unwrap();
-    for len in (0..good.len() - TRAILER_BYTES as usize).step_by(4096 / 3) {
-        fs::write(&path, &good[..len]).unwrap();
+    let database_bytes = (save(&varied().state(), &path) - TRAILER_BYTES) as usize;
+    let file = fs::File::options().write(true).open(&path).unwrap();
+    for len in (0..database_bytes).step_by(4096 / 3).rev() {
+        file.set_len(len as u64).unwrap();
         for skip_hash_check in [false, true] {
             let refused = SnapshotFile::open(&path, skip_hash_check);
             assert!(
