@@ -42,6 +42,10 @@ class NotRun:
     statement: str
 
 
+def encoded(text):
+    return base64.b64encode(text.encode()).decode()
+
+
 def does_not_apply(reason):
     return NotRun(reason)
 
@@ -135,13 +139,14 @@ class Site:
         """Writes below FILLER until the quota refuses every put."""
         leader, value = self.leader, json.dumps("x" * min(self.quota_bytes // 4, 1_000_000))
         for number in range(1000):
-            if leader.try_ctl("put", f"{FILLER}{number}", "-", stdin=value).returncode:
+            entry = {"key": encoded(f"{FILLER}{number}"), "value": encoded(value)}
+            if leader.request("POST", "/v3/kv/put", entry).status != 200:
                 break
         harness.eventually(lambda: "NOSPACE" in leader.ctl("alarm", "list"), "the alarm")
 
     def free(self):
         """Does what an operator does about a full store, which includes a compaction."""
-        key, end = (base64.b64encode(text.encode()).decode() for text in (FILLER, FILLER + "~"))
+        key, end = encoded(FILLER), encoded(FILLER + "~")
         deleted = self.leader.call("kv/deleterange", {"key": key, "range_end": end})
         done = self.leader.try_ctl("compaction", "--physical", deleted["header"]["revision"])
         # A store that is short of space also compacts by itself.
