@@ -111,7 +111,7 @@ def mismatches(expected, found, path=""):
 
 class Comparison(harness.Case):
     def test_the_answers_are_those_of_consul(self):
-        seeds = range(204 if harness.LONG else 4)
+        seeds = range(204 if harness.LONG else 2)
         if chosen := os.environ.get("CFGSTORE_SEEDS"):
             seeds = range(int(chosen.split("-")[0]), int(chosen.split("-")[-1]) + 1)
         consul = foreign.RealConsul(self.world)

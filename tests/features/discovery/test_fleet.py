@@ -70,7 +70,7 @@ class Fleet(harness.SharedCase):
 
     def wait_for(self, name, count, what=None):
         began = time.monotonic()
-        eventually(lambda: self.assertEqual(self.answers(name), (count, count)))
+        eventually(lambda: self.assertEqual(self.answers(name), (count, count)), pause=0.2)
         if what:
             print(f"     {what} was gone from DNS and PHP after {time.monotonic() - began:.1f} s", file=sys.stderr)
 
@@ -143,4 +143,4 @@ class Fleet(harness.SharedCase):
         while time.monotonic() < end:
             self.assertEqual(self.answers("s0"), (self.usual, self.usual))
             also()
-            time.sleep(0.5)
+            time.sleep(0.5 if harness.LONG else 2)

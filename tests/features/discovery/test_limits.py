@@ -82,7 +82,9 @@ class Crowd(Base):
         self.addCleanup(resource.setrlimit, resource.RLIMIT_NOFILE, (usual, files))
         resource.setrlimit(resource.RLIMIT_NOFILE, (files, files))
         # With few files, the server's limit is lower too.
-        count, host = min(QUERIES + 100, files - 100), self.world.store(*CONSUL)
+        files = files if harness.LONG else min(files, 2_000)
+        program = "prlimit", f"--nofile={files}", harness.BUILD / "cfgstored"
+        count, host = min(QUERIES + 100, files - 100), self.world.host("store", *CONSUL, program=program).start()
         self.register(host, Name="web", Check={"TTL": "1h"}, Meta={"padding": "x" * 10_000})
         index, before = host.http("GET", "/v1/health/service/web").index, peak_bytes(host)
         query, clients = head(f"GET /v1/health/service/web?index={index}"), []

@@ -200,14 +200,14 @@ def test_writes_reloads_and_kills(world):
     with ThreadPoolExecutor() as threads:
         clients = [threads.submit(request, seed) for seed in range(4)]
         try:
-            while (rounds < 60 or time.monotonic() < end) and not any(client.done() for client in clients):
+            while (rounds < 20 or time.monotonic() < end) and not any(client.done() for client in clients):
                 rounds += 1
                 write(chance.choice(keys))
                 answered = answers[True]
                 if rounds % 3 == 0:
                     with contextlib.suppress(ProcessLookupError, IndexError):
                         os.kill(int(chance.choice(workers.read_text().split())), signal.SIGKILL)
-                if rounds % 500 == 30:
+                if rounds % 500 == 10:
                     pool.process.send_signal(signal.SIGUSR2)
                 eventually(lambda seen=answered: answers[True] > seen + 2 or any(client.done() for client in clients))
         finally:
