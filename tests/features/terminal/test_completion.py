@@ -22,12 +22,10 @@ AWKWARD = [
 
 
 class Shell:
-    """An interactive shell that has loaded the completion."""
+    """An interactive shell that has loaded the completion from the folder `share` of the store."""
 
     def __init__(self, store, name, env=None):
         share = store.dir / "share"
-        subprocess.run([BUILD / "cfgctl", "--write-manuals", share], check=True)
-        assert store.run("completion", name) == (share / FILES[name]).read_text()
         show = store.dir / "show"
         show.write_text("#!/bin/sh\nshift\nprintf '<%s>' \"$@\" >shown.new\nmv shown.new shown\n")
         show.chmod(0o755)
@@ -62,6 +60,9 @@ def completes(store, name):
     for key in ["/shop/prod/db", "/shop/test/db", "/k7\x1b[31m\n", "plain", *AWKWARD]:
         store.run("put", key, "1")
     (store.dir / "value.json").write_text("1")
+    share = store.dir / "share"
+    subprocess.run([BUILD / "cfgctl", "--write-manuals", share], check=True)
+    assert store.run("completion", name) == (share / FILES[name]).read_text()
     shell = Shell(store, name)
     shell.expect("sear\t--names\tx", "<search><--names-only><x>")
     shell.expect("get /sh\tp\t\tx", "<get></shop/prod/db><x>")
