@@ -89,7 +89,9 @@ need_for() {
             llvm) need "llvm-profdata-$2:llvm-$2" ;;
             amp) need /usr/share/php/Amp/autoload.php:php-amphp-amp ;;
             apache) need "/usr/lib/apache2/modules/libphp$php.so:libapache2-mod-php$php" ;;
-            chromium | faketime | openssl | strace | valgrind) need "$name:$name" ;;
+            # The console's tests prefer the headless shell, which takes less processor time.
+            chromium) need chromium:chromium && { [ -z "$has_apt" ] || need chromium-headless-shell:chromium-headless-shell; } ;;
+            faketime | openssl | strace | valgrind) need "$name:$name" ;;
             dig) need dig:bind9-dnsutils ;;
             etcd) need etcd:etcd-server etcdctl:etcd-client ;;
             gevent | yaml) need "$python/$name:python3-$name" ;;

@@ -48,7 +48,9 @@ test("the browser asks before it leaves unsaved work", async ({ prefix, open }) 
   await write(page, "1");
   assert.equal(await asks(page), true);
   await save(page, "Add to draft");
-  const [question] = await Promise.all([page.waitForEvent("dialog"), page.close({ runBeforeUnload: true })]);
+  // After a refused `page.close`, Playwright could never close the tab.
+  const session = await page.context().newCDPSession(page);
+  const [question] = await Promise.all([page.waitForEvent("dialog"), session.send("Page.close")]);
   await question.dismiss();
   await button(page, "Remove from draft").click();
   assert.equal(await asks(page), false);

@@ -12,14 +12,26 @@ const DISABLED_FEATURES = [
   "GlobalMediaControls,HttpsUpgrades,LensOverlay,MediaRouter,PaintHolding,RenderDocument,Translate",
 ];
 
-export function launch(): Promise<Browser> {
+/** These save processor time, but a benchmark would not measure what users get. */
+const THRIFTY_FLAGS = [
+  // The tabs of a context share one renderer, which keeps the code that it has compiled.
+  "--renderer-process-limit=1",
+  "--disable-site-isolation-trials",
+  "--js-flags=--no-flush-bytecode --min-semi-space-size=32 --single-threaded",
+];
+
+export function launch({ thrifty = false } = {}): Promise<Browser> {
   const setting = process.env.CFGSTORE_CHROMIUM;
+  // The headless shell has the same engine, without the browser's windows and services.
+  const programs = [...(thrifty ? ["chromium-headless-shell"] : []), "chromium", "chromium-browser", "google-chrome"];
+  // A streamed script is parsed again even if the renderer has its code.
+  const disabled = [...DISABLED_FEATURES, ...(thrifty ? ["ScriptStreaming"] : [])];
   return chromium.launch({
-    executablePath: setting ? installed(setting) : installed("chromium", "chromium-browser", "google-chrome"),
+    executablePath: setting ? installed(setting) : installed(...programs),
     args: [
       "--disable-gpu",
       "--disable-software-rasterizer",
-      `--disable-features=${DISABLED_FEATURES.join()}`,
+      `--disable-features=${disabled.join()}`,
       "--disable-quic",
       "--no-first-run",
       "--disable-background-networking",
@@ -29,6 +41,7 @@ export function launch(): Promise<Browser> {
       "--ignore-certificate-errors",
       "--no-proxy-server",
       "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
+      ...(thrifty ? THRIFTY_FLAGS : []),
     ],
   });
 }

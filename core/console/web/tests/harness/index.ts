@@ -5,7 +5,7 @@
 //
 // CFGSTORE_BUILD_DIR          the programs (default: build/)
 // CFGSTORE_CONSOLE_DIR        the page, such as dist (default: the one that the programs embed)
-// CFGSTORE_CHROMIUM           the browser (default: chromium on PATH)
+// CFGSTORE_CHROMIUM           the browser (default: chromium-headless-shell or chromium on PATH)
 // CFGSTORE_TEST_TIMEOUT_SECS  the bound of every wait
 
 export { go, logIn, preferJson } from "./browser";

@@ -1,5 +1,8 @@
-import axe from "axe-core";
+import { readFileSync } from "node:fs";
+import type axe from "axe-core";
 import type { Page } from "playwright-core";
+
+const AXE = readFileSync("node_modules/axe-core/axe.min.js", "utf8");
 
 const LOOKS = [
   { look: "light", colorScheme: "light" },
@@ -16,8 +19,7 @@ export interface Depth {
 
 /** Returns what is wrong with the screen that the page shows. */
 export async function inspect(page: Page, name: string, { all, screenshots }: Depth): Promise<string[]> {
-  // The policy does not apply to the debugging protocol, so it can stay in force.
-  if (!(await page.evaluate(() => "axe" in window))) await page.evaluate(`${axe.source};0`);
+  if (!(await page.evaluate(() => "axe" in window))) await loadAxe(page);
   if (!all && !screenshots) return (await findings(page)).map((finding) => `${name}: ${finding}`);
   const found: string[] = [];
   const viewport = page.viewportSize();
@@ -30,6 +32,16 @@ export async function inspect(page: Page, name: string, { all, screenshots }: De
   }
   if (viewport) await page.setViewportSize(viewport);
   return found;
+}
+
+/**
+ * The policy does not apply to the debugging protocol, so it can stay in force. `page.evaluate` would use `eval`, whose
+ * compiled code the renderer does not keep for the next tab.
+ */
+async function loadAxe(page: Page): Promise<void> {
+  const session = await page.context().newCDPSession(page);
+  await session.send("Runtime.evaluate", { expression: `${AXE};0` });
+  await session.detach();
 }
 
 /** A live update between two rules of axe can cause a finding for a state that never existed. */
@@ -45,7 +57,7 @@ function examine(page: Page): Promise<string[]> {
       if (animation.effect?.getTiming().iterations !== Infinity) animation.finish();
     }
     const engine = (window as unknown as { axe: typeof axe }).axe;
-    const { violations } = await engine.run({ resultTypes: ["violations"], preload: false });
+    const { violations } = await engine.run({ resultTypes: ["violations"], preload: false, selectors: false });
     const found = violations.flatMap(({ id, nodes }) =>
       nodes.slice(0, 3).map((node) => `axe ${id}: ${node.html.slice(0, 200)}\n${node.failureSummary}`),
     );

@@ -47,7 +47,8 @@ async function attempt(task: Task, body: Body): Promise<string[]> {
     () => [],
     async (error) => [explain(error), ...(await task.describe())],
   );
-  return [...causes, ...(await task.finish())];
+  const stuck = pause(6 * TIMEOUT_MS, ["the clean-up did not end"]);
+  return [...causes, ...(await Promise.race([task.finish(), stuck]))];
 }
 
 /** Runs the tests of `files` that the command line selects, one at a time in each world. */
@@ -56,7 +57,7 @@ export async function run(files: Record<string, () => Promise<unknown>>): Promis
     options: { all: { type: "boolean" }, screenshots: { type: "string" } },
     allowPositionals: true,
   });
-  const browser = await launch();
+  const browser = await launch({ thrifty: true });
   let [passed, failed] = [0, 0];
   function fail(name: string, causes: string[]) {
     failed++;

@@ -1,6 +1,7 @@
 import type { Browser, Page } from "playwright-core";
-import { enter, newPage, preferJson } from "./browser";
+import { enter, preferJson } from "./browser";
 import { type Depth, inspect } from "./inspect";
+import { Profile } from "./profile";
 import type { World } from "./world";
 
 /** What the browser logs while a server is away. */
@@ -15,6 +16,7 @@ export class Task<W extends World = World> {
   /** A prefix below /shop/ that no other test uses. */
   readonly prefix = `/shop/t${this.number}/`;
   private readonly pages: Page[] = [];
+  private readonly releases: (() => unknown)[] = [];
   private readonly allowed: RegExp[] = [];
   private readonly logged: string[] = [];
   private readonly faults: string[] = [];
@@ -38,9 +40,11 @@ export class Task<W extends World = World> {
   /** Opens an empty tab, which may send requests only to the origins of `addresses`. */
   blank = async (...addresses: string[]): Promise<Page> => {
     const origins = addresses.map((address) => new URL(address).origin);
-    const page = await newPage(this.browser);
+    const profile = await Profile.take(this.browser);
+    this.releases.push(() => profile.release(origins));
+    const { context } = profile;
+    const page = await context.newPage();
     this.pages.push(page);
-    const context = page.context();
     context.on("weberror", (event) => this.faults.push(`uncaught: ${event.error().stack}`));
     context.on("console", (message) => {
       if (message.type() === "error") this.logged.push(`${message.text()} ${message.location().url}`);
@@ -48,11 +52,6 @@ export class Task<W extends World = World> {
     context.on("request", (request) => {
       const { host, origin, href } = new URL(request.url());
       if (host && !origins.includes(origin)) this.faults.push(`request to another host: ${href}`);
-    });
-    await context.addInitScript(() => {
-      addEventListener("securitypolicyviolation", (event) => {
-        console.error(`policy violation: ${event.violatedDirective} ${event.blockedURI} ${event.sample}`);
-      });
     });
     return page;
   };
@@ -95,7 +94,7 @@ export class Task<W extends World = World> {
   async finish(): Promise<string[]> {
     const errors = this.logged.filter((line) => !this.allowed.some((pattern) => pattern.test(line)));
     const faults = [...new Set([...this.faults, ...errors.map((line) => `the browser logged: ${line}`)])];
-    for (const action of [...this.pages.map((page) => () => page.context().close()), ...this.deferred]) {
+    for (const action of [...this.releases, ...this.deferred]) {
       try {
         await action();
       } catch (error) {
