@@ -85,7 +85,7 @@ test("a change of the target or of its list stops the draft", async ({ world, pr
   await gone(box(page, "b"));
 });
 
-test("a list counts above a prefix with colons", async ({ world, prefix, open }) => {
+test("a list counts above a prefix with colons", { slow: true }, async ({ world, prefix, open }) => {
   await putAll(world, prefix, { "staging:mail:a": "2", "prod:": keeping("mail:a") });
   const page = await open(`/compare?source=${prefix}staging:mail:&target=${prefix}prod:mail:`);
   await showOthers(page);

@@ -340,7 +340,7 @@ test("whoever may write only variables cannot write a flag beside them", TEAM, a
   assert.equal(await world.get(variable), '"1"');
 });
 
-test("the end of a long table is in reach of a new variable and the keyboard", TEAM, async (task) => {
+test("the end of a long table is in reach of a new variable and the keyboard", SLOW, async (task) => {
   const shop = await Shop.create(task);
   await shop.set("prod", Object.fromEntries(Array.from({ length: 300 }, (_, at) => [`OPTION_${100 + at}`, "1"])));
   const page = await shop.invite("editor");

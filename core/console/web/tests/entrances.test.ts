@@ -53,7 +53,7 @@ test("the served page has at most 310 KB with gzip", { only: "embedded" }, async
   assert.ok(size <= 310_000, `${size} bytes`);
 });
 
-test("cfgctl ui outlives the leader, directly and through an agent", { only: "cluster" }, async ({
+test("cfgctl ui outlives the leader, directly and through an agent", { only: "cluster", slow: true }, async ({
   world,
   prefix,
   open,

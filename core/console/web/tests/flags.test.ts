@@ -110,7 +110,7 @@ test("environments stand side by side, and a switch loses no other change", asyn
   await inspect(page, "flag-compare");
 });
 
-test("on a phone and by keyboard, a protected flag is turned off and reviewed", { only: "cluster" }, async (task) => {
+test("on a phone and by keyboard, a protected flag is turned off and reviewed", { ...SLOW, only: "cluster" }, async (task) => {
   const { world, prefix, open, inspect, defer } = task;
   const key = `${prefix}flags/pay`;
   await world.cfgctl("flag", "init", key, "--percentage=10%", "--when=country in DE,AT");

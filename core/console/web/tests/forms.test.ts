@@ -152,11 +152,11 @@ test("an edit of random text changes only its own range", ONCE, async () => {
 /** A lone surrogate outside an escape would not survive this. */
 const toBytesAndBack = (text: string) => Buffer.from(text).toString();
 
-for (const [seed, rounds, slow] of [
-  [2, 5, false],
-  [3, 60, true],
+for (const [seed, rounds] of [
+  [2, 5],
+  [3, 60],
 ] as const) {
-  test(`${rounds} random documents keep their untouched values`, { ...ONCE, slow }, async ({ world, prefix, open }) => {
+  test(`${rounds} random documents keep their untouched values`, SLOW, async ({ world, prefix, open }) => {
     const [random, page] = [new RandomDocuments(seed), await open("/keys", FORMS)];
     for (let round = 0; round < rounds; ) {
       const [tree, print] = [random.tree(), random.printer()];

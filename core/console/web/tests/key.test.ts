@@ -180,7 +180,7 @@ test("a variable leads to its application", { only: "embedded", slow: true }, as
   await sees(page.getByRole("table"), "PER_PAGE");
 });
 
-test("each line of a text has its own last change", { only: "embedded" }, async ({ world, prefix, open }) => {
+test("each line of a text has its own last change", { only: "embedded", slow: true }, async ({ world, prefix, open }) => {
   await world.put(`${prefix}robots`, "one\ntwo", { comment: "Create" });
   await world.put(`${prefix}robots`, "one\nnew\ntwo", { comment: "Insert" });
   const page = await open(`/key?key=${prefix}robots`);

@@ -47,7 +47,7 @@ test("every link leads to a file and a heading, and nothing comes from elsewhere
   assert.ok(count > pages.size);
 });
 
-test("a search finds the right page first", ONCE, async ({ blank }) => {
+test("a search finds the right page first", { ...ONCE, slow: true }, async ({ blank }) => {
   const page = await blank();
   for (const [word, first] of Object.entries({ rollback: "history", Alpine: "platforms", expire: "expiring-keys" })) {
     await page.goto(await address("index.html"));

@@ -56,7 +56,7 @@ test("services and their instances are live, and stay text", async ({ world, ope
   await sees(page, "This service has no instance");
 });
 
-test("a service with 1,100 instances has pages, and the worst come first", async ({ world, open, defer }) => {
+test("a service with 1,100 instances has pages, and the worst come first", { slow: true }, async ({ world, open, defer }) => {
   defer(() => clear(world));
   for (let batch = 0; batch < 11; batch++) {
     const success = Array.from({ length: 100 }, (_, at) => {

@@ -18,7 +18,7 @@ async function start({ defer }: Task, port: number, flags: string[] = []): Promi
 }
 
 for (const isProxied of [false, true]) {
-  test(`the printed login works ${isProxied ? "behind nginx" : "with a certificate"}`, OWN, async (task) => {
+  test(`the printed login works ${isProxied ? "behind nginx" : "with a certificate"}`, { ...OWN, slow: isProxied }, async (task) => {
     const [member, dir] = [await start(task, await freePort()), temporaryDirectory()];
     const url = `https://127.0.0.1:${member.port}`;
     await member.cfgctl("tls", "init", `--dir=${dir}`, "--member=web=127.0.0.1");
