@@ -3,7 +3,9 @@
 SUITE is the suite of Debian whose version of the framework is tested. All but one version of each need --long.
 """
 
+import functools
 import os
+import tempfile
 from pathlib import Path
 
 import harness
@@ -35,6 +37,28 @@ def php_and_extension(version):
     return php, extension
 
 
+@functools.cache
+def compiled_code(_php):
+    """Returns a folder for opcache that all files of tests share. It is removed when pytest ends."""
+    return tempfile.TemporaryDirectory(prefix="cfgstore-opcache-")
+
+
+def cache_compiled_code(ini, scratch, php):
+    """Keeps each command and each php-fpm from compiling the framework again."""
+    def write(sapi, *lines):
+        # The optimiser would put one process's settings and extensions into the code of all.
+        cache = [f"file_cache={compiled_code(php).name}", "optimization_level=0", "file_cache_consistency_checks=0"]
+        (ini / f"php-{sapi}.ini").write_text("\n".join([*SETTINGS, *lines, *(f"opcache.{line}" for line in cache)]))
+
+    # The tests' own files change too fast for the cache of a command.
+    (ini / "uncached").write_text(f"{scratch}/\n")
+    write("cli", "zend_extension=opcache", "opcache.enable_cli=1", "opcache.file_cache_only=1",
+          f"opcache.blacklist_filename={ini}/uncached")
+    # A long run has php-fpm's defaults, which include the optimiser.
+    if not harness.LONG:
+        write("fpm-fcgi")
+
+
 def run(file, method, part, suite=""):
     framework = suite and harness.fetch("scripts/fetch/get-framework.sh", part.lower(), suite).stdout.strip()
     php, extension = php_and_extension(PHP_VERSIONS.get((part, suite)))
@@ -50,16 +74,13 @@ def run(file, method, part, suite=""):
             folder.mkdir()
             (folder / "php.ini").write_text("\n".join(lines))
         if framework:
-            # Each command would compile the framework again. The tests' own files change too fast for a cache.
-            (ini / "uncached").write_text(f"{world.dir.resolve()}/\n")
-            cache = ["enable_cli=1", "file_cache_only=1", "optimization_level=0", "file_cache_consistency_checks=0"]
-            cache += [f"file_cache={ini}", f"blacklist_filename={ini}/uncached"]
-            lines = [*SETTINGS, "zend_extension=opcache", *(f"opcache.{setting}" for setting in cache)]
-            (ini / "php-cli.ini").write_text("\n".join(lines))
+            cache_compiled_code(ini, world.dir.resolve(), php)
         env = harness.environment(
             PHPRC=ini, PHP_INI_SCAN_DIR=f"{ini}/php:{ini}/ours", CFGSTORE_PHP=php, CFGSTORE_SO=extension,
             CFGSTORE_BUILD_DIR=BUILD, CFGSTORE_FOREIGN_DIR=FOREIGN, CFGSTORE_FRAMEWORK=framework,
             CFGSTORE_TEST_DIR=world.dir, CFGSTORE_DATA_DIR=world.dir / "store",
+            # Without these, each command asks stty for the terminal's size, and Composer asks four programs for a version.
+            COLUMNS="80", LINES="50", COMPOSER_ROOT_VERSION="1.0.0",
         )
         options = ["--no-configuration", "--do-not-cache-result", "--bootstrap", HERE / "Support/bootstrap.php"]
         options += [f"--fail-on-{kind}" for kind in ("warning", "risky", "skipped", "incomplete")]
