@@ -10,7 +10,7 @@ import shutil
 from pathlib import Path
 
 import harness
-from features.environments.frameworks import LARAVEL, LIBRARIES
+from features.environments.frameworks import LARAVEL, copy_libraries
 from harness import eventually, fpm, run
 
 ENV, PASSWORD = "shop/prod", "correct-horse-4711"
@@ -65,10 +65,7 @@ def install(world):
     if other := os.environ.get("CFGSTORE_TEST_LARAVEL"):
         run("cp", "-r", other, code)
     else:
-        copy = world.dir / "libraries"
-        run("cp", "-r", LIBRARIES, copy)
-        run("sed", "-i", f"s#{LIBRARIES}#{copy}#g", *run("grep", "-rlF", LIBRARIES, copy).stdout.splitlines())
-        LARAVEL.install(code, copy)
+        LARAVEL.install(code, copy_libraries(world.dir / "libraries"))
     (code / "config/shop.php").write_text(CONFIG)
     (code / "app/Size.php").write_text("<?php namespace App; enum Size { case Small; }")
     (code / "public/index.php").write_text(PAGE)
@@ -169,12 +166,18 @@ class CachedSite:
         return json.loads(body)
 
     def cached_page(self, **options):
-        def attempt():
-            page = self.page(**options)
-            assert page["is_cached"], self.logged() + self.explained()
-            return page
+        return self.until_cached(lambda: self.page(**options))
 
-        return eventually(attempt, pause=0.2)
+    def until_cached(self, request):
+        def attempt():
+            page = request()
+            return page["is_cached"] and page
+
+        try:
+            return eventually(attempt, "a cached page", pause=0.2)
+        except AssertionError as error:
+            # The explanation starts PHP several times, which is too costly for each attempt.
+            raise AssertionError(self.logged() + self.explained()) from error
 
     def logged(self):
         return self.log.read_text() if self.log.exists() else ""

@@ -7,7 +7,7 @@ import shutil
 from dataclasses import dataclass
 from pathlib import Path
 
-from harness import FOREIGN
+from harness import FOREIGN, run
 
 FETCH = "scripts/fetch/get-framework.sh", "environments", "trixie"
 LIBRARIES = FOREIGN / "frameworks/environments-trixie"
@@ -22,6 +22,13 @@ spl_autoload_register(function ($class) {
     }
 });
 """
+
+
+def copy_libraries(copy: Path) -> Path:
+    """The checkout may be closed to other users. Debian's autoloaders have absolute paths."""
+    run("cp", "-r", LIBRARIES, copy)
+    run("sed", "-i", f"s#{LIBRARIES}#{copy}#g", *run("grep", "-rlF", LIBRARIES, copy).stdout.splitlines())
+    return copy
 
 
 @dataclass

@@ -8,11 +8,15 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from features.environments.frameworks import LIBRARIES
+from features.environments import extensions
+from features.environments.frameworks import copy_libraries
 from guides.hosts import HOSTS, Host, Hosts
 from harness import eventually, fpm, run
 
 DATABASE = "10.0.0.200"
+# Each request boots a framework, so faster visitors would take the processor from the commands under test.
+VISIT_PAUSE_SECS = 0.25
+MYSQL = "-dextension=mysqlnd", "-dextension=pdo", "-dextension=pdo_mysql"
 
 
 class Machines(Hosts):
@@ -21,10 +25,7 @@ class Machines(Hosts):
     def __init__(self, world, names, framework, *others):
         self.printed, self.framework = "", framework
         super().__init__(world, names)
-        # The checkout may be closed to www-data. Debian's autoloaders have absolute paths.
-        copy = self.scratch / "libraries"
-        run("cp", "-r", LIBRARIES, copy)
-        run("sed", "-i", f"s#{LIBRARIES}#{copy}#g", *run("grep", "-rlF", LIBRARIES, copy).stdout.splitlines())
+        copy = copy_libraries(self.scratch / "libraries")
         for it in framework, *others:
             it.install(self.scratch / "code" / it.name, copy)
         run("chmod", "-R", "a+rX", copy, self.scratch / "code")
@@ -36,6 +37,7 @@ class Machines(Hosts):
 
     def install(self, name):
         host = Host(self, name)
+        extensions.disable_others(host)
         host.run(f"hostname {name}; apt install -y {self.scratch}/source/dist/*.deb; systemctl start php8.2-fpm")
         self.run(f"retry ssh root@{name} cfgctl status")
         return host
@@ -72,7 +74,7 @@ class Database:
 
     def query(self, sql):
         code = 'echo (new PDO("mysql:unix_socket=$argv[1]", "root"))->query($argv[2])->fetchColumn();'
-        return run("php", "-r", code, self.socket, sql).stdout
+        return run("php", "-n", *MYSQL, "-r", code, self.socket, sql).stdout
 
     def add_user(self, user, password, database):
         self.query(f"CREATE DATABASE IF NOT EXISTS {database}")
@@ -153,7 +155,7 @@ class Site:
         reports, has_ended = [self.page()], threading.Event()
 
         def visit():
-            while not has_ended.wait(0.05):
+            while not has_ended.wait(VISIT_PAUSE_SECS):
                 reports.append(self.page())
 
         with ThreadPoolExecutor(1) as pool:

@@ -1,10 +1,10 @@
 """Small sites of each framework on one store, for the tests of `env setup` and `env clean`."""
 
 import json
-import shutil
 
 import harness
-from features.environments.frameworks import LIBRARIES
+from features.environments import extensions
+from features.environments.frameworks import copy_libraries
 from features.environments.keys import PROD
 from features.environments.unix_users import SHOP, Users
 
@@ -24,7 +24,7 @@ class Move:
     def __init__(self, world):
         self.world, self.users, self.dir = world, Users(world), world.dir / "shop"
         self.host = self.users.store(f"--backup-dir={world.dir}/backups")
-        self.host.variables["PHP_INI_SCAN_DIR"] = f":{world.dir}/ini"
+        self.host.variables["PHP_INI_SCAN_DIR"] = extensions.scan_path(world)
         self.links = world.dir / f"{self.host.name}.links"
         self.write({"../ini/cfgstore.ini": f"extension={world.dir}/cfgstore.so\ncfgstore.timeout=60\n"})
 
@@ -36,10 +36,8 @@ class Move:
         return self
 
     def install(self, framework):
-        """Installs a real application for the site's user, to whom the checkout may be closed."""
-        copy = shutil.copytree(LIBRARIES, self.world.dir / "libraries", symlinks=True)
-        files = harness.run("grep", "-rlF", LIBRARIES, copy).stdout.splitlines()
-        harness.run("sed", "-i", f"s#{LIBRARIES}#{copy}#g", *files)
+        """Installs a real application for the site's user."""
+        copy = copy_libraries(self.world.dir / "libraries")
         framework.install(self.dir, copy)
         harness.run("chown", "-R", SHOP, self.dir, copy)
         return self

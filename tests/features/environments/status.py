@@ -26,7 +26,7 @@ def until_found(asker, *causes):
         print(found)
         return sorted(it["cause"] for it in found) == sorted(causes)
 
-    eventually(has_causes, f"the findings {causes}")
+    eventually(has_causes, f"the findings {causes}", pause=0.2)
     return "\n".join(f"{it['message']}; {it['next_step']}" for it in found)
 
 

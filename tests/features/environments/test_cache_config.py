@@ -343,13 +343,10 @@ def test_the_mirror_keeps_its_room(site):
 
 
 def follows_changes(site, page):
-    def is_cached():
-        assert page()["is_cached"], site.logged() + site.explained()
-
     for title in "First", "Second":
         site.set(f"TITLE={title}")
         assert eventually(page)["slug"] == title.lower()
-        eventually(is_cached, pause=0.2)
+        site.until_cached(page)
         digest = site.real_digest(TITLE=title)
         assert {(it["is_cached"], it["digest"]) for it in (page() for _ in range(10))} == {(True, digest)}
 

@@ -31,7 +31,7 @@ class Traffic:
         self.acknowledged, self.has_ended = 0, threading.Event()
 
     def run(self):
-        while not self.has_ended.wait(0.02):
+        while not self.has_ended.wait(0.02 if harness.LONG else 0.1):
             oldest = self.acknowledged
             head, body = self.site.respond()
             if not body:

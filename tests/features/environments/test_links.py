@@ -8,6 +8,7 @@ from pathlib import Path
 
 import harness
 import pytest
+from features.environments import extensions
 from features.environments.frameworks import FETCH, LARAVEL, LIBRARIES
 from harness import eventually
 from operations.join.joining import add_host, create
@@ -25,7 +26,7 @@ class Site:
     def __init__(self, world):
         self.world, self.dir, self.links = world, world.dir / "shop", world.dir / "links"
         self.write("../ini/cfgstore.ini", f"extension={harness.BUILD}/cfgstore.so\ncfgstore.timeout=60\n")
-        variables = {"CFGSTORE_LINKS": str(self.links), "PHP_INI_SCAN_DIR": f":{world.dir}/ini"}
+        variables = {"CFGSTORE_LINKS": str(self.links), "PHP_INI_SCAN_DIR": extensions.scan_path(world)}
         self.host = world.host("store", variables=variables).start()
         self.host.ctl("env", "create", ENV)
         self.set("APP_ENV=prod", "HOST=db1", f"DB_PASSWORD={PASSWORD}", "URL=${HOST}/${DB_PASSWORD}")

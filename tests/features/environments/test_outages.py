@@ -49,11 +49,12 @@ class Site:
         return self.host.process.poll() is None
 
     def check(self, event):
-        pool = Fpm(self.world, f"cfgstore.data_dir={self.host.dir}", config=f"user={SHOP}", env=self.host.env())
+        env = self.host.env()
+        pool = Fpm(self.world, f"cfgstore.data_dir={self.host.dir}", workers=1, config=f"user={SHOP}", env=env)
         assert pool.respond(self.users.directory(PROD) / "index.php")[1] == self.password, event
         pool.stop()
         assert [self.users.password(self.host, it) for it in (SHOP, BLOG)] == [self.password, None], event
-        variables = self.host.env(PHPRC=str(self.world.dir))
+        variables = self.host.env(PHPRC=str(self.world.dir), PHP_INI_SCAN_DIR="")
         said = run(self.world.dir / "cfgctl", "--timeout=1", "doctor", env=variables, check=False).stdout
         assert f"php (user {SHOP}) gets the variables" in said, (event, said)
 

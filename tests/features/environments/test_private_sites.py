@@ -6,6 +6,7 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from features.environments import extensions
 from guides.hosts import Host, Hosts
 from guides.second_host import TOKEN
 from harness import eventually, fpm
@@ -13,7 +14,7 @@ from harness import eventually, fpm
 pytestmark = pytest.mark.isolated
 USERS = {"shop": "www-data", "blog": "anna", "crm": "bert"}
 # The page is slow, so that its workers are inside a request when the printed steps replace them. No test waits by it.
-PAGE = '<?php usleep(20000); echo getenv("DB_PASSWORD") ?: parse_ini_file(__DIR__ . "/.env")["DB_PASSWORD"];'
+PAGE = '<?php usleep(100_000); echo getenv("DB_PASSWORD") ?: parse_ini_file(__DIR__ . "/.env")["DB_PASSWORD"];'
 POOL = "[{0}]\nuser = {1}\ngroup = {1}\nlisten = /run/php/{0}.sock\npm = static\npm.max_children = 2\n"
 ATTEMPTS = (
     "env get {0}/prod DB_PASSWORD", "env export {0}/prod", "env run {0}/prod -- env", "env set {0}/prod DB_HOST=evil",
@@ -25,6 +26,7 @@ ATTEMPTS = (
 
 def install(hosts, name):
     host = Host(hosts, name)
+    extensions.disable_others(host)
     host.run(f"hostname {name}; apt install -y {hosts.scratch}/source/dist/*.deb")
     hosts.run(f"retry ssh root@{name} cfgctl status")
     return host

@@ -5,7 +5,7 @@ import re
 import pytest
 from operations.containers.containers import ENTRYPOINT, PHP, Container, app_file, php_fpm
 from features.environments.frameworks import FETCH, LARAVEL
-from features.environments.machines import Database, Machines, Site
+from features.environments.machines import MYSQL, Database, Machines, Site
 from features.environments.test_journey import DOTENV, KEY, PASSWORDS, report
 from guides.hosts import HOSTS
 from guides.pages import blocks
@@ -14,7 +14,6 @@ from harness import PATIENCE_SECS, eventually, fpm, free_port
 
 pytestmark = [pytest.mark.isolated, pytest.mark.fetches(*FETCH)]
 
-MYSQL = "-dextension=mysqlnd", "-dextension=pdo", "-dextension=pdo_mysql"
 LOGIN = """$v = getenv() + (@parse_ini_file('.env') ?: []);
 $login = fn () => new PDO("mysql:host=$v[DB_HOST]", $v['DB_USERNAME'], $v['DB_PASSWORD'])
     ? "$v[DB_USERNAME]\\n" : '';"""

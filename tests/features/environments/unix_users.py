@@ -1,5 +1,7 @@
 """Programs that run as other unix users, against a server that root runs."""
 
+import contextlib
+import os
 import shutil
 
 import harness
@@ -7,6 +9,15 @@ from features.environments.keys import PROD
 
 # These exist on every Debian, and are in no other group.
 SHOP, BLOG, DEPLOY = "www-data", "nobody", "daemon"
+
+
+def provide(program, path):
+    """Puts a program at a path where it must not be changed, because it may be a hard link. A copy costs far more."""
+    if program.stat().st_uid == os.geteuid():
+        with contextlib.suppress(OSError):
+            path.hardlink_to(program.resolve())
+    if not path.exists():
+        shutil.copy(program, path)
 
 
 class Users:
@@ -17,7 +28,7 @@ class Users:
         world.dir.chmod(0o755)
         # The checkout may be closed to other users.
         for name in "cfgctl", "cfgstore.so":
-            shutil.copy(harness.BUILD / name, world.dir)
+            provide(harness.BUILD / name, world.dir / name)
 
     def store(self, *flags):
         name = f"host{next(self.world.numbers)}"
