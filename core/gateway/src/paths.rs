@@ -1,6 +1,7 @@
 //! Maps the paths of the JSON gateway to gRPC methods.
 
 use std::collections::HashMap;
+use std::sync::LazyLock;
 
 use cfgstore_proto::rpc;
 use prost_reflect::{DescriptorPool, MethodDescriptor};
@@ -9,7 +10,11 @@ use crate::Call;
 
 /// Returns the descriptors of all `.proto` files.
 pub(super) fn descriptors() -> DescriptorPool {
-    DescriptorPool::decode(cfgstore_proto::FILE_DESCRIPTOR_SET).expect("the build wrote the descriptors")
+    // A server asks several times as it starts. The clones share one pool.
+    static POOL: LazyLock<DescriptorPool> = LazyLock::new(|| {
+        DescriptorPool::decode(cfgstore_proto::FILE_DESCRIPTOR_SET).expect("the build wrote the descriptors")
+    });
+    POOL.clone()
 }
 
 /// Returns the gRPC path and the descriptor of every method, except those that members call on each other.
