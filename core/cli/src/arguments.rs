@@ -36,7 +36,7 @@ mod zookeeper;
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-use clap::{Args, CommandFactory, Parser, Subcommand};
+use clap::{ArgMatches, Args, CommandFactory, Parser, Subcommand};
 
 pub use backup::{BackupCommand, BackupRestore, BackupVerify, Migrate, Restore, SnapshotCommand};
 pub use browse::{BrowseCommand, Search};
@@ -67,12 +67,28 @@ pub use zookeeper::{Import, ZookeeperCommand};
 
 /// Returns the parser, with the aliases and the complete help.
 pub fn command() -> clap::Command {
+    help::attach(examples::attach(without_help()))
+}
+
+/// Parses this process's command line, or prints the help, the version or the mistake and exits.
+pub fn parse(version: &'static str) -> ArgMatches {
+    // Laying out the help takes longer than most commands, so only a command line that needs it pays for it.
+    match without_help().version(version).try_get_matches() {
+        Ok(matches) if matches.subcommand_name() == Some(VERSION_COMMAND) => {
+            command().version(version).get_matches_from(["cfgctl", "--version"])
+        }
+        Ok(matches) => matches,
+        Err(_) => command().version(version).get_matches(),
+    }
+}
+
+fn without_help() -> clap::Command {
     let program = Arguments::command().subcommand(clap::Command::new(VERSION_COMMAND).hide(true));
-    help::attach(examples::attach(aliases::attach(program, "")))
+    aliases::attach(program, "")
 }
 
 /// The same as `--version`. It has no variant in [`Command`].
-pub const VERSION_COMMAND: &str = "version";
+const VERSION_COMMAND: &str = "version";
 
 /// Manage configuration in cfgstore or etcd
 ///

@@ -56,13 +56,9 @@ fn main() -> ExitCode {
     if let Some(code) = completion::complete_if_asked() {
         return code;
     }
-    let mut command = arguments::command().version(cfgstore_process::version!());
-    let mut matches = command.get_matches_mut();
-    if matches.subcommand_name() == Some(arguments::VERSION_COMMAND) {
-        matches = command.clone().get_matches_from(["cfgctl", "--version"]);
-    }
-    let mut arguments =
-        Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.format(&mut command).exit());
+    let matches = arguments::parse(cfgstore_process::version!());
+    let mut arguments = Arguments::from_arg_matches(&matches)
+        .unwrap_or_else(|error| error.format(&mut arguments::command()).exit());
     let is_restore = matches!(arguments.command, Command::Snapshot(SnapshotCommand::Restore(_)));
     if clients::prefer_data_dir(&mut arguments.connection, &matches) && !is_restore {
         stderr::say("note: --data-dir overrides $CFGSTORE_ENDPOINTS; add --endpoints to use both");
