@@ -1,5 +1,6 @@
 """Runs the last release's own tests, from git's history, against this build."""
 
+import dataclasses
 import itertools
 import os
 import re
@@ -7,10 +8,12 @@ import shlex
 import shutil
 import sys
 import tomllib
+from collections import Counter
 from pathlib import Path
 
 import pytest
 from compat.workspace import RELEASES
+from conformance import table
 from harness import BUILD, ROOT, native, run, rust
 
 COMMIT = list(RELEASES)[-1]
@@ -22,20 +25,25 @@ PRODUCT = [
 ]
 # The release shares the unpacked frameworks with today's tests, and other lists would replace them.
 PACKAGE_LISTS = "tests/features/applications/packages.txt", "tests/features/environments/packages.txt"
+# The tests of cfgctl, each with the files that hold its expectations.
+CFGCTL = {
+    "tests/features/flags/test_cfgctl.py": [],
+    "tests/features/discovery/test_cfgctl.py": [],
+    "tests/features/environments/test_promote.py": ["tests/features/environments/cases.json"],
+    "tests/features/values/test_every_tool.py": [],
+    "tests/features/test_error_messages.py": ["tests/features/transcripts/*.txt"],
+    "tests/features/test_other_programs.py": [],
+}
 SUITES = {
     "Phpt": ["php-ext/tests", "-k", "not valgrind"],
     "Python": ["bindings/python/tests"],
     "Conformance": ["tests/conformance"],
     "Terminal": ["tests/features/terminal"],
-    "Cfgctl": [
-        "tests/features/flags/test_cfgctl.py", "tests/features/discovery/test_cfgctl.py",
-        "tests/features/environments/test_promote.py", "tests/features/values",
-        "tests/features/test_error_messages.py", "tests/features/test_other_programs.py",
-    ],
+    "Cfgctl": list(CFGCTL),
     **{name: [f"bindings/php/tests/{name}"] for name in ("Package", "Laravel", "Symfony", "WordPress")},
 }
-# These call each interface once. The others take too long for CI.
-IN_EVERY_RUN = "Conformance", "Cfgctl", "Package"
+# Of the others, CI runs at most what has changed since the release.
+IN_EVERY_RUN = ("Package",)
 # These compare the package with all names of the extension, which may have gained some.
 SAME_VERSION_ONLY = [f"--ignore=bindings/php/tests/Package/{name}Test.php" for name in ("Interfaces", "Polyfill")]
 LONG_SUITES = {
@@ -99,6 +107,38 @@ def source(world):
 def test_with_the_released_package(world, suite):
     """An upgrade of a host leaves the Composer package in each application's vendor/ as it was."""
     run_pytest(unpack(world, "released"), "-n4", *LONG_SUITES[suite])
+
+
+def test_conformance_cases_that_have_changed(source):
+    """CI runs the others as today's. The first case always runs, and shows that the release's interpreters work."""
+
+    def cases(root):
+        for section in table.read(root / "tests/conformance/cases.txt").values():
+            for case in section:
+                yield dataclasses.replace(case, lines=[line.text for line in case.lines])
+
+    today, (first, *others) = list(cases(ROOT)), cases(source)
+    chosen = [first, *(case for case in others if case not in today)]
+    run_pytest(source, "tests/conformance", "-k", " or ".join(re.sub(r"\W+", "_", case.name) for case in chosen))
+
+
+def has_lost_a_line(source, pattern):
+    """Returns whether today's files lack a line of the release's. A test that has only grown proves all that it did."""
+
+    def lines(root, pattern):
+        found = (line for file in root.glob(pattern) for line in file.read_text().splitlines())
+        return Counter(line for line in found if not line.startswith(("from ", "import ")))
+
+    released = lines(source, as_in(source, pattern))
+    assert released, f"{COMMIT} has no {pattern}"
+    return bool(released - lines(ROOT, pattern))
+
+
+def test_cfgctl_tests_that_have_changed(source):
+    """CI runs the others as today's. The first file always runs, and shows that the release's harness works."""
+    first, *others = CFGCTL
+    changed = [test for test in others if any(has_lost_a_line(source, file) for file in [test, *CFGCTL[test]])]
+    run_pytest(source, first, *changed)
 
 
 def test_c(world, source):
