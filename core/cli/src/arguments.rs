@@ -74,9 +74,9 @@ pub fn command() -> clap::Command {
 pub fn parse(version: &'static str) -> ArgMatches {
     // Laying out the help takes longer than most commands, so only a command line that needs it pays for it.
     match without_help().version(version).try_get_matches() {
-        Ok(matches) if matches.subcommand_name() == Some(VERSION_COMMAND) => {
-            command().version(version).get_matches_from(["cfgctl", "--version"])
-        }
+        Ok(matches) if matches.subcommand_name() == Some(VERSION_COMMAND) => command()
+            .version(version)
+            .get_matches_from(["cfgctl", "--version"]),
         Ok(matches) => matches,
         Err(_) => command().version(version).get_matches(),
     }

@@ -169,10 +169,7 @@ fn keeps_records(id: u32) -> Option<bool> {
         .lines()
         .find(|it| it.ends_with("/cfgstore.so"))
         .and_then(|it| fs::read(&it[it.find('/')?..]).ok());
-    Some(file.is_some_and(|it| {
-        it.windows(LINKED_PROCESSES.len())
-            .any(|part| part == LINKED_PROCESSES.as_bytes())
-    }))
+    Some(file.is_some_and(|content| memchr::memmem::find(&content, LINKED_PROCESSES.as_bytes()).is_some()))
 }
 
 /// Returns this host's web servers and its command line.

@@ -51,12 +51,8 @@ pub fn lacks_new_options(server: &Process) -> bool {
 }
 
 fn contains(file: &str, text: &str) -> Option<bool> {
-    Some(
-        fs::read(file)
-            .ok()?
-            .windows(text.len())
-            .any(|it| it == text.as_bytes()),
-    )
+    let content = fs::read(file).ok()?;
+    Some(memchr::memmem::find(&content, text.as_bytes()).is_some())
 }
 
 /// Says why a pool would ignore links.
