@@ -17,7 +17,7 @@ TEST_BUILD :=
 # What `make test-long` runs: one or more of SUITES. Each is also a target of its own, test-NAME.
 SUITE :=
 SUITES := applications boot cache-config console consul containers flags frameworks join monitoring packages php-debug php-memory \
-	php-types php-versions platforms previous reads releases repetitions situations sso upgrade zookeeper
+	php-types php-versions platforms previous reads releases repetitions rust situations sso upgrade zookeeper
 # What `make test-previous` runs, as arguments of pytest in the last release's source. Default: all of that suite.
 TESTS :=
 # `go build` runs `git status`. If that rewrote the index, cargo would link both programs again, because they name the commit.
@@ -26,7 +26,7 @@ export GIT_OPTIONAL_LOCKS := 0
 .PHONY: help setup setup-test build demo demo-stop check audit test test-full test-all test-php-debug test-php-memory test-php-types test-php-versions test-monitoring
 .PHONY: install uninstall packages test-packages lint test-flags test-frameworks test-zookeeper test-consul test-platforms test-releases test-situations test-join test-reads test-previous test-upgrade freeze-release soak fuzz
 .PHONY: bench bench-php bench-links bench-musl bench-languages bench-cluster bench-monitoring bench-cfgctl bench-discovery bench-releases fmt clean
-.PHONY: generate test-repetitions test-boot test-cache-config test-long docs test-containers bench-entrypoint test-applications console demo-console test-console test-sso bench-console screenshot
+.PHONY: generate test-repetitions test-rust test-boot test-cache-config test-long docs test-containers bench-entrypoint test-applications console demo-console test-console test-sso bench-console screenshot
 
 help:
 	@echo "make demo               Runs a PHP shop on cfgstore with php-fpm and nginx."
@@ -84,6 +84,7 @@ help:
 	@echo "  reads         Runs php-fpm with shared values through writes, reloads and kills for 20 minutes."
 	@echo "  releases      Runs the tests of releases with ten hosts, and with one that is stale."
 	@echo "  repetitions   Repeats cases of CI with other clients, frameworks, roles and seeds (tests/repetitions.txt)."
+	@echo "  rust          Runs the tests of the system, the members and cfgctl that are written in Rust, at their full size."
 	@echo "  situations    Runs every feature through restarts, outages, restores and the like; make test-full runs the quick cells."
 	@echo "  sso           Runs all tests of single sign-on, also with Keycloak."
 	@echo "  upgrade       Upgrades a cluster under load from commit OLD (default: the last release)."
@@ -229,6 +230,9 @@ test-previous:
 
 test-repetitions:
 	@tests/run --long -m repetition -q -n 8
+
+test-rust:
+	@tests/run --long -q -n 8 tests/system core/{replica,daemon,client,cli,documents,etcd-snapshot}
 
 test-upgrade:
 	@CFGSTORE_OLD_COMMIT=$(OLD) tests/run --long -s tests/compat/test_upgrade.py

@@ -4,6 +4,7 @@ import os
 import re
 import subprocess
 
+import pytest
 from harness import BUILD, ROOT, fetch
 
 
@@ -20,9 +21,12 @@ def test_clippy_has_compiled_everything_without_a_warning():
     assert "Finished" in log and not re.search(r"^\S*warning", log, re.MULTILINE), log
 
 
-def test_rust_documentation_and_its_examples():
+@pytest.mark.parametrize("crates", ["cfgstore-client", "cfgstore"], ids=["of the client", "of all crates"])
+def test_rust_documentation_and_its_examples(crates):
+    """The examples of all crates run in both cases. The manual offers only the client to users."""
     options = "--locked", "--profile=checked", "--workspace", "--doc"
-    check("scripts/test/cargo-checked.sh", "test", *options, RUSTDOC=f"{ROOT}/scripts/test/rustdoc-and-tests.sh")
+    rustdoc = f"{ROOT}/scripts/test/rustdoc-and-tests.sh"
+    check("scripts/test/cargo-checked.sh", "test", *options, RUSTDOC=rustdoc, CFGSTORE_DOCUMENTED=crates)
 
 
 def test_references_are_current():

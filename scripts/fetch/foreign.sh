@@ -18,9 +18,12 @@ fresh() {
 
 etcd_clients() (
     go=$root/scripts/fetch/go.sh
-    (cd tests/foreign/go && "$go" build -o "$out/bin/" go.etcd.io/etcd/etcdctl/v3 go.etcd.io/etcd/etcdutl/v3)
     (cd tests/foreign/go && "$go" vet ./... && "$go" build -o "$out/bin/" ./crowd ./kubernetes ./restricted)
     (cd examples/go && "$go" vet ./... && "$go" build -o "$out/bin/clientv3" .)
+)
+
+more_etcd_clients() (
+    (cd tests/foreign/go && "$root/scripts/fetch/go.sh" build -o "$out/bin/" go.etcd.io/etcd/etcdctl/v3)
 
     cd "$root/tests/foreign/jetcd"
     if ! fresh "$out/jetcd" pom.xml; then
@@ -52,6 +55,7 @@ compose() {
 for name; do
     case $name in
         etcd-clients) etcd_clients ;;
+        more-etcd-clients) more_etcd_clients ;;
         compose) compose ;;
         consul) tests/foreign/consul/fetch.sh "$out" ;;
         zookeeper) tests/foreign/zookeeper/fetch.sh zookeeper ;;

@@ -7,7 +7,7 @@ cd "$(dirname "$0")/../.."
 export CFGSTORE_BUILD_DIR=$PWD/build PROPTEST_CASES=${PROPTEST_CASES:-20000} CFGSTORE_LOAD_SECONDS=300 CFGSTORE_CHAOS_STEPS=${CFGSTORE_CHAOS_STEPS:-100}
 export CFGSTORE_SIMULATION_HOURS=${CFGSTORE_SIMULATION_HOURS:-10} CFGSTORE_TEST_LONG=1
 scripts/build.sh build
-scripts/fetch/foreign.sh etcd-clients zookeeper zookeeper-clients
+scripts/fetch/foreign.sh etcd-clients more-etcd-clients zookeeper zookeeper-clients
 # Checks php-fpm for leaks of memory and descriptors over half an hour. CFGSTORE_SOAK_RATE sets the requests per second.
 CFGSTORE_SOAK_SECONDS=${CFGSTORE_SOAK_SECONDS:-1800} cargo test --locked --release -p cfgstore-tests --test system soak:: -- --nocapture
 php-ext/run-tests.sh --valgrind tests

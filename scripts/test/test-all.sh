@@ -18,6 +18,7 @@ run() {
 run test
 run test-full
 run test-repetitions
+run test-rust
 run test-flags
 run test-releases
 run test-situations

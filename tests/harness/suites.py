@@ -31,7 +31,9 @@ def needs(arguments):
             is_its_file = "::" not in path and fnmatch.fnmatchcase(path, row.partition("::")[0])
             if path == "." or row.startswith(path) or is_its_file:
                 found |= names
-    return sorted(found - {"quick"})
+    if "--long" in arguments:
+        found = {name.removeprefix("long:") for name in found}
+    return sorted(name for name in found - {"quick", "slow"} if not name.startswith("long:"))
 
 
 if __name__ == "__main__":
