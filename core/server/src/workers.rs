@@ -5,6 +5,7 @@
 //! work stops when its call is cancelled. A worker must never wait for a client, because that would block its
 //! thread for all others. Snapshots do wait, so they have a separate limit.
 
+use std::any::Any;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -77,10 +78,7 @@ impl Workers {
         &self,
         work: impl FnOnce(&Cancellation) -> T + Send + 'static,
     ) -> Result<T, Status> {
-        let thread = tokio::time::timeout(WAIT_MAX, self.threads.clone().acquire_owned()).await;
-        let Ok(Ok(thread)) = thread else {
-            return Err(errors::too_many_requests());
-        };
+        let thread = self.free_thread().await?;
         // Cancelling the call drops this future, and `waiting` with it.
         let waiting = Arc::new(());
         let cancellation = Cancellation(Arc::downgrade(&waiting));
@@ -96,12 +94,28 @@ impl Workers {
         let thread = self.threads.clone().acquire_owned().await;
         run_with(thread.map_err(|_| errors::stopped())?, work).await
     }
+
+    async fn free_thread(&self) -> Result<OwnedSemaphorePermit, Status> {
+        match tokio::time::timeout(WAIT_MAX, self.threads.clone().acquire_owned()).await {
+            Ok(Ok(thread)) => Ok(thread),
+            _ => Err(errors::too_many_requests()),
+        }
+    }
 }
 
 async fn run_with<T: Send + 'static>(
     thread: OwnedSemaphorePermit,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Status> {
+    let result = run_boxed(thread, Box::new(move || Box::new(work()))).await?;
+    Ok(*result.downcast().expect("the work returns a T"))
+}
+
+/// The boxes let tokio's code for a task be compiled once, and not again for each of a hundred callers.
+async fn run_boxed(
+    thread: OwnedSemaphorePermit,
+    work: Box<dyn FnOnce() -> Box<dyn Any + Send> + Send>,
+) -> Result<Box<dyn Any + Send>, Status> {
     let result = tokio::task::spawn_blocking(move || {
         // The permit is held until the work ends, even if the call was cancelled.
         let _thread = thread;
