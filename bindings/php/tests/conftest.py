@@ -79,7 +79,7 @@ def run(file, method, part, suite=""):
             PHPRC=ini, PHP_INI_SCAN_DIR=f"{ini}/php:{ini}/ours", CFGSTORE_PHP=php, CFGSTORE_SO=extension,
             CFGSTORE_BUILD_DIR=BUILD, CFGSTORE_FOREIGN_DIR=FOREIGN, CFGSTORE_FRAMEWORK=framework,
             CFGSTORE_TEST_DIR=world.dir, CFGSTORE_DATA_DIR=world.dir / "store",
-            # Without these, each command asks stty for the terminal's size, and Composer asks four programs for a version.
+            # Otherwise each command asks stty for the terminal's size, and Composer asks four programs for a version.
             COLUMNS="80", LINES="50", COMPOSER_ROOT_VERSION="1.0.0",
         )
         options = ["--no-configuration", "--do-not-cache-result", "--bootstrap", HERE / "Support/bootstrap.php"]
