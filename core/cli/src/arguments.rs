@@ -34,6 +34,7 @@ mod wait;
 mod zookeeper;
 
 use std::ffi::OsString;
+use std::mem::ManuallyDrop;
 use std::path::PathBuf;
 
 use clap::{ArgMatches, Args, CommandFactory, Parser, Subcommand};
@@ -73,7 +74,9 @@ pub fn command() -> clap::Command {
 /// Parses this process's command line, or prints the help, the version or the mistake and exits.
 pub fn parse(version: &'static str) -> ArgMatches {
     // Laying out the help takes longer than most commands, so only a command line that needs it pays for it.
-    match without_help().version(version).try_get_matches() {
+    // Freeing the parser would take a quarter of the rest.
+    let mut parser = ManuallyDrop::new(without_help().version(version));
+    match parser.try_get_matches_from_mut(std::env::args_os()) {
         Ok(matches) if matches.subcommand_name() == Some(VERSION_COMMAND) => command()
             .version(version)
             .get_matches_from(["cfgctl", "--version"]),
