@@ -24,7 +24,7 @@ async function prepare({ world, prefix }: Task) {
   return { set, get, address: `/application?prefix=${prefix}` };
 }
 
-test("a variable is added, copied, changed by two editors, deleted and brought back", async (task) => {
+test("a variable is added, copied, changed by two editors, deleted and brought back", SLOW, async (task) => {
   const { set, get, address } = await prepare(task);
   const page = await task.open(address);
   await sees(cell(page, "APP_NAME", "staging"), MARKUP);
@@ -108,7 +108,7 @@ test("an unencrypted password is masked, warned of, and encrypted when it is cop
   assert.doesNotMatch(String(await world.get(`${prefix}prod/env/MAIL_PASSWORD`)), /hunter|undefined/);
 });
 
-test("the Tab key crosses the table row by row", { only: "embedded" }, async (task) => {
+test("the Tab key crosses the table row by row", { only: "embedded", slow: true }, async (task) => {
   const page = await task.open((await prepare(task)).address);
   await button(page, "APP_NAME").focus();
   for (const name of ["APP_NAME", "DB_PASSWORD", "SEARCH", "VAT"]) {
@@ -198,7 +198,7 @@ test("a viewer of one environment sees only that", { ...SLOW, only: "cluster" },
   assert.deepEqual(await columns(page), ["prod"]);
 });
 
-test("prefixes stand for environments, and the home page finds a flag", async ({
+test("prefixes stand for environments, and the home page finds a flag", SLOW, async ({
   world,
   prefix,
   open,

@@ -88,7 +88,7 @@ test("one user proposes, and another approves while the leader is killed", { onl
   await link(card(lead, key), "History").waitFor();
 });
 
-test("a conflict and a violation are resolved in a new draft", async ({ world, prefix, open, inspect, defer }) => {
+test("a conflict and a violation are resolved in a new draft", { slow: true }, async ({ world, prefix, open, inspect, defer }) => {
   const [host, port, old, secret] = [`${prefix}host`, `${prefix}port`, `${prefix}old`, `${prefix}secret`];
   await world.put(host, '"db1"');
   await world.put(old, "true");

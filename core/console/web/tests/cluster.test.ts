@@ -7,7 +7,7 @@ import { Php } from "./harness/php";
 
 const follow = (page: Page, name: string) => link(page, name).press("Enter");
 
-test("the charts show php-fpm's errors and the change that caused them", { world: "cluster" }, async (task) => {
+test("the charts show php-fpm's errors and the change that caused them", { world: "cluster", slow: true }, async (task) => {
   const { world, prefix, open, inspect, defer } = task;
   // The console's member learns of this agent only from the other members.
   const host = world instanceof Cluster ? await world.agent("viewer", [1, 2]) : world.server;
@@ -54,7 +54,7 @@ test("the charts show php-fpm's errors and the change that caused them", { world
   await inspect(page, "cluster-hosts");
 });
 
-test("members, alarms, locks and leases are live", async ({ world, prefix, open, inspect, defer }) => {
+test("members, alarms, locks and leases are live", { slow: true }, async ({ world, prefix, open, inspect, defer }) => {
   const memberID = (await world.call("maintenance/status")).header.member_id;
   await world.call("maintenance/alarm", { action: "ACTIVATE", alarm: "NOSPACE", memberID });
   defer(() => world.cfgctl("alarm", "disarm"));

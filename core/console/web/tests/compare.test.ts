@@ -16,7 +16,7 @@ async function putAll(world: World, prefix: string, values: Record<string, strin
   for (const [name, value] of Object.entries(values)) await world.put(prefix + name, value);
 }
 
-test("the selected rows become a change set", { world: "cluster" }, async ({ world, prefix, open, inspect }) => {
+test("the selected rows become a change set", { world: "cluster", slow: true }, async ({ world, prefix, open, inspect }) => {
   await putAll(world, prefix, {
     "staging/database": '{"host":"stage-db","port":5433,"pool":20,"replicas":["a","b"]}',
     "prod/database": '{"port":5432,"host":"db1","pool":1.10,"replicas":["a"]}',
@@ -129,7 +129,7 @@ test("a keyring opens a sealed list", { slow: true }, async ({ world, prefix, op
   assert.doesNotMatch(await page.content(), /hunter2/);
 });
 
-test("a promotion tells its reviewer of temporary values", { only: "embedded" }, async ({ world, prefix, open }) => {
+test("a promotion tells its reviewer of temporary values", { only: "embedded", slow: true }, async ({ world, prefix, open }) => {
   await world.put(`${prefix}prod/price`, "120");
   const apply = { entries: [{ key: btoa(`${prefix}staging/price`), value: btoa("99") }] };
   const { id } = (await world.call("changesets/propose", { description: "Sale", apply })).change_set;

@@ -19,7 +19,7 @@ const keepStorage = (page: Page) =>
     };
   });
 
-test("a protected login changes with seven clicks, and is undone as a whole", TEAM, async (task) => {
+test("a protected login changes with seven clicks, and is undone as a whole", SLOW, async (task) => {
   const shop = await Shop.create(task);
   await shop.protect();
   const { php } = await shop.addHost("prod");

@@ -3,7 +3,7 @@ import type { Page } from "playwright-core";
 import { button, editor, gone, openKey, save, write } from "./controls";
 import { go, test } from "./harness";
 
-test("an edit keeps the line ends and the layout", async ({ world, prefix, open }) => {
+test("an edit keeps the line ends and the layout", { slow: true }, async ({ world, prefix, open }) => {
   const page = await open("/keys");
   const press = (keys: string) => async () => {
     for (const key of ["Control+Home", ...keys.split(" ")]) await editor(page).press(key);

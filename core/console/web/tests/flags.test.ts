@@ -32,7 +32,7 @@ async function isRefused(page: Page, cause: string | RegExp): Promise<void> {
   for (const name of ["Save", "Add to draft"]) assert.ok(await button(page, name).isDisabled());
 }
 
-test("a flag is created, tried before it is saved, and listed", async ({ world, prefix, open, inspect }) => {
+test("a flag is created, tried before it is saved, and listed", SLOW, async ({ world, prefix, open, inspect }) => {
   const page = await open(`/flags?prefix=${prefix}`, { user: "author" });
   await sees(page, "Nothing here yet");
   await perform(page, "New flag", { Name: " checkout " });

@@ -241,7 +241,7 @@ test("a list of changed fields hides nothing, and a merge keeps the spelling", O
   assert.equal(respell(merged, versions), '{\n\t"a": "\\/",\n\t"b": 2,\n\t"c": [ "\\u00e9" ],\n\t"d": 1\n}');
 });
 
-test("a fee is found, changed and drafted with the keyboard, without JSON", { only: "cluster" }, async (task) => {
+test("a fee is found, changed and drafted with the keyboard, without JSON", { only: "cluster", slow: true }, async (task) => {
   const { world, prefix, inspect } = task;
   const key = `${prefix}delivery`;
   await world.put(key, STORED);
@@ -588,7 +588,7 @@ test("the form has alternatives, patterns, defaults and null, and keeps pasted l
   assert.equal(await task.world.get(key), JSON.stringify({ ...after, rates: { AT: 20 }, ...rest }));
 });
 
-test("a first value needs no JSON", ONCE, async ({ world, prefix, open }) => {
+test("a first value needs no JSON", SLOW, async ({ world, prefix, open }) => {
   const page = await open(`/key?key=${prefix}name`, FORMS);
   for (const [typed, note] of Object.entries({ "0,07": "the number 0.07", "01234": "saved as text", "{a": "not JSON" })) {
     await editor(page).fill(typed);

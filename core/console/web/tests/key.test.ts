@@ -95,7 +95,7 @@ test("a save keeps concurrent changes, leases and odd bytes", async ({ world, pr
   await world.call("lease/revoke", { ID });
 });
 
-test("protected keys lead to a proposal or to the draft", async ({ world, prefix, open, defer }) => {
+test("protected keys lead to a proposal or to the draft", { slow: true }, async ({ world, prefix, open, defer }) => {
   const revision = await world.put(`${prefix}a`, "1");
   await world.put(`${prefix}b`, "1");
   await world.call("protection/set", { rule: { prefix: base64(prefix) } });

@@ -96,7 +96,7 @@ const QUERIES = {
   "php-ext/cfgstore.stub.php": ["getInt", "Client::put"],
 };
 
-test("an ordinary query has the right page among its first three results", ONCE, async ({ blank }) => {
+test("an ordinary query has the right page among its first three results", { ...ONCE, slow: true }, async ({ blank }) => {
   const page = await blank();
   await page.goto(await address("index.html"));
   await page.locator("#mdbook-search-toggle").click();
@@ -125,7 +125,7 @@ test("the PHP reference has every public method, and none of the stub's scaffold
   assert.doesNotMatch(shown, /<\?php|\/\*\*|^namespace|@(param|return|throws|var)|private function/m);
 });
 
-test("it follows the dark theme, and has a menu on a phone", ONCE, async ({ blank }) => {
+test("it follows the dark theme, and has a menu on a phone", { ...ONCE, slow: true }, async ({ blank }) => {
   const page = await blank();
   await page.setViewportSize({ width: 375, height: 740 });
   const backgrounds = new Set<string>();

@@ -117,7 +117,7 @@ test("a release starts, shows both groups, and is withdrawn by the judge", {
   await until(async () => (await world.get(key)) === '"db3"');
 });
 
-test("a rule demands a release, which is paused and advanced by hand", { world: "cluster" }, async (task) => {
+test("a rule demands a release, which is paused and advanced by hand", { world: "cluster", slow: true }, async (task) => {
   const { world, prefix, open, inspect, defer } = task;
   const key = `${prefix}banner`;
   const page = await open("/rules?tab=protection");

@@ -13,7 +13,7 @@ test("lines have places", { only: "embedded" }, async () => {
   assert.deepEqual(headingsOfText(["[a]\r", "b=1\r", "[c]\r", "b=1\r"]), ["", "[a]", "", "[c]"]);
 });
 
-test("a difference names its paths, and shows hidden lines", async ({ world, prefix, open, inspect }) => {
+test("a difference names its paths, and shows hidden lines", { slow: true }, async ({ world, prefix, open, inspect }) => {
   const [key, ini] = [`${prefix}tenants`, `${prefix}pools`];
   const tenant = { host: "h", port: 1, user: "u", pool: 5, ssl: true, enabled: true };
   const tenants = { north: tenant, south: tenant, west: tenant, list: Array(400).fill(0) };
@@ -36,7 +36,7 @@ test("a difference names its paths, and shows hidden lines", async ({ world, pre
   await world.call("changesets/discard", { id });
 });
 
-test("a key that hides a path is named before it is written", async ({ world, prefix, open, inspect }) => {
+test("a key that hides a path is named before it is written", { slow: true }, async ({ world, prefix, open, inspect }) => {
   const [database, cache] = [`${prefix}database`, `${prefix}cache`];
   await world.put(database, '{"port":5432}');
   const page = await open(`/key?key=${database}.port`, { user: "author" });

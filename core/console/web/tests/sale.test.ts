@@ -10,7 +10,7 @@ async function read(world: World, key: string) {
   return JSON.parse(atob((await world.call("kv/range", { key: base64(key) })).kvs[0].value));
 }
 
-test("a weekend sale is scheduled, approved once, and ended early", { only: "cluster" }, async (task) => {
+test("a weekend sale is scheduled, approved once, and ended early", { only: "cluster", slow: true }, async (task) => {
   const { world, prefix, open, inspect, allow, defer } = task;
   const key = `${prefix}shipping`;
   await world.put(key, '{"fee":5,"express":9}');
@@ -137,7 +137,7 @@ test("a revert keeps later edits, and warns of a scheduled change", { only: "clu
   assert.ok(await button(dialog, "Undo").isDisabled());
 });
 
-test("a correction shows its value after the end, and becomes an amendment", { only: "cluster" }, async (task) => {
+test("a correction shows its value after the end, and becomes an amendment", { only: "cluster", slow: true }, async (task) => {
   const { world, prefix, open, inspect } = task;
   const key = `${prefix}discount`;
   await world.put(key, '{"unit":"percent","amount":5}');

@@ -54,7 +54,7 @@ for (const isProxied of [false, true]) {
   });
 }
 
-test("single sign-on starts once its secret is readable", OWN, async (task) => {
+test("single sign-on starts once its secret is readable", { ...OWN, slow: true }, async (task) => {
   const [provider, port, secret] = [await Provider.create(), await freePort(), `${temporaryDirectory()}/secret`];
   task.defer(() => provider.stop());
   const member = await start(task, port, [
