@@ -16,7 +16,7 @@ PLATFORM :=
 TEST_BUILD :=
 # What `make test-long` runs: one or more of SUITES. Each is also a target of its own, test-NAME.
 SUITE :=
-SUITES := applications boot cache-config console consul containers flags frameworks join monitoring packages php-debug php-memory \
+SUITES := applications boot cache-config console consul containers environments flags frameworks join monitoring packages php-debug php-memory \
 	php-types php-versions platforms previous reads releases repetitions rust situations sso upgrade zookeeper
 # What `make test-previous` runs, as arguments of pytest in the last release's source. Default: all of that suite.
 TESTS :=
@@ -26,7 +26,7 @@ export GIT_OPTIONAL_LOCKS := 0
 .PHONY: help setup setup-test build demo demo-stop check audit test test-full test-all test-php-debug test-php-memory test-php-types test-php-versions test-monitoring
 .PHONY: install uninstall packages test-packages lint test-flags test-frameworks test-zookeeper test-consul test-platforms test-releases test-situations test-join test-reads test-previous test-upgrade freeze-release soak fuzz
 .PHONY: bench bench-php bench-links bench-musl bench-languages bench-cluster bench-monitoring bench-cfgctl bench-discovery bench-releases fmt clean
-.PHONY: generate test-repetitions test-rust test-boot test-cache-config test-long docs test-containers bench-entrypoint test-applications console demo-console test-console test-sso bench-console screenshot
+.PHONY: generate test-environments test-repetitions test-rust test-boot test-cache-config test-long docs test-containers bench-entrypoint test-applications console demo-console test-console test-sso bench-console screenshot
 
 help:
 	@echo "make demo               Runs a PHP shop on cfgstore with php-fpm and nginx."
@@ -70,6 +70,7 @@ help:
 	@echo "  console       Runs all tests of the console in Chromium; make test-full runs the quick ones."
 	@echo "  consul        Runs the discovery tests with HAProxy, Traefik, Prometheus and Patroni (needs micromamba)."
 	@echo "  containers    Replaces containers under traffic during a canary, and runs hundreds of jobs (needs root)."
+	@echo "  environments  Runs all tests of variables, secrets and links, with more traffic (needs root)."
 	@echo "  flags         Compares 100,000 random flags with flagd's evaluator; make test compares 2,000."
 	@echo "  frameworks    Runs the Composer package's tests in three versions of each framework."
 	@echo "  join          Kills servers at each step of a join, and renews certificates for ten minutes."
@@ -218,7 +219,7 @@ test-consul:
 test-containers test-join: test-%:
 	@tests/run --long -n 4 tests/operations/$*
 
-test-reads test-releases test-situations: test-%:
+test-environments test-reads test-releases test-situations: test-%:
 	@tests/run --long -n 4 tests/features/$*
 
 # Today's tests of the same areas say what to install.

@@ -32,6 +32,7 @@ run test-php-memory
 run test-php-debug
 run test-php-versions micromamba
 run test-consul micromamba
+run test-environments root
 run test-containers root
 run test-applications root
 run test-monitoring root

@@ -11,11 +11,11 @@ from pathlib import Path
 from features.environments import extensions
 from features.environments.frameworks import copy_libraries
 from guides.hosts import HOSTS, Host, Hosts
-from harness import eventually, fpm, run
+from harness import LONG, eventually, fpm, run
 
 DATABASE = "10.0.0.200"
-# Each request boots a framework, so faster visitors would take the processor from the commands under test.
-VISIT_PAUSE_SECS = 0.25
+# Each request boots a framework, so faster visitors would take the processor from the commands under test in CI.
+VISIT_PAUSE_SECS = 0.05 if LONG else 0.25
 MYSQL = "-dextension=mysqlnd", "-dextension=pdo", "-dextension=pdo_mysql"
 
 
@@ -155,6 +155,7 @@ class Site:
         reports, has_ended = [self.page()], threading.Event()
 
         def visit():
+            reports.append(self.page())
             while not has_ended.wait(VISIT_PAUSE_SECS):
                 reports.append(self.page())
 
