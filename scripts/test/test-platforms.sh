@@ -53,7 +53,7 @@ for name; do
     php=${config%/bin/*} python=$platform_folder/python/python3.11/python
     unpack
     tests=(php-ext/tests)
-    echo "NOT CHECKED on $platform: the same .phpt tests under valgrind, which make test-full runs with glibc"
+    echo "NOT CHECKED on $platform: the same .phpt tests under valgrind, which make test-php-memory runs with glibc"
     if [ ${#runner[@]} -eq 0 ]; then
         [ -e "${python%/*}/pybuilddir.txt" ] || compile_python
         tests+=(tests/conformance)

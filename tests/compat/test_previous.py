@@ -110,7 +110,7 @@ def test_with_the_released_package(world, suite):
 
 
 def test_conformance_cases_that_have_changed(source):
-    """CI runs the others as today's. The first case always runs, and shows that the release's interpreters work."""
+    """Today's table has the others. The first case always runs, and shows that the release's interpreters work."""
 
     def cases(root):
         for section in table.read(root / "tests/conformance/cases.txt").values():
@@ -135,7 +135,7 @@ def has_lost_a_line(source, pattern):
 
 
 def test_cfgctl_tests_that_have_changed(source):
-    """CI runs the others as today's. The first file always runs, and shows that the release's harness works."""
+    """Today's tests cover the others. The first file always runs, and shows that the release's harness works."""
     first, *others = CFGCTL
     changed = [test for test in others if any(has_lost_a_line(source, file) for file in [test, *CFGCTL[test]])]
     run_pytest(source, first, *changed)

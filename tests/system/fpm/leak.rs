@@ -8,7 +8,7 @@ use cfgstore_tests::{
 use std::path::Path;
 
 const WORKERS: usize = 4;
-const REQUESTS: usize = 120;
+const REQUESTS: usize = 300;
 /// Every nth request writes, which creates a connection and a mirror generation.
 const WRITES_ONE_IN: usize = 3;
 /// Normal fluctuation: the store prepares its next log file in the background, and a generation has one or
