@@ -153,7 +153,7 @@ test:
 	@CFGSTORE_BUILD_DIR=$(TEST_BUILD) tests/run --quick -q -n 8 --junitxml=target/$@-results.xml
 
 test-full:
-	@CFGSTORE_BUILD_DIR=$(TEST_BUILD) tests/run -m "not quick" -q -n 12 --junitxml=target/$@-results.xml
+	@CFGSTORE_BUILD_DIR=$(TEST_BUILD) tests/run -m "not quick" -q -n 10 --junitxml=target/$@-results.xml
 
 test-long:
 	$(if $(SUITE),,$(error name a suite, as in `make test-long SUITE=join`. The suites are: $(SUITES)))
