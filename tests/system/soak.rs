@@ -3,7 +3,7 @@
 //! `make test-full` runs for 20 seconds, which detects a leak in every request. `make soak` runs for half an hour
 //! to detect rare leaks.
 //!
-//! The agent and the member give up on a write after about five seconds, whatever PHP's timeout is. So a member that is
+//! Whatever PHP's timeout is, the agent gives up on a lock after 5 s, and on a silent member after 10 s. So a member that is
 //! frozen for that long fails the writes of all workers and logs nothing, whereas a hanging disk makes it log a stall.
 //! A failure prints what each thread was waiting for, which tells those from a hang in the product.
 
