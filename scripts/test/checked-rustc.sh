@@ -14,14 +14,8 @@ esac
 # These few passes of LLVM compile a quarter faster than all, and their code is only a tenth slower.
 passes='always-inline function(sroa,simplifycfg)'
 passes+=' cgscc(inline,function(sroa,early-cse<memssa>,instcombine<no-verify-fixpoint>,memcpyopt,simplifycfg)) globaldce'
-# The quick selection of instructions, without their scheduling, saves a further tenth of the compiler's time.
-backend=(-Cllvm-args=-fast-isel -Cllvm-args=-enable-misched=false)
-[[ " $* " != *" opt-level=s "* ]] || set -- "$@" -Cno-prepopulate-passes "-Cpasses=$passes" "${backend[@]}"
+[[ " $* " != *" opt-level=s "* ]] || set -- "$@" -Cno-prepopulate-passes "-Cpasses=$passes"
 [[ $1 != */clippy-driver ]] || set -- "$@" -Cdebug-assertions=on -Coverflow-checks=on
-# Clippy sees all code of these large crates when it compiles their unit tests, so rustc alone compiles them otherwise.
-if [[ $1 = */clippy-driver && " $* " != *" --test "* && ${CARGO_CRATE_NAME:-} = @(cfgctl|cfgstore_client|cfgstore_daemon|cfgstore_server) ]]; then
-    shift
-fi
 # tests/compat/test_previous.py links the last release's tests of cfgctl with the same libraries as today's.
 if [[ ${CARGO_CRATE_NAME:-} = cli ]]; then printf '%s\n' "$@" >"${CARGO_BIN_EXE_cfgctl:?}-tests.args"; fi
 exec ${CFGSTORE_OTHER_WRAPPER:+"$CFGSTORE_OTHER_WRAPPER"} "$@"
