@@ -231,6 +231,7 @@
    <file name="core/cli/src/commands/keyring/values.rs" role="src"/>
    <file name="core/cli/src/commands/keys.rs" role="src"/>
    <file name="core/cli/src/commands/keys/lock.rs" role="src"/>
+   <file name="core/cli/src/commands/keys/locks.rs" role="src"/>
    <file name="core/cli/src/commands/keys/set.rs" role="src"/>
    <file name="core/cli/src/commands/login.rs" role="src"/>
    <file name="core/cli/src/commands/migrate.rs" role="src"/>
@@ -421,13 +422,19 @@
    <file name="core/client/src/lock/keeper.rs" role="src"/>
    <file name="core/client/src/lock/lease.rs" role="src"/>
    <file name="core/client/src/lock/mark.rs" role="src"/>
+   <file name="core/client/src/lock/refusal.rs" role="src"/>
    <file name="core/client/src/lock/take.rs" role="src"/>
+   <file name="core/client/src/lock/value.rs" role="src"/>
+   <file name="core/client/src/lock_holder.rs" role="src"/>
    <file name="core/client/src/message.rs" role="src"/>
    <file name="core/client/src/message/legacy.rs" role="src"/>
    <file name="core/client/src/recipes/barrier.rs" role="src"/>
    <file name="core/client/src/recipes/hold.rs" role="src"/>
+   <file name="core/client/src/recipes/holders.rs" role="src"/>
    <file name="core/client/src/recipes/keys.rs" role="src"/>
    <file name="core/client/src/recipes/latch.rs" role="src"/>
+   <file name="core/client/src/recipes/listing.rs" role="src"/>
+   <file name="core/client/src/recipes/listing/read.rs" role="src"/>
    <file name="core/client/src/recipes/mod.rs" role="src"/>
    <file name="core/client/src/recipes/participant.rs" role="src"/>
    <file name="core/client/src/recipes/queue.rs" role="src"/>
@@ -1728,6 +1735,7 @@
    <file name="core/server/src/service/kv/increment.rs" role="src"/>
    <file name="core/server/src/service/lease.rs" role="src"/>
    <file name="core/server/src/service/lock.rs" role="src"/>
+   <file name="core/server/src/service/lock_holders.rs" role="src"/>
    <file name="core/server/src/service/lock_queue.rs" role="src"/>
    <file name="core/server/src/service/maintenance.rs" role="src"/>
    <file name="core/server/src/service/methods.rs" role="src"/>

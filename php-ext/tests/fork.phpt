@@ -73,10 +73,10 @@ $failed = 0;
 foreach ($children as $pid) { pcntl_waitpid($pid, $status); $failed += $status !== 0; }
 check('many children', $failed === 0 && array_sum($client->all('many/')) === 28);
 ?>
---EXPECT--
+--EXPECTF--
 before first use: child, 1
 ok - the parent sees it
-after first use: [1,2,3], from the child, from the child, LockBusyException: lock "/fork/l" is held by another client; did not wait
+after first use: [1,2,3], from the child, from the child, LockBusyException: lock "/fork/l" is held by another client; did not wait; the holder is process %d (%s
 ok - the parent reads what the child wrote
 ok - the parent writes
 ok - its subscription missed nothing

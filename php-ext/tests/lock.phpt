@@ -59,8 +59,8 @@ check('reads include the writes of the previous holder', $client->get('counter')
 ?>
 --EXPECTF--
 ok - held
-LockBusyException: lock "/lock/job" is held by another client; did not wait
-LockBusyException: lock "/lock/job" is held by another client; waited 0.2 s
+LockBusyException: lock "/lock/job" is held by another client; did not wait; the holder is this process, %s
+LockBusyException: lock "/lock/job" is held by another client; waited 0.2 s; the holder is this process, %s
 ok - locks are not visible as keys
 ok - another name, another prefix
 ok - released
@@ -72,7 +72,7 @@ held
 ok - freed when its process is killed
 in the child: not held, LockLostException: lock "/lock/job" belongs to the process that took it, not to its forked child
 ok - the parent still holds it
-LockBusyException: lock "/lock/job" is held by another client; did not wait
+LockBusyException: lock "/lock/job" is held by another client; did not wait; the holder is this process, %s
 InvalidArgumentException: the lock has no name; name at least one byte
 InvalidArgumentException: a lock needs a time to live of more than zero
 InvalidArgumentException: ttl is -1; expected seconds, not negative

@@ -63,8 +63,8 @@ after_signal(fn () => eval('function twice() {} function twice() {}'), fn () => 
 ?>
 --EXPECTF--
 held
-LockBusyException: "/recipes/r" (rwlock): another client holds it or is ahead; did not wait
-LockBusyException: "/recipes/r" (semaphore): no permit is free; waited 0.1 s
+LockBusyException: "/recipes/r" (rwlock): another client holds it or is ahead; did not wait; the holder is process %d (%s
+LockBusyException: "/recipes/r" (semaphore): no permit is free; waited 0.1 s; the holder is process %d (%s
 TimeoutException: "/recipes/r" (barrier): other parties are still at work; did not wait
 InvalidArgumentException: the name is empty; name at least one byte
 [null,"holder",null,1]

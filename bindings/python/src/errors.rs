@@ -2,11 +2,11 @@
 
 use std::fmt;
 
-use cfgstore_client::{Error, ErrorKind};
+use cfgstore_client::{Error, ErrorKind, LockHolder};
 use pyo3::exceptions::{PyException, PyKeyError, PyTimeoutError, PyTypeError, PyValueError};
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
-use pyo3::types::{PyDict, PyTuple, PyType};
+use pyo3::types::{PyDict, PyString, PyTuple, PyType};
 
 use crate::exit::protect_thread;
 use crate::value;
@@ -16,7 +16,12 @@ const BASE_DOC: &str = "The base class of all cfgstore exceptions.\n\n\
     maybe_committed: the call was a write that may have happened, or may still happen; call sync() and read before you retry. \
     Such a failure is never retryable.";
 
-const BUSY_DOC: &str = "The store works, but another client holds the lock or all permits.";
+const BUSY_DOC: &str = "The store works, but another client holds the lock or all permits.\n\n\
+    holder_host, holder_pid, holder_client: the holder's host, process id and client_name, in its own words.\n\
+    holder_since: when it asked for the lock, in seconds since 1970 by its own clock.\n\
+    holder_is_this_process: whether it is the process that was refused. Locks are not reentrant.\n\
+    Of several readers or permits, the holder is this process, or else the oldest. The first four are None if it is \
+    unknown: a client of etcd, or one that took the lock with an older module, agent or member.";
 const WRONG_TYPE_DOC: &str = "A value does not have the type that a typed read asked for. Also a TypeError.";
 
 /// Returns the docstring of an exception class.
@@ -107,12 +112,26 @@ fn classes(py: Python<'_>) -> PyResult<&Classes> {
         let timeout = PyTuple::new(py, [&of_kind[ErrorKind::Timeout as usize - 1]])?;
         let type_error = PyTuple::new(py, [&base, &py.get_type::<PyTypeError>()])?;
         Ok(Classes {
-            busy: create_class(py, "LockBusyError", BUSY_DOC, timeout, PyDict::new(py))?.unbind(),
+            busy: create_class(py, "LockBusyError", BUSY_DOC, timeout, holder_fields(py, None)?)?.unbind(),
             wrong_type: create_class(py, "WrongType", WRONG_TYPE_DOC, type_error, PyDict::new(py))?.unbind(),
             base: base.unbind(),
             of_kind,
         })
     })
+}
+
+/// Returns the attributes of a LockBusyError.
+fn holder_fields<'py>(py: Python<'py>, holder: Option<&LockHolder>) -> PyResult<Bound<'py, PyDict>> {
+    let fields = PyDict::new(py);
+    fields.set_item("holder_host", holder.map(|holder| &holder.host))?;
+    fields.set_item("holder_pid", holder.map(|holder| holder.pid))?;
+    fields.set_item("holder_client", holder.map(|holder| &holder.client))?;
+    fields.set_item("holder_since", holder.map(LockHolder::since_unix_secs))?;
+    fields.set_item(
+        "holder_is_this_process",
+        holder.is_some_and(|holder| holder.is_this_process),
+    )?;
+    Ok(fields)
 }
 
 fn create_class<'py>(
@@ -165,6 +184,11 @@ fn build(py: Python<'_>, error: &Error) -> PyResult<PyErr> {
     let exception = class.call1((&error.message,))?;
     exception.setattr("retryable", error.retryable())?;
     exception.setattr("maybe_committed", error.maybe_committed)?;
+    if let Some(holder) = &error.holder {
+        for (name, value) in holder_fields(py, Some(holder))? {
+            exception.setattr(name.cast_into::<PyString>()?, value)?;
+        }
+    }
     if error.kind == ErrorKind::Conflict {
         let conflicts = error.conflicts.iter();
         let conflicts: Vec<_> = conflicts

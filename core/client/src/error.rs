@@ -5,6 +5,7 @@ use std::fmt;
 use cfgstore_proto::ErrorCode;
 
 use crate::kinds::kinds;
+use crate::lock_holder::LockHolder;
 use crate::message::Message;
 use crate::violations::Violations;
 
@@ -101,6 +102,8 @@ pub struct Error {
     /// For [`ErrorKind::Timeout`]: the store responded, and the call waited for other clients. Unlike `is_busy`, which
     /// selects an exception class, this includes barriers and contended writes.
     pub is_contended: bool,
+    /// With `is_busy`: who holds the lock, if that is known. Of several, it is this process, or else the oldest.
+    pub holder: Option<Box<LockHolder>>,
     /// For [`ErrorKind::Conflict`]: the keys that were not at the wanted revision.
     pub conflicts: Vec<RevisionConflict>,
     /// For [`ErrorKind::SchemaViolation`]: the violations found.
@@ -147,6 +150,7 @@ impl Error {
             maybe_committed: false,
             is_busy: false,
             is_contended: false,
+            holder: None,
             conflicts: Vec::new(),
             violations: Violations::default(),
             parts: None,
@@ -239,7 +243,16 @@ impl Error {
         self
     }
 
-    pub(crate) fn busy(mut self) -> Error {
+    /// Marks the refusal of a lock, and names the holder after its message.
+    pub(crate) fn busy(mut self, holder: Option<LockHolder>) -> Error {
+        if let Some(holder) = holder {
+            let mut message = cause!("{self}; the holder is {holder}");
+            if holder.is_this_process {
+                message = message.hint("locks are not reentrant, so release the earlier one first");
+            }
+            self = self.with_message(message);
+            self.holder = Some(Box::new(holder));
+        }
         self.is_busy = true;
         self.contended()
     }

@@ -33,6 +33,7 @@
 mod fork;
 pub mod health;
 mod kinds;
+mod lock_holder;
 #[macro_use]
 mod message;
 mod shell;
@@ -104,10 +105,12 @@ pub use data::keyspace::MAX_KEY_BYTES;
 pub use data::kv::{DeleteOptions, Deleted, KeyValue, PutOptions, Range, RangeResult};
 pub use data::txn::{Txn, TxnOutcome, checked_ttl};
 pub use error::{Error, ErrorKind, Parts, Result, RevisionConflict};
-pub use lock::{Lock, LockOptions};
+pub use lock::{Lock, LockOptions, LockRefusal, MAX_HOLDER_BYTES, MAX_REPORTED_HOLDERS};
+pub use lock_holder::LockHolder;
 pub use message::Message;
 pub use recipes::{
-    Assignment, DoubleBarrier, Job, LeaderLatch, ReadWriteClaim, Share, locks_contend, sets_of_hold,
+    Assignment, DoubleBarrier, Job, LeaderLatch, ListedLock, LockCaller, LockKind, LockMode, ReadWriteClaim,
+    Share, locks_contend, sets_of_hold,
 };
 pub use settings::address::{Address, MemberAddress};
 pub use settings::credentials::{Credentials, Password, Secret, TlsOptions};

@@ -5,7 +5,9 @@ mod dependent;
 mod keeper;
 mod lease;
 mod mark;
+mod refusal;
 mod take;
+mod value;
 
 use std::any::Any;
 use std::sync::Arc;
@@ -17,11 +19,16 @@ use tokio::time::Instant;
 use crate::client::Client;
 use crate::data::keyspace::printable;
 use crate::error::{Error, ErrorKind, Result, lock_lost};
+use crate::lock_holder::LockHolder;
 use crate::transport::replaced::StoreRevision;
 use agent::AgentHold;
 use dependent::{Anchor, Dependent};
 pub(crate) use dependent::{Part, WeakLock};
 use lease::LeaseHold;
+pub(crate) use refusal::Answer;
+pub use refusal::{LockRefusal, MAX_REPORTED_HOLDERS};
+pub use value::MAX_HOLDER_BYTES;
+pub(crate) use value::{describe_caller, holder_among, parse_holder};
 
 /// No recipe's name may contain this, so the keys of one recipe never lie among those of another.
 pub(crate) const SEPARATOR: &[u8] = b"##";
@@ -86,25 +93,45 @@ struct Taken {
 }
 
 impl Client {
-    /// Acquires the lock `name`, waiting for at most [`LockOptions::wait`].
+    /// Acquires the lock `name`, waiting for at most [`LockOptions::wait`]. A refusal has the
+    /// [holder](Error::holder).
     pub async fn lock(&self, name: impl AsRef<[u8]>, options: &LockOptions) -> Result<Lock> {
         let key = self.keyspace().lock(name.as_ref())?;
         check_outside_recipes(&key)?;
         let name = printable(name.as_ref());
-        let taken = Lock::take(self, name.clone(), key, options).await?;
-        taken.ok_or_else(|| wait_timed_out(&name, options.wait))
+        let refusal = match Lock::take(self, name.clone(), key.clone(), options).await? {
+            Ok(lock) => return Ok(lock),
+            Err(refusal) => refusal,
+        };
+
+        let holders = match refusal.holders {
+            Some(holders) => holders,
+            None => Box::pin(refusal::read_holder(self, &key, 0)).await,
+        };
+        Err(wait_timed_out(&name, options.wait, holder_among(&holders)))
     }
 
     /// Like [`Client::lock`], but uses `name` without any prefix, and this client renews the lease even over a
     /// unix socket. Returns `None` if another client still holds the lock after the wait.
     /// [`ErrorKind::Timeout`] means that the server did not respond.
     pub async fn lock_as_is(&self, name: Bytes, options: &LockOptions) -> Result<Option<Lock>> {
+        let answer = self.lock_on_behalf(name, describe_caller(self)?, options).await?;
+        Ok(answer.ok())
+    }
+
+    /// Like [`Client::lock_as_is`], for an agent. `holder` is the description that its caller has sent, or empty.
+    pub async fn lock_on_behalf(
+        &self,
+        name: Bytes,
+        holder: Bytes,
+        options: &LockOptions,
+    ) -> Result<std::result::Result<Lock, LockRefusal>> {
         if name.is_empty() {
             return Err(Error::invalid("the lock has no name; name at least one byte"));
         }
         // An agent would release the lock when this process exits, which `Lock::leave` must prevent.
         let label = printable(&name);
-        let taken = LeaseHold::acquire(self, &label, name, options).await?;
+        let taken = LeaseHold::acquire(self, &label, name, holder, options).await?;
         Ok(taken.map(|taken| Lock::new(label, taken)))
     }
 
@@ -117,30 +144,31 @@ impl Client {
 }
 
 impl Lock {
-    /// Returns `None` if another client still holds the lock after the wait.
-    async fn take(client: &Client, name: String, key: Bytes, options: &LockOptions) -> Result<Option<Lock>> {
-        let taken = match Lock::ask_agent(client, &name, &key, options).await {
+    async fn take(client: &Client, name: String, key: Bytes, options: &LockOptions) -> Result<Answer<Lock>> {
+        let holder = describe_caller(client)?;
+        let taken = match Lock::ask_agent(client, &name, &key, &holder, options).await {
             Some(taken) => taken?,
-            None => LeaseHold::acquire(client, &name, key, options).await?,
+            None => LeaseHold::acquire(client, &name, key, holder, options).await?,
         };
         Ok(taken.map(|taken| Lock::new(name, taken)))
     }
 
     /// Returns a lock that only keeps a lease alive. The caller attaches keys to the lease and then calls
     /// [`Lock::set_fence`]. An agent needs a lock to hold, so `unique` must be a name that nobody else uses.
-    /// Returns `None` if the agent has not granted it.
+    /// `holder` is for a server that enters the caller into a reader-writer lock. Only an agent refuses.
     pub(crate) async fn for_lease(
         client: &Client,
         name: String,
         unique: Bytes,
+        holder: &Bytes,
         ttl: Duration,
-    ) -> Result<Option<Lock>> {
+    ) -> Result<Answer<Lock>> {
         let wait = client.options().call_timeout;
-        let taken = match Lock::ask_agent(client, &name, &unique, &LockOptions { ttl, wait }).await {
+        let taken = match Lock::ask_agent(client, &name, &unique, holder, &LockOptions { ttl, wait }).await {
             Some(taken) => taken?,
             None => {
                 lease::check_renewable(client, &name)?;
-                Some(Taken {
+                Ok(Taken {
                     hold: Hold::Lease(LeaseHold::begin(client, ttl).await?),
                     key: unique,
                     token: 0,
@@ -165,8 +193,9 @@ impl Lock {
         client: &Client,
         name: &str,
         key: &Bytes,
+        holder: &Bytes,
         options: &LockOptions,
-    ) -> Option<Result<Option<Taken>>> {
+    ) -> Option<Result<Answer<Taken>>> {
         if options.ttl.is_zero() {
             return Some(Err(Error::invalid(
                 "a lock needs a time to live of more than zero",
@@ -175,7 +204,7 @@ impl Lock {
         if !client.connections().endpoints()[0].is_unix() {
             return None;
         }
-        match AgentHold::acquire(client, name, key.clone(), options).await {
+        match AgentHold::acquire(client, name, key.clone(), holder.clone(), options).await {
             Err(error) if error.kind == ErrorKind::Unsupported => None,
             taken => Some(taken),
         }
@@ -360,9 +389,9 @@ pub(crate) fn no_response(name: &str) -> Error {
     Error::new(ErrorKind::Unavailable, message)
 }
 
-fn wait_timed_out(name: &str, wait: Duration) -> Error {
+fn wait_timed_out(name: &str, wait: Duration, holder: Option<LockHolder>) -> Error {
     let message = format!("lock {name} is held by another client; {}", waited(wait));
-    Error::new(ErrorKind::Timeout, message).busy()
+    Error::new(ErrorKind::Timeout, message).busy(holder)
 }
 
 /// Describes a wait for an error message.

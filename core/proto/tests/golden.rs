@@ -393,6 +393,7 @@ fn agent_hold() {
         name: Bytes::from_static(b"n"),
         ttl_ms: 2,
         wait_ms: 3,
+        holder: Bytes::new(),
     };
     let request = agent::HoldRequest {
         request: Some(hold_request::Request::Acquire(acquire)),

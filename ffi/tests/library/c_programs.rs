@@ -157,6 +157,11 @@ fn the_recipes_and_their_example_run() {
 }
 
 #[test]
+fn a_refusal_names_the_holder() {
+    run_everywhere(C, "lock_holder.c");
+}
+
+#[test]
 fn services_are_registered_and_found() {
     run_everywhere(C, "services.c");
 }

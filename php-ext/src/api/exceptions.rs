@@ -1,9 +1,9 @@
 //! The exception classes: one for each [`ErrorKind`], two for values of the wrong form, and one for a
 //! busy lock.
 
-use cfgstore_client::{Error, ErrorKind, Violation};
+use cfgstore_client::{Error, ErrorKind, LockHolder, Violation};
 use ext_php_rs::builders::{ClassBuilder, FunctionBuilder};
-use ext_php_rs::ffi::{self, ZEND_ACC_PROTECTED};
+use ext_php_rs::ffi::{self, ZEND_ACC_PROTECTED, ZEND_ACC_PUBLIC};
 use ext_php_rs::flags::{ClassFlags, DataType, MethodFlags};
 use ext_php_rs::types::Zval;
 use ext_php_rs::zend::{ExecuteData, ce};
@@ -78,9 +78,10 @@ pub fn register() -> ext_php_rs::error::Result<()> {
         Class::register(name, ClassFlags::empty(), subclass)?;
     }
     const TIMEOUT: &str = class_name(ErrorKind::Timeout);
-    Class::register(LOCK_BUSY, ClassFlags::empty(), |builder| {
+    let busy = Class::register(LOCK_BUSY, ClassFlags::empty(), |builder| {
         builder.extends((|| Class::named(TIMEOUT).entry(), TIMEOUT))
     })?;
+    declare_holder(busy);
     let schema = Class::register(schema, ClassFlags::empty(), |builder| {
         getter(subclass(builder), "violations", violations, DataType::Array)
     })?;
@@ -93,6 +94,27 @@ pub fn register() -> ext_php_rs::error::Result<()> {
     // SAFETY: only one thread runs during startup.
     unsafe { sys::cfg_encoding_exception = Class::named(ENCODING).as_ptr() };
     Ok(())
+}
+
+fn declare_holder(busy: Class) {
+    for (name, declared) in [
+        ("holderHost", Option::<String>::TYPE),
+        ("holderPid", Option::<i64>::TYPE),
+        ("holderClient", Option::<String>::TYPE),
+        ("holderSince", Option::<f64>::TYPE),
+    ] {
+        busy.declare(name, declared, Zval::new(), ZEND_ACC_PUBLIC);
+    }
+    busy.declare("holderIsThisProcess", bool::TYPE, false.to_php(), ZEND_ACC_PUBLIC);
+}
+
+/// This may bail out.
+fn set_holder(exception: &mut Zval, holder: &LockHolder) {
+    set_property(exception, "holderHost", holder.host.to_php());
+    set_property(exception, "holderPid", i64::from(holder.pid).to_php());
+    set_property(exception, "holderClient", holder.client.to_php());
+    set_property(exception, "holderSince", holder.since_unix_secs().to_php());
+    set_property(exception, "holderIsThisProcess", holder.is_this_process.to_php());
 }
 
 extern "C" fn is_retryable(frame: &mut ExecuteData, result: &mut Zval) {
@@ -155,6 +177,9 @@ pub fn from_error(error: &Error) -> Zval {
     }
     if error.maybe_committed {
         set_property(&mut exception, "mayHaveHappened", true.to_php());
+    }
+    if let Some(holder) = &error.holder {
+        set_holder(&mut exception, holder);
     }
     if error.kind == ErrorKind::SchemaViolation {
         set_property(&mut exception, "violations", error.violations.list.to_php());

@@ -8,8 +8,8 @@ use Cfgstore\Exception\LockBusyException;
 use Cfgstore\Exception\LockLostException;
 use Cfgstore\Exception\UnavailableException;
 use Cfgstore\Fake\Internal\Check;
+use Cfgstore\Fake\Internal\Holder;
 use Cfgstore\Fake\Internal\Line;
-use Cfgstore\Fake\Internal\Make;
 use Cfgstore\Fake\Internal\Role;
 use Cfgstore\Fake\Internal\State;
 use Cfgstore\LockInterface;
@@ -34,6 +34,7 @@ final class FakeLock implements LockInterface
             $store->file()?->arrive($id);
             $joined = $state->lines[$line] ??= new Line();
             $joined->callers[$id] = $role;
+            $joined->processes[$id] = Holder::current();
             $joined->notes += $note === null ? [] : [$id => $note];
             return $id;
         });
@@ -84,7 +85,7 @@ final class FakeLock implements LockInterface
         try {
             if (!$mayWait || !$this->await($wait, static fn (Line $line, int $id): bool => $line->admitUpgrade($id))) {
                 $cause = $mayWait ? 'is held by another reader' : 'is being upgraded by another; release the lock';
-                throw Make::retryable(new LockBusyException("lock \"$this->line\" $cause"));
+                throw $this->refusal("lock \"$this->line\" $cause");
             }
         } catch (\Throwable $error) {
             $this->downgrade();
@@ -111,6 +112,17 @@ final class FakeLock implements LockInterface
             $this->store->refresh();
         }
         return $result;
+    }
+
+    /**
+     * Returns the exception for this caller if the line does not admit it.
+     *
+     * @internal
+     */
+    public function refusal(string $message): LockBusyException
+    {
+        $holders = $this->store->access(fn (State $state): array => $this->in($state)->holdersBeside($this->token));
+        return Holder::refusal($message, $holders);
     }
 
     /** @param \Closure(Line, Role): ?Role $next Returns the caller's next role, or null to refuse. */

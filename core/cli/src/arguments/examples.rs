@@ -186,6 +186,8 @@ cfgctl exec --env /shop/prod/env --watch -- php worker.php
 cfgctl entrypoint --env shop/prod php-fpm
 # Run one deployment at a time, waiting up to five minutes for the lock
 cfgctl lock deploy --wait 5m -- ./deploy.sh
+# See who holds the locks of an application, and who waits
+cfgctl locks /shop/
 # Register an instance with an HTTP health check
 cfgctl service register payment --port 8080 --http /health
 # Print the address of one healthy instance

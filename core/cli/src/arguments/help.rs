@@ -15,7 +15,10 @@ pub const GROUPS: &[(&str, &str)] = &[
     ),
     ("Feature flags, canaries", "flag release"),
     ("Approvals and validation", "change protect schema"),
-    ("Programs and services", "exec entrypoint lock service notify"),
+    (
+        "Programs and services",
+        "exec entrypoint lock locks service notify",
+    ),
     ("Login and permissions", "login context auth user invite role"),
     ("Set up a cluster", "cluster join leave token tls member"),
     ("Back up and migrate", "backup snapshot mirror migrate zookeeper"),

@@ -123,7 +123,8 @@ pub enum KeysCommand {
     ///
     /// The program receives the fencing token in $CFGSTORE_LOCK_TOKEN. The token increases with every holder,
     /// so the protected resource can reject earlier holders. If the lock is lost, the program gets SIGTERM.
-    /// Without a program, the lock is held until standard input is closed.
+    /// Without a program, the lock is held until standard input is closed. If the lock is refused, the
+    /// error names its holder.
     Lock {
         /// Name of the lock
         name: String,
@@ -136,5 +137,18 @@ pub enum KeysCommand {
         /// The program and its arguments
         #[arg(last = true)]
         command: Vec<OsString>,
+    },
+    /// List who holds locks, and who waits for them
+    ///
+    /// It lists the locks, reader-writer locks and semaphores that you may read. Each process states its own host, id
+    /// and client name, and the time at which it asked. They are unknown for clients of etcd, and if an older client,
+    /// agent or member took the lock. To free a lock, end its holder, or pass its lease to `cfgctl lease revoke`.
+    ///
+    /// The frameworks' locks, such as Laravel's Cache::lock(), are ordinary expiring keys, which `cfgctl ls` shows. Only
+    /// Symfony's LockStore takes reader-writer locks, which this command lists.
+    Locks {
+        /// List only the names that start with this, such as /shop/ [default: all]
+        #[arg(default_value = "", hide_default_value = true)]
+        prefix: String,
     },
 }

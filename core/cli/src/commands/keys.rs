@@ -1,6 +1,7 @@
 //! The commands that read, write, watch and lock single keys.
 
 mod lock;
+mod locks;
 mod set;
 
 use std::io::{self, IsTerminal};
@@ -227,6 +228,7 @@ pub async fn run(client: &Client, command: KeysCommand, output: &mut Output) -> 
             };
             return lock::run(client, &name, &options, &command, output).await;
         }
+        KeysCommand::Locks { prefix } => locks::run(client, &prefix, output).await?,
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::keeper::{End, Keeper, Knowledge, NO_SUCCESSOR, Stream};
 use super::mark::Mark;
-use super::{Hold, LockOptions, Taken, millis};
+use super::{Answer, Hold, LockOptions, LockRefusal, Taken, millis};
 use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result, lock_lost};
 use crate::transport::call::Call;
@@ -41,17 +41,18 @@ pub(super) struct AgentHold {
 }
 
 impl AgentHold {
-    /// Returns `None` if another client still holds the lock after the wait.
     pub async fn acquire(
         client: &Client,
         name: &str,
         key: Bytes,
+        holder: Bytes,
         options: &LockOptions,
-    ) -> Result<Option<Taken>> {
+    ) -> Result<Answer<Taken>> {
         let acquire = Request::Acquire(pb::Acquire {
             name: key.clone(),
             ttl_ms: millis(options.ttl),
             wait_ms: millis(options.wait),
+            holder,
         });
         let connect_deadline = client.deadline();
         let mut spare = client.spare_connection(connect_deadline).await;
@@ -98,16 +99,16 @@ impl AgentHold {
                 let pb::Acquired {
                     cluster_id, revision, ..
                 } = held;
-                Ok(Some(Taken {
+                Ok(Ok(Taken {
                     hold: Hold::Agent(Box::new(hold)),
                     key: held.key,
                     token: held.token,
                     granted_at: (revision > 0).then_some(StoreRevision { cluster_id, revision }),
                 }))
             }
-            Some(Response::TimedOut(_)) => {
+            Some(Response::TimedOut(refused)) => {
                 stream.finish(client);
-                Ok(None)
+                Ok(Err(LockRefusal::reported(refused.holders)))
             }
             Some(Response::Lost(lost)) => Err(lock_lost(name, &lost.reason)),
             _ => {

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tonic::Status;
 
 use super::take::take;
-use super::{Hold, LockOptions, RESTORED, Taken};
+use super::{Answer, Hold, LockOptions, LockRefusal, RESTORED, Taken};
 use crate::calls::leases::renew;
 use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result, lock_lost};
@@ -61,22 +61,24 @@ impl LeaseState {
 }
 
 impl LeaseHold {
-    /// Returns `None` if another client still holds the lock after the wait.
     pub async fn acquire(
         client: &Client,
         name: &str,
         key: Bytes,
+        holder: Bytes,
         options: &LockOptions,
-    ) -> Result<Option<Taken>> {
+    ) -> Result<Answer<Taken>> {
         check_renewable(client, name)?;
-        match take(client, name, &key, options).await {
+        match take(client, name, &key, &holder, options).await {
             Err(error) if error.kind == ErrorKind::Unsupported => {
-                Box::pin(LeaseHold::acquire_like_etcd(client, name, key, options)).await
+                let taken = Box::pin(LeaseHold::acquire_like_etcd(client, name, key, options)).await?;
+                Ok(taken.ok_or_else(LockRefusal::by_unknown_holder))
             }
             taken => taken,
         }
     }
 
+    /// Returns `None` if another client still holds the lock after the wait.
     async fn acquire_like_etcd(
         client: &Client,
         name: &str,
@@ -345,7 +347,10 @@ async fn has_older_entry(client: &Client, name: &[u8], token: i64) -> Result<boo
         .is_some_and(|kv| kv.create_revision < token))
 }
 
-async fn oldest_entry(client: &Client, name: &[u8]) -> Result<Option<cfgstore_proto::mvccpb::KeyValue>> {
+pub(super) async fn oldest_entry(
+    client: &Client,
+    name: &[u8],
+) -> Result<Option<cfgstore_proto::mvccpb::KeyValue>> {
     let queue = [name, &b"/"[..]].concat();
     let end = [name, &b"0"[..]].concat();
     let request = pb::RangeRequest {
@@ -365,7 +370,7 @@ async fn oldest_entry(client: &Client, name: &[u8]) -> Result<Option<cfgstore_pr
 
 /// Returns whether `key` is `queue` followed by a hexadecimal lease id. A key with a further slash belongs to
 /// another lock.
-fn is_queue_entry(key: &[u8], queue: &[u8]) -> bool {
+pub(super) fn is_queue_entry(key: &[u8], queue: &[u8]) -> bool {
     let is_digit = |byte: &u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
     key.strip_prefix(queue)
         .is_some_and(|lease| !lease.is_empty() && lease.iter().all(is_digit))

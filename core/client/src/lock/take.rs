@@ -14,7 +14,8 @@ use tokio::time::{Instant, sleep, timeout_at};
 use tonic::{Code, Response, Status, Streaming};
 
 use super::lease::{LeaseHold, RETRY_DELAY, create_revision, ended_during_wait, revoke_later};
-use super::{Hold, LockOptions, Taken};
+use super::refusal::read_holder;
+use super::{Answer, Hold, LockOptions, LockRefusal, Taken};
 use crate::calls::leases::ttl_secs;
 use crate::client::Client;
 use crate::error::{ErrorKind, Result};
@@ -25,18 +26,19 @@ use crate::transport::connection::Connection;
 use crate::transport::refusal::{Effect, Failure};
 use crate::transport::replaced::StoreRevision;
 
-/// Returns `None` if another client still holds the lock after the wait. Fails with
-/// [`Unsupported`](ErrorKind::Unsupported) at etcd and at older members.
+/// Fails with [`Unsupported`](ErrorKind::Unsupported) at etcd and at older members.
 pub(super) async fn take(
     client: &Client,
     name: &str,
     key: &Bytes,
+    holder: &Bytes,
     options: &LockOptions,
-) -> Result<Option<Taken>> {
+) -> Result<Answer<Taken>> {
     let mut wait_deadline = None;
     loop {
-        let Some((hold, mut call)) = join(client, name, key, options).await? else {
-            return Ok(None);
+        let (hold, mut call) = match join(client, name, key, holder, options).await? {
+            Ok(joined) => joined,
+            Err(refusal) => return Ok(Err(refusal)),
         };
         if call.latest.state() == State::Queued {
             let deadline = *wait_deadline.get_or_insert(Instant::now() + options.wait.min(LONGEST_WAIT));
@@ -44,19 +46,28 @@ pub(super) async fn take(
                 Ok(true) => {}
                 // The next entry needs another lease. If the failure lasts, the next call reports it.
                 Ok(false) => continue,
-                Err(_) => return hold.release().await.map(|()| None),
+                Err(_) => return Box::pin(give_up(client, key, &hold)).await.map(Err),
             }
         }
         if call.latest.state() != State::Acquired || hold.lost().is_some() {
             return Err(ended_during_wait(name));
         }
-        return Ok(Some(Taken {
+        return Ok(Ok(Taken {
             hold: Hold::Lease(hold),
             granted_at: Some(call.position()),
             key: call.latest.key,
             token: call.latest.token,
         }));
     }
+}
+
+/// Leaves the queue, and meanwhile reads who holds the lock. That may have changed during the wait.
+async fn give_up(client: &Client, name: &Bytes, hold: &LeaseHold) -> Result<LockRefusal> {
+    let (released, holders) = tokio::join!(hold.release(), read_holder(client, name, hold.lease()));
+    released?;
+    Ok(LockRefusal {
+        holders: Some(holders),
+    })
 }
 
 /// Waits for the last response, at another member if this one fails. Returns `false` if the place in the queue is lost.
@@ -95,6 +106,8 @@ async fn resume(client: &Client, name: &Bytes, lease: i64, queued: TakeResponse)
         lease,
         ttl_secs: queued.ttl_secs,
         wait: true,
+        // The entry keeps its value.
+        holder: Bytes::new(),
     };
     // An attempt with an unknown outcome must be the last with this lease. It could take the entry over at any later
     // time, and then remove it from under its holder.
@@ -134,13 +147,14 @@ impl OpenCall {
     }
 }
 
-/// Joins the queue and starts renewing the lease. Returns `None` if the lock is refused.
+/// Joins the queue and starts renewing the lease.
 async fn join(
     client: &Client,
     name: &str,
     key: &Bytes,
+    holder: &Bytes,
     options: &LockOptions,
-) -> Result<Option<(LeaseHold, OpenCall)>> {
+) -> Result<Answer<(LeaseHold, OpenCall)>> {
     client.connections().test_shared(client.deadline()).await?;
     let unclaimed = Unclaimed {
         client,
@@ -154,6 +168,7 @@ async fn join(
             lease: next_lease.fetch_add(1, Relaxed),
             ttl_secs: ttl_secs(options.ttl),
             wait: !options.wait.is_zero(),
+            holder: holder.clone(),
         };
         unclaimed.attempt(connection, request)
     };
@@ -161,7 +176,7 @@ async fn join(
     let call = client.call(Call::read("lock", b""), attempt).await?;
     if call.latest.state() == State::Refused {
         unclaimed.lease.store(0, Relaxed);
-        return Ok(None);
+        return Ok(Err(LockRefusal::reported(call.latest.holders)));
     }
     let (lease, ttl) = (
         unclaimed.lease.load(Relaxed),
@@ -178,7 +193,7 @@ async fn join(
     }
     unclaimed.lease.store(0, Relaxed);
     let hold = LeaseHold::renewing(client, lease, since, ttl, Some(call.position().cluster_id));
-    Ok(Some((hold, call)))
+    Ok(Ok((hold, call)))
 }
 
 /// A lease that may be in the queue although nobody renews it, or 0. It is revoked on drop.

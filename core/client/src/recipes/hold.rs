@@ -60,6 +60,11 @@ impl ReadWriteClaim {
         &[PARTICIPANTS, WRITERS][..=self.writes.into()]
     }
 
+    /// Returns the set of all participants, whose values describe them, and the set of the writers.
+    pub fn sets() -> [&'static str; 2] {
+        [PARTICIPANTS, WRITERS]
+    }
+
     /// Returns the set whose older entries keep the caller out.
     pub fn waits_for(self) -> &'static str {
         if self.writes { PARTICIPANTS } else { WRITERS }

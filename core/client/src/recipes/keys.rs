@@ -4,7 +4,8 @@
 //!
 //! The kind is `rwlock`, `semaphore`, `latch`, `barrier`, `queue` or `share`. The main keys are:
 //!
-//! - `participants/<lease>`: a caller.
+//! - `participants/<lease>`: a caller. In a reader-writer lock or a semaphore, its value describes the process
+//!   (`lock/value.rs`).
 //! - `waiting/<lease>`: the caller waits for a permit, a job or other parties.
 //! - `working/<lease>`: the caller has a job that it has not completed.
 //! - `jobs/payloads/<id>`: a job.

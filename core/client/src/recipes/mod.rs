@@ -20,8 +20,10 @@
 
 mod barrier;
 mod hold;
+mod holders;
 mod keys;
 mod latch;
+mod listing;
 mod participant;
 mod queue;
 mod read_write;
@@ -33,5 +35,6 @@ mod waiter;
 pub use barrier::DoubleBarrier;
 pub use hold::{ReadWriteClaim, locks_contend, sets_of_hold};
 pub use latch::LeaderLatch;
+pub use listing::{ListedLock, LockCaller, LockKind, LockMode};
 pub use queue::Job;
 pub use share::{Assignment, Share};

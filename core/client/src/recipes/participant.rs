@@ -12,7 +12,7 @@ use super::requests::{Found, Step, put, single, written_at};
 use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result, lock_lost};
 use crate::fork::Identity;
-use crate::lock::{self, Lock};
+use crate::lock::{self, Answer, Lock};
 
 /// Maximum number of times that a step with an unknown outcome is sent.
 const MAX_SENDS: usize = 3;
@@ -43,10 +43,10 @@ impl Participant {
     ) -> Result<(Lock, Participant)> {
         Participant::join_tagged(client, &keys, ttl, sets, value, "")
             .await?
-            .ok_or_else(|| keys.no_response())
+            .map_err(|_| keys.no_response())
     }
 
-    /// Like [`Participant::join`], with a [tag](super::hold) for the server. Returns `None` if that has refused the hold.
+    /// Like [`Participant::join`], with a [tag](super::hold) for the server, which may then refuse the hold.
     pub async fn join_tagged(
         client: &Client,
         keys: &Keys,
@@ -54,12 +54,18 @@ impl Participant {
         sets: &[&str],
         value: &[u8],
         tag: &str,
-    ) -> Result<Option<(Lock, Participant)>> {
+    ) -> Result<Answer<(Lock, Participant)>> {
         let hold = keys.entry(HOLDS, [tag, &random_name()?].concat());
+        // Only with a tag does the server write the participant's key.
+        let holder = match tag {
+            "" => Bytes::new(),
+            _ => Bytes::copy_from_slice(value),
+        };
         // The box keeps the futures of all recipes small.
-        let lock = Box::pin(Lock::for_lease(client, keys.label(), hold, ttl)).await;
-        let Some(mut lock) = lock.map_err(Error::without_effect)? else {
-            return Ok(None);
+        let lock = Box::pin(Lock::for_lease(client, keys.label(), hold, &holder, ttl)).await;
+        let mut lock = match lock.map_err(Error::without_effect)? {
+            Ok(lock) => lock,
+            Err(refusal) => return Ok(Err(refusal)),
         };
         let mut me = Participant {
             keys: keys.clone(),
@@ -91,7 +97,7 @@ impl Participant {
         me.ticket = found.first(0).ok_or_else(|| me.gone())?.create_revision;
         me.cluster_id = found.cluster_id;
         lock.set_fence(key, me.ticket);
-        Ok(Some((lock, me)))
+        Ok(Ok((lock, me)))
     }
 
     /// Returns this participant's key in a set. Members index keys of this form by their create revision.
@@ -157,16 +163,27 @@ impl Participant {
 
 /// Runs `admission` while `lock` is alive. If that returns `None`, the participant has left on return.
 pub(super) async fn admitted<T>(
-    mut lock: Lock,
+    lock: Lock,
     admission: BoxFuture<'_, Result<Option<T>>>,
 ) -> Result<Option<(Lock, T)>> {
+    Ok(admitted_or(lock, admission, Box::pin(async {})).await?.ok())
+}
+
+/// Like [`admitted`], but runs `inquiry` while a refused participant leaves, and returns its result.
+pub(super) async fn admitted_or<T, Reason>(
+    mut lock: Lock,
+    admission: BoxFuture<'_, Result<Option<T>>>,
+    inquiry: BoxFuture<'_, Reason>,
+) -> Result<std::result::Result<(Lock, T), Reason>> {
     let outcome = tokio::select! {
         outcome = admission => outcome.map_err(Error::without_effect)?,
         error = lock.lost() => return Err(error),
     };
     let Some(outcome) = outcome else {
-        return lock.release().await.map(|()| None).map_err(Error::without_effect);
+        let (released, reason) = tokio::join!(lock.release(), inquiry);
+        released.map_err(Error::without_effect)?;
+        return Ok(Err(reason));
     };
     lock.confirm().await?;
-    Ok(Some((lock, outcome)))
+    Ok(Ok((lock, outcome)))
 }

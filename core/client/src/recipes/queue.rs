@@ -120,7 +120,7 @@ impl Client {
         }
         let (lock, me) = Participant::join_tagged(self, &keys, options.ttl, &[WAITING], b"", WORKER_TAG)
             .await?
-            .ok_or_else(|| keys.no_response())?;
+            .map_err(|_| keys.no_response())?;
         let mut taken = admitted(lock, Box::pin(take(self, &me, options.wait))).await?;
         if let Some((lock, job)) = &mut taken {
             lock.set_fence(me.keys.entry(CLAIMS, &job.id), job.token);

@@ -6,14 +6,18 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use cfgstore_proto::etcdserverpb::RangeRequest;
+use cfgstore_proto::mvccpb::KeyValue;
+
 use super::hold::ReadWriteClaim;
+use super::holders::{holds_read_write, named_holder, read_write_holder};
 use super::keys::{Keys, PARTICIPANTS, WRITERS};
-use super::participant::{Participant, admitted};
+use super::participant::{Participant, admitted_or};
 use super::requests::{Step, delete, put, single, written_at};
 use super::waiter::Waiter;
 use crate::client::Client;
 use crate::error::{Error, Result};
-use crate::lock::{Lock, LockOptions};
+use crate::lock::{Lock, LockOptions, describe_caller, holder_among};
 
 impl Client {
     /// Acquires the reader-writer lock `name` together with other readers. It waits for the writers that
@@ -34,23 +38,32 @@ async fn acquire(client: &Client, name: &[u8], options: &LockOptions, is_writer:
         writes: is_writer,
         waits: !options.wait.is_zero(),
     };
-    let busy = || {
+    let busy = |holder| {
         keys.timed_out("another client holds it or is ahead", options.wait)
-            .busy()
+            .busy(holder)
     };
     // An older agent gives up at this time if the store does not respond.
     let deadline = client.deadline();
     let (sets, tag) = (&claim.joins()[1..], claim.tag());
-    let (lock, me) = match Participant::join_tagged(client, &keys, options.ttl, sets, b"", &tag).await? {
-        Some(joined) => joined,
-        None if claim.waits || tokio::time::Instant::now() >= deadline => {
+    let caller = describe_caller(client)?;
+    let (lock, me) = match Participant::join_tagged(client, &keys, options.ttl, sets, &caller, &tag).await? {
+        Ok(joined) => joined,
+        Err(_) if claim.waits || tokio::time::Instant::now() >= deadline => {
             return Err(keys.no_response());
         }
-        None => return Err(busy()),
+        Err(refusal) => {
+            let holder = match refusal.holders {
+                Some(holders) => holder_among(&holders),
+                None => Box::pin(read_write_holder(client, &keys, 0)).await,
+            };
+            return Err(busy(holder));
+        }
     };
+
     let turn = Waiter::new(client, &me, options.wait).none_ahead(claim.waits_for());
-    match admitted(lock, Box::pin(turn)).await? {
-        Some((mut lock, ())) => {
+    let holder = read_write_holder(client, &keys, me.lease);
+    match admitted_or(lock, Box::pin(turn), Box::pin(holder)).await? {
+        Ok((mut lock, ())) => {
             let client = client.clone();
             lock.read_write = Some(Box::new(ReadWrite {
                 client,
@@ -59,7 +72,7 @@ async fn acquire(client: &Client, name: &[u8], options: &LockOptions, is_writer:
             }));
             Ok(lock)
         }
-        None => Err(busy()),
+        Err(holder) => Err(busy(holder)),
     }
 }
 
@@ -133,10 +146,16 @@ impl ReadWrite {
         let joined = me.send(&self.client, join).await?;
         let since = joined.first(0).ok_or_else(|| me.gone())?.create_revision;
         let mut waiter = Waiter::new(&self.client, me, wait);
+        let participants = RangeRequest {
+            keys_only: false,
+            ..me.keys.all(PARTICIPANTS)
+        };
         loop {
-            let [all, writers] = waiter
-                .read([me.keys.all(PARTICIPANTS), me.keys.all(WRITERS)])
-                .await?;
+            let [all, writers] = waiter.read([participants.clone(), me.keys.all(WRITERS)]).await?;
+            let other_holder = || {
+                let holds = |participant: &&KeyValue| holds_read_write(participant, &all.kvs, &writers.kvs);
+                named_holder(all.kvs.iter().filter(holds), me.lease)
+            };
             let writing_since: HashMap<_, _> = writers
                 .kvs
                 .iter()
@@ -161,10 +180,13 @@ impl ReadWrite {
             if is_behind_writer || has_rival {
                 let obstacle =
                     "another reader waits for this one, so release the lock and acquire a write lock";
-                return Err(me.keys.timed_out(obstacle, Duration::ZERO).busy());
+                return Err(me.keys.timed_out(obstacle, Duration::ZERO).busy(other_holder()));
             }
             if !waiter.changed(single(last_reader.key.clone())).await? {
-                return Err(me.keys.timed_out("other readers hold it", wait).busy());
+                return Err(me
+                    .keys
+                    .timed_out("other readers hold it", wait)
+                    .busy(other_holder()));
             }
         }
     }

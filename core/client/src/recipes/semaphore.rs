@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
+use super::holders::permit_holder;
 use super::keys::{Keys, PARTICIPANTS, WAITING};
-use super::participant::{Participant, admitted};
+use super::participant::{Participant, admitted_or};
 use super::requests::{Step, delete, single, written_at};
 use super::waiter::Waiter;
 use crate::client::Client;
 use crate::error::{Error, Result};
-use crate::lock::{Lock, LockOptions};
+use crate::lock::{Lock, LockOptions, describe_caller};
 
 impl Client {
     /// Acquires one of the `permits` of the semaphore `name`, in order of arrival. All callers should pass the
@@ -20,10 +21,14 @@ impl Client {
             )));
         }
         let keys = Keys::new(self, "semaphore", name)?;
-        let (lock, me) = Participant::join(self, keys, options.ttl, &[WAITING], b"").await?;
-        match admitted(lock, Box::pin(take_permit(self, &me, permits, options.wait))).await? {
-            Some((lock, ())) => Ok(lock),
-            None => Err(me.keys.timed_out("no permit is free", options.wait).busy()),
+        let caller = describe_caller(self)?;
+        let (lock, me) = Participant::join(self, keys, options.ttl, &[WAITING], &caller).await?;
+
+        let permit = Box::pin(take_permit(self, &me, permits, options.wait));
+        let holder = Box::pin(permit_holder(self, &me.keys, me.lease));
+        match admitted_or(lock, permit, holder).await? {
+            Ok((lock, ())) => Ok(lock),
+            Err(holder) => Err(me.keys.timed_out("no permit is free", options.wait).busy(holder)),
         }
     }
 }

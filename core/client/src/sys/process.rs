@@ -1,4 +1,4 @@
-//! Signals and users.
+//! Signals, users and the host's name.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -17,6 +17,15 @@ pub(crate) fn with_signals_blocked<T>(body: impl FnOnce() -> T) -> T {
     }
     let _restore = Restore(block_all_signals());
     body()
+}
+
+/// Returns the name of this machine or container, or an empty string. It works without `/proc`, as in a chroot.
+pub(crate) fn host_name() -> String {
+    let mut buffer = [0u8; 256];
+    // SAFETY: the buffer is writable for the given length.
+    unsafe { libc::gethostname(buffer.as_mut_ptr().cast(), buffer.len()) };
+    let name = buffer.split(|&byte| byte == 0).next().unwrap_or_default();
+    String::from_utf8_lossy(name).into_owned()
 }
 
 /// A user id and group id.

@@ -301,7 +301,7 @@ fn the_next_lock_uses_the_connection_of_a_released_or_refused_one() {
         lock().unwrap().release().unwrap();
         // No further connection can be opened.
         std::fs::remove_file(agent.path()).unwrap();
-        agent.on_lock(Response::TimedOut(TimedOut {}));
+        agent.on_lock(Response::TimedOut(TimedOut::default()));
         assert!(lock().unwrap_err().message.contains("held by another"));
         agent.on_lock(acquired(8));
         let mut released = lock().unwrap();
@@ -408,7 +408,7 @@ fn an_expired_wait_is_a_timeout() {
     for mode in MODES {
         let dir = tempfile::tempdir().unwrap();
         let agent = Scripted::start(&socket_in(&dir));
-        agent.on_lock(Response::TimedOut(TimedOut {}));
+        agent.on_lock(Response::TimedOut(TimedOut::default()));
         let error = on_agent(&agent, mode)
             .lock("l", &LockOptions::default())
             .unwrap_err();

@@ -28,6 +28,7 @@ impl Hold {
                 name,
                 ttl_ms,
                 wait_ms,
+                ..Default::default()
             }),
         )
         .await

@@ -154,6 +154,7 @@ async fn take(server: &TestServer, lease: i64, wait: bool) -> Result<Streaming<T
         lease,
         ttl_secs: 3_600,
         wait,
+        ..Default::default()
     };
     let response = LocksClient::new(server.channel.clone()).take(request).await;
     response.map(tonic::Response::into_inner)

@@ -156,20 +156,26 @@ impl Holder for RemoteHolder {
 }
 
 async fn take(client: &Client, claim: Claim) -> Result<Lock, HoldEnd> {
-    let (taken, otherwise) = match claim {
+    match claim {
         Claim::Acquire(acquire) => {
             let options = LockOptions {
                 ttl: Duration::from_millis(acquire.ttl_ms.max(1)),
                 wait: Duration::from_millis(acquire.wait_ms),
             };
-            (client.lock_as_is(acquire.name, &options).await, HoldEnd::TimedOut)
+            let answer = client
+                .lock_on_behalf(acquire.name, acquire.holder, &options)
+                .await;
+            answer
+                .map_err(|error| refused(&error))?
+                .map_err(HoldEnd::TimedOut)
         }
-        Claim::Resume(resume) => (
-            client.resume_lock(&resume.name, resume.token, resume.lease).await,
-            HoldEnd::ended_while_detached(),
-        ),
-    };
-    taken.map_err(|error| refused(&error))?.ok_or(otherwise)
+        Claim::Resume(resume) => {
+            let resumed = client.resume_lock(&resume.name, resume.token, resume.lease).await;
+            resumed
+                .map_err(|error| refused(&error))?
+                .ok_or_else(HoldEnd::ended_while_detached)
+        }
+    }
 }
 
 impl Holds {

@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
-use cfgstore_client::{ReadWriteClaim, locks_contend};
+use cfgstore_client::{LockRefusal, ReadWriteClaim, locks_contend};
 use cfgstore_proto::cfgstore::v1 as pb;
 use futures_util::{FutureExt, StreamExt};
 use pb::hold_request::Request as HoldRequest;
@@ -50,7 +50,7 @@ pub(crate) enum HoldEnd {
     Released,
     /// The stream was closed or failed.
     Disconnected,
-    TimedOut,
+    TimedOut(LockRefusal),
     Lost(String),
     Failed(Status),
     /// The server stops while the client holds the lock. The lease is valid until this time.
@@ -209,7 +209,7 @@ impl HoldStream {
             let is_lost = matches!(end, HoldEnd::Lost(_) | HoldEnd::Failed(_));
             self.metrics.locks_lost.fetch_add(is_lost.into(), Relaxed);
             self.metrics.locks_held.fetch_sub(1, Relaxed);
-        } else if matches!(end, HoldEnd::TimedOut) {
+        } else if matches!(end, HoldEnd::TimedOut(_)) {
             self.metrics.locks_timed_out.fetch_add(1, Relaxed);
             self.metrics.lock_wait.record(self.opened.elapsed());
         }
@@ -220,7 +220,9 @@ impl HoldStream {
         let response = match end {
             HoldEnd::Disconnected => return,
             HoldEnd::Released => Ok(HoldResponse::Released(pb::Released {})),
-            HoldEnd::TimedOut => Ok(HoldResponse::TimedOut(pb::TimedOut {})),
+            HoldEnd::TimedOut(refusal) => Ok(HoldResponse::TimedOut(pb::TimedOut {
+                holders: refusal.holders.map(|values| pb::LockHolders { values }),
+            })),
             HoldEnd::Lost(reason) => Ok(HoldResponse::Lost(pb::Lost { reason })),
             HoldEnd::Failed(status) => Err(status),
             HoldEnd::Detached(valid_until) => {

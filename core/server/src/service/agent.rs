@@ -3,10 +3,11 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use cfgstore_client::LockRefusal;
 use cfgstore_common::IgnorePoison;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_replica::ReadError;
-use cfgstore_store::LeaseGrant;
+use cfgstore_store::{LeaseGrant, State};
 use tokio::time::Instant;
 use tonic::{Code, Response, Status};
 
@@ -18,6 +19,7 @@ use crate::host::hold::{self, Abandoned, Claim, HoldEnd, HoldResponses, HoldStre
 use crate::host::mirror::Mirror;
 use crate::host::rules::LocalAccess;
 use crate::secrets::grants::group_may_read;
+use crate::service::lock_holders;
 use crate::service::lock_queue::{self, QueueEntry};
 use crate::service::session;
 
@@ -181,13 +183,22 @@ impl MemberHolder {
             LeaseGrant { id, ttl_secs },
             Duration::from_millis(acquire.wait_ms),
         );
-        match lock_queue::take(ctx, caller, &acquire.name, grant, !wait.is_zero()).await {
+        match lock_queue::take(
+            ctx,
+            caller,
+            &acquire.name,
+            grant,
+            &acquire.holder,
+            !wait.is_zero(),
+        )
+        .await
+        {
             Ok(Some(entry)) => Ok((
                 id,
                 Duration::from_secs(ttl_secs.unsigned_abs()),
                 Place::Queued { entry, wait },
             )),
-            Ok(None) => Err(HoldEnd::TimedOut),
+            Ok(None) => Err(self.refusal(&ctx.member.state(), &acquire.name)),
             Err(status) => {
                 if status.code() == Code::Unavailable {
                     // The entry may have been written.
@@ -236,8 +247,27 @@ impl MemberHolder {
                 turn.map(|_| entry.create_revision).map_err(HoldEnd::Failed)
             }
             end = stream.released_or_closed() => Err(end),
-            () = tokio::time::sleep(wait) => Err(HoldEnd::TimedOut),
+            () = tokio::time::sleep(wait) => Err(self.refusal_after_wait(entry)),
         }
+    }
+
+    fn refusal_after_wait(&self, entry: &QueueEntry) -> HoldEnd {
+        let state = self.ctx.member.state();
+        if state
+            .next_before_in_queue(&entry.name, entry.create_revision)
+            .is_none()
+        {
+            // The caller's turn has come too late to be confirmed, and it must not be told that it holds the lock.
+            return HoldEnd::TimedOut(LockRefusal::by_unknown_holder());
+        }
+        self.refusal(&state, &entry.name)
+    }
+
+    fn refusal(&self, state: &State, name: &[u8]) -> HoldEnd {
+        let holders = lock_holders::values(state, &self.call.caller, name);
+        HoldEnd::TimedOut(LockRefusal {
+            holders: Some(holders),
+        })
     }
 
     async fn keep(

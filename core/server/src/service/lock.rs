@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use cfgstore_proto::cfgstore::v1::take_response::State;
-use cfgstore_proto::cfgstore::v1::{TakeRequest, TakeResponse};
+use cfgstore_proto::cfgstore::v1::{LockHolders, TakeRequest, TakeResponse};
 use cfgstore_proto::v3lockpb as pb;
 use cfgstore_store::{Command, DeleteRange, LeaseGrant};
 use futures_util::{FutureExt, StreamExt, stream};
@@ -16,6 +16,7 @@ use crate::admission::Guard;
 use crate::auth::Call;
 use crate::context::{Context, Done};
 use crate::grpc::{Reply, Request, Streaming};
+use crate::service::lock_holders;
 use crate::service::lock_queue;
 use crate::service::session;
 use crate::{errors, trace};
@@ -92,24 +93,28 @@ async fn take(
         id: request.lease,
         ttl_secs,
     };
-    let entry = match lock_queue::take(&ctx, &caller, &request.name, grant, request.wait).await {
-        Ok(Some(entry)) => entry,
-        Ok(None) => {
-            let refused = TakeResponse {
-                header: Some(ctx.current_header()),
-                state: State::Refused.into(),
-                ..Default::default()
-            };
-            return drop(responses.try_send(Ok(refused)));
-        }
-        Err(status) => return drop(responses.try_send(Err(status))),
-    };
+    let entry =
+        match lock_queue::take(&ctx, &caller, &request.name, grant, &request.holder, request.wait).await {
+            Ok(Some(entry)) => entry,
+            Ok(None) => {
+                let values = lock_holders::values(&ctx.member.state(), &caller, &request.name);
+                let refused = TakeResponse {
+                    header: Some(ctx.current_header()),
+                    state: State::Refused.into(),
+                    holders: Some(LockHolders { values }),
+                    ..Default::default()
+                };
+                return drop(responses.try_send(Ok(refused)));
+            }
+            Err(status) => return drop(responses.try_send(Err(status))),
+        };
     let response = |state: State, revision| TakeResponse {
         header: Some(ctx.header(revision)),
         state: state.into(),
         key: entry.key.clone(),
         token: entry.create_revision,
         ttl_secs,
+        holders: None,
     };
     let turn = {
         let mut turn = pin!(guard.run(lock_queue::wait_for_turn(&ctx, &entry)));

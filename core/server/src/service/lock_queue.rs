@@ -3,7 +3,7 @@
 //! A client joins the queue of lock `name` by writing the key `name/<lease in hexadecimal>`. The key with the
 //! lowest create revision holds the lock, and that revision is its fencing token. Each waiter watches only
 //! its predecessor, so a release wakes one waiter. In an election, the holder is the leader and the value of
-//! the key is its proclamation.
+//! the key is its proclamation. In a lock, the value describes the caller, or is empty.
 //!
 //! A queue entry belongs to the latest call that requested it, because a client may retry at another member.
 //! A call that finds an entry for its lease rewrites the key. A call withdraws an entry only if the key still
@@ -12,7 +12,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use cfgstore_client::{ReadWriteClaim, sets_of_hold};
+use cfgstore_client::{MAX_HOLDER_BYTES, ReadWriteClaim, sets_of_hold};
 use cfgstore_proto::etcdserverpb::ResponseHeader;
 use cfgstore_store::{
     Caller, Command, Compare, CompareTarget, DeleteRange, KeyRange, LeaseGrant, Outcome, Put, Record, State,
@@ -143,14 +143,23 @@ fn entry_of(name: &[u8], key: Bytes, done: &Done) -> Result<Option<QueueEntry>, 
 /// Grants a lease and joins the queue of lock `name` in one commit. Unless the caller `waits`, it gets an entry only
 /// if that holds the lock. A [reader or writer](ReadWriteClaim) that loses a race gets one, and leaves by itself.
 ///
+/// `holder` describes the caller. If it is empty, an entry that exists keeps its value.
+///
 /// Without an entry, nothing is left to clean up, except after an error whose outcome is unknown.
 pub(crate) async fn take(
     ctx: &Arc<Context>,
     caller: &Caller,
     name: &[u8],
     grant: LeaseGrant,
+    holder: &Bytes,
     waits: bool,
 ) -> Result<Option<QueueEntry>, Status> {
+    if holder.len() > MAX_HOLDER_BYTES {
+        return Err(Status::invalid_argument(format!(
+            "cfgstore: the description of a lock's holder has {} bytes; the limit is {MAX_HOLDER_BYTES}",
+            holder.len()
+        )));
+    }
     let obstacles = ReadWriteClaim::parse(name)
         .map(|(claim, base)| [base, claim.waits_for().trim_end_matches('/').as_bytes()].concat());
     let is_held = || {
@@ -168,17 +177,9 @@ pub(crate) async fn take(
     }
     let (lease, key) = (grant.id, key_of(name, grant.id));
     let keys = keys_of_entry(name, &key);
-    ctx.check_quota(session::LEASE_COST_BYTES + keys.len() * (PUT_COST_BYTES + key.len()))
+    ctx.check_quota(session::LEASE_COST_BYTES + keys.len() * (PUT_COST_BYTES + key.len()) + holder.len())
         .await?;
-    let mut txn = joining(&key, lease, None);
-    let put = |key| {
-        TxnOp::Put(Put {
-            key,
-            lease,
-            ..Put::default()
-        })
-    };
-    txn.success.extend(keys[1..].iter().cloned().map(put));
+    let mut txn = entering(&keys, lease, holder);
     if !waits {
         // The loser of a race writes no entry, which would make the lock look held after the winner's release.
         (txn.compare[0].key, txn.compare[0].range_end) = range_of(name);
@@ -192,7 +193,7 @@ pub(crate) async fn take(
     })?;
     let taken = async {
         match entry_of(name, key, &done?)? {
-            None if !is_held() => Box::pin(enqueue_if_first(ctx, caller, name, lease)).await,
+            None if !is_held() => Box::pin(enqueue_if_first(ctx, caller, name, lease, holder)).await,
             entry => Ok(entry),
         }
     };
@@ -201,6 +202,36 @@ pub(crate) async fn take(
         session::revoke_later(ctx, caller, lease);
     }
     taken
+}
+
+/// Returns the transaction that writes the [keys of an entry](keys_of_entry). In a recipe, the holder is the value of
+/// the participant's key, which comes second.
+fn entering(keys: &[Bytes], lease: i64, holder: &Bytes) -> Txn {
+    let put = |key: &Bytes, value: Bytes| {
+        TxnOp::Put(Put {
+            key: key.clone(),
+            value,
+            lease,
+            ..Put::default()
+        })
+    };
+    let [entry, participant, other_sets @ ..] = keys else {
+        return joining(&keys[0], lease, value_of(holder));
+    };
+
+    let mut txn = joining(entry, lease, None);
+    txn.success.push(put(participant, holder.clone()));
+    txn.success
+        .extend(other_sets.iter().map(|key| put(key, Bytes::new())));
+    txn
+}
+
+fn value_of(holder: &Bytes) -> Option<Bytes> {
+    if holder.is_empty() {
+        None
+    } else {
+        Some(holder.clone())
+    }
 }
 
 /// Deletes an entry that may still be committed, and would then hold the lock for nobody. Only a committed deletion
@@ -230,8 +261,9 @@ async fn enqueue_if_first(
     caller: &Caller,
     name: &[u8],
     lease: i64,
+    holder: &Bytes,
 ) -> Result<Option<QueueEntry>, Status> {
-    let entry = enqueue(ctx, caller.clone(), name, lease, None).await?;
+    let entry = enqueue(ctx, caller.clone(), name, lease, value_of(holder)).await?;
     if matches!(position(&ctx.member.state(), &entry), Position::First { .. }) {
         return Ok(Some(entry));
     }
@@ -453,6 +485,7 @@ mod tests {
                 &caller,
                 name.as_bytes(),
                 LeaseGrant { id, ttl_secs: 600 },
+                &Bytes::new(),
                 false,
             )
             .await

@@ -18,6 +18,7 @@ mod jobs;
 mod kv;
 mod lease;
 mod lock;
+mod lock_holders;
 mod lock_queue;
 mod maintenance;
 mod methods;

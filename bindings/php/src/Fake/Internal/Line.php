@@ -13,6 +13,8 @@ final class Line
 {
     /** @var array<int, Role> The callers by id, in order of arrival. */
     public array $callers = [];
+    /** @var array<int, Holder> The process of each caller. */
+    public array $processes = [];
     /** @var array<int, string> The name of each candidate, or the id of each worker's job. */
     public array $notes = [];
     /** @var array<string, array{bytes: string, attempts: int}> */
@@ -71,9 +73,17 @@ final class Line
         return array_filter($this->callers, static fn (Role $role): bool => in_array($role, $roles, true));
     }
 
+    /** @return list<Holder> The processes that hold the lock or a permit, oldest first, without the caller $id. */
+    public function holdersBeside(int $id): array
+    {
+        $holding = $this->having(Role::Holding, Role::Reading, Role::Upgrading);
+        unset($holding[$id]);
+        return array_values(array_intersect_key($this->processes, $holding));
+    }
+
     public function remove(int $id): void
     {
-        unset($this->callers[$id], $this->notes[$id]);
+        unset($this->callers[$id], $this->processes[$id], $this->notes[$id]);
     }
 
     private function endRound(): void

@@ -4,7 +4,6 @@ declare(strict_types=1);
 
 namespace Cfgstore\Fake\Internal;
 
-use Cfgstore\Exception\LockBusyException;
 use Cfgstore\Exception\TimeoutException;
 use Cfgstore\Exception\UnsupportedException;
 use Cfgstore\Fake\FakeDoubleBarrier;
@@ -26,27 +25,26 @@ trait Recipes
     public function lock(string $name, float $ttl = 10.0, float $wait = 0.0): FakeLock
     {
         $rule = static fn (Line $line, int $id): bool => $line->admit($id);
-        return $this->acquire(Check::key($this->prefix, $name) . '##lock', $ttl, $wait, $rule) ?? $this->busy($name);
+        return $this->take($name, Check::key($this->prefix, $name) . '##lock', $ttl, $wait, $rule);
     }
 
     public function readLock(string $name, float $ttl = 10.0, float $wait = 0.0): FakeLock
     {
         $rule = static fn (Line $line, int $id): bool => $line->admitReader($id);
-        return $this->acquire($this->line($name, 'rwlock'), $ttl, $wait, $rule) ?? $this->busy($name);
+        return $this->take($name, $this->line($name, 'rwlock'), $ttl, $wait, $rule);
     }
 
     public function writeLock(string $name, float $ttl = 10.0, float $wait = 0.0): FakeLock
     {
         $rule = static fn (Line $line, int $id): bool => $line->admit($id);
-        return $this->acquire($this->line($name, 'rwlock'), $ttl, $wait, $rule, Role::WaitingToWrite)
-            ?? $this->busy($name);
+        return $this->take($name, $this->line($name, 'rwlock'), $ttl, $wait, $rule, Role::WaitingToWrite);
     }
 
     public function semaphore(string $name, int $permits, float $ttl = 10.0, float $wait = 0.0): FakeLock
     {
         Check::that($permits >= 1, "permits is $permits; a semaphore needs at least 1");
         $rule = static fn (Line $line, int $id): bool => $line->admit($id, $permits);
-        return $this->acquire($this->line($name, 'semaphore'), $ttl, $wait, $rule) ?? $this->busy($name);
+        return $this->take($name, $this->line($name, 'semaphore'), $ttl, $wait, $rule);
     }
 
     public function leaderLatch(string $name, string $id = '', float $ttl = 10.0): FakeLeaderLatch
@@ -105,15 +103,30 @@ trait Recipes
     }
 
     /** @param \Closure(Line, int): bool $rule */
-    private function acquire(
+    private function take(
+        string $name,
         string $line,
         float $ttl,
         float $wait,
         \Closure $rule,
         Role $role = Role::Waiting,
-    ): ?FakeLock {
+    ): FakeLock {
         Check::ttl($ttl);
         $lock = new FakeLock($this->store, $line, $role);
+        if ($lock->await($wait, $rule)) {
+            return $lock;
+        }
+
+        $refusal = $lock->refusal("lock \"$this->prefix$name\" is held by another client");
+        $lock->release();
+        throw $refusal;
+    }
+
+    /** @param \Closure(Line, int): bool $rule */
+    private function acquire(string $line, float $ttl, float $wait, \Closure $rule): ?FakeLock
+    {
+        Check::ttl($ttl);
+        $lock = new FakeLock($this->store, $line);
         // A lock that is not returned is destroyed, and so gives up its position.
         return $lock->await($wait, $rule) ? $lock : null;
     }
@@ -128,10 +141,5 @@ trait Recipes
     private function inspect(string $line): Line
     {
         return $this->store->access(static fn (State $state): Line => $state->lines[$line] ?? new Line());
-    }
-
-    private function busy(string $name): never
-    {
-        throw Make::retryable(new LockBusyException("lock \"$this->prefix$name\" is held by another client"));
     }
 }

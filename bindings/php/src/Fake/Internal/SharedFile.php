@@ -83,7 +83,7 @@ final class SharedFile
     private function decode(string $stored): State
     {
         $ofServices = [Instance::class, HealthCheck::class];
-        $classes = ['allowed_classes' => [State::class, Record::class, Line::class, ...$ofServices]];
+        $classes = ['allowed_classes' => [State::class, Record::class, Line::class, Holder::class, ...$ofServices]];
         $isOurs = str_starts_with($stored, self::HEADER);
         $state = $isOurs ? @unserialize(substr($stored, strlen(self::HEADER)), $classes) : null;
         return $state instanceof State ? $state : throw new CorruptException(

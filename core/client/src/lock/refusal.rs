@@ -1,0 +1,84 @@
+//! Finds out who holds a lock that was refused.
+
+use bytes::Bytes;
+use cfgstore_proto::cfgstore::v1::LockHolders;
+use cfgstore_proto::etcdserverpb::RangeRequest;
+use cfgstore_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
+use cfgstore_proto::mvccpb::KeyValue;
+
+use super::lease::{is_queue_entry, oldest_entry};
+use super::value::MAX_HOLDER_BYTES;
+use crate::client::Client;
+use crate::data::keyspace::end_of_prefix;
+use crate::error::Result;
+use crate::transport::call::Call;
+
+/// The largest number of readers or permits among which a refusal looks for the caller's own process.
+pub const MAX_REPORTED_HOLDERS: usize = 32;
+
+/// What a caller learns who does not get a lock.
+#[derive(Debug, Default)]
+pub struct LockRefusal {
+    /// The values of the holders, the oldest first, or `None` if nobody has looked them up.
+    pub holders: Option<Vec<Bytes>>,
+}
+
+/// The outcome of a request for a lock that the store has answered.
+pub(crate) type Answer<T> = std::result::Result<T, LockRefusal>;
+
+impl LockRefusal {
+    pub(super) fn reported(holders: Option<LockHolders>) -> LockRefusal {
+        LockRefusal {
+            holders: holders.map(|holders| holders.values),
+        }
+    }
+
+    /// Returns a refusal after which a read would find no holder either, as with etcd's Lock service.
+    pub fn by_unknown_holder() -> LockRefusal {
+        LockRefusal {
+            holders: Some(Vec::new()),
+        }
+    }
+}
+
+/// Reads the value of the holder of the exclusive lock `name`, unless that has the lease `own_lease`. A failure only
+/// leaves the holder unknown, because the caller has its answer already.
+pub(super) async fn read_holder(client: &Client, name: &[u8], own_lease: i64) -> Vec<Bytes> {
+    match holding_entry(client, name).await {
+        Ok(Some(entry)) if entry.lease != own_lease && entry.value.len() <= MAX_HOLDER_BYTES => {
+            vec![entry.value]
+        }
+        _ => Vec::new(),
+    }
+}
+
+async fn holding_entry(client: &Client, name: &[u8]) -> Result<Option<KeyValue>> {
+    let first = async |request| {
+        let found = client.read_range(Call::read("lock", b""), request).await;
+        found.map(|found| found.kvs.into_iter().next())
+    };
+
+    let queue = Bytes::from([name, b"/"].concat());
+    let oldest = first(RangeRequest {
+        key: queue.clone(),
+        range_end: end_of_prefix(&queue),
+        sort_target: SortTarget::Create.into(),
+        sort_order: SortOrder::Ascend.into(),
+        limit: 1,
+        ..Default::default()
+    })
+    .await?;
+    if oldest.as_ref().is_none_or(|kv| is_queue_entry(&kv.key, &queue)) {
+        return Ok(oldest);
+    }
+
+    // The oldest key belongs to a longer name, such as `orders/42` beside `orders`.
+    let Some(entry) = oldest_entry(client, name).await? else {
+        return Ok(None);
+    };
+    first(RangeRequest {
+        key: entry.key,
+        ..Default::default()
+    })
+    .await
+}

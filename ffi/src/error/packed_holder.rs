@@ -1,0 +1,69 @@
+//! Keeps a lock's holder at the end of an error's message buffer, behind the message's NUL.
+//!
+//! The error's struct cannot grow, and it can hold no pointer, because callers copy it and never free it.
+
+use std::ffi::c_char;
+use std::ops::Range;
+
+use cfgstore_client::LockHolder;
+
+use super::{CFGSTORE_MESSAGE_BYTES, c_message, cfgstore_lock_holder_t};
+
+type Buffer = [c_char; CFGSTORE_MESSAGE_BYTES];
+
+const CLIENT: Range<usize> = before(CFGSTORE_MESSAGE_BYTES, LockHolder::MAX_CLIENT_BYTES);
+const HOST: Range<usize> = before(CLIENT.start, LockHolder::MAX_HOST_BYTES);
+const SINCE: Range<usize> = before(HOST.start, size_of::<i64>());
+const PID: Range<usize> = before(SINCE.start, size_of::<u32>());
+const IS_THIS_PROCESS: usize = PID.start - 1;
+/// One byte remains for the NUL.
+const MAX_MESSAGE_BYTES: usize = IS_THIS_PROCESS - 1;
+
+const fn before(end: usize, size_bytes: usize) -> Range<usize> {
+    end - size_bytes..end
+}
+
+/// Returns a buffer with the message and the holder, and the length of the message.
+pub(super) fn after_message(message: &str, holder: &LockHolder) -> (Buffer, usize) {
+    // The message quotes all names, so it has no NUL that `c_message` would replace with more bytes.
+    let mut end = message.len().min(MAX_MESSAGE_BYTES);
+    while !message.is_char_boundary(end) {
+        end -= 1;
+    }
+    let (mut buffer, length) = c_message(&message[..end]);
+
+    buffer[IS_THIS_PROCESS] = holder.is_this_process.into();
+    write(&mut buffer[PID], &holder.pid.to_ne_bytes());
+    write(&mut buffer[SINCE], &holder.since_unix_ms.to_ne_bytes());
+    write(&mut buffer[HOST], holder.host.as_bytes());
+    write(&mut buffer[CLIENT], holder.client.as_bytes());
+    (buffer, length)
+}
+
+pub(super) fn unpack(buffer: &Buffer) -> cfgstore_lock_holder_t {
+    cfgstore_lock_holder_t {
+        since_unix_ms: i64::from_ne_bytes(number(&buffer[SINCE])),
+        pid: u32::from_ne_bytes(number(&buffer[PID])),
+        is_this_process: buffer[IS_THIS_PROCESS] != 0,
+        reserved: [0; 4],
+        host: terminated(&buffer[HOST]),
+        client: terminated(&buffer[CLIENT]),
+    }
+}
+
+fn write(field: &mut [c_char], bytes: &[u8]) {
+    for (to, from) in field.iter_mut().zip(bytes) {
+        *to = c_char::from_ne_bytes([*from]);
+    }
+}
+
+fn number<const N: usize>(field: &[c_char]) -> [u8; N] {
+    std::array::from_fn(|index| field[index].to_ne_bytes()[0])
+}
+
+/// Copies a text into a larger array, whose rest is zero.
+fn terminated<const N: usize>(field: &[c_char]) -> [c_char; N] {
+    let mut text = [0; N];
+    text[..field.len()].copy_from_slice(field);
+    text
+}
