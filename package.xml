@@ -42,6 +42,7 @@
    <file name="core/check/src/exposed.rs" role="src"/>
    <file name="core/check/src/facts.rs" role="src"/>
    <file name="core/check/src/flags.rs" role="src"/>
+   <file name="core/check/src/forgotten_env.rs" role="src"/>
    <file name="core/check/src/hidden_paths.rs" role="src"/>
    <file name="core/check/src/laravel.rs" role="src"/>
    <file name="core/check/src/lib.rs" role="src"/>

@@ -14,6 +14,7 @@ use cfgstore_proto::mvccpb::KeyValue;
 use futures_util::future::try_join_all;
 
 use crate::change::Write;
+use crate::forgotten_env::environment_to_read;
 use crate::laravel;
 use crate::undone::Edit;
 use crate::variables::document_above;
@@ -121,6 +122,7 @@ impl Facts {
                     Name::of_key(&it.key)
                         .map(|it| it.0)
                         .or_else(|| successor(&it.key))
+                        .or_else(|| environment_to_read(it))
                 })
                 .map(|it| it.folder()),
         );

@@ -10,6 +10,7 @@ mod change;
 mod exposed;
 mod facts;
 mod flags;
+mod forgotten_env;
 mod hidden_paths;
 mod laravel;
 mod likely_secrets;
@@ -64,6 +65,7 @@ pub fn check(writes: &[Write], facts: &Facts, keyring: Option<&Keyring>) -> Vec<
     }
     for write in writes {
         let change = &Change::new(write, facts.value(&write.key), keyring);
+        warnings.extend(forgotten_env::check(change, facts));
         warnings.extend(secrets::check(change, keyring));
         warnings.extend(flags::check(change));
         warnings.extend(misplaced_promotion_list(change));

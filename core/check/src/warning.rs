@@ -68,6 +68,8 @@ pub enum Kind {
     HiddenFromReview,
     /// A string in a document of variables becomes a number or a boolean.
     UnquotedVariable,
+    /// `NAME=value` is stored in a key that is named like an environment.
+    ForgottenEnv,
 }
 
 impl Kind {
@@ -75,7 +77,7 @@ impl Kind {
     pub fn is_strict(self) -> bool {
         !matches!(
             self,
-            Kind::LaravelIdentity | Kind::HiddenFromReview | Kind::UnquotedVariable
+            Kind::LaravelIdentity | Kind::HiddenFromReview | Kind::UnquotedVariable | Kind::ForgottenEnv
         )
     }
 }

@@ -207,6 +207,7 @@ def test_the_table_has_every_kind():
     variants = re.findall(r"^    (\w+),$", (harness.ROOT / "core/check/src/warning.rs").read_text(), re.MULTILINE)
     # Other tests have the kinds that need a declared environment, and that --strict accepts.
     kinds = [case.kind for case in CASES] + ["laravel_identity", "hidden_from_review", "unquoted_variable"]
+    kinds.append("forgotten_env")
     assert {it.lower() for it in variants} == {it.replace("_", "") for it in kinds}
 
 
