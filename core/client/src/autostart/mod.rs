@@ -46,7 +46,7 @@ use tokio::time::{Instant, sleep};
 use crate::error::{Error, ErrorKind, Result};
 use crate::settings::address::Address;
 use crate::settings::credentials::{Credentials, Password, TlsOptions};
-use crate::settings::host::{HostPaths, packaged_agent_advice};
+use crate::settings::host::{HostPaths, host_store_advice, packaged_agent_advice};
 use crate::settings::join_token;
 use crate::settings::options::Options;
 use crate::settings::requirement::RequireEndpoints;
@@ -263,9 +263,10 @@ impl Autostart {
             }
             // Write permission for another user's store would bypass all its access rules.
             ErrorKind::Denied => format!(
-                "; a store that several users share must run as a service, so start that (see \
+                "{}; a store that several users share must run as a service, so start that (see \
                  docs/local-access.md); otherwise, set cfgstore.data_dir or CFGSTORE_DATA_DIR to a directory \
                  of user {}{}",
+                host_store_advice(path).map_or_else(String::new, |advice| format!("; {advice}")),
                 effective_user_id(),
                 cfgstore_os::container::entrypoint_advice()
             ),

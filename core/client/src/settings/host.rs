@@ -147,6 +147,20 @@ pub(crate) fn packaged_agent_advice(user: u32) -> Option<String> {
     })
 }
 
+/// Names the command that gives this user the host's store, if `dir` is in the default data directory only because the
+/// host has none. The user of a web server can rarely write to its home directory.
+pub(crate) fn host_store_advice(dir: &Path) -> Option<String> {
+    let is_default = data_dir_variable().is_none() && dir.starts_with(default_data_dir());
+    if !is_default || Path::new(SYSTEM_DATA_DIR).exists() || effective_user_id() == 0 {
+        return None;
+    }
+    let user = cfgstore_os::User::name_of(effective_user_id());
+    let group = cfgstore_os::group_name(rustix::process::getegid().as_raw());
+    Some(format!(
+        "run `install -d -m 700 -o {user} -g {group} {SYSTEM_DATA_DIR}` as root, and restart this program or php-fpm"
+    ))
+}
+
 /// Paths within a data directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HostPaths {
