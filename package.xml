@@ -226,6 +226,7 @@
    <file name="core/cli/src/commands/hosts.rs" role="src"/>
    <file name="core/cli/src/commands/invite.rs" role="src"/>
    <file name="core/cli/src/commands/join.rs" role="src"/>
+   <file name="core/cli/src/commands/join/backup_folder.rs" role="src"/>
    <file name="core/cli/src/commands/keyring.rs" role="src"/>
    <file name="core/cli/src/commands/keyring/file.rs" role="src"/>
    <file name="core/cli/src/commands/keyring/proposals.rs" role="src"/>

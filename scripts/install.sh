@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Copies parts of a finished build (default: those that it has) into the system, or removes them. It compiles
-# nothing, changes no setting and touches no data.
+# nothing, changes no setting and touches no data. For the server, root also gets the folder for backups.
 # usage: install.sh [--remove] DIRECTORY [server] [php] [c | c-runtime | c-dev]
 # DESTDIR, PREFIX (/usr/local) and LIBDIR (PREFIX/lib) have their usual meanings. PHP_CONFIG selects the PHP.
 set -euo pipefail
@@ -57,6 +57,16 @@ server() {
     if [ -z "$root" ] && [ -e /usr/bin/cfgstored ] && [ ! /usr/bin/cfgstored -ef "$prefix/bin/cfgstored" ]; then
         echo "install: the systemd units start /usr/bin/cfgstored, and so may PHP; remove that, or install with PREFIX=/usr" >&2
     fi
+    [ -n "$root" ] || [ "$(id -u)" -ne 0 ] || create_backup_folder
+}
+
+# A member that a web server's user runs could not create this folder. Without a store, it belongs to root, and
+# `cfgctl cluster create` or `cfgctl join` gives it to the store's user.
+create_backup_folder() {
+    local backups=/var/backups/cfgstore owner
+    owner=$(stat -L -c %u /var/lib/cfgstore 2>/dev/null || echo 0)
+    [ -e $backups ] || install -d -m 700 -o "$owner" $backups ||
+        echo "install: cannot create $backups; a member of a cluster needs it, or --backup-dir" >&2
 }
 
 c-runtime() {

@@ -1,5 +1,7 @@
 //! `cfgctl join` and `leave`, and the commands of `cfgctl cluster` that change a cluster.
 
+mod backup_folder;
+
 use std::time::Duration;
 
 use cfgstore_client::{Address, Client};
@@ -15,7 +17,7 @@ use crate::failure::Failure;
 use crate::output::Output;
 use crate::progress::Progress;
 use crate::views::host_server::expected_place;
-use crate::views::local::{LocalServer, become_owner, lock_stopped};
+use crate::views::local::{LocalServer, become_owner, host_paths, lock_stopped};
 use crate::{clients, input, question};
 
 const ROTATION_POLLS: usize = 15;
@@ -54,6 +56,7 @@ pub async fn create(
             request.address.host
         )));
     }
+    backup_folder::prepare(host_paths(connection)?.data_dir());
     let server = LocalServer::connect(connection).await?;
     let (role, _) = server.switch("create", &request).await?;
     let token = async |kind: Kind, uses| {
@@ -105,6 +108,9 @@ pub async fn join(connection: &Connection, join: Join, output: &mut Output) -> R
     if let Some((paths, _)) = expected_place(&clients::options(connection, false)?) {
         cfgstore_join::enroll::repair_trust(&cfgstore_join::Folder::of_host(paths.data_dir()), &token)
             .await?;
+    }
+    if token.kind == Kind::Member {
+        backup_folder::prepare(host_paths(connection)?.data_dir());
     }
     // A server that this command starts must not join by itself, without these options.
     cfgstore_client::join_token::ignore();

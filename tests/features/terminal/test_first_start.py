@@ -1,0 +1,46 @@
+"""A host on which cfgstore was installed without a package."""
+
+import re
+
+import pytest
+from features.terminal.namespace_host import new_host
+from harness import ROOT
+
+pytestmark = pytest.mark.root
+
+AS_WEB = "setpriv --reuid www-data --regid www-data --init-groups"
+PUT = "php -d cfgstore.timeout=60 -r 'echo (new Cfgstore\\Client())->put(\"a\", 1);'"
+WEB_STORE = "install -d -m 700 -o www-data -g www-data /var/lib/cfgstore"
+BACKUPS_OWNER = "stat -c '%U %a' /var/backups/cfgstore"
+INSTALL = f"mkdir -p bin/share; PREFIX=/tmp/prefix {ROOT}/scripts/install.sh bin server"
+
+
+@pytest.fixture
+def host(store):
+    with new_host(store) as host:
+        host.sh("mount -t tmpfs -o mode=755 tmpfs /var; mkdir /var/lib /var/www")
+        yield host
+
+
+def test_the_first_remedy_gives_the_web_server_a_store(host):
+    # php-fpm sets HOME, and other servers may not.
+    for home in "env -u HOME", "env HOME=/var/www":
+        failed = host.run(f"{home} {AS_WEB} {PUT}")
+        assert re.search("Permission denied[^;]*; run `([^`]+)`", failed.stdout + failed.stderr)[1] == WEB_STORE
+
+    chosen = host.run(f"CFGSTORE_DATA_DIR=/var/www/store {AS_WEB} {PUT}")
+    assert "Permission denied" in chosen.stdout + chosen.stderr and "install -d" not in chosen.stdout + chosen.stderr
+
+    assert host.sh(f"{WEB_STORE}; HOME=/var/www {AS_WEB} {PUT}") == "2"
+
+
+def test_make_install_gives_the_backup_folder_to_the_user_of_the_store(host):
+    host.sh(f"DESTDIR=/tmp/staged; export DESTDIR; {INSTALL}; [ ! -e /var/backups ] && [ ! -e /tmp/staged/var ]")
+    assert host.sh(f"{WEB_STORE}; {INSTALL}; {BACKUPS_OWNER}") == "www-data 700"
+
+
+def test_a_new_cluster_takes_backups_if_its_store_is_newer_than_the_installation(host):
+    assert host.sh(f"{INSTALL}; {BACKUPS_OWNER}") == "root 700"
+    host.sh(f"{WEB_STORE}; cfgctl --timeout 60 cluster create --address 127.0.0.1")
+    assert host.sh("cfgctl --timeout 60 backup create").startswith("/var/backups/cfgstore/")
+    assert host.sh(BACKUPS_OWNER) == "www-data 700"
