@@ -5,7 +5,7 @@ import tarfile
 import time
 from pathlib import Path
 
-from compat import environments, invitations, kill_switches, saved, sites
+from compat import environments, invitations, kill_switches, locks, saved, sites
 from compat.discovery import Discovery
 from compat.stored import (
     FIXTURES,
@@ -416,6 +416,13 @@ def create(workspace, target):
         original = kill_switches.create(workspace, root)
         for name, files in kill_switches.FILES.items():
             pack(f"kill-switches-{name}", root, files, {"kind": "kill-switches"}, original)
+
+    if workspace.knows("\n  locks ", "cfgctl"):
+        root = workspace.directory / "locks"
+        root.mkdir(mode=0o700)
+        original = locks.create(workspace, root)
+        for name, files in locks.FILES.items():
+            pack(f"locks-{name}", root, files, {"kind": "locks"}, original)
 
     root = workspace.directory / "flags"
     root.mkdir(mode=0o700)

@@ -9,7 +9,7 @@ import json
 import re
 import tarfile
 
-from compat import environments, invitations, kill_switches, saved, sites
+from compat import environments, invitations, kill_switches, locks, saved, sites
 from compat.discovery import Discovery
 from compat.workspace import HERE, b64, new_url
 from compat.zookeeper import ZooKeeper
@@ -203,6 +203,8 @@ def open_fixture(workspace, root, about):
         return read_evicted(workspace.start(root / "store"))
     if kind == "kill-switches":
         return kill_switches.read(workspace, root)
+    if kind == "locks":
+        return locks.read(workspace, root)
     if kind == "saved":
         return saved.read(workspace, root)
     if kind == "sites":

@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 
 from compat.load import through_host, through_member
+from compat.mixed_locks import MixedLocks
 from compat.populate import purge_log
 from compat.system import Host, Member
 from compat.workspace import HERE, RELEASES, Workspace, b64
@@ -33,6 +34,8 @@ LACKS["df00768"] = LACKS["194d852a"] | {"expiring", "services", "drafts", "chang
 LACKS["e4e3073"] = LACKS["df00768"] | {"recipes", "users", "logins", "queues", "zookeeper"}
 # The agents of these releases hand no lock over to their successors.
 WITHOUT_HANDOVER = "e4e3073", "df00768", "194d852a", "9c63514c", "f9d479b4"
+# These releases store no holder with a lock, and pass none on.
+WITHOUT_HOLDERS = "522a5ff5", "8fd342bf"
 # The text of the FailedPrecondition that a member of the new build responds with.
 REFUSAL = "runs a version of cfgstore without this feature"
 
@@ -281,3 +284,10 @@ def test_a_sleeping_job_keeps_its_lock_once_its_agent_and_extension_are_upgraded
     assert locks_held(host) == (3 if hands_locks_over else 1)
     assert sleeping("$a->isHeld()") == hands_locks_over
     assert checking("$b->isHeld()") and upgraded("$d->isHeld()")
+
+
+@pytest.mark.long
+def test_old_and_new_programs_share_their_locks(world, old_commit, old_build):
+    if old_commit.startswith(WITHOUT_HANDOVER):
+        pytest.skip("this release is too old for the test")
+    MixedLocks(world, old_build, old_knows_holders=not old_commit.startswith(WITHOUT_HOLDERS)).run()

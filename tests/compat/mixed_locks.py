@@ -1,0 +1,88 @@
+"""Takes locks through every mix of an old and a new extension, agent and member, in one cluster."""
+
+import dataclasses
+import itertools
+import json
+
+from harness import Cluster, eventually, free_port
+from harness.jobs import Job
+
+# What a holder calls, and a call that it keeps out.
+CALLS = {
+    "lock": ("lock('%s', ttl: 3600", "lock('%s'"),
+    "rwlock": ("writeLock('%s', ttl: 3600", "readLock('%s'"),
+    "semaphore": ("semaphore('%s', 1, ttl: 3600", "semaphore('%s', 1"),
+}
+ATTEMPT = """(function () use ($c) { try { $c->%s); } catch (Cfgstore\\Exception\\LockBusyException $e) {
+    return ['pid' => $e->holderPid ?? null]; } })()""".replace("\n", "")
+
+
+@dataclasses.dataclass
+class Route:
+    """A PHP process, and which of the programs between it and the store know of holders."""
+
+    job: Job
+    extension_knows: bool
+    servers_know: bool
+
+    def stores_holder(self, kind):
+        # The client itself writes the key of a semaphore's participant.
+        return self.extension_knows and (self.servers_know or kind == "semaphore")
+
+
+class MixedLocks:
+    def __init__(self, world, old_build, old_knows_holders):
+        self.world = world
+        self.builds = {"old": old_build, "new": world.build}
+        self.knows = {"old": old_knows_holders, "new": True}
+
+    def run(self):
+        members = self.start_members()
+        routes = self.start_routes(members)
+        for number, (holder, kind) in enumerate(itertools.product(routes, CALLS)):
+            self.contend(members["new"], f"/shop/{number}/", kind, holder, routes)
+
+    def start_members(self):
+        peers = {age: f"http://127.0.0.1:{free_port()}" for age in self.builds}
+        flags = ["--initial-cluster", ",".join(f"{age}={url}" for age, url in peers.items())]
+        # A busy machine must not cause further elections.
+        flags += ["--listen-client-urls", "http://127.0.0.1:0", "--election-timeout=5000"]
+        members = {
+            age: self.world.host(age, "--name", age, "--listen-peer-urls", url, *flags, build=self.builds[age])
+            for age, url in peers.items()
+        }
+        Cluster(members.values()).start()
+        return members
+
+    def start_routes(self, members):
+        routes = []
+        for agent_age, member_age in itertools.product(self.builds, repeat=2):
+            name = f"{agent_age}-agent-of-{member_age}"
+            agent = self.world.host(name, "--endpoints", members[member_age].url, build=self.builds[agent_age]).start()
+            for extension_age, build in self.builds.items():
+                agent.build = build
+                job = Job(self.world, agent, f"cfgstore.endpoints={agent.socket}")
+                routes.append(Route(job, self.knows[extension_age], self.knows[agent_age] and self.knows[member_age]))
+        return routes
+
+    def contend(self, new_member, name, kind, holder, routes):
+        def listed():
+            (lock,) = json.loads(new_member.ctl("--json", "locks", name))["locks"]
+            return lock
+
+        take, rival = (call % name for call in CALLS[kind])
+        token = holder.job(f"($held = $c->{take}))->token")
+        pid = holder.job.process.pid if holder.stores_holder(kind) else None
+        assert [(caller["pid"], caller["token"]) for caller in listed()["holders"]] == [(pid, token)]
+
+        for route, wait in itertools.product(routes, (0, 0.01)):
+            refusal = route.job(ATTEMPT % f"{rival}, wait: {wait}")
+            assert refusal == {"pid": pid if route.extension_knows else None}, (kind, holder, route, wait)
+
+        # The waiter differs from the holder in all three programs.
+        waiter = routes[-1 - routes.index(holder)]
+        waiter.job.send(f"($held = $c->{take}, wait: 3600))->token")
+        eventually(lambda: listed()["waiters"], "the waiter")
+        holder.job("$held->release()")
+        assert json.loads(waiter.job.process.stdout.readline()) > token
+        waiter.job("$held->release()")
