@@ -212,6 +212,7 @@ elif [ "${1:-}" = --case ]; then
     mount -t tmpfs tmpfs "${source%/*}"
     mount -t tmpfs tmpfs /dev/shm
     overlay /usr /etc /var/lib
+    if [ -d /var/backups ]; then overlay /var/backups; fi
     # An installation on this machine must not take part.
     rm -rf /var/lib/cfgstore /etc/cfgstore /usr/{,local/}bin/{cfgstored,cfgctl}
     if [ -d /run/cfgstored ]; then mount -t tmpfs tmpfs /run; fi
