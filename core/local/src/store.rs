@@ -14,6 +14,7 @@ mod keys;
 mod layered;
 mod lock;
 mod lookup;
+mod pitfalls;
 mod read;
 mod released;
 mod services;
@@ -21,6 +22,7 @@ mod state;
 mod status;
 #[cfg(test)]
 mod tests;
+mod value_watch;
 mod write;
 
 use std::sync::Arc;
@@ -41,6 +43,7 @@ pub use lookup::Found;
 pub use services::ServiceWatch;
 use state::{Shared, State};
 pub use status::MirrorStatus;
+pub use value_watch::{Reading, ValueWatch};
 pub use write::Watch;
 
 /// Settings for the reads of a [`Store`].

@@ -23,7 +23,7 @@ pub use files::{
 };
 pub use listen::listen_ahead;
 pub use machine::Machine;
-pub use poll::{Epoll, Event, is_readable};
+pub use poll::{Epoll, Event, is_readable, wait_readable};
 pub use process::{
     block_all_signals, clock_ticks_per_sec, close, count_forks, forks, has_signal, lineage, on_fork_in_child,
     parent_process, process_start,

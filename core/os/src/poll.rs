@@ -2,6 +2,7 @@
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::time::Duration;
 
 use rustix::event::{EventfdFlags, PollFd, PollFlags, Timespec, epoll, eventfd, poll};
 
@@ -60,6 +61,12 @@ impl AsFd for Event {
 /// Returns whether reading would not block now: data, end of stream, or an error to be read.
 pub fn is_readable(fd: BorrowedFd<'_>) -> bool {
     poll(&mut [PollFd::new(&fd, PollFlags::IN)], Some(&Timespec::default())) == Ok(1)
+}
+
+/// Sleeps until a descriptor is readable, a signal handler has run on this thread, or the time is over.
+pub fn wait_readable(fd: BorrowedFd<'_>, limit: Duration) {
+    let limit = Timespec::try_from(limit).ok();
+    let _ = poll(&mut [PollFd::new(&fd, PollFlags::IN)], limit.as_ref());
 }
 
 #[cfg(test)]

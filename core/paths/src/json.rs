@@ -29,6 +29,44 @@ pub fn parse(document: &[u8]) -> Option<&str> {
         .map(RawValue::get)
 }
 
+/// Returns whether two values are equal, or are JSON that differs only in white space and escapes.
+pub fn is_same(left: &[u8], right: &[u8]) -> bool {
+    if left == right {
+        return true;
+    }
+    match (parse(left), parse(right)) {
+        (Some(left), Some(right)) => tokens(left).eq(tokens(right)),
+        _ => false,
+    }
+}
+
+/// Splits valid JSON into its strings, each with the usual escapes, and its other characters, without white space.
+fn tokens(mut rest: &str) -> impl Iterator<Item = Cow<'_, str>> {
+    std::iter::from_fn(move || {
+        rest = rest.trim_ascii_start();
+        let length = if rest.starts_with('"') {
+            let mut values = serde_json::Deserializer::from_str(rest).into_iter::<&RawValue>();
+            values.next()?.ok()?.get().len()
+        } else {
+            1
+        };
+        let token;
+        (token, rest) = rest.split_at_checked(length)?;
+
+        if token.contains('\\')
+            && let Some(text) = unquote(token)
+        {
+            return Some(quote(&text).into());
+        }
+        Some(token.into())
+    })
+}
+
+/// Returns the text of a JSON string.
+pub fn unquote(string: &str) -> Option<String> {
+    serde_json::from_str(string).ok()
+}
+
 /// Returns a name or a text as a JSON string.
 pub(crate) fn quote(text: &str) -> String {
     serde_json::Value::from(text).to_string()

@@ -98,10 +98,15 @@ impl Watch {
     pub(crate) fn new(client: Client, options: WatchOptions) -> Result<Watch> {
         checked_revision(options.from_revision)?;
         let span_in = |keyspace: &Keyspace| -> Result<Span> {
-            if options.single {
+            if let Some(last) = &options.last {
+                let range_end = if *last == options.start {
+                    Bytes::new()
+                } else {
+                    [&keyspace.key(last)?[..], b"\0"].concat().into()
+                };
                 return Ok(Span {
                     key: keyspace.key(&options.start)?,
-                    range_end: Bytes::new(),
+                    range_end,
                     hides_reserved: false,
                 });
             }

@@ -11,7 +11,7 @@ pub(crate) use daemon::Starter;
 pub use daemon::start_in_background;
 pub(crate) use fork_local::ForkLocal;
 pub(crate) use library::current_object_path;
-pub(crate) use poll::Timer;
+pub use poll::Timer;
 pub(crate) use process::{User, host_name, other_owner, with_fs_user, with_signals_blocked};
 
 use std::fs::File;

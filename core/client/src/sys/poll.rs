@@ -8,9 +8,10 @@ use std::time::Duration;
 use super::check;
 
 /// A descriptor that becomes readable after a delay.
-pub(crate) struct Timer(OwnedFd);
+pub struct Timer(OwnedFd);
 
 impl Timer {
+    /// Creates a timer that is not armed.
     pub fn new() -> io::Result<Timer> {
         let flags = libc::TFD_CLOEXEC | libc::TFD_NONBLOCK;
         // SAFETY: the call takes no pointers, and hands over a new descriptor if it succeeds.

@@ -1,7 +1,7 @@
 //! The state that all users of a store share, and how it advances.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
@@ -16,6 +16,7 @@ use super::flags::Flags;
 use super::layered::Layered;
 use super::released::Request;
 use super::services::Lookups;
+use crate::pitfalls::Journal;
 use crate::releases::{ReleaseMode, Steps};
 use crate::source::CHECK_EVERY_MS;
 use crate::sys::coarse_now_ms;
@@ -43,7 +44,7 @@ impl Position {
         }
     }
 
-    fn includes(self, other: Position) -> bool {
+    pub fn includes(self, other: Position) -> bool {
         self.cluster_id == other.cluster_id && self.revision >= other.revision
     }
 }
@@ -132,6 +133,7 @@ pub(super) struct Shared {
     /// Boxed, to keep what every read needs close together.
     pub lookups: Box<Lookups>,
     pub flags: Box<Flags>,
+    pub journal: Box<Mutex<Journal>>,
     max_staleness: Option<Duration>,
     /// Declared last, so that the connection closes before an in-process member stops.
     _keep_alive: Box<dyn Send + Sync>,
@@ -161,6 +163,7 @@ impl Shared {
             last_seen: ArcSwap::default(),
             lookups: Box::default(),
             flags: Box::default(),
+            journal: Box::default(),
             max_staleness: reads.max_staleness,
             _keep_alive: keep_alive,
         })

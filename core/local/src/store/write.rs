@@ -78,6 +78,8 @@ impl Store {
             if result.is_err() {
                 // A retry that was based on a candidate would conflict for ever.
                 self.drop_ended_releases();
+            } else {
+                self.with_journal(|journal| journal.note_write(revision));
             }
             self.move_pin();
         }
@@ -165,6 +167,19 @@ impl Watch {
             });
         }
         Ok(batch)
+    }
+
+    /// Returns the last revision that the watch has delivered or will not deliver.
+    pub fn passed(&self) -> StoreRevision {
+        StoreRevision {
+            cluster_id: self.watch.cluster_id(),
+            revision: self.watch.position() - 1,
+        }
+    }
+
+    /// Returns the store that it keeps alive.
+    pub fn store(&self) -> &Store {
+        &self.store
     }
 
     /// See [`blocking::Watch::fd`].

@@ -10,7 +10,8 @@ use crate::error::Error;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WatchOptions {
     pub(super) start: Vec<u8>,
-    pub(super) single: bool,
+    /// The last of the watched keys. If `None`, `start` is a prefix.
+    pub(super) last: Option<Vec<u8>>,
     pub(crate) from_revision: i64,
     pub(super) cluster_id: u64,
     pub(super) with_previous: bool,
@@ -21,10 +22,14 @@ pub struct WatchOptions {
 impl WatchOptions {
     /// Watches one key.
     pub fn key(key: impl AsRef<[u8]>) -> WatchOptions {
-        let start = key.as_ref().to_vec();
+        WatchOptions::between(&key, &key)
+    }
+
+    /// Watches the keys from `first` to `last`, including both.
+    pub fn between(first: impl AsRef<[u8]>, last: impl AsRef<[u8]>) -> WatchOptions {
         WatchOptions {
-            start,
-            single: true,
+            start: first.as_ref().to_vec(),
+            last: Some(last.as_ref().to_vec()),
             from_revision: 0,
             cluster_id: 0,
             with_previous: false,
@@ -36,7 +41,7 @@ impl WatchOptions {
     /// Watches all keys that start with `prefix`. An empty prefix selects all keys under the client's prefix.
     pub fn prefix(prefix: impl AsRef<[u8]>) -> WatchOptions {
         WatchOptions {
-            single: false,
+            last: None,
             ..WatchOptions::key(prefix)
         }
     }

@@ -1,0 +1,145 @@
+//! Calls that work as documented, but hardly ever as their caller expects. PHP and Python log each kind once.
+
+mod journal;
+mod keys;
+
+use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
+
+use cfgstore_common::quoted_key;
+
+pub use journal::Journal;
+pub use keys::{Keys, LayeredKeys};
+
+/// One bit for each [`Pitfall`] that this process has logged.
+static LOGGED: AtomicU8 = AtomicU8::new(0);
+
+/// A kind of mistake.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Pitfall {
+    /// A watch names a field of a document, and so never fires.
+    WatchOfField,
+    /// A deletion names a field, and so deletes nothing.
+    DeletionOfField,
+    /// A call for the history of a key names a field, which has none.
+    HistoryOfField,
+    /// A watch delivers a change that an earlier watch of the same keys has delivered.
+    Replay,
+    /// A watch starts after a change that the program has not read.
+    UnreadChange,
+    /// The program only tests or drops the object of a lock, which releases it.
+    UnkeptLock,
+    /// A client's prefix is the address of a server.
+    AddressAsPrefix,
+}
+
+/// What a language calls the cures.
+pub struct Cures {
+    /// The method that watches a value.
+    pub watch_value: &'static str,
+    /// The way to hold a lock for a block.
+    pub with_lock: &'static str,
+}
+
+impl Pitfall {
+    /// Returns whether it is still worth looking for this mistake.
+    pub fn is_due(self) -> bool {
+        LOGGED.load(Relaxed) & self.bit() == 0
+    }
+
+    /// Returns the line for the log, unless this process has had one for this mistake. `name` is the call's argument.
+    pub fn line_once(self, name: &[u8], cures: &Cures) -> Option<String> {
+        let is_first = LOGGED.fetch_or(self.bit(), Relaxed) & self.bit() == 0;
+        is_first.then(|| self.line(&quoted_key(name), cures))
+    }
+
+    fn bit(self) -> u8 {
+        1 << self as u8
+    }
+
+    fn line(self, name: &str, cures: &Cures) -> String {
+        let Cures {
+            watch_value,
+            with_lock,
+        } = cures;
+        match self {
+            Pitfall::WatchOfField => format!(
+                "the watch of {name} reports nothing, because that is a field of a document, and this call watches \
+                 keys; use {watch_value}({name})"
+            ),
+            Pitfall::DeletionOfField => format!(
+                "nothing was deleted, because {name} is a field of a document and no key; use remove({name})"
+            ),
+            Pitfall::HistoryOfField => {
+                format!("{name} has no history, because it is a field of a document; name the document's key")
+            }
+            Pitfall::Replay => format!(
+                "the watch of {name} repeats changes that an earlier watch has delivered, because each new watch \
+                 starts after the last read; use {watch_value}(), or keep one watch"
+            ),
+            Pitfall::UnreadChange => format!(
+                "{name} has changed since this program last read it, and the new watch starts after that change; use \
+                 {watch_value}(), which begins with the present value"
+            ),
+            Pitfall::UnkeptLock => format!(
+                "the lock {name} protects nothing, because the program does not keep its object, and so releases it \
+                 at once; use {with_lock}"
+            ),
+            // An address may contain a password.
+            Pitfall::AddressAsPrefix => {
+                "the client's prefix looks like the address of a server, but is only put in \
+                 front of each key; to choose a server, use new Cfgstore\\Client(endpoints: '…')"
+                    .to_owned()
+            }
+        }
+    }
+}
+
+/// Returns whether a prefix is more likely an address. A prefix such as `tenant:42` is not.
+pub fn is_like_address(prefix: &[u8]) -> bool {
+    let Ok(text) = str::from_utf8(prefix) else {
+        return false;
+    };
+    let first = text.trim().split(',').next().unwrap_or_default();
+    let first = first.strip_prefix("agent:").unwrap_or(first).to_ascii_lowercase();
+
+    let schemes = ["http://", "https://", "tcp://", "unix:/", "embedded:/"];
+    if schemes.iter().any(|scheme| first.starts_with(scheme)) || first.ends_with(".sock") {
+        return true;
+    }
+
+    let is_machine = |host: &str| {
+        let address = host.trim_start_matches('[').trim_end_matches(']');
+        host == "localhost" || address.parse::<std::net::IpAddr>().is_ok()
+    };
+    match first.rsplit_once(':') {
+        Some((host, port)) if port.parse::<u16>().is_ok() && !host.contains('/') => {
+            is_machine(host) || host.contains('.') || port == "2379"
+        }
+        _ => is_machine(&first),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn addresses_differ_from_prefixes() {
+        let addresses = "http://a:2379 HTTPS://a agent:http://a:1,http://b:1 unix:///run/c.sock /run/c.sock localhost \
+            localhost:1 10.0.0.1 10.0.0.1:23790 [::1]:2379 config.example.org:443 etcd:2379 a:2379,b:2379";
+        for address in addresses.split_whitespace() {
+            assert!(is_like_address(address.as_bytes()), "{address}");
+        }
+        for prefix in [
+            "",
+            "/shop/",
+            "shop:",
+            "tenant:42",
+            "agent:7/",
+            "/hosts/a.b:80",
+            "example.org/",
+        ] {
+            assert!(!is_like_address(prefix.as_bytes()), "{prefix}");
+        }
+    }
+}

@@ -1,0 +1,184 @@
+//! What a program has learned from a store, and when.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Bound::{Included, Unbounded};
+
+use cfgstore_client::StoreRevision;
+use cfgstore_client::paths::path;
+
+use super::keys::LayeredKeys;
+
+/// Further names and prefixes are not recorded, and so give no hint.
+const MAX_NAMES: usize = 1_024;
+const MAX_PREFIXES: usize = 64;
+const MAX_NAME_BYTES: usize = 1_024;
+const MAX_OWN_WRITES: usize = 64;
+
+/// The last revision at which a program read each name, or followed each prefix. All names include the first layer.
+#[derive(Clone, Default)]
+pub struct Journal {
+    cluster_id: u64,
+    names: BTreeMap<Vec<u8>, Read>,
+    /// The listings, and the watches with their last delivered change.
+    prefixes: BTreeMap<Vec<u8>, i64>,
+    ended_watches: BTreeMap<Vec<u8>, i64>,
+    /// The revisions of the program's latest writes, oldest first.
+    own_writes: VecDeque<i64>,
+}
+
+#[derive(Clone, Copy)]
+struct Read {
+    revision: i64,
+    /// The length of the key that had the value, if there was one.
+    key_length: Option<usize>,
+}
+
+impl Journal {
+    /// Returns whether nothing has been recorded.
+    pub fn is_empty(&self) -> bool {
+        self.cluster_id == 0
+    }
+
+    /// Records the read of a key or path. `key_length` is that of the key that had the value.
+    pub fn note_read(&mut self, name: &[u8], key_length: Option<usize>, at: StoreRevision) {
+        self.enter(at);
+        let read = Read {
+            revision: at.revision,
+            key_length,
+        };
+        if let Some(known) = self.names.get_mut(name) {
+            if known.revision < read.revision {
+                *known = read;
+            }
+        } else if self.names.len() < MAX_NAMES && name.len() <= MAX_NAME_BYTES {
+            self.names.insert(name.to_vec(), read);
+        }
+    }
+
+    /// Records that the program has all keys of a prefix, from a listing or a watch.
+    pub fn note_prefix(&mut self, prefix: &[u8], at: StoreRevision) {
+        self.enter(at);
+        raise(&mut self.prefixes, prefix, at.revision);
+    }
+
+    /// Records the end of a watch that has delivered everything up to a revision.
+    pub fn note_ended_watch(&mut self, prefix: &[u8], at: StoreRevision) {
+        self.note_prefix(prefix, at);
+        raise(&mut self.ended_watches, prefix, at.revision);
+    }
+
+    /// Records a write. The program knows what it has written.
+    pub fn note_write(&mut self, revision: i64) {
+        if self.is_empty() {
+            return;
+        }
+        if self.own_writes.len() == MAX_OWN_WRITES {
+            self.own_writes.pop_front();
+        }
+        self.own_writes.push_back(revision);
+    }
+
+    /// Returns whether the program has read this name.
+    pub fn has_read(&self, name: &[u8]) -> bool {
+        self.names.contains_key(name)
+    }
+
+    /// Returns whether a watch of this prefix, which has ended, has delivered the changes of a revision.
+    pub fn has_delivered(&self, prefix: &[u8], at: StoreRevision) -> bool {
+        let delivered = self.ended_watches.get(prefix);
+        at.cluster_id == self.cluster_id && delivered.is_some_and(|&delivered| at.revision <= delivered)
+    }
+
+    /// Returns whether the program has read anything of a prefix before the revision `after` which a watch starts.
+    pub fn has_older_reads(&self, prefix: &[u8], after: StoreRevision) -> bool {
+        let overlaps = |other: &[u8]| other.starts_with(prefix) || prefix.starts_with(other);
+        let has_name = self
+            .names_below(prefix)
+            .any(|(_, read)| read.revision < after.revision);
+        let has_prefix =
+            (self.prefixes.iter()).any(|(other, &revision)| revision < after.revision && overlaps(other));
+        after.cluster_id == self.cluster_id && (has_name || has_prefix)
+    }
+
+    /// Returns a key that has changed since the program last read it, and before a watch that starts `after` a revision.
+    /// Neither `prefix` nor the result includes the first layer.
+    pub fn unread_change(&self, keys: &LayeredKeys, prefix: &[u8], after: i64) -> Option<Vec<u8>> {
+        let layer = &keys.layers[0][..];
+        let listing = keys.list(prefix)?;
+
+        for (key, changed_at) in &listing.keys {
+            let known_at = self.last_read_of(&[layer, key].concat());
+            let is_unread = known_at.is_some_and(|known_at| known_at < *changed_at);
+            if is_unread && *changed_at <= after && !self.may_have_written(*changed_at) {
+                return Some(key.clone());
+            }
+        }
+
+        // A key that is missing from a later listing may have been deleted after the watch's start.
+        if listing.revision > after {
+            return None;
+        }
+        let full_prefix = [layer, prefix].concat();
+        let last_write = self.own_writes.back().copied().unwrap_or(0);
+        for (name, read) in self.names_below(&full_prefix) {
+            let Some(key) = read.key_length.map(|length| &name[..length]) else {
+                continue;
+            };
+            let is_gone = key.starts_with(&full_prefix)
+                && listing.keys.iter().all(|(other, _)| *other != key[layer.len()..]);
+            let may_know = last_write > read.revision || self.last_whole_read_of(key) > Some(read.revision);
+            if is_gone && !may_know {
+                return Some(key[layer.len()..].to_vec());
+            }
+        }
+        None
+    }
+
+    /// Returns the revision of the oldest thing that the program believes about a key, if it has read any of it.
+    fn last_read_of(&self, key: &[u8]) -> Option<i64> {
+        let start = [key, b"."].concat();
+        let is_field = |name: &[u8], read: &Read| match read.key_length {
+            Some(length) => length == key.len(),
+            None => path::documents(name).any(|(document, _path)| document == key),
+        };
+        let fields = self
+            .names_below(&start)
+            .filter(|(name, read)| is_field(name, read));
+        let oldest_field = fields.map(|(_, read)| read.revision).min();
+        oldest_field.max(self.last_whole_read_of(key))
+    }
+
+    fn last_whole_read_of(&self, key: &[u8]) -> Option<i64> {
+        let prefixes = self.prefixes.iter().filter(|(prefix, _)| key.starts_with(prefix));
+        let listed = prefixes.map(|(_, &revision)| revision).max();
+        listed.max(self.names.get(key).map(|read| read.revision))
+    }
+
+    fn may_have_written(&self, revision: i64) -> bool {
+        let is_forgotten = self.own_writes.len() == MAX_OWN_WRITES && revision < self.own_writes[0];
+        is_forgotten || self.own_writes.contains(&revision)
+    }
+
+    fn names_below<'a>(&'a self, prefix: &'a [u8]) -> impl Iterator<Item = (&'a Vec<u8>, &'a Read)> {
+        let later = self.names.range::<[u8], _>((Included(prefix), Unbounded));
+        later.take_while(move |(name, _)| name.starts_with(prefix))
+    }
+
+    /// Forgets what the program has learned from another store, whose revisions mean nothing here.
+    fn enter(&mut self, at: StoreRevision) {
+        if self.cluster_id != at.cluster_id {
+            *self = Journal {
+                cluster_id: at.cluster_id,
+                ..Journal::default()
+            };
+        }
+    }
+}
+
+fn raise(revisions: &mut BTreeMap<Vec<u8>, i64>, prefix: &[u8], revision: i64) {
+    if let Some(known) = revisions.get_mut(prefix) {
+        *known = revision.max(*known);
+    } else if revisions.len() < MAX_PREFIXES && prefix.len() <= MAX_NAME_BYTES {
+        revisions.insert(prefix.to_vec(), revision);
+    }
+}

@@ -1,0 +1,134 @@
+//! Looks at the stored keys, apart from the reads of the program.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use cfgstore_client::blocking::Client;
+use cfgstore_client::paths::{json, path};
+use cfgstore_client::seal::is_envelope;
+use cfgstore_common::prefix_range_end;
+use cfgstore_mirror::Snapshot;
+use cfgstore_proto::etcdserverpb::RangeRequest;
+
+/// A hint is not worth a longer listing.
+const MAX_LISTED_KEYS: usize = 10_000;
+
+/// Where the keys are. What cannot be read there gives no hint.
+pub enum Keys {
+    /// A snapshot of the mirror.
+    Mirror(Arc<Snapshot>),
+    /// The server's newest revision.
+    Server(Client),
+}
+
+/// The keys that begin with a prefix.
+#[derive(Default)]
+pub(super) struct Listing {
+    /// Each key with the revision of its last change.
+    pub keys: Vec<(Vec<u8>, i64)>,
+    pub revision: i64,
+}
+
+impl Keys {
+    fn value(&self, key: &[u8]) -> Option<Bytes> {
+        match self {
+            Keys::Mirror(snapshot) => Some(Bytes::copy_from_slice(snapshot.get(key).ok()??.value)),
+            Keys::Server(client) => {
+                let request = RangeRequest {
+                    key: Bytes::copy_from_slice(key),
+                    ..RangeRequest::default()
+                };
+                let found = client.run(async |client| client.range_as_is(request).await);
+                Some(found.ok()?.kvs.pop()?.value)
+            }
+        }
+    }
+
+    fn list(&self, prefix: &[u8]) -> Option<Listing> {
+        let listing = match self {
+            Keys::Mirror(snapshot) if !snapshot.covers_prefix(prefix) => return None,
+            Keys::Mirror(snapshot) => {
+                let entries = snapshot.iter_prefix(prefix).take(MAX_LISTED_KEYS + 1).flatten();
+                Listing {
+                    keys: entries
+                        .map(|entry| (entry.key.to_vec(), entry.mod_revision))
+                        .collect(),
+                    revision: snapshot.revision(),
+                }
+            }
+            Keys::Server(client) => {
+                let request = RangeRequest {
+                    // The protocol names the first of all keys with a zero byte.
+                    key: Bytes::copy_from_slice(prefix.max(b"\0")),
+                    range_end: prefix_range_end(prefix),
+                    keys_only: true,
+                    limit: MAX_LISTED_KEYS as i64 + 1,
+                    ..RangeRequest::default()
+                };
+                let found = client
+                    .run(async |client| client.range_as_is(request).await)
+                    .ok()?;
+                Listing {
+                    keys: (found.kvs.iter())
+                        .map(|kv| (kv.key.to_vec(), kv.mod_revision))
+                        .collect(),
+                    revision: found.header?.revision,
+                }
+            }
+        };
+        (listing.keys.len() <= MAX_LISTED_KEYS).then_some(listing)
+    }
+}
+
+/// The keys as one client names them.
+pub struct LayeredKeys {
+    /// The whole store.
+    pub keys: Keys,
+    /// The client's prefix, or its layers.
+    pub layers: Vec<Vec<u8>>,
+}
+
+impl LayeredKeys {
+    /// Returns whether a name could be a field, so that it is worth fetching the keys.
+    pub fn may_be_field(name: &[u8]) -> bool {
+        path::parent(name).is_some()
+    }
+
+    /// Returns whether a name is no key, but a field of a document.
+    pub fn is_field(&self, name: &[u8]) -> bool {
+        let has_field = |(document, path): (Bytes, &[u8])| {
+            is_envelope(&document) || json::find(&document, path).is_some()
+        };
+        self.documents(name).any(has_field) && self.values(name).next().is_none()
+    }
+
+    /// Returns whether a watch of this prefix waits for a field, and no key. `was_read` says that the program has read
+    /// the prefix as a name, in which case the field need not exist yet.
+    pub fn watches_field(&self, prefix: &[u8], was_read: bool) -> bool {
+        let is_object = |(document, _path): (Bytes, &[u8])| document.trim_ascii_start().starts_with(b"{");
+        let is_field = self.is_field(prefix) || (was_read && self.documents(prefix).any(is_object));
+        is_field && self.list(prefix).is_some_and(|listing| listing.keys.is_empty())
+    }
+
+    /// Lists all layers. The keys of the result do not include their layer.
+    pub(super) fn list(&self, prefix: &[u8]) -> Option<Listing> {
+        let mut all = Listing::default();
+        for layer in &self.layers {
+            let listing = self.keys.list(&[layer, prefix].concat())?;
+            all.revision = all.revision.max(listing.revision);
+            for (key, revision) in listing.keys {
+                all.keys.push((key[layer.len()..].to_vec(), revision));
+            }
+        }
+        Some(all)
+    }
+
+    fn values(&self, key: &[u8]) -> impl Iterator<Item = Bytes> {
+        (self.layers.iter()).filter_map(move |layer| self.keys.value(&[layer, key].concat()))
+    }
+
+    /// Returns each stored document in which a name may be a path, with that path.
+    fn documents<'a>(&'a self, name: &'a [u8]) -> impl Iterator<Item = (Bytes, &'a [u8])> {
+        path::documents(name).flat_map(|(key, path)| self.values(key).map(move |document| (document, path)))
+    }
+}

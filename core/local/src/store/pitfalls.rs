@@ -1,0 +1,88 @@
+//! Finds the [pitfalls](crate::pitfalls) in the calls of a [`Store`]. Its journal has what the binding has noted.
+
+use cfgstore_client::StoreRevision;
+
+use super::{ReadGuard, Store};
+use crate::pitfalls::{Journal, Keys, LayeredKeys, Pitfall};
+
+impl Store {
+    /// Nobody waits for the mutex, so a forked child that inherits it locked merely gets no hint.
+    pub(super) fn with_journal<T>(&self, step: impl FnOnce(&mut Journal) -> T) -> Option<T> {
+        let mut journal = self.shared.journal.try_lock().ok()?;
+        Some(step(&mut journal))
+    }
+
+    /// Notes a read that has just ended. `key_length` is that of the key that had the value.
+    pub fn note_read(&self, guard: &ReadGuard, name: &[u8], key_length: Option<usize>) {
+        let layer = self.shared.first_layer.bytes();
+        let (name, key_length) = (
+            [layer, name].concat(),
+            key_length.map(|length| layer.len() + length),
+        );
+        self.with_journal(|journal| journal.note_read(&name, key_length, self.read_at(guard)));
+    }
+
+    /// Notes a listing that has just ended.
+    pub fn note_listing(&self, guard: &ReadGuard, prefix: &[u8]) {
+        self.note_prefix(prefix, self.read_at(guard));
+    }
+
+    /// Notes that a watch has delivered everything up to a revision.
+    pub fn note_prefix(&self, prefix: &[u8], at: StoreRevision) {
+        let prefix = [self.shared.first_layer.bytes(), prefix].concat();
+        self.with_journal(|journal| journal.note_prefix(&prefix, at));
+    }
+
+    /// Returns whether a name is a field of a document, and `pitfall` has not been logged yet.
+    pub fn mistakes_field(&self, name: &[u8], pitfall: Pitfall) -> bool {
+        pitfall.is_due() && LayeredKeys::may_be_field(name) && self.layered_keys().is_field(name)
+    }
+
+    /// Returns the mistake in a watch, with the name that it concerns. `after` is its start, unless the caller chose that.
+    pub fn pitfall_of_watch(
+        &self,
+        prefix: &[u8],
+        after: Option<StoreRevision>,
+    ) -> Option<(Pitfall, Vec<u8>)> {
+        let full_prefix = [self.shared.first_layer.bytes(), prefix].concat();
+
+        if Pitfall::WatchOfField.is_due() && LayeredKeys::may_be_field(prefix) {
+            let was_read = self.with_journal(|journal| journal.has_read(&full_prefix)) == Some(true);
+            if self.layered_keys().watches_field(prefix, was_read) {
+                return Some((Pitfall::WatchOfField, prefix.to_vec()));
+            }
+        }
+
+        let after = after?;
+        if !Pitfall::UnreadChange.is_due()
+            || !self.with_journal(|journal| journal.has_older_reads(&full_prefix, after))?
+        {
+            return None;
+        }
+        // The keys may come from the server, and reads must go on being noted meanwhile.
+        let journal = self.with_journal(|journal| journal.clone())?;
+        let key = journal.unread_change(&self.layered_keys(), prefix, after.revision)?;
+        Some((Pitfall::UnreadChange, key))
+    }
+
+    fn read_at(&self, guard: &ReadGuard) -> StoreRevision {
+        let known = guard.0.pinned_at.or(guard.0.snapshot_position());
+        let position = known.unwrap_or_else(|| **self.shared.last_seen.load());
+        StoreRevision {
+            cluster_id: position.cluster_id,
+            revision: position.revision,
+        }
+    }
+
+    /// A client that has only written must not begin to wait for a mirror now.
+    fn layered_keys(&self) -> LayeredKeys {
+        let mut snapshot = self.shared.state.load().snapshot.clone();
+        if snapshot.is_some() {
+            snapshot = self.shared.newest().ok().and_then(|state| state.snapshot.clone());
+        }
+        LayeredKeys {
+            keys: snapshot.map_or_else(|| Keys::Server(self.client().clone()), Keys::Mirror),
+            layers: self.shared.layers().map(|layer| layer.bytes().to_vec()).collect(),
+        }
+    }
+}

@@ -1,0 +1,275 @@
+//! The value that a name has at one revision.
+
+use std::sync::Arc;
+
+use arc_swap::Guard;
+use bytes::Bytes;
+use cfgstore_client::paths::prefix::is_promotion_list;
+use cfgstore_client::paths::{json, path, tree};
+use cfgstore_client::seal::{Keyring, is_envelope};
+use cfgstore_client::{Change, ChangeKind, Error, ErrorKind, Result, StoreRevision, WatchOptions};
+
+use crate::is_outage;
+use crate::store::state::{Position, State};
+use crate::store::{ReadGuard, Store};
+
+/// A key, a path into a key, or the prefix of a tree if it ends in a slash.
+pub(super) struct Name(Vec<u8>);
+
+impl Name {
+    pub fn new(name: &[u8]) -> Result<Name> {
+        if name.is_empty() {
+            let message = "the name is empty; name a key, a path, or a prefix that ends in a slash";
+            return Err(Error::new(ErrorKind::InvalidArgument, message));
+        }
+        Ok(Name(name.to_vec()))
+    }
+
+    pub fn bytes(&self) -> &[u8] {
+        &self.0
+    }
+
+    fn is_tree(&self) -> bool {
+        self.0.ends_with(b"/")
+    }
+
+    fn documents(&self) -> impl Iterator<Item = &[u8]> {
+        path::documents(&self.0).map(|(key, _path)| key)
+    }
+
+    /// Returns one range with all keys that the value depends on. Several would cost a round trip for each change.
+    pub fn watched_keys(&self) -> WatchOptions {
+        if self.is_tree() {
+            return WatchOptions::prefix(&self.0);
+        }
+        WatchOptions::between(self.documents().last().unwrap_or(&self.0), &self.0)
+    }
+
+    /// Returns whether one of the [watched keys](Name::watched_keys) can affect the value.
+    pub fn depends_on(&self, key: &[u8]) -> bool {
+        self.is_tree() || key == self.0 || self.documents().any(|document| document == key)
+    }
+}
+
+/// What is known before a read.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Demand {
+    /// The server's watch has announced no change.
+    Watched,
+    /// No watch could have announced one.
+    Unwatched,
+    /// There is a change.
+    Read,
+    /// Only the server knows which revision of which store is current.
+    ServerPosition,
+}
+
+/// The result of one read of a [watched](super::ValueWatch) name.
+pub struct Reading {
+    /// The stored bytes, or JSON for a path and a tree. It is `None` for a missing name, and an error if a read fails.
+    pub value: Result<Option<Bytes>>,
+    /// For a tree, its keys without the prefix, with their values. Unlike JSON, they can be any bytes.
+    pub entries: Option<Vec<(Bytes, Bytes)>>,
+    pub(super) position: Position,
+    /// The key that has the value, if a new value of that key is all that [`Reading::after`] needs.
+    key: Option<Bytes>,
+    origin: Origin,
+}
+
+/// What a reading was made from, to recognise that another one would be the same.
+enum Origin {
+    Mirror {
+        /// The id of the mirror, and the generation.
+        snapshot: (u64, u64),
+        keyring: Option<Arc<Keyring>>,
+    },
+    Server,
+    /// A change, a release or a failure.
+    Other,
+}
+
+/// Returns whether a failure says nothing about the value, and will end by itself.
+pub(super) fn is_passing(error: &Error) -> bool {
+    is_outage(error) || matches!(error.kind, ErrorKind::Compacted | ErrorKind::Exhausted)
+}
+
+impl Reading {
+    /// Returns the revision that was read. Later unpinned reads of the watch's store include it.
+    pub fn revision(&self) -> StoreRevision {
+        StoreRevision {
+            cluster_id: self.position.cluster_id,
+            revision: self.position.revision,
+        }
+    }
+
+    /// Reads the name at the newest revision, or returns `None` if the `previous` reading still holds.
+    pub(super) fn unless_current(
+        store: &Store,
+        name: &Name,
+        previous: Option<&Reading>,
+        demand: Demand,
+    ) -> Result<Option<Reading>> {
+        let read = || {
+            if demand == Demand::ServerPosition {
+                store.shared.require_server_position()?;
+            }
+            let state = store.shared.newest()?;
+            if previous.is_some_and(|previous| previous.still_holds(store, &state, demand)) {
+                return Ok(None);
+            }
+            Reading::of(store, name, state).map(Some)
+        };
+
+        match read() {
+            Err(error) if is_part_of_value(&error) => Ok(Some(Reading {
+                value: Err(error),
+                entries: None,
+                position: previous.map_or_else(Position::default, |previous| previous.position),
+                key: None,
+                origin: Origin::Other,
+            })),
+            read => read,
+        }
+    }
+
+    fn still_holds(&self, store: &Store, state: &State, demand: Demand) -> bool {
+        match (&self.origin, &state.snapshot) {
+            (Origin::Mirror { snapshot, keyring }, Some(newest)) => {
+                *snapshot == (newest.mirror_id(), newest.generation())
+                    && keyring.as_ref().map(Arc::as_ptr) == state.keyring.as_ref().map(Arc::as_ptr)
+                    && state.steps.is_none()
+            }
+            (Origin::Server, None) => {
+                demand == Demand::Watched && self.position.includes(**store.shared.last_seen.load())
+            }
+            _ => false,
+        }
+    }
+
+    fn of(store: &Store, name: &Name, mut state: Arc<State>) -> Result<Reading> {
+        let position = store.shared.position(&state)?;
+        let has_releases = state.steps.is_some();
+        let origin = match &state.snapshot {
+            None => Origin::Server,
+            Some(_) if has_releases => Origin::Other,
+            Some(snapshot) => Origin::Mirror {
+                snapshot: (snapshot.mirror_id(), snapshot.generation()),
+                keyring: state.keyring.clone(),
+            },
+        };
+
+        // The watch outlives units of work, so it takes no part in their lots.
+        let own = Arc::make_mut(&mut state);
+        own.pinned_at = Some(position);
+        own.request = has_releases.then(Arc::default);
+        let guard = ReadGuard(Guard::from_inner(state));
+
+        let mut reading = Reading {
+            value: Ok(None),
+            entries: None,
+            position,
+            key: None,
+            origin,
+        };
+        let read = if name.is_tree() {
+            reading.read_tree(store, &guard, name.bytes())
+        } else {
+            reading.read_name(store, &guard, name.bytes())
+        };
+        match read {
+            Err(error) if is_part_of_value(&error) => reading.value = Err(error),
+            read => read?,
+        }
+
+        if has_releases || store.shared.layered.is_some() {
+            reading.key = None;
+        }
+        Ok(reading)
+    }
+
+    fn read_name(&mut self, store: &Store, guard: &ReadGuard, name: &[u8]) -> Result<()> {
+        let found = match store.try_find(guard, name) {
+            Some(entry) => entry.map(|entry| {
+                let copy = Bytes::copy_from_slice;
+                (copy(entry.key), copy(entry.value))
+            }),
+            None => (store.find(guard, name)?).map(|found| (found.kv.key, found.kv.value)),
+        };
+        if let Some((key, value)) = found {
+            self.key = Some(key);
+            self.value = Ok(Some(value));
+        }
+        Ok(())
+    }
+
+    fn read_tree(&mut self, store: &Store, guard: &ReadGuard, prefix: &[u8]) -> Result<()> {
+        let mut entries = Vec::new();
+        for kv in store.range(guard, prefix, 0)?.kvs {
+            if let Some(error) = kv.unopened {
+                return Err(*error);
+            }
+            let key = kv.key.slice(prefix.len()..);
+            if !is_promotion_list(&key, &kv.value) {
+                entries.push((key, kv.value));
+            }
+        }
+
+        let json = tree::to_json(entries.iter().map(|(key, value)| (&key[..], &value[..])))?;
+        self.value = Ok(Some(json.into()));
+        self.entries = Some(entries);
+        Ok(())
+    }
+
+    /// Returns the reading after the next change, if that has only given the same key another readable value.
+    pub(super) fn after(&self, name: &Name, change: Change) -> Option<Reading> {
+        let is_readable = change.unopened.is_none() && !is_envelope(&change.value);
+        if self.key.as_ref() != Some(&change.key) || change.kind != ChangeKind::Put || !is_readable {
+            return None;
+        }
+
+        let value = match name.bytes().get(change.key.len() + 1..) {
+            Some(path) => json::find(&change.value, path).map(Bytes::copy_from_slice),
+            None => Some(change.value),
+        };
+        Some(Reading {
+            value: Ok(value),
+            entries: None,
+            position: Position {
+                revision: change.revision,
+                ..self.position
+            },
+            key: Some(change.key),
+            origin: Origin::Other,
+        })
+    }
+
+    /// Returns whether this reading is of the same store as an `earlier` one, and not of a restored copy.
+    pub(super) fn continues(&self, earlier: &Reading) -> bool {
+        self.position.includes(earlier.position)
+    }
+
+    /// Returns whether a program would see no difference. `default` is the JSON of its value for a missing name.
+    pub(super) fn has_same_value(&self, other: &Reading, default: Option<&[u8]>) -> bool {
+        let (own, others) = match (&self.value, &other.value) {
+            (Ok(own), Ok(others)) => (own.as_deref().or(default), others.as_deref().or(default)),
+            (Err(own), Err(others)) => return own.kind == others.kind,
+            _ => return false,
+        };
+        match (own, others) {
+            (Some(own), Some(others)) => {
+                json::is_same(own, others) && self.binary_entries().eq(other.binary_entries())
+            }
+            _ => own == others,
+        }
+    }
+
+    fn binary_entries(&self) -> impl Iterator<Item = &(Bytes, Bytes)> {
+        let entries = self.entries.iter().flatten();
+        entries.filter(|(key, value)| str::from_utf8(key).is_err() || str::from_utf8(value).is_err())
+    }
+}
+
+/// Returns whether a failure is what a read of the name gives for now, as with a secret that cannot be opened.
+fn is_part_of_value(error: &Error) -> bool {
+    !is_passing(error) && error.kind != ErrorKind::Canceled
+}

@@ -1,0 +1,113 @@
+//! The server's watch on the keys to which a name can resolve.
+//!
+//! None of its failures reaches the program. Until it is open again, the ticks find each change within a second.
+
+use std::time::{Duration, Instant};
+
+use cfgstore_client::{Change, Error, ErrorKind};
+
+use super::TICK;
+use super::reading::{Demand, Name, Reading, is_passing};
+use super::wakeups::Wakeups;
+use crate::{Store, Watch};
+
+/// A process may be allowed to read a key, but not its neighbours in the watched range. That seldom changes.
+const RETRY_AFTER_REFUSAL: Duration = Duration::from_secs(60);
+/// With more revisions waiting, a new watch is cheaper than the rest of them.
+const MAX_BACKLOG: usize = 1_024;
+
+#[derive(Default)]
+pub(super) struct Trigger {
+    watch: Option<Watch>,
+    open_not_before: Option<Instant>,
+    /// The revision of the last change that may have affected the value.
+    changed_at: i64,
+    /// Whether the watch has lost its position to a compaction or a restore.
+    is_lost: bool,
+}
+
+impl Trigger {
+    /// Takes the changes that have arrived. Returns one if it is the only relevant change since the `latest` reading.
+    pub fn collect(&mut self, name: &Name, latest: Option<&Reading>, wakeups: &Wakeups) -> Option<Change> {
+        let read_at = latest?.position.revision;
+        let was_current = self.changed_at <= read_at;
+        let (mut last, mut count) = (None, 0);
+
+        for _ in 0..MAX_BACKLOG {
+            let batch = match self.watch.as_mut()?.next(Some(Duration::ZERO)) {
+                Ok(Some(batch)) => batch,
+                Ok(None) if was_current && count == 1 => return last,
+                Ok(None) => return None,
+                Err(error) => {
+                    self.fail(&error, wakeups);
+                    return None;
+                }
+            };
+            for change in batch.changes {
+                if change.revision > read_at && name.depends_on(&change.key) {
+                    self.changed_at = change.revision;
+                    (last, count) = (Some(change), count + 1);
+                }
+            }
+        }
+
+        self.close(wakeups);
+        None
+    }
+
+    /// Returns what the next read has to find out.
+    pub fn demand(&self, latest: Option<&Reading>, is_tick: bool) -> Demand {
+        let is_behind = latest.is_some_and(|latest| latest.position.revision < self.changed_at);
+        if self.is_lost {
+            Demand::ServerPosition
+        } else if is_behind {
+            Demand::Read
+        } else if is_tick && self.watch.is_none() {
+            Demand::Unwatched
+        } else {
+            Demand::Watched
+        }
+    }
+
+    /// Opens the watch after the `latest` reading, unless it is open or has failed a moment ago.
+    pub fn open_if_due(&mut self, store: &Store, name: &Name, latest: &Reading, wakeups: &Wakeups) {
+        self.is_lost = false;
+        let now = Instant::now();
+        if self.watch.is_some() || self.open_not_before.is_some_and(|time| now < time) {
+            return;
+        }
+        self.open_not_before = Some(now + TICK / 2);
+
+        let mut options = name
+            .watched_keys()
+            .from_revision(latest.position.revision + 1)
+            .of_cluster(latest.position.cluster_id);
+        if let Some(layered) = &store.shared.layered {
+            options = options.in_layers(&layered.layers);
+        }
+        if let Ok(mut watch) = store.watch_as_is(options)
+            && watch.fd().is_ok_and(|fd| wakeups.add(fd).is_ok())
+        {
+            self.watch = Some(watch);
+        }
+    }
+
+    pub fn close(&mut self, wakeups: &Wakeups) {
+        // A copy of the descriptor in a forked child would keep it in the set.
+        if let Some(mut watch) = self.watch.take()
+            && wakeups.is_own()
+            && let Ok(fd) = watch.fd()
+        {
+            wakeups.remove(fd);
+        }
+        self.changed_at = 0;
+    }
+
+    fn fail(&mut self, error: &Error, wakeups: &Wakeups) {
+        self.close(wakeups);
+        self.is_lost = error.kind == ErrorKind::Compacted;
+        if !is_passing(error) {
+            self.open_not_before = Some(Instant::now() + RETRY_AFTER_REFUSAL);
+        }
+    }
+}
