@@ -25,24 +25,13 @@ static void check(cfgstore_status_t status) {
     exit(1);
 }
 
-static void print(const char *what, const cfgstore_item_t *item) {
-    if (item->kind == CFGSTORE_ITEM_DELETE)
-        printf("%s %.*s is gone (revision %lld)\n", what, (int)item->key_length, item->key,
-               (long long)item->mod_revision);
-    else
-        printf("%s %.*s = %.*s (revision %lld)\n", what, (int)item->key_length, item->key, (int)item->value_length,
-               item->value, (long long)item->mod_revision);
-}
-
 int main(int argc, char **argv) {
     const char *address = argc > 1 ? argv[1] : "";
     cfgstore_options_t options = CFGSTORE_OPTIONS_INIT;
     cfgstore_t *store;
-    cfgstore_result_t *result;
-    cfgstore_watch_t *watch;
+    cfgstore_value_watch_t *watch;
     cfgstore_lock_t *lock;
-    int64_t revision;
-    size_t i;
+    char host[256];
 
     /* Open: every key of this program is below one prefix. */
     options.address = address;
@@ -53,25 +42,21 @@ int main(int argc, char **argv) {
 
     /* Put and get. Values are bytes; by convention they are JSON, so that every language reads them. */
     check(cfgstore_put(store, CFGSTORE_TEXT("database"), CFGSTORE_TEXT("{\"host\":\"db1\"}"), CFGSTORE_ANY_REVISION,
-                       &revision, &error));
-    /* The item points into shared memory, and is valid until the result is freed. */
-    check(cfgstore_get(store, CFGSTORE_TEXT("database"), &result, &error));
-    print("got", cfgstore_result_item(result, 0));
-    cfgstore_result_free(result);
+                       NULL, &error));
+    check(cfgstore_get_string(store, CFGSTORE_TEXT("database.host"), host, sizeof host, NULL, &error));
+    printf("got %s\n", host);
 
-    /* A watch delivers every later change in order. */
-    check(cfgstore_watch_open(store, CFGSTORE_WATCH_PREFIX, CFGSTORE_TEXT(""), revision + 1, &watch, &error));
-    check(cfgstore_put(store, CFGSTORE_TEXT("database"), CFGSTORE_TEXT("{\"host\":\"db2\"}"), revision, &revision,
-                       &error));
-    check(cfgstore_delete(store, CFGSTORE_TEXT("database"), CFGSTORE_ANY_REVISION, NULL, NULL, &error));
-    do {
-        check(cfgstore_watch_next(watch, 5000, &result, &error));
-        for (i = 0; i < cfgstore_result_count(result); i++)
-            print("changed:", cfgstore_result_item(result, i));
-        revision = cfgstore_result_item(result, 0)->kind == CFGSTORE_ITEM_DELETE ? 0 : revision;
-        cfgstore_result_free(result);
-    } while (revision != 0);
-    cfgstore_watch_close(watch);
+    /* A watch reports the present value, and then each new one. */
+    check(cfgstore_value_watch_open(store, CFGSTORE_TEXT("database.host"), &watch, &error));
+    for (int turn = 1; turn <= 2; turn++) {
+        check(cfgstore_value_watch_next(watch, 5000, NULL, &error));
+        check(cfgstore_get_string(store, CFGSTORE_TEXT("database.host"), host, sizeof host, NULL, &error));
+        printf("watched %s\n", host);
+        /* This simulates another client. */
+        check(cfgstore_set(store, CFGSTORE_TEXT("database.host"), CFGSTORE_TEXT("\"db2\""), CFGSTORE_ANY_REVISION, NULL,
+                           &error));
+    }
+    cfgstore_value_watch_close(watch);
 
     /* A lock has one holder at a time. Its increasing token lets the protected resource reject earlier holders. */
     check(cfgstore_lock_acquire(store, CFGSTORE_TEXT("nightly"), 10000, 5000, &lock, &error));

@@ -73,6 +73,19 @@ pub(crate) fn set<T: Copy>(to: *mut T, value: T) {
     }
 }
 
+/// Copies a text and a NUL into the caller's buffer. Returns false, and writes nothing, if they do not fit.
+pub(crate) fn set_text(buffer: *mut c_char, capacity: usize, text: &[u8]) -> bool {
+    if buffer.is_null() || text.len() >= capacity {
+        return false;
+    }
+    // SAFETY: not NULL, so by the rule above writable for `capacity` bytes. The text is the library's own memory.
+    unsafe {
+        std::ptr::copy_nonoverlapping(text.as_ptr(), buffer.cast(), text.len());
+        buffer.add(text.len()).write(0);
+    }
+    true
+}
+
 pub(crate) fn invalid(message: impl Into<String>) -> Error {
     Error::new(ErrorKind::InvalidArgument, message)
 }

@@ -32,7 +32,10 @@ pub struct cfgstore_watch_t {
     watch: Mutex<Watch>,
 }
 
-/// Starts a watch. With layers, it reports the changes of all of them, each with its key below its layer.
+/// Starts a watch of events. To follow a setting, use cfgstore_value_watch_open() instead: this function knows no
+/// paths, and misses what has changed since your last read.
+///
+/// With layers, it reports the changes of all of them, each with its key below its layer.
 ///
 /// `scope` is a cfgstore_watch_scope_t. The watch starts with the changes of `from_revision`, which may be in
 /// the past. To miss nothing after cfgstore_range(), pass cfgstore_result_revision() + 1. If `from_revision`

@@ -187,6 +187,11 @@ fn local_reads_are_consistent_across_threads_and_forks() {
 }
 
 #[test]
+fn typed_reads_convert_nothing_and_a_value_watch_stops() {
+    run_everywhere(C, "values.c");
+}
+
+#[test]
 fn paths_layers_and_views_behave_as_documented() {
     run_everywhere(C, "views.c");
 }
@@ -244,13 +249,7 @@ fn the_example_runs_with_either_library() {
             directory.path(),
         );
         let printed = run(&program, &embedded(directory.path()));
-        for line in [
-            "got database = {\"host\":\"db1\"}",
-            "changed: database = {\"host\":\"db2\"}",
-            "changed: database is gone",
-            "token granted",
-            "done",
-        ] {
+        for line in ["got db1", "watched db1\nwatched db2\n", "token granted", "done"] {
             assert!(printed.contains(line), "no {line:?} in {printed}");
         }
     }

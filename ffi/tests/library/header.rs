@@ -7,19 +7,21 @@ use cbindgen::{Config, DocumentationStyle, ExportConfig, Language, Style};
 const UPDATE: &str = "CFGSTORE_UPDATE_HEADER";
 
 /// The source files, in the order of the header.
-const SOURCES: [&str; 23] = [
+const SOURCES: [&str; 25] = [
     "version.rs",
     "status.rs",
     "error.rs",
     "options.rs",
     "store.rs",
     "result.rs",
+    "typed.rs",
     "path.rs",
     "flag.rs",
     "expiry.rs",
     "view.rs",
     "freshness.rs",
     "txn.rs",
+    "value_watch.rs",
     "watch.rs",
     "lock.rs",
     "recipes.rs",

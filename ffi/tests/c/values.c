@@ -1,0 +1,106 @@
+/* Typed reads, and how a watch of a value stops. */
+#define _POSIX_C_SOURCE 200809L
+#include <poll.h>
+#include <pthread.h>
+#include <signal.h>
+
+#include "check.h"
+
+#define T CFGSTORE_TEXT
+
+static cfgstore_value_watch_t *watch;
+
+static void put(cfgstore_t *store, const char *key, const char *value) {
+    OK(cfgstore_put(store, key, strlen(key), value, strlen(value), CFGSTORE_ANY_REVISION, NULL, &error));
+}
+
+static void strings(cfgstore_t *store) {
+    char text[8] = "default";
+    size_t length = 0;
+    put(store, "d", "{\"host\": \"a\\/\\u00e9\", \"long\": \"12345678\", \"nul\": \"a\\u0000b\", \"port\": 5432}");
+    put(store, "raw", "no json");
+
+    EXPECT(CFGSTORE_NOT_FOUND, cfgstore_get_string(store, T("d.user"), text, sizeof text, NULL, &error));
+    EXPECT(CFGSTORE_INVALID_ARGUMENT, cfgstore_get_string(store, T("d.port"), text, sizeof text, NULL, &error));
+    CHECK(message_has("is a number, not a string") && strstr(error.message, "5432") == NULL);
+    EXPECT(CFGSTORE_INVALID_ARGUMENT, cfgstore_get_string(store, T("d.nul"), text, sizeof text, NULL, &error));
+    EXPECT(CFGSTORE_TOO_LARGE, cfgstore_get_string(store, T("d.long"), text, sizeof text, &length, &error));
+    CHECK(length == 8 && strcmp(text, "default") == 0);
+    EXPECT(CFGSTORE_TOO_LARGE, cfgstore_get_string(store, T("raw"), NULL, 0, &length, &error));
+    CHECK(length == 7);
+
+    OK(cfgstore_get_string(store, T("d.host"), text, sizeof text, NULL, &error));
+    CHECK(strcmp(text, "a/\xc3\xa9") == 0);
+    OK(cfgstore_get_string(store, T("d.nul"), text, sizeof text, &length, &error));
+    CHECK(length == 3 && memcmp(text, "a\0b", 4) == 0);
+    OK(cfgstore_get_string(store, T("raw"), text, sizeof text, NULL, &error));
+    CHECK(strcmp(text, "no json") == 0);
+
+    put(store, "secret", "{\"$sealed\":\"v1:k:AAAA\"}");
+    EXPECT(CFGSTORE_SEALED, cfgstore_get_string(store, T("secret"), text, sizeof text, NULL, &error));
+}
+
+static void scalars(cfgstore_t *store) {
+    int64_t integer = 7;
+    double number = 0;
+    bool flag = false;
+    put(store, "n", "[-9223372036854775808, 9223372036854775808, 1.0, 25e-1, \"1\", true, null]");
+    put(store, "nan", "NaN");
+
+    EXPECT(CFGSTORE_INVALID_ARGUMENT, cfgstore_get_int(store, T("n.1"), &integer, &error));
+    EXPECT(CFGSTORE_INVALID_ARGUMENT, cfgstore_get_int(store, T("n.2"), &integer, &error));
+    EXPECT(CFGSTORE_INVALID_ARGUMENT, cfgstore_get_int(store, T("n.4"), &integer, &error));
+    EXPECT(CFGSTORE_INVALID_ARGUMENT, cfgstore_get_bool(store, T("n.6"), &flag, &error));
+    EXPECT(CFGSTORE_INVALID_ARGUMENT, cfgstore_get_float(store, T("nan"), &number, &error));
+    EXPECT(CFGSTORE_INVALID_ARGUMENT, cfgstore_get_int(NULL, T("n.0"), &integer, &error));
+    CHECK(integer == 7 && number == 0 && !flag);
+
+    OK(cfgstore_get_int(store, T("n.0"), &integer, &error));
+    OK(cfgstore_get_float(store, T("n.3"), &number, &error));
+    OK(cfgstore_get_bool(store, T("n.5"), &flag, &error));
+    CHECK(integer == INT64_MIN && number == 2.5 && flag);
+    OK(cfgstore_get_float(store, T("d.port"), &number, &error));
+    CHECK(number == 5432);
+}
+
+static void stop(int number) {
+    (void)number;
+    cfgstore_value_watch_stop(watch);
+}
+
+static void *wait_for_stop(void *status) {
+    *(cfgstore_status_t *)status = cfgstore_value_watch_next(watch, -1, NULL, NULL);
+    return NULL;
+}
+
+static void stopping(cfgstore_t *store) {
+    struct pollfd readable = {0, POLLIN, 0};
+    cfgstore_status_t status = CFGSTORE_OK;
+    pthread_t waiter;
+    OK(cfgstore_value_watch_open(store, T("d.port"), &watch, &error));
+    OK(cfgstore_value_watch_fd(watch, &readable.fd, &error));
+    CHECK(poll(&readable, 1, -1) == 1);
+    OK(cfgstore_value_watch_next(watch, 0, NULL, &error));
+    EXPECT(CFGSTORE_TIMEOUT, cfgstore_value_watch_next(watch, 1, NULL, &error));
+
+    CHECK(pthread_create(&waiter, NULL, wait_for_stop, &status) == 0);
+    signal(SIGUSR1, stop);
+    raise(SIGUSR1);
+    CHECK(pthread_join(waiter, NULL) == 0 && status == CFGSTORE_CANCELED);
+    CHECK(poll(&readable, 1, 0) == 1);
+    EXPECT(CFGSTORE_CANCELED, cfgstore_value_watch_next(watch, -1, NULL, &error));
+
+    cfgstore_value_watch_close(watch);
+    cfgstore_value_watch_stop(NULL);
+    cfgstore_value_watch_close(NULL);
+}
+
+int main(int argc, char **argv) {
+    CHECK(argc == 2);
+    cfgstore_t *store = open_store(argv[1], "/values/");
+    strings(store);
+    scalars(store);
+    stopping(store);
+    cfgstore_close(store);
+    return 0;
+}
