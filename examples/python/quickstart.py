@@ -32,14 +32,12 @@ with cfgstore.open(address, prefix="/quickstart/") as config:
     except cfgstore.Conflict as conflict:
         print("refused:", conflict)
 
-    # A watch delivers every later change in order. The loop stops after five seconds without one.
-    with config.watch("data", timeout=5.0) as changes:
-        config.put("database", {"host": "db2"}, if_revision=revision)
-        config.delete("database")
-        for change in changes:
-            print("changed:", change.kind, change.key, change.value)
-            if change.kind == "delete":
-                break
+    # A watch yields the present value, and then each new one. The loop stops after five seconds without one.
+    for host in config.watch_value("database.host", timeout=5.0):
+        print("watched:", host)
+        if host == "db2":
+            break
+        config.set("database.host", "db2")
 
     # A lock has one holder at a time. Its increasing token lets the protected resource reject earlier holders.
     with config.lock("nightly", wait=5.0) as lock:

@@ -16,8 +16,9 @@ import weakref
 from collections.abc import Awaitable, Callable
 from typing import Any
 
-# aio.rs defines it before it runs this file.
+# aio.rs defines them before it runs this file.
 Cancellation: Any = globals()["Cancellation"]
+PollSteps: Any = globals()["PollSteps"]
 
 # The methods whose result holds something in the store, and how to give that up.
 UNDO: dict[str, Callable[[Any], None]] = {
@@ -57,6 +58,8 @@ class Coroutines:
             raise AttributeError(f"{name} is not a public method; use it without .aio")
         if name == "next":
             return functools.partial(next_change, self._target)
+        if name == "poll":
+            return functools.partial(poll_value, self._target)
 
         @functools.wraps(method)
         async def call(*arguments: object, **keywords: object) -> object:
@@ -134,6 +137,20 @@ def wake(future: asyncio.Future[None]) -> None:
         future.set_result(None)
 
 
+async def until_readable(watch: Any, deadline: float) -> None:
+    loop = asyncio.get_running_loop()
+    readable = loop.create_future()
+    with contextlib.ExitStack() as cleanup:
+        # A loop has one reader for each descriptor, and several tasks may share the watch.
+        descriptor = os.dup(watch.fileno())
+        cleanup.callback(os.close, descriptor)
+        loop.add_reader(descriptor, wake, readable)
+        cleanup.callback(loop.remove_reader, descriptor)
+        if deadline < float("inf"):
+            cleanup.callback(loop.call_at(deadline, wake, readable).cancel)
+        await readable
+
+
 async def next_change(watch: Any, timeout: float | None = None) -> object:
     """Waits in the event loop, so that a cancellation loses no change."""
     if timeout is not None and not timeout > 0:
@@ -142,16 +159,8 @@ async def next_change(watch: Any, timeout: float | None = None) -> object:
     loop = asyncio.get_running_loop()
     deadline = loop.time() + (float("inf") if timeout is None else timeout)
     while (change := watch.next(0)) is None and loop.time() < deadline:
-        readable = loop.create_future()
-        with contextlib.ExitStack() as cleanup:
-            # A loop has one reader for each descriptor, and several tasks may share the watch.
-            descriptor = os.dup(watch.fileno())
-            cleanup.callback(os.close, descriptor)
-            loop.add_reader(descriptor, wake, readable)
-            cleanup.callback(loop.remove_reader, descriptor)
-            # The watch does not signal that it was closed, so this looks again every second.
-            cleanup.callback(loop.call_at(min(deadline, loop.time() + 1), wake, readable).cancel)
-            await readable
+        # The watch does not signal that it was closed, so this looks again every second.
+        await until_readable(watch, min(deadline, loop.time() + 1))
     return change
 
 
@@ -160,6 +169,29 @@ async def next_of_loop(watch: object, timeout: float | None) -> object:
     if change is None:
         raise StopAsyncIteration
     return change
+
+
+async def poll_value(watch: Any, timeout: float | None = 0.0) -> bool:
+    """Waits in the event loop. Only a read that needs the server runs on a thread."""
+    if timeout is not None and not timeout >= 0:
+        # This reports the invalid time.
+        return bool(watch.poll(timeout))
+    loop, steps = asyncio.get_running_loop(), PollSteps(watch)
+    deadline = loop.time() + (float("inf") if timeout is None else timeout)
+
+    while True:
+        has_news = await on_thread("poll", steps.look) if steps.may_block() else steps.look()
+        if has_news and steps.take():
+            return True
+        if steps.is_closed() or loop.time() >= deadline:
+            return False
+        await until_readable(watch, deadline)
+
+
+async def next_value(watch: Any, timeout: float | None) -> object:
+    if not await poll_value(watch, timeout):
+        raise StopAsyncIteration
+    return watch.value()
 
 
 async def enter(target: object) -> object:

@@ -11,6 +11,7 @@ use pyo3::sync::PyOnceLock;
 use pyo3::types::PyTuple;
 
 use crate::exit::protect_thread;
+use crate::value_watch::PollSteps;
 
 thread_local! {
     /// Set if this thread runs a call for a coroutine.
@@ -58,6 +59,7 @@ pub(crate) fn module(py: Python<'_>) -> PyResult<&Bound<'_, PyModule>> {
     // Python code must not run under the lock of `MODULE`, so threads that race each load their own.
     let module = PyModule::new(py, "cfgstore.aio")?;
     module.add("Cancellation", py.get_type::<Cancellation>())?;
+    module.add("PollSteps", py.get_type::<PollSteps>())?;
     py.run(&CString::new(include_str!("aio.py"))?, Some(&module.dict()), None)?;
     Ok(MODULE.get_or_init(py, || module.unbind()).bind(py))
 }

@@ -8,11 +8,12 @@ use cfgstore_client::{
     DeleteOptions, HistoryQuery, LockOptions, PathOptions, PutOptions, Range, WatchOptions, blocking,
 };
 use cfgstore_local::Store;
+use cfgstore_local::pitfalls::Pitfall;
 use pyo3::prelude::*;
 use pyo3::pybacked::PyBackedBytes;
 use pyo3::types::PyString;
 
-use crate::argument::{Key, Seconds, Ttl, lock_options};
+use crate::argument::{Fallback, Key, Seconds, Ttl, lock_options};
 use crate::detach::DetachOnDrop;
 use crate::errors::invalid;
 use crate::handle::Handle;
@@ -23,8 +24,9 @@ use crate::recipes::{BARRIER_WAIT, DoubleBarrier, Held, Job, LeaderLatch, Share,
 use crate::services::Services;
 use crate::status::{MirrorStatus, Status};
 use crate::transaction::Transaction;
-use crate::value;
+use crate::value_watch::ValueWatch;
 use crate::watch::Watch;
+use crate::{pitfalls, value};
 
 /// A client of one store, created by cfgstore.open(). Threads may share it, and a with statement closes it.
 #[pyclass(frozen, extends = Reader, module = "cfgstore")]
@@ -42,10 +44,26 @@ impl Client {
     fn acquire(
         &self,
         py: Python<'_>,
-        call: impl FnOnce(&blocking::Client) -> cfgstore_client::Result<blocking::Lock> + Send + 'static,
+        Key(name): Key,
+        call: impl FnOnce(&blocking::Client, &[u8]) -> cfgstore_client::Result<blocking::Lock> + Send + 'static,
     ) -> PyResult<Lock> {
-        self.0
-            .call(py, move |store| Ok(Lock::new(store, store.acquire(call)?)))
+        let sent_name = name.clone();
+        let lock = self.0.call(py, move |store| {
+            Ok(Lock::new(
+                store,
+                store.acquire(|client| call(client, &sent_name))?,
+            ))
+        })?;
+        pitfalls::check_lock_is_kept(py, &name)?;
+        Ok(lock)
+    }
+
+    /// Logs if a call for the history of one key names a field.
+    fn check_history(&self, py: Python<'_>, key: &Key, is_prefix: bool) -> PyResult<()> {
+        if is_prefix {
+            return Ok(());
+        }
+        pitfalls::check_key(py, self.0.store(py)?, &key.0, Pitfall::HistoryOfField)
     }
 
     fn write(&self, py: Python<'_>, key: Key, value: Bytes, options: PutOptions) -> PyResult<i64> {
@@ -129,10 +147,15 @@ impl Client {
             if_revision,
             comment: comment.to_owned(),
         };
-        Ok(self
+        let name = key.0.clone();
+        let deleted = self
             .0
             .call(py, move |store| store.delete(&key.0, &options))?
-            .deleted)
+            .deleted;
+        if !deleted && let Ok(store) = self.0.store(py) {
+            pitfalls::check_key(py, store, &name, Pitfall::DeletionOfField)?;
+        }
+        Ok(deleted)
     }
 
     /// Writes a value at a path, such as "database.port", and returns the new revision. Every other byte of the
@@ -197,6 +220,7 @@ impl Client {
         author: &str,
     ) -> PyResult<Vec<HistoryEntry>> {
         let negative = |_| invalid(py, format_args!("the limit is {limit}; it must be 0 or more"));
+        let name = Key(key.0.clone());
         let query = HistoryQuery {
             limit: limit.try_into().map_err(negative)?,
             from_time_unix_ms: unix_ms(py, from_time)?,
@@ -206,6 +230,9 @@ impl Client {
             ..HistoryQuery::of(range(key, prefix))
         };
         let changes = self.0.run(py, async move |client| client.history(&query).await)?;
+        if changes.is_empty() {
+            self.check_history(py, &name, prefix)?;
+        }
         Ok(changes.into_iter().map(HistoryEntry).collect())
     }
 
@@ -223,6 +250,7 @@ impl Client {
         comment: &str,
         prefix: bool,
     ) -> PyResult<i64> {
+        self.check_history(py, &key, prefix)?;
         let (range, comment) = (range(key, prefix), comment.to_owned());
         self.0
             .call(py, move |store| store.rollback(&range, revision, &comment))
@@ -253,7 +281,8 @@ impl Client {
         Ok(Transaction::new(self.0.store(py)?))
     }
 
-    /// Watches every key that begins with prefix: each change, in order, once. Iterate over it, or call next().
+    /// Watches every key that begins with prefix: each change, in order, once. Iterate over it, or call next(). To follow
+    /// a setting, use watch_value() instead: this call knows no paths, and misses what has changed since your last read.
     ///
     /// The watch starts with the first change after this call, or at from_revision, which may be in the past.
     /// Iteration stops after timeout seconds without a change; None waits forever. The watch reconnects
@@ -270,10 +299,40 @@ impl Client {
         timeout: Option<Seconds>,
     ) -> PyResult<Watch> {
         let options = WatchOptions::prefix(&prefix.0);
-        let watch = self
-            .0
-            .call(py, move |store| store.watch(options, from_revision))?;
-        Ok(Watch::new(watch, timeout.map(|timeout| timeout.0)))
+        let watched = prefix.0.clone();
+        let (watch, pitfall) = self.0.call(py, move |store| {
+            let watch = store.watch(options, from_revision)?;
+            let default_start = from_revision.is_none().then(|| watch.passed());
+            Ok((watch, store.pitfall_of_watch(&watched, default_start)))
+        })?;
+        let watch = Watch::new(watch, prefix.0, timeout.map(|timeout| timeout.0));
+        if let Some((pitfall, name)) = pitfall {
+            pitfalls::log(py, pitfall, &name)?;
+        }
+        Ok(watch)
+    }
+
+    /// Returns a ValueWatch, which yields what get(name) would return: first the present value, and then each new one.
+    /// A name that ends in a slash gives what tree() returns.
+    ///
+    /// It may skip values in between, but never misses the newest one. It outlives restarts, outages and restores. Once it
+    /// has yielded a value, unpinned reads are at least as new. default stands in for a missing value. Without it, the
+    /// watch raises as get() does, and can then be used again. Iteration stops after timeout seconds without a new value.
+    ///
+    /// With release="request", it yields the stored value, because a candidate belongs to one unit of work.
+    #[pyo3(
+        signature = (name, default=Fallback::Raise, *, timeout=None),
+        text_signature = "($self, name, default=..., *, timeout=None)"
+    )]
+    fn watch_value(
+        &self,
+        py: Python<'_>,
+        name: Key,
+        default: Fallback,
+        timeout: Option<Seconds>,
+    ) -> PyResult<ValueWatch> {
+        let timeout = timeout.map(|timeout| timeout.0);
+        ValueWatch::new(py, &self.0.store(py)?, &name.0, default, timeout)
     }
 
     /// Acquires and returns the lock name. A with statement releases it. Later reads include everything that
@@ -286,7 +345,9 @@ impl Client {
         text_signature = "($self, name, *, ttl=10.0, wait=0.0)"
     )]
     fn lock(&self, py: Python<'_>, name: Key, ttl: Seconds, wait: Seconds) -> PyResult<Lock> {
-        self.acquire(py, move |client| client.lock(name.0, &lock_options(ttl, wait)))
+        self.acquire(py, name, move |client, name| {
+            client.lock(name, &lock_options(ttl, wait))
+        })
     }
 
     /// Like lock(), for a reader-writer lock. Readers share it, after the writers that arrived earlier.
@@ -295,8 +356,8 @@ impl Client {
         text_signature = "($self, name, *, ttl=10.0, wait=0.0)"
     )]
     fn read_lock(&self, py: Python<'_>, name: Key, ttl: Seconds, wait: Seconds) -> PyResult<Lock> {
-        self.acquire(py, move |client| {
-            client.read_lock(&name.0, &lock_options(ttl, wait))
+        self.acquire(py, name, move |client, name| {
+            client.read_lock(name, &lock_options(ttl, wait))
         })
     }
 
@@ -306,8 +367,8 @@ impl Client {
         text_signature = "($self, name, *, ttl=10.0, wait=0.0)"
     )]
     fn write_lock(&self, py: Python<'_>, name: Key, ttl: Seconds, wait: Seconds) -> PyResult<Lock> {
-        self.acquire(py, move |client| {
-            client.write_lock(&name.0, &lock_options(ttl, wait))
+        self.acquire(py, name, move |client, name| {
+            client.write_lock(name, &lock_options(ttl, wait))
         })
     }
 
@@ -324,8 +385,8 @@ impl Client {
         ttl: Seconds,
         wait: Seconds,
     ) -> PyResult<Lock> {
-        self.acquire(py, move |client| {
-            client.semaphore(&name.0, permits, &lock_options(ttl, wait))
+        self.acquire(py, name, move |client, name| {
+            client.semaphore(name, permits, &lock_options(ttl, wait))
         })
     }
 
@@ -335,6 +396,7 @@ impl Client {
         text_signature = "($self, name, id='', *, ttl=10.0)"
     )]
     fn leader_latch(&self, py: Python<'_>, name: Key, id: Key, ttl: Seconds) -> PyResult<LeaderLatch> {
+        pitfalls::check_lock_is_kept(py, &name.0)?;
         let started = self.0.call(py, move |store| {
             let started = store.client().leader_latch(&name.0, &id.0, ttl.0)?;
             Ok(with_store(store, started))

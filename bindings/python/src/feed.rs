@@ -1,14 +1,17 @@
 //! The waiting and closing that all kinds of watch share.
 
-use std::sync::Mutex;
+use std::os::fd::{AsFd, AsRawFd};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
-use cfgstore_client::Result;
+use cfgstore_client::{Error, ErrorKind, Result};
 use cfgstore_common::IgnorePoison;
+use cfgstore_os::Event;
 use pyo3::prelude::*;
 
 use crate::detach::DetachOnDrop;
-use crate::errors::{IntoPython, invalid};
+use crate::errors::{IntoPython, invalid, is_ours};
 use crate::wait::wait_readable;
 
 /// Maximum duration of one poll(2) call, whose timeout is a 32-bit number.
@@ -28,6 +31,10 @@ pub(crate) struct Feed<S: Source> {
     /// How long an iteration waits for an item.
     pub timeout: Option<Duration>,
     open: Mutex<Option<DetachOnDrop<S>>>,
+    /// One flag for each waiting thread, with which `close` wakes it.
+    waiters: Mutex<Vec<Weak<Event>>>,
+    /// Whether the last loop began while the watch was open.
+    has_loop: AtomicBool,
 }
 
 impl<S: Source> Feed<S> {
@@ -35,6 +42,8 @@ impl<S: Source> Feed<S> {
         Feed {
             timeout,
             open: Mutex::new(Some(DetachOnDrop::new(source))),
+            waiters: Mutex::default(),
+            has_loop: AtomicBool::new(false),
         }
     }
 
@@ -61,8 +70,37 @@ impl<S: Source> Feed<S> {
             if left.is_zero() && deadline.is_some() {
                 return Ok(None);
             }
-            wait_readable(py, self.fd(py)?, left)?;
+            let closed = self.add_waiter().into_python(py)?;
+            wait_readable(py, &[self.fd(py)?, closed.as_fd().as_raw_fd()], left)?;
         }
+    }
+
+    /// Marks the start of a for statement.
+    pub fn begin_loop(&self) {
+        self.has_loop.store(!self.is_closed(), Relaxed);
+    }
+
+    /// Returns the next item of an iteration. Closing the watch ends a running loop, which is no error.
+    pub fn next_of_loop(&self, py: Python<'_>) -> PyResult<Option<S::Item>> {
+        match self.wait(py, self.timeout) {
+            Err(error) if self.has_loop.load(Relaxed) && self.is_closed() && is_ours(py, &error) => Ok(None),
+            next => next,
+        }
+    }
+
+    fn is_closed(&self) -> bool {
+        self.open.lock().ignore_poison().is_none()
+    }
+
+    fn add_waiter(&self) -> Result<Arc<Event>> {
+        let closed = Arc::new(Event::new().map_err(|error| {
+            let message = format!("cannot wait for a change: {error}; check the limit on open files");
+            Error::new(ErrorKind::Exhausted, message)
+        })?);
+        let mut waiters = self.waiters.lock().ignore_poison();
+        waiters.retain(|waiter| waiter.strong_count() > 0);
+        waiters.push(Arc::downgrade(&closed));
+        Ok(closed)
     }
 
     pub fn fd(&self, py: Python<'_>) -> PyResult<i32> {
@@ -71,6 +109,10 @@ impl<S: Source> Feed<S> {
 
     pub fn close(&self) {
         let open = self.open.lock().ignore_poison().take();
+        let waiters = std::mem::take(&mut *self.waiters.lock().ignore_poison());
+        for closed in waiters.iter().filter_map(Weak::upgrade) {
+            closed.set(true);
+        }
         drop(open);
     }
 }

@@ -66,7 +66,7 @@ pub(crate) fn yielding<T: Send + 'static>(
     };
     let process = std::process::id();
     loop {
-        let waited = wait_readable(py, shared.done.0.as_raw_fd(), CHECK_FORK_EVERY);
+        let waited = wait_readable(py, &[shared.done.0.as_raw_fd()], CHECK_FORK_EVERY);
         if std::process::id() != process {
             // The outcome and the descriptors belong to the parent, which continues the call.
             std::mem::forget(shared);

@@ -240,10 +240,19 @@ impl Handle {
         serial: &mut Option<u64>,
         convert: impl FnOnce(&[u8], Option<u64>) -> PyResult<T>,
     ) -> PyResult<Option<T>> {
-        if let Some(entry) = self.with(py, |store, _| store.try_find(&guard, name))? {
+        let mirrored = self.with(py, |store, _| {
+            let entry = store.try_find(&guard, name)?;
+            store.note_read(&guard, name, entry.map(|entry| entry.key.len()));
+            Some(entry)
+        })?;
+        if let Some(entry) = mirrored {
             return entry.map(|entry| convert(entry.value, *serial)).transpose();
         }
-        let found = self.copying(py, guard, name, Store::find)?;
+        let found = self.copying(py, guard, name, |store, guard, name| {
+            let found = store.find(guard, name)?;
+            store.note_read(guard, name, found.as_ref().map(|found| found.kv.key.len()));
+            Ok(found)
+        })?;
         *serial = serial.filter(|_| found.as_ref().is_some_and(|found| found.is_plain));
         found.map(|found| convert(&found.kv.value, *serial)).transpose()
     }

@@ -20,6 +20,7 @@ mod handle;
 mod history;
 mod lock;
 mod memo;
+mod pitfalls;
 mod reader;
 mod recipes;
 mod services;
@@ -29,6 +30,7 @@ mod trace;
 mod transaction;
 mod typed;
 mod value;
+mod value_watch;
 mod wait;
 mod watch;
 
@@ -256,6 +258,7 @@ fn cfgstore(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<status::MirrorStatus>()?;
     module.add_class::<watch::Watch>()?;
     module.add_class::<watch::Change>()?;
+    module.add_class::<value_watch::ValueWatch>()?;
     module.add_class::<lock::Lock>()?;
     module.add_class::<recipes::LeaderLatch>()?;
     module.add_class::<recipes::DoubleBarrier>()?;

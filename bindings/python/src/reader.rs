@@ -58,7 +58,7 @@ fn missing<'py>(key: &Bound<'py, PyAny>, fallback: Fallback) -> PyResult<Bound<'
     }
 }
 
-fn not_found(py: Python<'_>, key: &[u8]) -> PyResult<PyErr> {
+pub(crate) fn not_found(py: Python<'_>, key: &[u8]) -> PyResult<PyErr> {
     let shown = value::key(py, key)?.repr()?;
     let message = format!("key {} does not exist", shown.to_string_lossy());
     Ok(raised(py, &Error::new(ErrorKind::NotFound, message)))
@@ -153,7 +153,9 @@ impl Reader {
         match self
             .0
             .copying(py, self.0.begin(py)?, &key.0, |store, guard, key| {
-                store.entry(guard, key)
+                let found = store.entry(guard, key)?;
+                store.note_read(guard, key, found.as_ref().map(|_| key.len()));
+                Ok(found)
             })? {
             Some(kv) => Ok(Entry { kv }),
             None => Err(not_found(py, &key.0)?),
@@ -186,7 +188,9 @@ impl Reader {
     fn all<'py>(&self, py: Python<'py>, prefix: Key) -> PyResult<Bound<'py, PyDict>> {
         let guard = self.0.begin(py)?;
         let found = self.0.copying(py, guard, &prefix.0, |store, guard, prefix| {
-            store.range(guard, prefix, 0)
+            store
+                .range(guard, prefix, 0)
+                .inspect(|_| store.note_listing(guard, prefix))
         })?;
         let all = PyDict::new(py);
         for kv in &found.kvs {
@@ -208,7 +212,9 @@ impl Reader {
     fn tree<'py>(&self, py: Python<'py>, prefix: Key) -> PyResult<Bound<'py, PyAny>> {
         let guard = self.0.begin(py)?;
         let (json, _) = self.0.copying(py, guard, &prefix.0, |store, guard, prefix| {
-            store.tree(guard, prefix)
+            store
+                .tree(guard, prefix)
+                .inspect(|_| store.note_listing(guard, prefix))
         })?;
         value::decode(py, json.as_bytes())
     }

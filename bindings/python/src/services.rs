@@ -272,17 +272,20 @@ impl ServiceWatch {
         self.0.fd(py)
     }
 
-    /// Closes the watch. Closing it again does nothing. No other thread may be waiting in it.
+    /// Closes the watch. Closing it again does nothing. A running for statement ends, also in another thread,
+    /// and a waiting next() raises InvalidArgument.
     fn close(&self) {
         self.0.close();
     }
 
     fn __iter__(slf: Py<Self>) -> Py<Self> {
+        slf.get().0.begin_loop();
         slf
     }
 
     fn __next__<'py>(&self, py: Python<'py>) -> PyResult<Option<Bound<'py, PyAny>>> {
-        self.wait(py, self.0.timeout)
+        let instances = self.0.next_of_loop(py)?;
+        instances.map(|instances| list(py, &instances)).transpose()
     }
 
     /// The methods of this object as coroutines, such as `await watch.aio.next(5)`. See help(cfgstore).

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use cfgstore_client::{Txn, checked_comment};
 use cfgstore_common::IgnorePoison;
 use cfgstore_local::Store;
+use cfgstore_local::pitfalls::Pitfall;
 use pyo3::prelude::*;
 use pyo3::pybacked::PyBackedBytes;
 
@@ -14,8 +15,8 @@ use crate::argument::{Key, Ttl};
 use crate::detach::DetachOnDrop;
 use crate::errors::IntoPython;
 use crate::lock::Lock;
-use crate::value;
 use crate::wait::waiting;
+use crate::{pitfalls, value};
 
 /// Conditions and writes that happen all in one revision, or not at all; Client.transaction() begins one. Each step
 /// returns the transaction, so that steps can be chained. Nothing is sent before commit().
@@ -99,6 +100,9 @@ impl Transaction {
     /// nothing.
     fn commit(&self, py: Python<'_>) -> PyResult<i64> {
         let txn = self.txn.lock().ignore_poison().clone();
+        for key in txn.deleted_keys() {
+            pitfalls::check_key(py, Store::clone(&self.store), key, Pitfall::DeletionOfField)?;
+        }
         let store = Store::clone(&self.store);
         let outcome = waiting(py, move || store.txn(txn))?;
         Ok(outcome.into_python(py)?.revision)

@@ -67,11 +67,14 @@ fn should_continue() -> bool {
 }
 
 /// Waits in Python's own poll, so that other threads and greenlets run and Ctrl-C interrupts the wait.
-pub(crate) fn wait_readable(py: Python<'_>, fd: i32, at_most: Duration) -> PyResult<()> {
+pub(crate) fn wait_readable(py: Python<'_>, descriptors: &[i32], at_most: Duration) -> PyResult<()> {
     protect_thread();
     let poll = py.import("select")?.call_method0("poll")?;
-    // 1 is POLLIN. Rounded up, or the last millisecond would be spent spinning.
-    poll.call_method1("register", (fd, 1))?;
+    for fd in descriptors {
+        // 1 is POLLIN.
+        poll.call_method1("register", (fd, 1))?;
+    }
+    // Rounded up, or the last millisecond would be spent spinning.
     poll.call_method1("poll", (at_most.as_nanos().div_ceil(1_000_000) as u64,))?;
     Ok(())
 }

@@ -21,8 +21,25 @@ pub(crate) struct Watch(Feed<OpenWatch>);
 
 struct OpenWatch {
     watch: cfgstore_local::Watch,
+    prefix: Vec<u8>,
     /// The changes of the current revision that have not been returned yet.
     rest: VecDeque<ClientChange>,
+}
+
+impl OpenWatch {
+    /// Tells the store how far the program has followed these keys, so that a later watch can log a gap.
+    fn note_position(&self) {
+        let passed = self.watch.passed();
+        if passed.cluster_id != 0 {
+            self.watch.store().note_prefix(&self.prefix, passed);
+        }
+    }
+}
+
+impl Drop for OpenWatch {
+    fn drop(&mut self) {
+        self.note_position();
+    }
 }
 
 impl Source for OpenWatch {
@@ -33,6 +50,7 @@ impl Source for OpenWatch {
             && let Some(batch) = self.watch.next(Some(Duration::ZERO))?
         {
             self.rest.extend(batch.changes);
+            self.note_position();
         }
         Ok(self.rest.pop_front().map(|change| Change { change }))
     }
@@ -43,9 +61,10 @@ impl Source for OpenWatch {
 }
 
 impl Watch {
-    pub fn new(watch: cfgstore_local::Watch, timeout: Option<Duration>) -> Watch {
+    pub fn new(watch: cfgstore_local::Watch, prefix: Vec<u8>, timeout: Option<Duration>) -> Watch {
         let open = OpenWatch {
             watch,
+            prefix,
             rest: VecDeque::new(),
         };
         Watch(Feed::new(open, timeout))
@@ -70,17 +89,19 @@ impl Watch {
         self.0.fd(py)
     }
 
-    /// Closes the watch. Closing it again does nothing. No other thread may be waiting in it.
+    /// Closes the watch. Closing it again does nothing. A running for statement ends, also in another thread,
+    /// and a waiting next() raises InvalidArgument.
     fn close(&self) {
         self.0.close();
     }
 
     fn __iter__(slf: Py<Self>) -> Py<Self> {
+        slf.get().0.begin_loop();
         slf
     }
 
     fn __next__(&self, py: Python<'_>) -> PyResult<Option<Change>> {
-        self.0.wait(py, self.0.timeout)
+        self.0.next_of_loop(py)
     }
 
     /// The methods of this object as coroutines, such as `await watch.aio.next(5)`. See help(cfgstore).

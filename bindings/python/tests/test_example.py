@@ -25,5 +25,5 @@ class Example(unittest.TestCase):
 
     def test_the_quickstart(self):
         printed = self.run_example("quickstart.py")
-        for line in ["got {'host': 'db1'}", "changed: put database", "changed: delete database", "done"]:
+        for line in ["got {'host': 'db1'}", "watched: db1\nwatched: db2\n", "done"]:
             self.assertIn(line, printed)

@@ -89,7 +89,7 @@ with config.lock("l"):
     assert queue.next().kind == "put"
     waiter.kill()
     assert queue.next().kind == "delete"
-config.lock("l")
+config.lock("l").release()
 """)
 
     def test_the_hub_can_make_a_call(self):
