@@ -1114,6 +1114,9 @@
    <file name="core/local/src/error.rs" role="src"/>
    <file name="core/local/src/lib.rs" role="src"/>
    <file name="core/local/src/min_revision.rs" role="src"/>
+   <file name="core/local/src/pitfalls.rs" role="src"/>
+   <file name="core/local/src/pitfalls/journal.rs" role="src"/>
+   <file name="core/local/src/pitfalls/keys.rs" role="src"/>
    <file name="core/local/src/releases.rs" role="src"/>
    <file name="core/local/src/releases/counter.rs" role="src"/>
    <file name="core/local/src/releases/lots.rs" role="src"/>
@@ -1132,11 +1135,16 @@
    <file name="core/local/src/store/layered.rs" role="src"/>
    <file name="core/local/src/store/lock.rs" role="src"/>
    <file name="core/local/src/store/lookup.rs" role="src"/>
+   <file name="core/local/src/store/pitfalls.rs" role="src"/>
    <file name="core/local/src/store/read.rs" role="src"/>
    <file name="core/local/src/store/released.rs" role="src"/>
    <file name="core/local/src/store/services.rs" role="src"/>
    <file name="core/local/src/store/state.rs" role="src"/>
    <file name="core/local/src/store/status.rs" role="src"/>
+   <file name="core/local/src/store/value_watch.rs" role="src"/>
+   <file name="core/local/src/store/value_watch/reading.rs" role="src"/>
+   <file name="core/local/src/store/value_watch/trigger.rs" role="src"/>
+   <file name="core/local/src/store/value_watch/wakeups.rs" role="src"/>
    <file name="core/local/src/store/write.rs" role="src"/>
    <file name="core/local/src/sys.rs" role="src"/>
    <file name="core/local/src/unused_variables.rs" role="src"/>
@@ -1949,6 +1957,7 @@
    <file name="php-ext/Cargo.toml" role="src"/>
    <file name="php-ext/Makefile.frag" role="src"/>
    <file name="php-ext/build.rs" role="src"/>
+   <file name="php-ext/c/caller.c" role="src"/>
    <file name="php-ext/c/config_cache.c" role="src"/>
    <file name="php-ext/c/encode.c" role="src"/>
    <file name="php-ext/c/engine.c" role="src"/>
@@ -1988,6 +1997,7 @@
    <file name="php-ext/src/api/session.rs" role="src"/>
    <file name="php-ext/src/api/status.rs" role="src"/>
    <file name="php-ext/src/api/transaction.rs" role="src"/>
+   <file name="php-ext/src/api/value_watch.rs" role="src"/>
    <file name="php-ext/src/api/view.rs" role="src"/>
    <file name="php-ext/src/api/watch.rs" role="src"/>
    <file name="php-ext/src/api/watch/changes.rs" role="src"/>
@@ -2034,6 +2044,7 @@
    <file name="php-ext/src/keyring.rs" role="src"/>
    <file name="php-ext/src/lib.rs" role="src"/>
    <file name="php-ext/src/module.rs" role="src"/>
+   <file name="php-ext/src/pitfalls.rs" role="src"/>
    <file name="php-ext/src/read/cache.rs" role="src"/>
    <file name="php-ext/src/read/changes.rs" role="src"/>
    <file name="php-ext/src/read/clock.rs" role="src"/>

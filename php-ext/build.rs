@@ -6,7 +6,8 @@ use std::env;
 use std::error::Error;
 use std::process::Command;
 
-const C_FILES: [&str; 11] = [
+const C_FILES: [&str; 12] = [
+    "c/caller.c",
     "c/config_cache.c",
     "c/encode.c",
     "c/engine.c",

@@ -295,8 +295,44 @@ namespace Cfgstore {
     }
 
     /**
-     * Every method that an application needs. Only Client has the administration methods: history, schemas, change sets,
-     * protection, notifications, call() and status().
+     * See ValueWatch.
+     *
+     * @extends \Iterator<int, mixed>
+     */
+    interface ValueWatchInterface extends \Iterator
+    {
+        public function poll(float $timeout = 0.0): bool;
+
+        public function value(): mixed;
+
+        public function close(): void;
+
+        /** @return resource */
+        public function stream();
+    }
+
+    /** Watches values. Client documents the method. */
+    interface ValueWatchFactoryInterface
+    {
+        public function watchValue(string $name, #[\SensitiveParameter] mixed $default = Missing::Throws, ?float $timeout = null): ValueWatchInterface;
+    }
+
+    /** Runs code under a lock. Client documents the method. */
+    interface LockRunnerInterface
+    {
+        /**
+         * @template T
+         *
+         * @param callable(LockInterface): T $callback
+         *
+         * @return T
+         */
+        public function withLock(string $name, callable $callback, float $ttl = 10.0, float $wait = 0.0): mixed;
+    }
+
+    /**
+     * With ValueWatchFactoryInterface and LockRunnerInterface, every method that an application needs. Only Client has
+     * the administration methods: history, schemas, change sets, protection, notifications, call() and status().
      */
     interface ExtendedClientInterface extends ClientInterface, ExtendedReaderInterface
     {
@@ -515,10 +551,64 @@ namespace Cfgstore {
     }
 
     /**
+     * The values of one name: `foreach ($client->watchValue('database.host') as $host)`. See Client::watchValue().
+     *
+     * Each loop continues where the previous one stopped. Signal handlers run while it waits, even without
+     * pcntl_async_signals(true). A forked child may continue to use it.
+     */
+    final class ValueWatch implements ValueWatchInterface
+    {
+        private mixed $default;
+
+        private function __construct() {}
+
+        /**
+         * Returns whether there is a value that this watch has not reported yet. The first call reports the present one.
+         *
+         * @param float $timeout Seconds to wait for a change. INF waits forever.
+         *
+         * @throws Exception\ExceptionInterface  The store is out of reach, and the watch has no value yet.
+         */
+        public function poll(float $timeout = 0.0): bool {}
+
+        /**
+         * Returns the value that poll() has just reported, or else the present one.
+         *
+         * @throws Exception\ExceptionInterface  See Client::get().
+         */
+        public function value(): mixed {}
+
+        /** Ends the running loop and all later ones, and frees the connection. A signal handler may call it. */
+        public function close(): void {}
+
+        /**
+         * Returns a stream for stream_select(), Revolt, ReactPHP or Swoole. When it is readable, call poll(). That is so
+         * for the first value, about once a second without a change, and for good after close(). The stream carries no
+         * data. After a fork, the child must call this method again.
+         *
+         * @return resource
+         *
+         * @throws Exception\UnavailableException  No file descriptor is available.
+         */
+        public function stream() {}
+
+        public function rewind(): void {}
+
+        public function next(): void {}
+
+        public function valid(): bool {}
+
+        public function current(): mixed {}
+
+        /** Returns the revision at which the current value was read. */
+        public function key(): ?int {}
+    }
+
+    /**
      * An iterator over changes: `foreach ($client->watch('app/') as $revision => $change)`.
      *
-     * Each loop continues where the previous one stopped, and runs for at most the watch's timeout. With
-     * pcntl_async_signals(true), signal handlers run while it waits.
+     * Each loop continues where the previous one stopped. It stops waiting after the watch's timeout, but goes on for as
+     * long as changes are queued. With pcntl_async_signals(true), signal handlers run while it waits.
      */
     final class Watch implements WatchInterface
     {
@@ -852,7 +942,7 @@ namespace Cfgstore {
      * Readers notice a replaced mirror within one second. If a restarted agent serves a seed file or an older copy from
      * disk, a process that has read newer data keeps it until the agent reaches a member.
      */
-    final class Client implements ExtendedClientInterface
+    final class Client implements ExtendedClientInterface, ValueWatchFactoryInterface, LockRunnerInterface
     {
         /**
          * Creates a client. It connects on first use.
@@ -1093,7 +1183,8 @@ namespace Cfgstore {
         public function putBytes(string $key, #[\SensitiveParameter] string $bytes, ?int $ifRevision = null, string $comment = '', ?float $ttl = null): int {}
 
         /**
-         * Deletes a key. A missing key is not an error, unless $ifRevision requires it to exist.
+         * Deletes a key. A missing key is not an error, unless $ifRevision requires it to exist. For a field of a
+         * document, use remove().
          *
          * @param int|null $ifRevision See put().
          * @param string   $comment    See put().
@@ -1499,16 +1590,38 @@ namespace Cfgstore {
         public function call(string $method, #[\SensitiveParameter] ?array $request = null): array {}
 
         /**
-         * Watches the keys that begin with $prefix. Changes arrive in order, without gaps or duplicates, even across
+         * Yields what get() would return: first the present value, and then each new one.
+         *
+         * It may skip values in between, but never misses the newest one, and never goes back within one store. It
+         * outlives restarts, outages and restores. Once it has yielded a value, get() is at least as new, unless the
+         * script is pinned or a web request stays at its revision. The watch itself always follows the newest one.
+         *
+         * While a release draws lots for requests, it yields the stored value, because the watch outlasts any request.
+         *
+         * @param string     $name    A key or a path. A name that ends in a slash gives what tree() returns.
+         * @param mixed      $default Stands in for a missing value. Without it, the loop throws KeyNotFoundException.
+         *                            After that or any other error of get(), the next loop waits for a change.
+         * @param float|null $timeout Seconds after which a loop over the watch ends, or null for no limit.
+         *
+         * @throws Exception\InvalidArgumentException  The name is empty, or the timeout is negative.
+         */
+        public function watchValue(string $name, #[\SensitiveParameter] mixed $default = Missing::Throws, ?float $timeout = null): ValueWatch {}
+
+        /**
+         * Reports every write and deletion of some keys. To follow a setting, use watchValue() instead: this method knows
+         * no paths, and its caller must choose where it starts.
+         *
+         * It watches the keys that begin with $prefix. Changes arrive in order, without gaps or duplicates, even across
          * agent restarts. If reads follow the newest revision, a read after a change sees that change or a later one.
          *
          * A slow watcher falls behind, and catches up from old revisions. Watches do not report the values of a running
          * canary release.
          *
-         * @param float|null $timeout      Seconds after which a loop over the watch ends, or null for no limit.
+         * @param float|null $timeout      Seconds after which a loop over the watch stops waiting, or null for no limit.
+         *                                 The loop still delivers all changes that are queued.
          * @param int|null   $fromRevision First revision to report. By default the watch starts after the revision that
-         *                                 this request or script last read, so no change is missed between a read and
-         *                                 the watch.
+         *                                 this request or script last read, of any key. So it misses a change that came
+         *                                 between two reads, and a new watch without a new read repeats changes.
          *
          * @throws Exception\ExceptionInterface  Without $fromRevision, see get(). Iteration throws CompactedException
          *                                       if the revision was compacted or the store was replaced: read again,
@@ -1526,7 +1639,26 @@ namespace Cfgstore {
         public function subscribe(string $prefix = '', ?int $fromRevision = null): Subscription {}
 
         /**
-         * Acquires an exclusive distributed lock.
+         * Holds a lock while a callback runs, and returns the callback's result. See lock() for the other arguments.
+         *
+         * It releases the lock even if the callback throws. If the lock was lost meanwhile, it throws as Lock::release()
+         * does. If the callback has thrown too, that exception goes first, and ours is the last of its previous ones.
+         *
+         * @template T
+         *
+         * @param callable(Lock): T $callback It must not be a generator, whose body would run after the release.
+         *
+         * @return T
+         *
+         * @throws Exception\LockBusyException   Another client holds the lock. The callback has not run.
+         * @throws Exception\LockLostException   The lock was lost while the callback ran.
+         * @throws Exception\ExceptionInterface  See lock().
+         */
+        public function withLock(string $name, callable $callback, float $ttl = 10.0, float $wait = 0.0): mixed {}
+
+        /**
+         * Acquires an exclusive distributed lock. Keep the returned object in a variable, or use withLock():
+         * `if ($client->lock('export'))` destroys it, and so releases the lock before the block begins.
          *
          * The host agent keeps the lock alive. It is released by release(), when the object is destroyed, at the end of
          * the request, or when the process exits for any reason. Later reads include everything that earlier holders wrote.
@@ -1785,6 +1917,12 @@ namespace Cfgstore {
         public readonly ?string $message;
 
         private function __construct() {}
+    }
+
+    /** The default of watchValue()'s `$default`: a missing value throws. */
+    enum Missing
+    {
+        case Throws;
     }
 
     enum ChangeType: string

@@ -7,12 +7,14 @@ use Amp\Loop;
 
 Loop::run(function () {
     $config = new Cfgstore\Client(prefix: '/examples/');
-    $changes = $config->subscribe('colour');
+    $colour = $config->watchValue('colour', 'grey');
 
-    Loop::onReadable($changes->stream(), function (string $watcher) use ($changes) {
-        while ($change = $changes->next(0.0)) {         // drain the pending changes
-            echo "{$change->key} is now ", json_encode($change->value), "\n";
-            Loop::cancel($watcher);                     // this example stops after one change
+    Loop::onReadable($colour->stream(), function (string $watcher) use ($colour) {
+        if ($colour->poll()) {
+            echo 'the colour is ', $name = $colour->value(), "\n";
+            if ($name === 'blue') {
+                Loop::cancel($watcher);                 // this example stops here
+            }
         }
     });
     Loop::delay(10, fn () => $config->put('colour', 'blue'));   // simulates another client

@@ -1,5 +1,5 @@
 <?php
-// Watches for changes in an event loop, using a stream that the loop can wait on.
+// Receives every change in an event loop, using a stream that the loop can wait on. To follow a setting, see amp.php.
 // With Revolt: EventLoop::onReadable($changes->stream(), …); with ReactPHP: $loop->addReadStream($changes->stream(), …).
 
 $config = new Cfgstore\Client(prefix: '/examples/');

@@ -3,6 +3,9 @@
 // the process.
 
 $config = new Cfgstore\Client(prefix: '/examples/');
+echo $config->withLock('nightly-export', fn () => "exported\n", wait: 5.0);     // also releases after an exception
+
+// Without a callback, the lock lasts as long as its object.
 $lock = $config->lock('nightly-export', ttl: 10.0, wait: 5.0);
 echo "fencing token {$lock->token}\n";                  // increases with each holder, so resources can reject old ones
 

@@ -1,5 +1,5 @@
 <?php
-// Watches for changes in a script or worker. They arrive in order and without gaps, even if the store restarts.
+// Receives every write and deletion, in order and without gaps. To follow a setting, see watch-value.php.
 
 $config = new Cfgstore\Client(prefix: '/examples/');
 $from = $config->revision() + 1;

@@ -13,7 +13,7 @@ foreach ($changes as $change) {
     if (str_contains($change->key, '/env/')) {
         exit("a variable has changed, so the worker restarts\n");
     }
-    $lock = $config->lock('catalogue', wait: INF);
-    echo "handled revision {$change->revision} of {$change->key}\n";
-    $lock->release();
+    $config->withLock('catalogue', function () use ($change): void {
+        echo "handled revision {$change->revision} of {$change->key}\n";
+    }, wait: INF);
 }

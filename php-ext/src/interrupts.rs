@@ -36,6 +36,18 @@ pub fn run_pending() -> Result {
     Ok(())
 }
 
+/// Like [`run_pending`], and also runs the handlers of a script that has not turned on `pcntl_async_signals()`. A wait
+/// without end would otherwise keep them from ever running.
+pub fn run_all_handlers() -> Result {
+    run_pending()?;
+    // SAFETY: a request is running, and `protect` catches the bailout.
+    protect(|| unsafe { sys::cfg_dispatch_signals() })?;
+    if sys::cfg_has_exception() {
+        return Err(Failure::Pending);
+    }
+    Ok(())
+}
+
 /// Runs a call during which signal handlers may run. If a handler fails, the call is canceled.
 pub fn allowing<T>(call: impl FnOnce() -> ClientResult<T>) -> Result<T> {
     fn should_continue() -> bool {

@@ -28,6 +28,7 @@ mod info;
 mod interrupts;
 mod keyring;
 mod module;
+mod pitfalls;
 mod read;
 mod security;
 mod settings;

@@ -22,7 +22,7 @@ $cases = [
     'exit in a watch' => function () use ($client, $start) { foreach ($client->watch(fromRevision: $start) as $change) { $client->get('document'); exit("left at $change->key\n"); } },
     'exit in a generator' => function () use ($client) { $g = (function () use ($client) { try { foreach ($client->get('document') as $k => $v) yield $k => $v; } finally { echo count($client->get('x/1')), " in finally\n"; } })(); foreach ($g as $k => $v) exit("left at $k\n"); },
     'exit in a callback' => fn () => array_map(fn ($x) => $x === 3 ? exit("left at $x\n") : $client->get('document'), $client->get('document')['list']),
-    'fatal error in a watch' => function () use ($client, $start) { foreach ($client->watch(fromRevision: $start) as $change) { $client->lock('l'); undefined_function(); } },
+    'fatal error in a watch' => function () use ($client, $start) { foreach ($client->watch(fromRevision: $start) as $change) { $lock = $client->lock('l'); undefined_function(); } },
     'fatal error in a foreach' => function () use ($client) { foreach ($client->all('x/') as $x) { foreach ($client->get('document') as $y) { eval('class Twice {} class Twice {}'); } } },
     'memory_limit in a watch' => function () use ($client, $start) { limit_memory(); foreach ($client->watch(fromRevision: $start) as $change) { exit("unexpected\n"); } },
     'memory_limit in all()' => function () use ($client) { limit_memory(); $client->all(); exit("unexpected\n"); },

@@ -62,7 +62,7 @@ $model = <<<'PHP'
     echo "agrees\n";
     PHP;
 foreach (['immutable' => 'request', 'refcounted' => 'latest'] as $mode => $consistency) {
-    $settings = ['cfgstore.value_mode' => $mode, 'cfgstore.consistency' => $consistency];
+    $settings = ['cfgstore.value_mode' => $mode, 'cfgstore.consistency' => $consistency, 'error_log' => '/dev/null'];
     echo "$mode ", php("\$prefix = '$prefix$mode/'; $model", $settings);
 }
 

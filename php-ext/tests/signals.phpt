@@ -51,7 +51,7 @@ $process = waiting('pcntl_signal(SIGUSR1, function () use ($client) {
         $client->status();
         if (in_array("lock", array_column(debug_backtrace(), "function"))) { echo "handling\n"; posix_kill(getmypid(), SIGUSR1); }
     });
-    $client->lock("first", wait: 600.0)');
+    $client->lock("first", wait: 600.0)->release()');
 posix_kill($process->pid, SIGUSR1);
 echo fgets($process->output);
 $lock->release();

@@ -18,7 +18,7 @@ HEADER = """<?php
 // phpcs:ignoreFile
 
 """
-DATA_CLASSES = {"Entry", "Change", "ChangeType", "FlagDetails"}
+DATA_CLASSES = {"Entry", "Change", "ChangeType", "FlagDetails", "Missing"}
 NAMESPACE = re.compile(r"^namespace ?([\w\\]*) \{\n(.*?)^\}\n", re.MULTILINE | re.DOTALL)
 DECLARATION = re.compile(
     r"^(?:    /\*\*(?:(?!\*/).)*\*/\n)?"

@@ -6,8 +6,8 @@
 namespace Cfgstore;
 
 /**
- * Every method that an application needs. Only Client has the administration methods: history, schemas, change sets,
- * protection, notifications, call() and status().
+ * With ValueWatchFactoryInterface and LockRunnerInterface, every method that an application needs. Only Client has
+ * the administration methods: history, schemas, change sets, protection, notifications, call() and status().
  */
 interface ExtendedClientInterface extends ClientInterface, ExtendedReaderInterface
 {

@@ -9,11 +9,11 @@ for ($process = 0; $process < 2; $process++) {
     if (($children[] = pcntl_fork()) === 0) {
         $config = new Cfgstore\Client(prefix: '/config-manager/');
         for ($i = 0; $i < 10; $i++) {
-            $lock = $config->lock('counter', wait: 20.0);
-            mkdir($inside) || exit(1);
-            $config->transaction()->ifHeld($lock)->put('counter', $config['counter'] + 1)->commit();
-            rmdir($inside);
-            $lock->release();
+            $config->withLock('counter', function (Cfgstore\Lock $lock) use ($config, $inside) {
+                mkdir($inside) || exit(1);
+                $config->transaction()->ifHeld($lock)->put('counter', $config['counter'] + 1)->commit();
+                rmdir($inside);
+            }, wait: 20.0);
         }
         exit(0);
     }

@@ -17,10 +17,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cfgstore_client::{HistoryQuery, Violation, blocking};
-use ext_php_rs::builders::ClassBuilder;
+use cfgstore_local::pitfalls::Pitfall;
+use ext_php_rs::builders::{ClassBuilder, FunctionBuilder};
 use ext_php_rs::flags::MethodFlags;
 use ext_php_rs::types::{ZendObject, Zval};
-use ext_php_rs::zend::ce;
+use ext_php_rs::zend::{ExecuteData, ce};
 use ext_php_rs::{php_class, php_impl};
 
 use super::change_set::{self, ChangeSet};
@@ -39,15 +40,19 @@ use super::services::Services;
 use super::session::Session;
 use super::status::Status;
 use super::transaction::Transaction;
+use super::value_watch;
 use super::view::View;
 use super::watch::{Subscription, Watch};
-use crate::engine::arguments::{Array, EMPTY, EMPTY_LIST, Id, List, Nullable, Optional, Required, Text};
+use crate::engine::arguments::{
+    Array, Callback, EMPTY, EMPTY_LIST, Id, List, Nullable, Optional, Required, Text,
+};
 use crate::engine::class::{self, Class, Object};
-use crate::engine::convert::{self, Converted, Map, Return, Type, method};
+use crate::engine::convert::{self, Converted, Map, Return, ToPhp, Type, method};
 use crate::engine::json::{self, Stored};
 use crate::engine::zval::Shared;
 use crate::failure::{Failure, Result, invalid};
 use crate::module::globals;
+use crate::pitfalls;
 use crate::read::{Frozen, Reader, Scope};
 
 #[php_class]
@@ -62,13 +67,21 @@ pub struct Client {
 }
 
 fn add_raw_methods(builder: ClassBuilder) -> ClassBuilder {
-    let methods = [constructor::signature()]
+    let methods = [constructor::signature(), watch_value_signature()]
         .into_iter()
         .chain(getters::signatures::<Client>())
         .chain(flags::signatures::<Client>());
     methods.fold(builder, |builder, method| {
         builder.method(method, MethodFlags::Public)
     })
+}
+
+pub fn watch_value_signature() -> FunctionBuilder<'static> {
+    extern "C" fn watch_value(frame: &mut ExecuteData, result: &mut Zval) {
+        let client = getters::origin::<Client>(frame);
+        value_watch::open(frame, result, || client.session());
+    }
+    value_watch::signature(watch_value)
 }
 
 pub fn register() -> ext_php_rs::error::Result<()> {
@@ -96,10 +109,27 @@ impl Client {
         })
     }
 
+    /// Logs if a call for the history of one key names a field.
+    fn check_history(&self, key: &[u8], is_prefix: bool) -> Result {
+        if is_prefix {
+            return Ok(());
+        }
+        pitfalls::check_key(&*self.scope()?, key, Pitfall::HistoryOfField)
+    }
+
     /// Encodes a value before it takes the session, because `jsonSerialize()` may change the client.
     fn encode(&self, value: &Zval) -> Result<(Bytes, Session)> {
         Ok((json::encode(value)?, self.session()?))
     }
+}
+
+/// Like [`method`], for a call whose result holds something only for as long as the script keeps it.
+fn held<T: ToPhp>(name: &[u8], acquire: impl FnOnce() -> Result<T>) -> Return<T> {
+    method(|| {
+        let object = acquire()?;
+        pitfalls::check_lock_is_kept(name)?;
+        Ok(object)
+    })
 }
 
 impl Origin for Client {
@@ -300,7 +330,11 @@ impl Client {
                 newest_first: true,
                 ..HistoryQuery::of(session.range(key.0, prefix.0)?)
             };
-            history::list(&session, &query)
+            let changes = history::list(&session, &query)?;
+            if changes.is_empty() {
+                self.check_history(key.0, prefix.0)?;
+            }
+            Ok(changes)
         })
     }
 
@@ -312,7 +346,10 @@ impl Client {
         comment: Optional<&[u8]>,
         prefix: Optional<bool>,
     ) -> Return<i64> {
-        method(|| history::rollback(&self.session()?, key.0, prefix.0, revision.0, comment.0))
+        method(|| {
+            self.check_history(key.0, prefix.0)?;
+            history::rollback(&self.session()?, key.0, prefix.0, revision.0, comment.0)
+        })
     }
 
     #[php(defaults(prefix = false))]
@@ -322,7 +359,10 @@ impl Client {
         revision: Required<i64>,
         prefix: Optional<bool>,
     ) -> Return<Vec<Difference>> {
-        method(|| diff::of_rollback(&self.session()?, key.0, prefix.0, revision.0))
+        method(|| {
+            self.check_history(key.0, prefix.0)?;
+            diff::of_rollback(&self.session()?, key.0, prefix.0, revision.0)
+        })
     }
 
     #[php(defaults(prefix = false))]
@@ -333,7 +373,10 @@ impl Client {
         to: Nullable<i64>,
         prefix: Optional<bool>,
     ) -> Return<Vec<Difference>> {
-        method(|| diff::between(&self.session()?, key.0, prefix.0, from.0, to.0))
+        method(|| {
+            self.check_history(key.0, prefix.0)?;
+            diff::between(&self.session()?, key.0, prefix.0, from.0, to.0)
+        })
     }
 
     fn blame(&self, key: Text) -> Return<Vec<BlamedValue>> {
@@ -458,12 +501,23 @@ impl Client {
 
     #[php(defaults(ttl = 10.0, wait = 0.0))]
     fn lock(&self, name: Text, ttl: Optional<f64>, wait: Optional<f64>) -> Return<Object<Lock>> {
-        method(|| lock::acquire(&self.session()?, name.0, ttl.0, wait.0))
+        held(name.0, || lock::acquire(&self.session()?, name.0, ttl.0, wait.0))
+    }
+
+    #[php(defaults(ttl = 10.0, wait = 0.0))]
+    fn with_lock(
+        &self,
+        name: Text,
+        callback: Callback,
+        ttl: Optional<f64>,
+        wait: Optional<f64>,
+    ) -> Return<Shared> {
+        method(|| lock::run_with(&self.session()?, name.0, callback, ttl.0, wait.0))
     }
 
     #[php(defaults(ttl = 10.0, wait = 0.0))]
     fn read_lock(&self, name: Text, ttl: Optional<f64>, wait: Optional<f64>) -> Return<Object<Lock>> {
-        method(|| {
+        held(name.0, || {
             let options = lock::options(ttl.0, wait.0)?;
             recipes::acquire(self.session()?, name.0, options, blocking::Client::read_lock)
         })
@@ -471,7 +525,7 @@ impl Client {
 
     #[php(defaults(ttl = 10.0, wait = 0.0))]
     fn write_lock(&self, name: Text, ttl: Optional<f64>, wait: Optional<f64>) -> Return<Object<Lock>> {
-        method(|| {
+        held(name.0, || {
             let options = lock::options(ttl.0, wait.0)?;
             recipes::acquire(self.session()?, name.0, options, blocking::Client::write_lock)
         })
@@ -485,7 +539,7 @@ impl Client {
         ttl: Optional<f64>,
         wait: Optional<f64>,
     ) -> Return<Object<Lock>> {
-        method(|| {
+        held(name.0, || {
             let options = lock::options(ttl.0, wait.0)?;
             recipes::acquire(self.session()?, name.0, options, |client, name, options| {
                 client.semaphore(name, permits.0, options)
@@ -500,7 +554,9 @@ impl Client {
         id: Optional<&[u8]>,
         ttl: Optional<f64>,
     ) -> Return<Object<LeaderLatch>> {
-        method(|| LeaderLatch::start(self.session()?, name.0, id.0, ttl.0))
+        held(name.0, || {
+            LeaderLatch::start(self.session()?, name.0, id.0, ttl.0)
+        })
     }
 
     fn leader(&self, name: Text) -> Return<Option<Bytes>> {

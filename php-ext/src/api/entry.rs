@@ -21,6 +21,7 @@ data_class! {
 impl Entry {
     pub fn read(reader: &Reader, key: &[u8]) -> Result<Entry> {
         reader.with_entry(key, |entry| {
+            reader.note_read(key, entry.map_or(0, |_| key.len()));
             let entry = entry.ok_or_else(|| reader.no_entry(key))?;
             Ok(Entry {
                 key: Bytes::copy_from_slice(key),

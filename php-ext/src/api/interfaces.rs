@@ -9,11 +9,12 @@ use ext_php_rs::builders::FunctionBuilder;
 use ext_php_rs::class::RegisteredClass;
 use ext_php_rs::error::Result;
 
-use super::client::Client;
+use super::client::{Client, watch_value_signature};
 use super::lock::Lock;
 use super::recipes::{DoubleBarrier, Job, LeaderLatch, Share};
 use super::services::{self, Services};
 use super::transaction::Transaction;
+use super::value_watch::{self, ValueWatch};
 use super::view::View;
 use super::watch::{self, Subscription, Watch};
 use super::{flags, getters};
@@ -35,6 +36,9 @@ const DOUBLE_BARRIER: &str = r"Cfgstore\DoubleBarrierInterface";
 const JOB: &str = r"Cfgstore\JobInterface";
 const SHARE: &str = r"Cfgstore\ShareInterface";
 const SERVICES: &str = r"Cfgstore\ServicesInterface";
+const VALUE_WATCH: &str = r"Cfgstore\ValueWatchInterface";
+const VALUE_WATCH_FACTORY: &str = r"Cfgstore\ValueWatchFactoryInterface";
+const LOCK_RUNNER: &str = r"Cfgstore\LockRunnerInterface";
 
 const READER_METHODS: [&str; 12] = [
     "get",
@@ -156,11 +160,26 @@ pub fn register() -> Result<()> {
     interface::register(SHARE, methods::<Share>, None)?;
     let services: Signatures = || services::raw_methods().chain(methods::<Services>()).collect();
     interface::register(SERVICES, services, Some(&SERVICES_METHODS))?;
+    let value_watch: Signatures = || {
+        once(value_watch::stream_method())
+            .chain(methods::<ValueWatch>())
+            .collect()
+    };
+    let own_methods = ["stream", "poll", "value", "close"].map(|name| (name, None));
+    interface::register(VALUE_WATCH, value_watch, Some(&own_methods))?;
+    let watch_value = [("watchValue", Some(Type::class(VALUE_WATCH)))];
+    interface::register(
+        VALUE_WATCH_FACTORY,
+        || vec![watch_value_signature()],
+        Some(&watch_value),
+    )?;
+    interface::register(LOCK_RUNNER, methods::<Client>, Some(&[("withLock", None)]))?;
     // The engine checks return types at once, so each type comes before those whose methods return it.
     for (class, parent) in [
         (CLIENT, READER),
         (CLIENT, "ArrayAccess"),
         (WATCH, "Iterator"),
+        (VALUE_WATCH, "Iterator"),
         (EXTENDED_READER, READER),
         (EXTENDED_CLIENT, CLIENT),
         (EXTENDED_CLIENT, EXTENDED_READER),
@@ -174,8 +193,11 @@ pub fn register() -> Result<()> {
         (Job::CLASS_NAME, JOB),
         (Share::CLASS_NAME, SHARE),
         (Services::CLASS_NAME, SERVICES),
+        (ValueWatch::CLASS_NAME, VALUE_WATCH),
         (Client::CLASS_NAME, CLIENT),
         (Client::CLASS_NAME, EXTENDED_CLIENT),
+        (Client::CLASS_NAME, VALUE_WATCH_FACTORY),
+        (Client::CLASS_NAME, LOCK_RUNNER),
     ] {
         interface::implement(Class::named(class), Class::named(parent));
     }

@@ -6,13 +6,16 @@ use std::time::Duration;
 
 use cfgstore_client::{ErrorKind, LockOptions, blocking};
 use cfgstore_local::Need;
+use ext_php_rs::types::Zval;
 use ext_php_rs::{php_class, php_impl};
 
+use super::exceptions;
 use super::session::Session;
-use crate::engine::arguments::{Optional, Passed};
+use crate::engine::arguments::{Callback, Optional, Passed};
 use crate::engine::class::{Class, Object, init_properties};
 use crate::engine::convert::{Return, ToPhp, method, string};
-use crate::engine::protect;
+use crate::engine::zval::Shared;
+use crate::engine::{protect, sys};
 use crate::failure::{Failure, Result, invalid};
 use crate::interrupts;
 use crate::module::globals;
@@ -96,6 +99,34 @@ pub fn register() -> ext_php_rs::error::Result<()> {
 }
 
 pub fn acquire(session: &Session, name: &[u8], ttl: f64, wait: f64) -> Result<Object<Lock>> {
+    take(session, name, ttl, wait)?.to_object()
+}
+
+/// Holds a lock while a callback runs, and returns its result.
+pub fn run_with(session: &Session, name: &[u8], callback: Callback, ttl: f64, wait: f64) -> Result<Shared> {
+    let state = take(session, name, ttl, wait)?;
+    let (object, mut result) = (state.to_object()?, Zval::new());
+    // SAFETY: the callback was checked, and a request is running.
+    protect(|| unsafe { sys::cfg_call(callback.0, &object.0, &mut result) })?;
+    let (result, has_thrown) = (Shared::new(result), sys::cfg_has_exception());
+
+    match state.release() {
+        Ok(()) if !has_thrown => Ok(result),
+        Ok(()) => Err(Failure::Pending),
+        Err(Failure::Store(error)) if has_thrown => {
+            // SAFETY: an exception is pending.
+            protect(|| unsafe { sys::cfg_append_exception(&mut exceptions::from_error(&error)) })?;
+            Err(Failure::Pending)
+        }
+        Err(failure) => {
+            // The result's destructor may run PHP code.
+            protect(|| drop(result))?;
+            Err(failure)
+        }
+    }
+}
+
+fn take(session: &Session, name: &[u8], ttl: f64, wait: f64) -> Result<Rc<LockState>> {
     if name.is_empty() {
         return Err(invalid("the lock has no name; name at least one byte"));
     }
@@ -111,7 +142,7 @@ pub fn acquire(session: &Session, name: &[u8], ttl: f64, wait: f64) -> Result<Ob
         }
         None => session.catch_up()?,
     }
-    LockState::new(session, lock).to_object()
+    Ok(LockState::new(session, lock))
 }
 
 pub fn options(ttl: f64, wait: f64) -> Result<LockOptions> {

@@ -19,6 +19,7 @@ mod services;
 mod session;
 pub mod status;
 mod transaction;
+mod value_watch;
 mod view;
 mod watch;
 
@@ -44,6 +45,7 @@ pub fn register() -> ext_php_rs::error::Result<()> {
     Class::register_native::<transaction::Transaction>(|_| ())?;
     Class::register_native::<watch::Subscription>(|_| ())?;
     Class::register_native::<watch::Watch>(watch::install_handlers)?;
+    value_watch::register()?;
     change_set::register()?;
     lock::register()?;
     recipes::register()?;

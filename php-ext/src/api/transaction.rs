@@ -4,6 +4,7 @@ use std::cell::RefCell;
 
 use bytes::Bytes;
 use cfgstore_client::{ErrorKind, Txn, checked_comment, checked_ttl};
+use cfgstore_local::pitfalls::Pitfall;
 use ext_php_rs::types::Zval;
 use ext_php_rs::{php_class, php_impl};
 
@@ -13,6 +14,7 @@ use crate::engine::arguments::{Instance, Nullable, Required, Text};
 use crate::engine::convert::{Return, This, method};
 use crate::engine::json;
 use crate::failure::{Failure, Result, invalid};
+use crate::pitfalls;
 
 #[php_class]
 #[php(name = "Cfgstore\\Transaction")]
@@ -102,6 +104,10 @@ impl Transaction {
         method(|| {
             // A transaction is never sent twice, even if the request fails.
             let (session, txn) = self.open.take().ok_or_else(already_committed)?;
+            for key in txn.deleted_keys() {
+                let key = &key[session.scope.prefix().len()..];
+                pitfalls::check_key(&session.scope, key, Pitfall::DeletionOfField)?;
+            }
             let is_released = txn.deleted_keys().any(|key| session.scope.store.is_released(key));
             session.write_deletion(is_released, async |client| Ok(client.txn(txn).await?.revision))
         })

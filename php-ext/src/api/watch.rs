@@ -276,16 +276,18 @@ extern "C" fn stream(frame: &mut ExecuteData, result: &mut Zval) {
     }
     // SAFETY: this is a method of `Subscription`.
     let this: &Subscription = unsafe { class::native(frame.This.value.obj) };
-    boundary(|| {
-        let descriptor = opened::<Subscription>(&this.changes)?.descriptor()?;
-        // SAFETY: the descriptor is open, and the stream duplicates it.
-        if protect(|| unsafe { sys::cfg_stream_open(result, descriptor) })? {
-            return Ok(());
-        }
-        let error = std::io::Error::last_os_error();
-        Err(Failure::new(
-            ErrorKind::Unavailable,
-            format!("cannot open a stream: {error}"),
-        ))
-    });
+    boundary(|| open_stream(opened::<Subscription>(&this.changes)?.descriptor()?, result));
+}
+
+/// Sets `result` to a stream of a watch's descriptor.
+pub fn open_stream(descriptor: c_int, result: &mut Zval) -> Result {
+    // SAFETY: the descriptor is open, and the stream duplicates it.
+    if protect(|| unsafe { sys::cfg_stream_open(result, descriptor) })? {
+        return Ok(());
+    }
+    let error = std::io::Error::last_os_error();
+    Err(Failure::new(
+        ErrorKind::Unavailable,
+        format!("cannot open a stream: {error}"),
+    ))
 }

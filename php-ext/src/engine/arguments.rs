@@ -226,6 +226,19 @@ impl<'a> FromZvalMut<'a> for Id<'a> {
     }
 }
 
+/// A required `callable` that runs when it is called, and so is no generator.
+pub struct Callback<'a>(pub &'a Zval);
+
+impl<'a> FromZvalMut<'a> for Callback<'a> {
+    const TYPE: DataType = DataType::Callable;
+
+    fn from_zval_mut(argument: &'a mut Zval) -> Option<Self> {
+        let position = position(argument);
+        // SAFETY: the argument belongs to the running call.
+        unsafe { sys::cfg_check_callback(argument, position) }.then_some(Callback(argument))
+    }
+}
+
 /// A class whose objects can be arguments.
 pub trait Passed: RegisteredClass {
     /// The declared type. It is wider than the class, so that the method can be a part of an interface.

@@ -245,8 +245,10 @@ pub(super) unsafe fn complete_signature(function: *mut zend_function, may_return
                 sys::cfg_mark_sensitive(function, index);
             }
             let default = sys::cfg_parameter_default(function, index);
-            if !default.is_null() && CStr::from_ptr(default) != c"null" {
-                *parameter_types(function, index as usize) &= !Type::NULL;
+            let types = parameter_types(function, index as usize);
+            if !default.is_null() && CStr::from_ptr(default) != c"null" && *types & Type::MIXED != Type::MIXED
+            {
+                *types &= !Type::NULL;
             }
         }
         let returned = &mut (*(*function).internal_function.arg_info.sub(1)).type_.type_mask;

@@ -68,6 +68,13 @@ pub fn log(message: &str) {
     }
 }
 
+/// Writes a line to PHP's error log, as `error_log()` does.
+pub fn error_log(message: String) -> Result {
+    let message = CString::new(message).unwrap_or_default();
+    // SAFETY: the message is a C string.
+    protect(|| unsafe { sys::php_log_err_with_severity(message.as_ptr(), libc::LOG_WARNING) })
+}
+
 /// Raises a warning, which may run the script's error handler.
 pub fn warn(level: u32, message: String) -> Result {
     let message = CString::new(message).unwrap_or_default();

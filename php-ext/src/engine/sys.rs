@@ -49,6 +49,11 @@ unsafe extern "C" {
     pub fn cfg_mask_setting(name: *const c_char, mask: u8);
     pub fn cfg_remove_variable(name: *const c_char);
     pub fn cfg_run_interrupt();
+    pub fn cfg_dispatch_signals();
+    pub safe fn cfg_drops_result() -> bool;
+    pub fn cfg_check_callback(callback: *mut Zval, number: u32) -> bool;
+    pub fn cfg_call(callback: &Zval, argument: &Zval, result: &mut Zval);
+    pub fn cfg_append_exception(exception: &mut Zval);
     pub fn cfg_mark_sensitive(function: *mut zend_function, index: u32);
     pub fn cfg_parameter_name(function: *const zend_function, index: u32) -> *const c_char;
     pub fn cfg_parameter_default(function: *const zend_function, index: u32) -> *const c_char;
@@ -88,6 +93,7 @@ unsafe extern "C" {
     pub fn display_ini_entries(module: *mut ModuleEntry);
     pub fn object_init_ex(result: *mut Zval, class: *mut ClassEntry) -> c_int;
     pub fn php_check_open_basedir_ex(path: *const c_char, warn: c_int) -> c_int;
+    pub fn php_log_err_with_severity(message: *const c_char, severity: c_int);
     pub fn php_ini_get_configuration_hash() -> *mut ZendHashTable;
     pub fn zend_declare_typed_property(
         class: *mut ClassEntry,

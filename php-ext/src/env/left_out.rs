@@ -11,7 +11,7 @@ use ext_php_rs::ffi;
 
 use super::facts::{SAPI, Sapi};
 use super::sys;
-use crate::engine::{self, protect};
+use crate::engine;
 use crate::failure::Result;
 use crate::read::now_ms;
 
@@ -82,9 +82,7 @@ pub fn tell_user(line: &str) {
 
 /// Writes a line to PHP's error log.
 pub fn write(message: String) -> Result {
-    let message = CString::new(message).unwrap_or_default();
-    // SAFETY: the message is a C string.
-    protect(|| unsafe { sys::php_log_err_with_severity(message.as_ptr(), libc::LOG_WARNING) })
+    engine::error_log(message)
 }
 
 fn is_due(lines: &[String]) -> bool {

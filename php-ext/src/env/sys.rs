@@ -49,7 +49,6 @@ unsafe extern "C" {
     pub static mut zend_compile_string: CompileString;
     /// Older versions return 0 or 1 as an `int`.
     pub safe fn php_get_module_initialized() -> bool;
-    pub fn php_log_err_with_severity(message: *const c_char, severity: c_int);
     pub fn zend_hash_copy(
         target: *mut ZendHashTable,
         source: *mut ZendHashTable,

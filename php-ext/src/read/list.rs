@@ -130,6 +130,9 @@ impl Reader {
         }
         let (values, is_released) = self.values(&content, starts.prefixes(), prefix)?;
         stats.count_read(!values.is_empty());
+        self.scope.store.note_read(self.revision(), |journal, read_at| {
+            journal.note_prefix(&self.scope.prefixed(prefix), read_at);
+        });
         let is_equal = |last: &Listing| {
             (last.values.iter().map(Rc::as_ptr)).eq(values.iter().map(|value| Rc::as_ptr(&value.1)))
         };
@@ -294,8 +297,12 @@ fn arrange(values: &Values, prefix: &[u8], shape: Shape) -> Result<Zval> {
     if shape == Shape::Section {
         return super::section::arrange(values, prefix);
     }
-    let tree = Tree::of(values.map(|(key, value)| (&key[prefix.len()..], value)));
-    let tree = tree.map_err(cfgstore_client::Error::from)?;
+    nest(values.map(|(key, value)| (&key[prefix.len()..], value)))
+}
+
+/// Returns the values in an array that is nested by the slashes of their keys.
+pub fn nest<'a>(values: impl Iterator<Item = (&'a [u8], Shared)>) -> Result<Zval> {
+    let tree = Tree::of(values).map_err(cfgstore_client::Error::from)?;
     protect(|| nested(&tree, None))
 }
 

@@ -31,6 +31,7 @@ mod version;
 pub use clock::{find_clock, now_ms, now_ns};
 pub use flag::CompiledFlag;
 pub use frozen::Frozen;
+pub use list::nest;
 pub use lottery::Lottery;
 pub use reader::{Found, Reader};
 pub use registry::Registry;

@@ -124,7 +124,7 @@ impl Reader {
     pub fn read(&self, name: &ZendStr) -> Result<Found<'_>> {
         let slot = match self.current(|slots| slots.get_string(name).filter(|slot| !slot.may_be_path)) {
             Some(slot) => slot,
-            None => self.resolve(zval::bytes(name))?,
+            None => self.resolve_and_note(zval::bytes(name))?,
         };
         let key_length = slot.key_length;
         let value = Ref::filter_map(slot, Slot::value).ok();
@@ -147,9 +147,23 @@ impl Reader {
         Ok(Ref::filter_map(slot, Slot::flag).ok())
     }
 
+    #[inline(never)]
+    fn resolve_and_note(&self, name: &[u8]) -> Result<Ref<'_, Slot>> {
+        let slot = self.resolve(name)?;
+        self.note_read(name, slot.key_length);
+        Ok(slot)
+    }
+
+    /// Notes a read for the hints about watches. See [`Found`] for `key_length`.
+    pub fn note_read(&self, name: &[u8], key_length: usize) {
+        self.scope.store.note_read(self.revision(), |journal, read_at| {
+            let key_length = (key_length > 0).then(|| self.scope.prefix().len() + key_length);
+            journal.note_read(&self.scope.prefixed(name), key_length, read_at);
+        });
+    }
+
     /// Makes the slot of a name current. If it is no key, the longest existing key at its start is the document.
     /// The read is refused if neither the name nor any possible document may be read.
-    #[inline(never)]
     fn resolve(&self, name: &[u8]) -> Result<Ref<'_, Slot>> {
         let (mut is_readable, mut stamp) = (false, self.view);
         // The result depends on a lot if any key on the way does. Stamps are higher than the numbers of views.
@@ -399,6 +413,17 @@ impl Reader {
     #[cold]
     pub fn not_found(&self, name: &[u8], key_length: usize) -> Failure {
         self.not_found_in(self.scope.layers.prefixes(), name, key_length)
+    }
+
+    /// Fails as `get()` does if a name is missing.
+    pub fn check_exists(&self, name: &[u8]) -> Result {
+        let slot = self.resolve(name)?;
+        let (exists, key_length) = (slot.value().is_some(), slot.key_length);
+        drop(slot);
+        if exists {
+            return Ok(());
+        }
+        Err(self.not_found(name, key_length))
     }
 
     /// Returns the failure for a key that [`Reader::with_entry`] did not find.

@@ -7,7 +7,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use cfgstore_client::{ErrorKind, LiveKeyring};
+use cfgstore_client::{ErrorKind, LiveKeyring, StoreRevision};
+use cfgstore_local::pitfalls::Journal;
 use cfgstore_local::releases::Steps;
 use cfgstore_local::{MinRevision, Settings, Source};
 use cfgstore_mirror::Snapshot;
@@ -30,6 +31,8 @@ pub struct Store {
     pub stats: StoreStats,
     pub services: Lookups,
     pub watch_gap: RefCell<WatchGap>,
+    /// What the running request or job has learned. It has no reads of a fixed view, before which no watch starts.
+    pub journal: RefCell<Journal>,
     source: RefCell<Source>,
     view: Cell<View>,
     /// The number of the view while reads need not check for a newer one, otherwise [`NO_VIEW`].
@@ -81,6 +84,7 @@ impl Store {
             stats: StoreStats::default(),
             services: Lookups::default(),
             watch_gap: RefCell::default(),
+            journal: RefCell::default(),
             source: RefCell::new(Source::new(settings)?),
             view: Cell::default(),
             fixed_view: Cell::new(NO_VIEW),
@@ -464,6 +468,9 @@ impl Store {
             self.invalidate();
         }
         self.request.has_read.set(false);
+        if !self.journal.borrow().is_empty() {
+            self.journal.take();
+        }
     }
 
     pub fn end_request(&self) {
@@ -497,6 +504,25 @@ impl Store {
         if !self.stays_at_revision() {
             // A change does not carry a cluster id.
             self.require(revision, self.replacement().unwrap_or(0));
+        }
+    }
+
+    /// Like [`Store::record_change`], for a value that a watch has read from this store or its successor.
+    pub fn record_value(&self, read_at: StoreRevision) {
+        if !self.stays_at_revision() || !self.request.has_read.get() {
+            self.require(read_at.revision, read_at.cluster_id);
+        }
+    }
+
+    /// Passes the journal and a reader's revision to `note`, unless the whole request or job stays at one revision.
+    #[inline]
+    pub fn note_read(&self, revision: i64, note: impl FnOnce(&mut Journal, StoreRevision)) {
+        if !globals().unit.stays_at_revision() {
+            let cluster_id = self.cluster_id();
+            note(
+                &mut self.journal.borrow_mut(),
+                StoreRevision { cluster_id, revision },
+            );
         }
     }
 

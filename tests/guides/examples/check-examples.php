@@ -6,6 +6,7 @@
 $examples = implode("\n", array_map('php_strip_whitespace', array_slice($argv, 1)));
 $of = ['Client' => '\$config->%s\(', 'Watch' => '\$watch->%s\(', 'Subscription' => '\$changes->%s\(', 'Lock' => '\$lock->%s\(',
     'LeaderLatch' => '\$latch->%s\(', 'DoubleBarrier' => '\$barrier->%s\(', 'Job' => '\$job->%s\(', 'ChangeSet' => '\$change->%s\(',
+    'ValueWatch' => '\$(?:hosts|limit|colour)->%s\(',
     'Services' => '\$services->%s\(', 'Share' => '\$share->%s\(', 'Transaction' => 'transaction\(\)[^;]*->%s\(', 'ExceptionInterface' => '\$e->%s\('];
 // PHP calls these methods implicitly.
 $by_syntax = [
@@ -14,6 +15,8 @@ $by_syntax = [
 ] + array_fill_keys(['Watch::rewind', 'Watch::valid', 'Watch::current', 'Watch::key', 'Watch::next'], 'foreach \(\$watch as \$\w+ => \$\w+\)');
 $by_syntax += array_fill_keys(['ServiceWatch::rewind', 'ServiceWatch::valid', 'ServiceWatch::current', 'ServiceWatch::key',
     'ServiceWatch::next'], 'foreach \(\$services->watch\([^)]*\) as \$\w+ => \$\w+\)');
+$by_syntax += array_fill_keys(['ValueWatch::rewind', 'ValueWatch::valid', 'ValueWatch::current', 'ValueWatch::key', 'ValueWatch::next'],
+    'foreach \(\$hosts as \$\w+ => \$\w+\)');
 $checked = $missing = 0;
 $extension = new ReflectionExtension('cfgstore');
 $wanted = array_map(fn ($function) => [$function->name, $function->name . '\('], array_values($extension->getFunctions()));

@@ -15,7 +15,10 @@ use Cfgstore\Fake\Internal\Path;
 use Cfgstore\Fake\Internal\Reads;
 use Cfgstore\Fake\Internal\Recipes;
 use Cfgstore\Fake\Internal\State;
+use Cfgstore\LockRunnerInterface;
+use Cfgstore\Missing;
 use Cfgstore\SubjectCookie;
+use Cfgstore\ValueWatchFactoryInterface;
 
 /**
  * A client in plain PHP, for tests and development. Cfgstore\Client documents the methods.
@@ -23,7 +26,7 @@ use Cfgstore\SubjectCookie;
  * It behaves like the real client, with these differences:
  *
  * - It has no history, schemas, sealed values, notifications, change sets, releases, shared work, permissions or
- *   Subscription::stream().
+ *   streams for event loops.
  * - services() has one host, in the data centre `dc1`. TTL checks follow the fake's clock. HTTP and TCP checks are not
  *   run, and pass unless they name a `status`.
  * - cacheKey() is the revision, and setSubject() has no effect.
@@ -36,7 +39,7 @@ use Cfgstore\SubjectCookie;
  * Without the extension, the package declares its interfaces, exceptions, Entry, Change and FlagDetails. It declares
  * neither Client nor cfgstore_get(), so that a host without the extension fails and does not run on made-up values.
  */
-final class FakeClient implements ExtendedClientInterface
+final class FakeClient implements ExtendedClientInterface, ValueWatchFactoryInterface, LockRunnerInterface
 {
     use Reads;
     use Recipes;
@@ -176,6 +179,28 @@ final class FakeClient implements ExtendedClientInterface
     public function transaction(): FakeTransaction
     {
         return new FakeTransaction($this->store, $this->prefix);
+    }
+
+    public function watchValue(
+        string $name,
+        #[\SensitiveParameter] mixed $default = Missing::Throws,
+        ?float $timeout = null,
+    ): FakeValueWatch {
+        return new FakeValueWatch($this->store, $this->layers, $name, $default, $timeout ?? INF);
+    }
+
+    public function withLock(string $name, callable $callback, float $ttl = 10.0, float $wait = 0.0): mixed
+    {
+        if ((new \ReflectionFunction($callback(...)))->isGenerator()) {
+            throw new \TypeError('the callback must not be a generator, whose body would run after the call');
+        }
+
+        $lock = $this->lock($name, $ttl, $wait);
+        try {
+            return $callback($lock);
+        } finally {
+            $lock->release();
+        }
     }
 
     public function watch(string $prefix = '', ?float $timeout = null, ?int $fromRevision = null): FakeWatch

@@ -14,7 +14,9 @@ use Cfgstore\Laravel\Cache\Store;
 use Cfgstore\Laravel\Import\ImportCommand;
 use Cfgstore\Laravel\Maintenance\DownFile;
 use Cfgstore\Laravel\Maintenance\Driver;
+use Cfgstore\LockRunnerInterface;
 use Cfgstore\ReaderInterface;
+use Cfgstore\ValueWatchFactoryInterface;
 use Illuminate\Cache\CacheManager;
 use Illuminate\Contracts\Cache\Repository as Cache;
 use Illuminate\Contracts\Config\Repository as Config;
@@ -79,6 +81,8 @@ final class CfgstoreServiceProvider extends ServiceProvider
         $app->bind(ClientInterface::class, static fn (): ClientInterface => $source->client());
         $app->alias(ClientInterface::class, ExtendedClientInterface::class);
         $app->alias(ClientInterface::class, ExtendedReaderInterface::class);
+        $app->alias(ClientInterface::class, ValueWatchFactoryInterface::class);
+        $app->alias(ClientInterface::class, LockRunnerInterface::class);
         $app->bindIf(ReaderInterface::class, ClientInterface::class);
         $app->extend('cache', fn (object $cache): object => $this->addCacheDriver($cache, $source));
 

@@ -7,6 +7,8 @@ namespace Cfgstore\Tests\Package;
 use Cfgstore\Client;
 use Cfgstore\ExtendedClientInterface;
 use Cfgstore\Fake\FakeClient;
+use Cfgstore\LockRunnerInterface;
+use Cfgstore\ValueWatchFactoryInterface;
 use PHPUnit\Framework\TestCase;
 
 final class InterfacesTest extends TestCase
@@ -34,19 +36,24 @@ final class InterfacesTest extends TestCase
                 array_push($expected, ...preg_filter('/^/', "$class::", preg_split('/\s+/', $methods)));
             }
         }
+        $types = [ExtendedClientInterface::class, ValueWatchFactoryInterface::class, LockRunnerInterface::class];
         $this->assertEqualsCanonicalizing($expected, array_unique([
-            ...self::missing(Client::class, ExtendedClientInterface::class),
-            ...self::missing(FakeClient::class, ExtendedClientInterface::class),
+            ...self::missing(Client::class, ...$types),
+            ...self::missing(FakeClient::class, ...$types),
         ]));
     }
 
-    /** Returns the methods of a class, and of the objects that it returns, that a caller of $declared cannot see. */
-    private static function missing(string $class, string $declared): array
+    /** Returns the methods of a class, and of the objects that it returns, that a caller of the types cannot see. */
+    private static function missing(string $class, string ...$types): array
     {
-        self::assertTrue(is_a($class, $declared, true), "$class is no $declared");
+        foreach ($types as $type) {
+            self::assertTrue(is_a($class, $type, true), "$class is no $type");
+        }
         $missing = [];
         foreach (preg_grep('/^__/', get_class_methods($class), PREG_GREP_INVERT) as $method) {
-            if (!interface_exists($declared) || !method_exists($declared, $method)) {
+            $hasMethod = static fn (string $type): bool => interface_exists($type) && method_exists($type, $method);
+            $declared = current(array_filter($types, $hasMethod));
+            if ($declared === false) {
                 $missing[] = (new \ReflectionClass($class))->getShortName() . "::$method";
                 continue;
             }

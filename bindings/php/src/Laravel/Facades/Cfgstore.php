@@ -16,6 +16,8 @@ use Illuminate\Support\Facades\Facade;
  * The client of the application's prefix or layers.
  *
  * @mixin \Cfgstore\ExtendedClientInterface
+ * @mixin \Cfgstore\ValueWatchFactoryInterface
+ * @mixin \Cfgstore\LockRunnerInterface
  */
 final class Cfgstore extends Facade
 {

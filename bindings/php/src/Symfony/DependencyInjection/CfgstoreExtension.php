@@ -8,6 +8,7 @@ use Cfgstore\ClientInterface;
 use Cfgstore\Connection;
 use Cfgstore\ExtendedClientInterface;
 use Cfgstore\ExtendedReaderInterface;
+use Cfgstore\LockRunnerInterface;
 use Cfgstore\ReaderInterface;
 use Cfgstore\Symfony\Clients;
 use Cfgstore\Symfony\Config;
@@ -17,6 +18,7 @@ use Cfgstore\Symfony\Profiler\ReadCollector;
 use Cfgstore\Symfony\Profiler\ReadLog;
 use Cfgstore\Symfony\TwigExtension;
 use Cfgstore\Symfony\UnitListener;
+use Cfgstore\ValueWatchFactoryInterface;
 use Symfony\Component\DependencyInjection\Argument\ServiceClosureArgument;
 use Symfony\Component\DependencyInjection\ContainerBuilder;
 use Symfony\Component\DependencyInjection\Extension\Extension;
@@ -50,7 +52,13 @@ final class CfgstoreExtension extends Extension
                 ->setFactory([new Reference('cfgstore.clients'), $method])
                 ->setPublic(true);
         }
-        foreach ([ClientInterface::class, ExtendedClientInterface::class] as $type) {
+        $clientTypes = [
+            ClientInterface::class,
+            ExtendedClientInterface::class,
+            ValueWatchFactoryInterface::class,
+            LockRunnerInterface::class,
+        ];
+        foreach ($clientTypes as $type) {
             $container->setAlias($type, 'cfgstore.client');
             $container->registerAliasForArgument('cfgstore.state', $type, 'state');
         }

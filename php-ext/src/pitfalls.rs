@@ -1,0 +1,72 @@
+//! Logs the calls that hardly ever do what their caller expects. It raises no error, which a framework would throw.
+
+use cfgstore_client::StoreRevision;
+use cfgstore_local::pitfalls::{Cures, Keys, LayeredKeys, Pitfall};
+
+use crate::engine::{self, sys};
+use crate::failure::Result;
+use crate::read::Scope;
+
+const CURES: Cures = Cures {
+    watch_value: "watchValue",
+    with_lock: "withLock(), or keep the object in a variable",
+};
+
+/// Writes a line to PHP's error log, once for each process and mistake.
+pub fn log(pitfall: Pitfall, name: &[u8]) -> Result {
+    match pitfall.line_once(name, &CURES) {
+        Some(line) => engine::error_log(format!("cfgstore: {line}")),
+        None => Ok(()),
+    }
+}
+
+/// Logs `pitfall` if a name is a field of a document.
+pub fn check_key(scope: &Scope, name: &[u8], pitfall: Pitfall) -> Result {
+    if pitfall.is_due()
+        && LayeredKeys::may_be_field(name)
+        && keys_of(scope).is_some_and(|keys| keys.is_field(name))
+    {
+        log(pitfall, name)?;
+    }
+    Ok(())
+}
+
+/// Logs what is wrong with a new watch. `after` is its start, unless the script has chosen that.
+pub fn check_watch(scope: &Scope, prefix: &[u8], after: Option<StoreRevision>) -> Result {
+    let (journal, full_prefix) = (&scope.store.journal, scope.prefixed(prefix));
+
+    if Pitfall::WatchOfField.is_due() && LayeredKeys::may_be_field(prefix) {
+        let was_read = journal.borrow().has_read(&full_prefix);
+        if keys_of(scope).is_some_and(|keys| keys.watches_field(prefix, was_read)) {
+            return log(Pitfall::WatchOfField, prefix);
+        }
+    }
+
+    if let Some(after) = after
+        && Pitfall::UnreadChange.is_due()
+        && journal.borrow().has_older_reads(&full_prefix, after)
+        && let Some(keys) = keys_of(scope)
+    {
+        let unread = journal.borrow().unread_change(&keys, prefix, after.revision);
+        if let Some(key) = unread {
+            return log(Pitfall::UnreadChange, &key);
+        }
+    }
+    Ok(())
+}
+
+/// Logs if the script only tests or drops the lock that the running call returns.
+pub fn check_lock_is_kept(name: &[u8]) -> Result {
+    if sys::cfg_drops_result() {
+        log(Pitfall::UnkeptLock, name)?;
+    }
+    Ok(())
+}
+
+/// A hint must neither wait nor choose the revision of the request, so it does not read as the script does.
+fn keys_of(scope: &Scope) -> Option<LayeredKeys> {
+    Some(LayeredKeys {
+        keys: Keys::Mirror(scope.store.source().glance()?),
+        layers: scope.layers.prefixes().to_vec(),
+    })
+}
