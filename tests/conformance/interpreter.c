@@ -29,6 +29,7 @@ typedef struct {
 static cfgstore_t *store;
 static char address[1024], prefix[256];
 static cfgstore_watch_t *watch;
+static cfgstore_value_watch_t *values;
 static held_t helds[MAX_HELD];
 static cfgstore_error_t error;
 /* The command. Omitted arguments are empty. */
@@ -123,6 +124,14 @@ static cfgstore_status_t next_change(void) {
     fprintf(out, "[\"%.*s\",", (int)item->key_length, item->key);
     if (item->kind == CFGSTORE_ITEM_DELETE) fputs("\"deleted\"]", out);
     else fprintf(out, "%.*s]", (int)item->value_length, item->value);
+    return CFGSTORE_OK;
+}
+
+static cfgstore_status_t next_value(void) {
+    cfgstore_status_t status = cfgstore_value_watch_next(values, millis(1), &result, &error);
+    if (status != CFGSTORE_OK) return status == CFGSTORE_TIMEOUT || status == CFGSTORE_CANCELED ? CFGSTORE_OK : status;
+    const cfgstore_item_t *item = cfgstore_result_item(result, 0);
+    fprintf(out, "[%.*s]", (int)item->value_length, item->value);
     return CFGSTORE_OK;
 }
 
@@ -315,6 +324,13 @@ static cfgstore_status_t run(void) {
         TRY(cfgstore_watch_open(store, CFGSTORE_WATCH_PREFIX, TEXT(1), number(2, 0), &watch, &error));
     } else if (IS("next_change")) {
         return next_change();
+    } else if (IS("watch_value")) {
+        cfgstore_value_watch_close(values);
+        TRY(cfgstore_value_watch_open(store, TEXT(1), &values, &error));
+    } else if (IS("next_value")) {
+        return next_value();
+    } else if (IS("close_value")) {
+        cfgstore_value_watch_stop(values);
     } else if (IS("lock")) {
         TRY(cfgstore_lock_acquire(store, TEXT(1), millis(2), millis(3), &held()->plain, &error));
         return keep(held()->plain);

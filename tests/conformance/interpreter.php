@@ -81,6 +81,17 @@ $operations = [
         $change = $state->changes->next($wait);
         return $change ? [$change->key, $change->type->value === 'put' ? $change->value : 'deleted'] : null;
     },
+    'watch_value' => function ($name, ...$default) use ($state, $json) {
+        $state->values = $state->client->watchValue($name, ...array_map($json, $default));
+        $state->isTree = str_ends_with($name, '/');
+    },
+    'next_value' => function ($wait) use ($state) {
+        if (!$state->values->poll($wait)) {
+            return null;
+        }
+        return [$state->isTree ? (object) $state->values->value() : $state->values->value()];
+    },
+    'close_value' => fn () => $state->values->close(),
     'lock' => fn ($name, $ttl, $wait) => $keep($name, $state->client->lock($name, $ttl, $wait)),
     'read_lock' => fn ($name, $ttl, $wait) => $keep($name, $state->client->readLock($name, $ttl, $wait)),
     'write_lock' => fn ($name, $ttl, $wait) => $keep($name, $state->client->writeLock($name, $ttl, $wait)),

@@ -28,6 +28,7 @@ class Interpreter:
 
     client: cfgstore.Client
     changes: cfgstore.Watch
+    values: cfgstore.ValueWatch
     lists: cfgstore.ServiceWatch
     parts: dict[int, cfgstore.Lock]
     address: str
@@ -174,6 +175,15 @@ class Interpreter:
     def next_change(self, wait: str) -> object:
         change = self.changes.next(float(wait))
         return change and [change.key, change.value if change.kind == "put" else "deleted"]
+
+    def watch_value(self, name: str, *default: str) -> None:
+        self.values = self.client.watch_value(name, *map(json.loads, default))
+
+    def next_value(self, wait: str) -> list[object] | None:
+        return [self.values.value()] if self.values.poll(float(wait)) else None
+
+    def close_value(self) -> None:
+        self.values.close()
 
     def lock(self, name: str, ttl: str, wait: str) -> bool:
         return self._keep(name, self.client.lock(name, ttl=float(ttl), wait=float(wait)))
