@@ -62,11 +62,14 @@ class Server:
         self.settings = *PEERS, "cfgstore.timeout=60", *place
         self.load({f"/k/{n:06}": "x" * 98 for n in range(keys)})
 
+    def command(self, *arguments):
+        options = (f"-d{text}" for text in (f"extension={harness.BUILD}/cfgstore.so", *self.settings))
+        return "php", "-n", *options, CALLS, *arguments
+
     def call(self, *arguments, stdin=""):
         """Returns the microseconds of each call."""
-        options = (f"-d{text}" for text in (f"extension={harness.BUILD}/cfgstore.so", *self.settings))
         env = harness.environment(REDIS="" if self.host else str(self.socket))
-        done = run("php", "-n", *options, CALLS, *arguments, stdin=stdin, env=env)
+        done = run(*self.command(*arguments), stdin=stdin, env=env)
         return [nanoseconds / 1e3 for nanoseconds in json.loads(done.stdout)]
 
     def load(self, values, batch=128):
@@ -257,6 +260,30 @@ def writes(world):
     print(f"  fsyncs of a refused lock, on one host: {(fsyncs(100) - fsyncs(0)) / 100:.1f}  (target 0)")
 
 
+def watchers(world):
+    quiet, watched = (Server(world, world.store()) for _ in range(2))
+    times = in_turns(value=(quiet, "watchValue"), changes=(quiet, "watch"))
+    row("from a put to watchValue()", times["value"], "watch()", times["changes"], 1.1)
+
+    def start(count):
+        process = world.spawn(*watched.command("watchers", count))
+        eventually(lambda: process.log() == "ready\n")
+        return process
+
+    def cpu_micros(process):
+        return int(Path(f"/proc/{process.pid}/schedstat").read_text().split()[0]) / 1e3
+
+    idle, seconds = start(1), 20
+    before = cpu_micros(idle)
+    time.sleep(seconds)
+    row("the CPU time of an idle watchValue(), per second", (cpu_micros(idle) - before) / seconds, "a core", 1e6, 0.001)
+
+    for _ in range(20):
+        start(50)
+    times = in_turns(watched=(watched, "put", 1000, 400), quiet=(quiet, "put", 1000, 400))
+    row("put beside 1,000 watchers of other keys", times["watched"], "none", times["quiet"], 2)
+
+
 def locks(world):
     """The agent's first endpoint is a follower, as for two hosts of three."""
     members = world.cluster(3)
@@ -268,7 +295,7 @@ def locks(world):
 
 
 if __name__ == "__main__":
-    for section in request, large_store, tenants, listings, change, memory, writes, locks:
+    for section in request, large_store, tenants, listings, change, memory, writes, watchers, locks:
         if section.__name__ in sys.argv or len(sys.argv) == 1:
             with harness.World() as world:
                 section(world)

@@ -1,7 +1,7 @@
 <?php
 
 // Times one kind of call to cfgstore, or to Redis if $REDIS names its socket, and prints the nanoseconds of each.
-// usage: calls.php put KEYS COUNT | lock | refused | race | watch | load <JSON
+// usage: calls.php put KEYS COUNT | lock | refused | race | watch | watchValue | watchers COUNT | load <JSON
 
 function connect(): object
 {
@@ -83,14 +83,24 @@ if ($job === 'load') {
     array_map(fgets(...), $racers);
     array_map(fn ($racer) => fwrite($racer, "go\n"), $racers);
     $times = array_values(array_filter(array_map(fn ($racer) => (int) fgets($racer), $racers)));
-} elseif ($job === 'watch') {
-    $watcher = child(function ($client, $parent) use ($redis) {
+} elseif ($job === 'watchers') {
+    // Keeps watching, each watch with its own connection, until the benchmark ends the process.
+    $watches = array_map(fn ($n) => $client->watchValue("/idle/$n", null), range(1, (int) $argv[2]));
+    $waits = count($watches) === 1 ? 3600 : 0;
+    for ($round = 0; true; $round++, usleep($round < 10 ? 10_000 : 1_000_000)) {
+        echo $round === 10 ? "ready\n" : '';
+        array_map(fn ($watch) => $watch->poll($round < 10 ? 0 : $waits), $watches);
+    }
+} elseif ($job === 'watch' || $job === 'watchValue') {
+    $redis || $put('/watched', -1);
+    $watcher = child(function ($client, $parent) use ($redis, $job) {
         $report = fn ($sent) => $sent ? fwrite($parent, hrtime(true) - $sent . "\n") : pcntl_exec('/bin/true');
-        $changes = $redis ? [] : $client->watch('/watched');
+        $changes = $redis ? [] : $client->$job('/watched');
+        $job === 'watchValue' && $changes->poll();
         fwrite($parent, "ready\n");
         $redis && $client->subscribe(['/watched'], fn ($_, $channel, $sent) => $report((int) $sent));
         foreach ($changes as $change) {
-            $report($change->value);
+            $report($job === 'watch' ? $change->value : $change);
         }
     });
     $send = fn (int $value) => $redis
