@@ -36,8 +36,10 @@ def mistakes(groups, tests_in_ci, repeated):
     found = []
     for twin, patterns in groups.items():
         if twin not in tests_in_ci:
-            found.append(f"{LIST} names the twin {twin}, which CI does not run")
+            found.append(f"{LIST} names the twin {twin}, which CI does not run. It is mistyped, or long")
         for pattern in patterns:
-            if not matching(pattern, repeated):
+            if pattern in groups:
+                found.append(f"{pattern} in {LIST} is both a twin and a repetition. Name its own twin instead")
+            elif not matching(pattern, repeated):
                 found.append(f"{pattern} in {LIST} matches no test")
     return found

@@ -55,7 +55,7 @@ def mark_repetitions(config, items):
 
     # Only a run without paths, on the build of `make test-full`, collects every test.
     is_whole = config.args_source == config.ArgsSource.TESTPATHS and not config.getoption("quick")
-    if is_whole and (BUILD / "compiler.log").exists():
+    if is_whole and (BUILD / "compiler.log").exists() and any(".rs::" in item.nodeid for item in items):
         in_ci = {item.nodeid for item in items if not item.get_closest_marker("long")}
         if mistakes := repetitions.mistakes(groups, in_ci, repeated):
             raise pytest.UsageError("\n".join(mistakes))
@@ -99,6 +99,8 @@ def pytest_runtest_makereport(item, call):
 def pytest_terminal_summary(terminalreporter, exitstatus, config):
     if config.getoption("quick") and exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED:
         terminalreporter.line("No such test belongs to `make test`. Try without --quick.")
+    elif exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED and not config.getoption("long"):
+        terminalreporter.line("Long tests were left out. Try with --long.")
     for report in terminalreporter.stats.get("skipped", []):
         terminalreporter.line(f"NOT CHECKED {report.nodeid}: {report.longrepr[2].removeprefix('Skipped: ')}")
     for report in terminalreporter.stats.get("passed", []):

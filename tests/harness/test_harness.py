@@ -48,3 +48,5 @@ def test_a_repetition_needs_its_twin_in_ci():
     assert "a.py::test[php], which CI does not run" in without_twin
     (unused,) = repetitions.mistakes(groups, {"a.py::test[php]"}, set())
     assert "matches no test" in unused
+    (chained,) = repetitions.mistakes({"a": ["b"], "b": []}, {"a", "b"}, set())
+    assert "both a twin and a repetition" in chained

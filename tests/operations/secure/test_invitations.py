@@ -132,7 +132,6 @@ def test_an_approver_counts_unless_the_invitation_warns(host):
         host.ctl("protect", "remove", prefix)
 
 
-@pytest.mark.long
 def test_a_new_user_does_not_inherit_a_deleted_users_tokens(world):
     member = create(world.store("--bcrypt-cost=4"))
     member.ctl("put", "/shop/fee", 1)
@@ -162,7 +161,6 @@ def test_people_change_their_own_password(host):
     assert "too many requests" in change(new, "second-password")
 
 
-@pytest.mark.long
 def test_the_oldest_ended_invitation_makes_room(host):
     for number in range(200):
         host.call("invitations/create", {"user": str(number), "role": "viewer", "scope": "shop", "console_url": URL})
