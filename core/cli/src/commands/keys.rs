@@ -202,11 +202,14 @@ pub async fn run(client: &Client, command: KeysCommand, output: &mut Output) -> 
                 WatchOptions::key(&key)
             };
             let watch = client.watch(options.from_revision(from_revision.unwrap_or(0)))?;
-            let wants_hint = !prefix && !output.is_json();
+            let is_json = output.is_json();
             // The hint must not delay the start of the watch, which would miss changes.
             let hint = async {
-                if wants_hint {
+                if !is_json && !prefix {
                     hints::about_watched(client, &key).await;
+                }
+                if !is_json {
+                    paths::hint_if_watch_of_field(client, &key).await;
                 }
                 std::future::pending().await
             };

@@ -31,6 +31,25 @@ pub async fn refuse_path(client: &Client, name: &str) -> Result<(), Failure> {
     }
 }
 
+/// Prints a hint if a watched name is a field of a document, and no key begins with it.
+pub async fn hint_if_watch_of_field(client: &Client, name: &str) {
+    let Ok(mut reader) = Reader::new(client, &[], false, 0) else {
+        return;
+    };
+    if path::parent(name.as_bytes()).is_some()
+        && let Ok(Some(document)) = reader.find(name).await
+        && document.path.is_some()
+        && document.selected().is_some()
+        && let Ok(first) = client.range(&Range::prefix(name).limit(1).keys_only()).await
+        && first.kvs.is_empty()
+    {
+        let key = to_line(&document.layers[0].1.key);
+        stderr::hint(&format!(
+            "this watches whole keys, and {name:?} is a field; watch {key} instead"
+        ));
+    }
+}
+
 /// Warns of a rule's key, prefix or pattern that looks like a path. It may also name a future key.
 /// Without a client, it is unknown whether the name selects a key.
 pub async fn warn_if_field(client: Option<&Client>, name: &[u8], output: &mut Output) {
