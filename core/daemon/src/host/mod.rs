@@ -212,6 +212,9 @@ impl Host {
             })?;
         }
         let settings = self.settings(node.as_ref())?;
+        if node.is_none() && matches!(settings, settings::Settings::Member(..)) {
+            self.refuse_to_replace_agent()?;
+        }
         if let Some(node) = &node {
             self.lock()?;
             known_clusters::update_at_start(self, node);

@@ -1,6 +1,7 @@
 //! Combines the flags with the host's role.
 
 use cfgstore_join::{Address, Folder, Kind, MEMBER_HOST, Node};
+use cfgstore_os::data_dir::{IDENTITY, LAST_COPY, LEFT, NETWORKED};
 use cfgstore_replica::{Bootstrap, InitialMember};
 use cfgstore_server::{Agent, AgentConfig, Config, ListenAddress, Listener, Server, StartError};
 use cfgstore_tls::AllowedNames;
@@ -39,6 +40,26 @@ impl Host {
         let mut config = self.flags.complete_agent(config, Default::default())?;
         config.metrics.prefixes.clear();
         Ok(Settings::Agent(config.into(), self.flags.listeners()?))
+    }
+
+    /// A client that finds an agent stopped must not start an empty store in its place. Programs would read their
+    /// defaults there, lose their writes, and take locks that other hosts hold.
+    pub(super) fn refuse_to_replace_agent(&self) -> Result<(), StartError> {
+        let has = |name| self.data_dir.join(name).exists();
+        let was_agent = has(NETWORKED) && has(LAST_COPY) && !has(IDENTITY) && !has(LEFT);
+        if !was_agent || !is_autostarted() || has_entrypoint() {
+            return Ok(());
+        }
+
+        let reason = format!(
+            "{} belongs to an agent that was started with --endpoints, and a client starts no empty store in its \
+             place; start that agent again. If this host should have a store of its own, delete the file {NETWORKED} there",
+            self.data_dir.display()
+        );
+        Err(StartError::Config {
+            setting: "--data-dir",
+            reason,
+        })
     }
 
     /// A join may wait long for its cluster, so this finds the mistakes that do not depend on it.
