@@ -120,7 +120,7 @@ pub use settings::security::{PASSWORD_VARIABLE, SecuritySettings};
 pub use settings::selection::Selection;
 pub use settings::{container, host, join_token, token, trust};
 pub use shell::shell_word;
-pub use sys::{Timer, start_in_background};
+pub use sys::{ForkLocal, Timer, start_in_background};
 pub use transport::call::MAY_HAVE_HAPPENED;
 pub use transport::pin::{ANCESTORS_HEADER, ClusterPin};
 pub use transport::replaced::StoreRevision;

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use cfgstore_client::blocking::{Client, Mode};
-use cfgstore_client::{ErrorKind, Options};
+use cfgstore_client::{ErrorKind, Options, StoreRevision};
 use cfgstore_local::{ReadOptions, Reading, Store};
 use ext_php_rs::args::Arg;
 use ext_php_rs::builders::{ClassBuilder, FunctionBuilder};
@@ -57,6 +57,7 @@ struct Open {
     deadline: Cell<Option<Instant>>,
     /// The value of the loop's present turn.
     current: RefCell<Option<Arc<Reading>>>,
+    recorded: Cell<Option<StoreRevision>>,
 }
 
 pub fn register() -> ext_php_rs::error::Result<()> {
@@ -166,6 +167,7 @@ impl Open {
             // `next()` does not wait until `rewind()` has started a loop.
             deadline: Cell::new(deadline(0.0)),
             current: RefCell::default(),
+            recorded: Cell::new(None),
         })
     }
 
@@ -182,7 +184,7 @@ impl Open {
             if interrupts::allowing(|| self.watch.wait(left))?
                 && let Some(reading) = take(&self.watch)
             {
-                self.session.scope.store.record_value(reading.revision());
+                self.record(&reading);
                 return Ok(Some(reading));
             }
             if left.is_zero() {
@@ -192,6 +194,14 @@ impl Open {
             if self.watch.is_stopped() {
                 return Ok(None);
             }
+        }
+    }
+
+    /// Makes the script's later reads at least as new as a reading. An old one says nothing about today's store.
+    fn record(&self, reading: &Reading) {
+        let read_at = reading.revision();
+        if self.recorded.replace(Some(read_at)) != Some(read_at) {
+            self.session.scope.store.record_value(read_at);
         }
     }
 
@@ -314,7 +324,7 @@ impl ValueWatch {
         method(|| {
             let open = self.opened()?;
             let reading = interrupts::allowing(|| open.watch.value())?;
-            open.session.scope.store.record_value(reading.revision());
+            open.record(&reading);
             open.decode(&reading)
         })
     }

@@ -24,6 +24,8 @@ use crate::stats::StoreStats;
 use crate::trace;
 
 pub(super) const NO_VIEW: u64 = u64::MAX;
+/// By this time, a mirror shows what a watch has read, and a replaced mirror has been noticed.
+const VALUE_BOUND_MS: u64 = 5_000;
 
 /// One store. All clients with the same settings share it, and therefore see the same revision.
 pub struct Store {
@@ -75,6 +77,8 @@ struct RequestState {
     has_read: Cell<bool>,
     /// The newest revision that the request has written or received from a watch.
     min_revision: Cell<Option<MinRevision>>,
+    /// If only the watch of a value has set that bound, the time at which it ends. A restored store may never meet it.
+    bound_ends_at_ms: Cell<Option<u64>>,
 }
 
 impl Store {
@@ -329,6 +333,9 @@ impl Store {
     fn advance(&self, started_ms: u64) -> Result {
         let timeout = globals().settings.timeout.get();
         let min_revision = &self.request.min_revision;
+        if (self.request.bound_ends_at_ms.get()).is_some_and(|end_ms| started_ms > end_ms) {
+            min_revision.set(None);
+        }
         let mut is_repeated = false;
         let newest = interrupts::deferring(|| {
             self.invalidate();
@@ -480,6 +487,7 @@ impl Store {
 
     /// Ensures that later reads of this request see `revision`. A `cluster_id` of 0 means that of the view.
     pub fn require(&self, revision: i64, cluster_id: u64) {
+        self.request.bound_ends_at_ms.set(None);
         let shown = self.cluster_id();
         let cluster_id = if cluster_id == 0 { shown } else { cluster_id };
         let min_revision = &self.request.min_revision;
@@ -509,8 +517,23 @@ impl Store {
 
     /// Like [`Store::record_change`], for a value that a watch has read from this store or its successor.
     pub fn record_value(&self, read_at: StoreRevision) {
-        if !self.stays_at_revision() || !self.request.has_read.get() {
-            self.require(read_at.revision, read_at.cluster_id);
+        let request = &self.request;
+        if self.stays_at_revision() && request.has_read.get() {
+            return;
+        }
+        if request.bound_ends_at_ms.get().is_some() {
+            request.min_revision.set(None);
+        }
+        if self.revision() >= read_at.revision {
+            // The view may be in the mirror of a store that an older copy has replaced.
+            self.source().expect_successor();
+            self.invalidate();
+        }
+
+        let has_other_bound = request.min_revision.get().is_some();
+        self.require(read_at.revision, read_at.cluster_id);
+        if !has_other_bound {
+            request.bound_ends_at_ms.set(Some(now_ms() + VALUE_BOUND_MS));
         }
     }
 

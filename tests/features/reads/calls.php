@@ -85,7 +85,7 @@ if ($job === 'load') {
     $times = array_values(array_filter(array_map(fn ($racer) => (int) fgets($racer), $racers)));
 } elseif ($job === 'watchers') {
     // Keeps watching, each watch with its own connection, until the benchmark ends the process.
-    $watches = array_map(fn ($n) => $client->watchValue("/idle/$n", null), range(1, (int) $argv[2]));
+    $watches = array_map(fn ($n) => $client->watchValue("/k/idle.$n", null), range(1, (int) $argv[2]));
     $waits = count($watches) === 1 ? 3600 : 0;
     for ($round = 0; true; $round++, usleep($round < 10 ? 10_000 : 1_000_000)) {
         echo $round === 10 ? "ready\n" : '';

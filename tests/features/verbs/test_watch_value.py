@@ -1,10 +1,11 @@
 """What is particular to watchValue() in PHP and in Python. tests/conformance has the values that it yields."""
 
+import shutil
 import signal
 
 import pytest
 from features.verbs.programs import Programs
-from harness import ROOT, Fpm, run
+from harness import ROOT, Fpm, eventually, run
 
 FAKE = f"require '{ROOT}/bindings/php/autoload.php'; $config = new Cfgstore\\Fake\\FakeClient(['db' => ['host' => 'db1']]);"
 PHP_DAEMON = """
@@ -184,8 +185,83 @@ def test_a_secret_is_opened_or_fails_as_in_get(programs, world, host):
     assert programs.run(programs.php(code)).stdout == '"sealed"\n'
 
 
+@pytest.mark.parametrize("has_mirror", [True, False])
+def test_a_secret_arrives_with_its_key(programs, world, host, has_mirror):
+    new, old = world.dir / "new", world.dir / "old"
+    cfgctl = host.build / "cfgctl", "--keyring"
+    run(*cfgctl, new, "keys", "new", "--id=first", "--pattern", f"{programs.prefix}*")
+    run(*cfgctl, old, "keys", "new", "--id=other", "--pattern", f"{programs.prefix}*")
+    host.ctl("--keyring", new, "put", f"{programs.prefix}secret", '"open"')
+    code = f"""
+        watch = cfgstore.open(ADDRESS, prefix=PREFIX, keyring={str(old)!r}, call_timeout=60).watch_value('secret')
+        try: next(watch)
+        except cfgstore.Sealed: os.replace({str(new)!r}, {str(old)!r}); say(next(watch))
+    """
+    assert programs.run(programs.python(code, None if has_mirror else host.url)).stdout == '"open"\n'
+
+
+def test_an_older_copy_of_the_data_directory_is_followed(world):
+    """It has the same cluster id. Python has no mirror, and finds the store beyond its old revision."""
+    host = world.store("--listen-client-urls=http://127.0.0.1:0")
+    programs, copy = Programs(world, host), world.dir / "copy"
+    programs.ctl("put", "k", "old")
+    host.stop()
+    shutil.copytree(host.dir, copy, symlinks=True)
+    host.start()
+    programs.ctl("put", "k", "lost")
+
+    python = programs.start(programs.python("for value in config.watch_value('k'): say(value)", host.url))
+    php = programs.start(programs.php("foreach ($config->watchValue('k') as $value) say($value, $config->get('k'));"))
+    assert [python.line(), php.line()] == ['"lost"', '"lost" "lost"']
+
+    python.process.send_signal(signal.SIGSTOP)
+    host.remove()
+    shutil.rmtree(host.dir)
+    copy.rename(host.dir)
+    host.start()
+    assert php.line() == '"old" "old"'
+    for number in "123":
+        programs.ctl("put", "other", number)
+    python.process.send_signal(signal.SIGCONT)
+    assert python.line() == '"old"'
+
+
+def test_no_empty_store_replaces_a_stopped_agent(world, host):
+    agent = world.agent(host.url)
+    programs = Programs(world, agent)
+    programs.ctl("put", "limit", "5")
+    autostart = "cfgstore.autostart=1", f"cfgstore.cfgstored={host.build}/cfgstored"
+    daemon = programs.start(programs.php("foreach ($config->watchValue('limit', 60) as $n) say($n);", *autostart))
+    assert daemon.line() == "5"
+    eventually((agent.dir / "last.snap").exists)
+
+    agent.stop()
+    write = "try { $config->put('limit', 7); } catch (Exception $error) { echo $error->getMessage(); }"
+    assert "start that agent again" in programs.run(programs.php(write, *autostart)).stdout
+
+    agent.start()
+    programs.ctl("put", "limit", "6")
+    assert daemon.line() == "6"
+
+
+def test_a_child_may_close_the_watch_of_a_busy_thread(programs):
+    code = """
+        import threading
+        watch = config.watch_value('db.host')
+        def poll():
+            while not done: watch.poll()
+        done, thread = False, threading.Thread(target=poll)
+        thread.start()
+        for _ in range(40):
+            if os.fork() == 0: watch.close(); os._exit(0)
+            assert os.wait()[1] == 0
+        done = True
+    """
+    programs.run([word for word in programs.python(code) if word != "-Werror"])
+
+
 def test_a_grant_for_one_key_suffices(world):
-    """The server refuses the watch of the range from `db` to `db.host`."""
+    """The server refuses to watch the key `db.host`."""
     member = world.store("--listen-client-urls=http://127.0.0.1:0", "--bcrypt-cost=4")
     programs = Programs(world, member)
     programs.ctl("put", "db", '{"host":"db1"}')

@@ -79,6 +79,7 @@ final class FakeValueWatch implements ValueWatchInterface
     public function next(): void
     {
         if (hrtime(true) / 1e9 < $this->deadline) {
+            self::runSignalHandlers();
             $this->advance();
         } else {
             $this->turn = null;
@@ -121,11 +122,16 @@ final class FakeValueWatch implements ValueWatchInterface
             if ($left === 0.0) {
                 break;
             }
-            if (function_exists('pcntl_signal_dispatch')) {
-                pcntl_signal_dispatch();
-            }
+            self::runSignalHandlers();
         }
         return false;
+    }
+
+    private static function runSignalHandlers(): void
+    {
+        if (function_exists('pcntl_signal_dispatch')) {
+            pcntl_signal_dispatch();
+        }
     }
 
     private function takeNews(State $state): bool

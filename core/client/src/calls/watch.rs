@@ -97,20 +97,15 @@ struct OpenStream {
 impl Watch {
     pub(crate) fn new(client: Client, options: WatchOptions) -> Result<Watch> {
         checked_revision(options.from_revision)?;
-        let span_in = |keyspace: &Keyspace| -> Result<Span> {
-            if let Some(last) = &options.last {
-                let range_end = if *last == options.start {
-                    Bytes::new()
-                } else {
-                    [&keyspace.key(last)?[..], b"\0"].concat().into()
-                };
+        let span_in = |keyspace: &Keyspace, start: &[u8]| -> Result<Span> {
+            if options.single {
                 return Ok(Span {
-                    key: keyspace.key(&options.start)?,
-                    range_end,
+                    key: keyspace.key(start)?,
+                    range_end: Bytes::new(),
                     hides_reserved: false,
                 });
             }
-            let mut span = keyspace.below(&options.start)?;
+            let mut span = keyspace.below(start)?;
             span.hides_reserved &= !options.with_reserved;
             Ok(span)
         };
@@ -118,27 +113,34 @@ impl Watch {
             Some(layers) => client.keyspace().of_layers(layers.prefixes()),
             None => client.keyspace().clone(),
         };
-        let (mut span, mut ranges) = (span_in(&keyspace)?, None);
-        if let Some(prefixes @ [_, _, ..]) = options.layers.as_ref().map(Layers::prefixes) {
-            let mut pairs = Vec::new();
-            for prefix in prefixes.chunks(1) {
-                let layer = span_in(&keyspace.of_layers(prefix))?;
-                span.hides_reserved |= layer.hides_reserved;
-                pairs.push((layer.key, layer.range_end));
+        let layers: Vec<Keyspace> = match options.layers.as_ref().map(Layers::prefixes) {
+            Some(prefixes) => prefixes
+                .chunks(1)
+                .map(|prefix| keyspace.of_layers(prefix))
+                .collect(),
+            None => vec![keyspace.clone()],
+        };
+        let (mut span, mut pairs) = (span_in(&keyspace, &options.starts[0])?, Vec::new());
+        for layer in &layers {
+            for start in &options.starts {
+                let part = span_in(layer, start)?;
+                span.hides_reserved |= part.hides_reserved;
+                pairs.push((part.key, part.range_end));
             }
-            ranges = Some(Ranges {
-                pairs,
-                catch_up: None,
-            });
         }
+        let ranges = (pairs.len() > 1).then_some(Ranges {
+            pairs,
+            catch_up: None,
+            is_ordered: !options.is_signal,
+        });
         Ok(Watch {
             client,
             keyspace,
             span,
             ranges,
             with_previous: options.with_previous,
-            verifies_continuity: false,
-            what: format!("watch of {}", printable(&options.start)),
+            verifies_continuity: options.is_signal,
+            what: format!("watch of {}", printable(&options.starts[0])),
             trace: trace::current(),
             next_revision: options.from_revision,
             cluster_id: options.cluster_id,
@@ -364,7 +366,9 @@ impl Watch {
             State::Connecting(_) => Some(Duration::from_millis(10)),
             State::Requesting(..) | State::Comparing(..) => Some(Duration::from_millis(100)),
             // The server may ignore the request that releases the events of several ranges.
-            State::Open(_) if self.ranges.is_some() => Some(merge::MAX_INTERVAL),
+            State::Open(_) if self.ranges.as_ref().is_some_and(|ranges| ranges.is_ordered) => {
+                Some(merge::MAX_INTERVAL)
+            }
             // Polling sends the pings that detect a dead peer.
             State::Open(stream) => {
                 (!stream.connection.endpoint().is_unix()).then_some(Duration::from_secs(5))
@@ -545,7 +549,8 @@ impl Watch {
 
     fn handle_events(&mut self, events: Vec<cfgstore_proto::mvccpb::Event>) {
         // Servers never split a revision across responses, so events before `next_revision` are duplicates.
-        let expected = self.next_revision;
+        let is_ordered = self.ranges.as_ref().is_none_or(|ranges| ranges.is_ordered);
+        let expected = if is_ordered { self.next_revision } else { 0 };
         for event in events {
             let Some(kv) = event.kv.as_ref().filter(|kv| kv.mod_revision >= expected) else {
                 continue;
@@ -671,6 +676,13 @@ impl Client {
     /// after `catch_up` is notified.
     pub fn watch_ranges(&self, pairs: Vec<(Bytes, Bytes)>, catch_up: Arc<Notify>) -> Result<Watch> {
         let catch_up = Some(catch_up);
-        Watch::of_ranges(self.clone(), Ranges { pairs, catch_up })
+        Watch::of_ranges(
+            self.clone(),
+            Ranges {
+                pairs,
+                catch_up,
+                is_ordered: true,
+            },
+        )
     }
 }

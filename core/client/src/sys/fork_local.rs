@@ -9,7 +9,7 @@ use crate::fork::Identity;
 /// drops the inherited one.
 ///
 /// It is lock-free, because a child could inherit a mutex that another thread held during the fork.
-pub(crate) struct ForkLocal<T> {
+pub struct ForkLocal<T> {
     /// Null, or a leaked `Box` that is freed only by `drop` in the process that made it.
     cell: AtomicPtr<Cell<T>>,
 }
@@ -25,6 +25,7 @@ unsafe impl<T: Send + Sync> Sync for ForkLocal<T> {}
 unsafe impl<T: Send + Sync> Send for ForkLocal<T> {}
 
 impl<T> ForkLocal<T> {
+    /// Creates one without a value.
     pub const fn new() -> ForkLocal<T> {
         ForkLocal {
             cell: AtomicPtr::new(ptr::null_mut()),
@@ -69,6 +70,12 @@ impl<T> ForkLocal<T> {
     fn load(&self) -> Option<&Cell<T>> {
         // SAFETY: null or a cell, which is freed only when `self` is dropped.
         unsafe { self.cell.load(Ordering::Acquire).as_ref() }
+    }
+}
+
+impl<T> Default for ForkLocal<T> {
+    fn default() -> ForkLocal<T> {
+        ForkLocal::new()
     }
 }
 

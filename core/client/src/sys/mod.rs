@@ -9,7 +9,7 @@ mod process;
 
 pub(crate) use daemon::Starter;
 pub use daemon::start_in_background;
-pub(crate) use fork_local::ForkLocal;
+pub use fork_local::ForkLocal;
 pub(crate) use library::current_object_path;
 pub use poll::Timer;
 pub(crate) use process::{User, host_name, other_owner, with_fs_user, with_signals_blocked};

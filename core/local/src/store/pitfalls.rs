@@ -33,9 +33,10 @@ impl Store {
         self.with_journal(|journal| journal.note_prefix(&prefix, at));
     }
 
-    /// Returns whether a name is a field of a document, and `pitfall` has not been logged yet.
-    pub fn mistakes_field(&self, name: &[u8], pitfall: Pitfall) -> bool {
-        pitfall.is_due() && LayeredKeys::may_be_field(name) && self.layered_keys().is_field(name)
+    /// Returns the first of some names that is a field of a document.
+    pub fn first_field(&self, names: Vec<Vec<u8>>) -> Option<Vec<u8>> {
+        let keys = self.layered_keys();
+        names.into_iter().find(|name| keys.is_field(name))
     }
 
     /// Returns the mistake in a watch, with the name that it concerns. `after` is its start, unless the caller chose that.

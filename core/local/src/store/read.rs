@@ -72,6 +72,18 @@ impl Store {
         }
     }
 
+    /// Like [`Store::try_find`], and also finds a field if this process may read only the key of its document.
+    pub(super) fn try_find_in_covered<'a>(
+        &self,
+        guard: &'a ReadGuard,
+        name: &[u8],
+    ) -> Option<Option<Entry<'a>>> {
+        match self.in_layers(guard, name) {
+            Mapped::Uncovered => self.at_path(guard, name).filter(Option::is_some),
+            _ => self.try_find(guard, name),
+        }
+    }
+
     #[inline(never)]
     fn at_path<'a>(&self, guard: &'a ReadGuard, name: &[u8]) -> Option<Option<Entry<'a>>> {
         for (key, path) in path::documents(name) {

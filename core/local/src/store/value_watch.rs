@@ -12,17 +12,21 @@ use std::os::fd::RawFd;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
+use arc_swap::ArcSwapOption;
 use bytes::Bytes;
-use cfgstore_client::{Error, ErrorKind, Result};
+use cfgstore_client::{Error, ErrorKind, ForkLocal, Result};
 use cfgstore_common::IgnorePoison;
 
 use super::Store;
-use reading::Name;
 pub use reading::Reading;
-use trigger::Trigger;
+use reading::{Demand, Name};
+use trigger::{Arrived, Trigger};
 use wakeups::{Stop, Wakeups};
 
 const TICK: Duration = Duration::from_secs(1);
+/// After a read has failed for an outage, the watch pauses for this multiple of the time that it has lost.
+const PAUSE_PER_FAILED_TIME: u32 = 10;
+const MAX_PAUSE: Duration = Duration::from_secs(30);
 
 /// Reports the present value of a name, and then each new one. It may skip values in between.
 ///
@@ -32,21 +36,27 @@ pub struct ValueWatch {
     /// The JSON of the value that stands in for a missing one.
     default: Option<Bytes>,
     stop: Stop,
+    /// The last reading that the caller has taken. A forked child goes on from there.
+    reported: ArcSwapOption<Reading>,
+    follower: ForkLocal<Follower>,
+    /// `None` once the watch is closed.
+    store: ArcSwapOption<Store>,
+}
+
+/// The part of a watch that belongs to one process.
+struct Follower {
     /// Nothing waits under this mutex, so a signal handler that runs during a read may use the watch.
     state: Mutex<State>,
+    wakeups: Wakeups,
 }
 
 struct State {
-    /// `None` once the watch is closed.
-    store: Option<Store>,
-    wakeups: Arc<Wakeups>,
     trigger: Trigger,
     next_tick: Instant,
-    /// Why the last read has failed. The next one waits for the tick, because it may be slow too.
-    outage: Option<Error>,
+    /// Why the last read has failed, and when to try again if the server's watch says nothing before.
+    outage: Option<(Error, Instant)>,
     latest: Option<Arc<Reading>>,
-    reported: Option<Arc<Reading>>,
-    /// Whether `latest` differs from `reported`.
+    /// Whether `latest` differs from the reported reading.
     has_news: bool,
     /// What [`ValueWatch::poll`] has found, until the caller fetches it.
     polled: Option<Arc<Reading>>,
@@ -57,23 +67,13 @@ impl Store {
     ///
     /// `default` is the JSON of what the caller uses for a missing value. A change between the two is not reported.
     pub fn watch_value(&self, name: &[u8], default: Option<Bytes>) -> Result<ValueWatch> {
-        let (name, stop) = (Name::new(name)?, Stop::default());
-        let state = State {
-            store: Some(self.clone()),
-            wakeups: Arc::new(Wakeups::new(&stop)?),
-            trigger: Trigger::default(),
-            next_tick: Instant::now(),
-            outage: None,
-            latest: None,
-            reported: None,
-            has_news: false,
-            polled: None,
-        };
         Ok(ValueWatch {
-            name,
+            name: Name::new(name)?,
             default,
-            stop,
-            state: Mutex::new(state),
+            stop: Stop::default(),
+            reported: ArcSwapOption::empty(),
+            follower: ForkLocal::new(),
+            store: ArcSwapOption::from_pointee(self.clone()),
         })
     }
 }
@@ -84,53 +84,54 @@ impl ValueWatch {
         self.name.bytes()
     }
 
-    /// Waits for a new value, and returns whether [`ValueWatch::take`] has one. It returns after `limit` at the latest,
-    /// and may do so earlier: after a signal, after a second, or once the watch is stopped.
+    /// Waits for a new value, and returns whether [`ValueWatch::take`] has one. It sleeps for at most `limit`, and may
+    /// return earlier: after a signal, after a second, or once the watch is stopped. A read may take longer, as any can.
     ///
     /// # Errors
     /// Fails if the call is canceled, or if the store is out of reach and nothing has been read yet.
     pub fn wait(&self, limit: Duration) -> Result<bool> {
-        let has_news = self.look(false)?;
+        let follower = self.follower()?;
+        let has_news = self.look(follower, false)?;
         if has_news || limit.is_zero() {
             return Ok(has_news);
         }
 
-        let wakeups = self.state()?.wakeups.clone();
-        wakeups.sleep(limit);
-        self.look(true)
+        follower.wakeups.sleep(limit);
+        self.look(follower, true)
     }
 
     /// Returns the new value that [`ValueWatch::wait`] has found, unless another thread has taken it.
     pub fn take(&self) -> Option<Arc<Reading>> {
-        let mut state = self.state.lock().ignore_poison();
+        let mut state = self.follower.get()?.lock();
         if self.is_stopped() || !std::mem::take(&mut state.has_news) {
             return None;
         }
-        state.reported = state.latest.clone();
-        state.reported.clone()
+        self.reported.store(state.latest.clone());
+        state.latest.clone()
     }
 
     /// Like [`ValueWatch::take`], and keeps the value for the next call of [`ValueWatch::value`].
     pub fn poll(&self) -> Option<Arc<Reading>> {
         let reading = self.take()?;
-        self.state.lock().ignore_poison().polled = Some(reading.clone());
+        self.follower.get()?.lock().polled = Some(reading.clone());
         Some(reading)
     }
 
     /// Returns the value that [`ValueWatch::poll`] has just found, or else the present one. A stopped watch returns its
     /// last value. This uses up no change, so `wait` still reports it.
     pub fn value(&self) -> Result<Arc<Reading>> {
-        let polled = self.state()?.polled.take();
+        let follower = self.follower()?;
+        let polled = follower.lock().polled.take();
         if let Some(polled) = polled {
             return Ok(polled);
         }
-        self.update(false)?;
+        self.update(follower, false)?;
 
-        let mut state = self.state()?;
+        let mut state = follower.lock();
         if state.has_news {
             // The caller now has this value, and must also hear of a return to the reported one.
-            state.reported = None;
-            state.schedule_tick(Duration::ZERO);
+            self.reported.store(None);
+            follower.schedule_tick(&mut state, Duration::ZERO);
         }
         let closed = || Error::new(ErrorKind::InvalidArgument, "the watch is closed");
         state.latest.clone().ok_or_else(closed)
@@ -139,13 +140,16 @@ impl ValueWatch {
     /// Returns a descriptor that is readable while [`ValueWatch::wait`] has work to do, and for good once the watch is
     /// stopped. The watch owns it. A forked child gets another one.
     pub fn fd(&self) -> Result<RawFd> {
-        Ok(self.state()?.wakeups.fd())
+        Ok(self.follower()?.wakeups.fd())
     }
 
     /// Returns whether a look at the value is free of requests, unless something is wrong with the mirror.
     pub fn reads_mirror(&self) -> bool {
-        let state = self.state.lock().ignore_poison();
-        state.latest.is_some() && state.store.as_ref().is_none_or(Store::reads_mirror)
+        let is_settled = self.follower.get().is_some_and(|follower| {
+            let state = follower.lock();
+            state.latest.is_some() && state.outage.is_none()
+        });
+        is_settled && self.store.load().as_deref().is_none_or(Store::reads_mirror)
     }
 
     /// Ends all present and future waits. Any thread may call this, and so may a signal handler of the system.
@@ -161,32 +165,27 @@ impl ValueWatch {
     /// Stops the watch, and lets go of its store and its connection.
     pub fn close(&self) {
         self.stop();
-
-        let mut state = self.state.lock().ignore_poison();
-        let State { trigger, wakeups, .. } = &mut *state;
-        trigger.close(wakeups);
-        let store = state.store.take();
-
-        // The last user of a store may have to wait for a member to stop.
-        drop(state);
-        drop(store);
-    }
-
-    /// Locks the state. In a forked child, it first replaces the descriptors that belong to the parent.
-    fn state(&self) -> Result<MutexGuard<'_, State>> {
-        let mut state = self.state.lock().ignore_poison();
-        if !state.wakeups.is_own() {
-            state.wakeups = Arc::new(Wakeups::new(&self.stop)?);
-            state.trigger = Trigger::default();
-            state.schedule_tick(Duration::ZERO);
+        if let Some(follower) = self.follower.get() {
+            follower.lock().trigger.close(&follower.wakeups);
         }
-        Ok(state)
+        self.store.store(None);
     }
 
-    fn look(&self, was_woken: bool) -> Result<bool> {
-        let updated = self.update(was_woken);
+    fn follower(&self) -> Result<&Follower> {
+        if let Some(follower) = self.follower.get() {
+            return Ok(follower);
+        }
+        let follower = self
+            .follower
+            .get_or_try_init(|| Follower::new(self.reported.load_full()))?;
+        self.stop.connect(&follower.wakeups);
+        Ok(follower)
+    }
 
-        let mut state = self.state()?;
+    fn look(&self, follower: &Follower, was_woken: bool) -> Result<bool> {
+        let updated = self.update(follower, was_woken);
+
+        let mut state = follower.lock();
         state.polled = None;
         match updated {
             Err(error) if state.latest.is_none() || !reading::is_passing(&error) => Err(error),
@@ -195,76 +194,122 @@ impl ValueWatch {
     }
 
     /// Brings the latest reading up to date.
-    fn update(&self, was_woken: bool) -> Result<()> {
-        let mut state = self.state()?;
-        let Some(store) = state.store.clone() else {
-            return Ok(());
+    fn update(&self, follower: &Follower, was_woken: bool) -> Result<()> {
+        let store = match self.store.load_full() {
+            Some(store) if !self.is_stopped() => store,
+            _ => return Ok(()),
         };
-        if self.is_stopped() {
-            return Ok(());
-        }
-
+        let mut state = follower.lock();
         let is_tick = Instant::now() >= state.next_tick;
         if is_tick {
-            state.schedule_tick(TICK);
+            follower.schedule_tick(&mut state, TICK);
         }
-        let previous = state.latest.clone();
-        let State { trigger, wakeups, .. } = &mut *state;
-        let only_change = trigger.collect(&self.name, previous.as_deref(), wakeups);
 
-        // A change often arrives before the mirror shows it. If it has ended a sleep, the process has read nothing newer.
-        if was_woken
-            && let (Some(previous), Some(change)) = (&previous, only_change)
-            && let Some(reading) = previous.after(&self.name, change)
-        {
-            self.record(&mut state, reading);
-            return Ok(());
-        }
-        if let Some(outage) = &state.outage
-            && previous.is_some()
-            && !is_tick
-        {
-            return Err(outage.clone());
+        let previous = state.latest.clone();
+        match (
+            state.trigger.collect(previous.as_deref(), &follower.wakeups),
+            &previous,
+        ) {
+            // A change often arrives before the mirror shows it. If it has ended a sleep, the process has read nothing newer.
+            (Arrived::One(change), Some(previous)) if was_woken => {
+                if let Some(reading) = previous.after(&self.name, *change) {
+                    self.record(follower, &mut state, reading);
+                    return Ok(());
+                }
+            }
+            (Arrived::Nothing, Some(previous)) => {
+                if let Some((outage, retry_at)) = state.outage.clone()
+                    && Instant::now() < retry_at
+                {
+                    state
+                        .trigger
+                        .open_if_due(&store, &self.name, previous, &follower.wakeups);
+                    return Err(outage);
+                }
+            }
+            _ => {}
         }
 
         let demand = state.trigger.demand(previous.as_deref(), is_tick);
         drop(state);
-        let read = Reading::unless_current(&store, &self.name, previous.as_deref(), demand);
+        self.read(follower, &store, previous.as_ref(), demand)
+    }
 
-        let mut state = self.state()?;
-        state.outage = read.as_ref().err().cloned().filter(reading::is_passing);
-        if let Some(reading) = read? {
-            if state.latest.as_ref().map(Arc::as_ptr) == previous.as_ref().map(Arc::as_ptr) {
-                self.record(&mut state, reading);
-            } else {
-                // Another thread has read meanwhile, and either reading may be the older one.
-                state.schedule_tick(Duration::ZERO);
+    /// Reads without the mutex, and then records the result.
+    fn read(
+        &self,
+        follower: &Follower,
+        store: &Store,
+        previous: Option<&Arc<Reading>>,
+        demand: Demand,
+    ) -> Result<()> {
+        let began = Instant::now();
+        let read = Reading::unless_current(store, &self.name, previous.map(Arc::as_ref), demand);
+
+        let mut state = follower.lock();
+        state.outage = match &read {
+            Err(error) if reading::is_passing(error) => {
+                let pause = (began.elapsed() * PAUSE_PER_FAILED_TIME).clamp(TICK / 2, MAX_PAUSE);
+                Some((error.clone(), Instant::now() + pause))
             }
-        }
+            _ => None,
+        };
+        let reading = read?;
 
-        if let (Some(latest), Some(store)) = (state.latest.clone(), state.store.clone()) {
-            let State { trigger, wakeups, .. } = &mut *state;
-            trigger.open_if_due(&store, &self.name, &latest, wakeups);
+        if state.latest.as_ref().map(Arc::as_ptr) != previous.map(Arc::as_ptr) {
+            // Another thread has read meanwhile, and either reading may be the older one.
+            follower.schedule_tick(&mut state, Duration::ZERO);
+            return Ok(());
+        }
+        state.trigger.fulfil(demand);
+        if let Some(reading) = reading {
+            self.record(follower, &mut state, reading);
+        }
+        if let Some(latest) = state.latest.clone()
+            && !self.is_stopped()
+        {
+            state
+                .trigger
+                .open_if_due(store, &self.name, &latest, &follower.wakeups);
         }
         Ok(())
     }
 
-    fn record(&self, state: &mut State, reading: Reading) {
+    fn record(&self, follower: &Follower, state: &mut State, reading: Reading) {
         let is_of_other_store = (state.latest.as_ref()).is_some_and(|latest| !reading.continues(latest));
         if is_of_other_store {
-            state.trigger.close(&state.wakeups);
+            state.trigger.close(&follower.wakeups);
         }
 
-        let is_reported = (state.reported.as_ref())
+        let is_reported = (self.reported.load().as_deref())
             .is_some_and(|reported| reading.has_same_value(reported, self.default.as_deref()));
         state.has_news = !is_reported;
         state.latest = Some(Arc::new(reading));
     }
 }
 
-impl State {
-    fn schedule_tick(&mut self, after: Duration) {
-        self.next_tick = Instant::now() + after;
+impl Follower {
+    fn new(latest: Option<Arc<Reading>>) -> Result<Follower> {
+        let state = State {
+            trigger: Trigger::default(),
+            next_tick: Instant::now(),
+            outage: None,
+            latest,
+            has_news: false,
+            polled: None,
+        };
+        Ok(Follower {
+            state: Mutex::new(state),
+            wakeups: Wakeups::new()?,
+        })
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().ignore_poison()
+    }
+
+    fn schedule_tick(&self, state: &mut State, after: Duration) {
+        state.next_tick = Instant::now() + after;
         self.wakeups.set_timer(after);
     }
 }

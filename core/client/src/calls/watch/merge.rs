@@ -32,6 +32,8 @@ pub(crate) struct Ranges {
     pub pairs: Vec<(Bytes, Bytes)>,
     /// Set if the caller wants to know of revisions that changed only other keys.
     pub catch_up: Option<Arc<Notify>>,
+    /// If false, events pass as they arrive.
+    pub is_ordered: bool,
 }
 
 impl Ranges {
@@ -51,6 +53,9 @@ impl Ranges {
         requests: mpsc::Sender<pb::WatchRequest>,
         responses: Responses,
     ) -> Responses {
+        if !self.is_ordered {
+            return with_one_confirmation(responses);
+        }
         let merged = Merged {
             order: Order::new(self.pairs.len(), start_revision),
             requests,
@@ -65,6 +70,19 @@ impl Ranges {
         })
         .boxed()
     }
+}
+
+/// Drops the confirmations of all watches but the first, which arrives before any event.
+fn with_one_confirmation(responses: Responses) -> Responses {
+    let mut is_confirmed = false;
+    let is_news = move |response: &Result<pb::WatchResponse, Status>| {
+        let is_confirmation = response
+            .as_ref()
+            .is_ok_and(|response| response.created && !response.canceled);
+        let is_repeated = is_confirmation && std::mem::replace(&mut is_confirmed, true);
+        std::future::ready(!is_repeated)
+    };
+    responses.filter(is_news).boxed()
 }
 
 /// Feeds an [`Order`] and sends the progress requests that it needs.

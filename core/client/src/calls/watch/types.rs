@@ -9,9 +9,10 @@ use crate::error::Error;
 /// Selects the keys and the start revision of a watch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WatchOptions {
-    pub(super) start: Vec<u8>,
-    /// The last of the watched keys. If `None`, `start` is a prefix.
-    pub(super) last: Option<Vec<u8>>,
+    /// The watched keys or prefixes. There is at least one.
+    pub(super) starts: Vec<Vec<u8>>,
+    pub(super) single: bool,
+    pub(super) is_signal: bool,
     pub(crate) from_revision: i64,
     pub(super) cluster_id: u64,
     pub(super) with_previous: bool,
@@ -22,14 +23,10 @@ pub struct WatchOptions {
 impl WatchOptions {
     /// Watches one key.
     pub fn key(key: impl AsRef<[u8]>) -> WatchOptions {
-        WatchOptions::between(&key, &key)
-    }
-
-    /// Watches the keys from `first` to `last`, including both.
-    pub fn between(first: impl AsRef<[u8]>, last: impl AsRef<[u8]>) -> WatchOptions {
         WatchOptions {
-            start: first.as_ref().to_vec(),
-            last: Some(last.as_ref().to_vec()),
+            starts: vec![key.as_ref().to_vec()],
+            single: true,
+            is_signal: false,
             from_revision: 0,
             cluster_id: 0,
             with_previous: false,
@@ -41,9 +38,22 @@ impl WatchOptions {
     /// Watches all keys that start with `prefix`. An empty prefix selects all keys under the client's prefix.
     pub fn prefix(prefix: impl AsRef<[u8]>) -> WatchOptions {
         WatchOptions {
-            last: None,
+            single: false,
             ..WatchOptions::key(prefix)
         }
+    }
+
+    /// Watches a further key, or a further prefix.
+    pub fn and(mut self, start: impl AsRef<[u8]>) -> WatchOptions {
+        self.starts.push(start.as_ref().to_vec());
+        self
+    }
+
+    /// For a caller who reads the state after each change. Changes of different keys or layers may then arrive out of
+    /// order, which saves a round trip. After a reconnect, the watch [fails](super::Watch::verify_continuity).
+    pub fn only_as_signal(mut self) -> WatchOptions {
+        self.is_signal = true;
+        self
     }
 
     /// Starts at `revision`, which may be in the past. With 0, starts at the first change after the server

@@ -33,21 +33,13 @@ impl Name {
         self.0.ends_with(b"/")
     }
 
-    fn documents(&self) -> impl Iterator<Item = &[u8]> {
-        path::documents(&self.0).map(|(key, _path)| key)
-    }
-
-    /// Returns one range with all keys that the value depends on. Several would cost a round trip for each change.
+    /// Returns all keys that the value depends on.
     pub fn watched_keys(&self) -> WatchOptions {
         if self.is_tree() {
             return WatchOptions::prefix(&self.0);
         }
-        WatchOptions::between(self.documents().last().unwrap_or(&self.0), &self.0)
-    }
-
-    /// Returns whether one of the [watched keys](Name::watched_keys) can affect the value.
-    pub fn depends_on(&self, key: &[u8]) -> bool {
-        self.is_tree() || key == self.0 || self.documents().any(|document| document == key)
+        let documents = path::documents(&self.0).map(|(key, _path)| key);
+        documents.fold(WatchOptions::key(&self.0), WatchOptions::and)
     }
 }
 
@@ -55,11 +47,11 @@ impl Name {
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Demand {
     /// The server's watch has announced no change.
-    Watched,
-    /// No watch could have announced one.
-    Unwatched,
-    /// There is a change.
-    Read,
+    Unchanged,
+    /// The same, and a second has passed.
+    Tick,
+    /// The server's watch has announced a change, or could not have done so.
+    MayHaveChanged,
     /// Only the server knows which revision of which store is current.
     ServerPosition,
 }
@@ -83,7 +75,10 @@ enum Origin {
         snapshot: (u64, u64),
         keyring: Option<Arc<Keyring>>,
     },
-    Server,
+    Server {
+        /// The newest revision that the process had seen, which its own writes advance.
+        last_seen: Position,
+    },
     /// A change, a release or a failure.
     Other,
 }
@@ -133,14 +128,24 @@ impl Reading {
     }
 
     fn still_holds(&self, store: &Store, state: &State, demand: Demand) -> bool {
+        // Only an attempt to open a secret looks for its key in a newer keyring.
+        let is_sealed = self
+            .value
+            .as_ref()
+            .is_err_and(|error| error.kind == ErrorKind::Sealed);
+        if is_sealed && demand != Demand::Unchanged {
+            return false;
+        }
+
         match (&self.origin, &state.snapshot) {
             (Origin::Mirror { snapshot, keyring }, Some(newest)) => {
                 *snapshot == (newest.mirror_id(), newest.generation())
                     && keyring.as_ref().map(Arc::as_ptr) == state.keyring.as_ref().map(Arc::as_ptr)
                     && state.steps.is_none()
             }
-            (Origin::Server, None) => {
-                demand == Demand::Watched && self.position.includes(**store.shared.last_seen.load())
+            (Origin::Server { last_seen }, None) => {
+                matches!(demand, Demand::Unchanged | Demand::Tick)
+                    && *last_seen == **store.shared.last_seen.load()
             }
             _ => false,
         }
@@ -150,7 +155,9 @@ impl Reading {
         let position = store.shared.position(&state)?;
         let has_releases = state.steps.is_some();
         let origin = match &state.snapshot {
-            None => Origin::Server,
+            None => Origin::Server {
+                last_seen: **store.shared.last_seen.load(),
+            },
             Some(_) if has_releases => Origin::Other,
             Some(snapshot) => Origin::Mirror {
                 snapshot: (snapshot.mirror_id(), snapshot.generation()),
@@ -181,14 +188,15 @@ impl Reading {
             read => read?,
         }
 
-        if has_releases || store.shared.layered.is_some() {
+        // A later read must be able to confirm the result of `after` without a request.
+        if !matches!(reading.origin, Origin::Mirror { .. }) || store.shared.layered.is_some() {
             reading.key = None;
         }
         Ok(reading)
     }
 
     fn read_name(&mut self, store: &Store, guard: &ReadGuard, name: &[u8]) -> Result<()> {
-        let found = match store.try_find(guard, name) {
+        let found = match store.try_find_in_covered(guard, name) {
             Some(entry) => entry.map(|entry| {
                 let copy = Bytes::copy_from_slice;
                 (copy(entry.key), copy(entry.value))

@@ -11,10 +11,19 @@ use super::reading::{Demand, Name, Reading, is_passing};
 use super::wakeups::Wakeups;
 use crate::{Store, Watch};
 
-/// A process may be allowed to read a key, but not its neighbours in the watched range. That seldom changes.
+/// A process may be allowed to read a document, but no key that is named like its field. That seldom changes.
 const RETRY_AFTER_REFUSAL: Duration = Duration::from_secs(60);
 /// With more revisions waiting, a new watch is cheaper than the rest of them.
 const MAX_BACKLOG: usize = 1_024;
+
+/// What the watch has delivered.
+pub(super) enum Arrived {
+    Nothing,
+    /// The only change since the latest reading.
+    One(Box<Change>),
+    /// Several changes, or the news that some may have been missed.
+    More,
+}
 
 #[derive(Default)]
 pub(super) struct Trigger {
@@ -22,37 +31,46 @@ pub(super) struct Trigger {
     open_not_before: Option<Instant>,
     /// The revision of the last change that may have affected the value.
     changed_at: i64,
-    /// Whether the watch has lost its position to a compaction or a restore.
+    /// Whether the watch has lost its position: to a compaction, a restore or a reconnect.
     is_lost: bool,
 }
 
 impl Trigger {
-    /// Takes the changes that have arrived. Returns one if it is the only relevant change since the `latest` reading.
-    pub fn collect(&mut self, name: &Name, latest: Option<&Reading>, wakeups: &Wakeups) -> Option<Change> {
-        let read_at = latest?.position.revision;
-        let was_current = self.changed_at <= read_at;
-        let (mut last, mut count) = (None, 0);
+    /// Takes the changes that have arrived since the `latest` reading.
+    pub fn collect(&mut self, latest: Option<&Reading>, wakeups: &Wakeups) -> Arrived {
+        let (Some(latest), Some(watch)) = (latest, &mut self.watch) else {
+            return Arrived::Nothing;
+        };
+        let read_at = latest.position.revision;
+        let mut arrived = Arrived::Nothing;
 
         for _ in 0..MAX_BACKLOG {
-            let batch = match self.watch.as_mut()?.next(Some(Duration::ZERO)) {
+            let batch = match watch.next(Some(Duration::ZERO)) {
                 Ok(Some(batch)) => batch,
-                Ok(None) if was_current && count == 1 => return last,
-                Ok(None) => return None,
+                Ok(None) => return arrived,
+                Err(error) if error.kind == ErrorKind::Compacted => break,
                 Err(error) => {
                     self.fail(&error, wakeups);
-                    return None;
+                    return Arrived::Nothing;
                 }
             };
             for change in batch.changes {
-                if change.revision > read_at && name.depends_on(&change.key) {
-                    self.changed_at = change.revision;
-                    (last, count) = (Some(change), count + 1);
+                if change.revision <= read_at {
+                    continue;
                 }
+                let is_first = self.changed_at <= read_at;
+                self.changed_at = self.changed_at.max(change.revision);
+                arrived = if is_first {
+                    Arrived::One(Box::new(change))
+                } else {
+                    Arrived::More
+                };
             }
         }
 
         self.close(wakeups);
-        None
+        self.is_lost = true;
+        Arrived::More
     }
 
     /// Returns what the next read has to find out.
@@ -60,18 +78,24 @@ impl Trigger {
         let is_behind = latest.is_some_and(|latest| latest.position.revision < self.changed_at);
         if self.is_lost {
             Demand::ServerPosition
-        } else if is_behind {
-            Demand::Read
-        } else if is_tick && self.watch.is_none() {
-            Demand::Unwatched
+        } else if is_behind || (is_tick && self.watch.is_none()) {
+            Demand::MayHaveChanged
+        } else if is_tick {
+            Demand::Tick
         } else {
-            Demand::Watched
+            Demand::Unchanged
+        }
+    }
+
+    /// Records that a read has met a demand.
+    pub fn fulfil(&mut self, demand: Demand) {
+        if demand == Demand::ServerPosition {
+            self.is_lost = false;
         }
     }
 
     /// Opens the watch after the `latest` reading, unless it is open or has failed a moment ago.
     pub fn open_if_due(&mut self, store: &Store, name: &Name, latest: &Reading, wakeups: &Wakeups) {
-        self.is_lost = false;
         let now = Instant::now();
         if self.watch.is_some() || self.open_not_before.is_some_and(|time| now < time) {
             return;
@@ -80,6 +104,7 @@ impl Trigger {
 
         let mut options = name
             .watched_keys()
+            .only_as_signal()
             .from_revision(latest.position.revision + 1)
             .of_cluster(latest.position.cluster_id);
         if let Some(layered) = &store.shared.layered {
@@ -95,7 +120,6 @@ impl Trigger {
     pub fn close(&mut self, wakeups: &Wakeups) {
         // A copy of the descriptor in a forked child would keep it in the set.
         if let Some(mut watch) = self.watch.take()
-            && wakeups.is_own()
             && let Ok(fd) = watch.fd()
         {
             wakeups.remove(fd);
@@ -105,7 +129,6 @@ impl Trigger {
 
     fn fail(&mut self, error: &Error, wakeups: &Wakeups) {
         self.close(wakeups);
-        self.is_lost = error.kind == ErrorKind::Compacted;
         if !is_passing(error) {
             self.open_not_before = Some(Instant::now() + RETRY_AFTER_REFUSAL);
         }
