@@ -55,6 +55,9 @@ static bool only_tests(const zend_op *instruction)
 		case ZEND_IS_EQUAL:
 		case ZEND_IS_NOT_EQUAL:
 			return true;
+		case ZEND_INIT_METHOD_CALL:
+			return instruction->op2_type == IS_CONST
+				&& zend_string_equals_literal_ci(Z_STR_P(RT_CONSTANT(instruction, instruction->op2)), "isHeld");
 		case ZEND_CAST:
 			return instruction->extended_value == _IS_BOOL;
 		default:

@@ -9,7 +9,7 @@ use crate::read::Scope;
 
 const CURES: Cures = Cures {
     watch_value: "watchValue",
-    with_lock: "withLock(), or keep the object in a variable",
+    with_lock: "a variable for the object, or withLock() in place of lock()",
 };
 
 /// Writes a line to PHP's error log, once for each process and mistake.
@@ -22,13 +22,27 @@ pub fn log(pitfall: Pitfall, name: &[u8]) -> Result {
 
 /// Logs `pitfall` if a name is a field of a document.
 pub fn check_key(scope: &Scope, name: &[u8], pitfall: Pitfall) -> Result {
-    if pitfall.is_due()
-        && LayeredKeys::may_be_field(name)
-        && keys_of(scope).is_some_and(|keys| keys.is_field(name))
-    {
-        log(pitfall, name)?;
+    match first_field(scope, [name], pitfall) {
+        Some(name) => log(pitfall, &name),
+        None => Ok(()),
     }
-    Ok(())
+}
+
+/// Returns the first of some names that is a field of a document, unless `pitfall` has been logged.
+pub fn first_field<'a>(
+    scope: &Scope,
+    names: impl IntoIterator<Item = &'a [u8]>,
+    pitfall: Pitfall,
+) -> Option<Vec<u8>> {
+    let mut dotted = names
+        .into_iter()
+        .filter(|name| LayeredKeys::may_be_field(name))
+        .peekable();
+    if !pitfall.is_due() || dotted.peek().is_none() {
+        return None;
+    }
+    let keys = keys_of(scope)?;
+    dotted.find(|name| keys.is_field(name)).map(<[u8]>::to_vec)
 }
 
 /// Logs what is wrong with a new watch. `after` is its start, unless the script has chosen that.

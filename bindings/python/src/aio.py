@@ -19,6 +19,7 @@ from typing import Any
 # aio.rs defines them before it runs this file.
 Cancellation: Any = globals()["Cancellation"]
 PollSteps: Any = globals()["PollSteps"]
+check_awaited_lock: Any = globals()["check_awaited_lock"]
 
 # The methods whose result holds something in the store, and how to give that up.
 UNDO: dict[str, Callable[[Any], None]] = {
@@ -31,6 +32,9 @@ UNDO: dict[str, Callable[[Any], None]] = {
     "double_barrier": lambda barrier: barrier.lock.release(),
     "share": lambda share: share.close(),
 }
+
+# The methods whose result is of no use unless the caller keeps it.
+LOCKS = {"lock", "read_lock", "write_lock", "semaphore", "leader_latch"}
 
 # The most calls that one event loop runs at a time, apart from those of UNLIMITED.
 MAX_CALLS = 32
@@ -63,7 +67,10 @@ class Coroutines:
 
         @functools.wraps(method)
         async def call(*arguments: object, **keywords: object) -> object:
-            return await on_thread(name, functools.partial(method, *arguments, **keywords))
+            result = await on_thread(name, functools.partial(method, *arguments, **keywords))
+            if name in LOCKS:
+                check_awaited_lock(arguments[0] if arguments else keywords["name"])
+            return result
 
         return call
 

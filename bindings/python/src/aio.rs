@@ -11,6 +11,7 @@ use pyo3::sync::PyOnceLock;
 use pyo3::types::PyTuple;
 
 use crate::exit::protect_thread;
+use crate::pitfalls::check_awaited_lock;
 use crate::value_watch::PollSteps;
 
 thread_local! {
@@ -60,6 +61,7 @@ pub(crate) fn module(py: Python<'_>) -> PyResult<&Bound<'_, PyModule>> {
     let module = PyModule::new(py, "cfgstore.aio")?;
     module.add("Cancellation", py.get_type::<Cancellation>())?;
     module.add("PollSteps", py.get_type::<PollSteps>())?;
+    module.add_function(wrap_pyfunction!(check_awaited_lock, &module)?)?;
     py.run(&CString::new(include_str!("aio.py"))?, Some(&module.dict()), None)?;
     Ok(MODULE.get_or_init(py, || module.unbind()).bind(py))
 }

@@ -45,8 +45,10 @@ impl Client {
         &self,
         py: Python<'_>,
         Key(name): Key,
+        wait: Duration,
         call: impl FnOnce(&blocking::Client, &[u8]) -> cfgstore_client::Result<blocking::Lock> + Send + 'static,
     ) -> PyResult<Lock> {
+        pitfalls::check_wait_is_no_block(py, &name, wait)?;
         let sent_name = name.clone();
         let lock = self.0.call(py, move |store| {
             Ok(Lock::new(
@@ -63,7 +65,12 @@ impl Client {
         if is_prefix {
             return Ok(());
         }
-        pitfalls::check_key(py, self.0.store(py)?, &key.0, Pitfall::HistoryOfField)
+        pitfalls::check_keys(
+            py,
+            self.0.store(py)?,
+            vec![key.0.clone()],
+            Pitfall::HistoryOfField,
+        )
     }
 
     fn write(&self, py: Python<'_>, key: Key, value: Bytes, options: PutOptions) -> PyResult<i64> {
@@ -153,7 +160,7 @@ impl Client {
             .call(py, move |store| store.delete(&key.0, &options))?
             .deleted;
         if !deleted && let Ok(store) = self.0.store(py) {
-            pitfalls::check_key(py, store, &name, Pitfall::DeletionOfField)?;
+            pitfalls::check_keys(py, store, vec![name], Pitfall::DeletionOfField)?;
         }
         Ok(deleted)
     }
@@ -250,10 +257,13 @@ impl Client {
         comment: &str,
         prefix: bool,
     ) -> PyResult<i64> {
-        self.check_history(py, &key, prefix)?;
+        let name = Key(key.0.clone());
         let (range, comment) = (range(key, prefix), comment.to_owned());
-        self.0
-            .call(py, move |store| store.rollback(&range, revision, &comment))
+        let revision = self
+            .0
+            .call(py, move |store| store.rollback(&range, revision, &comment))?;
+        self.check_history(py, &name, prefix)?;
+        Ok(revision)
     }
 
     /// Calls a method of the server's JSON gateway, for administration. method is its path below /v3/, in upper or
@@ -345,7 +355,7 @@ impl Client {
         text_signature = "($self, name, *, ttl=10.0, wait=0.0)"
     )]
     fn lock(&self, py: Python<'_>, name: Key, ttl: Seconds, wait: Seconds) -> PyResult<Lock> {
-        self.acquire(py, name, move |client, name| {
+        self.acquire(py, name, wait.0, move |client, name| {
             client.lock(name, &lock_options(ttl, wait))
         })
     }
@@ -356,7 +366,7 @@ impl Client {
         text_signature = "($self, name, *, ttl=10.0, wait=0.0)"
     )]
     fn read_lock(&self, py: Python<'_>, name: Key, ttl: Seconds, wait: Seconds) -> PyResult<Lock> {
-        self.acquire(py, name, move |client, name| {
+        self.acquire(py, name, wait.0, move |client, name| {
             client.read_lock(name, &lock_options(ttl, wait))
         })
     }
@@ -367,7 +377,7 @@ impl Client {
         text_signature = "($self, name, *, ttl=10.0, wait=0.0)"
     )]
     fn write_lock(&self, py: Python<'_>, name: Key, ttl: Seconds, wait: Seconds) -> PyResult<Lock> {
-        self.acquire(py, name, move |client, name| {
+        self.acquire(py, name, wait.0, move |client, name| {
             client.write_lock(name, &lock_options(ttl, wait))
         })
     }
@@ -385,7 +395,7 @@ impl Client {
         ttl: Seconds,
         wait: Seconds,
     ) -> PyResult<Lock> {
-        self.acquire(py, name, move |client, name| {
+        self.acquire(py, name, wait.0, move |client, name| {
             client.semaphore(name, permits, &lock_options(ttl, wait))
         })
     }

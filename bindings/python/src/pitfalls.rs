@@ -1,11 +1,15 @@
 //! Logs the calls that hardly ever do what their caller expects.
 
+use std::time::Duration;
+
 use cfgstore_local::Store;
-use cfgstore_local::pitfalls::{Cures, Pitfall};
+use cfgstore_local::pitfalls::{Cures, LayeredKeys, Pitfall};
+use pyo3::exceptions::PyException;
 use pyo3::intern;
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 
+use crate::argument::Key;
 use crate::exit::protect_thread;
 use crate::wait::waiting_untraced;
 
@@ -15,9 +19,24 @@ const CURES: Cures = Cures {
 };
 
 /// The instructions that lie between a call and the use of its result, in one version of Python or another.
-const PASSED_OVER: [&str; 4] = ["CACHE", "CALL", "EXTENDED_ARG", "NOT_TAKEN"];
-/// The beginnings of the names of the instructions that test or drop a result.
-const DROPPING: [&str; 5] = ["POP_TOP", "POP_JUMP_", "JUMP_IF_", "TO_BOOL", "UNARY_NOT"];
+const PASSED_OVER: [&str; 7] = [
+    "CACHE",
+    "EXTENDED_ARG",
+    "NOT_TAKEN",
+    "YIELD_VALUE",
+    "RESUME",
+    "JUMP_BACKWARD_NO_INTERRUPT",
+    "END_SEND",
+];
+/// The beginnings of the names of the instructions and the method that only test or drop a lock.
+const DROPPING: [&str; 6] = [
+    "POP_TOP",
+    "POP_JUMP_",
+    "JUMP_IF_FALSE_OR_POP",
+    "TO_BOOL",
+    "UNARY_NOT",
+    "is_held",
+];
 
 /// Writes a warning to the logger "cfgstore", once for each process and mistake.
 pub(crate) fn log(py: Python<'_>, pitfall: Pitfall, name: &[u8]) -> PyResult<()> {
@@ -29,79 +48,121 @@ pub(crate) fn log(py: Python<'_>, pitfall: Pitfall, name: &[u8]) -> PyResult<()>
     Ok(())
 }
 
-/// Logs `pitfall` if a name is a field of a document.
-pub(crate) fn check_key(py: Python<'_>, store: Store, name: &[u8], pitfall: Pitfall) -> PyResult<()> {
-    if !pitfall.is_due() || !name.contains(&b'.') {
+/// Logs `pitfall` if one of the names is a field of a document. It may need requests, so it follows a call that has succeeded.
+pub(crate) fn check_keys(
+    py: Python<'_>,
+    store: Store,
+    mut names: Vec<Vec<u8>>,
+    pitfall: Pitfall,
+) -> PyResult<()> {
+    names.retain(|name| LayeredKeys::may_be_field(name));
+    if !pitfall.is_due() || names.is_empty() {
         return Ok(());
     }
-    let copy = name.to_vec();
-    let is_field = waiting_untraced(py, move || Ok(store.mistakes_field(&copy, pitfall)))?;
-    if matches!(is_field, Ok(true)) {
-        log(py, pitfall, name)?;
+    match waiting_untraced(py, move || Ok(store.first_field(names)))? {
+        Ok(Some(name)) => log(py, pitfall, &name),
+        _ => Ok(()),
     }
-    Ok(())
 }
 
 /// Logs if the caller only tests or drops the lock that the running call returns.
 pub(crate) fn check_lock_is_kept(py: Python<'_>, name: &[u8]) -> PyResult<()> {
+    check_caller(py, name, false)
+}
+
+/// Logs if a coroutine is about to wait for a lock with a blocking call.
+pub(crate) fn check_wait_is_no_block(py: Python<'_>, name: &[u8], wait: Duration) -> PyResult<()> {
+    const CO_COROUTINE: u32 = 0x80;
+    if wait.is_zero() || !Pitfall::BlockedLoop.is_due() {
+        return Ok(());
+    }
+    protect_thread();
+    let caller = py
+        .import(intern!(py, "sys"))?
+        .call_method0(intern!(py, "_getframe"));
+    if caller.is_ok_and(|frame| flags_of(&frame).is_ok_and(|flags| flags & CO_COROUTINE != 0)) {
+        log(py, Pitfall::BlockedLoop, name)?;
+    }
+    Ok(())
+}
+
+/// Like [`check_lock_is_kept`], for a coroutine of `aio.py`, which calls this just before it returns a lock.
+#[pyfunction]
+pub(crate) fn check_awaited_lock(py: Python<'_>, name: Key) -> PyResult<()> {
+    check_caller(py, &name.0, true)
+}
+
+fn check_caller(py: Python<'_>, name: &[u8], is_awaited: bool) -> PyResult<()> {
     protect_thread();
     if !Pitfall::UnkeptLock.is_due() {
         return Ok(());
     }
-    match drops_result(py) {
+    match drops_result(py, is_awaited) {
         Ok(true) => log(py, Pitfall::UnkeptLock, name),
         // Ctrl-C must not get lost. Other errors mean that the caller's code cannot be examined.
-        Err(error) if !error.is_instance_of::<pyo3::exceptions::PyException>(py) => Err(error),
+        Err(error) if !error.is_instance_of::<PyException>(py) => Err(error),
         _ => Ok(()),
     }
 }
 
 /// Looks at the caller's next instruction, and follows the result through the functions that only return it.
-fn drops_result(py: Python<'_>) -> PyResult<bool> {
-    let mut frame = py
-        .import(intern!(py, "sys"))?
-        .call_method0(intern!(py, "_getframe"))?;
-    while !frame.is_none() {
+fn drops_result(py: Python<'_>, mut is_awaited: bool) -> PyResult<bool> {
+    let sys = py.import(intern!(py, "sys"))?;
+    let mut frame = sys.call_method1(intern!(py, "_getframe"), (usize::from(is_awaited),))?;
+
+    // The result of a coroutine goes to the frame that has resumed it only if that one awaits it, and is no event loop.
+    while !frame.is_none() && (!is_awaited || is_coroutine(&frame)?) {
         let instruction = next_instruction(&frame)?;
-        if instruction != "RETURN_VALUE" || is_coroutine(&frame)? {
+        if instruction != "RETURN_VALUE" {
             return Ok(DROPPING.iter().any(|start| instruction.starts_with(start)));
         }
+        is_awaited = is_coroutine(&frame)?;
         frame = frame.getattr(intern!(py, "f_back"))?;
     }
     Ok(false)
 }
 
-/// The result of a generator or coroutine does not go to the frame that has resumed it.
 fn is_coroutine(frame: &Bound<'_, PyAny>) -> PyResult<bool> {
     const CO_GENERATOR_OR_COROUTINE: u32 = 0x20 | 0x80;
-    let flags: u32 = frame.getattr("f_code")?.getattr("co_flags")?.extract()?;
-    Ok(flags & CO_GENERATOR_OR_COROUTINE != 0)
+    Ok(flags_of(frame)? & CO_GENERATOR_OR_COROUTINE != 0)
 }
 
+fn flags_of(frame: &Bound<'_, PyAny>) -> PyResult<u32> {
+    frame.getattr("f_code")?.getattr("co_flags")?.extract()
+}
+
+/// Returns the name of the instruction that uses the result of the running call, or that of the method which it loads.
 fn next_instruction(frame: &Bound<'_, PyAny>) -> PyResult<String> {
     let py = frame.py();
     let names = py.import(intern!(py, "opcode"))?.getattr(intern!(py, "opname"))?;
+    let name_of = |operation: u8| names.get_item(operation)?.extract::<String>();
+    let code = frame.getattr(intern!(py, "f_code"))?;
     let position: usize = frame.getattr(intern!(py, "f_lasti"))?.extract()?;
-    let code = frame
-        .getattr(intern!(py, "f_code"))?
-        .getattr(intern!(py, "co_code"))?;
-    let code = code.cast_into::<PyBytes>()?;
+    let bytes = code.getattr(intern!(py, "co_code"))?.cast_into::<PyBytes>()?;
 
-    // Each instruction has two bytes, of which the first is its operation.
-    let mut operations = code.as_bytes().iter().skip(position).step_by(2);
-    let mut next_name = || -> PyResult<String> {
-        match operations.next() {
-            Some(&operation) => names.get_item(operation)?.extract(),
-            None => Ok(String::new()),
-        }
-    };
+    // Each instruction is an operation and an argument. Python 3.11 may run a call in the instruction before CALL.
+    let mut instructions = bytes
+        .as_bytes()
+        .get(position..)
+        .unwrap_or_default()
+        .chunks_exact(2);
+    let running = instructions
+        .next()
+        .map(|instruction| name_of(instruction[0]))
+        .transpose()?;
+    let mut skips_call = running.as_deref() == Some("PRECALL");
 
-    // Only Python 3.11 may run a call in the instruction before CALL. Otherwise a further CALL takes the result.
-    let mut may_skip_call = next_name()? == "PRECALL";
-    loop {
-        let name = next_name()?;
-        if !PASSED_OVER.contains(&name.as_str()) || (name == "CALL" && !std::mem::take(&mut may_skip_call)) {
-            return Ok(name);
+    for instruction in instructions {
+        let name = name_of(instruction[0])?;
+        if PASSED_OVER.contains(&name.as_str()) || (name == "CALL" && std::mem::take(&mut skips_call)) {
+            continue;
         }
+        let method = match name.as_str() {
+            "LOAD_METHOD" => instruction[1],
+            "LOAD_ATTR" if py.version_info() >= (3, 12) => instruction[1] >> 1,
+            _ => return Ok(name),
+        };
+        return code.getattr(intern!(py, "co_names"))?.get_item(method)?.extract();
     }
+    Ok(String::new())
 }

@@ -100,11 +100,11 @@ impl Transaction {
     /// nothing.
     fn commit(&self, py: Python<'_>) -> PyResult<i64> {
         let txn = self.txn.lock().ignore_poison().clone();
-        for key in txn.deleted_keys() {
-            pitfalls::check_key(py, Store::clone(&self.store), key, Pitfall::DeletionOfField)?;
-        }
+        let deleted: Vec<Vec<u8>> = txn.deleted_keys().map(<[u8]>::to_vec).collect();
         let store = Store::clone(&self.store);
         let outcome = waiting(py, move || store.txn(txn))?;
-        Ok(outcome.into_python(py)?.revision)
+        let revision = outcome.into_python(py)?.revision;
+        pitfalls::check_keys(py, Store::clone(&self.store), deleted, Pitfall::DeletionOfField)?;
+        Ok(revision)
     }
 }

@@ -3,7 +3,7 @@
 mod journal;
 mod keys;
 
-use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
 use cfgstore_common::quoted_key;
 
@@ -11,7 +11,7 @@ pub use journal::Journal;
 pub use keys::{Keys, LayeredKeys};
 
 /// One bit for each [`Pitfall`] that this process has logged.
-static LOGGED: AtomicU8 = AtomicU8::new(0);
+static LOGGED: AtomicU32 = AtomicU32::new(0);
 
 /// A kind of mistake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,6 +30,8 @@ pub enum Pitfall {
     UnkeptLock,
     /// A client's prefix is the address of a server.
     AddressAsPrefix,
+    /// A coroutine waits for a lock with the blocking call, which stops its event loop.
+    BlockedLoop,
 }
 
 /// What a language calls the cures.
@@ -52,8 +54,8 @@ impl Pitfall {
         is_first.then(|| self.line(&quoted_key(name), cures))
     }
 
-    fn bit(self) -> u8 {
-        1 << self as u8
+    fn bit(self) -> u32 {
+        1 << self as u32
     }
 
     fn line(self, name: &str, cures: &Cures) -> String {
@@ -84,6 +86,10 @@ impl Pitfall {
                 "the lock {name} protects nothing, because the program does not keep its object, and so releases it \
                  at once; use {with_lock}"
             ),
+            Pitfall::BlockedLoop => format!(
+                "waiting for the lock {name} blocks the event loop, so a task that holds it cannot release it; use \
+                 `async with await config.aio.lock(…)`"
+            ),
             // An address may contain a password.
             Pitfall::AddressAsPrefix => {
                 "the client's prefix looks like the address of a server, but is only put in \
@@ -113,7 +119,7 @@ pub fn is_like_address(prefix: &[u8]) -> bool {
     };
     match first.rsplit_once(':') {
         Some((host, port)) if port.parse::<u16>().is_ok() && !host.contains('/') => {
-            is_machine(host) || host.contains('.') || port == "2379"
+            is_machine(host) || host.contains('.') || port.starts_with("2379")
         }
         _ => is_machine(&first),
     }
@@ -126,7 +132,7 @@ mod tests {
     #[test]
     fn addresses_differ_from_prefixes() {
         let addresses = "http://a:2379 HTTPS://a agent:http://a:1,http://b:1 unix:///run/c.sock /run/c.sock localhost \
-            localhost:1 10.0.0.1 10.0.0.1:23790 [::1]:2379 config.example.org:443 etcd:2379 a:2379,b:2379";
+            localhost:1 10.0.0.1 10.0.0.1:23790 [::1]:2379 config.example.org:443 etcd:2379 config1:23790 a:2379,b:2379";
         for address in addresses.split_whitespace() {
             assert!(is_like_address(address.as_bytes()), "{address}");
         }

@@ -104,12 +104,17 @@ impl Transaction {
         method(|| {
             // A transaction is never sent twice, even if the request fails.
             let (session, txn) = self.open.take().ok_or_else(already_committed)?;
-            for key in txn.deleted_keys() {
-                let key = &key[session.scope.prefix().len()..];
-                pitfalls::check_key(&session.scope, key, Pitfall::DeletionOfField)?;
-            }
+            // After the commit, a deleted key that has hidden a field would look the same.
+            let names = txn.deleted_keys().map(|key| &key[session.scope.prefix().len()..]);
+            let field = pitfalls::first_field(&session.scope, names, Pitfall::DeletionOfField);
+
             let is_released = txn.deleted_keys().any(|key| session.scope.store.is_released(key));
-            session.write_deletion(is_released, async |client| Ok(client.txn(txn).await?.revision))
+            let revision =
+                session.write_deletion(is_released, async |client| Ok(client.txn(txn).await?.revision))?;
+            if let Some(field) = field {
+                pitfalls::log(Pitfall::DeletionOfField, &field)?;
+            }
+            Ok(revision)
         })
     }
 

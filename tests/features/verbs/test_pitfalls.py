@@ -1,12 +1,14 @@
 """A call that cannot do what its caller expects keeps its result, and logs the cure once. Correct use logs nothing."""
 
 import pytest
+from harness import eventually
 
 MOVE = "ctl('set', 'db.host', 'db2')"
 # Each mistake has a part of its line, and the program in PHP and in Python.
 MISTAKES = {
     "a watch of a field": ("use watch", "$config->watch('db.host')", "config.watch('db.host')"),
     "a subscription of a field": ("use watch", "$config->subscribe('db.host', 1)", None),
+    "a watch of all fields": ("is a field", "$config->watch('db.')", "config.watch('db.')"),
     "a watch of a field to come": (
         "is a field",
         "$config->get('db.user', null); $config->watch('db.user')",
@@ -70,7 +72,22 @@ MISTAKES = {
     "a lock from a function": (
         "protects nothing",
         "$take = fn (): object => $config->lock('l', wait: 60); $take() or exit(1)",
-        "take = lambda: config.lock('l', wait=60); take() or exit(1)",
+        "take = lambda: config.lock('l', wait=60)\nif not take(): exit(1)",
+    ),
+    "a lock that is only asked": (
+        "protects nothing",
+        "if ($config->lock('l', wait: 60)->isHeld()) {}",
+        "if config.lock('l', wait=60).is_held(): pass",
+    ),
+    "an awaited lock": (
+        "protects nothing",
+        None,
+        "import asyncio\nasync def main():\n  if await config.aio.lock('l', wait=60): pass\nasyncio.run(main())",
+    ),
+    "a blocking wait in a coroutine": (
+        "blocks the event loop",
+        None,
+        "import asyncio\nasync def main():\n  async with config.lock('l', wait=60): pass\nasyncio.run(main())",
     ),
     "an address as the prefix": ("endpoints:", "new Cfgstore\\Client('http://user:secret@10.0.0.1:2379')", None),
 }
@@ -110,6 +127,13 @@ CORRECT_PYTHON = f"""
     locks = []
     locks.append((lambda: config.lock('d'))())
     locks.append(config.lock('e'))
+    either = config.lock('f') or None
+    import asyncio
+    async def take(name): return await config.aio.lock(name)
+    async def main():
+        async with await config.aio.lock('g'): pass
+        held = await take('h'), await asyncio.create_task(take('i')), await asyncio.create_task(config.aio.lock('j'))
+    asyncio.run(main())
 """
 
 
@@ -119,7 +143,7 @@ def assert_logs_once(done, part):
     assert line.startswith("cfgstore: ") and part in line and "secret" not in line
 
 
-@pytest.mark.parametrize("mistake", MISTAKES)
+@pytest.mark.parametrize("mistake", [name for name, (_, code, _) in MISTAKES.items() if code])
 def test_php_logs(programs, mistake):
     part, code, _ = MISTAKES[mistake]
     again = f"ctl('put', 'db', '{{\"host\":\"db1\",\"port\":1}}'); $config->all(); {code};"
@@ -143,6 +167,11 @@ def test_correct_use_logs_nothing(programs, host, language):
     address = host.url if "without" in language else None
     done = programs.run(programs.php(CORRECT_PHP) if language == "php" else programs.python(CORRECT_PYTHON, address))
     assert done.stdout + done.stderr == ""
+
+
+def test_cfgctl_names_the_document_of_a_watched_field(programs, host):
+    watch = programs.start([host.build / "cfgctl", "watch", f"{programs.prefix}db.host"])
+    eventually(lambda: f"is a field; watch {programs.prefix}db instead" in watch.process.log())
 
 
 def test_the_line_goes_to_the_log_of_php_and_of_logging(programs, world):

@@ -1,6 +1,7 @@
 //! Looks at the stored keys, apart from the reads of the program.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use bytes::Bytes;
 use cfgstore_client::blocking::Client;
@@ -8,10 +9,14 @@ use cfgstore_client::paths::{json, path};
 use cfgstore_client::seal::is_envelope;
 use cfgstore_common::prefix_range_end;
 use cfgstore_mirror::Snapshot;
-use cfgstore_proto::etcdserverpb::RangeRequest;
+use cfgstore_proto::etcdserverpb::{RangeRequest, RangeResponse};
+
+use crate::is_outage;
 
 /// A hint is not worth a longer listing.
 const MAX_LISTED_KEYS: usize = 10_000;
+/// A process without a mirror sends at most this many requests for hints, so that correct calls do not stay slower.
+const MAX_REQUESTS: usize = 64;
 
 /// Where the keys are. What cannot be read there gives no hint.
 pub enum Keys {
@@ -29,6 +34,20 @@ pub(super) struct Listing {
     pub revision: i64,
 }
 
+/// Sends a request for a hint, unless the process has sent enough of them. A failure ends all further ones, because each
+/// may take a whole timeout.
+fn ask(client: &Client, request: RangeRequest) -> Option<RangeResponse> {
+    static SENT: AtomicUsize = AtomicUsize::new(0);
+    if SENT.fetch_add(1, Relaxed) >= MAX_REQUESTS {
+        return None;
+    }
+    let response = client.run(async |client| client.range_as_is(request).await);
+    if response.as_ref().is_err_and(is_outage) {
+        SENT.store(MAX_REQUESTS, Relaxed);
+    }
+    response.ok()
+}
+
 impl Keys {
     fn value(&self, key: &[u8]) -> Option<Bytes> {
         match self {
@@ -38,8 +57,7 @@ impl Keys {
                     key: Bytes::copy_from_slice(key),
                     ..RangeRequest::default()
                 };
-                let found = client.run(async |client| client.range_as_is(request).await);
-                Some(found.ok()?.kvs.pop()?.value)
+                Some(ask(client, request)?.kvs.pop()?.value)
             }
         }
     }
@@ -65,9 +83,7 @@ impl Keys {
                     limit: MAX_LISTED_KEYS as i64 + 1,
                     ..RangeRequest::default()
                 };
-                let found = client
-                    .run(async |client| client.range_as_is(request).await)
-                    .ok()?;
+                let found = ask(client, request)?;
                 Listing {
                     keys: (found.kvs.iter())
                         .map(|kv| (kv.key.to_vec(), kv.mod_revision))
@@ -103,10 +119,11 @@ impl LayeredKeys {
     }
 
     /// Returns whether a watch of this prefix waits for a field, and no key. `was_read` says that the program has read
-    /// the prefix as a name, in which case the field need not exist yet.
+    /// the prefix as a name. The field then need not exist yet, and neither does it for a prefix that ends in a dot.
     pub fn watches_field(&self, prefix: &[u8], was_read: bool) -> bool {
         let is_object = |(document, _path): (Bytes, &[u8])| document.trim_ascii_start().starts_with(b"{");
-        let is_field = self.is_field(prefix) || (was_read && self.documents(prefix).any(is_object));
+        let names_fields = was_read || prefix.ends_with(b".");
+        let is_field = self.is_field(prefix) || (names_fields && self.documents(prefix).any(is_object));
         is_field && self.list(prefix).is_some_and(|listing| listing.keys.is_empty())
     }
 
