@@ -50,7 +50,8 @@ def test_the_quickstart(reader):
         if language == "console":
             sessions.append((first_line.removeprefix("$ "), rest))
         else:
-            (reader.world.dir / first_line.split()[-1]).write_text(text)
+            # Midnight must not fall between the two runs of the cron job.
+            (reader.world.dir / first_line.split()[-1]).write_text(text.replace("gmdate('Y-m-d')", "gmdate('Y-m-d', 0)"))
 
     # What the text tells the reader to run beside a program, and whether a signal or Enter ends that.
     beside = {
@@ -58,7 +59,7 @@ def test_the_quickstart(reader):
         "follow.py": ("cfgctl put /shop/log_level", False),
         "server.c": ("cfgctl set /shop/database.port", True),
     }
-    assert len(sessions) == 6
+    assert len(sessions) == 8
     for command, expected in sessions:
         if program := next((name for name in beside if name in command), None):
             change, needs_signal = beside[program]
