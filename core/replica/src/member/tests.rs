@@ -254,7 +254,10 @@ async fn a_failed_sync_is_fatal_and_the_outcome_unknown() {
     let mut attempts = 0;
     let error = loop {
         disk.fail_at(disk.operations() + 2);
-        match member.propose(Caller::default(), put("a".into(), vec![])).await {
+        match member
+            .propose(Caller::default(), put(format!("a{attempts}"), vec![]))
+            .await
+        {
             Err(error) => break error,
             Ok(_) => attempts += 1,
         }
@@ -269,7 +272,7 @@ async fn a_failed_sync_is_fatal_and_the_outcome_unknown() {
             .is_err()
     );
     assert!(
-        member.state().get(b"a").is_none(),
+        member.state().get(format!("a{attempts}").as_bytes()).is_none(),
         "nothing is applied that is not durable"
     );
     let _ = member.shutdown().await;
