@@ -115,7 +115,8 @@ impl Variables<'_> {
         if !self.has_value || !is_upper_case(self.first_name) {
             return false;
         }
-        !key.starts_with('/') || (self.first_name.contains('_') && !self.is_file)
+        let is_like_environment = !key.starts_with('/') && key.contains('/');
+        is_like_environment || (self.first_name.contains('_') && !self.is_file)
     }
 }
 

@@ -55,6 +55,7 @@ def test_the_warning_names_the_command(host, command, meant):
         "put db/dsn 'host=db port=5432'",
         "put codes/first MFRGG===",
         "put log/level DEBUG",
+        "put k A=1",
         "put /app/dotenv 'APP_ENV=prod\nAPP_DEBUG=0'",
         "put shop/prod '{\"A\": \"B=1\"}'",
         "put /shop/prod/motto 'E = mc2'",
