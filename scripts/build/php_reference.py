@@ -13,6 +13,7 @@ DECLARATION = re.compile(
     r"^    (?P<member>    )?(?:/\*\*(?P<doc>(?:(?!\*/).)*)\*/\n +)?(?P<code>[a-z].*?)(?: \{\}|;|\n +\{)\n",
     re.MULTILINE | re.DOTALL,
 )
+PROPERTY = re.compile(r"public (?!.*function )")
 NAME = re.compile(r"(?:class|interface|enum|function) (\w+)")
 # A type has spaces only within brackets, and only a variable's name may follow it.
 TYPE = r"(?:[^\s<({]|<.*?>(?![>,}])|\(.*?\)|\{.*?\})+"
@@ -111,9 +112,10 @@ def php_reference(file: Path) -> Iterator[str]:
         yield f"## `{owner.name}{'' if namespace else '()'}`\n"
         qualified = owner.signature.replace(owner.name, f"{namespace}\\{owner.name}".lstrip("\\"), 1)
         yield from described(file, owner._replace(signature=qualified), owner.name, headings)
-        if properties := [member for member in members if " readonly " in member.signature]:
+        if properties := [member for member in members if PROPERTY.match(member.signature)]:
+            are_read_only = all(" readonly " in member.signature for member in properties)
             items = (property_item(each, owner.name, headings) for each in properties)
-            yield "\n".join(["**Read-only properties**\n", *items, ""])
+            yield "\n".join(["**Read-only properties**\n" if are_read_only else "**Properties**\n", *items, ""])
         others = [member for member in members if member not in properties]
         if listed := [member.signature for member in others if not member.text]:
             yield code(file, "\n".join(listed))
