@@ -55,14 +55,23 @@ static bool only_tests(const zend_op *instruction)
 		case ZEND_IS_EQUAL:
 		case ZEND_IS_NOT_EQUAL:
 			return true;
-		case ZEND_INIT_METHOD_CALL:
-			return instruction->op2_type == IS_CONST
-				&& zend_string_equals_literal_ci(Z_STR_P(RT_CONSTANT(instruction, instruction->op2)), "isHeld");
 		case ZEND_CAST:
 			return instruction->extended_value == _IS_BOOL;
 		default:
 			return false;
 	}
+}
+
+/* Recognises `if ($config->lock('a')->isHeld())`. Elsewhere, that expression is a way to ask whether a lock is free. */
+static bool tests_is_held(const zend_op *instruction)
+{
+	if (instruction->opcode != ZEND_INIT_METHOD_CALL || instruction->op2_type != IS_CONST
+		|| !zend_string_equals_literal_ci(Z_STR_P(RT_CONSTANT(instruction, instruction->op2)), "isHeld")) {
+		return false;
+	}
+	const zend_op *call = instruction + 1, *next = instruction + 2;
+	return is_call(call) && takes_result(next, call)
+		&& (next->opcode == ZEND_JMPZ || next->opcode == ZEND_JMPNZ || next->opcode == ZEND_BOOL_NOT);
 }
 
 /* Returns whether the script only tests or drops the result of the running method. It follows that result through the
@@ -88,7 +97,7 @@ bool cfg_drops_result(void)
 			return false;
 		}
 		if (next->opcode != ZEND_RETURN) {
-			return only_tests(next);
+			return only_tests(next) || tests_is_held(next);
 		}
 	}
 	return false;

@@ -72,7 +72,8 @@ for ($step = 0; $step < (getenv('CFGSTORE_VALGRIND') ? 40 : 600); $step++) {
 echo $wrong ? json_encode($wrong) : 'as the model';
 PHP;
 foreach (['immutable', 'refcounted'] as $mode) {
-    $settings = ['cfgstore.value_mode' => $mode, 'cfgstore.data_dir' => getenv('CFGSTORE_TEST_DIR') . "/changes-$mode", 'error_log' => '/dev/null'];
+    $settings = ['cfgstore.value_mode' => $mode, 'cfgstore.data_dir' => getenv('CFGSTORE_TEST_DIR') . "/changes-$mode"];
+    $settings['error_log'] = '/dev/null';
     $settings['cfgstore.consistency'] = $mode === 'immutable' ? 'request' : 'latest';
     echo "$mode: ", php($code, $settings), "\n";
 }

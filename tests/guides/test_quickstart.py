@@ -51,7 +51,8 @@ def test_the_quickstart(reader):
             sessions.append((first_line.removeprefix("$ "), rest))
         else:
             # Midnight must not fall between the two runs of the cron job.
-            (reader.world.dir / first_line.split()[-1]).write_text(text.replace("gmdate('Y-m-d')", "gmdate('Y-m-d', 0)"))
+            program = text.replace("gmdate('Y-m-d')", "gmdate('Y-m-d', 0)")
+            (reader.world.dir / first_line.split()[-1]).write_text(program)
 
     # What the text tells the reader to run beside a program, and whether a signal or Enter ends that.
     beside = {

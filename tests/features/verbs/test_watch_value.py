@@ -7,7 +7,10 @@ import pytest
 from features.verbs.programs import Programs
 from harness import ROOT, Fpm, eventually, run
 
-FAKE = f"require '{ROOT}/bindings/php/autoload.php'; $config = new Cfgstore\\Fake\\FakeClient(['db' => ['host' => 'db1']]);"
+FAKE = f"""
+    require '{ROOT}/bindings/php/autoload.php';
+    $config = new Cfgstore\\Fake\\FakeClient(['db' => ['host' => 'db1']]);
+"""
 PHP_DAEMON = """
     $watch = $config->watchValue('db.host');
     pcntl_signal(SIGTERM, fn () => $watch->close());
@@ -130,7 +133,10 @@ def test_an_event_loop_and_a_forked_child(programs):
     php = programs.php("""
         function await_value($watch) {
             $stream = $watch->stream();
-            do { [$read, $none] = [[$stream], null]; stream_select($read, $none, $none, null); } while (!$watch->poll());
+            do {
+                [$read, $none] = [[$stream], null];
+                stream_select($read, $none, $none, null);
+            } while (!$watch->poll());
             say($watch->value());
         }
         await_value($watch = $config->watchValue('db.host'));
