@@ -86,7 +86,7 @@ def described(file: Path, declaration: Declaration, owner: str, headings: set[st
 
 
 def property_item(declaration: Declaration, owner: str, headings: set[str]) -> str:
-    type_, variable = declaration.signature.split()[-2:]
+    type_, variable = declaration.signature.partition(" = ")[0].split()[-2:]
     text = declaration.text
     if declaration.tags and (found := TAG.match(declaration.tags[0])):
         type_, text = found[2], found[4]
