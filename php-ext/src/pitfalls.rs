@@ -50,17 +50,18 @@ pub fn check_watch(scope: &Scope, prefix: &[u8], after: Option<StoreRevision>) -
     let (journal, full_prefix) = (&scope.store.journal, scope.prefixed(prefix));
 
     if Pitfall::WatchOfField.is_due() && LayeredKeys::may_be_field(prefix) {
-        let was_read = journal.borrow().has_read(&full_prefix);
+        let was_read = journal.borrow_mut().has_read(&full_prefix);
         if keys_of(scope).is_some_and(|keys| keys.watches_field(prefix, was_read)) {
             return log(Pitfall::WatchOfField, prefix);
         }
     }
 
-    if let Some(after) = after
-        && Pitfall::UnreadChange.is_due()
-        && journal.borrow().has_older_reads(&full_prefix, after)
-        && let Some(keys) = keys_of(scope)
-    {
+    let Some(after) = after else {
+        return Ok(());
+    };
+    let has_older_reads =
+        Pitfall::UnreadChange.is_due() && journal.borrow_mut().has_older_reads(&full_prefix, after);
+    if has_older_reads && let Some(keys) = keys_of(scope) {
         let unread = journal.borrow().unread_change(&keys, prefix, after.revision);
         if let Some(key) = unread {
             return log(Pitfall::UnreadChange, &key);

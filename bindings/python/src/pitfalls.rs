@@ -7,6 +7,7 @@ use cfgstore_local::pitfalls::{Cures, LayeredKeys, Pitfall};
 use pyo3::exceptions::PyException;
 use pyo3::intern;
 use pyo3::prelude::*;
+use pyo3::sync::PyOnceLock;
 use pyo3::types::PyBytes;
 
 use crate::argument::Key;
@@ -77,10 +78,7 @@ pub(crate) fn check_wait_is_no_block(py: Python<'_>, name: &[u8], wait: Duration
         return Ok(());
     }
     protect_thread();
-    let caller = py
-        .import(intern!(py, "sys"))?
-        .call_method0(intern!(py, "_getframe"));
-    if caller.is_ok_and(|frame| flags_of(&frame).is_ok_and(|flags| flags & CO_COROUTINE != 0)) {
+    if frame_at(py, 0).is_ok_and(|frame| flags_of(&frame).is_ok_and(|flags| flags & CO_COROUTINE != 0)) {
         log(py, Pitfall::BlockedLoop, name)?;
     }
     Ok(())
@@ -107,8 +105,7 @@ fn check_caller(py: Python<'_>, name: &[u8], is_awaited: bool) -> PyResult<()> {
 
 /// Looks at the caller's next instruction, and follows the result through the functions that only return it.
 fn drops_result(py: Python<'_>, mut is_awaited: bool) -> PyResult<bool> {
-    let sys = py.import(intern!(py, "sys"))?;
-    let mut frame = sys.call_method1(intern!(py, "_getframe"), (usize::from(is_awaited),))?;
+    let mut frame = frame_at(py, usize::from(is_awaited))?;
 
     // The result of a coroutine goes to the frame that has resumed it only if that one awaits it, and is no event loop.
     while !frame.is_none() && (!is_awaited || is_coroutine(&frame)?) {
@@ -120,6 +117,12 @@ fn drops_result(py: Python<'_>, mut is_awaited: bool) -> PyResult<bool> {
         frame = frame.getattr(intern!(py, "f_back"))?;
     }
     Ok(false)
+}
+
+/// Returns the frame that has called this module, or one of its callers.
+fn frame_at(py: Python<'_>, depth: usize) -> PyResult<Bound<'_, PyAny>> {
+    static GET_FRAME: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
+    GET_FRAME.import(py, "sys", "_getframe")?.call1((depth,))
 }
 
 fn is_coroutine(frame: &Bound<'_, PyAny>) -> PyResult<bool> {

@@ -157,8 +157,8 @@ impl Reader {
     /// Notes a read for the hints about watches. See [`Found`] for `key_length`.
     pub fn note_read(&self, name: &[u8], key_length: usize) {
         self.scope.store.note_read(self.revision(), |journal, read_at| {
-            let key_length = (key_length > 0).then(|| self.scope.prefix().len() + key_length);
-            journal.note_read(&self.scope.prefixed(name), key_length, read_at);
+            let key_length = (key_length > 0).then_some(key_length);
+            journal.note_read(self.scope.prefix(), name, key_length, read_at);
         });
     }
 

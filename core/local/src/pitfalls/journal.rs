@@ -19,6 +19,10 @@ const MAX_OWN_WRITES: usize = 64;
 pub struct Journal {
     cluster_id: u64,
     names: BTreeMap<Vec<u8>, Read>,
+    /// The reads that `names` lacks, each with the length of its name. Most programs never watch, so a read only appends.
+    new_reads: Vec<(usize, Read)>,
+    /// The names of those reads, one after the other.
+    new_names: Vec<u8>,
     /// The listings, and the watches with their last delivered change.
     prefixes: BTreeMap<Vec<u8>, i64>,
     ended_watches: BTreeMap<Vec<u8>, i64>,
@@ -39,20 +43,40 @@ impl Journal {
         self.cluster_id == 0
     }
 
-    /// Records the read of a key or path. `key_length` is that of the key that had the value.
-    pub fn note_read(&mut self, name: &[u8], key_length: Option<usize>, at: StoreRevision) {
+    /// Records the read of a key or path below a layer. `key_length` is that of the key that had the value.
+    pub fn note_read(&mut self, layer: &[u8], name: &[u8], key_length: Option<usize>, at: StoreRevision) {
         self.enter(at);
+        let length = layer.len() + name.len();
+        if length > MAX_NAME_BYTES {
+            return;
+        }
+
         let read = Read {
             revision: at.revision,
-            key_length,
+            key_length: key_length.map(|length| layer.len() + length),
         };
-        if let Some(known) = self.names.get_mut(name) {
-            if known.revision < read.revision {
-                *known = read;
-            }
-        } else if self.names.len() < MAX_NAMES && name.len() <= MAX_NAME_BYTES {
-            self.names.insert(name.to_vec(), read);
+        self.new_reads.push((length, read));
+        self.new_names.extend_from_slice(layer);
+        self.new_names.extend_from_slice(name);
+        if self.new_reads.len() == MAX_NAMES {
+            self.sort_in_new_reads();
         }
+    }
+
+    fn sort_in_new_reads(&mut self) {
+        let mut rest = &self.new_names[..];
+        for (length, read) in self.new_reads.drain(..) {
+            let name;
+            (name, rest) = rest.split_at(length);
+            if let Some(known) = self.names.get_mut(name) {
+                if known.revision < read.revision {
+                    *known = read;
+                }
+            } else if self.names.len() < MAX_NAMES {
+                self.names.insert(name.to_vec(), read);
+            }
+        }
+        self.new_names.clear();
     }
 
     /// Records that the program has all keys of a prefix, from a listing or a watch.
@@ -79,7 +103,8 @@ impl Journal {
     }
 
     /// Returns whether the program has read this name.
-    pub fn has_read(&self, name: &[u8]) -> bool {
+    pub fn has_read(&mut self, name: &[u8]) -> bool {
+        self.sort_in_new_reads();
         self.names.contains_key(name)
     }
 
@@ -90,7 +115,8 @@ impl Journal {
     }
 
     /// Returns whether the program has read anything of a prefix before the revision `after` which a watch starts.
-    pub fn has_older_reads(&self, prefix: &[u8], after: StoreRevision) -> bool {
+    pub fn has_older_reads(&mut self, prefix: &[u8], after: StoreRevision) -> bool {
+        self.sort_in_new_reads();
         let overlaps = |other: &[u8]| other.starts_with(prefix) || prefix.starts_with(other);
         let has_name = self
             .names_below(prefix)
@@ -101,7 +127,7 @@ impl Journal {
     }
 
     /// Returns a key that has changed since the program last read it, and before a watch that starts `after` a revision.
-    /// Neither `prefix` nor the result includes the first layer.
+    /// Neither `prefix` nor the result includes the first layer. It must follow [`Journal::has_older_reads`].
     pub fn unread_change(&self, keys: &LayeredKeys, prefix: &[u8], after: i64) -> Option<Vec<u8>> {
         let layer = &keys.layers[0][..];
         let listing = keys.list(prefix)?;

@@ -15,11 +15,7 @@ impl Store {
     /// Notes a read that has just ended. `key_length` is that of the key that had the value.
     pub fn note_read(&self, guard: &ReadGuard, name: &[u8], key_length: Option<usize>) {
         let layer = self.shared.first_layer.bytes();
-        let (name, key_length) = (
-            [layer, name].concat(),
-            key_length.map(|length| layer.len() + length),
-        );
-        self.with_journal(|journal| journal.note_read(&name, key_length, self.read_at(guard)));
+        self.with_journal(|journal| journal.note_read(layer, name, key_length, self.read_at(guard)));
     }
 
     /// Notes a listing that has just ended.
