@@ -99,7 +99,8 @@ impl Client {
         let key = self.keyspace().lock(name.as_ref())?;
         check_outside_recipes(&key)?;
         let name = printable(name.as_ref());
-        let refusal = match Lock::take(self, name.clone(), key.clone(), options).await? {
+        let taken = Lock::take(self, name.clone(), key.clone(), options).await;
+        let refusal = match taken.map_err(advise_after_disconnect)? {
             Ok(lock) => return Ok(lock),
             Err(refusal) => refusal,
         };
@@ -141,6 +142,14 @@ impl Client {
         let taken = LeaseHold::resume(self, name, key, token, lease).await?;
         Ok(taken.map(|taken| Lock::new(printable(name), taken)))
     }
+}
+
+/// A caller loses its place in the queue when its own server restarts, and nothing keeps it from asking again.
+fn advise_after_disconnect(error: Error) -> Error {
+    if error.code == Some(cfgstore_proto::ErrorCode::Disconnected) {
+        return error.with_hint("the server may be restarting, so take the lock again");
+    }
+    error
 }
 
 impl Lock {
