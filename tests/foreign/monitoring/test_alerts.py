@@ -110,6 +110,8 @@ def test_a_killed_leader_is_only_a_member_that_is_down(system, datadog):
 
 
 def test_a_lost_majority_raises_alerts_on_member_and_agent(system):
+    # A new member takes its first backup only while it has a majority.
+    eventually(firing)
     survivor, agents = system.leader(), [system.agent]
     others = [member for member in system.members if member is not survivor]
     with stopped(*others):
