@@ -50,7 +50,7 @@ help:
 	@echo "make soak               Runs the randomised and load tests for hours."
 	@echo "make fuzz               Fuzzes the parser of each file format, and the compiler of flags, for ten minutes."
 	@echo "make bench              Measures the store, the log and the mirror."
-	@echo "make bench-php          Measures get, put, watch and lock in PHP beside opcache, APCu and Redis (about 8 minutes)."
+	@echo "make bench-php          Measures get, put, watch and lock in PHP beside opcache, APCu, Redis and etcd (about 10 minutes)."
 	@echo "make bench-links        Measures what a link adds to a plain request, and to Laravel beside config:cache."
 	@echo "make bench-musl         Measures reads in a PHP with musl beside one with glibc."
 	@echo "make bench-languages    Measures reads in C and Python beside a dictionary, Redis and flagd."
@@ -243,8 +243,9 @@ freeze-release:
 	@CFGSTORE_RELEASE=$(RELEASE) tests/run -rP tests/compat/freeze.py
 
 bench-php: setup-test build
-	@scripts/setup.sh bench-php
+	@scripts/setup.sh bench-php go
 	@$(BENCH) tests/features/reads/bench.py
+	@$(BENCH) tests/features/reads/bench_etcd.py
 	@php-ext/bench/bench.sh
 
 # The newest Laravel needs PHP 8.4. In a shared target directory, each run would compile the extension twice.

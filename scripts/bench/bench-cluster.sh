@@ -5,16 +5,13 @@
 # CFGSTORE_BUILD_DIR is the directory with a release build of cfgstored (default: build/).
 set -euo pipefail
 cd "$(dirname "$0")/../.."
-root=$PWD
 CFGSTORE_BUILD_DIR=$(cd "${CFGSTORE_BUILD_DIR:-build}" && pwd)
 CFGSTORE_FOREIGN_DIR=$(realpath -m "${CFGSTORE_FOREIGN_DIR:-target/foreign}")
 export CFGSTORE_BUILD_DIR CFGSTORE_FOREIGN_DIR
 
 if [[ " $* " != *" alone "* && " $* " != *" baseline "* ]]; then
     tests/foreign/zookeeper/fetch.sh zookeeper
-    # Like etcd's releases, and unlike the programs of foreign.sh, this build is optimised.
-    (cd tests/foreign/etcd && CGO_ENABLED=0 "$root/scripts/fetch/go.sh" --optimised build -gcflags=all=-dwarf=false -ldflags=-w \
-        -o "$CFGSTORE_FOREIGN_DIR/etcd/etcd" go.etcd.io/etcd/server/v3)
+    scripts/fetch/etcd.sh >/dev/null
 fi
 # The load generator shares the cores with the servers, so it must be fast.
 CARGO_PROFILE_RELEASE_OPT_LEVEL=3 cargo build --locked --release --quiet -p cfgstore-tests --bin bench-cluster

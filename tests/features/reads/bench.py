@@ -239,9 +239,9 @@ def memory(world):
 def writes(world):
     store, redis, large = Server(world, world.store()), Server(world), Server(world, world.store(), 100_000)
     for title, call, limit in [
-        ("put", ("put", 1000, 400), 2.8),
-        ("from a put to a watcher", ("watch",), 1.9),
-        ("lock and release", ("lock",), 2.5),
+        ("put", ("put", 1000, 400), 1.8),
+        ("from a put to a watcher", ("watch",), 1.5),
+        ("lock and release", ("lock",), 1.5),
     ]:
         times = in_turns(ours=(store, *call), redis=(redis, *call))
         row(f"{title}, on one host", times["ours"], "Redis", times["redis"], limit)
