@@ -148,6 +148,14 @@ impl MemberConfig {
         }
     }
 
+    /// Returns whether no other member can reach this one, as in the store of a single host.
+    pub fn has_no_peers(&self) -> bool {
+        self.peer_urls.is_empty()
+            && self.listen_peers.is_empty()
+            && self.listen_peer_sockets.is_empty()
+            && self.listen_peers_tls.is_empty()
+    }
+
     /// Checks that the settings are in range and consistent with each other.
     pub fn validate(&self) -> Result<(), ConfigError> {
         let refuse = |setting: &'static str, reason: String| Err(ConfigError { setting, reason });

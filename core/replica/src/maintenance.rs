@@ -82,6 +82,12 @@ struct Shared {
 }
 
 impl Shared {
+    /// The log may be purged up to that snapshot, so the next start would fail without it.
+    fn lacks_newest_snapshot(&self) -> bool {
+        let newest = self.snapshots.newest();
+        newest.is_some_and(|newest| self.snapshots.disk().is_missing(&newest.file.path))
+    }
+
     /// Measures the free space and updates the amount that the log must leave free.
     fn check_space(&self) -> DiskSpace {
         let state = self.published.state();
@@ -256,17 +262,18 @@ impl Maintenance {
                 Some(base) => appended - base,
                 None => appended + shared.log_bytes_at_start,
             };
-            let space = shared.check_space();
+            // A network file system may not answer, and this thread may also serve the clients.
+            let inspected = shared.clone();
+            let inspect = move || (inspected.check_space(), inspected.lacks_newest_snapshot());
+            let Ok((space, is_lost)) = platform::blocking(inspect).await else {
+                return;
+            };
             let is_tight = space.is_tight();
             let snapshots = shared.snapshots.list();
             let last_size = snapshots.last().map_or(0, |info| info.file.size_bytes);
             let until_snapshot = shared
                 .snapshot_due_after(last_size)
                 .saturating_sub(since_snapshot);
-            // The log may be purged up to the snapshot, so the next start would fail without it.
-            let is_lost = snapshots
-                .last()
-                .is_some_and(|newest| self.disk().is_missing(&newest.file.path));
             let is_due =
                 is_lost || until_snapshot == 0 || is_tight && since_snapshot >= shared.segment_size_bytes;
             let snapshot = is_due && space.fits_snapshot() && retry.is_due();

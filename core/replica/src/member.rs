@@ -57,7 +57,8 @@ pub struct Applied {
 ///
 /// A member has five threads: for Raft and peer traffic, for applying entries, for writing the log, for
 /// preparing and removing log files, and for checkpoints and snapshots. Responses are delivered on the tokio
-/// runtime that opened the member, which may be a current-thread runtime.
+/// runtime that opened the member, which may be a current-thread runtime. A member [without peers](Member::has_no_peers)
+/// runs Raft on such a runtime too, so that must keep running until the member has stopped.
 ///
 /// [`Member::shutdown`] stops the member and waits for it. Dropping the last handle stops it in the
 /// background.
@@ -363,6 +364,11 @@ impl Member {
         self.0.leadership.present().is_some()
     }
 
+    /// Returns the id of the [live leader](Member::has_leader).
+    pub fn leader_id(&self) -> Option<u64> {
+        self.0.leadership.present()
+    }
+
     /// Returns whether there is a live leader, and this member has applied what it had committed a few seconds ago.
     /// A hung disk alone does not make the data old.
     pub fn is_current(&self) -> bool {
@@ -552,6 +558,11 @@ impl Member {
         self.0.listening.clone()
     }
 
+    /// See [`MemberConfig::has_no_peers`]. Such a member applies small writes on the runtime that opened it.
+    pub fn has_no_peers(&self) -> bool {
+        self.0.config.has_no_peers()
+    }
+
     /// Returns the channel for messages to the other members that bypass the log.
     pub fn notices(&self) -> &Notices {
         &self.0.notices
@@ -597,7 +608,7 @@ fn has_space_alarm(state: &State) -> bool {
 }
 
 impl Inner {
-    /// Runs on the Raft thread.
+    /// Runs among Raft's tasks.
     pub(crate) async fn end(&self) -> Result<(), ShutdownError> {
         self.changes.lead.hand_over().await;
         self.proposer.close();

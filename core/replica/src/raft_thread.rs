@@ -1,10 +1,14 @@
 //! The thread for Raft and peer traffic. It serves no clients and applies only short, light entries, so
 //! client load cannot delay a heartbeat.
+//!
+//! A member that can have no peers sends no heartbeats. Its Raft runs among the callers' tasks instead, which spares each
+//! write two changes of thread. Other threads write and sync the files, so a hanging disk still delays no read or renewal.
 
 use std::ops::Deref;
 use std::sync::{Arc, Mutex};
 
 use cfgstore_common::IgnorePoison;
+use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::oneshot;
 
 use crate::MemberConfig;
@@ -31,14 +35,24 @@ impl Deref for Running {
 }
 
 impl Running {
-    /// Opens a member on a thread of its own.
+    /// Opens a member on a thread of its own, or on this one if it can have no peers.
     pub(crate) async fn start(disk: Arc<dyn Disk>, config: MemberConfig) -> Result<Running, OpenError> {
         let deliver = Deliver::to_this_runtime();
         let (opened, opening) = oneshot::channel();
         let (end, ending) = oneshot::channel();
         let dir = config.data_dir.clone();
-        Worker::start_with_network("cfgstore-raft", run(disk, config, deliver, opened, ending))
-            .map_err(OpenError::io("start the Raft thread for", &dir))?;
+        // Raft's tasks rely on running one at a time.
+        let is_single_threaded = Handle::current().runtime_flavor() == RuntimeFlavor::CurrentThread;
+        let shares_thread = config.has_no_peers() && is_single_threaded;
+
+        let work = Box::pin(run(disk, config, deliver, opened, ending));
+        if shares_thread {
+            tokio::spawn(work);
+        } else {
+            Worker::start_with_network("cfgstore-raft", work)
+                .map_err(OpenError::io("start the Raft thread for", &dir))?;
+        }
+
         let inner = opening
             .await
             .unwrap_or_else(|_| Err(OpenError::Raft("the Raft thread panicked".to_owned())))?;

@@ -58,7 +58,7 @@ impl Drop for Server {
         };
         match tokio::runtime::Handle::try_current() {
             Ok(runtime) => drop(runtime.spawn(running.end())),
-            // The runtime is gone, but the member's threads still run. Keep the data directory locked.
+            // The runtime is gone, but the member's log still runs. Keep the data directory locked.
             Err(_) => std::mem::forget(running),
         }
     }

@@ -11,6 +11,7 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from harness import eventually, free_port, run
+from harness.jobs import Job
 
 GET = 'try { echo (new Cfgstore\\Client())->get("/k"); } catch (Throwable $e) { echo $e::class; }'
 STRICT = "cfgstore.on_stale=throw", "cfgstore.stale_after=3"
@@ -46,6 +47,23 @@ def test_every_check_names_a_hung_disk_and_reads_stay_fresh(world):
     switch.unlink()
     store.ctl("put", "/k", "2")
     eventually(lambda: '"true"' in health(store))
+
+
+def test_a_write_that_hangs_on_the_disk_blocks_no_read_and_no_renewal(world):
+    store = world.store()
+    switch = with_disk_switch(world, store)
+    store.ctl("put", "/k", "1")
+    lease = store.call("lease/grant", {"TTL": 600})["ID"]
+    writer = Job(world, store, "cfgstore.timeout=60")
+
+    switch.touch()
+    writer.send("$c->put('/k', 2)")
+    eventually(lambda: "\netcd_server_proposals_pending 1" in store.request("GET", "/metrics").text)
+    assert store.ctl("get", "/k").strip() == "1"
+    assert store.call("lease/keepalive", {"ID": lease})["result"]["TTL"] == "600"
+
+    switch.unlink()
+    eventually(lambda: store.php(GET) == "2")
 
 
 def test_an_agent_leaves_a_lagging_member_whose_own_host_is_stale(world):
