@@ -18,6 +18,8 @@ const CONTROL_NEW_NAME: &str = "control.tmp";
 const SNAPSHOT_SUFFIX: &str = ".snap";
 pub(crate) const DIR_PREFIX: &str = "cfgstore-";
 const MAX_NEW_DIR_ATTEMPTS: u32 = 8;
+/// The type that `statfs` reports for a tmpfs.
+pub(crate) const TMPFS: u32 = 0x0102_1994;
 
 /// A directory that only this process publishes to.
 #[derive(Debug)]
@@ -394,6 +396,11 @@ pub fn has_free_space(path: &Path, bytes: u64) -> bool {
     let free = path.ancestors().find_map(|path| File::open(path).ok());
     let free = free.and_then(|directory| sys::free_bytes(&directory).ok());
     free.is_some_and(|free| free.is_none_or(|free| free >= bytes))
+}
+
+/// Returns whether `dir` is on a tmpfs, where no write waits for a disk.
+pub(crate) fn is_in_memory(dir: &Path) -> bool {
+    rustix::fs::statfs(dir).is_ok_and(|found| found.f_type as u32 == TMPFS)
 }
 
 /// Lists the generations that have a file in `dir`.

@@ -1,5 +1,6 @@
 //! The writing side of a mirror.
 
+mod quick;
 mod withdraw;
 mod write;
 
@@ -52,6 +53,9 @@ pub struct Publisher {
     on_disk: Vec<u64>,
     /// A heartbeat has passed since the last publish.
     previous_is_old: bool,
+    /// The size of the files that only the previous generation uses, and that the next publish removes.
+    outdated_bytes: u64,
+    is_in_memory: bool,
 }
 
 impl Publisher {
@@ -89,6 +93,7 @@ impl Publisher {
         let on_disk = directory::generations(&claimed.directory.path)?;
         let mut publisher = Publisher {
             options,
+            is_in_memory: directory::is_in_memory(&claimed.directory.path),
             copies: CopyWriter::default(),
             rebase: None,
             is_rebase_paused: false,
@@ -101,6 +106,7 @@ impl Publisher {
             unchanged_for: 0,
             on_disk,
             previous_is_old: false,
+            outdated_bytes: 0,
         };
         publisher.remove_all_but_current(None)?;
         Ok(publisher)
@@ -393,6 +399,10 @@ impl Publisher {
         });
         let copy = || self.copies.put(identity.generation, snapshot.newest().bytes());
         self.claimed.control.set_generation(identity.generation, copy);
+        self.outdated_bytes = self
+            .current
+            .as_ref()
+            .map_or(0, |previous| quick::bytes_replaced(previous, &snapshot));
         let previous = self.current.replace(snapshot);
         self.found_damage = None;
         self.previous_is_old = false;
@@ -508,6 +518,7 @@ impl Publisher {
         }
         if self.previous_is_old {
             self.remove_all_but_current(None)?;
+            self.outdated_bytes = 0;
         }
         self.previous_is_old = true;
         Ok(())

@@ -14,7 +14,7 @@ use std::thread::JoinHandle;
 use rustix::fs::inotify;
 use rustix::io::Errno;
 
-use crate::directory::remove_if_exists;
+use crate::directory::{TMPFS, remove_if_exists};
 use crate::sys::{self, Lock};
 use crate::{PublishError, shared, trust};
 
@@ -24,7 +24,7 @@ const MAX_WAITING: usize = 64;
 const MAX_INLINE_BYTES: u64 = 512 << 10;
 /// tmpfs, ext4, XFS and Btrfs. On overlayfs a mapping does not keep the lock of its description, and on a network
 /// inotify misses the opens of other machines.
-const LOCAL_FILE_SYSTEMS: [u32; 4] = [0x0102_1994, 0xef53, 0x5846_5342, 0x9123_683e];
+const LOCAL_FILE_SYSTEMS: [u32; 4] = [TMPFS, 0xef53, 0x5846_5342, 0x9123_683e];
 
 #[derive(Debug, Default)]
 pub(crate) struct Reclaimer {

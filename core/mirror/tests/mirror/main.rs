@@ -6,6 +6,7 @@ mod damage;
 mod model;
 mod permissions;
 mod publish_and_read;
+mod quick;
 mod read_from_c;
 mod reclaim;
 mod support;

@@ -61,6 +61,8 @@ pub(crate) struct Layout {
     pub news: watch::Sender<()>,
     /// Signals that a mirror has its first PHP worker.
     pub first_worker: Notify,
+    /// Signals that a reader may wait for the newest revision.
+    pub(super) hurry: Arc<Notify>,
     pub missing_role: Mutex<String>,
     pub overrides: Mutex<Vec<HostOverride>>,
     pub fails_to_save_copies: AtomicBool,
@@ -85,6 +87,7 @@ impl Layout {
             release_counts: watch::Sender::default(),
             news: watch::Sender::default(),
             first_worker: Notify::default(),
+            hurry: Arc::default(),
             missing_role: Mutex::default(),
             overrides: Mutex::default(),
             fails_to_save_copies: AtomicBool::default(),

@@ -3,24 +3,26 @@
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::{Instant, SystemTime};
+use std::time::Instant;
 
 use cfgstore_join::Node;
-use cfgstore_mirror::{Change, Entry, KeyRanges, Origin};
+use cfgstore_mirror::KeyRanges;
 use cfgstore_proto::cfgstore::v1::HostKeys;
 use cfgstore_replica::Member;
-use cfgstore_store::{Auth, Caller, Range, Record, State};
+use cfgstore_store::{Auth, Caller, State};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, OptionFuture};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::watch;
 
 use super::layout::Layout;
+use super::member_changes::publish;
 use super::mirror::{MirrorThread, Source};
-use super::mirror_writer::{self, MirrorWriter};
+use super::mirror_writer::MirrorWriter;
 use super::mirrors::{Mirrors, Rights};
 use super::rules::Rules;
 use super::saved::Authority;
+use super::shortcut::{SettledRights, Shortcut};
 use crate::config::{Config, MirrorUse};
 use crate::secrets::grants::{group_may_read, member_decrypts};
 use crate::secrets::{MAX_KEY_WAIT, Secrets, Seen};
@@ -42,15 +44,37 @@ pub(crate) async fn start(
         && paths.mirror_link().symlink_metadata().is_err();
     let layout = Layout::new(config, rules);
     let (rules, node) = (rules.clone(), config.node.clone());
-    MirrorThread::start(layout, on_demand, |mirrors| {
-        MemberSource::new(member, secrets, rules, node, mirrors)
+
+    let settled = SettledRights::default();
+    let shortcut = if member.has_no_peers() {
+        Some(Shortcut::new(
+            member.clone(),
+            settled.clone(),
+            layout.hurry.clone(),
+        ))
+    } else {
+        None
+    };
+    let applied = match &shortcut {
+        Some(shortcut) => shortcut.left_over(),
+        None => member.applied(),
+    };
+
+    let thread = MirrorThread::start(layout, on_demand, |mirrors| {
+        MemberSource::new(member, applied, settled, secrets, rules, node, mirrors)
     })
-    .await
+    .await?;
+    if let Some(shortcut) = shortcut {
+        tokio::spawn(shortcut.run(thread.lender().clone()));
+    }
+    Ok(thread)
 }
 
 struct MemberSource {
     member: Member,
+    /// The revisions that this thread has to publish.
     applied: watch::Receiver<i64>,
+    settled: SettledRights,
     secrets: Arc<Secrets>,
     key_changes: watch::Receiver<()>,
     seen_keys: Seen,
@@ -133,13 +157,16 @@ impl Source for MemberSource {
 impl MemberSource {
     fn new(
         member: Member,
+        applied: watch::Receiver<i64>,
+        settled: SettledRights,
         secrets: Arc<Secrets>,
         rules: Rules,
         node: Option<Node>,
         mirrors: &mut Mirrors,
     ) -> MemberSource {
         let mut source = MemberSource {
-            applied: member.applied(),
+            applied,
+            settled,
             catching_up: catching_up(&member, node.as_ref(), &mirrors.main),
             rules,
             awaits_master_since: None,
@@ -223,6 +250,12 @@ impl MemberSource {
             mirrors.offer_keys(&self.keys(state, is_open));
         }
         self.auth = Some((auth.clone(), is_open));
+
+        if self.awaits_master_since.is_none() {
+            self.settled.set(state);
+        } else {
+            self.settled.clear();
+        }
     }
 
     fn keys(&self, state: &State, is_open: bool) -> HostKeys {
@@ -292,133 +325,4 @@ fn is_newer(writer: &MirrorWriter, member: &Member) -> bool {
     writer.current().is_some_and(|published| {
         published.cluster_id() == member.cluster_id() && published.revision() > member.state().revision()
     })
-}
-
-/// Publishes the changes since the last publish, or a full copy if `full` is set or they are unavailable. A
-/// mirror of another store also gets a full copy, which happens when an empty member receives the data of a
-/// restored cluster.
-fn publish(mirrors: &mut Mirrors, cluster_id: u64, state: &State, full: bool) {
-    let main = &mirrors.main;
-    let published = main.progress().borrow().revision;
-    let is_of_this_store = main
-        .current()
-        .is_some_and(|current| current.cluster_id() == cluster_id);
-    if !full
-        && published != 0
-        && is_of_this_store
-        && let Some(records) = changed_records(state, published)
-    {
-        if state.revision() == published && !main.is_failing() {
-            return;
-        }
-        let changes: Vec<Change<'_>> = records.iter().map(change).collect();
-        if mirrors.publish_changes(state.revision(), &changes) {
-            if let Some(oldest) = state.logged_changes_after((published, u32::MAX)).next() {
-                mirrors
-                    .metrics
-                    .record_change(oldest.commit.time_unix_ms, SystemTime::now());
-            }
-            return;
-        }
-        if !mirrors.main.needs_full_copy() {
-            return;
-        }
-    }
-    publish_full(mirrors, cluster_id, state);
-}
-
-fn publish_full(mirrors: &mut Mirrors, cluster_id: u64, state: &State) {
-    let every = bytes::Bytes::from_static(b"\0");
-    let range = Range {
-        key: every.clone(),
-        range_end: every,
-        ..Default::default()
-    };
-    // Reading the current revision cannot fail.
-    let records = state
-        .range(&range)
-        .map(|outcome| outcome.records)
-        .unwrap_or_default();
-    let origin = Origin {
-        cluster_id,
-        revision: state.revision(),
-        restored: false,
-    };
-    let entries: Vec<Entry<'_>> = records
-        .iter()
-        .filter(|record| is_mirrored(state, record))
-        .map(entry)
-        .collect();
-    mirrors.publish_full(origin, &KeyRanges::all(), &entries);
-}
-
-/// Returns the changes after `revision`, oldest first, or `None` if they were compacted.
-fn changed_records(state: &State, revision: i64) -> Option<Vec<Record>> {
-    let changes = state.changes(revision + 1).ok()?;
-    Some(changes.filter(|record| is_mirrored(state, record)).collect())
-}
-
-fn is_mirrored(state: &State, record: &Record) -> bool {
-    mirror_writer::is_mirrored(record.key(), state.auth().has_releases())
-}
-
-fn change(record: &Record) -> Change<'_> {
-    if record.is_tombstone() {
-        Change::Delete {
-            key: record.key(),
-            mod_revision: record.mod_revision(),
-        }
-    } else {
-        Change::Put(entry(record))
-    }
-}
-
-fn entry(record: &Record) -> Entry<'_> {
-    Entry {
-        key: record.key(),
-        value: record.value(),
-        create_revision: record.create_revision(),
-        mod_revision: record.mod_revision(),
-        version: record.version(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use cfgstore_client::host::HostPaths;
-    use cfgstore_store::{Command, Put, Store};
-
-    use super::*;
-
-    fn store_with(keys: &[&'static str]) -> Store {
-        let mut store = Store::new();
-        for key in keys {
-            let put = Put {
-                key: (*key).into(),
-                value: "v".into(),
-                ..Default::default()
-            };
-            store.apply(0, &Caller::default(), &Command::Put(put)).unwrap();
-        }
-        store
-    }
-
-    /// This case arises if the first attempt to publish the other store failed, for example for lack of
-    /// space.
-    #[test]
-    fn changes_are_never_put_on_the_copy_of_another_store() {
-        let dir = tempfile::tempdir().unwrap();
-        let paths = HostPaths::new(dir.path());
-        let mut config = crate::config::HostConfig::new(paths.data_dir());
-        config.mirror_dir = Some(paths.mirror_link());
-        let layout = Arc::new(Layout::new(&config, &Rules::load(&config).unwrap()));
-        let mut mirrors = Mirrors::open(&layout).unwrap();
-        let (old, new) = (store_with(&["old"]), store_with(&["new", "newer"]));
-        publish(&mut mirrors, 1, &old.state(), true);
-        publish(&mut mirrors, 2, &new.state(), false);
-        let current = mirrors.main.current().unwrap();
-        assert_eq!(current.cluster_id(), 2);
-        let keys: Vec<_> = current.iter().map(|entry| entry.unwrap().key.to_vec()).collect();
-        assert_eq!(keys, [b"new".to_vec(), b"newer".to_vec()]);
-    }
 }

@@ -1,7 +1,8 @@
 //! The thread that keeps the host's mirror up to date, in a member as well as in an agent.
 //!
 //! The thread opens the mirror, writes its heartbeat and closes it at shutdown. A [`Source`] supplies the
-//! data. The thread has its own runtime, so publishing and serving clients do not delay each other.
+//! data. The thread has its own runtime, so publishing and serving clients do not delay each other. Only the
+//! [shortcut](super::shortcut) publishes on another thread.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -15,11 +16,14 @@ use cfgstore_mirror::{PublishError, Reader};
 use cfgstore_proto::cfgstore::v1::{HostOverride, HostUsage, LocalReaders, ReleaseCounts, StatusResponse};
 use cfgstore_proto::etcdserverpb::ResponseHeader;
 use cfgstore_releases::Host;
+use cfgstore_store::State;
 use tokio::runtime::Runtime;
 use tokio::sync::{mpsc, oneshot, watch};
 use tonic::Status;
 
 use super::layout::Layout;
+use super::lender::Lender;
+use super::member_changes::has_same_keys_since;
 use super::metrics::HostMetrics;
 use super::mirror_writer::MirrorProgress;
 use super::mirrors::Mirrors;
@@ -195,8 +199,25 @@ impl Mirror {
         async move { progress.changed().await.unwrap_or_default() }
     }
 
+    /// Ends the delay of revisions that change no key of the mirror, because somebody may wait for one of them.
+    pub fn hurry(&self) {
+        self.layout.hurry.notify_one();
+    }
+
+    /// Returns the revision that a reader must wait for to see the keys of `state`. After nothing but locks, the
+    /// mirror shows them already, under an older revision.
+    pub fn revision_with_keys_of(&self, cluster_id: u64, state: &State) -> i64 {
+        let shown = *self.progress.borrow();
+        if shown.cluster_id == cluster_id && has_same_keys_since(state, shown.revision) {
+            shown.revision
+        } else {
+            state.revision()
+        }
+    }
+
     /// Waits until the main mirror shows `revision`.
     pub async fn reached(&self, revision: i64) {
+        self.hurry();
         // The layout owns the sender, so the channel stays open.
         let _ = self
             .progress
@@ -224,6 +245,7 @@ impl Mirror {
         let is_shown = |progress: &MirrorProgress| {
             progress.cluster_id == written.cluster_id && progress.revision >= written.revision
         };
+        self.hurry();
         // The write has succeeded even if the mirror is late.
         let _ = tokio::time::timeout(WAIT_MAX, progress.wait_for(|now| is_shown(now) || is_idle(now))).await;
         let now = *progress.borrow();
@@ -302,6 +324,7 @@ impl Mirror {
 /// The running thread.
 pub(crate) struct MirrorThread {
     mirror: Mirror,
+    lender: Lender,
     stop: oneshot::Sender<()>,
     thread: JoinHandle<()>,
 }
@@ -325,6 +348,8 @@ impl MirrorThread {
         let (open_requests, requests) = mpsc::channel(MAX_OPEN_REQUESTS);
         let (stop, stopped) = oneshot::channel();
         let (started, starting) = oneshot::channel();
+        let lender = Lender::default();
+        let lending = lender.clone();
         let body = move || {
             // Created on this thread, because a runtime must not be dropped inside another runtime.
             let runtime = match S::runtime() {
@@ -339,11 +364,19 @@ impl MirrorThread {
                 if on_demand {
                     let _ = started.send(Ok(()));
                     if let Some((mirrors, request)) = inbox.open_on_request(open).await {
-                        run(inbox, mirrors, new_source, |mirrors| respond(request, mirrors)).await;
+                        run(inbox, mirrors, lending, new_source, |mirrors| {
+                            respond(request, mirrors)
+                        })
+                        .await;
                     }
                 } else {
                     match open() {
-                        Ok(mirrors) => run(inbox, mirrors, new_source, |_| drop(started.send(Ok(())))).await,
+                        Ok(mirrors) => {
+                            run(inbox, mirrors, lending, new_source, |_| {
+                                drop(started.send(Ok(())))
+                            })
+                            .await
+                        }
                         Err(error) => drop(started.send(Err(error.into()))),
                     }
                 }
@@ -364,6 +397,7 @@ impl MirrorThread {
                 layout,
                 open_requests,
             },
+            lender,
             stop,
             thread,
         })
@@ -371,6 +405,10 @@ impl MirrorThread {
 
     pub fn mirror(&self) -> &Mirror {
         &self.mirror
+    }
+
+    pub(super) fn lender(&self) -> &Lender {
+        &self.lender
     }
 
     /// Lets the source finish, closes the mirror and joins the thread.
@@ -387,15 +425,21 @@ impl MirrorThread {
 /// Publishes until the thread is stopped. Calls `on_ready` after the first heartbeat.
 async fn run<S: Source>(
     mut inbox: Inbox,
-    mut mirrors: Mirrors,
+    mirrors: Mirrors,
+    lender: Lender,
     new_source: impl FnOnce(&mut Mirrors) -> S,
     on_ready: impl FnOnce(&Mirrors),
 ) {
+    let mut mirrors = Box::new(mirrors);
     let mut source = new_source(&mut mirrors);
     let mut heartbeat_due = heartbeat(&mut source, &mut mirrors);
     on_ready(&mirrors);
     loop {
-        match inbox.next(source.next_event(), heartbeat_due).await {
+        let waiting = inbox.next(source.next_event(), heartbeat_due);
+        let wakeup;
+        (mirrors, wakeup) = lender.lend(mirrors, waiting).await;
+
+        match wakeup {
             Wakeup::Event(event) => {
                 source.handle(event, &mut mirrors);
                 if mirrors.has_unsaved_rights {

@@ -121,7 +121,7 @@ pub(crate) fn is_mirrored(key: &[u8], has_releases: bool) -> bool {
     !is_reserved(key) || has_releases && cfgstore_mirror::releases::is_record(key)
 }
 
-/// The write side of the mirror. Only the mirror thread uses it.
+/// The write side of one mirror.
 pub(crate) struct MirrorWriter {
     options: PublisherOptions,
     /// The lock of the data directory. Once it is displaced, the mirror's link belongs to another server.
@@ -323,6 +323,20 @@ impl MirrorWriter {
             self.note_failure(error);
         }
         self.reports.releases.show(self.current());
+    }
+
+    /// See [`Publisher::is_quick`]. A mirror that has a failure to recover from is never quick.
+    pub fn is_quick(&self, count: usize, bytes: usize) -> bool {
+        let is_sound = !self.is_failing() && self.are_keys_written;
+        let publisher = self.publisher.as_ref();
+        is_sound && publisher.is_some_and(|publisher| publisher.is_quick(count, bytes))
+    }
+
+    /// Lets the next attempt follow a failure at once.
+    pub fn end_backoff(&mut self) {
+        if let Some(failure) = &mut self.failure {
+            failure.next_try = Instant::now();
+        }
     }
 
     /// Publishes changes on top of the current generation, and returns whether that succeeded.

@@ -79,7 +79,7 @@ pub(crate) fn key_ranges(ranges: Vec<ReadableRange>) -> KeyRanges {
     KeyRanges::from_pairs(ranges.into_iter().map(|range| (range.key, range.range_end)))
 }
 
-/// The write side of all mirrors. Only the mirror thread uses it.
+/// The write side of all mirrors. The mirror thread owns it, and [lends](super::lender) it while it waits.
 pub(crate) struct Mirrors {
     pub main: MirrorWriter,
     pub metrics: Arc<HostMetrics>,
@@ -362,6 +362,12 @@ impl Mirrors {
         let is_published = self.main.publish_changes(revision, changes);
         self.metrics.record_publish(began.elapsed());
         is_published
+    }
+
+    /// Returns the writers that [`Mirrors::publish_changes`] uses.
+    pub fn synced_writers(&self) -> impl Iterator<Item = &MirrorWriter> {
+        let synced = self.rules.iter().filter(|mirror| mirror.is_synced);
+        synced.map(|mirror| &mirror.writer).chain([&self.main])
     }
 
     /// Copies the main mirror into those that have missed changes.

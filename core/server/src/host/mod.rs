@@ -3,6 +3,7 @@
 //! - [`guard`] stops the server when its data directory is taken away.
 //! - [`mirror`] runs the thread that publishes the shared-memory mirror through a [`mirror_writer`]. The data
 //!   comes from the local member ([`member_source`]) or, in an [`agent`](crate::agent), from remote members.
+//!   In a store without peers, the [`shortcut`] publishes small changes without waking that thread.
 //! - [`rules`] and [`site_users`] give roles to local processes, and [`mirrors`] keeps a mirror for each rule.
 //! - [`report`] describes the host for `cfgctl hosts`, and [`readers`] its unix users.
 //! - [`pools`] adds up what the PHP workers of each mirror count.
@@ -22,6 +23,8 @@ pub(crate) mod handover;
 pub(crate) mod hold;
 pub(crate) mod last_copy;
 pub(crate) mod layout;
+mod lender;
+mod member_changes;
 pub(crate) mod member_source;
 pub(crate) mod metrics;
 pub(crate) mod mirror;
@@ -34,6 +37,7 @@ pub(crate) mod report;
 pub(crate) mod rule;
 pub(crate) mod rules;
 pub(crate) mod saved;
+mod shortcut;
 mod site_users;
 pub(crate) mod usage;
 mod usage_scan;

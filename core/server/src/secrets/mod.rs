@@ -351,11 +351,20 @@ impl Secrets {
 pub(crate) struct Seen(Option<i64>, Vec<Name>);
 
 impl Seen {
-    pub fn has_changed(&mut self, state: &State) -> bool {
+    pub fn of(state: &State) -> Seen {
         let version = record(state, VERSION_KEY).map(Record::mod_revision);
-        let has_changed = version != self.0 || !state.environments().eq(&self.1);
+        Seen(version, state.environments().cloned().collect())
+    }
+
+    pub fn matches(&self, state: &State) -> bool {
+        let version = record(state, VERSION_KEY).map(Record::mod_revision);
+        version == self.0 && state.environments().eq(&self.1)
+    }
+
+    pub fn has_changed(&mut self, state: &State) -> bool {
+        let has_changed = !self.matches(state);
         if has_changed {
-            *self = Seen(version, state.environments().cloned().collect());
+            *self = Seen::of(state);
         }
         has_changed
     }

@@ -69,6 +69,7 @@ impl AgentService {
         let holder = MemberHolder {
             ctx: self.ctx.clone(),
             call: request.call(),
+            mirror: self.mirror.clone(),
             ends_with_server: request.peer.is_own_process,
             lease: None,
         };
@@ -88,6 +89,7 @@ impl AgentService {
 struct MemberHolder {
     ctx: Arc<Context>,
     call: Arc<Call>,
+    mirror: Mirror,
     /// A holder in the server's own process cannot resume its lock, so a stop releases it.
     ends_with_server: bool,
     /// Revoking this lease also removes the queue entry.
@@ -279,12 +281,15 @@ impl MemberHolder {
         stream: &mut HoldStream,
     ) -> HoldEnd {
         let key = lock_queue::key_of(name, lease);
+        let cluster_id = self.ctx.cluster_id();
         let acquired = pb::Acquired {
             key: key.clone(),
             token,
             lease,
-            cluster_id: self.ctx.cluster_id(),
-            revision: self.ctx.member.state().revision(),
+            cluster_id,
+            revision: self
+                .mirror
+                .revision_with_keys_of(cluster_id, &self.ctx.member.state()),
             ..Default::default()
         };
         tokio::select! {

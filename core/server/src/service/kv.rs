@@ -48,6 +48,13 @@ impl Kv {
         }
     }
 
+    /// A local process learns the newest revision from a read, and then waits for the mirror to show it.
+    fn hurry_mirror(&self) {
+        if let Some(mirror) = &self.mirror {
+            mirror.hurry();
+        }
+    }
+
     async fn authorize(&self, call: &Call, command: &Command) -> Result<(), Status> {
         let result = self.ctx.authorize(&call.caller, command).await;
         result.inspect_err(|_| match command {
@@ -203,6 +210,7 @@ impl Kv {
             }
             self.ctx.linearizable().await?;
         }
+        self.hurry_mirror();
         let range = convert::range(request).map_err(errors::of_command)?;
         let state = self.ctx.serializable().await?;
         let header = self.ctx.header(state.revision());
@@ -286,6 +294,7 @@ impl Kv {
         if !serializable {
             self.ctx.linearizable().await?;
         }
+        self.hurry_mirror();
         self.read_txn(&call, txn).await
     }
 

@@ -1,0 +1,34 @@
+//! Lets another thread use the mirrors while the mirror thread waits for work.
+
+use std::sync::{Arc, Mutex};
+
+use cfgstore_common::IgnorePoison;
+
+use super::mirrors::Mirrors;
+
+/// The place where the mirrors lie while the mirror thread does not need them. Clones share it.
+#[derive(Clone, Default)]
+pub(crate) struct Lender(Arc<Mutex<Option<Box<Mirrors>>>>);
+
+impl Lender {
+    /// Lends the mirrors until `waiting` completes, and then takes them back.
+    pub async fn lend<T>(
+        &self,
+        mirrors: Box<Mirrors>,
+        waiting: impl Future<Output = T>,
+    ) -> (Box<Mirrors>, T) {
+        *self.0.lock().ignore_poison() = Some(mirrors);
+        let output = waiting.await;
+        let mirrors = self.0.lock().ignore_poison().take();
+        (
+            mirrors.expect("borrowers leave the mirrors in their place"),
+            output,
+        )
+    }
+
+    /// Runs `work` with the mirrors. Returns `None` without waiting if the mirror thread has them.
+    pub fn borrow<T>(&self, work: impl FnOnce(&mut Mirrors) -> T) -> Option<T> {
+        let mut lent = self.0.lock().ignore_poison();
+        lent.as_deref_mut().map(work)
+    }
+}

@@ -1,0 +1,188 @@
+//! Turns the records of a member's state into a generation of the mirrors.
+
+use std::time::SystemTime;
+
+use cfgstore_mirror::{Change, Entry, KeyRanges, Origin};
+use cfgstore_store::{Range, Record, State};
+
+use super::mirror_writer;
+use super::mirrors::Mirrors;
+
+/// More changes of mirrored keys at once usually mean that several clients write.
+const FEW_CHANGES: usize = 4;
+/// This also counts the changes of other keys, such as those of locks.
+const MAX_SCANNED_CHANGES: usize = 64;
+
+/// Publishes the changes since the last publish, or a full copy if `full` is set or they are unavailable. A
+/// mirror of another store also gets a full copy, which happens when an empty member receives the data of a
+/// restored cluster.
+pub(super) fn publish(mirrors: &mut Mirrors, cluster_id: u64, state: &State, full: bool) {
+    let main = &mirrors.main;
+    let published = main.progress().borrow().revision;
+    let is_of_this_store = main
+        .current()
+        .is_some_and(|current| current.cluster_id() == cluster_id);
+    if !full
+        && published != 0
+        && is_of_this_store
+        && let Some(records) = changed_records(state, published)
+    {
+        if state.revision() == published && !main.is_failing() {
+            return;
+        }
+        if publish_records(mirrors, state, &records) || !mirrors.main.needs_full_copy() {
+            return;
+        }
+    }
+    publish_full(mirrors, cluster_id, state);
+}
+
+/// Publishes `records`, which lead from the mirrors' revision to that of `state`. Returns whether that succeeded.
+pub(super) fn publish_records(mirrors: &mut Mirrors, state: &State, records: &[Record]) -> bool {
+    let published = mirrors.main.progress().borrow().revision;
+    let changes: Vec<Change<'_>> = records.iter().map(change).collect();
+    if !mirrors.publish_changes(state.revision(), &changes) {
+        return false;
+    }
+
+    if let Some(oldest) = state.logged_changes_after((published, u32::MAX)).next() {
+        mirrors
+            .metrics
+            .record_change(oldest.commit.time_unix_ms, SystemTime::now());
+    }
+    true
+}
+
+fn publish_full(mirrors: &mut Mirrors, cluster_id: u64, state: &State) {
+    let every = bytes::Bytes::from_static(b"\0");
+    let range = Range {
+        key: every.clone(),
+        range_end: every,
+        ..Default::default()
+    };
+    // Reading the current revision cannot fail.
+    let records = state
+        .range(&range)
+        .map(|outcome| outcome.records)
+        .unwrap_or_default();
+    let origin = Origin {
+        cluster_id,
+        revision: state.revision(),
+        restored: false,
+    };
+    let entries: Vec<Entry<'_>> = records
+        .iter()
+        .filter(|record| is_mirrored(state, record))
+        .map(entry)
+        .collect();
+    mirrors.publish_full(origin, &KeyRanges::all(), &entries);
+}
+
+/// Returns the changes after `revision`, oldest first, or `None` if they were compacted.
+fn changed_records(state: &State, revision: i64) -> Option<Vec<Record>> {
+    let changes = state.changes(revision + 1).ok()?;
+    Some(changes.filter(|record| is_mirrored(state, record)).collect())
+}
+
+/// Like [`changed_records`], in a bounded time. Also returns `None` if there are more than a few changes.
+pub(super) fn few_changes(state: &State, revision: i64) -> Option<Vec<Record>> {
+    let changes = state.changes(revision + 1).ok()?;
+    let mut records = Vec::new();
+    for (count, record) in changes.enumerate() {
+        if is_mirrored(state, &record) {
+            records.push(record);
+        }
+        if count >= MAX_SCANNED_CHANGES || records.len() > FEW_CHANGES {
+            return None;
+        }
+    }
+    Some(records)
+}
+
+/// Returns whether a mirror at the earlier `revision` certainly has the keys of `state`.
+pub(super) fn has_same_keys_since(state: &State, revision: i64) -> bool {
+    let is_earlier = (1..state.revision()).contains(&revision);
+    is_earlier && few_changes(state, revision).is_some_and(|changes| changes.is_empty())
+}
+
+fn is_mirrored(state: &State, record: &Record) -> bool {
+    mirror_writer::is_mirrored(record.key(), state.auth().has_releases())
+}
+
+fn change(record: &Record) -> Change<'_> {
+    if record.is_tombstone() {
+        Change::Delete {
+            key: record.key(),
+            mod_revision: record.mod_revision(),
+        }
+    } else {
+        Change::Put(entry(record))
+    }
+}
+
+fn entry(record: &Record) -> Entry<'_> {
+    Entry {
+        key: record.key(),
+        value: record.value(),
+        create_revision: record.create_revision(),
+        mod_revision: record.mod_revision(),
+        version: record.version(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use cfgstore_client::host::HostPaths;
+    use cfgstore_store::{Caller, Command, Put, Store};
+
+    use super::*;
+    use crate::host::layout::Layout;
+    use crate::host::rules::Rules;
+
+    fn store_with(keys: &[&'static str]) -> Store {
+        let mut store = Store::new();
+        for key in keys {
+            let put = Put {
+                key: (*key).into(),
+                value: "v".into(),
+                ..Default::default()
+            };
+            store.apply(0, &Caller::default(), &Command::Put(put)).unwrap();
+        }
+        store
+    }
+
+    #[test]
+    fn only_reserved_keys_may_change_after_a_revision_with_the_same_keys() {
+        const LOCK: &str = "/_cfgstore/lock/job/1";
+        // The first key gets revision 2.
+        let state = store_with(&["a", LOCK, "b", LOCK, LOCK]).state();
+        let revisions = (0..=state.revision() + 1).filter(|revision| has_same_keys_since(&state, *revision));
+        assert_eq!(Vec::from_iter(revisions), [4, 5]);
+
+        let state = store_with(&[LOCK; MAX_SCANNED_CHANGES + 1]).state();
+        assert!(has_same_keys_since(&state, 2));
+        assert!(!has_same_keys_since(&state, 1), "the scan is bounded");
+    }
+
+    /// This case arises if the first attempt to publish the other store failed, for example for lack of
+    /// space.
+    #[test]
+    fn changes_are_never_put_on_the_copy_of_another_store() {
+        let dir = tempfile::tempdir().unwrap();
+        let paths = HostPaths::new(dir.path());
+        let mut config = crate::config::HostConfig::new(paths.data_dir());
+        config.mirror_dir = Some(paths.mirror_link());
+        let layout = Arc::new(Layout::new(&config, &Rules::load(&config).unwrap()));
+        let mut mirrors = Mirrors::open(&layout).unwrap();
+        let (old, new) = (store_with(&["old"]), store_with(&["new", "newer"]));
+        publish(&mut mirrors, 1, &old.state(), true);
+        publish(&mut mirrors, 2, &new.state(), false);
+        let current = mirrors.main.current().unwrap();
+        assert_eq!(current.cluster_id(), 2);
+        let keys: Vec<_> = current.iter().map(|entry| entry.unwrap().key.to_vec()).collect();
+        assert_eq!(keys, [b"new".to_vec(), b"newer".to_vec()]);
+    }
+}

@@ -1,0 +1,181 @@
+//! Publishes small changes on the thread that serves the clients, in a store without peers.
+//!
+//! That thread has just applied the change, and answers the writer as soon as the mirror shows it. Waking the mirror
+//! thread and being woken by it would take longer than the publish. Whatever might take long is left to the mirror
+//! thread: many or large changes, a new base, new rights or keys, and the recovery from a failure.
+//!
+//! The revision of a lock changes no key of the mirror, and its holder [does not wait](super::mirror::Mirror::revision_with_keys_of)
+//! for it. Such revisions are collected for a moment, unless a reader [asks](super::mirror::Mirror::hurry) for the newest one.
+
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use cfgstore_common::IgnorePoison;
+use cfgstore_replica::Member;
+use cfgstore_store::{Auth, Record, State};
+use futures_util::FutureExt;
+use futures_util::future::OptionFuture;
+use tokio::sync::{Notify, watch};
+use tokio::task::yield_now;
+use tokio::time::{Instant, sleep_until};
+
+use super::lender::Lender;
+use super::member_changes::{few_changes, publish_records};
+use super::mirrors::Mirrors;
+use crate::secrets::Seen;
+
+/// How long the mirror may lack a revision that changes none of its keys.
+const MAX_DELAY: Duration = Duration::from_millis(5);
+/// Each mirror costs a file, and a host has one for each access rule and each user of a site.
+const MAX_MIRRORS: usize = 4;
+
+/// The users, roles and keys that the mirror thread has given to the mirrors. Clones share them.
+#[derive(Clone, Default)]
+pub(super) struct SettledRights(Arc<Mutex<Option<(Arc<Auth>, Seen)>>>);
+
+impl SettledRights {
+    /// Notes that the mirrors have the rights and keys of `state`.
+    pub fn set(&self, state: &State) {
+        *self.0.lock().ignore_poison() = Some((state.auth().clone(), Seen::of(state)));
+    }
+
+    /// Notes that no value may be published yet.
+    pub fn clear(&self) {
+        *self.0.lock().ignore_poison() = None;
+    }
+
+    fn are_those_of(&self, state: &State) -> bool {
+        match &*self.0.lock().ignore_poison() {
+            Some((auth, keys)) => Arc::ptr_eq(auth, state.auth()) && keys.matches(state),
+            None => false,
+        }
+    }
+}
+
+/// The task that stands between the member and the mirror thread.
+pub(super) struct Shortcut {
+    member: Member,
+    applied: watch::Receiver<i64>,
+    settled: SettledRights,
+    hurry: Arc<Notify>,
+    /// When the revisions that were delayed must be published.
+    due: Option<Instant>,
+    left_over: watch::Sender<i64>,
+}
+
+/// Whether a revision that changes no key of the mirror may wait.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Urgency {
+    MayWait,
+    Now,
+}
+
+/// What has become of the member's newest revision.
+enum Outcome {
+    Shown,
+    Delayed,
+    LeftOver,
+}
+
+impl Shortcut {
+    pub fn new(member: Member, settled: SettledRights, hurry: Arc<Notify>) -> Shortcut {
+        let applied = member.applied();
+        let revision = *applied.borrow();
+        Shortcut {
+            member,
+            applied,
+            settled,
+            hurry,
+            due: None,
+            left_over: watch::Sender::new(revision),
+        }
+    }
+
+    /// Subscribes to the revisions that the mirror thread has to publish.
+    pub fn left_over(&self) -> watch::Receiver<i64> {
+        self.left_over.subscribe()
+    }
+
+    /// Runs until the mirror thread has ended.
+    pub async fn run(mut self, lender: Lender) {
+        while let Some(urgency) = self.next_turn().await {
+            let state = self.member.state();
+            let outcome = lender.borrow(|mirrors| self.publish(&state, urgency, mirrors));
+
+            match outcome.unwrap_or(Outcome::LeftOver) {
+                Outcome::Shown => self.due = None,
+                Outcome::Delayed => {
+                    self.due.get_or_insert_with(|| Instant::now() + MAX_DELAY);
+                }
+                Outcome::LeftOver => {
+                    self.due = None;
+                    self.left_over.send_replace(state.revision());
+                }
+            }
+        }
+    }
+
+    /// Waits until there is something to publish. Returns `None` at the end.
+    async fn next_turn(&mut self) -> Option<Urgency> {
+        tokio::select! {
+            biased;
+            () = self.left_over.closed() => return None,
+            changed = self.applied.changed() => changed.ok()?,
+            () = self.hurry.notified(), if self.due.is_some() => return Some(Urgency::Now),
+            Some(()) = OptionFuture::from(self.due.map(sleep_until)) => return Some(Urgency::Now),
+        }
+
+        // Watchers and the holder of a new lock do not wait for the mirror, so their messages go first.
+        yield_now().await;
+
+        let is_awaited = self.hurry.notified().now_or_never().is_some();
+        let is_due = self.due.is_some_and(|due| Instant::now() >= due);
+        if is_awaited || is_due {
+            Some(Urgency::Now)
+        } else {
+            Some(Urgency::MayWait)
+        }
+    }
+
+    fn publish(&self, state: &State, urgency: Urgency, mirrors: &mut Mirrors) -> Outcome {
+        let shown = *mirrors.main.progress().borrow();
+        if shown.cluster_id != self.member.cluster_id() || !self.settled.are_those_of(state) {
+            return Outcome::LeftOver;
+        }
+        if shown.revision == state.revision() {
+            return Outcome::Shown;
+        }
+
+        let Some(records) = few_changes(state, shown.revision) else {
+            return Outcome::LeftOver;
+        };
+        if records.is_empty() && urgency == Urgency::MayWait {
+            return Outcome::Delayed;
+        }
+        if !is_quick(mirrors, &records) {
+            return Outcome::LeftOver;
+        }
+
+        mirrors
+            .metrics
+            .known_revision
+            .fetch_max(state.revision(), Relaxed);
+        if publish_records(mirrors, state, &records) {
+            Outcome::Shown
+        } else {
+            // The mirror thread may succeed with a full copy.
+            mirrors.main.end_backoff();
+            Outcome::LeftOver
+        }
+    }
+}
+
+fn is_quick(mirrors: &Mirrors, records: &[Record]) -> bool {
+    let size_of = |record: &Record| record.key().len() + record.value().len();
+    let bytes = records.iter().map(size_of).sum();
+    mirrors.synced_writers().count() <= MAX_MIRRORS
+        && mirrors
+            .synced_writers()
+            .all(|writer| writer.is_quick(records.len(), bytes))
+}
