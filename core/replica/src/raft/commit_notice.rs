@@ -22,8 +22,10 @@ use crate::raft::types::{Entry, TypeConfig};
 /// How long a notice waits for the next entry. The timer rounds its deadline up to a whole millisecond.
 const MAX_DELAY: Duration = Duration::from_millis(2);
 /// Number of consecutive notices that an entry must follow within [`MAX_DELAY`] before notices are deferred.
-/// A writer that waits for a watcher on the follower is therefore rarely delayed.
 const RUN_LENGTH: u32 = 8;
+/// If the first deferral ends a run, its writer probably waits for a watcher on the follower. The next run must then be
+/// four times as long, up to this length, so that such a writer is rarely delayed.
+const MAX_RUN_LENGTH: u32 = 512;
 
 type Request = AppendEntriesRequest<TypeConfig>;
 
@@ -54,6 +56,8 @@ pub(crate) struct DeferNotices<S> {
     /// The time of the first notice since the last entry.
     noticed_at: Option<Instant>,
     run_length: u32,
+    /// The length from which notices are deferred.
+    required_length: u32,
     deferred: Option<Request>,
     timer: Pin<Box<Sleep>>,
 }
@@ -67,6 +71,7 @@ impl<S: Stream<Item = Request>> DeferNotices<S> {
             announced_end: 0,
             noticed_at: None,
             run_length: 0,
+            required_length: RUN_LENGTH,
             deferred: None,
             timer: Box::pin(tokio::time::sleep(Duration::ZERO)),
         }
@@ -74,12 +79,11 @@ impl<S: Stream<Item = Request>> DeferNotices<S> {
 
     fn note_entries(&mut self, entries: &[Entry]) {
         if let Some(noticed_at) = self.noticed_at.take() {
-            let continues = noticed_at.elapsed() < MAX_DELAY;
-            self.run_length = if continues {
-                self.run_length.saturating_add(1)
+            if noticed_at.elapsed() < MAX_DELAY {
+                self.run_length = self.run_length.saturating_add(1);
             } else {
-                0
-            };
+                self.end_run();
+            }
         }
         let is_awaited = |entry: &&Entry| match &entry.payload {
             EntryPayload::Normal(batches) => batches
@@ -94,11 +98,20 @@ impl<S: Stream<Item = Request>> DeferNotices<S> {
         }
     }
 
+    fn end_run(&mut self) {
+        if self.run_length == self.required_length {
+            self.required_length = (self.required_length * 4).min(MAX_RUN_LENGTH);
+        } else if self.run_length > self.required_length {
+            self.required_length = RUN_LENGTH;
+        }
+        self.run_length = 0;
+    }
+
     /// Returns whether the deferred notice must be sent now. Otherwise the task is woken when it must.
     fn is_due(&mut self, cx: &mut Context<'_>) -> bool {
         let deadline = *self.noticed_at.get_or_insert_with(Instant::now) + MAX_DELAY;
         let is_awaited = self.awaited.end_index.load(Relaxed) > self.announced_end;
-        if is_awaited || self.run_length < RUN_LENGTH || self.requests.is_done() {
+        if is_awaited || self.run_length < self.required_length || self.requests.is_done() {
             return true;
         }
         self.awaited.waker.register(cx.waker());
@@ -214,6 +227,23 @@ mod tests {
         assert_eq!(run.output.next().await.unwrap().leader_commit, run.last);
         assert_eq!(started.elapsed(), MAX_DELAY);
         assert!(run.announces_write_of(LEADER), "the run has ended");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_writer_that_waits_for_each_notice_is_delayed_ever_more_rarely() {
+        let mut run = Run::start();
+        let mut undelayed_writes = Vec::new();
+        for _ in 0..4 {
+            run.output.next().await.unwrap();
+            undelayed_writes.push((0..).take_while(|_| run.announces_write_of(LEADER)).count());
+        }
+        assert_eq!(undelayed_writes, [32, 128, 512, 512]);
+
+        // This time the writer does not wait.
+        assert!(!run.announces_write_of(LEADER));
+        run.output.next().await.unwrap();
+        let undelayed = (0..).take_while(|_| run.announces_write_of(LEADER)).count();
+        assert_eq!(undelayed, RUN_LENGTH as usize);
     }
 
     #[tokio::test(start_paused = true)]
