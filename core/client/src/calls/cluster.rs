@@ -151,6 +151,17 @@ impl Client {
     }
 }
 
+impl Client {
+    /// Makes this client, and all others with its [`ClusterPin`], use the leader until that fails. A write then needs no
+    /// detour through a follower. Returns `false` if there is nothing to do, as with etcd and behind a proxy.
+    ///
+    /// # Errors
+    /// Fails if the leader cannot be reached or takes no further agent. The clients then stay where they are.
+    pub async fn move_to_leader(&self) -> io::Result<bool> {
+        self.connections().move_to_leader(self.deadline()).await
+    }
+}
+
 impl ClusterPin {
     /// Asks a member for the current member list, through a client that is pinned to this cluster.
     pub async fn update_members(&self, client: &Client) -> io::Result<()> {

@@ -290,6 +290,17 @@ impl Watch {
         }
     }
 
+    /// Reconnects if the client has [moved](Client::move_to_leader) to another member.
+    pub fn follow_move(&mut self) {
+        let connections = self.client.connections();
+        if self
+            .connection()
+            .is_some_and(|used| connections.has_moved_from(used))
+        {
+            self.state = State::Idle;
+        }
+    }
+
     /// Returns the latest connection error while the watch is not open.
     pub fn last_error(&self) -> Option<&str> {
         self.last_error.as_deref()

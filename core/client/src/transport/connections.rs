@@ -238,10 +238,34 @@ impl Connections {
 
     fn open_shared(&self) -> Option<Connection> {
         let mut shared = self.shared.lock().ignore_poison();
-        if shared.as_ref().is_some_and(Connection::is_closed) {
-            *shared = None;
-        }
+        shared.take_if(|connection| connection.is_closed() || self.has_moved_from(connection));
         shared.clone()
+    }
+
+    /// Returns whether new calls go to another member than that of `connection`.
+    pub fn has_moved_from(&self, connection: &Connection) -> bool {
+        let cluster = self.cluster.as_ref();
+        cluster.is_some_and(|cluster| cluster.favours_other_than(connection.endpoint()))
+    }
+
+    /// See [`Client::move_to_leader`](crate::Client::move_to_leader).
+    pub async fn move_to_leader(&self, deadline: Instant) -> io::Result<bool> {
+        let Some(cluster) = &self.cluster else {
+            return Ok(false);
+        };
+        let Some(leader) = cluster.leader_to_move_to() else {
+            return Ok(false);
+        };
+
+        // Opening a connection reads the member list again, this time from the leader itself.
+        let connection = self.open(&leader, deadline).await?;
+        if cluster.leader_to_move_to().as_ref() != Some(&leader) {
+            return Err(io::Error::other("it serves many watches, or no longer leads"));
+        }
+
+        *self.shared.lock().ignore_poison() = Some(connection.without_token());
+        cluster.favour(leader);
+        Ok(true)
     }
 
     /// Stops using a connection for new calls, and tries another endpoint first.
@@ -255,6 +279,9 @@ impl Connections {
 
     /// Prefers the next endpoint if this one is preferred.
     fn avoid(&self, endpoint: &Endpoint) {
+        if let Some(cluster) = &self.cluster {
+            cluster.stop_favouring(endpoint);
+        }
         let endpoints = self.endpoints();
         if endpoints[self.preferred.load(Ordering::Relaxed) % endpoints.len()] == *endpoint {
             self.preferred.fetch_add(1, Ordering::Relaxed);
@@ -319,8 +346,8 @@ impl Connections {
     async fn try_each(&self, deadline: Instant) -> Result<std::result::Result<Connection, LastError>> {
         let mut last = None;
         let mut failed_handshakes = 0;
-        let first = self.preferred.load(Ordering::Relaxed);
         let endpoints = self.endpoints();
+        let first = self.first_choice(&endpoints);
         for index in first..first + endpoints.len() {
             let endpoint = &endpoints[index % endpoints.len()];
             let error = match self.open(endpoint, deadline).await {
@@ -347,6 +374,20 @@ impl Connections {
             self.avoid(endpoint);
         }
         Ok(Err(last))
+    }
+
+    /// Returns the index of the endpoint to try first, modulo their number.
+    fn first_choice(&self, endpoints: &[Endpoint]) -> usize {
+        if let Some(cluster) = &self.cluster
+            && let Some(favourite) = cluster.favourite()
+        {
+            match endpoints.iter().position(|endpoint| *endpoint == favourite) {
+                Some(index) => return index,
+                // It is no longer a voter.
+                None => cluster.stop_favouring(&favourite),
+            }
+        }
+        self.preferred.load(Ordering::Relaxed)
     }
 
     /// Connects, logs in and checks the cluster. The error of a failed call is wrapped in the I/O error.

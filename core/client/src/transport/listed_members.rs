@@ -18,15 +18,23 @@ pub(crate) fn usable(reached: &MemberAddress, members: &[pb::Member]) -> Option<
     if !members.iter().any(is_listed) {
         return None;
     }
-    let is_usable =
-        |address: &MemberAddress| address.tls == reached.tls && (!is_local(address) || is_local(reached));
     let voters = members.iter().filter(|member| !member.is_learner);
     Some(
         voters
-            .filter_map(|member| addresses(member).find(is_usable))
+            .filter_map(|member| usable_address(member, reached))
             .take(MAX_ADDRESSES)
             .collect(),
     )
+}
+
+/// Returns the address that [`usable`] takes for the member `id`.
+pub(crate) fn address_of(id: u64, reached: &MemberAddress, members: &[pb::Member]) -> Option<MemberAddress> {
+    let member = members.iter().find(|member| member.id == id)?;
+    usable_address(member, reached)
+}
+
+fn usable_address(member: &pb::Member, reached: &MemberAddress) -> Option<MemberAddress> {
+    addresses(member).find(|address| address.tls == reached.tls && (!is_local(address) || is_local(reached)))
 }
 
 fn addresses(member: &pb::Member) -> impl Iterator<Item = MemberAddress> {

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::time::{Duration, Instant};
 
 use cfgstore_common::IgnorePoison;
 use cfgstore_proto::etcdserverpb as pb;
@@ -23,6 +24,13 @@ use crate::transport::{etcd, listed_members};
 /// Metadata key of the `MemberList` response that lists the cluster's ancestors: the clusters from whose
 /// backups it was restored. The value is a comma-separated list of hexadecimal ids.
 pub const ANCESTORS_HEADER: &str = "cfgstore-ancestors";
+
+/// Metadata key of the `MemberList` response with the hexadecimal id of the leader. A leader that serves many watches
+/// leaves it out, so that no further agent [moves](crate::Client::move_to_leader) to it.
+pub const LEADER_HEADER: &str = "cfgstore-leader";
+
+/// For this long, the clients do not return to a leader that has failed them. Its link may be half broken.
+const AVOID_FAILED_LEADER: Duration = Duration::from_secs(600);
 
 /// Restricts clients to the first cluster that they reach. Clones share their state.
 ///
@@ -51,6 +59,14 @@ struct Pinned {
     ancestors: Vec<u64>,
     /// See [`ClusterPin::silent_members`].
     silent: watch::Sender<String>,
+    /// The leader's address, as of the newest member list.
+    leader: Option<Endpoint>,
+    /// The member that the clients use instead of their endpoints, until it fails.
+    favourite: Option<Endpoint>,
+    /// The last favourite that has failed, and when.
+    failed_favourite: Option<(Endpoint, Instant)>,
+    /// See [`ClusterPin::moves`].
+    moves: watch::Sender<()>,
 }
 
 impl Pinned {
@@ -60,6 +76,8 @@ impl Pinned {
             self.left.push(known);
             self.members.clear();
             self.oldest_key = None;
+            self.leader = None;
+            self.favourite = None;
         }
         for old in self.sockets.drain(..).filter_map(|old| old.upgrade()) {
             old.shut_down();
@@ -113,6 +131,55 @@ impl ClusterPin {
         self.pinned().silent.send_replace(endpoint.to_string());
     }
 
+    /// Subscribes to the [moves](crate::Client::move_to_leader) of the clients. Open streams stay where they are,
+    /// unless their owners open them again.
+    pub fn moves(&self) -> watch::Receiver<()> {
+        self.pinned().moves.subscribe()
+    }
+
+    /// Returns the leader, unless the clients have no reason to move to it.
+    pub(crate) fn leader_to_move_to(&self) -> Option<Endpoint> {
+        let pinned = self.pinned();
+        let leader = pinned.leader.as_ref()?;
+        if pinned.members.len() < 2 || pinned.favourite.as_ref() == Some(leader) {
+            return None;
+        }
+        if let Some((failed, since)) = &pinned.failed_favourite
+            && failed == leader
+            && since.elapsed() < AVOID_FAILED_LEADER
+        {
+            return None;
+        }
+        Some(leader.clone())
+    }
+
+    pub(crate) fn favourite(&self) -> Option<Endpoint> {
+        self.pinned().favourite.clone()
+    }
+
+    /// Returns whether the clients should use another member than this one.
+    pub(crate) fn favours_other_than(&self, member: &Endpoint) -> bool {
+        let pinned = self.pinned();
+        pinned
+            .favourite
+            .as_ref()
+            .is_some_and(|favourite| favourite != member)
+    }
+
+    pub(crate) fn favour(&self, member: Endpoint) {
+        let mut pinned = self.pinned();
+        pinned.favourite = Some(member);
+        pinned.moves.send_replace(());
+    }
+
+    pub(crate) fn stop_favouring(&self, member: &Endpoint) {
+        let mut pinned = self.pinned();
+        if pinned.favourite.as_ref() == Some(member) {
+            pinned.favourite = None;
+            pinned.failed_favourite = Some((member.clone(), Instant::now()));
+        }
+    }
+
     fn pinned(&self) -> MutexGuard<'_, Pinned> {
         self.0.lock().ignore_poison()
     }
@@ -125,6 +192,7 @@ impl ClusterPin {
             .await
             .map_err(|status| list_failed(connection, &status))?;
         let mut ancestors = ancestors(response.metadata());
+        let leader_id = leader_id(response.metadata());
         let list = response.into_inner();
         let (found, known) = (list.header.map_or(0, |header| header.cluster_id), self.id());
         if known != 0 && known != found && !ancestors.contains(&known) {
@@ -140,6 +208,8 @@ impl ClusterPin {
             && let Some(members) = listed_members::usable(reached, &list.members)
         {
             self.set_members(members);
+            let leader = leader_id.and_then(|id| listed_members::address_of(id, reached, &list.members));
+            self.pinned().leader = leader.map(Endpoint::Tcp);
         }
         Ok(())
     }
@@ -210,6 +280,11 @@ fn list_failed(connection: &Connection, status: &Status) -> io::Error {
     } else {
         io::Error::other(failure)
     }
+}
+
+fn leader_id(metadata: &MetadataMap) -> Option<u64> {
+    let text = metadata.get(LEADER_HEADER)?.to_str().ok()?;
+    u64::from_str_radix(text, 16).ok()
 }
 
 /// Parses the ancestor ids. etcd sends none.

@@ -83,6 +83,7 @@ impl Holds {
             .map(|(name, token)| (name.clone(), token.clone()))
             .collect();
         let admission = self.callers.admit(HOLD, peer, &mut identity)?;
+        self.shared.writes.notify_one();
         let holder = RemoteHolder {
             holds: Holds {
                 client: self.client.with_metadata(identity),

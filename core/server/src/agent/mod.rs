@@ -4,7 +4,7 @@
 //!   processes.
 //! - [`rights`] follows what the host may read, and [`callers`] limits each process to the roles of its rule.
 //! - [`proxy`] forwards calls to the members over separate connections.
-//! - [`members`] follows the member list.
+//! - [`members`] follows the member list, and [`busy`] moves an agent that writes often to the leader.
 //! - [`holds`] keeps each lock as long as the process that acquired it is alive.
 //! - [`monitor`] reports its health and metrics, and [`reporter`] sends its revision to a member.
 //!
@@ -19,6 +19,7 @@
 //! leaves the data in place.
 
 mod backlog;
+mod busy;
 mod callers;
 mod change_lag;
 mod config;
@@ -89,6 +90,7 @@ struct Running {
     tracer: Tracer,
     give_up: GiveUp,
     guard: JoinHandle<()>,
+    mover: JoinHandle<()>,
     mirror_thread: MirrorThread,
     reporting: Reporting,
     serving: Serving,
@@ -161,6 +163,10 @@ impl Agent {
         };
         let tracer = Tracer::start(&config.otlp, SpanKind::Client);
         let handover = services.holds.handover.clone();
+        let mover = tokio::spawn(busy::move_to_leader_when_busy(
+            services.holds.client.clone(),
+            monitor.shared.writes.clone(),
+        ));
         let grpc = grpc::Server {
             calls: monitor.calls.clone(),
             tracer: tracer.clone(),
@@ -185,6 +191,7 @@ impl Agent {
                 tracer,
                 give_up: GiveUp::new(&config),
                 guard,
+                mover,
                 mirror_thread,
                 reporting,
                 serving,
@@ -222,7 +229,7 @@ impl Agent {
         let proxy = Proxy {
             forwarder: Forwarder::new(&config.options(), &shared.cluster),
             callers,
-            catch_up: shared.catch_up.clone(),
+            shared: shared.clone(),
             mirror: mirror.clone(),
             stop: stop.clone(),
             request_budget: MemoryBudget::new(MAX_PENDING_BYTES),
@@ -326,6 +333,7 @@ impl Running {
     async fn end(mut self) {
         self.monitor.stop.stop();
         self.guard.abort();
+        self.mover.abort();
         self.serving.finish(self.grace).await;
         self.pushing.finish().await;
         self.reporting.finish().await;

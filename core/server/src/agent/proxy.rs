@@ -10,13 +10,13 @@ use cfgstore_proto::etcdserverpb::ResponseHeader;
 use futures_util::FutureExt;
 use http_body_util::{BodyExt, Full, Limited};
 use prost::Message;
-use tokio::sync::Notify;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::codegen::http::{HeaderMap, Response, request};
 
 use super::callers::Callers;
+use super::remote_source::Shared;
 use crate::errors;
 use crate::host::mirror::Mirror;
 use crate::net::budget::MemoryBudget;
@@ -36,7 +36,7 @@ pub(super) const MAX_PENDING_BYTES: usize = 2 * MAX_REQUEST_BYTES;
 pub(super) struct Proxy {
     pub forwarder: Forwarder,
     pub callers: Callers,
-    pub catch_up: Arc<Notify>,
+    pub shared: Shared,
     pub mirror: Mirror,
     pub stop: Arc<Stop>,
     /// Memory budget shared by the requests of all processes.
@@ -97,8 +97,9 @@ impl Proxy {
         };
         let rpc = rpc::properties(path.path());
         let response = self.forwarder.call(path, headers, message, rpc.retryable).await;
-        self.catch_up.notify_one();
+        self.shared.catch_up.notify_one();
         if rpc.waits_for_mirror {
+            self.shared.writes.notify_one();
             once_mirrored(response, &self.mirror).await
         } else {
             response

@@ -84,6 +84,8 @@ pub(super) struct Shared {
     pub last_rights: watch::Sender<Option<Arc<Rights>>>,
     /// Signals that a process may wait for a revision that changed no readable key.
     pub catch_up: Arc<Notify>,
+    /// Signals each write and lock of a local process.
+    pub writes: Arc<Notify>,
     pub upstream: Arc<Upstream>,
     /// Set by each call of a local process.
     pub was_called: Arc<AtomicBool>,
@@ -98,6 +100,7 @@ impl Default for Shared {
             standing: watch::Sender::new(Standing::Unknown),
             last_rights: watch::Sender::default(),
             catch_up: Arc::default(),
+            writes: Arc::default(),
             upstream: Arc::default(),
             was_called: Arc::default(),
         }
@@ -160,11 +163,13 @@ pub(super) async fn start(
             service_role,
             shared.standing.clone(),
             key_reports,
+            shared.cluster.moves(),
         ));
         tokio::spawn(members.follow(client.clone(), standing.clone()));
         RemoteSource {
             phase: Phase::due(),
             silent_members: shared.cluster.silent_members(),
+            moves: shared.cluster.moves(),
             fallback_at: Some(Instant::now() + STORED_COPY_DELAY),
             backlog: Backlog::default(),
             backoff: MIN_BACKOFF,
@@ -217,6 +222,7 @@ fn known_cluster(writer: &MirrorWriter, last_copy: &Path) -> Option<u64> {
 struct RemoteSource {
     phase: Phase,
     silent_members: watch::Receiver<String>,
+    moves: watch::Receiver<()>,
     backlog: Backlog,
     /// Delay before the next reload.
     backoff: Duration,
@@ -295,6 +301,8 @@ enum Event {
     Keys(HostKeys),
     /// Writes have left this member. The watch must follow, or the host would not read them.
     Silent(String),
+    /// Writes go to the leader now, and the watch follows them.
+    Moved,
     LoadIsSlow,
     Loaded {
         copy: Loaded,
@@ -321,6 +329,7 @@ impl Source for RemoteSource {
             Ok(()) = self.reported_keys.changed() => Event::Keys(self.reported_keys.borrow_and_update().clone()),
             Ok(()) = self.standing.changed() => Event::Standing(self.standing.borrow_and_update().clone()),
             Ok(()) = self.silent_members.changed() => Event::Silent(self.silent_members.borrow().clone()),
+            Ok(()) = self.moves.changed() => Event::Moved,
             event = self.phase.next_event(), if !self.is_paused => event,
             Some(()) = OptionFuture::from(self.fallback_at.map(sleep_until)) => Event::LoadIsSlow,
         })
@@ -340,6 +349,8 @@ impl Source for RemoteSource {
     }
 
     fn after_heartbeat(&mut self, was_removed: bool, mirrors: &mut Mirrors) {
+        // The agent may have moved while the watch was being opened.
+        self.follow_move();
         self.report_upstream();
         // The first failure was logged.
         let has_failed = self.keys.save().is_err() || self.stored.last_copy.has_failed;
@@ -411,6 +422,10 @@ impl RemoteSource {
                 if let Phase::Following(watch) = &mut self.phase {
                     watch.leave(&member);
                 }
+                Ok(())
+            }
+            Event::Moved => {
+                self.follow_move();
                 Ok(())
             }
             Event::LoadIsSlow => {
@@ -530,6 +545,12 @@ impl RemoteSource {
             self.reload();
         }
         self.rights = rights;
+    }
+
+    fn follow_move(&mut self) {
+        if let Phase::Following(watch) = &mut self.phase {
+            watch.follow_move();
+        }
     }
 
     fn reload(&mut self) {

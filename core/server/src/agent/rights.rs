@@ -45,6 +45,7 @@ pub(super) async fn follow(
     service_role: Option<String>,
     standing: watch::Sender<Standing>,
     keys: watch::Sender<HostKeys>,
+    mut moves: watch::Receiver<()>,
 ) {
     let set = |new: Standing| {
         standing.send_if_modified(|old| std::mem::replace(old, new.clone()) != new);
@@ -62,6 +63,8 @@ pub(super) async fn follow(
         let followed = tokio::select! {
             followed = client.follow_readable(&roles, true, report) => followed,
             _ = site_changes.changed() => continue,
+            // At a follower, a withdrawal would arrive later than the values from the leader.
+            Ok(()) = moves.changed() => continue,
         };
         backoff = match followed {
             Ok(()) => MIN_BACKOFF,

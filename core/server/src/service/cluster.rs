@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use cfgstore_client::ANCESTORS_HEADER;
+use cfgstore_client::{ANCESTORS_HEADER, LEADER_HEADER};
 use cfgstore_proto::etcdserverpb as pb;
 use cfgstore_replica::MemberInfo;
 use tonic::codegen::http::Uri;
@@ -68,6 +68,18 @@ impl Cluster {
         }
     }
 
+    /// Returns the value of [`LEADER_HEADER`].
+    fn leader_for_agents(&self) -> Option<u64> {
+        /// Every write costs the leader a message for each agent that it serves, so a large fleet must stay spread.
+        const MAX_WATCHES: usize = 64;
+
+        let leader = self.0.member.leader_id()?;
+        if leader == self.0.member_id && self.0.hub.counts().watches >= MAX_WATCHES {
+            return None;
+        }
+        Some(leader)
+    }
+
     /// Returns the value of [`ANCESTORS_HEADER`].
     fn ancestors(&self) -> String {
         let state = self.0.member.state();
@@ -128,6 +140,11 @@ impl Cluster {
             && let Ok(ancestors) = ancestors.parse()
         {
             response.metadata_mut().insert(ANCESTORS_HEADER, ancestors);
+        }
+        if let Some(leader) = self.leader_for_agents()
+            && let Ok(leader) = format!("{leader:x}").parse()
+        {
+            response.metadata_mut().insert(LEADER_HEADER, leader);
         }
         Ok(response)
     }

@@ -1,0 +1,54 @@
+//! Moves an agent that writes often to the leader, which spares each write its way through a follower and back.
+//!
+//! The mirror's watch moves along, because a write also waits for the mirror, and a follower learns of a commit later.
+//! The open watches of local processes stay, because one of a quiet key could not resume after a compaction.
+//!
+//! Agents that seldom write stay at their endpoints, and so do all once the leader serves many watches.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cfgstore_client::Client;
+use tokio::sync::Notify;
+use tokio::time::{sleep, timeout};
+
+/// An agent is busy if it gets this many writes and locks within [`WINDOW`].
+const BUSY_WRITES: usize = 16;
+const WINDOW: Duration = Duration::from_secs(1);
+/// The agent learns of a new leader no sooner than this.
+const PAUSE: Duration = Duration::from_secs(3);
+/// A firewall may keep this host from the leader for good.
+const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(60);
+
+/// Runs until it is aborted. `writes` signals each write and lock of a local process.
+pub(super) async fn move_to_leader_when_busy(client: Client, writes: Arc<Notify>) {
+    loop {
+        until_busy(&writes).await;
+        match client.move_to_leader().await {
+            Ok(has_moved) => {
+                if has_moved {
+                    tracing::info!("this agent writes often, so it now uses the cluster's leader");
+                }
+                sleep(PAUSE).await;
+            }
+            Err(error) => {
+                tracing::debug!(%error, "the agent does not move to the leader");
+                sleep(PAUSE_AFTER_FAILURE).await;
+            }
+        }
+    }
+}
+
+async fn until_busy(writes: &Notify) {
+    loop {
+        writes.notified().await;
+        let further_writes = async {
+            for _ in 1..BUSY_WRITES {
+                writes.notified().await;
+            }
+        };
+        if timeout(WINDOW, further_writes).await.is_ok() {
+            return;
+        }
+    }
+}
