@@ -33,6 +33,8 @@ pub(super) struct Trigger {
     changed_at: i64,
     /// Whether the watch has lost its position: to a compaction, a restore or a reconnect.
     is_lost: bool,
+    /// A watch connects in the background. Until a later read, an older copy may have replaced the store unnoticed.
+    is_new: bool,
 }
 
 impl Trigger {
@@ -78,7 +80,7 @@ impl Trigger {
         let is_behind = latest.is_some_and(|latest| latest.position.revision < self.changed_at);
         if self.is_lost {
             Demand::ServerPosition
-        } else if is_behind || (is_tick && self.watch.is_none()) {
+        } else if is_behind || (is_tick && (self.watch.is_none() || self.is_new)) {
             Demand::MayHaveChanged
         } else if is_tick {
             Demand::Tick
@@ -91,6 +93,9 @@ impl Trigger {
     pub fn fulfil(&mut self, demand: Demand) {
         if demand == Demand::ServerPosition {
             self.is_lost = false;
+        }
+        if matches!(demand, Demand::MayHaveChanged | Demand::ServerPosition) {
+            self.is_new = false;
         }
     }
 
@@ -114,6 +119,7 @@ impl Trigger {
             && watch.fd().is_ok_and(|fd| wakeups.add(fd).is_ok())
         {
             self.watch = Some(watch);
+            self.is_new = true;
         }
     }
 
