@@ -32,12 +32,20 @@ const MAX_MIRRORS: usize = 4;
 
 /// The users, roles and keys that the mirror thread has given to the mirrors. Clones share them.
 #[derive(Clone, Default)]
-pub(super) struct SettledRights(Arc<Mutex<Option<(Arc<Auth>, Seen)>>>);
+pub(super) struct SettledRights(Arc<Mutex<Option<Rights>>>);
+
+struct Rights {
+    auth: Arc<Auth>,
+    keys: Seen,
+}
 
 impl SettledRights {
     /// Notes that the mirrors have the rights and keys of `state`.
     pub fn set(&self, state: &State) {
-        *self.0.lock().ignore_poison() = Some((state.auth().clone(), Seen::of(state)));
+        *self.0.lock().ignore_poison() = Some(Rights {
+            auth: state.auth().clone(),
+            keys: Seen::of(state),
+        });
     }
 
     /// Notes that no value may be published yet.
@@ -47,7 +55,7 @@ impl SettledRights {
 
     fn are_those_of(&self, state: &State) -> bool {
         match &*self.0.lock().ignore_poison() {
-            Some((auth, keys)) => Arc::ptr_eq(auth, state.auth()) && keys.matches(state),
+            Some(rights) => Arc::ptr_eq(&rights.auth, state.auth()) && rights.keys.matches(state),
             None => false,
         }
     }
