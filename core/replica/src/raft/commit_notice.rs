@@ -154,6 +154,7 @@ impl<S: Stream<Item = Request> + Unpin> Stream for DeferNotices<S> {
 mod tests {
     use futures_util::FutureExt;
     use tokio::sync::mpsc;
+    use tokio::task::unconstrained;
     use tokio_stream::wrappers::UnboundedReceiverStream;
 
     use super::*;
@@ -192,7 +193,8 @@ mod tests {
                 entries,
             };
             self.input.send(request).unwrap();
-            self.output.next().now_or_never().flatten()
+            // Otherwise the channel would make a long run yield to other tasks.
+            unconstrained(self.output.next()).now_or_never().flatten()
         }
 
         /// Replicates and commits an entry. Returns whether its notice is sent at once.
