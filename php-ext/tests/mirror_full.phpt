@@ -19,6 +19,7 @@ $client->put('a', ['text' => str_repeat('1', 100_000)]);
 $first = fn ($client) => $client->get('a')['text'][0];
 $lock = $client->lock('l', ttl: 4.0);
 check('no error while there is free space', $first($client) === '1' && $client->status()->lastError === null);
+await('the revision of the lock', fn () => $client->refresh() >= $lock->token);
 $filler = fopen("$memory/filler", 'w');
 stream_set_write_buffer($filler, 0);
 while (@fwrite($filler, str_repeat('x', 4096)) === 4096);

@@ -126,7 +126,12 @@ async fn the_revision_of_a_grant_includes_the_writes_of_the_previous_holder() {
         });
         let mut next = next.unwrap();
         assert!(first.token() < next.token() && next.token() < written);
-        assert_eq!(next.granted_at(), Some(client.store_revision().await.unwrap()));
+
+        // The release may be missing, because it changes no key that a holder reads.
+        let granted_at = next.granted_at().unwrap();
+        let newest = client.store_revision().await.unwrap();
+        assert_eq!(granted_at.cluster_id, newest.cluster_id);
+        assert!((written..=newest.revision).contains(&granted_at.revision));
         next.release().await.unwrap();
     }
 }
