@@ -1166,6 +1166,7 @@
    <file name="core/mirror/src/lib.rs" role="src"/>
    <file name="core/mirror/src/options.rs" role="src"/>
    <file name="core/mirror/src/publisher.rs" role="src"/>
+   <file name="core/mirror/src/publisher/quick.rs" role="src"/>
    <file name="core/mirror/src/publisher/withdraw.rs" role="src"/>
    <file name="core/mirror/src/publisher/write.rs" role="src"/>
    <file name="core/mirror/src/ranges.rs" role="src"/>
@@ -1481,6 +1482,7 @@
    <file name="core/server/src/admission/login.rs" role="src"/>
    <file name="core/server/src/admission/mod.rs" role="src"/>
    <file name="core/server/src/agent/backlog.rs" role="src"/>
+   <file name="core/server/src/agent/busy.rs" role="src"/>
    <file name="core/server/src/agent/callers.rs" role="src"/>
    <file name="core/server/src/agent/change_lag.rs" role="src"/>
    <file name="core/server/src/agent/config.rs" role="src"/>
@@ -1644,6 +1646,8 @@
    <file name="core/server/src/host/hold.rs" role="src"/>
    <file name="core/server/src/host/last_copy.rs" role="src"/>
    <file name="core/server/src/host/layout.rs" role="src"/>
+   <file name="core/server/src/host/lender.rs" role="src"/>
+   <file name="core/server/src/host/member_changes.rs" role="src"/>
    <file name="core/server/src/host/member_source.rs" role="src"/>
    <file name="core/server/src/host/metrics.rs" role="src"/>
    <file name="core/server/src/host/mirror.rs" role="src"/>
@@ -1661,6 +1665,7 @@
    <file name="core/server/src/host/rules.rs" role="src"/>
    <file name="core/server/src/host/saved/disk.rs" role="src"/>
    <file name="core/server/src/host/saved/mod.rs" role="src"/>
+   <file name="core/server/src/host/shortcut.rs" role="src"/>
    <file name="core/server/src/host/site_users.rs" role="src"/>
    <file name="core/server/src/host/usage.rs" role="src"/>
    <file name="core/server/src/host/usage_scan.rs" role="src"/>
