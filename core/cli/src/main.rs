@@ -5,6 +5,7 @@
 //! own rules and the kernel decide.
 
 // Each module imports only the groups before its own, also inside the folders. See `core/common/tests/order.rs`.
+#[path = "../../site/src/application/outranking.rs"]
 mod dotenv;
 mod retry;
 mod server_process;

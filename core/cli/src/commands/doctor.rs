@@ -7,22 +7,31 @@
 mod cluster;
 mod config_cache;
 mod environment;
+#[path = "../../../site/src/access/launcher.rs"]
 mod external;
 mod files;
 mod finding;
+#[path = "../../../site/src/php/fpm.rs"]
 mod fpm;
 mod host_server;
+#[path = "../../../site/src/link/check.rs"]
 mod links;
+#[path = "../../../site/src/php/extension.rs"]
 mod php;
+#[path = "../../../site/src/php/pools.rs"]
 mod pools;
 mod probe;
+#[path = "../../../site/src/php/program.rs"]
 mod program;
 mod python;
+#[path = "../../../site/src/php/script.rs"]
 mod script;
+#[path = "../../../site/src/php/runtime.rs"]
 mod servers;
 mod service;
 mod site_users;
 mod start;
+#[path = "../../../site/src/link/trial.rs"]
 mod trial;
 mod versions;
 

@@ -2,11 +2,14 @@
 
 mod access;
 mod clean;
+#[path = "../../../site/src/application/compose.rs"]
 mod compose;
 mod explain;
 mod export;
+#[path = "../../../site/src/application/sources.rs"]
 mod framework;
 mod import;
+#[path = "../../../site/src/php/jobs.rs"]
 mod jobs;
 mod keys;
 mod links;
@@ -16,6 +19,7 @@ mod reading;
 mod reveals;
 mod run;
 mod setup;
+#[path = "../../../site/src/application/record.rs"]
 mod site;
 mod status;
 mod variables;

@@ -1,7 +1,9 @@
 //! `cfgctl env clean`.
 
+#[path = "../../../../site/src/clean/known.rs"]
 mod known;
 
+#[path = "../../../../site/src/clean/files.rs"]
 mod files;
 
 use std::collections::{BTreeMap, BTreeSet};

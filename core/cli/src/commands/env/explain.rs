@@ -1,11 +1,17 @@
 //! `cfgctl env explain` collects the facts that PHP would have, and reports the decision of `cfgstore_links`.
 
+#[path = "../../../../site/src/explain/answer.rs"]
 mod answer;
+#[path = "../../../../site/src/explain/question.rs"]
 mod question;
+#[path = "../../../../site/src/explain/stored.rs"]
 mod stored;
 
+#[path = "../../../../site/src/explain/command_line.rs"]
 mod command_line;
+#[path = "../../../../site/src/explain/request.rs"]
 mod site;
+#[path = "../../../../site/src/explain/sources.rs"]
 mod sources;
 
 use cfgstore_client::environment::check_name;

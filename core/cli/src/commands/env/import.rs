@@ -1,8 +1,10 @@
 //! `cfgctl env import` finds the files and documents, and gives them to `cfgstore_import`.
 
 mod documents;
+#[path = "../../../../site/src/application/loading.rs"]
 mod files;
 
+#[path = "../../../../site/src/application/surprises.rs"]
 mod surprises;
 
 use std::collections::{BTreeSet, HashMap};

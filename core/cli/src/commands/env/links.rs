@@ -1,14 +1,22 @@
 //! `cfgctl env link`, `unlink` and `links`.
 
+#[path = "../../../../site/src/link/application.rs"]
 mod application;
+#[path = "../../../../site/src/link/config_cache.rs"]
 mod config_cache;
+#[path = "../../../../site/src/link/file.rs"]
 mod file;
 mod list;
+#[path = "../../../../site/src/link/neighbours.rs"]
 mod neighbours;
+#[path = "../../../../site/src/link/saved.rs"]
 mod saved;
+#[path = "../../../../site/src/link/admissions.rs"]
 mod users;
 
+#[path = "../../../../site/src/link/comparison.rs"]
 mod changes;
+#[path = "../../../../site/src/link/lines.rs"]
 mod lines;
 
 use std::path::Path;

@@ -1,13 +1,18 @@
 //! `cfgctl env setup`: plans, imports, proves and links. Only the last step changes what the site gets.
 
+#[path = "../../../../site/src/application/layout.rs"]
 mod layout;
 
+#[path = "../../../../site/src/php/nginx.rs"]
 mod nginx;
 
+#[path = "../../../../site/src/setup/users.rs"]
 mod users;
 
+#[path = "../../../../site/src/setup/plan.rs"]
 mod plan;
 
+#[path = "../../../../site/src/setup/proof.rs"]
 mod proof;
 
 use std::cell::RefCell;
