@@ -1,9 +1,9 @@
 //! The joiner's side: exchanges a token for a certificate, and renews it.
 
 use std::net::{IpAddr, SocketAddr};
-use std::os::unix::fs::{MetadataExt, lchown};
 use std::time::Duration;
 
+use cfgstore_client::autostart::as_owner_of;
 use cfgstore_client::{Client, Error, ErrorKind, Message, Options, Result, TlsOptions, cause};
 use cfgstore_tls::{PrivateKey, PublicKey};
 use futures_util::future::{BoxFuture, join_all, ready};
@@ -336,9 +336,9 @@ pub async fn repair_trust(folder: &Folder, token: &Token) -> Result<()> {
             .iter()
             .all(|it| cfgstore_tls::Unverified::parse(it).is_none())
     {
-        folder.write("ca.crt", &discover(token).await?.authority)?;
-        let owner = folder.0.symlink_metadata().map_err(internal)?;
-        lchown(folder.0.join("ca.crt"), Some(owner.uid()), None).map_err(internal)?;
+        let authority = discover(token).await?.authority;
+        let data_dir = folder.0.parent().unwrap_or(&folder.0);
+        as_owner_of(data_dir, || folder.write("ca.crt", &authority))?;
     }
     Ok(())
 }

@@ -260,7 +260,7 @@ impl Folder {
     }
 
     pub(crate) fn read(&self, name: &str) -> Result<String> {
-        let read = std::fs::File::open(self.0.join(name)).and_then(|file| {
+        let read = cfgstore_os::open_without_waiting(&self.0.join(name)).and_then(|file| {
             // Root must not follow a link of the server's user, because a renewal sends the certificate's file.
             match [0, file.metadata()?.uid()].contains(&self.0.symlink_metadata()?.uid()) {
                 true => io::read_to_string(file),

@@ -11,7 +11,6 @@
 //! As with the owner of a file, only the id counts. So a start needs no user database.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
@@ -69,7 +68,7 @@ impl SiteUsers {
     /// A missing file is an empty list. A wrong or surplus line affects no other.
     pub fn read(path: &Path) -> io::Result<SiteUsers> {
         let mut bytes = Vec::new();
-        match File::open(path) {
+        match cfgstore_os::open_without_waiting(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(SiteUsers::default()),
             opened => opened?.take(MAX_FILE_BYTES).read_to_end(&mut bytes)?,
         };

@@ -56,13 +56,10 @@ impl StagedFile {
     ///
     /// `mode` is for a new file. If it excludes other users, the content is secret, and it also replaces a mode that admits them.
     pub fn new(path: &Path, mode: u32) -> io::Result<StagedFile> {
-        static COUNT: AtomicU64 = AtomicU64::new(0);
-        let number = COUNT.fetch_add(1, Ordering::Relaxed);
-        let temporary = parent(path).join(format!(".cfgstore-{}-{number}.tmp", std::process::id()));
         let Some(old) = replaced(path) else {
-            return StagedFile::create(temporary, path, mode);
+            return StagedFile::fresh(path, mode);
         };
-        let staged = StagedFile::create(temporary, path, 0o600)?;
+        let staged = StagedFile::fresh(path, 0o600)?;
         let _ = fchown(&staged.file, None, Some(old.gid()));
         let _ = fchown(&staged.file, Some(old.uid()), None);
         let keeps_group = staged.file.metadata()?.gid() == old.gid();
@@ -86,6 +83,14 @@ impl StagedFile {
                 .set_permissions(Permissions::from_mode(old.mode() & allowed))?;
         }
         Ok(staged)
+    }
+
+    /// Stages a file that is meant to be new. It takes nothing from one that another user may have put there for a moment.
+    pub fn fresh(path: &Path, mode: u32) -> io::Result<StagedFile> {
+        static COUNT: AtomicU64 = AtomicU64::new(0);
+        let number = COUNT.fetch_add(1, Ordering::Relaxed);
+        let temporary = parent(path).join(format!(".cfgstore-{}-{number}.tmp", std::process::id()));
+        StagedFile::create(temporary, path, mode)
     }
 
     fn create(temporary: PathBuf, target: &Path, mode: u32) -> io::Result<StagedFile> {

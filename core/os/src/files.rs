@@ -4,9 +4,19 @@ use std::fs::File;
 use std::io;
 use std::ops::Range;
 use std::os::fd::{AsFd, AsRawFd};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
 
 use rustix::fs::{FlockOperation, StatVfs, flock};
 use rustix::io::{Errno, retry_on_intr};
+
+/// Opens a file for reading. If another user has put a FIFO in its place, this does not wait for a writer.
+pub fn open_without_waiting(path: &Path) -> io::Result<File> {
+    File::options()
+        .read(true)
+        .custom_flags(libc::O_NONBLOCK)
+        .open(path)
+}
 
 /// Takes an exclusive `flock` without blocking. Returns false if another open file description holds it.
 ///

@@ -18,8 +18,8 @@ mod process;
 pub use accounts::{User, effective_user_id, group_id, group_members, group_name};
 pub use durable::{StagedFile, create_dirs, replace_file, write_files};
 pub use files::{
-    ByteLock, free_bytes, is_byte_locked, is_out_of_space, locked_ranges, scratch_dir, set_byte_lock,
-    try_lock, unlock,
+    ByteLock, free_bytes, is_byte_locked, is_out_of_space, locked_ranges, open_without_waiting, scratch_dir,
+    set_byte_lock, try_lock, unlock,
 };
 pub use listen::listen_ahead;
 pub use machine::Machine;

@@ -8,7 +8,7 @@ use std::path::Path;
 
 use cfgstore_client::environment::{MAX_ENVIRONMENT_BYTES, Name};
 use cfgstore_client::trust;
-use cfgstore_os::StagedFile;
+use cfgstore_os::{StagedFile, open_without_waiting};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -52,11 +52,7 @@ pub fn environments_in(folder: &Path) -> Vec<Name> {
 
 /// Returns `None` if the file is missing, or lies in a folder that is closed to this process.
 pub fn read(path: &Path) -> io::Result<Option<Vec<u8>>> {
-    let file = match File::options()
-        .read(true)
-        .custom_flags(libc::O_NONBLOCK)
-        .open(path)
-    {
+    let file = match open_without_waiting(path) {
         Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
             return Ok(None);
         }
@@ -94,8 +90,16 @@ pub fn create_folder(path: &Path, mode: u32) -> io::Result<()> {
         return Ok(());
     }
     fs::create_dir(path)?;
-    fs::set_permissions(path, Permissions::from_mode(mode))?;
+    open_folder(path)?.set_permissions(Permissions::from_mode(mode))?;
     sync_parent(path)
+}
+
+/// Opens the folder itself. The server's user may have put a link in its place.
+pub fn open_folder(path: &Path) -> io::Result<File> {
+    File::options()
+        .read(true)
+        .custom_flags(libc::O_NOFOLLOW | libc::O_DIRECTORY)
+        .open(path)
 }
 
 fn sync_parent(path: &Path) -> io::Result<()> {

@@ -6,9 +6,10 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
+use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::PathBuf;
 
+use cfgstore_client::autostart::as_owner_of;
 use cfgstore_client::environment::{Name, Stored};
 use cfgstore_client::host::HostPaths;
 use cfgstore_client::seal::Keyring;
@@ -130,10 +131,7 @@ impl SealedOverrides {
     pub fn lock(paths: &HostPaths) -> io::Result<File> {
         let (path, server) = (paths.data_dir().join(OVERRIDES), paths.lock().metadata()?.uid());
         file::create_folder(&path, 0o711)?;
-        let folder = File::options()
-            .read(true)
-            .custom_flags(libc::O_NOFOLLOW)
-            .open(path)?;
+        let folder = file::open_folder(&path)?;
         // The server lists the folder for the status.
         fchown(&folder, Some(server), None)?;
         flock(&folder, FlockOperation::LockExclusive)?;
@@ -143,9 +141,9 @@ impl SealedOverrides {
     /// Replaces or removes the file, under the [lock](SealedOverrides::lock).
     pub fn write(&self, paths: &HostPaths, environment: &Name) -> io::Result<()> {
         let path = path_of(paths, environment);
-        match &self.0 {
+        as_owner_of(paths.data_dir(), || match &self.0 {
             Some(sealed) => file::replace(&path, sealed),
             None => file::remove(&path),
-        }
+        })
     }
 }

@@ -1,13 +1,13 @@
 //! The commands that began before their link. Only root can find them, so `cfgctl env link` lists them for the server.
 
 use std::fs::{self, Permissions};
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, BufReader, ErrorKind, Write};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use cfgstore_links::Role;
 use cfgstore_os::data_dir::EARLIER_PROCESSES;
-use cfgstore_os::{StagedFile, process_start};
+use cfgstore_os::{StagedFile, open_without_waiting, process_start};
 use rustix::io::Errno;
 use rustix::process::{Pid, test_kill_process};
 use serde::{Deserialize, Serialize};
@@ -58,9 +58,9 @@ impl Earlier {
 
 /// Returns the listed processes that still run.
 pub fn read(folder: &Path) -> io::Result<Vec<Earlier>> {
-    let mut all: Vec<Earlier> = match fs::read(folder.join(EARLIER_PROCESSES)) {
+    let mut all: Vec<Earlier> = match open_without_waiting(&folder.join(EARLIER_PROCESSES)) {
         Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
-        bytes => serde_json::from_slice(&bytes?)?,
+        file => serde_json::from_reader(BufReader::new(file?))?,
     };
     all.retain(Earlier::is_running);
     Ok(all)

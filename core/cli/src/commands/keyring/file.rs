@@ -38,7 +38,8 @@ pub fn create(path: &Path, keyring: &Keyring) -> Result<(), Failure> {
         ),
         _ => Failure::invalid(cause!("cannot create {}: {error}", path.display())),
     };
-    stage(path, keyring)
+    StagedFile::fresh(path, 0o600)
+        .and_then(|staged| fill(staged, keyring))
         .and_then(StagedFile::commit_new)
         .map_err(failed)
 }
@@ -97,7 +98,10 @@ impl KeyringFile {
 }
 
 fn stage(path: &Path, keyring: &Keyring) -> io::Result<StagedFile> {
-    let mut staged = StagedFile::new(path, 0o600)?;
+    fill(StagedFile::new(path, 0o600)?, keyring)
+}
+
+fn fill(mut staged: StagedFile, keyring: &Keyring) -> io::Result<StagedFile> {
     staged.file.write_all(keyring.to_json().as_bytes())?;
     Ok(staged)
 }

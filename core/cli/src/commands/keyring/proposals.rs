@@ -5,7 +5,7 @@ use cfgstore_client::seal::{is_envelope, is_managed, key_id_of};
 use cfgstore_client::{ChangeSetState, Client, ErrorKind, KeyValue, Range, Result, Txn};
 
 use crate::output::Output;
-use crate::views::proposal::UNDECIDED;
+use crate::steps::proposal::UNDECIDED;
 
 /// A change set stays well below the servers' default limit of 1.5 MiB, although it also keeps the old values.
 const BATCH_BYTES: usize = 256 << 10;

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use cfgstore_os::effective_user_id;
 
-use crate::sys;
+use crate::{shell_word, sys};
 
 const GROUP_BITS: u32 = 0o070;
 
@@ -40,6 +40,7 @@ fn explain_for_host(path: &Path) -> String {
         );
     };
     let (name, mode) = (closed.display(), found.mode() & 0o777);
+    let word = shell_word(closed);
     let (owner, group) = (sys::user_name(found.uid()), cfgstore_os::group_name(found.gid()));
     let is_in_group = sys::group_ids().contains(&found.gid());
     let store = path.parent().unwrap_or(&path);
@@ -59,13 +60,13 @@ fn explain_for_host(path: &Path) -> String {
         )
     } else if closed == store && (found.uid(), found.gid()) == (0, 0) {
         format!(
-            "{name} belongs to root, as it does when root uses the store first: run `cfgctl stop --data-dir {name}` \
-             and `chown -R {user}: {name}` as root"
+            "{name} belongs to root, as it does when root uses the store first: run `cfgctl stop --data-dir {word}` \
+             and `chown -R {user}: {word}` as root"
         )
     } else if mode & GROUP_BITS != 0 && !is_in_group {
         format!("{name} is accessible only to user {owner} and the group {group}: {rule}")
     } else if closed == store && is_in_group {
-        format!("{name} has mode {mode:o}, which excludes the group {group}: run `chmod 750 {name}`")
+        format!("{name} has mode {mode:o}, which excludes the group {group}: run `chmod 750 {word}`")
     } else if closed == store {
         format!("{name} has mode {mode:o}, which grants access only to user {owner}: {rule}")
     } else {
