@@ -12,6 +12,9 @@ use cfgstore_links::{Command, Decision, Facts, Links, Process, Program, Request,
 use super::sys;
 use crate::engine::sapi_name;
 
+/// The first word of `php -r` and of a piped script.
+const WITHOUT_SCRIPT: &str = "Standard input code";
+
 /// What PHP was started with. php-fpm clears the variables of its workers, so its master reads them.
 pub static AT_START: LazyLock<Process> = LazyLock::new(Process::current);
 
@@ -94,10 +97,13 @@ pub fn command() -> Command {
     let words = (0..).map_while(|at| unsafe { Some(CStr::from_ptr(sys::cfg_argument(at).as_ref()?)) });
     let mut words = words.map(|it| it.to_string_lossy().into_owned());
     // PHP has resolved the script's symbolic links, such as that of a shared `vendor`. The first word still has them.
-    let typed = words
-        .next()
-        .and_then(|it| std::path::absolute(it).ok())
-        .filter(|it| it.is_file());
+    let typed = match words.next() {
+        // Another user can put a file of this name into the working directory, but not into the root.
+        Some(word) if word == WITHOUT_SCRIPT => Some(Path::new("/").join(word)),
+        word => word
+            .and_then(|it| std::path::absolute(it).ok())
+            .filter(|it| it.is_file()),
+    };
     Command {
         script: typed.or_else(|| script().map(Into::into)).unwrap_or_default(),
         arguments: words.collect(),
