@@ -120,25 +120,15 @@
    <file name="core/cli/src/commands/console.rs" role="src"/>
    <file name="core/cli/src/commands/doctor.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/cluster.rs" role="src"/>
-   <file name="core/cli/src/commands/doctor/config_cache.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/environment.rs" role="src"/>
-   <file name="core/cli/src/commands/doctor/external.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/files.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/finding.rs" role="src"/>
-   <file name="core/cli/src/commands/doctor/fpm.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/host_server.rs" role="src"/>
-   <file name="core/cli/src/commands/doctor/links.rs" role="src"/>
-   <file name="core/cli/src/commands/doctor/php.rs" role="src"/>
-   <file name="core/cli/src/commands/doctor/pools.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/probe.rs" role="src"/>
-   <file name="core/cli/src/commands/doctor/program.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/python.rs" role="src"/>
-   <file name="core/cli/src/commands/doctor/script.rs" role="src"/>
-   <file name="core/cli/src/commands/doctor/servers.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/service.rs" role="src"/>
-   <file name="core/cli/src/commands/doctor/site_users.rs" role="src"/>
+   <file name="core/cli/src/commands/doctor/sites.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/start.rs" role="src"/>
-   <file name="core/cli/src/commands/doctor/trial.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/versions.rs" role="src"/>
    <file name="core/cli/src/commands/documents.rs" role="src"/>
    <file name="core/cli/src/commands/documents/apply.rs" role="src"/>
@@ -165,35 +155,13 @@
    <file name="core/cli/src/commands/env.rs" role="src"/>
    <file name="core/cli/src/commands/env/access.rs" role="src"/>
    <file name="core/cli/src/commands/env/clean.rs" role="src"/>
-   <file name="core/cli/src/commands/env/clean/files.rs" role="src"/>
-   <file name="core/cli/src/commands/env/clean/known.rs" role="src"/>
-   <file name="core/cli/src/commands/env/compose.rs" role="src"/>
    <file name="core/cli/src/commands/env/explain.rs" role="src"/>
-   <file name="core/cli/src/commands/env/explain/answer.rs" role="src"/>
-   <file name="core/cli/src/commands/env/explain/command_line.rs" role="src"/>
-   <file name="core/cli/src/commands/env/explain/question.rs" role="src"/>
-   <file name="core/cli/src/commands/env/explain/site.rs" role="src"/>
-   <file name="core/cli/src/commands/env/explain/sources.rs" role="src"/>
-   <file name="core/cli/src/commands/env/explain/stored.rs" role="src"/>
    <file name="core/cli/src/commands/env/export.rs" role="src"/>
    <file name="core/cli/src/commands/env/export/outage_copy.rs" role="src"/>
-   <file name="core/cli/src/commands/env/framework.rs" role="src"/>
    <file name="core/cli/src/commands/env/import.rs" role="src"/>
    <file name="core/cli/src/commands/env/import/documents.rs" role="src"/>
-   <file name="core/cli/src/commands/env/import/files.rs" role="src"/>
-   <file name="core/cli/src/commands/env/import/surprises.rs" role="src"/>
-   <file name="core/cli/src/commands/env/jobs.rs" role="src"/>
    <file name="core/cli/src/commands/env/keys.rs" role="src"/>
    <file name="core/cli/src/commands/env/links.rs" role="src"/>
-   <file name="core/cli/src/commands/env/links/application.rs" role="src"/>
-   <file name="core/cli/src/commands/env/links/changes.rs" role="src"/>
-   <file name="core/cli/src/commands/env/links/config_cache.rs" role="src"/>
-   <file name="core/cli/src/commands/env/links/file.rs" role="src"/>
-   <file name="core/cli/src/commands/env/links/lines.rs" role="src"/>
-   <file name="core/cli/src/commands/env/links/list.rs" role="src"/>
-   <file name="core/cli/src/commands/env/links/neighbours.rs" role="src"/>
-   <file name="core/cli/src/commands/env/links/saved.rs" role="src"/>
-   <file name="core/cli/src/commands/env/links/users.rs" role="src"/>
    <file name="core/cli/src/commands/env/list.rs" role="src"/>
    <file name="core/cli/src/commands/env/overrides.rs" role="src"/>
    <file name="core/cli/src/commands/env/reading.rs" role="src"/>
@@ -201,15 +169,6 @@
    <file name="core/cli/src/commands/env/run.rs" role="src"/>
    <file name="core/cli/src/commands/env/run/recording.rs" role="src"/>
    <file name="core/cli/src/commands/env/setup.rs" role="src"/>
-   <file name="core/cli/src/commands/env/setup/configuration.php" role="src"/>
-   <file name="core/cli/src/commands/env/setup/laravel.php" role="src"/>
-   <file name="core/cli/src/commands/env/setup/layout.rs" role="src"/>
-   <file name="core/cli/src/commands/env/setup/nginx.rs" role="src"/>
-   <file name="core/cli/src/commands/env/setup/plan.rs" role="src"/>
-   <file name="core/cli/src/commands/env/setup/proof.rs" role="src"/>
-   <file name="core/cli/src/commands/env/setup/symfony.php" role="src"/>
-   <file name="core/cli/src/commands/env/setup/users.rs" role="src"/>
-   <file name="core/cli/src/commands/env/site.rs" role="src"/>
    <file name="core/cli/src/commands/env/status.rs" role="src"/>
    <file name="core/cli/src/commands/env/variables.rs" role="src"/>
    <file name="core/cli/src/commands/env/write.rs" role="src"/>
@@ -286,7 +245,6 @@
    <file name="core/cli/src/completion/store.rs" role="src"/>
    <file name="core/cli/src/completion/words.rs" role="src"/>
    <file name="core/cli/src/contexts.rs" role="src"/>
-   <file name="core/cli/src/dotenv.rs" role="src"/>
    <file name="core/cli/src/endpoints.rs" role="src"/>
    <file name="core/cli/src/failure.rs" role="src"/>
    <file name="core/cli/src/input.rs" role="src"/>
@@ -295,6 +253,24 @@
    <file name="core/cli/src/main.rs" role="src"/>
    <file name="core/cli/src/output.rs" role="src"/>
    <file name="core/cli/src/prefixes.rs" role="src"/>
+   <file name="core/cli/src/print/author.rs" role="src"/>
+   <file name="core/cli/src/print/change_set.rs" role="src"/>
+   <file name="core/cli/src/print/change_set/json.rs" role="src"/>
+   <file name="core/cli/src/print/change_set/release_json.rs" role="src"/>
+   <file name="core/cli/src/print/change_set/text.rs" role="src"/>
+   <file name="core/cli/src/print/difference.rs" role="src"/>
+   <file name="core/cli/src/print/env.rs" role="src"/>
+   <file name="core/cli/src/print/env/clean.rs" role="src"/>
+   <file name="core/cli/src/print/env/explain.rs" role="src"/>
+   <file name="core/cli/src/print/env/links.rs" role="src"/>
+   <file name="core/cli/src/print/env/setup.rs" role="src"/>
+   <file name="core/cli/src/print/leased.rs" role="src"/>
+   <file name="core/cli/src/print/mod.rs" role="src"/>
+   <file name="core/cli/src/print/restore.rs" role="src"/>
+   <file name="core/cli/src/print/rules.rs" role="src"/>
+   <file name="core/cli/src/print/secrets.rs" role="src"/>
+   <file name="core/cli/src/print/show.rs" role="src"/>
+   <file name="core/cli/src/print/tokens.rs" role="src"/>
    <file name="core/cli/src/progress.rs" role="src"/>
    <file name="core/cli/src/question.rs" role="src"/>
    <file name="core/cli/src/retry.rs" role="src"/>
@@ -302,45 +278,27 @@
    <file name="core/cli/src/server_process.rs" role="src"/>
    <file name="core/cli/src/signals.rs" role="src"/>
    <file name="core/cli/src/stderr.rs" role="src"/>
+   <file name="core/cli/src/steps/check.rs" role="src"/>
+   <file name="core/cli/src/steps/health.rs" role="src"/>
+   <file name="core/cli/src/steps/hints.rs" role="src"/>
+   <file name="core/cli/src/steps/host_copy.rs" role="src"/>
+   <file name="core/cli/src/steps/hosts.rs" role="src"/>
+   <file name="core/cli/src/steps/left_behind.rs" role="src"/>
+   <file name="core/cli/src/steps/local.rs" role="src"/>
+   <file name="core/cli/src/steps/mod.rs" role="src"/>
+   <file name="core/cli/src/steps/paths.rs" role="src"/>
+   <file name="core/cli/src/steps/program.rs" role="src"/>
+   <file name="core/cli/src/steps/proposal.rs" role="src"/>
+   <file name="core/cli/src/steps/recoverable.rs" role="src"/>
+   <file name="core/cli/src/steps/restart.rs" role="src"/>
+   <file name="core/cli/src/steps/sealed.rs" role="src"/>
+   <file name="core/cli/src/steps/siblings.rs" role="src"/>
+   <file name="core/cli/src/steps/wait.rs" role="src"/>
+   <file name="core/cli/src/steps/wrong_store.rs" role="src"/>
    <file name="core/cli/src/sys.rs" role="src"/>
-   <file name="core/cli/src/sys/host.rs" role="src"/>
    <file name="core/cli/src/sys/init.rs" role="src"/>
-   <file name="core/cli/src/sys/pinned.rs" role="src"/>
    <file name="core/cli/src/time.rs" role="src"/>
    <file name="core/cli/src/value.rs" role="src"/>
-   <file name="core/cli/src/views/author.rs" role="src"/>
-   <file name="core/cli/src/views/change_set.rs" role="src"/>
-   <file name="core/cli/src/views/change_set/json.rs" role="src"/>
-   <file name="core/cli/src/views/change_set/release_json.rs" role="src"/>
-   <file name="core/cli/src/views/change_set/text.rs" role="src"/>
-   <file name="core/cli/src/views/check.rs" role="src"/>
-   <file name="core/cli/src/views/difference.rs" role="src"/>
-   <file name="core/cli/src/views/exposure.rs" role="src"/>
-   <file name="core/cli/src/views/health.rs" role="src"/>
-   <file name="core/cli/src/views/hints.rs" role="src"/>
-   <file name="core/cli/src/views/host_copy.rs" role="src"/>
-   <file name="core/cli/src/views/host_server.rs" role="src"/>
-   <file name="core/cli/src/views/hosts.rs" role="src"/>
-   <file name="core/cli/src/views/leased.rs" role="src"/>
-   <file name="core/cli/src/views/left_behind.rs" role="src"/>
-   <file name="core/cli/src/views/links.rs" role="src"/>
-   <file name="core/cli/src/views/local.rs" role="src"/>
-   <file name="core/cli/src/views/mod.rs" role="src"/>
-   <file name="core/cli/src/views/paths.rs" role="src"/>
-   <file name="core/cli/src/views/program.rs" role="src"/>
-   <file name="core/cli/src/views/proposal.rs" role="src"/>
-   <file name="core/cli/src/views/recoverable.rs" role="src"/>
-   <file name="core/cli/src/views/restart.rs" role="src"/>
-   <file name="core/cli/src/views/restore.rs" role="src"/>
-   <file name="core/cli/src/views/rules.rs" role="src"/>
-   <file name="core/cli/src/views/sealed.rs" role="src"/>
-   <file name="core/cli/src/views/secrets.rs" role="src"/>
-   <file name="core/cli/src/views/show.rs" role="src"/>
-   <file name="core/cli/src/views/siblings.rs" role="src"/>
-   <file name="core/cli/src/views/tokens.rs" role="src"/>
-   <file name="core/cli/src/views/usage.rs" role="src"/>
-   <file name="core/cli/src/views/wait.rs" role="src"/>
-   <file name="core/cli/src/views/wrong_store.rs" role="src"/>
    <file name="core/client/Cargo.toml" role="src"/>
    <file name="core/client/src/autostart/backoff.rs" role="src"/>
    <file name="core/client/src/autostart/binary.rs" role="src"/>
@@ -1088,6 +1046,7 @@
    <file name="core/links/src/frameworks/composer.rs" role="src"/>
    <file name="core/links/src/frameworks/doctrine.rs" role="src"/>
    <file name="core/links/src/frameworks/drupal.rs" role="src"/>
+   <file name="core/links/src/frameworks/framework.rs" role="src"/>
    <file name="core/links/src/frameworks/laravel.rs" role="src"/>
    <file name="core/links/src/frameworks/mod.rs" role="src"/>
    <file name="core/links/src/frameworks/phinx.rs" role="src"/>
@@ -1102,6 +1061,7 @@
    <file name="core/links/src/place.rs" role="src"/>
    <file name="core/links/src/process.rs" role="src"/>
    <file name="core/links/src/reason.rs" role="src"/>
+   <file name="core/links/src/resolve.rs" role="src"/>
    <file name="core/links/src/role.rs" role="src"/>
    <file name="core/links/src/site_users.rs" role="src"/>
    <file name="core/links/src/sites.rs" role="src"/>
@@ -1799,6 +1759,98 @@
    <file name="core/server/src/zookeeper/mod.rs" role="src"/>
    <file name="core/server/src/zookeeper/port.rs" role="src"/>
    <file name="core/server/src/zookeeper/reaper.rs" role="src"/>
+   <file name="core/site/Cargo.toml" role="src"/>
+   <file name="core/site/clippy.toml" role="src"/>
+   <file name="core/site/src/access/account.rs" role="src"/>
+   <file name="core/site/src/access/host_files.rs" role="src"/>
+   <file name="core/site/src/access/launcher.rs" role="src"/>
+   <file name="core/site/src/access/mod.rs" role="src"/>
+   <file name="core/site/src/access/process.rs" role="src"/>
+   <file name="core/site/src/access/reader.rs" role="src"/>
+   <file name="core/site/src/access/sys.rs" role="src"/>
+   <file name="core/site/src/access/trust.rs" role="src"/>
+   <file name="core/site/src/access/writer.rs" role="src"/>
+   <file name="core/site/src/application/compose.rs" role="src"/>
+   <file name="core/site/src/application/destination.rs" role="src"/>
+   <file name="core/site/src/application/layout.rs" role="src"/>
+   <file name="core/site/src/application/loading.rs" role="src"/>
+   <file name="core/site/src/application/mod.rs" role="src"/>
+   <file name="core/site/src/application/named.rs" role="src"/>
+   <file name="core/site/src/application/outranking.rs" role="src"/>
+   <file name="core/site/src/application/record.rs" role="src"/>
+   <file name="core/site/src/application/sources.rs" role="src"/>
+   <file name="core/site/src/application/surprises.rs" role="src"/>
+   <file name="core/site/src/clean/cleaning.rs" role="src"/>
+   <file name="core/site/src/clean/files.rs" role="src"/>
+   <file name="core/site/src/clean/git.rs" role="src"/>
+   <file name="core/site/src/clean/known.rs" role="src"/>
+   <file name="core/site/src/clean/mod.rs" role="src"/>
+   <file name="core/site/src/explain/answer.rs" role="src"/>
+   <file name="core/site/src/explain/command_line.rs" role="src"/>
+   <file name="core/site/src/explain/mod.rs" role="src"/>
+   <file name="core/site/src/explain/options.rs" role="src"/>
+   <file name="core/site/src/explain/question.rs" role="src"/>
+   <file name="core/site/src/explain/request.rs" role="src"/>
+   <file name="core/site/src/explain/sources.rs" role="src"/>
+   <file name="core/site/src/explain/stored.rs" role="src"/>
+   <file name="core/site/src/explain/verdict.rs" role="src"/>
+   <file name="core/site/src/host_server.rs" role="src"/>
+   <file name="core/site/src/lib.rs" role="src"/>
+   <file name="core/site/src/link/admissions.rs" role="src"/>
+   <file name="core/site/src/link/application.rs" role="src"/>
+   <file name="core/site/src/link/check.rs" role="src"/>
+   <file name="core/site/src/link/comparison.rs" role="src"/>
+   <file name="core/site/src/link/config_cache.rs" role="src"/>
+   <file name="core/site/src/link/exposure.rs" role="src"/>
+   <file name="core/site/src/link/file.rs" role="src"/>
+   <file name="core/site/src/link/finding.rs" role="src"/>
+   <file name="core/site/src/link/folders.rs" role="src"/>
+   <file name="core/site/src/link/health.rs" role="src"/>
+   <file name="core/site/src/link/leaving.rs" role="src"/>
+   <file name="core/site/src/link/lines.rs" role="src"/>
+   <file name="core/site/src/link/make.rs" role="src"/>
+   <file name="core/site/src/link/mod.rs" role="src"/>
+   <file name="core/site/src/link/neighbours.rs" role="src"/>
+   <file name="core/site/src/link/options.rs" role="src"/>
+   <file name="core/site/src/link/running.rs" role="src"/>
+   <file name="core/site/src/link/saved.rs" role="src"/>
+   <file name="core/site/src/link/stored.rs" role="src"/>
+   <file name="core/site/src/link/trial.rs" role="src"/>
+   <file name="core/site/src/link/unlink.rs" role="src"/>
+   <file name="core/site/src/link/usage.rs" role="src"/>
+   <file name="core/site/src/link/users.rs" role="src"/>
+   <file name="core/site/src/php/extension.rs" role="src"/>
+   <file name="core/site/src/php/finding.rs" role="src"/>
+   <file name="core/site/src/php/fpm.rs" role="src"/>
+   <file name="core/site/src/php/host.rs" role="src"/>
+   <file name="core/site/src/php/jobs.rs" role="src"/>
+   <file name="core/site/src/php/mod.rs" role="src"/>
+   <file name="core/site/src/php/nginx.rs" role="src"/>
+   <file name="core/site/src/php/pools.rs" role="src"/>
+   <file name="core/site/src/php/probe.rs" role="src"/>
+   <file name="core/site/src/php/program.rs" role="src"/>
+   <file name="core/site/src/php/runtime.rs" role="src"/>
+   <file name="core/site/src/php/script.rs" role="src"/>
+   <file name="core/site/src/php/server.rs" role="src"/>
+   <file name="core/site/src/php/service.rs" role="src"/>
+   <file name="core/site/src/setup/configuration.php" role="src"/>
+   <file name="core/site/src/setup/findings.rs" role="src"/>
+   <file name="core/site/src/setup/laravel.php" role="src"/>
+   <file name="core/site/src/setup/mod.rs" role="src"/>
+   <file name="core/site/src/setup/options.rs" role="src"/>
+   <file name="core/site/src/setup/plan.rs" role="src"/>
+   <file name="core/site/src/setup/proof.rs" role="src"/>
+   <file name="core/site/src/setup/record.rs" role="src"/>
+   <file name="core/site/src/setup/symfony.php" role="src"/>
+   <file name="core/site/src/setup/users.rs" role="src"/>
+   <file name="core/site/src/wording/application.rs" role="src"/>
+   <file name="core/site/src/wording/clean.rs" role="src"/>
+   <file name="core/site/src/wording/explain.rs" role="src"/>
+   <file name="core/site/src/wording/exposure.rs" role="src"/>
+   <file name="core/site/src/wording/link.rs" role="src"/>
+   <file name="core/site/src/wording/mod.rs" role="src"/>
+   <file name="core/site/src/wording/php.rs" role="src"/>
+   <file name="core/site/src/wording/setup.rs" role="src"/>
    <file name="core/store/Cargo.toml" role="src"/>
    <file name="core/store/benches/bulk.rs" role="src"/>
    <file name="core/store/benches/scale.rs" role="src"/>

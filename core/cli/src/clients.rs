@@ -7,6 +7,8 @@ use cfgstore_client::host::HostPaths;
 use cfgstore_client::seal::{Keyring, Source};
 use cfgstore_client::{Address, Client, LiveKeyring, Options, RequireEndpoints, Selection, cause};
 use cfgstore_os::data_dir::{AGENTS, role};
+use cfgstore_site::host_server::StoreAccess;
+pub use cfgstore_site::host_server::has_never_run;
 use clap::ArgMatches;
 use clap::parser::ValueSource;
 
@@ -123,12 +125,12 @@ pub fn require_store(connection: &Connection) -> Result<(), Failure> {
     ))
 }
 
-/// A server leaves its lock file behind, so the client still waits for one that is restarting.
-pub fn has_never_run(options: &Options) -> bool {
-    let paths = options.host_paths();
-    [paths.lock(), paths.socket()]
-        .iter()
-        .all(|path| matches!(path.try_exists(), Ok(false)))
+/// Returns what the crate for sites needs of a connection.
+pub fn store_access(connection: &Connection) -> StoreAccess {
+    StoreAccess {
+        options: options(connection, false).ok(),
+        timeout: seconds(connection.timeout),
+    }
 }
 
 pub fn options(connection: &Connection, autostart: bool) -> Result<Options, Failure> {

@@ -7,17 +7,10 @@ use cfgstore_client::seal::KeyringError;
 use cfgstore_client::{Error, ErrorCode, ErrorKind, Message, cause};
 use cfgstore_common::printable_lines;
 use cfgstore_etcd_snapshot::SnapshotError;
+pub use cfgstore_site::host_server::is_outage;
 use serde::Serialize;
 
 use crate::stderr;
-
-/// Returns whether a read failed only because the store does not answer.
-pub fn is_outage(error: &Error) -> bool {
-    matches!(
-        error.kind,
-        ErrorKind::Unavailable | ErrorKind::NotSynced | ErrorKind::Timeout
-    )
-}
 
 /// Why a command failed.
 #[derive(Debug)]

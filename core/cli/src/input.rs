@@ -10,6 +10,7 @@ use cfgstore_client::{Message, cause};
 use cfgstore_common::printable;
 use cfgstore_common::text::{self, Encoding};
 use cfgstore_documents::{Format, ParseError, Value};
+use cfgstore_site::application::outranking;
 use serde_json::value::RawValue;
 
 use crate::arguments::ValueFormat;
@@ -90,7 +91,9 @@ impl Input {
                     self.origin.as_deref().unwrap_or_default(),
                 );
                 let warning = format.warning(&self.bytes, &value).map(|why| self.about(&why));
-                let warning = crate::dotenv::overridden(Path::new(file), &json).or(warning);
+                let warning = outranking(Path::new(file), &json)
+                    .map(|found| found.to_string())
+                    .or(warning);
                 return Ok((json, warning));
             }
             None if is_json(&self.bytes) => self.bytes,
@@ -175,16 +178,13 @@ impl Input {
     }
 }
 
-/// For a secret, this gives only the position. A message may quote a name, and the end of `PASSWORD=ab$cd` looks like one.
+/// For a secret, this gives only the position.
 pub fn describe(error: &ParseError, file: &[u8], is_secret: bool) -> String {
-    let position = match (error.line, error.column) {
-        (line, _) if !is_secret || line == 0 => return error.describe(file),
-        (line, 0) => format!("line {line}"),
-        (line, column) => format!("line {line}, column {column}"),
-    };
-    format!(
-        "{position}: syntax error; check the quoting. The details are hidden, because the value is a secret"
-    )
+    if is_secret {
+        error.describe_secret(file)
+    } else {
+        error.describe(file)
+    }
 }
 
 pub fn is_json(bytes: &[u8]) -> bool {

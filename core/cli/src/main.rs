@@ -1,12 +1,9 @@
 //! `cfgctl`, the command line of cfgstore.
 //!
-//! `commands/` has the commands, and `views/` what they share. Every writing command ends in `views/check.rs`.
-//! `doctor` examines each program in a child process with that program's user and environment, so that the client's
-//! own rules and the kernel decide.
+//! `commands/` has the commands, `steps/` the calls that they share, and `print/` the output that needs none. Every
+//! writing command ends in `steps/check.rs`. Whatever concerns a site's files and processes is in `cfgstore_site`.
 
 // Each module imports only the groups before its own, also inside the folders. See `core/common/tests/order.rs`.
-#[path = "../../site/src/application/outranking.rs"]
-mod dotenv;
 mod retry;
 mod server_process;
 mod stderr;
@@ -34,7 +31,9 @@ mod joined;
 mod progress;
 
 mod endpoints;
-mod views;
+mod print;
+
+mod steps;
 
 mod completion;
 
@@ -47,7 +46,7 @@ use clap::FromArgMatches;
 use crate::arguments::{Arguments, BackupCommand, Command, SnapshotCommand};
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::views::wrong_store;
+use crate::steps::wrong_store;
 
 fn main() -> ExitCode {
     if let Some(code) = cfgstore_process::write_manuals_if_asked(arguments::command, Some(completion::script))

@@ -5,97 +5,66 @@
 use std::fs::{self, File};
 use std::io;
 use std::os::fd::AsRawFd;
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use cfgstore_client::AgentStatus;
 use cfgstore_client::host::HostPaths;
+pub use cfgstore_site::access::Process;
 
 /// `/proc/locks` can omit a line while other locks change.
 const TABLE_READINGS: u32 = 5;
 
-/// A process, which is distinct from later ones with the same id.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Process {
-    pub id: u32,
-    /// The first 15 bytes of the name of its program.
-    pub name: String,
-    start_ticks: u64,
+/// Returns the process that has an exclusive `flock` on `file`, if this process can see it.
+pub fn locking(file: &File) -> io::Result<Option<Process>> {
+    let wanted = name_in_lock_table(file)?;
+    for _ in 0..TABLE_READINGS {
+        let table = fs::read_to_string("/proc/locks")?;
+        let mut holders =
+            table
+                .lines()
+                .filter_map(|line| match line.split_whitespace().collect::<Vec<_>>()[..] {
+                    [_, "FLOCK", _, "WRITE", id, locked, ..] if locked == wanted => {
+                        Process::find(id.parse().ok()?)
+                    }
+                    _ => None,
+                });
+        if let Some(first) = holders.next() {
+            // The subvolumes of btrfs have the same device and inode numbers, so this can be ambiguous.
+            return Ok(holders.all(|other| other == first).then_some(first));
+        }
+    }
+    Ok(None)
 }
 
-impl Process {
-    /// Returns `None` if the process has exited.
-    pub fn find(id: u32) -> Option<Process> {
-        let stat = fs::read(format!("/proc/{id}/stat")).ok()?;
-        let stat = String::from_utf8_lossy(&stat);
-        let (name, rest) = stat.split_once('(')?.1.rsplit_once(") ")?;
-        // These are the fields from the third on.
-        let fields: Vec<&str> = rest.split(' ').collect();
-        let (state, threads, start) = (*fields.first()?, *fields.get(17)?, fields.get(19)?);
-        // The files of a zombie stay open until its other threads have exited.
-        let has_exited = matches!(state, "Z" | "X") && matches!(threads, "0" | "1");
-        (!has_exited).then_some(Process {
-            id,
-            name: name.to_owned(),
-            start_ticks: start.parse().ok()?,
-        })
+/// Returns the path of its program if that file was removed or replaced since the start.
+fn replaced_program(process: &Process) -> Option<PathBuf> {
+    let proc = PathBuf::from(format!("/proc/{}", process.id));
+    let arguments = fs::read(proc.join("cmdline")).ok()?;
+    let started_as = std::str::from_utf8(arguments.split(|&byte| byte == 0).next()?).ok()?;
+    let Ok(program) = fs::read_link(proc.join("exe")) else {
+        // In a container, even root may not see the program of another user's process.
+        let changed_secs = fs::metadata(started_as).ok()?.ctime();
+        return (started_as.starts_with('/') && changed_secs > start_unix_secs(process)? + 1)
+            .then(|| started_as.into());
+    };
+    if let Some(path) = program.to_str()?.strip_suffix(" (deleted)") {
+        return Some(path.into());
     }
+    // An installation can also rename the old file, or change a symbolic link.
+    let id = |path: &Path| path.metadata().ok().map(|file| (file.dev(), file.ino()));
+    let installed = id(&proc.join("root").join(started_as.strip_prefix('/')?))?;
+    (installed != id(&proc.join("exe"))?).then(|| started_as.into())
+}
 
-    /// Returns the process that has an exclusive `flock` on `file`, if this process can see it.
-    pub fn locking(file: &File) -> io::Result<Option<Process>> {
-        let wanted = name_in_lock_table(file)?;
-        for _ in 0..TABLE_READINGS {
-            let table = fs::read_to_string("/proc/locks")?;
-            let mut holders =
-                table
-                    .lines()
-                    .filter_map(|line| match line.split_whitespace().collect::<Vec<_>>()[..] {
-                        [_, "FLOCK", _, "WRITE", id, locked, ..] if locked == wanted => {
-                            Process::find(id.parse().ok()?)
-                        }
-                        _ => None,
-                    });
-            if let Some(first) = holders.next() {
-                // The subvolumes of btrfs have the same device and inode numbers, so this can be ambiguous.
-                return Ok(holders.all(|other| other == first).then_some(first));
-            }
-        }
-        Ok(None)
-    }
-
-    pub fn is_running(&self) -> bool {
-        Process::find(self.id).is_some_and(|now| now.start_ticks == self.start_ticks)
-    }
-
-    /// Returns the path of its program if that file was removed or replaced since the start.
-    fn replaced_program(&self) -> Option<PathBuf> {
-        let proc = PathBuf::from(format!("/proc/{}", self.id));
-        let arguments = fs::read(proc.join("cmdline")).ok()?;
-        let started_as = std::str::from_utf8(arguments.split(|&byte| byte == 0).next()?).ok()?;
-        let Ok(program) = fs::read_link(proc.join("exe")) else {
-            // In a container, even root may not see the program of another user's process.
-            let changed_secs = fs::metadata(started_as).ok()?.ctime();
-            return (started_as.starts_with('/') && changed_secs > self.start_unix_secs()? + 1)
-                .then(|| started_as.into());
-        };
-        if let Some(path) = program.to_str()?.strip_suffix(" (deleted)") {
-            return Some(path.into());
-        }
-        // An installation can also rename the old file, or change a symbolic link.
-        let id = |path: &Path| path.metadata().ok().map(|file| (file.dev(), file.ino()));
-        let installed = id(&proc.join("root").join(started_as.strip_prefix('/')?))?;
-        (installed != id(&proc.join("exe"))?).then(|| started_as.into())
-    }
-
-    fn start_unix_secs(&self) -> Option<i64> {
-        let stat = fs::read_to_string("/proc/stat").ok()?;
-        let boot_secs: i64 = stat
-            .lines()
-            .find_map(|line| line.strip_prefix("btime "))?
-            .parse()
-            .ok()?;
-        Some(boot_secs + i64::try_from(self.start_ticks / cfgstore_os::clock_ticks_per_sec()).ok()?)
-    }
+fn start_unix_secs(process: &Process) -> Option<i64> {
+    let stat = fs::read_to_string("/proc/stat").ok()?;
+    let boot_secs: i64 = stat
+        .lines()
+        .find_map(|line| line.strip_prefix("btime "))?
+        .parse()
+        .ok()?;
+    Some(boot_secs + i64::try_from(process.start_ticks / cfgstore_os::clock_ticks_per_sec()).ok()?)
 }
 
 /// Returns `MAJOR:MINOR:INODE`. The device is that of the mount, which `stat` does not report on btrfs and
@@ -117,13 +86,16 @@ fn name_in_lock_table(file: &File) -> io::Result<String> {
 
 /// Returns a warning if the server that reported `agent` runs a program that is no longer installed.
 pub fn outdated_warning(agent: &AgentStatus) -> Option<String> {
-    let lock = File::open(HostPaths::new(&agent.data_dir).lock()).ok()?;
-    let process = Process::locking(&lock).ok()?;
+    // The server's user could have replaced it with a pipe.
+    let mut options = File::options();
+    options.read(true).custom_flags(libc::O_NONBLOCK);
+    let lock = options.open(HostPaths::new(&agent.data_dir).lock()).ok()?;
+    let process = locking(&lock).ok()?;
     let process = process.filter(|process| process.id == agent.pid && is_server(process))?;
     Some(format!(
         "process {} is older than its file: {} was replaced or removed after it started",
         process.id,
-        process.replaced_program()?.display()
+        replaced_program(&process)?.display()
     ))
 }
 

@@ -1,10 +1,6 @@
 //! Operating system helpers. All unsafe code of this program is in this module.
 
-#[path = "../../site/src/access/account.rs"]
-pub mod host;
 pub mod init;
-#[path = "../../site/src/access/pinned.rs"]
-pub mod pinned;
 
 use std::io;
 use std::os::unix::process::{CommandExt, ExitStatusExt};

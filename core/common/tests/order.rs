@@ -1,4 +1,4 @@
-//! The order of the modules in the server, the client and `cfgctl`. This test only reads their sources.
+//! The order of the modules in the server, the client, `cfgctl` and its sites. This test only reads their sources.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -188,7 +188,7 @@ fn the_client_keeps_its_order() {
 #[test]
 fn cfgctl_keeps_its_order_and_no_command_imports_another() {
     let cli = Crate::at("cli/src/main.rs");
-    cli.assert_layers(&["", "views/"]);
+    cli.assert_layers(&["", "steps/", "print/"]);
     assert_eq!(cli.imports_in("commands/"), BTreeSet::new());
 }
 
@@ -212,4 +212,18 @@ fn every_form_of_an_import_is_seen() {
         named("net/a.rs", "// See crate::agent.\nuse super::role;"),
         "net/role"
     );
+}
+
+#[test]
+fn the_site_crate_keeps_its_order() {
+    Crate::at("site/src/lib.rs").assert_layers(&[
+        "",
+        "access/",
+        "php/",
+        "application/",
+        "link/",
+        "setup/",
+        "clean/",
+        "explain/",
+    ]);
 }

@@ -1,5 +1,6 @@
 //! Tells `doctor` and `env explain` whether an application is cached, and why not.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use cfgstore_common::printable;
@@ -59,9 +60,10 @@ impl Report {
 /// The records that the caller can read.
 #[derive(Default)]
 pub struct Reports {
-    records: Vec<(Header, Report)>,
-    /// What may explain a missing record.
-    obstacles: Vec<Report>,
+    /// Each with the user of its folder.
+    records: Vec<(u32, Header, Report)>,
+    /// What may explain a missing record, with the user whom it concerns unless it concerns all.
+    obstacles: Vec<(Option<u32>, Report)>,
 }
 
 impl Reports {
@@ -71,7 +73,7 @@ impl Reports {
         all.obstacles.extend(
             check_room_for_mirror(0)
                 .err()
-                .map(|it| Report::of_error("", &it, "")),
+                .map(|it| (None, Report::of_error("", &it, ""))),
         );
         for user in users() {
             let whose = format!(
@@ -84,16 +86,19 @@ impl Reports {
                         folder
                             .names()
                             .iter()
-                            .filter_map(|it| examine(&folder, it, &whose)),
+                            .filter_map(|it| examine(&folder, it, &whose))
+                            .map(|(header, report)| (user, header, report)),
                     );
                     all.obstacles.extend(
                         folder
                             .check_share(0)
                             .err()
-                            .map(|it| Report::of_error(&whose, &it, "")),
+                            .map(|it| (Some(user), Report::of_error(&whose, &it, ""))),
                     );
                 }
-                Err(error @ Error::NotPrivate(_)) => all.obstacles.push(Report::of_error(&whose, &error, "")),
+                Err(error @ Error::NotPrivate(_)) => all
+                    .obstacles
+                    .push((Some(user), Report::of_error(&whose, &error, ""))),
                 Err(_) => {}
             }
         }
@@ -102,13 +107,22 @@ impl Reports {
     }
 
     /// Returns at least one report. `application` is unknown for the link of a pool or a container.
-    pub fn about(&self, environment: &str, application: Option<&Path>) -> Vec<Report> {
+    ///
+    /// Any user can write a record about any site into its own folder. So only those of `site_users` count, unless that
+    /// is empty.
+    pub fn about(
+        &self,
+        environment: &str,
+        application: Option<&Path>,
+        site_users: &BTreeSet<u32>,
+    ) -> Vec<Report> {
+        let is_of_site = |user: &u32| site_users.is_empty() || site_users.contains(user);
         if let Some(application) = application
             && application.join(STAMP).try_exists().is_ok()
             && Inputs::of(application, None).versions().is_none()
         {
             let hint = format!(
-                "run `php artisan config:cache` in {}, and in each deployment",
+                "run `php artisan config:cache` in {}, and in each deployment, as the site's user",
                 application.display()
             );
             return vec![Report::new(
@@ -125,16 +139,21 @@ impl Reports {
         let mut found = Vec::from_iter(
             self.records
                 .iter()
-                .filter(|it| is_meant(&it.0))
-                .map(|it| it.1.clone()),
+                .filter(|(user, header, _)| is_of_site(user) && is_meant(header))
+                .map(|(_, _, report)| report.clone()),
         );
         found.sort_by(|one, other| one.text.cmp(&other.text));
         found.dedup();
         if !found.is_empty() {
             return found;
         }
-        if !self.obstacles.is_empty() {
-            return self.obstacles.clone();
+        let own = self
+            .obstacles
+            .iter()
+            .filter(|(user, _)| user.as_ref().is_none_or(is_of_site));
+        let obstacles = Vec::from_iter(own.map(|(_, report)| report.clone()));
+        if !obstacles.is_empty() {
+            return obstacles;
         }
         vec![
             if effective_user_id() != 0 && users().any(|it| it != effective_user_id()) {

@@ -17,6 +17,18 @@ const MAX_EDGE: usize = 4;
 const MAX_CONTEXT: usize = 100;
 
 impl ParseError {
+    /// For a secret, this gives only the position. A message may quote a name, and the end of `PASSWORD=ab$cd` looks like one.
+    pub fn describe_secret(&self, file: &[u8]) -> String {
+        let position = match (self.line, self.column) {
+            (0, _) => return self.describe(file),
+            (line, 0) => format!("line {line}"),
+            (line, column) => format!("line {line}, column {column}"),
+        };
+        format!(
+            "{position}: syntax error; check the quoting. The details are hidden, because the value is a secret"
+        )
+    }
+
     /// Returns the message, followed by the line of `file` and a mark at the column. Any value may be a secret,
     /// so the line has only its name, its outer punctuation and the marked character, unless that is a letter
     /// or digit. A line of well-formed PHP keeps its code.

@@ -20,3 +20,30 @@ pub fn describe_locked<'a>(
         false => Some(format!("{environment} ({names})")),
     }
 }
+
+/// Returns the environments in a member's warning that lists the results of [`describe_locked`] after a colon. etcd's
+/// status has only text for its warnings.
+pub fn locked_environments(warning: &str) -> Vec<Name> {
+    let list = warning.split_once(": ").map_or("", |(_, rest)| rest);
+    let list = list.split_once(';').map_or(list, |(list, _)| list);
+
+    let outside_parentheses = list
+        .split(')')
+        .map(|part| part.split_once('(').map_or(part, |(before, _)| before));
+    let names = outside_parentheses
+        .flat_map(|part| part.split(','))
+        .flat_map(|item| item.split_whitespace().next());
+    names.filter_map(|name| name.parse().ok()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_warning_names_only_whole_environments() {
+        let warning = "these secrets are locked: shop/production (APP_KEY, db), blog, wiki/dev and 3 more; run `unlock`";
+        let names = Vec::from_iter(locked_environments(warning).iter().map(Name::to_string));
+        assert_eq!(names, ["shop/production", "blog", "wiki/dev"]);
+    }
+}

@@ -5,6 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use crate::after_switch;
+use crate::resolve::{Exit, real_path};
 
 /// The symbolic link to the live copy.
 pub const CURRENT: &str = "current";
@@ -32,9 +33,13 @@ impl Directory {
         }
         let real = real_directory(&named)?;
         let current = real.join(CURRENT);
+        let live = match real_path(&current) {
+            Err(error) if Exit::of(&error).is_some() => return Err(error),
+            live => live.ok(),
+        };
         let (path, is_symlink) = match all_releases(&named, &real) {
             Some(pattern) => (pattern, false),
-            None if current.canonicalize().is_ok_and(|it| !it.starts_with(&real)) => (current, true),
+            None if live.is_some_and(|live| !live.starts_with(&real)) => (current, true),
             None if named != real && named.iter().all(|it| it != "..") => (named, true),
             None => (real, false),
         };
@@ -74,7 +79,7 @@ impl Directory {
 }
 
 fn real_directory(named: &Path) -> io::Result<PathBuf> {
-    let real = named.canonicalize()?;
+    let real = real_path(named)?;
     if !real.is_dir() {
         return Err(io::ErrorKind::NotADirectory.into());
     }
@@ -134,6 +139,11 @@ pub fn is_same(one: &Path, other: &Path) -> bool {
     one == other || matches!((one.canonicalize(), other.canonicalize()), (Ok(one), Ok(other)) if one == other)
 }
 
+/// Like [`is_same`], but a site cannot make a path of its own equal to one of a neighbour.
+pub fn is_same_in_site(one: &Path, other: &Path) -> bool {
+    one == other || matches!((real_path(one), real_path(other)), (Ok(one), Ok(other)) if one == other)
+}
+
 /// Returns the entries of a directory, or none if it cannot be read.
 pub fn children(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
     let entries = directory.read_dir().into_iter().flatten().flatten();
@@ -175,8 +185,8 @@ impl Pointer {
 
     /// Returns its target, and the folders beside that.
     pub fn candidates(&self) -> impl Iterator<Item = PathBuf> + use<> {
-        children(&self.symlink.join("..").canonicalize().unwrap_or_default())
-            .filter(|it| it.is_dir() && !it.is_symlink())
+        let target = real_path(&self.symlink).unwrap_or_default();
+        children(target.parent().unwrap_or(&target)).filter(|it| it.is_dir() && !it.is_symlink())
     }
 }
 
@@ -196,7 +206,7 @@ pub fn copies(directory: &Path) -> BTreeSet<PathBuf> {
                 .filter_map(|it| after_switch(&pointer.application(), &it)),
         );
     }
-    all.iter().flat_map(|it| it.canonicalize()).collect()
+    all.iter().flat_map(|copy| real_path(copy)).collect()
 }
 
 /// Returns the current copy, and then the others from the newest on.

@@ -8,7 +8,7 @@ use cfgstore_common::listed;
 use cfgstore_documents::{Dialect, Format, Piece, Value, env_entries};
 
 use crate::app_env::{self, APP_ENV};
-use crate::frameworks::{self, cakephp, codeigniter, laravel, symfony};
+use crate::frameworks::{self, Framework, cakephp, laravel, symfony};
 use crate::{document_roots, file, name_of};
 
 /// The files in which a server keeps an application's values under any `APP_ENV`. In PHP, only the first ends a link at
@@ -22,6 +22,24 @@ pub const MOVED: &str = "Moved from here, and so not taken from the defaults:";
 
 /// Names with their values.
 pub type Values = BTreeMap<String, String>;
+
+/// Reads a site's files. `cfgctl` must not do that with root's rights.
+pub trait ReadText {
+    /// Returns the text of a small regular file, or nothing.
+    fn text_of(&self, file: &Path) -> String;
+}
+
+/// Reads with the rights of this process, which runs the site's code anyway.
+pub struct AsSite;
+
+impl ReadText for AsSite {
+    fn text_of(&self, file: &Path) -> String {
+        if !file.is_file() {
+            return String::new();
+        }
+        file::read(file).unwrap_or_default()
+    }
+}
 
 /// Returns whether a file is named like `.env`, `.env.local` or `tenant.env`, and is no sample.
 pub fn is_dotenv(file: &Path) -> bool {
@@ -49,9 +67,10 @@ pub fn is_named_for(file: &Path, stored_app_env: Option<&str>) -> bool {
 }
 
 /// Returns the files from which an application has its values under an `APP_ENV`. A later one wins.
-pub fn files(application: &Path, app_env: Option<&str>) -> Vec<PathBuf> {
-    let names = frameworks::dotenv_files(application, app_env);
-    names
+pub fn files(reader: &dyn ReadText, application: &Path, app_env: Option<&str>) -> Vec<PathBuf> {
+    let dotenv = Framework::of(application).dotenv(application, app_env, &|file| reader.text_of(file));
+    dotenv
+        .files
         .iter()
         .map(|it| application.join(it))
         .filter(|it| it.is_file())
@@ -59,9 +78,9 @@ pub fn files(application: &Path, app_env: Option<&str>) -> Vec<PathBuf> {
 }
 
 /// Like [`files`], but returns only Symfony's dump if that takes their place.
-pub fn files_or_dump(application: &Path, app_env: Option<&str>) -> Vec<PathBuf> {
+pub fn files_or_dump(reader: &dyn ReadText, application: &Path, app_env: Option<&str>) -> Vec<PathBuf> {
     let dump = application.join(symfony::DUMP);
-    let dumped = assignments(&dump).remove(APP_ENV);
+    let dumped = assignments(reader, &dump).remove(APP_ENV);
     if dump.is_file()
         && dumped
             .zip(app_env)
@@ -69,26 +88,18 @@ pub fn files_or_dump(application: &Path, app_env: Option<&str>) -> Vec<PathBuf> 
     {
         return vec![dump];
     }
-    files(application, app_env)
-}
-
-/// Returns the text of a small regular file, or nothing.
-pub fn text_of(file: &Path) -> String {
-    if !file.is_file() {
-        return String::new();
-    }
-    file::read(file).unwrap_or_default()
+    files(reader, application, app_env)
 }
 
 /// Returns the first line of each value in a dotenv file or Symfony's dump, even if the file is malformed.
-pub fn assignments(file: &Path) -> Values {
+pub fn assignments(reader: &dyn ReadText, file: &Path) -> Values {
     let assignment = |line: &str| {
         let (name, value) = line.trim().trim_start_matches("export ").split_once('=')?;
         let name = check_name(name.trim_matches([' ', '\'']).as_bytes()).ok()?;
         let value = value.split(" #").next()?.trim_matches([' ', '>', ',', '"', '\'']);
         Some((name.into(), value.into()))
     };
-    text_of(file).lines().filter_map(assignment).collect()
+    reader.text_of(file).lines().filter_map(assignment).collect()
 }
 
 /// The last assignment to a name in some files.
@@ -100,12 +111,12 @@ pub struct Line {
 }
 
 /// Reads files in their order. A reference prefers the `existing` variables, as it does in the dotenv libraries.
-pub fn lines(files: &[PathBuf], existing: &Values) -> BTreeMap<String, Line> {
+pub fn lines(reader: &dyn ReadText, files: &[PathBuf], existing: &Values) -> BTreeMap<String, Line> {
     let mut lines = BTreeMap::<String, Line>::new();
     for file in files {
         // References can multiply the text of a small file.
         let mut bytes_left = 2 * file::MAX_FILE_BYTES;
-        for (name, pieces) in entries(file) {
+        for (name, pieces) in entries(reader, file) {
             let target = |name: &str| existing.get(name).or_else(|| lines.get(name)?.value.as_ref());
             let value = resolve(&pieces, target, bytes_left.min(MAX_VARIABLE_BYTES));
             bytes_left -= value.as_ref().map_or(0, String::len);
@@ -116,10 +127,10 @@ pub fn lines(files: &[PathBuf], existing: &Values) -> BTreeMap<String, Line> {
     lines
 }
 
-fn entries(file: &Path) -> Vec<(String, Vec<Piece>)> {
+fn entries(reader: &dyn ReadText, file: &Path) -> Vec<(String, Vec<Piece>)> {
     let literal = |name, text| (name, vec![Piece::Text(text)]);
     if file.ends_with(symfony::DUMP)
-        && let Ok(Value::Object(members)) = Format::Php.parse(text_of(file).as_bytes())
+        && let Ok(Value::Object(members)) = Format::Php.parse(reader.text_of(file).as_bytes())
     {
         let entry = |(name, value)| match value {
             Value::String(text) => Some(literal(name, text)),
@@ -127,13 +138,13 @@ fn entries(file: &Path) -> Vec<(String, Vec<Piece>)> {
         };
         return members.into_iter().filter_map(entry).collect();
     }
-    match env_entries(text_of(file).as_bytes(), dialect_of(file)) {
+    match env_entries(reader.text_of(file).as_bytes(), dialect_of(file)) {
         Ok(entries) => entries
             .into_iter()
             .filter_map(|it| Some((it.name, it.pieces?)))
             .collect(),
         // The last line of a key in base64 ends with `=`, and must not be taken for a name.
-        Err(_) => assignments(file)
+        Err(_) => assignments(reader, file)
             .into_iter()
             .filter(|(_, value)| !value.trim_matches('=').is_empty())
             .map(|(name, value)| literal(name, value))
@@ -142,20 +153,23 @@ fn entries(file: &Path) -> Vec<(String, Vec<Piece>)> {
 }
 
 fn dialect_of(file: &Path) -> Dialect {
-    if is_of_symfony(file) {
-        Dialect::Symfony
-    } else if file.parent().is_some_and(codeigniter::is_in_use) {
-        Dialect::Codeigniter
-    } else if file.ends_with(cakephp::DOTENV) && file.ancestors().nth(2).is_some_and(cakephp::is_in_use) {
-        Dialect::Cakephp
-    } else {
-        Dialect::Phpdotenv
+    let of_application =
+        |application: &Path| Framework::of(application).dotenv(application, None, &|_| String::new());
+    if file.ends_with(cakephp::DOTENV)
+        && let Some(application) = file.ancestors().nth(2)
+        && of_application(application).dialect == Dialect::Cakephp
+    {
+        return Dialect::Cakephp;
     }
-}
 
-fn is_of_symfony(file: &Path) -> bool {
-    file.parent()
-        .is_some_and(|it| symfony::is_in_use(it) && !laravel::is_in_use(it))
+    match file
+        .parent()
+        .map(|application| of_application(application).dialect)
+    {
+        // CakePHP's reader has only that one file.
+        None | Some(Dialect::Cakephp) => Dialect::Phpdotenv,
+        Some(dialect) => dialect,
+    }
 }
 
 fn resolve<'a>(
@@ -182,18 +196,19 @@ fn resolve<'a>(
 
 /// Returns the names in each file whose lines have no effect, because the link gives another value.
 pub fn ignored(
+    reader: &dyn ReadText,
     files: &[PathBuf],
     stored: &Values,
     secrets: &BTreeSet<String>,
 ) -> BTreeMap<PathBuf, Vec<String>> {
     let mut ignored = BTreeMap::<_, Vec<_>>::new();
-    let texts = Vec::from_iter(files.iter().map(|it| text_of(it)));
+    let texts = Vec::from_iter(files.iter().map(|it| reader.text_of(it)));
     let comments = texts
         .iter()
         .flat_map(|it| it.lines())
         .filter_map(|it| Some(it.split_once(MOVED)?.1));
     let moved = BTreeSet::from_iter(comments.flat_map(str::split_whitespace));
-    for (name, Line { file, value }) in lines(files, stored) {
+    for (name, Line { file, value }) in lines(reader, files, stored) {
         let (Some(value), Some(linked)) = (value, stored.get(&name)) else {
             continue;
         };
@@ -201,7 +216,7 @@ pub fn ignored(
             continue;
         }
         // Nobody expects an effect from an emptied password, or from the dummy and the `dev` that Symfony commits.
-        let is_default = is_of_symfony(&file) && symfony::is_committed(name_of(&file));
+        let is_default = dialect_of(&file) == Dialect::Symfony && symfony::is_committed(name_of(&file));
         let is_placeholder = if secrets.contains(&name) {
             is_default || ["", "null"].contains(&value.as_str())
         } else {
@@ -220,15 +235,16 @@ pub const IGNORED_ADVICE: &str =
 
 /// Returns a sentence for each of a linked application's files that has [`ignored`] lines.
 pub fn describe_ignored(
+    reader: &dyn ReadText,
     application: &Path,
     environment: &str,
     stored: &Values,
     secrets: &BTreeSet<String>,
 ) -> Vec<String> {
-    if !overwriting(application, |it| stored.contains_key(it)).is_empty() {
+    if !overwriting(reader, application, |it| stored.contains_key(it)).is_empty() {
         return Vec::new();
     }
-    let files = files(application, stored.get(APP_ENV).map(String::as_str));
+    let files = files(reader, application, stored.get(APP_ENV).map(String::as_str));
     let sentence = |(file, names): (PathBuf, Vec<String>)| {
         format!(
             "these lines of {} are ignored, because {environment} has other values: {}",
@@ -236,7 +252,7 @@ pub fn describe_ignored(
             names.join(", ")
         )
     };
-    ignored(&files, stored, secrets)
+    ignored(reader, &files, stored, secrets)
         .into_iter()
         .map(sentence)
         .collect()
@@ -251,8 +267,16 @@ pub struct Overwriting {
 }
 
 /// Looks for such files, if the application's dotenv files have a name that `is_stored`.
-pub fn overwriting(application: &Path, is_stored: impl Fn(&String) -> bool) -> Vec<Overwriting> {
-    let has_stored_name = |name: &&str| assignments(&application.join(name)).keys().any(&is_stored);
+pub fn overwriting(
+    reader: &dyn ReadText,
+    application: &Path,
+    is_stored: impl Fn(&String) -> bool,
+) -> Vec<Overwriting> {
+    let has_stored_name = |name: &&str| {
+        assignments(reader, &application.join(name))
+            .keys()
+            .any(&is_stored)
+    };
     if !USUAL.iter().any(has_stored_name) {
         return Vec::new();
     }
@@ -265,7 +289,7 @@ pub fn overwriting(application: &Path, is_stored: impl Fn(&String) -> bool) -> V
     let pages = BTreeSet::from_iter(document_roots(application).map(|it| it.join("index.php")));
     let found = usual
         .union(&pages)
-        .filter(|it| text_of(it).lines().any(overwrites));
+        .filter(|it| reader.text_of(it).lines().any(overwrites));
     Vec::from_iter(found.map(|file| Overwriting {
         sentence: format!(
             "{} lets the dotenv files overwrite the linked variables; turn dotenv_overload off, or use load() and createImmutable()",
@@ -277,6 +301,7 @@ pub fn overwriting(application: &Path, is_stored: impl Fn(&String) -> bool) -> V
 
 /// Once `APP_ENV` comes from outside, Laravel loads `.env.production` in place of `.env`. Describes what that changes.
 pub fn displaced_by_laravel(
+    reader: &dyn ReadText,
     application: &Path,
     app_env: &str,
     is_set: impl Fn(&str) -> bool,
@@ -286,8 +311,8 @@ pub fn displaced_by_laravel(
         return None;
     }
     let file = application.join(laravel::own_dotenv(Some(app_env), exists)?);
-    let before = assignments(&application.join(".env"));
-    let after = assignments(&file);
+    let before = assignments(reader, &application.join(".env"));
+    let after = assignments(reader, &file);
     // Vite reads a file of the same name.
     let changes =
         |it: &&String| !is_set(it) && before.get(*it) != after.get(*it) && !laravel::is_for_build(it);

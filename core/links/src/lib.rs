@@ -2,7 +2,8 @@
 //!
 //! [`decide`] has the rules for a program that starts, and [`Loads`] those for the files that a command opens later.
 //! The PHP extension, `cfgctl env explain`, `env links`, `doctor` and the entrypoint only collect [`Facts`] and obey
-//! the result. The crate reads directories and `/proc`, but no store, and it runs no code of an application.
+//! the result. [`resolve`] says where a site's symbolic links may lead.
+//! The crate reads directories and `/proc`, but no store, and it runs no code of an application.
 //!
 //! Released programs rely on the guesses that are here, so they stay. Do not add one: cure a wrong result with a
 //! [`Reason`], or with an option that is written into the link.
@@ -22,6 +23,7 @@ pub mod site_users;
 pub mod deployment;
 pub mod dotenv;
 mod nested;
+pub mod resolve;
 mod switched;
 
 mod place;

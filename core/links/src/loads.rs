@@ -11,6 +11,7 @@ use cfgstore_common::listed;
 use crate::app_env::{self, APP_ENV};
 use crate::decision::for_loaded_site;
 use crate::deployment::is_same;
+use crate::dotenv::AsSite;
 use crate::frameworks::{self, composer, symfony};
 use crate::sites::{is_in_other_site, is_own, place_of, site_of, without_parent_parts};
 use crate::{
@@ -177,7 +178,7 @@ impl Loads {
             && frameworks::is_dotenv_library(running.class)
             && !frameworks::is_console(running.command)
         {
-            chosen.extend(dotenv::assignments(file).remove(APP_ENV));
+            chosen.extend(dotenv::assignments(&AsSite, file).remove(APP_ENV));
         }
         chosen.retain(|it| !it.is_empty() && app_env::differs(it, stored));
         let has_set = |value| {
@@ -237,7 +238,7 @@ fn is_below_other_dotenv(file: &Path, links: &Links) -> bool {
 
 /// Returns the names for which a dotenv file has other values than the command's link.
 fn outranked(file: &Path, running: &Running<'_>) -> Vec<String> {
-    dotenv::ignored(&[file.into()], running.stored, &BTreeSet::new())
+    dotenv::ignored(&AsSite, &[file.into()], running.stored, &BTreeSet::new())
         .remove(file)
         .unwrap_or_default()
 }

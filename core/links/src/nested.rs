@@ -2,12 +2,14 @@
 
 use std::fs::File;
 use std::io::Read;
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use crate::after_switch;
 use crate::deployment::{CURRENT, RELEASES, SHARED};
 use crate::frameworks::composer::{self, VENDOR};
 use crate::frameworks::{laravel, symfony};
+use crate::resolve::real_path;
 
 const MAX_PAGE_BYTES: u64 = 16 << 10;
 const ROOT_FILES: [&str; 4] = [
@@ -81,7 +83,12 @@ fn is_only_document_root(outer: &Path, inner: &Path) -> bool {
         .to_string_lossy();
     let loads_inner = |page: PathBuf| {
         let mut start = Vec::new();
-        File::open(page)
+        // The site may have replaced the page with a pipe.
+        let opened = File::options()
+            .read(true)
+            .custom_flags(libc::O_NONBLOCK | libc::O_NOFOLLOW)
+            .open(page);
+        opened
             .and_then(|it| it.take(MAX_PAGE_BYTES).read_to_end(&mut start))
             .is_ok()
             && String::from_utf8_lossy(&start)
@@ -92,7 +99,9 @@ fn is_only_document_root(outer: &Path, inner: &Path) -> bool {
     dotenv(outer).is_none()
         && !has_root_file(outer)
         && !outer.join("index.php").is_file()
-        && code(outer).any(loads_inner)
+        && (document_roots(outer).flat_map(|root| real_path(&root.join("index.php"))))
+            .filter(|page| page.is_file())
+            .any(loads_inner)
 }
 
 /// Returns whether `outer` holds or deploys another application than `inner`. Its releases are the same one, and so

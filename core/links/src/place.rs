@@ -9,7 +9,8 @@ use std::rc::Rc;
 use cfgstore_client::Error;
 use foldhash::fast::RandomState;
 
-use crate::deployment::fixed_part;
+use crate::deployment::{CURRENT, fixed_part};
+use crate::resolve::Route;
 use crate::{Link, SYMLINK, after_switch, file, nested};
 
 const MAX_REMEMBERED_SCRIPTS: usize = 1_024;
@@ -192,13 +193,11 @@ impl Links {
     fn around_real(&self, real: &Path) -> Option<Match<'_>> {
         let plain = self.innermost_around(real);
         let through_symlink = |resolve: &dyn Fn(&Path) -> Option<PathBuf>| {
-            self.innermost(&self.symlinked, |link| {
-                if plain.as_ref().is_none_or(|outer| is_inner(link, outer, real)) {
-                    below(&resolve(&link.directory)?, real)
-                } else {
-                    None
-                }
-            })
+            let symlinked = self.symlinked.iter().map(|position| &self.lines[*position]);
+            let claims = symlinked
+                .filter(|link| plain.as_ref().is_none_or(|outer| is_inner(link, outer, real)))
+                .filter_map(|link| Claim::of(link, &resolve(&link.directory)?, real));
+            strongest(claims.collect())
         };
         through_symlink(&|directory| directory.canonicalize().ok())
             .or_else(|| through_symlink(&|directory| after_switch(directory, real)))
@@ -231,6 +230,54 @@ impl Links {
 struct Match<'a> {
     link: &'a Link,
     rest: PathBuf,
+}
+
+/// A match through a symbolic link.
+struct Claim<'a> {
+    found: Match<'a>,
+    route: Route,
+}
+
+impl<'a> Claim<'a> {
+    /// `target` is the real path of the link's directory, or of another copy beside that.
+    fn of(link: &'a Link, target: &Path, real: &Path) -> Option<Claim<'a>> {
+        let rest = below(target, real)?;
+
+        // The site may have changed its symbolic link since `target` was found.
+        let route = Route::to(&link.directory).ok();
+        let is_allowed = |route: &Route| route.exits().is_empty() && route.real == target;
+        let is_next_copy = || {
+            let top = link
+                .directory
+                .ancestors()
+                .find(|part| part.ends_with(CURRENT))?
+                .parent()?;
+            Route::to(top)
+                .ok()
+                .filter(|route| route.exits().is_empty() && target.starts_with(&route.real))
+        };
+        let route = route.filter(is_allowed).or_else(is_next_copy)?;
+        Some(Claim {
+            found: Match { link, rest },
+            route,
+        })
+    }
+
+    /// Returns whether this site's symbolic link leads into the site of another link.
+    fn intrudes_on(&self, other: &Claim<'_>) -> bool {
+        if other.route.leaves_site() {
+            return false;
+        }
+        let folders = (self.route.last_changeable_folder()).zip(other.route.last_changeable_folder());
+        self.route.leaves_site() || folders.is_some_and(|(own, inner)| inner != own && inner.starts_with(own))
+    }
+}
+
+fn strongest(mut claims: Vec<Claim<'_>>) -> Option<Match<'_>> {
+    claims.sort_by_key(|claim| claim.found.rest.as_os_str().len());
+    let is_fair = |claim: &Claim<'_>| !claims.iter().any(|other| claim.intrudes_on(other));
+    let position = claims.iter().position(is_fair)?;
+    Some(claims.swap_remove(position).found)
 }
 
 /// A deployment such as `shop/staging/current` may lie inside another link. It outranks that one only for the paths in

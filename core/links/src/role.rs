@@ -139,19 +139,19 @@ impl Role {
             Request => "wait until it ends",
             Worker => "wait; it restarts after its job",
             Horizon => "wait; Horizon restarts once no long job runs and nothing is paused",
-            StayingQueue => "run `php artisan queue:restart`",
+            StayingQueue => "run `php artisan queue:restart` as its user",
             WithoutPcntl => {
-                "run `php artisan queue:restart` or `php bin/console messenger:stop-workers`. It restarts by itself only with PHP's extension pcntl"
+                "run `php artisan queue:restart` or `php bin/console messenger:stop-workers` as its user. It restarts by itself only with PHP's extension pcntl"
             }
-            StayingMessenger => "run `php bin/console messenger:stop-workers`",
+            StayingMessenger => "run `php bin/console messenger:stop-workers` as its user",
             StayingHorizon => {
                 "run `php artisan horizon:terminate` on that host, as its user; by default, it takes no job until the running ones end"
             }
-            Octane => "run `php artisan octane:reload`",
+            Octane => "run `php artisan octane:reload` as its user",
             OctaneSwoole => {
-                "run `php artisan octane:stop`, and start it again. That drops its requests, but a reload keeps the old values under Swoole"
+                "run `php artisan octane:stop` as its user, and start it again. That drops its requests, but a reload keeps the old values under Swoole"
             }
-            RoadRunner => "run `rr reset`",
+            RoadRunner => "run `rr reset` as its user",
             FrankenPhp => {
                 "run `curl -X POST localhost:2019/frankenphp/workers/restart`, or restart FrankenPHP"
             }

@@ -7,6 +7,7 @@ use crate::deployment::{CURRENT, SHARED, copies, is_same};
 use crate::dotenv::is_dotenv;
 use crate::frameworks::{TOOLS, Tool, composer};
 use crate::nested::{document_roots, is_application, is_document_root};
+use crate::resolve::real_path;
 use crate::{Link, Links, Place};
 
 /// Returns the files in an application's directory that name its database for a tool.
@@ -47,7 +48,7 @@ pub fn is_own(file: &Path, link: &Link, links: &Links) -> bool {
         Some(place) => place.link.has_environment_of(link),
         None => {
             let mut same = links.lines().iter().filter(|it| it.has_environment_of(link));
-            link.is_of_everything() || same.any(|it| copy_that_uses(file, it).is_some())
+            link.is_of_everything() || same.any(|it| copy_that_uses(file, it, is_same).is_some())
         }
     }
 }
@@ -55,10 +56,11 @@ pub fn is_own(file: &Path, link: &Link, links: &Links) -> bool {
 /// Returns the linked site to which a file belongs, unless several environments share it.
 pub fn site_of(file: &Path, links: &Links) -> Option<Rc<Place>> {
     place_of(file, links).or_else(|| {
+        // A site must not claim the settings of an unlinked neighbour with a symbolic link to them.
         let mut sites = links
             .lines()
             .iter()
-            .filter_map(|it| links.covering(&copy_that_uses(file, it)?));
+            .filter_map(|it| links.covering(&copy_that_uses(file, it, leads_to)?));
         let first = sites.next()?;
         sites
             .all(|it| it.link.has_environment_of(&first.link))
@@ -66,9 +68,13 @@ pub fn site_of(file: &Path, links: &Links) -> Option<Rc<Place>> {
     })
 }
 
+fn leads_to(own_file: &Path, file: &Path) -> bool {
+    real_path(own_file).is_ok_and(|real| is_same(&real, file))
+}
+
 /// A site's own file may lie outside of its link: above a linked document root, or behind a symbolic link that PHP or
 /// the tool has resolved, as in a deployment's `shared`.
-fn copy_that_uses(file: &Path, link: &Link) -> Option<PathBuf> {
+fn copy_that_uses(file: &Path, link: &Link, is_same: fn(&Path, &Path) -> bool) -> Option<PathBuf> {
     let name = file.file_name()?;
     let folder = file.parent()?.canonicalize().ok()?;
     copies(&link.directory).into_iter().find(|copy| {

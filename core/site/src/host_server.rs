@@ -1,16 +1,39 @@
-//! Finds this host's server, running or stopped.
+//! Finds this host's server, running or stopped, and its copy of the store.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use cfgstore_client::blocking::Mode;
+use cfgstore_client::environment::Name;
 use cfgstore_client::host::HostPaths;
-use cfgstore_client::{Address, AgentStatus, Client, Options};
-
-use crate::arguments::Connection;
-use crate::clients;
+use cfgstore_client::{Address, AgentStatus, Client, Error, ErrorKind, Options, cause};
+use cfgstore_local::Source;
 
 /// A server that is restarting must not hold up a command that can do without it.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
+/// The paths of `cfgstore-agent.service`, which cannot be asked for its mirror while it is down.
+const SERVICE_SOCKET: &str = "/run/cfgstore/agent.sock";
+const SERVICE_MIRROR: &str = "/var/lib/cfgstore-agent/mirror";
+
+/// How a command reaches the store.
+pub struct StoreAccess {
+    /// They start no server. `None` if the command's settings are invalid, which a forced link tolerates.
+    pub options: Option<Options>,
+    /// The time for one call.
+    pub timeout: Duration,
+}
+
+impl StoreAccess {
+    /// See [`HostServer::of`].
+    pub async fn host_server(&self) -> Option<HostServer> {
+        HostServer::of(self.options.as_ref()?).await
+    }
+
+    /// Returns where the files of this host's server should be.
+    pub fn host_paths(&self) -> Option<HostPaths> {
+        expected_place(self.options.as_ref()?).map(|(paths, _socket)| paths)
+    }
+}
 
 /// The server that the programs of this host share.
 pub struct HostServer {
@@ -21,30 +44,28 @@ pub struct HostServer {
 
 impl HostServer {
     /// Returns `None` for a connection to members or through a private agent. It starts no server.
-    pub async fn find(connection: &Connection) -> Option<HostServer> {
-        HostServer::of(&clients::options(connection, false).ok()?).await
-    }
-
     pub async fn of(options: &Options) -> Option<HostServer> {
-        let (paths, socket) = expected_place(options)?;
+        let (expected, socket) = expected_place(options)?;
         let options = Options {
             autostart: false,
             call_timeout: options.call_timeout.min(STATUS_TIMEOUT),
             ..options.clone()
         };
-        let status = match socket.exists() {
-            true => Client::new(options).ok()?.agent_status().await.ok().flatten(),
-            false => None,
+        let status = if socket.exists() {
+            Client::new(options).ok()?.agent_status().await.ok().flatten()
+        } else {
+            None
         };
+
         // The socket may be outside the data directory.
         let reported = status
             .as_ref()
-            .map(|it| HostPaths::new(&it.data_dir))
-            .filter(|it| it.data_dir().is_absolute());
-        let paths = [paths]
+            .map(|status| HostPaths::new(&status.data_dir))
+            .filter(|paths| paths.data_dir().is_absolute());
+        let paths = [expected]
             .into_iter()
             .chain(reported)
-            .find(|it| it.lock().exists())?;
+            .find(|paths| paths.lock().exists())?;
         Some(HostServer { paths, status })
     }
 }
@@ -56,4 +77,51 @@ pub fn expected_place(options: &Options) -> Option<(HostPaths, PathBuf)> {
         Address::Unix(socket) => Some((HostPaths::new(socket.with_file_name("")), socket.clone())),
         _ => None,
     }
+}
+
+/// A server leaves its lock file behind, so the client still waits for one that is restarting.
+pub fn has_never_run(options: &Options) -> bool {
+    let paths = options.host_paths();
+    [paths.lock(), paths.socket()]
+        .iter()
+        .all(|path| matches!(path.try_exists(), Ok(false)))
+}
+
+/// Reads this host's copy as an application does. Returns `None` if the host cannot have one for these options. It
+/// starts no store.
+pub fn with_source<T: Send>(mut options: Options, read: impl FnOnce(&mut Source) -> T + Send) -> Option<T> {
+    if let Address::Members(members) = options.address {
+        options.address = Address::Agent(members);
+    }
+
+    // After a reboot, an agent publishes the copy on its disk. A new one would have nothing.
+    let has_agent = matches!(options.address, Address::Agent(_));
+    if has_agent && has_never_run(&options) {
+        return None;
+    }
+    options.autostart &= has_agent;
+    if matches!(&options.address, Address::Unix(socket) if socket == Path::new(SERVICE_SOCKET)) {
+        options.mirror_dir = Some(PathBuf::from(SERVICE_MIRROR)).filter(|link| link.is_symlink());
+    }
+
+    // A blocking client refuses to work on a runtime's thread.
+    let open = || Some(read(&mut Source::with_options(options, Mode::NoThread).ok()?));
+    std::thread::scope(|scope| scope.spawn(open).join().ok()?)
+}
+
+/// Returns whether a read failed only because the store does not answer.
+pub fn is_outage(error: &Error) -> bool {
+    matches!(
+        error.kind,
+        ErrorKind::Unavailable | ErrorKind::NotSynced | ErrorKind::Timeout
+    )
+}
+
+/// Returns the error for an environment that this host's copy lacks.
+pub fn no_copy(environment: &Name) -> Error {
+    let message = cause!("this host has no copy of {environment} that this user may read");
+    Error::new(
+        ErrorKind::Unavailable,
+        message.hint("compare the name with `cfgctl env links`, and use sudo"),
+    )
 }

@@ -33,7 +33,7 @@ impl HostFiles {
     pub fn check(&self, store: &Store, name: &Name) -> Result<bool> {
         let saved = self.needed_copy(store, name)?;
         let overrides = store.source().overrides(name)?;
-        let has_other_copy = self.take(saved, name)?;
+        let has_other_copy = self.take(saved, store, name)?;
         self.next_check_ms.set(now_ms() + CHECK_EVERY_MS);
         Ok(self.overrides.replace(overrides.clone()) != overrides || has_other_copy)
     }
@@ -75,16 +75,19 @@ impl HostFiles {
             None => return Ok(false),
         };
         drop(source);
-        self.take(Some(saved), name)?;
+        self.take(Some(saved), store, name)?;
         Ok(true)
     }
 
-    fn take(&self, saved: Option<SavedCopy>, name: &Name) -> Result<bool> {
+    fn take(&self, saved: Option<SavedCopy>, store: &Store, name: &Name) -> Result<bool> {
         if let Some(copy) = &saved {
-            let cause = format!(
+            let mut cause = format!(
                 "using this host's saved copy of {name}, of revision {}",
                 copy.revision
             );
+            if let Some(distrust) = store.source().distrust() {
+                cause += &format!(", because {}", distrust.message);
+            }
             left_out::log_quietly(log_line(
                 &cause,
                 &cfgstore_os::Machine::this()

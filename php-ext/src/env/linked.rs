@@ -161,7 +161,13 @@ fn report_unused_edits(command: &Command, place: &Place, variant: &Variant) -> R
     if frameworks::applies_dotenv(command)
         && let Some(application) = frameworks::application_of_console(&command.script)
     {
-        for cause in dotenv::describe_ignored(application, environment, &variant.values(), &variant.secrets) {
+        for cause in dotenv::describe_ignored(
+            &dotenv::AsSite,
+            application,
+            environment,
+            &variant.values(),
+            &variant.secrets,
+        ) {
             left_out::tell_user(&log_line(&cause, dotenv::IGNORED_ADVICE));
         }
     }

@@ -11,7 +11,7 @@ use clap::Subcommand;
 pub use files::{ExportVariables, FilesCommand, ImportVariables};
 pub use keys::{Grants, SecretsCommand};
 pub use links::{Explain, LinksCommand, NewLink, Status};
-pub use setup::{Clean, Framework, Setup};
+pub use setup::{Clean, Setup};
 pub use variables::{Override, SetVariables, VariablesCommand, Writing};
 
 #[derive(Debug, Subcommand)]

@@ -26,9 +26,9 @@ use serde_json::json;
 use crate::arguments::{BackupCommand, BackupRestore, Connection};
 use crate::failure::{Failure, is_outage};
 use crate::output::Output;
+use crate::print::restore::{warn_of_keys, warn_of_lost_links, warn_of_unseen_hosts, warn_of_users};
 use crate::question;
-use crate::views::local::{LocalServer, become_owner, failed, host_paths, lock, lock_stopped};
-use crate::views::restore::{warn_of_keys, warn_of_lost_links, warn_of_unseen_hosts, warn_of_users};
+use crate::steps::local::{LocalServer, become_owner, failed, host_paths, lock, lock_stopped};
 use crate::{clients, time};
 
 pub async fn run(

@@ -8,16 +8,16 @@ use crate::arguments::{ChangeSetCommand, Connection, Step, Wait};
 use crate::clients::{connect_as_stored, connect_with_keyring};
 use crate::failure::Failure;
 use crate::output::Output;
+use crate::print::change_set::json::{Details, Summary};
+use crate::print::change_set::text;
+use crate::print::secrets::for_log;
 use crate::question::{confirm, confirm_warning, is_typed_at_shell, leads_terminal};
 use crate::stderr;
+use crate::steps::check::{self, unless_refused};
+use crate::steps::proposal::{self, UNDECIDED, explain_refusal, warnings};
+use crate::steps::sealed;
+use crate::steps::wait::{Waiter, report_written};
 use crate::time::Time;
-use crate::views::change_set::json::{Details, Summary};
-use crate::views::change_set::text;
-use crate::views::check::{self, unless_refused};
-use crate::views::proposal::{self, UNDECIDED, explain_refusal, warnings};
-use crate::views::sealed;
-use crate::views::secrets::for_log;
-use crate::views::wait::{Waiter, report_written};
 
 pub async fn run(
     connection: &Connection,

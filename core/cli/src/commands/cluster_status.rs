@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 
 use crate::failure::Failure;
 use crate::output::Output;
+use crate::steps::health;
 use crate::time::utc;
-use crate::views::health;
 
 const MAX_HOST_ROWS: usize = 8;
 

@@ -13,8 +13,8 @@ use crate::arguments::{Connection, ConsoleCommand, EnableConsole};
 use crate::failure::Failure;
 use crate::input::read_file;
 use crate::output::Output;
+use crate::steps::local::LocalServer;
 use crate::value::quoted;
-use crate::views::local::LocalServer;
 
 /// Two such files fit into a local call.
 const MAX_FILE_BYTES: usize = 28 << 10;

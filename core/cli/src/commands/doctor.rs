@@ -1,70 +1,37 @@
 //! `cfgctl doctor`: examines this host, and starts and changes nothing.
 //!
-//! The command first collects the settings of cfgctl, PHP and Python. For PHP and Python, it then runs itself as a
-//! *probe*, with the user and the environment of that program. The client's own rules therefore choose the store, the
-//! kernel decides on permissions, and a probe that hangs can be killed. The probe for cfgctl is a thread.
+//! The command first collects the settings of cfgctl, PHP and Python. It then examines the store of each one in a
+//! [probe](cfgstore_site::php::probe). That for cfgctl is a thread.
 
 mod cluster;
-mod config_cache;
 mod environment;
-#[path = "../../../site/src/access/launcher.rs"]
-mod external;
 mod files;
 mod finding;
-#[path = "../../../site/src/php/fpm.rs"]
-mod fpm;
 mod host_server;
-#[path = "../../../site/src/link/check.rs"]
-mod links;
-#[path = "../../../site/src/php/extension.rs"]
-mod php;
-#[path = "../../../site/src/php/pools.rs"]
-mod pools;
 mod probe;
-#[path = "../../../site/src/php/program.rs"]
-mod program;
 mod python;
-#[path = "../../../site/src/php/script.rs"]
-mod script;
-#[path = "../../../site/src/php/runtime.rs"]
-mod servers;
 mod service;
-mod site_users;
+mod sites;
 mod start;
-#[path = "../../../site/src/link/trial.rs"]
-mod trial;
 mod versions;
 
 use std::io::{self, IsTerminal};
-use std::os::unix::process::CommandExt;
-use std::process::{Command, ExitCode};
-use std::thread;
+use std::process::ExitCode;
+use std::sync::mpsc::{self, Receiver};
 use std::time::{Duration, Instant};
 
-use cfgstore_client::{Options, join_token};
+use cfgstore_client::Options;
+use cfgstore_site::access::{Launcher, thread_with_result};
+use cfgstore_site::link::mark_other_pools;
+use cfgstore_site::php::probe::{ask_all, launcher};
+use cfgstore_site::php::{HostPhp, Program, Scope};
 
 use crate::arguments::{Connection, DoctorCommand};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::progress::Progress;
 use crate::time::seconds;
-use crate::views::links::Examiner;
-use external::{Runner, thread_with_result};
 use finding::{Check, Report, Store};
-use program::Program;
-
-/// A probe makes at most this many calls one after another, each within --timeout.
-const CALLS_PER_PROBE: u32 = 8;
-/// The time that a process gets in addition to --timeout, to start on a busy host.
-const START_TIME: Duration = Duration::from_secs(10);
-const PARALLEL_PROBES: usize = 16;
-
-pub const EXAMINER: Examiner = Examiner {
-    links: links::examine_new,
-    command_line: servers::command_line,
-    servers: servers::running,
-    run: script::run,
-};
 
 pub async fn run(
     connection: &Connection,
@@ -73,7 +40,7 @@ pub async fn run(
 ) -> Result<ExitCode, Failure> {
     let DoctorCommand::Doctor { probe } = command;
     if probe {
-        output.json(&probe::run(connection).await?)?;
+        probe::run(connection, output).await?;
         return Ok(ExitCode::SUCCESS);
     }
     // A prompt for the password must come before the spinner, and has no time limit.
@@ -88,82 +55,85 @@ pub async fn run(
 
 fn examine(connection: &Connection, options: Option<Result<Options, String>>) -> Report {
     let timeout = seconds(connection.timeout);
-    let runner = Runner::new(timeout.saturating_add(START_TIME));
     let mut report = Report::default();
-    let mut programs = Vec::from_iter(php::command_line(&runner, &mut report));
-    programs.extend(fpm::pools(&runner, &mut report));
-    php::examine_apache(&mut report);
-    programs.extend(python::module(&runner, &mut report));
-    site_users::mark_other_pools(&mut programs);
-    versions::examine_installed(&programs, &runner, &mut report);
+    let php = find_programs(timeout, &mut report);
 
-    let connection = connection.clone();
-    let (tell_options, told_options) = std::sync::mpsc::channel();
-    let own = thread_with_result(move || {
-        let options = options.unwrap_or_else(|| probe::options_of_cfgctl(&connection));
-        let _ = tell_options.send(options.clone().ok());
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        let runtime = runtime.map_err(|error| format!("cannot be started: {error}"))?;
-        Ok(runtime.block_on(probe::examine(Program::cfgctl(), &connection, options, true)))
-    });
     let began = Instant::now();
-    let others = run_probes(&programs, timeout);
-    let answer = own.recv_timeout(probe_limit(timeout).saturating_sub(began.elapsed()));
+    let (own_options, own_report) = start_own_probe(connection.clone(), options);
+    let others = run_probes(&php.programs, timeout);
+    let time_left = launcher(timeout).limit().saturating_sub(began.elapsed());
+    let answer = own_report.recv_timeout(time_left);
     let answer = answer.unwrap_or_else(|_| Err("did not finish in time".to_owned()));
     let mut own = answer.unwrap_or_else(|why| failed_probe("cfgctl", &why));
+
     if let Some(server) = &own.local_server.take() {
-        site_users::examine(server, &programs, &mut own);
+        sites::examine_privacy(server, &php, &mut own);
     }
     report.extend(own);
     others.into_iter().for_each(|other| report.extend(other));
-    links::examine_all(
-        &programs,
-        told_options.try_recv().ok().flatten().as_ref(),
-        timeout,
-        &mut report,
-    );
-    config_cache::examine(&programs, &mut report);
+
+    sites::examine_links(&php, own_options.try_recv().ok().as_ref(), timeout, &mut report);
+    sites::examine_caches(&php, &mut report);
     compare_stores(&mut report);
     versions::compare(&mut report);
     report
 }
 
-fn probe_limit(timeout: Duration) -> Duration {
-    timeout.saturating_mul(CALLS_PER_PROBE).saturating_add(START_TIME)
+/// Python is among the programs of the result.
+fn find_programs(timeout: Duration, report: &mut Report) -> HostPhp {
+    let launcher = Launcher::new(timeout);
+    let everything = Scope {
+        command_line: true,
+        servers: true,
+    };
+    let mut php = HostPhp::examine(everything, &launcher);
+
+    for finding in &php.findings {
+        report.advise(finding.advice());
+    }
+    let of_command_line = php.version.iter().map(|version| ("php", version));
+    let of_servers = php
+        .server_versions
+        .iter()
+        .map(|(name, version)| (name.as_str(), version));
+    for (program, version) in of_command_line.chain(of_servers) {
+        report.version(&format!("the extension of {program}"), version);
+    }
+
+    php.programs.extend(python::module(&launcher, report));
+    mark_other_pools(&mut php.programs);
+    versions::examine_installed(&php.programs, &launcher, report);
+    php
+}
+
+/// Returns receivers for the options of cfgctl, if they are valid, and for its report.
+fn start_own_probe(
+    connection: Connection,
+    options: Option<Result<Options, String>>,
+) -> (Receiver<Options>, Receiver<Result<Report, String>>) {
+    let (sender, receiver) = mpsc::channel();
+    let report = thread_with_result(move || {
+        let options = options.unwrap_or_else(|| probe::options_of_cfgctl(&connection));
+        if let Ok(options) = &options {
+            let _ = sender.send(options.clone());
+        }
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        let runtime = runtime.map_err(|error| format!("cannot be started: {error}"))?;
+        Ok(runtime.block_on(probe::examine(Program::cfgctl(), &connection, options, true)))
+    });
+    (receiver, report)
 }
 
 fn run_probes(programs: &[Program], timeout: Duration) -> Vec<Report> {
     let mut reports = Vec::new();
-    for programs in programs.chunks(PARALLEL_PROBES) {
-        thread::scope(|scope| {
-            let start = |program| scope.spawn(move || run_probe(program, timeout));
-            for probe in programs.iter().map(start).collect::<Vec<_>>() {
-                reports.push(probe.join().expect("running a probe does not panic"));
-            }
-        });
+    for (program, answer) in programs.iter().zip(ask_all(programs, timeout)) {
+        let mut report = answer.unwrap_or_else(|why| failed_probe(&program.name, &why.to_string()));
+        if program.has_untrusted_variables() && program.uid() != Some(cfgstore_os::effective_user_id()) {
+            report.distrust(&program.name);
+        }
+        reports.push(report);
     }
     reports
-}
-
-fn run_probe(program: &Program, timeout: Duration) -> Report {
-    let mut command = Command::new("/proc/self/exe");
-    command.args([
-        "doctor",
-        "--probe",
-        "--timeout",
-        &timeout.as_secs_f64().to_string(),
-    ]);
-    command.env_clear().envs(program.environment.iter().flatten());
-    if let Some(pool) = &program.pool {
-        // php-fpm hides its environment, which in a container is also this one. A probe never joins.
-        command.envs(join_token::is_set().then_some((join_token::VARIABLE, "hidden")));
-        // The server and the client find the access rule of a pool by this title.
-        command.arg0(format!("php-fpm: pool {pool}")).current_dir("/");
-    }
-    let input = serde_json::to_vec(program).expect("a program consists of strings and numbers");
-    let answer = external::output_of(&mut command, input, probe_limit(timeout));
-    let report = answer.and_then(|json| serde_json::from_str(&json).map_err(|_| "gave no report".to_owned()));
-    report.unwrap_or_else(|why| failed_probe(&program.name, &why))
 }
 
 fn failed_probe(program: &str, why: &str) -> Report {

@@ -27,7 +27,7 @@ use cfgstore_usage::container::MainWorker;
 use crate::arguments::{Connection, Entrypoint};
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::views::local::failed;
+use crate::steps::local::failed;
 use crate::{stderr, sys};
 use application::Application;
 use directory::Directory;

@@ -2,15 +2,9 @@
 
 mod access;
 mod clean;
-#[path = "../../../site/src/application/compose.rs"]
-mod compose;
 mod explain;
 mod export;
-#[path = "../../../site/src/application/sources.rs"]
-mod framework;
 mod import;
-#[path = "../../../site/src/php/jobs.rs"]
-mod jobs;
 mod keys;
 mod links;
 mod list;
@@ -19,8 +13,6 @@ mod reading;
 mod reveals;
 mod run;
 mod setup;
-#[path = "../../../site/src/application/record.rs"]
-mod site;
 mod status;
 mod variables;
 mod write;
@@ -32,12 +24,10 @@ use crate::arguments::env::{EnvCommand, FilesCommand};
 use crate::clients::connect;
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::views::links::Examiner;
 
 pub async fn run(
     connection: &Connection,
     command: EnvCommand,
-    examiner: Examiner,
     output: &mut Output,
 ) -> Result<ExitCode, Failure> {
     let done = match command {
@@ -51,12 +41,12 @@ pub async fn run(
             export::run(&connect(connection)?, &arguments, output).await
         }
         EnvCommand::Secrets(command) => keys::run(&connect(connection)?, command, output).await,
-        EnvCommand::Links(command) => links::run(connection, command, examiner, output).await,
-        EnvCommand::Setup(arguments) => setup::run(connection, &arguments, examiner, output).await,
-        EnvCommand::Clean(arguments) => clean::run(connection, &arguments, examiner, output).await,
-        EnvCommand::Status(arguments) => status::run(connection, &arguments, examiner, output).await,
-        EnvCommand::Override(arguments) => overrides::run(connection, &arguments, examiner, output),
-        EnvCommand::Explain(arguments) => explain::run(connection, &arguments, examiner, output),
+        EnvCommand::Links(command) => links::run(connection, command, output).await,
+        EnvCommand::Setup(arguments) => setup::run(connection, &arguments, output).await,
+        EnvCommand::Clean(arguments) => clean::run(connection, &arguments, output).await,
+        EnvCommand::Status(arguments) => status::run(connection, &arguments, output).await,
+        EnvCommand::Override(arguments) => overrides::run(connection, &arguments, output),
+        EnvCommand::Explain(arguments) => explain::run(connection, &arguments, output),
         EnvCommand::Variables(command) => variables::run(&connect(connection)?, command, output).await,
     };
     done.map(|()| ExitCode::SUCCESS)

@@ -18,7 +18,7 @@ use crate::failure::Failure;
 use crate::output::Output;
 use crate::prefixes::is_promotion_list;
 use crate::stderr;
-use crate::views::{check, hints};
+use crate::steps::{check, hints};
 
 pub async fn run(client: &Client, command: FlagCommand, output: &mut Output) -> Result<ExitCode, Failure> {
     match command {

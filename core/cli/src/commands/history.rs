@@ -15,7 +15,7 @@ use crate::clients::{connect_as_stored, live_keyring};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::stderr;
-use crate::views::hints;
+use crate::steps::hints;
 
 pub async fn run(
     connection: &Connection,

@@ -10,8 +10,8 @@ use tokio::time::{sleep, timeout};
 
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::views::health;
-use crate::views::hosts::{cell, discover, state, to_json};
+use crate::steps::health;
+use crate::steps::hosts::{cell, discover, state, to_json};
 
 /// How long hosts get to report the current revision, so that healthy ones do not appear to be behind.
 const REFRESH_TIME: Duration = Duration::from_secs(1);

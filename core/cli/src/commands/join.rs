@@ -16,9 +16,9 @@ use crate::arguments::{ClusterCreate, Connection, Join};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::progress::Progress;
-use crate::views::host_server::expected_place;
-use crate::views::local::{LocalServer, become_owner, host_paths, lock_stopped};
+use crate::steps::local::{LocalServer, become_owner, host_paths, lock_stopped};
 use crate::{clients, input, question};
+use cfgstore_site::host_server::expected_place;
 
 const ROTATION_POLLS: usize = 15;
 const TWO_MEMBERS: &str = "\nOnly one of the two remaining members votes, so add a third soon.";

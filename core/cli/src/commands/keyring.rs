@@ -25,7 +25,7 @@ pub async fn run(
 ) -> Result<(), Failure> {
     if let KeyringCommand::New { patterns, .. } | KeyringCommand::AddPattern { patterns } = &command {
         for pattern in patterns {
-            crate::views::paths::warn_if_field(None, pattern.as_bytes(), output).await;
+            crate::steps::paths::warn_if_field(None, pattern.as_bytes(), output).await;
         }
     }
     if let KeyringCommand::New { id, patterns } = command {

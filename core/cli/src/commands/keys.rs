@@ -15,11 +15,11 @@ use crate::clients::seals;
 use crate::failure::Failure;
 use crate::input::Input;
 use crate::output::Output;
+use crate::steps::check::{Check, refuse_if};
+use crate::steps::paths::{self, Shape};
+use crate::steps::wait::{Waiter, report_written};
+use crate::steps::{hints, proposal};
 use crate::time::seconds;
-use crate::views::check::{Check, refuse_if};
-use crate::views::paths::{self, Shape};
-use crate::views::wait::{Waiter, report_written};
-use crate::views::{hints, proposal};
 
 /// Returns the warnings about which `put`, `set` and `unset` ask at a terminal.
 fn questions(yes: bool, output: &Output) -> &'static [Kind] {

@@ -1,4 +1,4 @@
-//! One module for each command or family of commands. None imports another: what two share belongs in `views` or below.
+//! One module for each command or family of commands. None imports another: what two share belongs in `steps` or below.
 
 mod backup;
 mod browse;
@@ -111,7 +111,7 @@ pub async fn run(arguments: Arguments, output: &mut Output) -> Result<ExitCode, 
         Command::Flag(command) => {
             return flags::run(&connect_with_keyring(connection)?, command, output).await;
         }
-        Command::Env(command) => return env::run(connection, command, doctor::EXAMINER, output).await,
+        Command::Env(command) => return env::run(connection, command, output).await,
         Command::Entrypoint(_) => unreachable!("it runs without a runtime"),
         Command::Promote(command) => return promote::run(connection, command, output).await,
         Command::Browse(command) => return browse::run(connection, command, output).await,

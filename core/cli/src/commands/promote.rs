@@ -19,9 +19,9 @@ use cfgstore_releases::Candidate;
 use crate::arguments::{Connection, Promote, PromoteCommand};
 use crate::failure::Failure;
 use crate::output::Output;
+use crate::steps::check::{self, Check};
+use crate::steps::proposal;
 use crate::value::to_line;
-use crate::views::check::{self, Check};
-use crate::views::proposal;
 use sides::{Side, Sides};
 
 const NOT_PRUNED: Reason = Reason("not_pruned", "is only in the target; --prune deletes it");
@@ -209,6 +209,6 @@ async fn report_proposed(
         return proposal::report_proposed(client, set, output).await;
     }
     check::print(&set.warnings);
-    crate::views::change_set::text::warn_of_timelines(client, set);
+    crate::print::change_set::text::warn_of_timelines(client, set);
     Ok(ExitCode::SUCCESS)
 }

@@ -7,10 +7,10 @@ use crate::arguments::ProtectCommand;
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::prefixes::is_open_ended;
+use crate::print::rules::{rule_json, rule_line};
+use crate::steps::hints;
+use crate::steps::paths::warn_if_field;
 use crate::value::to_line;
-use crate::views::hints;
-use crate::views::paths::warn_if_field;
-use crate::views::rules::{rule_json, rule_line};
 
 pub async fn run(client: &Client, command: ProtectCommand, output: &mut Output) -> Result<(), Failure> {
     match command {

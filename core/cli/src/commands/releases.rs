@@ -10,9 +10,9 @@ use cfgstore_client::{
 use crate::arguments::{Follow, ReleaseCommand};
 use crate::failure::Failure;
 use crate::output::Output;
+use crate::print::change_set::json::Summary;
 use crate::retry;
-use crate::views::change_set::json::Summary;
-use crate::views::proposal::{explain_refusal, warn};
+use crate::steps::proposal::{explain_refusal, warn};
 use follow::Follower;
 
 pub async fn run(client: &Client, command: ReleaseCommand, output: &mut Output) -> Result<(), Failure> {

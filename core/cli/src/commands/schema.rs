@@ -14,9 +14,9 @@ use crate::clients::{connect, connect_with_keyring, seals};
 use crate::failure::Failure;
 use crate::input::{Input, is_json};
 use crate::output::Output;
-use crate::views::hints;
-use crate::views::paths::{refuse_path, warn_if_field};
-use crate::views::rules::violation_line;
+use crate::print::rules::violation_line;
+use crate::steps::hints;
+use crate::steps::paths::{refuse_path, warn_if_field};
 use crate::{stderr, value};
 
 pub async fn run(

@@ -15,8 +15,8 @@ use crate::arguments::{Connection, Restore, SnapshotCommand};
 use crate::clients::connect_running;
 use crate::failure::Failure;
 use crate::output::{Output, human_bytes};
+use crate::print::restore::{warn_of_keys, warn_of_users};
 use crate::progress::Progress;
-use crate::views::restore::{warn_of_keys, warn_of_users};
 
 pub async fn run(
     connection: &Connection,

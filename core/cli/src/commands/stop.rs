@@ -16,7 +16,7 @@ use crate::arguments::{Connection, Stop};
 use crate::endpoints::Failures;
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::server_process::{Process, is_server};
+use crate::server_process::{self, Process, is_server};
 use crate::sys;
 use crate::time::seconds;
 
@@ -145,7 +145,7 @@ async fn find_server(dir: &Path) -> Result<Option<Process>, Failure> {
         if cfgstore_os::try_lock(&lock).map_err(|error| failed(dir, &error))? {
             return Ok(None);
         }
-        holder = Process::locking(&lock).map_err(|error| failed(dir, &error))?;
+        holder = server_process::locking(&lock).map_err(|error| failed(dir, &error))?;
         if holder.as_ref().is_some_and(is_server) {
             return Ok(holder);
         }

@@ -11,7 +11,7 @@ use crate::arguments::{CreateToken, TokenCommand};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::prefixes::is_open_ended;
-use crate::views::tokens::{creator, expiry, to_json};
+use crate::print::tokens::{creator, expiry, to_json};
 
 pub async fn run(client: &Client, command: TokenCommand, output: &mut Output) -> Result<(), Failure> {
     match command {

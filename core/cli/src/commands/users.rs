@@ -14,8 +14,8 @@ use crate::clients::options;
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::security::new_password;
+use crate::steps::left_behind::left_behind;
 use crate::value::{to_line, to_text};
-use crate::views::left_behind::left_behind;
 
 const ROOT: &str = "root";
 /// The smallest key, and also the end of a range that has no end.
@@ -255,7 +255,7 @@ pub async fn role(client: &Client, command: RoleCommand, output: &mut Output) ->
         RoleCommand::GrantPermission { role, access, keys } => {
             let permission = permission(access, keys)?;
             client.grant_permission(&role, &permission).await?;
-            crate::views::paths::warn_if_field(Some(client), &permission.key, output).await;
+            crate::steps::paths::warn_if_field(Some(client), &permission.key, output).await;
             output.print(format!("Role {role} updated"), json!({ "updated": role }))
         }
         RoleCommand::RevokePermission { role, keys } => {

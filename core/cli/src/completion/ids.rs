@@ -9,7 +9,7 @@ use clap::Command;
 use clap_complete::engine::{ArgValueCompleter, CompletionCandidate};
 
 use super::store;
-use crate::views::change_set::text::title;
+use crate::print::change_set::text::title;
 
 /// The size of one page of the listing, which begins with the newest.
 const MAX_IDS: usize = 100;

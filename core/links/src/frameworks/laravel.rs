@@ -97,7 +97,8 @@ pub fn is_in_use(application: &Path) -> bool {
 
 /// Returns the file, such as `.env.production`, that Laravel loads in place of `.env` once `APP_ENV` comes from outside.
 pub fn own_dotenv(app_env: Option<&str>, exists: impl Fn(&str) -> bool) -> Option<String> {
-    Some(format!(".env.{}", app_env?)).filter(|it| exists(it))
+    let app_env = app_env.filter(|name| super::stays_in_folder(name))?;
+    Some(format!(".env.{app_env}")).filter(|file| exists(file))
 }
 
 /// Returns whether Vite or Mix reads a variable. They take it from `.env` themselves.

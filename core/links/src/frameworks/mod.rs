@@ -5,6 +5,7 @@ pub mod codeigniter;
 pub mod composer;
 mod doctrine;
 pub mod drupal;
+mod framework;
 pub mod laravel;
 pub(crate) mod phinx;
 pub mod symfony;
@@ -14,6 +15,7 @@ pub mod wordpress;
 use std::path::Path;
 
 use crate::{Command, app_env, is_in};
+pub use framework::{Dotenv, Framework};
 
 /// A program that works on a site, and may be installed outside of it.
 pub(crate) struct Tool {
@@ -62,18 +64,9 @@ pub(crate) fn is_site_file(file: &Path) -> bool {
     known.any(|it| file.ends_with(it)) && !phinx::is_own_code(file) || drupal::is_settings(file)
 }
 
-/// Returns the names of the dotenv files that an application looks for under an `APP_ENV`. A later one wins.
-pub(crate) fn dotenv_files(application: &Path, app_env: Option<&str>) -> Vec<String> {
-    let exists = |name: &str| application.join(name).is_file();
-    if laravel::is_in_use(application) {
-        vec![laravel::own_dotenv(app_env, exists).unwrap_or_else(|| ".env".into())]
-    } else if symfony::is_in_use(application) {
-        symfony::dotenv_files(app_env, exists)
-    } else if cakephp::is_in_use(application) && exists(cakephp::DOTENV) {
-        vec![cakephp::DOTENV.into()]
-    } else {
-        wordpress::BEDROCK_FILES.map(String::from).into()
-    }
+/// Returns whether an `APP_ENV` can be a part of a file's name. A site could otherwise name any file with it.
+fn stays_in_folder(app_env: &str) -> bool {
+    !app_env.split('/').any(|part| part == "..")
 }
 
 /// Returns whether a class belongs to phpdotenv or Symfony's Dotenv.

@@ -58,7 +58,7 @@ pub fn loads_local(app_env: Option<&str>) -> bool {
 
 /// Returns the files that it loads last.
 pub fn own_dotenv(app_env: &str) -> Vec<String> {
-    if app_env == "local" {
+    if app_env == "local" || !super::stays_in_folder(app_env) {
         return Vec::new();
     }
     vec![format!(".env.{app_env}"), format!(".env.{app_env}.local")]

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use cfgstore_client::environment::Name;
 use cfgstore_client::host::HostPaths;
-use cfgstore_client::{Error, ErrorKind, Result};
-use cfgstore_mirror::Snapshot;
+use cfgstore_client::{Error, ErrorKind, Result, trust};
+use cfgstore_mirror::{ReadError, Reader, Snapshot};
 use cfgstore_saved::{Folder, SavedCopy, SealedOverrides};
 
 use super::outage::is_outage;
@@ -60,7 +60,7 @@ impl Source {
                 self.reader = Some(reader);
                 return Ok(None);
             }
-            Err(error) if error.kind == ErrorKind::Denied => return Ok(None),
+            Err(error) if error.kind == ErrorKind::Denied && self.distrust().is_none() => return Ok(None),
             _ => {}
         }
         match self.saved_copy(environment) {
@@ -85,15 +85,30 @@ impl Source {
             .advance(coarse_now_ms(), MinRevision::default(), wait)
         {
             Ok(_) => true,
-            Err(error) => error.kind == ErrorKind::Denied && is_bound(&self.socket),
+            Err(error) => {
+                error.kind == ErrorKind::Denied && is_bound(&self.socket) && self.distrust().is_none()
+            }
         }
     }
 
     /// Returns the copy if [`Source::advance`] has failed because the mirror is gone, and otherwise that error.
     pub fn saved_after(&self, error: Error, environment: &Name) -> Result<SavedCopy> {
-        match is_outage(&error) {
-            true => self.saved_copy(environment)?.ok_or(error),
-            false => Err(error),
+        if is_outage(&error) || (error.kind == ErrorKind::Denied && self.distrust().is_some()) {
+            self.saved_copy(environment)?.ok_or(error)
+        } else {
+            Err(error)
+        }
+    }
+
+    /// Says why the mirror is not trusted. It then counts as absent, because any user can create its folder while the
+    /// server is down.
+    pub fn distrust(&self) -> Option<Error> {
+        let is_untrusted = trust::check(&self.mirror_path).is_err()
+            || matches!(Reader::open(&self.mirror_path), Err(ReadError::Untrusted { .. }));
+        if is_untrusted {
+            open(&self.mirror_path).err()
+        } else {
+            None
         }
     }
 

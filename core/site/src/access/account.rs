@@ -1,15 +1,23 @@
-//! Users, permissions and file systems of this host.
+//! A unix user, and what the kernel lets it do.
 
-use std::ffi::{CStr, CString, OsStr};
+use std::fs::File;
 use std::io;
-use std::mem::MaybeUninit;
-use std::os::unix::ffi::OsStrExt;
-use std::os::unix::process::CommandExt;
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::sync::mpsc;
+use std::time::Duration;
 
-use cfgstore_os::User;
+use cfgstore_os::{User, effective_user_id};
+use rustix::fs::{Access, AtFlags, CWD, accessat};
+use rustix::process::{Gid, Uid};
+use rustix::thread::{set_thread_groups, set_thread_res_gid, set_thread_res_uid};
 use serde::{Deserialize, Serialize};
+
+use super::sys::{self, Credentials};
+
+const NOBODY: u32 = 65_534;
+/// The time for the files that are opened with a user's rights. They may be on a file system that hangs.
+const TIME_LIMIT: Duration = Duration::from_secs(20);
 
 /// A unix user and its primary group.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -18,6 +26,9 @@ pub struct Account {
     pub gid: u32,
     pub name: String,
     pub home: Option<String>,
+    /// Groups that its running processes have, and that the user database may lack.
+    #[serde(skip)]
+    pub further_groups: Vec<u32>,
 }
 
 impl Account {
@@ -28,6 +39,7 @@ impl Account {
             gid: uid,
             name: uid.to_string(),
             home: None,
+            further_groups: Vec::new(),
         })
     }
 
@@ -39,82 +51,88 @@ impl Account {
         }
     }
 
+    /// Returns the user who has only the rights of everybody.
+    pub fn nobody() -> Account {
+        Account::with_id(NOBODY)
+    }
+
     fn of(user: User) -> Account {
         Account {
             uid: user.uid,
             gid: user.gid,
             name: user.name,
             home: Some(user.home),
+            further_groups: Vec::new(),
         }
     }
 
-    /// Makes a child of root run as that user, without supplementary groups and without access to root's terminal.
-    pub fn apply_to(&self, command: &mut Command) {
-        let leave_terminal = || Ok(rustix::process::setsid().map(drop)?);
-        // SAFETY: `leave_terminal` makes one async-signal-safe call and allocates nothing.
-        unsafe { command.uid(self.uid).gid(self.gid).pre_exec(leave_terminal) };
-    }
-
-    /// Like [`Account::apply_to`], with the user's other groups, as php-fpm gives them to its workers.
-    pub fn apply_with_groups(&self, command: &mut Command) {
-        const MAX_GROUPS: libc::c_int = 65_536;
-        let (name, uid, gid) = (
-            CString::new(self.name.as_str()).unwrap_or_default(),
-            self.uid,
-            self.gid,
-        );
-        let (mut groups, mut count) = (vec![gid; MAX_GROUPS as usize], MAX_GROUPS);
-        // SAFETY: `name` is a C string, and `groups` has room for `count` ids.
-        unsafe { libc::getgrouplist(name.as_ptr(), gid, groups.as_mut_ptr(), &raw mut count) };
-        groups.truncate(count.unsigned_abs() as usize);
-        // SAFETY: the closure only makes system calls, with a list and its length.
-        unsafe {
-            command.pre_exec(move || {
-                rustix::process::setsid()?;
-                match libc::setgroups(groups.len(), groups.as_ptr()) == 0
-                    && libc::setgid(gid) == 0
-                    && libc::setuid(uid) == 0
-                {
-                    true => Ok(()),
-                    false => Err(io::Error::last_os_error()),
-                }
-            });
+    pub(super) fn credentials(&self) -> Credentials {
+        let mut groups = sys::groups_of(&self.name, self.gid);
+        groups.extend(&self.further_groups);
+        Credentials {
+            uid: self.uid,
+            gid: self.gid,
+            groups,
         }
     }
 
     /// Makes this process that user for good, with the user's groups. Only root can do that.
     pub fn assume(&self) -> io::Result<()> {
-        let name = CString::new(self.name.as_str())?;
-        // SAFETY: `name` is a C string, and the other arguments are numbers.
-        let failed = unsafe {
-            libc::initgroups(name.as_ptr(), self.gid) != 0
-                || libc::setgid(self.gid) != 0
-                || libc::setuid(self.uid) != 0
+        sys::assume(&self.credentials())
+    }
+
+    /// Runs `work` in a thread that has only this user's rights, so the kernel decides what it can open.
+    ///
+    /// # Errors
+    /// Fails unless this process is root or that user, and after a time limit.
+    pub fn with_rights<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
+        let credentials = (self.uid != effective_user_id()).then(|| self.credentials());
+        let (sender, receiver) = mpsc::channel();
+        std::thread::spawn(move || {
+            let restricted = credentials.as_ref().map_or(Ok(()), restrict_this_thread);
+            sender.send(restricted.map(|()| work())).is_ok()
+        });
+        receiver
+            .recv_timeout(TIME_LIMIT)
+            .map_err(|_| io::ErrorKind::TimedOut)?
+    }
+
+    /// Asks the kernel whether this user can read a file or folder. Only root gets an answer about another user.
+    pub fn can_read(&self, path: &Path) -> Option<bool> {
+        self.can_read_any(vec![path.to_owned()])
+    }
+
+    /// Like [`Account::can_read`], for at least one of several paths.
+    pub fn can_read_any(&self, paths: Vec<PathBuf>) -> Option<bool> {
+        let can_open = |path: &PathBuf| {
+            // To open a pipe or a device could have an effect.
+            let is_ordinary = path
+                .metadata()
+                .is_ok_and(|found| found.is_file() || found.is_dir());
+            let flags = libc::O_NONBLOCK | libc::O_NOCTTY;
+            is_ordinary && File::options().read(true).custom_flags(flags).open(path).is_ok()
         };
-        if failed {
-            Err(io::Error::last_os_error())
-        } else {
-            Ok(())
-        }
+        self.with_rights(move || paths.iter().any(can_open)).ok()
+    }
+
+    /// Asks the kernel whether this user can change a file, or add one to a folder.
+    pub fn can_write(&self, path: &Path) -> Option<bool> {
+        let path = path.to_owned();
+        let can_open = move || {
+            if path.is_dir() {
+                return accessat(CWD, &path, Access::WRITE_OK, AtFlags::EACCESS).is_ok();
+            }
+            let flags = libc::O_NONBLOCK | libc::O_NOCTTY;
+            path.is_file() && File::options().write(true).custom_flags(flags).open(path).is_ok()
+        };
+        self.with_rights(can_open).ok()
     }
 }
 
-/// Returns the sorted paths that match a shell pattern. It fails if a directory cannot be read.
-pub fn glob(pattern: &Path) -> io::Result<Vec<PathBuf>> {
-    let pattern = CString::new(pattern.as_os_str().as_bytes())?;
-    let mut found = MaybeUninit::<libc::glob_t>::zeroed();
-    // SAFETY: the pattern is a C string, and a zeroed struct is a valid empty result. The call stores `gl_pathc` C
-    // strings, which are copied before they are freed.
-    unsafe {
-        let status = libc::glob(pattern.as_ptr(), libc::GLOB_ERR, None, found.as_mut_ptr());
-        let error = io::Error::last_os_error();
-        let found = found.assume_init_mut();
-        let path = |index| OsStr::from_bytes(CStr::from_ptr(*found.gl_pathv.add(index)).to_bytes()).into();
-        let paths = (0..found.gl_pathc).map(path).collect();
-        libc::globfree(found);
-        match status {
-            0 | libc::GLOB_NOMATCH => Ok(paths),
-            _ => Err(error),
-        }
-    }
+/// The real and the saved user stay root, so the other user can neither signal nor trace this process.
+fn restrict_this_thread(credentials: &Credentials) -> io::Result<()> {
+    let groups = Vec::from_iter(credentials.groups.iter().map(|gid| Gid::from_raw(*gid)));
+    set_thread_groups(&groups)?;
+    set_thread_res_gid(None, Gid::from_raw(credentials.gid), None)?;
+    Ok(set_thread_res_uid(None, Uid::from_raw(credentials.uid), None)?)
 }

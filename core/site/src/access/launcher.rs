@@ -1,95 +1,290 @@
-//! Runs other programs, within a time limit. Root runs only those that no other user controls.
+//! Starts every program, with a time limit. Root runs only those that no other user can change.
 
 use std::collections::BTreeMap;
 use std::env;
 use std::ffi::OsString;
-use std::io::{Read, Write};
-use std::os::unix::fs::MetadataExt;
+use std::fs;
+use std::io::{self, Read, Write};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
+use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::mpsc;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use cfgstore_os::effective_user_id;
+use rustix::process::{Pid, Signal, kill_process_group};
 
-use crate::sys::host::Account;
+use super::account::Account;
+use super::sys;
+use super::trust::is_safe_to_use;
 
-const MAX_OUTPUT_BYTES: u64 = 4 << 20;
+/// The time that a process gets in addition to --timeout, to start on a busy host.
+const START_TIME: Duration = Duration::from_secs(10);
 /// The time that a process has to exit after it has closed its output.
 const EXIT_TIME: Duration = Duration::from_secs(10);
 const EXIT_POLL: Duration = Duration::from_millis(2);
-const MAX_LINKS: u32 = 16;
+const MAX_OUTPUT_BYTES: u64 = 4 << 20;
 /// The variables that tell PHP and Python where to find settings and code.
 const SEARCH_PATHS: [&str; 5] = ["HOME", "PATH", "PHPRC", "PHP_INI_SCAN_DIR", "PYTHONPATH"];
+const THIS_PROGRAM: &str = "/proc/self/exe";
 
-/// What to do if a program could not be asked.
-pub const REMEDY: &str = "check that it runs, or run `cfgctl doctor` as its owner";
+/// Why a program gave no answer.
+#[derive(Debug)]
+pub enum LaunchError {
+    /// Another user can change this program or directory, so root does not use it.
+    Untrusted(PathBuf),
+    NotStarted(PathBuf, io::Error),
+    Failed(PathBuf, ExitStatus),
+    TimedOut(PathBuf, Duration),
+}
 
-pub struct Runner {
+/// One start of a program.
+pub struct Launch {
+    pub program: PathBuf,
+    pub arguments: Vec<OsString>,
+    /// Its whole environment.
+    pub variables: BTreeMap<OsString, OsString>,
+    pub directory: PathBuf,
+    /// What it has in place of its path, as its first argument.
+    pub title: Option<String>,
+    pub input: Vec<u8>,
+}
+
+impl Launch {
+    /// Begins without variables, in the root directory.
+    pub fn of(program: impl Into<PathBuf>, arguments: &[&str]) -> Launch {
+        Launch {
+            program: program.into(),
+            arguments: arguments.iter().map(OsString::from).collect(),
+            variables: BTreeMap::new(),
+            directory: "/".into(),
+            title: None,
+            input: Vec::new(),
+        }
+    }
+
+    /// Like [`Launch::of`], for `cfgctl` itself.
+    pub fn of_cfgctl(arguments: &[&str]) -> Launch {
+        Launch::of(THIS_PROGRAM, arguments)
+    }
+
+    pub fn set(&mut self, name: impl Into<OsString>, value: impl Into<OsString>) {
+        self.variables.insert(name.into(), value.into());
+    }
+}
+
+/// Starts programs as one user.
+#[derive(Clone)]
+pub struct Launcher {
     limit: Duration,
     /// `None` for the user of the command.
     account: Option<Account>,
 }
 
-impl Runner {
-    pub fn new(limit: Duration) -> Runner {
-        Runner { limit, account: None }
+impl Launcher {
+    /// `timeout` is the time for one call to the store, as in --timeout.
+    pub fn new(timeout: Duration) -> Launcher {
+        Launcher::with_limit(timeout.saturating_add(START_TIME))
     }
 
-    /// Returns a runner whose programs run as `account`, if this process is root.
-    pub fn as_user(&self, account: &Account) -> Runner {
-        Runner {
+    pub fn with_limit(limit: Duration) -> Launcher {
+        Launcher { limit, account: None }
+    }
+
+    pub fn limit(&self) -> Duration {
+        self.limit
+    }
+
+    /// Returns a launcher whose programs run as `account`, if this process is root.
+    pub fn as_user(&self, account: &Account) -> Launcher {
+        let changes_user = effective_user_id() == 0 && account.uid != 0;
+        Launcher {
             limit: self.limit,
-            account: (effective_user_id() == 0 && account.uid != 0).then(|| account.clone()),
+            account: changes_user.then(|| account.clone()),
         }
     }
 
-    /// Returns the standard output of a program, or a sentence that says why there is none.
-    pub fn run(&self, program: &Path, arguments: &[&str]) -> Result<String, String> {
-        check_safe(program)?;
-        let mut command = Command::new(program);
-        command.args(arguments).current_dir("/");
-        if let Some(account) = &self.account {
-            account.apply_to(command.env_clear());
-        } else if effective_user_id() == 0 {
-            command.env_clear().envs(own_variables());
+    /// Asks an installed program, which finds its settings and code as it would in this shell.
+    pub fn ask(&self, program: &Path, arguments: &[&str]) -> Result<String, LaunchError> {
+        // Any process can claim to be a program, and must not make another user run one of its own.
+        if !is_safe_to_use(program) {
+            return Err(LaunchError::Untrusted(program.into()));
+        }
+
+        let mut launch = Launch::of(program, arguments);
+        if effective_user_id() != 0 {
+            launch.variables.extend(env::vars_os());
+        } else if self.account.is_none() {
+            let own = own_variables().into_iter();
+            launch
+                .variables
+                .extend(own.map(|(name, value)| (name.into(), value.into())));
         }
         for name in SEARCH_PATHS {
-            command.env_remove(name);
-            let Some(list) = env::var_os(name) else { continue };
-            // An empty entry stays. It stands for PHP's default, or for the working directory, which is `/`.
-            let dirs = env::split_paths(&list).map(|dir| std::path::absolute(&dir).unwrap_or(dir));
-            let kept = dirs.filter(|dir| dir.as_os_str().is_empty() || check_search_dir(name, dir).is_ok());
-            command.envs(env::join_paths(kept).map(|list| (name, list)));
+            match safe_search_path(name) {
+                Some(list) => launch.set(name, list),
+                None => drop(launch.variables.remove(&OsString::from(name))),
+            }
         }
-        output_of(&mut command, Vec::new(), self.limit).map_err(|why| format!("{} {why}", program.display()))
+        self.run(launch)
+    }
+
+    /// Returns the standard output of a program that succeeds in time. Its other output may quote secrets, and is
+    /// dropped.
+    pub fn run(&self, launch: Launch) -> Result<String, LaunchError> {
+        let program = launch.program.clone();
+        if self.account.is_none() && program != Path::new(THIS_PROGRAM) && !is_safe_to_use(&program) {
+            return Err(LaunchError::Untrusted(program));
+        }
+
+        let mut child = match self.spawn(&launch) {
+            Ok(child) => child,
+            Err(error) => return Err(LaunchError::NotStarted(program, error)),
+        };
+        let output = exchange(&mut child, launch.input).recv_timeout(self.limit);
+        let ended = output
+            .ok()
+            .and_then(|output| Some((output, wait_for_exit(&mut child)?)));
+
+        match ended {
+            Some((output, status)) if status.success() => Ok(String::from_utf8_lossy(&output).into_owned()),
+            Some((_, status)) => Err(LaunchError::Failed(program, status)),
+            None => {
+                self.kill(&mut child);
+                Err(LaunchError::TimedOut(program, self.limit))
+            }
+        }
+    }
+
+    fn spawn(&self, launch: &Launch) -> io::Result<Child> {
+        let mut command = Command::new(&launch.program);
+        command
+            .args(&launch.arguments)
+            .env_clear()
+            .envs(&launch.variables);
+        command
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::null());
+        if let Some(title) = &launch.title {
+            command.arg0(title);
+        }
+        sys::confine(
+            &mut command,
+            self.account.as_ref().map(Account::credentials),
+            &launch.directory,
+        )?;
+        command.spawn()
+    }
+
+    /// A process that waits for a device can outlive SIGKILL, so it is not waited for.
+    fn kill(&self, child: &mut Child) {
+        if self.account.is_some() {
+            // It leads a group of its own, and keeps its id until it has been waited for.
+            let _ = kill_process_group(Pid::from_child(child), Signal::KILL);
+        }
+        let _ = child.kill();
+    }
+
+    /// Creates a folder that only the user of this launcher's programs can enter, with some files for them.
+    pub fn scratch(&self, files: &[(&str, &[u8])]) -> io::Result<Scratch> {
+        let folder = tempfile::Builder::new()
+            .permissions(PermissionsExt::from_mode(0o700))
+            .tempdir_in(cfgstore_os::scratch_dir())?;
+        let user = self.account.as_ref().map(|account| account.uid);
+
+        for (name, content) in files {
+            let path = folder.path().join(name);
+            if name.ends_with('/') {
+                fs::create_dir(&path)?;
+            } else {
+                fs::write(&path, content)?;
+            }
+            chown(&path, user, None)?;
+        }
+        // From here on, that user could put a symbolic link into it.
+        chown(folder.path(), user, None)?;
+        Ok(Scratch(folder))
     }
 }
 
-/// Fails if a runner leaves a directory out of the variable `name`.
-pub fn check_search_path(name: &str) -> Result<(), String> {
+/// A temporary folder, which is removed when this is dropped.
+pub struct Scratch(tempfile::TempDir);
+
+impl Scratch {
+    pub fn path(&self) -> &Path {
+        self.0.path()
+    }
+}
+
+/// Sends the input and collects the output, in a thread that the caller can give up.
+fn exchange(child: &mut Child, input: Vec<u8>) -> mpsc::Receiver<Vec<u8>> {
+    let pipes = child.stdin.take().zip(child.stdout.take());
+    let (mut stdin, stdout) = pipes.expect("both are pipes");
+    let (sender, receiver) = mpsc::channel();
+    thread::spawn(move || {
+        let _ = stdin.write_all(&input);
+        drop(stdin);
+
+        let mut output = Vec::new();
+        let _ = stdout.take(MAX_OUTPUT_BYTES).read_to_end(&mut output);
+        sender.send(output).is_ok()
+    });
+    receiver
+}
+
+fn wait_for_exit(child: &mut Child) -> Option<ExitStatus> {
+    let deadline = Instant::now() + EXIT_TIME;
+    while Instant::now() < deadline {
+        if let Ok(Some(status)) = child.try_wait() {
+            return Some(status);
+        }
+        thread::sleep(EXIT_POLL);
+    }
+    None
+}
+
+/// Returns the value of a variable such as `PATH`, without the directories that root must not use.
+fn safe_search_path(name: &str) -> Option<OsString> {
+    let list = env::var_os(name)?;
+    // An empty entry stays. It stands for PHP's default, or for the working directory, which is `/`.
+    let folders = env::split_paths(&list).map(|folder| std::path::absolute(&folder).unwrap_or(folder));
+    let kept =
+        folders.filter(|folder| folder.as_os_str().is_empty() || check_search_folder(name, folder).is_ok());
+    env::join_paths(kept).ok()
+}
+
+/// Fails if [`Launcher::ask`] leaves a directory out of the variable `name`.
+pub fn check_search_path(name: &str) -> Result<(), LaunchError> {
     let list = env::var_os(name).unwrap_or_default();
-    let dirs = env::split_paths(&list).flat_map(std::path::absolute);
-    dirs.filter(|dir| dir.exists())
-        .try_for_each(|dir| check_search_dir(name, &dir))
+    let folders = env::split_paths(&list).flat_map(std::path::absolute);
+    folders
+        .filter(|folder| folder.exists())
+        .try_for_each(|folder| check_search_folder(name, &folder))
 }
 
-fn check_search_dir(variable: &str, dir: &Path) -> Result<(), String> {
-    check_safe(dir)?;
-    if ["HOME", "PATH"].contains(&variable) {
-        return Ok(());
+fn check_search_folder(variable: &str, folder: &Path) -> Result<(), LaunchError> {
+    let mut used = vec![folder.to_owned()];
+    if !["HOME", "PATH"].contains(&variable) {
+        // PHP and Python load files from these directories unasked, such as `sitecustomize.py`.
+        used.extend(
+            folder
+                .read_dir()
+                .into_iter()
+                .flatten()
+                .flatten()
+                .map(|entry| entry.path()),
+        );
     }
-    // PHP and Python load files from these directories unasked, such as `sitecustomize.py`.
-    let mut entries = dir.read_dir().into_iter().flatten().flatten();
-    entries.try_for_each(|entry| check_safe(&entry.path()))
+    match used.into_iter().find(|path| !is_safe_to_use(path)) {
+        Some(path) => Err(LaunchError::Untrusted(path)),
+        None => Ok(()),
+    }
 }
 
-fn as_text((name, value): (OsString, OsString)) -> Option<(String, String)> {
-    Some((name.into_string().ok()?, value.into_string().ok()?))
-}
-
-/// Keeps the variables that a client reads. Others, such as `LD_PRELOAD`, must not reach a probe that starts as root.
+/// Keeps the variables that a client reads. Others, such as `LD_PRELOAD`, must not reach a probe.
 pub fn client_variables(all: impl IntoIterator<Item = (String, String)>) -> BTreeMap<String, String> {
     let is_read = |name: &str| {
         name.starts_with("CFGSTORE_")
@@ -101,88 +296,21 @@ pub fn client_variables(all: impl IntoIterator<Item = (String, String)>) -> BTre
 
 /// Returns the variables of this process that a client reads.
 pub fn own_variables() -> BTreeMap<String, String> {
+    let as_text =
+        |(name, value): (OsString, OsString)| Some((name.into_string().ok()?, value.into_string().ok()?));
     client_variables(env::vars_os().filter_map(as_text))
 }
 
 /// Searches the absolute directories of `$PATH`.
 pub fn find_program(name: &str) -> Option<PathBuf> {
-    let dirs = env::var_os("PATH")?;
-    let mut files = env::split_paths(&dirs).map(|dir| dir.join(name));
-    files.find(|file| {
+    let folders = env::var_os("PATH")?;
+    let is_program = |file: &PathBuf| {
         file.is_absolute()
             && file
                 .metadata()
                 .is_ok_and(|found| found.is_file() && found.mode() & 0o111 != 0)
-    })
-}
-
-/// Fails if this process is root, and another user can change what `path` leads to.
-pub fn check_safe(path: &Path) -> Result<(), String> {
-    if effective_user_id() != 0 || is_controlled_by_root(path, MAX_LINKS) {
-        return Ok(());
-    }
-    Err(format!(
-        "root does not use {}, because another user can change it",
-        path.display()
-    ))
-}
-
-fn is_controlled_by_root(path: &Path, links_left: u32) -> bool {
-    let is_safe = |part: &Path| {
-        let Ok(found) = part.symlink_metadata() else {
-            return false;
-        };
-        if found.is_symlink() {
-            let target = part.read_link().map(|target| part.with_file_name(target));
-            let is_safe = |target: PathBuf| links_left > 0 && is_controlled_by_root(&target, links_left - 1);
-            return found.uid() == 0 && target.is_ok_and(is_safe);
-        }
-        let has_other_writers = found.mode() & 0o002 != 0 || (found.mode() & 0o020 != 0 && found.gid() != 0);
-        // In a sticky directory, others can add entries but not replace those of root.
-        let protects_entry = part != path && found.mode() & libc::S_ISVTX != 0;
-        found.uid() == 0 && (!has_other_writers || protects_entry)
     };
-    path.is_absolute() && path.ancestors().all(is_safe)
-}
-
-/// Runs `work` in a thread that nothing waits for, so that the caller can give it up.
-pub fn thread_with_result<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> mpsc::Receiver<T> {
-    let (sender, receiver) = mpsc::channel();
-    thread::spawn(move || sender.send(work()).is_ok());
-    receiver
-}
-
-/// Returns the standard output of a command that succeeds in time. Its other output may quote secrets, and is dropped.
-pub fn output_of(command: &mut Command, input: Vec<u8>, limit: Duration) -> Result<String, String> {
-    command
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::null());
-    crate::sys::terminate_with_parent(command);
-    let mut child = command
-        .spawn()
-        .map_err(|error| format!("cannot be started: {error}"))?;
-    let pipes = child.stdin.take().zip(child.stdout.take());
-    let (mut stdin, stdout) = pipes.expect("both are pipes");
-    let receiver = thread_with_result(move || {
-        let _ = stdin.write_all(&input);
-        drop(stdin);
-        let mut bytes = Vec::new();
-        let _ = stdout.take(MAX_OUTPUT_BYTES).read_to_end(&mut bytes);
-        bytes
-    });
-    let bytes = receiver.recv_timeout(limit);
-    let deadline = Instant::now() + EXIT_TIME;
-    while let Ok(bytes) = &bytes
-        && Instant::now() < deadline
-    {
-        match child.try_wait() {
-            Ok(Some(status)) if status.success() => return Ok(String::from_utf8_lossy(bytes).into_owned()),
-            Ok(Some(status)) => return Err(format!("failed with {status}")),
-            _ => thread::sleep(EXIT_POLL),
-        }
-    }
-    // A process that waits for a device can outlive SIGKILL, so it is not waited for.
-    let _ = child.kill();
-    Err(format!("did not finish within {} s", limit.as_secs()))
+    env::split_paths(&folders)
+        .map(|folder| folder.join(name))
+        .find(is_program)
 }

@@ -1,29 +1,24 @@
 //! Finds an application's live copy, and directories that cover its later copies without a guess in PHP.
 
+use std::io;
 use std::path::{Path, PathBuf};
 
-use cfgstore_client::cause;
+use cfgstore_client::Error;
 use cfgstore_links::deployment::{
-    CURRENT, Directory, children, copies, fixed_part, is_named_for_releases, is_pattern, live_first,
+    CURRENT, children, copies, fixed_part, is_named_for_releases, is_pattern, live_first,
 };
+use cfgstore_links::resolve::real_path;
 use cfgstore_links::{Link, Links, SYMLINK, after_switch, is_application};
 
-use crate::failure::Failure;
+use super::named::{directory_named, unusable};
 
 pub struct Layout {
+    /// The real path of the folder with the application or its releases.
     pub root: PathBuf,
     /// The real path of the live copy.
     pub application: PathBuf,
-    /// `None` if its copies lie among other applications.
+    /// What to link. `None` if its copies lie among other applications.
     pub directory: Option<PathBuf>,
-}
-
-pub fn directory_named(named: &Path) -> Result<Directory, Failure> {
-    Directory::named(named).map_err(|error| {
-        Failure::invalid(
-            cause!("cannot use {}: {error}", named.display()).hint("name the application's directory"),
-        )
-    })
 }
 
 /// Returns links that show what these directories would cover.
@@ -36,70 +31,83 @@ pub fn links_of(directories: &[PathBuf]) -> Links {
 }
 
 impl Layout {
-    pub fn of(named: &Path) -> Result<Layout, Failure> {
-        let named = PathBuf::from_iter(&std::path::absolute(named)?);
-        let live = Some(named.join(CURRENT))
-            .filter(|it| it.is_dir())
-            .unwrap_or_else(|| named.clone());
-        let Directory { path, .. } = directory_named(&live)?;
-        if is_pattern(&path) {
-            let releases = fixed_part(&path);
+    pub fn of(typed: &Path) -> Result<Layout, Error> {
+        let failed = |error| unusable(typed, "use", &error);
+        let named = PathBuf::from_iter(&std::path::absolute(typed).map_err(failed)?);
+        let current = named.join(CURRENT);
+        let live = if current.is_dir() { current } else { named.clone() };
+
+        let directory = directory_named(&live, "use")?.path;
+        if is_pattern(&directory) {
+            return Ok(Layout::of_releases(directory));
+        }
+
+        let is_pointer = |part: &&Path| part.is_symlink() && (part.ends_with(CURRENT) || *part == live);
+        let layout = match live.ancestors().find(is_pointer) {
+            Some(pointer) => Layout::behind_symlink(pointer, &live, directory),
+            None => Layout::of_one_copy(&named, &live),
+        };
+        layout.map_err(failed)
+    }
+
+    fn of_releases(pattern: PathBuf) -> Layout {
+        let releases = fixed_part(&pattern);
+        let root = match releases.parent() {
+            Some(top) if is_named_for_releases(&releases) => top,
+            _ => &releases,
+        };
+        Layout {
+            root: root.into(),
+            application: live_first(&pattern).next().unwrap_or_else(|| releases.clone()),
+            directory: Some(pattern),
+        }
+    }
+
+    fn of_one_copy(named: &Path, live: &Path) -> io::Result<Layout> {
+        let root = real_path(named)?;
+        Ok(Layout {
+            directory: Some(root.clone()),
+            root,
+            application: real_path(live)?,
+        })
+    }
+
+    /// `live` is at or below the symbolic link `pointer`, and a plain `env link` would give it the `directory`.
+    fn behind_symlink(pointer: &Path, live: &Path, directory: PathBuf) -> io::Result<Layout> {
+        let application = real_path(live)?;
+        let target = real_path(pointer)?;
+        let top = real_path(&pointer.with_file_name("."))?;
+        let folder_of_copies = target.parent().unwrap_or(&target);
+        let holds_releases = is_named_for_releases(folder_of_copies);
+
+        if !pointer.ends_with(CURRENT) {
+            let may_be_switched =
+                folder_of_copies == top || holds_releases || after_switch(pointer, &target).is_some();
             return Ok(Layout {
-                application: live_first(&path).next().unwrap_or_else(|| releases.clone()),
-                root: releases
-                    .parent()
-                    .filter(|_| is_named_for_releases(&releases))
-                    .unwrap_or(&releases)
-                    .into(),
-                directory: Some(path),
+                root: application.clone(),
+                application,
+                directory: (!may_be_switched).then_some(directory),
             });
         }
-        let application = live.canonicalize()?;
-        let Some(pointer) = live
-            .ancestors()
-            .find(|it| it.is_symlink() && (it.ends_with(CURRENT) || *it == live))
-        else {
-            let root = named.canonicalize()?;
+
+        let below_copy = application.iter().skip(target.iter().count());
+        let pattern = folder_of_copies.join("*").iter().chain(below_copy).collect();
+        if holds_releases {
             return Ok(Layout {
-                directory: Some(root.clone()),
-                root,
+                root: folder_of_copies.parent().unwrap_or(folder_of_copies).into(),
                 application,
+                directory: Some(pattern),
             });
-        };
-        let target = pointer.canonicalize()?;
-        let (folder, top) = (
-            target.parent().unwrap_or(&target),
-            pointer.with_file_name(".").canonicalize()?,
-        );
-        let pattern = folder
-            .join("*")
-            .iter()
-            .chain(application.iter().skip(target.iter().count()))
-            .collect();
+        }
+
         let own = copies(pointer);
-        let has_neighbours =
-            children(folder).any(|it| !it.is_symlink() && is_application(&it) && !own.contains(&it));
-        let (root, directory) = if is_named_for_releases(folder) && pointer.ends_with(CURRENT) {
-            (folder.parent().unwrap_or(folder).to_owned(), Some(pattern))
-        } else if pointer.ends_with(CURRENT) {
-            (
-                top.clone(),
-                Some(pattern).filter(|_| folder.starts_with(&top) && !has_neighbours),
-            )
-        } else {
-            (
-                application.clone(),
-                Some(path).filter(|_| {
-                    folder != top
-                        && !is_named_for_releases(folder)
-                        && after_switch(pointer, &target).is_none()
-                }),
-            )
-        };
+        let is_neighbour =
+            |folder: PathBuf| !folder.is_symlink() && is_application(&folder) && !own.contains(&folder);
+        let is_alone = folder_of_copies.starts_with(&top) && !children(folder_of_copies).any(is_neighbour);
         Ok(Layout {
-            root,
+            root: top,
             application,
-            directory,
+            directory: is_alone.then_some(pattern),
         })
     }
 }

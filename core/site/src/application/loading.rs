@@ -1,210 +1,365 @@
-//! Finds an application's reader, and the files that it loads.
+//! Loads an application's dotenv files in the order of its library.
 
 use std::collections::BTreeSet;
+use std::io;
 use std::path::{Path, PathBuf};
 
-use cfgstore_client::cause;
+use cfgstore_client::environments::Variables;
+use cfgstore_client::{Error, ErrorKind, Message, cause};
+use cfgstore_common::{listed, printable};
 use cfgstore_documents::{Dialect, Format, Value};
-use cfgstore_import::{
-    ABOVE_FILES, APP_ENV, DUMP, MAX_FILE_BYTES, Reader, Reading, Seen, Values, precedence,
-};
+use cfgstore_import::{ABOVE_FILES, APP_ENV, Choices, DUMP, Reader, Reading, Seen, Tool, Values, precedence};
 use cfgstore_links::deployment::children;
+use cfgstore_links::dotenv;
 use cfgstore_links::frameworks::{laravel, symfony};
 
-use crate::failure::Failure;
-use crate::input::{Input, read_file};
+use super::sources::{Sources, has, installed_readers};
+use crate::access::{Refusal, SiteReader};
 
-/// A file that this user cannot examine counts, so that reading it fails.
-pub fn has(dir: &Path, file: &str) -> bool {
-    dir.join(file).metadata().map_or_else(
-        |it| it.kind() == std::io::ErrorKind::PermissionDenied,
-        |it| it.is_file(),
-    )
+/// This is far above an environment's limit, whose error says more.
+const MAX_INPUT_BYTES: usize = 16 << 20;
+
+type Result<T> = std::result::Result<T, Error>;
+
+/// Returns what an application gets from a file, or from those that `app_env` chooses in a directory, if they can be read.
+pub fn own_values(site: &SiteReader, path: &Path, app_env: Option<&String>) -> Option<Values> {
+    values_from(site, path, app_env, &Sources::default())
 }
 
-pub fn mentions(dir: &Path, file: &str, word: &str) -> bool {
-    has(dir, file)
-        && read_file(&dir.join(file), MAX_FILE_BYTES)
-            .is_ok_and(|it| String::from_utf8_lossy(&it).contains(word))
-}
+/// Like [`own_values`], with a known reader or known files.
+pub fn values_from(
+    site: &SiteReader,
+    path: &Path,
+    app_env: Option<&String>,
+    sources: &Sources,
+) -> Option<Values> {
+    let installed = || installed_readers(site, folder_of(path)).first().copied();
+    let reader = sources.reader.or_else(installed).unwrap_or(Reader::Phpdotenv);
+    let choices = choices(Some(reader), app_env);
+    let stored = Variables::new();
+    let mut reading = Reading::new(&choices, &stored);
 
-/// Returns the readers that the application may have.
-pub fn readers(dir: &Path) -> Vec<Reader> {
-    let (symfony, requires) = ("vendor/symfony/dotenv/Dotenv.php", |it| {
-        mentions(dir, "composer.json", it)
-    });
-    let has_phpdotenv = requires("vlucas/phpdotenv")
-        || requires("laravel/framework")
-        || has(dir, "vendor/vlucas/phpdotenv/src/Dotenv.php") && !has(dir, symfony);
-    if has(dir, laravel::CONSOLE) || has_phpdotenv && !requires("symfony/dotenv") {
-        vec![Reader::Phpdotenv]
-    } else if mentions(dir, symfony, "resolveLoadedVars") {
-        // This changed in patch releases of several branches, so the code tells more than the version.
-        vec![Reader::Symfony]
-    } else if has(dir, symfony) {
-        vec![Reader::SymfonyLegacy]
-    } else if requires("symfony/dotenv")
-        || [
-            symfony::CONSOLE,
-            "symfony.lock",
-            symfony::LOCAL,
-            ".env.dist",
-            DUMP,
-        ]
-        .iter()
-        .any(|it| has(dir, it))
-    {
-        vec![Reader::Symfony, Reader::SymfonyLegacy]
+    if path.is_dir() {
+        load_directory(site, &mut reading, path, &sources.files)
+            .ok()?
+            .first()?;
     } else {
-        Vec::new()
+        let file = site.read_once(path, MAX_INPUT_BYTES).ok()?;
+        load_file(site, &mut reading, path, &file.bytes).ok()?;
     }
+
+    // A dump also has the values of the lines that an import cannot resolve.
+    let mut values = reading.values().ok()?;
+    let is_new = |name: &String, given: &mut Seen| values.get(name).map(Seen::value) != Some(given.value());
+    reading.given.retain(is_new);
+    values.append(&mut reading.given);
+    Some(values)
 }
 
-/// Returns the names of the files that were read.
-pub fn load_directory(reading: &mut Reading<'_>, dir: &Path) -> Result<Vec<String>, Failure> {
-    if Reader::dialect(reading.reader) != Dialect::Symfony {
-        return load_as_laravel(reading, dir);
+/// Returns the reader of a directory, and all files that have its values.
+pub fn find_files(
+    site: &SiteReader,
+    folder: &Path,
+    app_env: Option<&String>,
+    sources: &Sources,
+) -> Result<Sources> {
+    let choices = choices(sources.reader, app_env);
+    let stored = Variables::new();
+    let mut reading = Reading::new(&choices, &stored);
+    let mut files = load_directory(site, &mut reading, folder, &sources.files)?;
+
+    // The next dump is made from the files that this one hides.
+    if files == [DUMP] && sources.files.is_empty() {
+        let dumped_app_env = seen_app_env(&reading)?.map(|seen| seen.value());
+        let hidden = dotenv::files(site, folder, dumped_app_env.as_deref());
+        let names = hidden
+            .iter()
+            .filter_map(|file| file.strip_prefix(folder).ok()?.to_str());
+        files.splice(..0, names.map(String::from));
     }
-    let dump = has(dir, DUMP).then(|| dumped(&dir.join(DUMP))).transpose()?;
-    let chosen = reading
-        .given
-        .get(APP_ENV)
-        .map(Seen::value)
-        .or(reading.stored_app_env());
-    let fits = |dump: &Values| {
-        dump.get(APP_ENV)
-            .zip(chosen)
-            .is_none_or(|(own, chosen)| own.value() == chosen)
-    };
-    let Some(mut dump) = dump.filter(fits) else {
-        return load_as_symfony(reading, dir);
-    };
-    // A later dump may be stale, and has resolved its references without the stored values. So it only adds variables.
-    dump.retain(|name, _| !reading.stored.contains_key(name));
-    dump.append(&mut reading.given);
-    reading.given = dump;
-    let files = load_as_symfony(reading, dir);
-    let is_first = reading.stored.is_empty();
-    // Symfony ignores the other files now. They only tell where a dumped value came from, and its references.
-    if is_first && (files.is_err() || reading.values().is_err()) {
-        reading.lines.clear();
-    }
-    let count = reading.lines.len();
-    reading
-        .lines
-        .retain(|it| reading.given.contains_key(&it.name) || reading.stored.contains_key(&it.name));
-    if is_first {
-        return Ok(vec![DUMP.to_owned()]);
-    }
-    for line in reading.lines.iter().filter(|it| it.references().next().is_some()) {
-        reading
-            .given
-            .retain(|name, it| *name != line.name || it.line.source != DUMP);
-    }
-    files.map(|all| {
-        if reading.lines.len() == count {
-            all
-        } else {
-            vec![DUMP.to_owned()]
-        }
+    Ok(Sources {
+        reader: reading.reader,
+        files,
     })
 }
 
+fn choices(reader: Option<Reader>, app_env: Option<&String>) -> Choices {
+    Choices {
+        tool: Tool::Cfgctl,
+        reader,
+        app_env: app_env.cloned(),
+        ..Choices::default()
+    }
+}
+
+fn folder_of(path: &Path) -> &Path {
+    match path.parent() {
+        Some(folder) if !path.is_dir() => folder,
+        _ => path,
+    }
+}
+
+/// Chooses the reader, and returns the paths below `folder` of the files that it has read. `chosen` are the files if the
+/// reader must not choose them.
+pub fn load_directory(
+    site: &SiteReader,
+    reading: &mut Reading<'_>,
+    folder: &Path,
+    chosen: &[String],
+) -> Result<Vec<String>> {
+    let alternative = choose_reader(site, reading, folder);
+    let directory = Directory { site, folder };
+
+    let files = if !chosen.is_empty() {
+        directory.load_existing(reading, chosen)?
+    } else if Reader::dialect(reading.reader) == Dialect::Symfony {
+        directory.load_with_dump(reading)?
+    } else {
+        directory.load_as_laravel(reading)?
+    };
+    check_agreement(reading, alternative)?;
+    Ok(files)
+}
+
+/// Reads a file that the administrator has named.
+pub fn read_named(site: &SiteReader, path: &Path) -> Result<Vec<u8>> {
+    site.read_named(path, MAX_INPUT_BYTES)
+        .map_err(|error| unreadable(path, &error))
+}
+
+/// Like [`load_directory`], for one file with this content. Returns its name.
+pub fn load_file(site: &SiteReader, reading: &mut Reading<'_>, path: &Path, bytes: &[u8]) -> Result<String> {
+    let alternative = choose_reader(site, reading, folder_of(path));
+    add_lines(reading, path, bytes)?;
+    check_agreement(reading, alternative)?;
+    Ok(name_of(path))
+}
+
+/// Returns a second reader if the installed version of the library is unknown.
+fn choose_reader(site: &SiteReader, reading: &mut Reading<'_>, folder: &Path) -> Option<Reader> {
+    if reading.reader.is_some() {
+        return None;
+    }
+    let readers = installed_readers(site, folder);
+    reading.reader = readers.first().copied();
+    readers.get(1).copied()
+}
+
+fn check_agreement(reading: &Reading<'_>, alternative: Option<Reader>) -> Result<()> {
+    if alternative.is_none() {
+        return Ok(());
+    }
+    let mut other = reading.clone();
+    other.reader = alternative;
+
+    let ours = reading.values()?;
+    let mut theirs = other.values()?;
+    theirs.retain(|name, seen| ours.get(name).map(Seen::value) != Some(seen.value()));
+    if theirs.is_empty() {
+        return Ok(());
+    }
+
+    let names = listed(theirs.into_keys());
+    Err(invalid(
+        cause!("vendor/symfony/dotenv is missing, and its version decides the value of {names}")
+            .hint("run `composer install`, or add --reader symfony or --reader symfony-legacy"),
+    ))
+}
+
 /// Returns the names in Symfony's vaults, which keep each in a file such as `prod/prod.NAME.1a2b3c.php`.
-pub fn vault(values: &Values, dir: &Path) -> BTreeSet<String> {
+pub fn vault(values: &Values, application: &Path) -> BTreeSet<String> {
     let app_env = values.get(APP_ENV).map(Seen::value).unwrap_or_default();
-    let name = |file: PathBuf| {
+    let name_in = |file: PathBuf| {
         let (vault, rest) = file.file_stem()?.to_str()?.split_once('.')?;
         let (name, hash) = rest.rsplit_once('.')?;
         // A pool may choose any of them with APP_RUNTIME_ENV.
         let may_be_used = vault == app_env || !matches!(vault, "dev" | "test");
-        (may_be_used && hash.bytes().all(|it| it.is_ascii_hexdigit())).then(|| name.to_owned())
+        (may_be_used && hash.bytes().all(|byte| byte.is_ascii_hexdigit())).then(|| name.to_owned())
     };
-    children(&dir.join("config/secrets"))
-        .flat_map(|it| children(&it))
-        .filter_map(name)
+
+    let vaults = children(&application.join("config/secrets"));
+    vaults
+        .flat_map(|vault| children(&vault))
+        .filter_map(name_in)
         .collect()
 }
 
-fn load_as_laravel(reading: &mut Reading<'_>, dir: &Path) -> Result<Vec<String>, Failure> {
-    let file_of = |name: Option<String>| laravel::own_dotenv(name.as_deref(), |it| has(dir, it));
-    if let Some(file) = file_of(reading.given.get(APP_ENV).map(Seen::value)) {
-        return load_existing(reading, dir, &[&file]);
+/// Each method returns the paths of the files that it has read.
+struct Directory<'a> {
+    site: &'a SiteReader,
+    folder: &'a Path,
+}
+
+impl Directory<'_> {
+    fn has(&self, file: &str) -> bool {
+        has(self.folder, file)
     }
-    let (files, stored) = (load_existing(reading, dir, &[".env"])?, reading.stored_app_env());
-    match file_of(stored.clone()) {
-        Some(file)
-            if !reading.given.contains_key(APP_ENV) && app_env(reading)?.map(|it| it.value()) != stored =>
+
+    fn read(&self, path: &Path) -> Result<Vec<u8>> {
+        let file = self.site.read_once(path, MAX_INPUT_BYTES);
+        Ok(file.map_err(|error| unreadable(path, &error))?.bytes)
+    }
+
+    fn load_existing(&self, reading: &mut Reading<'_>, files: &[impl AsRef<str>]) -> Result<Vec<String>> {
+        let mut loaded = Vec::new();
+        for file in files.iter().map(AsRef::as_ref).filter(|file| self.has(file)) {
+            let path = self.folder.join(file);
+            add_lines(reading, &path, &self.read(&path)?)?;
+            loaded.push(file.to_owned());
+        }
+        Ok(loaded)
+    }
+
+    fn load_as_laravel(&self, reading: &mut Reading<'_>) -> Result<Vec<String>> {
+        let file_of = |app_env: Option<&str>| laravel::own_dotenv(app_env, |file| self.has(file));
+        let given = reading.given.get(APP_ENV).map(Seen::value);
+        if let Some(file) = file_of(given.as_deref()) {
+            return self.load_existing(reading, &[file]);
+        }
+
+        // With a link, the stored APP_ENV comes from outside, and may choose another file than `.env`.
+        let files = self.load_existing(reading, &[".env"])?;
+        let stored = reading.stored_app_env();
+        if given.is_none()
+            && let Some(file) = file_of(stored.as_deref())
+            && seen_app_env(reading)?.map(|seen| seen.value()) != stored
         {
             reading.lines.clear();
-            load_existing(reading, dir, &[&file])
+            return self.load_existing(reading, &[file]);
         }
-        _ => Ok(files),
+        Ok(files)
     }
-}
 
-fn load_as_symfony(reading: &mut Reading<'_>, dir: &Path) -> Result<Vec<String>, Failure> {
-    let mut files = load_existing(reading, dir, &[symfony::base_dotenv(|it| has(dir, it))])?;
-    let first = app_env(reading)?.map(|it| it.value());
-    if first.is_none() && !files.is_empty() {
+    /// Returns the values of Symfony's dump, unless it was made for another `APP_ENV`.
+    fn dump(&self, reading: &Reading<'_>) -> Result<Option<Values>> {
+        if !self.has(DUMP) {
+            return Ok(None);
+        }
+        let path = self.folder.join(DUMP);
+        let dump = parse_dump(&path, &self.read(&path)?)?;
+
+        let chosen = reading
+            .given
+            .get(APP_ENV)
+            .map(Seen::value)
+            .or(reading.stored_app_env());
+        let fits = dump
+            .get(APP_ENV)
+            .zip(chosen)
+            .is_none_or(|(own, chosen)| own.value() == chosen);
+        Ok(fits.then_some(dump))
+    }
+
+    fn load_with_dump(&self, reading: &mut Reading<'_>) -> Result<Vec<String>> {
+        let Some(mut dump) = self.dump(reading)? else {
+            return self.load_as_symfony(reading);
+        };
+
+        // A later dump may be stale, and has resolved its references without the stored values. So it only adds variables.
+        dump.retain(|name, _| !reading.stored.contains_key(name));
+        dump.append(&mut reading.given);
+        reading.given = dump;
+
+        // Symfony ignores the other files now. They only tell where a dumped value came from, and its references.
+        let files = self.load_as_symfony(reading);
+        let is_first = reading.stored.is_empty();
+        if is_first && (files.is_err() || reading.values().is_err()) {
+            reading.lines.clear();
+        }
+        let all_lines = reading.lines.len();
+        let (given, stored) = (&reading.given, reading.stored);
         reading
             .lines
-            .push(Seen::literal(APP_ENV, "dev", "Symfony's default", 0).1.line);
-    }
-    if symfony::loads_local(first.as_deref()) {
-        files.extend(load_existing(reading, dir, &[symfony::LOCAL])?);
-    }
-    // A checkout lacks the file or the pool that chose the environment at the first import.
-    if let Some(stored) = reading.stored_app_env()
-        && !reading.given.contains_key(APP_ENV)
-        && app_env(reading)?.is_none_or(|it| it.line.source != symfony::LOCAL)
-    {
-        reading
-            .given
-            .extend([Seen::literal(APP_ENV, &stored, "the store", ABOVE_FILES)]);
-    }
-    if let Some(name) = app_env(reading)?.map(|it| it.value()) {
-        if name.contains('\0') {
-            return Err(Failure::invalid(
-                cause!("APP_ENV depends on a command or on the machine").hint("give it with --app-env"),
-            ));
+            .retain(|line| given.contains_key(&line.name) || stored.contains_key(&line.name));
+        if is_first {
+            return Ok(vec![DUMP.to_owned()]);
         }
-        files.extend(load_existing(reading, dir, &symfony::own_dotenv(&name))?);
+
+        for line in reading
+            .lines
+            .iter()
+            .filter(|line| line.references().next().is_some())
+        {
+            reading
+                .given
+                .retain(|name, seen| *name != line.name || seen.line.source != DUMP);
+        }
+        let files = files?;
+        if reading.lines.len() == all_lines {
+            Ok(files)
+        } else {
+            Ok(vec![DUMP.to_owned()])
+        }
     }
-    Ok(files)
+
+    fn load_as_symfony(&self, reading: &mut Reading<'_>) -> Result<Vec<String>> {
+        let mut files = self.load_existing(reading, &[symfony::base_dotenv(|file| self.has(file))])?;
+        let first_app_env = seen_app_env(reading)?.map(|seen| seen.value());
+        if first_app_env.is_none() && !files.is_empty() {
+            let (_, default) = Seen::literal(APP_ENV, "dev", "Symfony's default", 0);
+            reading.lines.push(default.line);
+        }
+        if symfony::loads_local(first_app_env.as_deref()) {
+            files.extend(self.load_existing(reading, &[symfony::LOCAL])?);
+        }
+
+        // A checkout lacks the file or the pool that chose the environment at the first import.
+        if let Some(stored) = reading.stored_app_env()
+            && !reading.given.contains_key(APP_ENV)
+            && seen_app_env(reading)?.is_none_or(|seen| seen.line.source != symfony::LOCAL)
+        {
+            reading
+                .given
+                .extend([Seen::literal(APP_ENV, &stored, "the store", ABOVE_FILES)]);
+        }
+
+        if let Some(app_env) = seen_app_env(reading)?.map(|seen| seen.value()) {
+            if app_env.contains('\0') {
+                let cause = cause!("APP_ENV depends on a command or on the machine");
+                return Err(invalid(cause.hint("give it with --app-env")));
+            }
+            files.extend(self.load_existing(reading, &symfony::own_dotenv(&app_env))?);
+        }
+        Ok(files)
+    }
 }
 
-fn app_env(reading: &Reading<'_>) -> Result<Option<Seen>, Failure> {
+fn seen_app_env(reading: &Reading<'_>) -> Result<Option<Seen>> {
     Ok(reading.values()?.remove(APP_ENV))
 }
 
-pub fn load_existing(
-    reading: &mut Reading<'_>,
-    dir: &Path,
-    files: &[impl AsRef<str>],
-) -> Result<Vec<String>, Failure> {
-    files
-        .iter()
-        .map(AsRef::as_ref)
-        .filter(|it| has(dir, it))
-        .map(|it| load(reading, &dir.join(it)))
-        .collect()
-}
-
-/// Returns the name of the file.
-pub fn load(reading: &mut Reading<'_>, path: &Path) -> Result<String, Failure> {
-    let source = name_of(path);
-    if path.extension().is_some_and(|it| it == "php") {
+fn add_lines(reading: &mut Reading<'_>, path: &Path, bytes: &[u8]) -> Result<()> {
+    if path.extension().is_some_and(|extension| extension == "php") {
         reading
             .lines
-            .extend(dumped(path)?.into_values().map(|it| it.line));
-        return Ok(source);
+            .extend(parse_dump(path, bytes)?.into_values().map(|seen| seen.line));
+        return Ok(());
     }
-    let input = Input::of_file(path)?;
     reading
-        .add_file(&source, &input.bytes)
-        .map_err(|why| input.invalid(&why))?;
-    Ok(source)
+        .add_file(&name_of(path), bytes)
+        .map_err(|why| malformed(path, &why))
+}
+
+fn parse_dump(path: &Path, bytes: &[u8]) -> Result<Values> {
+    let no_dump = || {
+        malformed(
+            path,
+            "expected an array of names and strings, as `composer dump-env` writes it",
+        )
+    };
+    let document = Format::Php
+        .parse(bytes)
+        .map_err(|error| malformed(path, &error.describe_secret(bytes)))?;
+    let Value::Object(members) = document else {
+        return Err(no_dump());
+    };
+
+    let source = name_of(path);
+    let variables = members.iter().map(|(name, value)| match value {
+        Value::String(text) => Ok(Seen::literal(name, text, &source, precedence(DUMP))),
+        _ => Err(no_dump()),
+    });
+    variables.collect()
 }
 
 fn name_of(path: &Path) -> String {
@@ -214,16 +369,41 @@ fn name_of(path: &Path) -> String {
         .into_owned()
 }
 
-fn dumped(path: &Path) -> Result<Values, Failure> {
-    let (input, source) = (Input::of_file(path)?.secret(true), name_of(path));
-    let invalid =
-        || input.invalid("expected an array of names and strings, as `composer dump-env` writes it");
-    let Value::Object(members) = input.document(Format::Php)? else {
-        return Err(invalid());
-    };
-    let variables = members.iter().map(|(name, value)| match value {
-        Value::String(text) => Ok(Seen::literal(name, text, &source, precedence(DUMP))),
-        _ => Err(invalid()),
-    });
-    variables.collect()
+fn title_of(path: &Path) -> String {
+    match &*path.to_string_lossy() {
+        "-" => "standard input".to_owned(),
+        name => printable(name).into_owned(),
+    }
+}
+
+fn invalid(message: Message) -> Error {
+    Error::new(ErrorKind::InvalidArgument, message)
+}
+
+fn malformed(path: &Path, why: &str) -> Error {
+    let start = format!("{}: ", title_of(path));
+    invalid(Message::naming(&start, &format!("{start}{why}")))
+}
+
+fn unreadable(path: &Path, error: &io::Error) -> Error {
+    const WAY_OUT: &str = "if that is this site's file, name a user that reads it with --unix-user";
+    let name = title_of(path);
+
+    invalid(match Refusal::of(error) {
+        Some(Refusal::ClosedTarget { target }) => cause!(
+            "a dotenv file leads to {}, which the directory's owner cannot read",
+            target.display()
+        )
+        .hint(format!("{WAY_OUT}, or import it by that path")),
+        Some(Refusal::HardLink { .. }) => {
+            cause!("cannot read {name}: {error}").hint(format!("{WAY_OUT}, or replace it with a copy"))
+        }
+        None if error.kind() == io::ErrorKind::FileTooLarge => {
+            cause!("cannot read {name}: it has more than {MAX_INPUT_BYTES} bytes, the limit; split it")
+        }
+        None if name.starts_with('@') => {
+            cause!("cannot read {name}: {error}").hint("write the file's name without @")
+        }
+        None => cause!("cannot read {name}: {error}"),
+    })
 }

@@ -1,63 +1,90 @@
-//! The other dotenv files of an application. Stored variables are real ones, so they outrank all of these.
+//! The other dotenv files beside one that is stored as a document. Stored variables are real ones, so they outrank all
+//! of these.
 
 use std::path::Path;
 
-use cfgstore_common::{listed, printable};
 use cfgstore_documents::{Format, MAX_DOCUMENT_BYTES, Value};
+use cfgstore_links::deployment::children;
+
+use crate::access::SiteReader;
 
 /// No server loads a file whose name has one of these parts.
 const UNUSED: [&str; 10] = [
     "bak", "backup", "dist", "example", "old", "sample", "swp", "template", "test", "testing",
 ];
 
-/// Returns a warning if files that Symfony or Laravel prefer to `file` give its variables other values.
-pub fn overridden(file: &Path, json: &[u8]) -> Option<String> {
-    let own = file.file_name()?.to_str()?.strip_prefix(".env")?;
-    let Ok(Value::Object(imported)) = Value::of_stored(json) else {
+/// Files that Symfony or Laravel prefer to the stored one.
+pub struct Outranking {
+    /// The name of the stored file.
+    pub stored: String,
+    /// Each name, with the variables that have other values there. A file that cannot be read has none.
+    pub files: Vec<(String, Vec<String>)>,
+}
+
+/// Looks beside `file`, whose content is stored as `json`.
+pub fn outranking(file: &Path, json: &[u8]) -> Option<Outranking> {
+    let stored = file.file_name()?.to_str()?;
+    let own_suffix = stored.strip_prefix(".env")?;
+    let Ok(Value::Object(variables)) = Value::of_stored(json) else {
         return None;
     };
-    let mut found = Vec::new();
-    for entry in Path::new(".").join(file).parent()?.read_dir().ok()?.flatten() {
-        let name = entry.file_name().to_string_lossy().into_owned();
-        let Some(suffix) = name
-            .strip_prefix(".env")
-            .filter(|it| it.starts_with('.') && *it != own)
-        else {
-            continue;
-        };
-        let outranks = ["", ".local", ".dist"].contains(&own)
-            || suffix == ".local.php"
-            || suffix == format!("{own}.local");
-        let is_file = entry
-            .path()
+
+    let mut files = Vec::new();
+    for other in children(Path::new(".").join(file).parent()?) {
+        let name = other.file_name()?.to_string_lossy().into_owned();
+        let is_small_file = other
             .metadata()
-            .is_ok_and(|it| it.is_file() && it.len() <= MAX_DOCUMENT_BYTES as u64);
-        if !outranks || !is_file || suffix.split('.').any(|it| UNUSED.contains(&it)) {
+            .is_ok_and(|found| found.is_file() && found.len() <= MAX_DOCUMENT_BYTES as u64);
+        if !is_small_file
+            || !name
+                .strip_prefix(".env")
+                .is_some_and(|suffix| is_preferred(suffix, own_suffix))
+        {
             continue;
         }
-        let format = if suffix == ".local.php" {
-            Format::Php
-        } else {
-            Format::Env
-        };
-        // It may belong to the web server's user, or refer to variables of the other files.
-        let Ok(Ok(Value::Object(other))) = std::fs::read(entry.path()).map(|bytes| format.parse(&bytes))
-        else {
-            found.push(name);
-            continue;
-        };
-        let differing = other
-            .iter()
-            .filter(|(name, value)| imported.iter().any(|it| it.0 == *name && it.1 != *value));
-        let variables = listed(differing.map(|it| it.0.clone()));
-        found.extend((!variables.is_empty()).then(|| format!("{name} ({variables})")));
+
+        match differing_names(&other, &variables) {
+            Some(names) if names.is_empty() => {}
+            // It may belong to the web server's user, or refer to variables of the other files.
+            names => files.push((name, names.unwrap_or_default())),
+        }
     }
-    found.sort();
-    found.first()?;
-    Some(format!(
-        "with cfgstore.env or `cfgctl exec`, the values of .env{} will override those of {}; if the application loads \
-         such a file, import the values that it uses instead",
-        printable(own),
-        printable(&listed(found))
-    ))
+
+    files.sort();
+    (!files.is_empty()).then(|| Outranking {
+        stored: stored.to_owned(),
+        files,
+    })
+}
+
+/// Both are what follows `.env` in a name.
+fn is_preferred(suffix: &str, own_suffix: &str) -> bool {
+    if !suffix.starts_with('.')
+        || suffix == own_suffix
+        || suffix.split('.').any(|part| UNUSED.contains(&part))
+    {
+        return false;
+    }
+    ["", ".local", ".dist"].contains(&own_suffix)
+        || suffix == ".local.php"
+        || suffix == format!("{own_suffix}.local")
+}
+
+fn differing_names(file: &Path, stored: &[(String, Value)]) -> Option<Vec<String>> {
+    let format = if file.ends_with(".env.local.php") {
+        Format::Php
+    } else {
+        Format::Env
+    };
+    let content = SiteReader::default().read(file, MAX_DOCUMENT_BYTES).ok()?;
+    let Value::Object(mut variables) = format.parse(&content.bytes).ok()? else {
+        return None;
+    };
+
+    variables.retain(|(name, value)| {
+        stored
+            .iter()
+            .any(|(known, other)| known == name && other != value)
+    });
+    Some(variables.into_iter().map(|(name, _)| name).collect())
 }

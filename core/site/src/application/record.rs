@@ -1,24 +1,22 @@
 //! What `env setup` has found out about a site, in a file beside the links. PHP never reads it.
 
 use std::collections::BTreeSet;
-use std::fs::{self, File, Permissions};
-use std::io::{self, ErrorKind, Write};
-use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
+use std::io::{self, ErrorKind as IoErrorKind};
 use std::path::{Path, PathBuf};
 
-use cfgstore_client::cause;
+use cfgstore_client::{Error, ErrorKind, cause};
 use cfgstore_config_cache::STAMP;
 use cfgstore_import::Reader;
-use cfgstore_links::deployment::{Directory, copies, fixed_part, is_same};
+use cfgstore_links::deployment::{copies, fixed_part, is_same_in_site};
+use cfgstore_links::frameworks::Framework;
+use cfgstore_links::resolve::{Route, real_path};
 use cfgstore_links::{Link, file};
-use cfgstore_os::StagedFile;
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 
-use super::framework::Sources;
-use crate::arguments::env::Framework;
-use crate::failure::Failure;
-use crate::sys::pinned;
+use super::named::NamedDirectory;
+use super::sources::Sources;
+use crate::access::{host_files, writer};
 
 /// Its users, tools and options are those of its links.
 #[derive(Clone, Serialize, Deserialize)]
@@ -28,6 +26,7 @@ pub struct Site {
     pub root: PathBuf,
     /// The directory of each of its links.
     pub directories: Vec<PathBuf>,
+    #[serde(with = "framework_as_key")]
     pub framework: Framework,
     /// As for --reader.
     pub reader: Option<String>,
@@ -43,6 +42,20 @@ pub struct Site {
     pub is_importing: bool,
 }
 
+mod framework_as_key {
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    use super::Framework;
+
+    pub fn serialize<S: Serializer>(framework: &Framework, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(framework.key())
+    }
+
+    pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Framework, D::Error> {
+        Ok(Framework::with_key(&String::deserialize(deserializer)?))
+    }
+}
+
 /// An incompatible format gets another name.
 fn path() -> PathBuf {
     let mut name = file::path().into_os_string();
@@ -50,44 +63,56 @@ fn path() -> PathBuf {
     name.into()
 }
 
-fn read_all() -> Result<Vec<Site>, Failure> {
-    let read = || match fs::read(path()) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
-        bytes => Ok::<_, io::Error>(serde_json::from_slice(&bytes?)?),
+fn read_all() -> Result<Vec<Site>, Error> {
+    let sites = match host_files::read(&path()) {
+        Err(error) if error.kind() == IoErrorKind::NotFound => Ok(Vec::new()),
+        Err(error) => Err(error),
+        Ok(bytes) => serde_json::from_slice(&bytes).map_err(io::Error::from),
     };
-    read().map_err(|error| {
-        Failure::invalid(
-            cause!("cannot read {}: {error}", path().display())
-                .hint("if it is damaged, delete it, and repeat `env setup` for each site"),
-        )
+    sites.map_err(|error| {
+        let message = cause!("cannot read {}: {error}", path().display())
+            .hint("if it is damaged, delete it, and repeat `env setup` for each site");
+        Error::new(ErrorKind::InvalidArgument, message)
     })
 }
 
 impl Site {
     /// Finds the site to which a user refers with a directory.
-    pub fn find(named: &Path) -> Result<Option<Site>, Failure> {
-        let place = Directory::named(named)
-            .map_or_else(|_| std::path::absolute(named).unwrap_or_default(), |it| it.path);
-        let is_live = |directory: &PathBuf| {
-            place.is_symlink()
-                && place
-                    .canonicalize()
-                    .is_ok_and(|it| copies(directory).contains(&it))
-        };
-        let is_meant = |site: &Site| {
-            is_same(&site.root, named)
-                || site.root == place
-                || site
-                    .directories
-                    .iter()
-                    .any(|it| is_same(it, &place) || is_live(it))
-        };
-        Ok(read_all()?.into_iter().find(is_meant))
+    pub fn find(directory: &Path) -> Result<Option<Site>, Error> {
+        let named = NamedDirectory::of(directory);
+        let mut all = read_all()?;
+        if let Some(position) = all.iter().position(|site| site.is_exactly(&named)) {
+            return Ok(Some(all.swap_remove(position)));
+        }
+
+        // The directory has a link of its own, so its symbolic links must not lead to the record of another site.
+        if file::readable_links()
+            .iter()
+            .any(|link| named.is_exactly(&link.directory))
+        {
+            return Ok(None);
+        }
+        Ok(all.into_iter().find(|site| site.is_reached_by(&named)))
     }
 
     /// Like [`Site::find`], if it still has one of these links.
-    pub fn find_linked(named: &Path, links: &[Link]) -> Result<Option<Site>, Failure> {
-        Ok(Site::find(named)?.filter(|site| links.iter().any(|it| site.has(it))))
+    pub fn find_linked(directory: &Path, links: &[Link]) -> Result<Option<Site>, Error> {
+        let site = Site::find(directory)?;
+        Ok(site.filter(|site| links.iter().any(|link| site.has(link))))
+    }
+
+    fn is_exactly(&self, named: &NamedDirectory) -> bool {
+        let mut own = self.directories.iter().chain([&self.root]);
+        own.any(|directory| named.is_exactly(directory))
+    }
+
+    fn is_reached_by(&self, named: &NamedDirectory) -> bool {
+        let is_live_copy_of = |directory: &Path| {
+            named.place.is_symlink()
+                && real_path(&named.place).is_ok_and(|real| copies(directory).contains(&real))
+        };
+        let is_meant = |directory: &PathBuf| named.leads_to(directory) || is_live_copy_of(directory);
+        is_same_in_site(&self.root, &named.typed) || self.directories.iter().any(is_meant)
     }
 
     pub fn has(&self, link: &Link) -> bool {
@@ -109,68 +134,55 @@ impl Site {
         }
     }
 
-    /// Returns the real path of one of the site's files or folders. It fails if a symbolic link leads elsewhere.
-    pub fn real(&self, copy: &Path, name: impl AsRef<Path>) -> io::Result<PathBuf> {
-        let real = copy.join(name).canonicalize()?;
-        let is_inside = real.starts_with(&self.root)
-            || self.directories.iter().any(|it| real.starts_with(fixed_part(it)));
-        match is_inside || self.real_files.contains(&real) {
-            true => Ok(real),
-            false => Err(io::Error::other(format!(
-                "it leads to {}, outside the site",
-                real.display()
-            ))),
+    /// Returns whether a real path lies in its folders.
+    pub fn contains(&self, real: &Path) -> bool {
+        let mut linked = self.directories.iter().map(|directory| fixed_part(directory));
+        real.starts_with(&self.root) || linked.any(|directory| real.starts_with(directory))
+    }
+
+    /// Returns the way to one of the site's files or folders. It fails if a symbolic link leads elsewhere.
+    pub fn route_to(&self, path: &Path) -> io::Result<Route> {
+        let route = Route::to(path)?;
+        if self.contains(&route.real) || self.real_files.contains(&route.real) {
+            return Ok(route);
         }
+        let real = route.real.display();
+        Err(io::Error::other(format!("it leads to {real}, outside the site")))
     }
 
     /// Asks for the cache of `cache-config` in one copy, unless that has been done.
     pub fn stamp(&self, copy: &Path) -> io::Result<()> {
         let (folder, name) = STAMP.rsplit_once('/').unwrap_or_default();
-        pinned::change(
-            &self.real(copy, folder)?.join(name),
-            |path| match File::create_new(path) {
-                Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
-                file => {
-                    // A deployment may change the modes of all files there.
-                    let folder = path.with_file_name(".").metadata()?;
-                    let _ = fchown(file?, Some(folder.uid()), Some(folder.gid()));
-                    Ok(())
-                }
-            },
-        )
+        writer::touch(&self.route_to(&copy.join(folder))?.real.join(name))
     }
 
     /// The caller has locked the links.
-    pub fn save(&self) -> Result<(), Failure> {
+    pub fn save(&self) -> Result<(), Error> {
         self.replace_with(Some(self.clone()))
     }
 
     /// The caller has locked the links.
-    pub fn forget(&self) -> Result<(), Failure> {
+    pub fn forget(&self) -> Result<(), Error> {
         self.replace_with(None)
     }
 
-    fn replace_with(&self, new: Option<Site>) -> Result<(), Failure> {
+    fn replace_with(&self, new: Option<Site>) -> Result<(), Error> {
         let mut all = read_all()?;
-        all.retain(|it| {
-            it.directories
+        all.retain(|site| {
+            !site
+                .directories
                 .iter()
-                .all(|directory| !self.directories.contains(directory))
+                .any(|directory| self.directories.contains(directory))
         });
         all.splice(..0, new);
-        let write = || {
-            let mut staged = StagedFile::with_suffix(&path(), ".tmp", 0o644)?;
-            staged.file.set_permissions(Permissions::from_mode(0o644))?;
-            writeln!(staged.file, "{}", serde_json::to_string_pretty(&all)?)?;
-            staged.commit()
-        };
-        write().map_err(|error| Failure::invalid(cause!("cannot write {}: {error}", path().display())))
-    }
-}
 
-pub fn name_of_reader(reader: Reader) -> String {
-    reader
-        .to_possible_value()
-        .map(|it| it.get_name().to_owned())
-        .unwrap_or_default()
+        let json = serde_json::to_string_pretty(&all).map_err(io::Error::from);
+        json.and_then(|json| host_files::publish(&path(), &(json + "\n")))
+            .map_err(|error| {
+                Error::new(
+                    ErrorKind::InvalidArgument,
+                    cause!("cannot write {}: {error}", path().display()),
+                )
+            })
+    }
 }

@@ -1,100 +1,25 @@
-//! Chooses a framework's files and reader, for `env setup`, `clean` and `unlink`.
+//! Decides with which library, and from which files, an application reads its variables.
 
+use std::io::ErrorKind;
 use std::path::Path;
 
-use cfgstore_import::Reader;
-use cfgstore_links::dotenv::{self, text_of};
-use cfgstore_links::frameworks::{cakephp, codeigniter, drupal, laravel, symfony, wordpress};
+use cfgstore_documents::Dialect;
+use cfgstore_import::{DUMP, Reader};
+use cfgstore_links::dotenv::{self, ReadText};
+use cfgstore_links::frameworks::{Framework, cakephp, composer, laravel, symfony, wordpress};
+use clap::ValueEnum;
 
-use crate::arguments::env::Framework;
+use crate::access::SiteReader;
 
-impl Framework {
-    pub fn of(application: &Path) -> Framework {
-        match application {
-            it if laravel::is_in_use(it) => Framework::Laravel,
-            it if codeigniter::is_in_use(it) => Framework::Codeigniter,
-            it if cakephp::is_in_use(it) => Framework::Cakephp,
-            it if drupal::is_in_use(it) => Framework::Drupal,
-            it if wordpress::is_in_use(it) && it.join(wordpress::BEDROCK_LOADER).is_file() => {
-                Framework::Bedrock
-            }
-            it if symfony::is_in_use(it) => Framework::Symfony,
-            _ => Framework::Other,
-        }
-    }
-
-    pub fn name(self) -> &'static str {
-        match self {
-            Framework::Laravel => "Laravel",
-            Framework::Symfony => "Symfony",
-            Framework::Bedrock => "Bedrock",
-            Framework::Drupal => "Drupal",
-            Framework::Codeigniter => "CodeIgniter",
-            Framework::Cakephp => "CakePHP",
-            Framework::Other => "none that is known",
-        }
-    }
-
-    /// Returns the reader and the files, as far as an import would not find them itself.
-    pub fn sources(self, application: &Path) -> Sources {
-        let (reader, names): (_, &[&str]) = match self {
-            Framework::Codeigniter => (Reader::Codeigniter, &[".env"]),
-            Framework::Cakephp if application.join(cakephp::DOTENV).exists() => {
-                (Reader::Cakephp, &[cakephp::DOTENV])
-            }
-            Framework::Bedrock
-                if text_of(&application.join(wordpress::BEDROCK_LOADER)).contains(".env.local") =>
-            {
-                (Reader::Phpdotenv, &wordpress::BEDROCK_FILES)
-            }
-            Framework::Bedrock | Framework::Laravel => (Reader::Phpdotenv, &[]),
-            _ => return Sources::default(),
-        };
-        Sources {
-            reader: Some(reader),
-            files: names.iter().map(ToString::to_string).collect(),
-        }
-    }
-
-    /// Returns the folders into which the application's requests write.
-    pub fn written_folders(self) -> &'static [&'static str] {
-        match self {
-            Framework::Laravel => laravel::WRITTEN,
-            Framework::Symfony => symfony::WRITTEN,
-            Framework::Drupal => drupal::WRITTEN,
-            Framework::Codeigniter => codeigniter::WRITTEN,
-            Framework::Cakephp => cakephp::WRITTEN,
-            Framework::Bedrock | Framework::Other => wordpress::WRITTEN,
-        }
-    }
-
-    /// Returns whether the application's code is known to ignore its dotenv file.
-    pub fn ignores_dotenv(self, application: &Path) -> bool {
-        let loads = |line: &str| line.contains("Dotenv") && !line.trim().starts_with(['/', '#', '*']);
-        self == Framework::Cakephp && !text_of(&application.join(cakephp::LOADER)).lines().any(loads)
-    }
-
-    /// Says what to do with an application that has no dotenv file.
-    pub fn advice_without_dotenv(self, application: &Path) -> &'static str {
-        match self {
-            _ if application
-                .parent()
-                .is_some_and(|it| !dotenv::files(it, None).is_empty()) =>
-            {
-                "the directory above it has one, so name that if it is the application's"
-            }
-            Framework::Other if wordpress::is_in_use(application) => {
-                "plain WordPress has its settings in wp-config.php, so use the plugin of docs/wordpress.md. Put no .env into its folder, which the web server offers to everybody"
-            }
-            Framework::Cakephp => {
-                "enable the dotenv block in config/bootstrap.php and write config/.env, or move app_local.php as in docs/existing-applications.md"
-            }
-            _ => {
-                "name the application's directory, or its file with --file. For settings in PHP files or in the web server, see docs/existing-applications.md"
-            }
-        }
-    }
-}
+const SYMFONY_LIBRARY: &str = "vendor/symfony/dotenv/Dotenv.php";
+const PHPDOTENV_LIBRARY: &str = "vendor/vlucas/phpdotenv/src/Dotenv.php";
+const SIGNS_OF_SYMFONY: [&str; 5] = [
+    symfony::CONSOLE,
+    "symfony.lock",
+    symfony::LOCAL,
+    ".env.dist",
+    DUMP,
+];
 
 /// How an application's files are read. The default leaves both to the import.
 #[derive(Clone, Default)]
@@ -102,4 +27,96 @@ pub struct Sources {
     pub reader: Option<Reader>,
     /// The paths below the application. A later one wins, and a missing one is skipped.
     pub files: Vec<String>,
+}
+
+impl Sources {
+    /// Returns the reader and the files of a framework, as far as an import would not find them itself.
+    pub fn of(framework: Framework, site: &SiteReader, application: &Path) -> Sources {
+        let dotenv = framework.dotenv(application, None, &|file| site.text_of(file));
+        let (reader, files) = match (dotenv.dialect, framework) {
+            (Dialect::Codeigniter, _) => (Reader::Codeigniter, dotenv.files),
+            (Dialect::Cakephp, _) => (Reader::Cakephp, dotenv.files),
+            (_, Framework::Bedrock) if dotenv.files.len() > 1 => (Reader::Phpdotenv, dotenv.files),
+            (_, Framework::Bedrock | Framework::Laravel) => (Reader::Phpdotenv, Vec::new()),
+            // The installed packages tell more.
+            _ => return Sources::default(),
+        };
+        Sources {
+            reader: Some(reader),
+            files,
+        }
+    }
+}
+
+/// Returns the libraries that an application may have, by its packages.
+pub(super) fn installed_readers(site: &SiteReader, application: &Path) -> Vec<Reader> {
+    let requires = |package| mentions(site, application, composer::MANIFEST, package);
+    let has_only_phpdotenv = has(application, PHPDOTENV_LIBRARY) && !has(application, SYMFONY_LIBRARY);
+    let has_phpdotenv = requires("vlucas/phpdotenv") || requires("laravel/framework") || has_only_phpdotenv;
+
+    if has(application, laravel::CONSOLE) || (has_phpdotenv && !requires("symfony/dotenv")) {
+        vec![Reader::Phpdotenv]
+    } else if mentions(site, application, SYMFONY_LIBRARY, "resolveLoadedVars") {
+        // This changed in patch releases of several branches, so the code tells more than the version.
+        vec![Reader::Symfony]
+    } else if has(application, SYMFONY_LIBRARY) {
+        vec![Reader::SymfonyLegacy]
+    } else if requires("symfony/dotenv") || SIGNS_OF_SYMFONY.iter().any(|file| has(application, file)) {
+        vec![Reader::Symfony, Reader::SymfonyLegacy]
+    } else {
+        Vec::new()
+    }
+}
+
+/// A file that this user cannot examine counts, so that reading it fails.
+pub fn has(application: &Path, file: &str) -> bool {
+    match application.join(file).metadata() {
+        Ok(found) => found.is_file(),
+        Err(error) => error.kind() == ErrorKind::PermissionDenied,
+    }
+}
+
+pub(super) fn mentions(site: &SiteReader, application: &Path, file: &str, word: &str) -> bool {
+    let found = site.read(&application.join(file), cfgstore_import::MAX_FILE_BYTES);
+    found.is_ok_and(|file| String::from_utf8_lossy(&file.bytes).contains(word))
+}
+
+/// Returns the word for it after --reader.
+pub fn name_of_reader(reader: Reader) -> String {
+    let value = reader.to_possible_value();
+    value.map(|value| value.get_name().to_owned()).unwrap_or_default()
+}
+
+/// The likely reason why an application loads no dotenv file.
+pub enum NoDotenv {
+    /// The directory above has one.
+    IsSubfolder,
+    PlainWordpress,
+    DisabledInCakephp,
+    Unknown,
+}
+
+impl NoDotenv {
+    pub fn of(framework: Framework, site: &SiteReader, application: &Path) -> NoDotenv {
+        let has_files = |folder: &Path| !dotenv::files(site, folder, None).is_empty();
+        if application.parent().is_some_and(has_files) {
+            NoDotenv::IsSubfolder
+        } else if framework == Framework::Other && wordpress::is_in_use(application) {
+            NoDotenv::PlainWordpress
+        } else if framework == Framework::Cakephp {
+            NoDotenv::DisabledInCakephp
+        } else {
+            NoDotenv::Unknown
+        }
+    }
+
+    /// Returns whether the application's code is known to ignore its dotenv file.
+    pub fn is_ignored(framework: Framework, site: &SiteReader, application: &Path) -> bool {
+        let loads = |line: &str| line.contains("Dotenv") && !line.trim().starts_with(['/', '#', '*']);
+        framework == Framework::Cakephp
+            && !site
+                .text_of(&application.join(cakephp::LOADER))
+                .lines()
+                .any(loads)
+    }
 }

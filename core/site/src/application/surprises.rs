@@ -1,90 +1,183 @@
-//! Signs in a directory that the application does not run with the values in its files.
+//! Signs that an application does not run with the values that an import has read.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
-use cfgstore_client::cause;
-use cfgstore_common::listed;
+use cfgstore_client::environment::Name;
+use cfgstore_client::{Error, ErrorKind, cause};
 use cfgstore_documents::Dialect;
 use cfgstore_import::{APP_ENV, DUMP, Reader, Reading, Seen, Values};
-use cfgstore_links::frameworks::laravel;
+use cfgstore_links::frameworks::{composer, laravel};
 use cfgstore_links::{Links, file};
 
-use super::files::{has, mentions};
-use crate::arguments::env::ImportVariables;
-use crate::failure::Failure;
+use super::compose::{self, EnvFile};
+use super::loading::values_from;
+use super::sources::{Sources, has, mentions};
+use crate::access::{SiteReader, target_of};
 
-/// Returns warnings, or fails if the files are probably the wrong ones. `dir` is `None` for a named file.
-pub fn check(
-    arguments: &ImportVariables,
-    reading: &Reading<'_>,
-    values: &Values,
-    dir: Option<&Path>,
-    files: &[String],
-) -> Result<Vec<String>, Failure> {
-    let environment = &arguments.environment;
-    let mut warnings = reading.surprises(
-        environment,
-        values,
-        dir.is_some_and(|it| has(it, ".env.production")),
-    )?;
-    let Some(dir) = dir else { return Ok(warnings) };
-    let app_env = values.get(APP_ENV).map(Seen::value).unwrap_or_default();
-    let is_symfony = Reader::dialect(reading.reader) == Dialect::Symfony;
-    let all = Links::new(file::readable_links());
-    if let Some(place) = all
-        .covering(dir)
-        .filter(|it| it.link.environment() != environment.as_str())
-        && !(reading.stored.is_empty() || arguments.overwrite)
-    {
-        let cause = cause!(
-            "{} is linked to {}, so its files may not be meant for {environment}",
-            dir.display(),
-            place.link.environment()
-        );
-        return Err(Failure::invalid(cause.hint("if they are, add --overwrite")));
-    }
-    let modified = |file: &str| dir.join(file).metadata().and_then(|it| it.modified()).ok();
-    let cache = laravel::CONFIG_CACHE;
-    if reading.stored.is_empty() && has(dir, cache) && files.iter().any(|it| modified(it) > modified(cache)) {
-        warnings.push(format!("{cache} is older than the imported file, so the application may still run with other values; check them before you link it"));
-    }
-    if files == [DUMP]
-        && reading
-            .lines
-            .iter()
-            .any(|it| modified(&it.source) > modified(DUMP))
-    {
-        warnings.push(format!("new variables come only from {DUMP}, as for Symfony, although other files are newer; `composer dump-env` renews it"));
-    }
-    for option in [
-        "dotenv_overload",
-        "dotenv_path",
-        "dotenv_extra_paths",
-        "disable_dotenv",
-        "env_var_name",
-    ] {
-        if mentions(dir, "composer.json", option) {
-            warnings.push(format!("composer.json sets {option}, which the import does not follow; compare the result with `bin/console debug:dotenv`"));
+/// With these settings in `composer.json`, Symfony loads other files.
+const RUNTIME_OPTIONS: [&str; 5] = [
+    "dotenv_overload",
+    "dotenv_path",
+    "dotenv_extra_paths",
+    "disable_dotenv",
+    "env_var_name",
+];
+
+pub enum ImportWarning {
+    OldConfigCache,
+    OldDump,
+    RuntimeOption(&'static str),
+    /// Laravel would prefer `.env.APP_ENV` under a link.
+    UnreadOwnFile {
+        app_env: String,
+    },
+    UnreadFiles(Vec<String>),
+    RawEnvFile {
+        file: String,
+    },
+    /// `names` is empty if Compose cannot read the file at all.
+    ComposeDiffers {
+        file: String,
+        names: Vec<String>,
+        is_compose_imported: bool,
+    },
+}
+
+/// The files that an import has read.
+pub struct Imported<'a> {
+    pub site: &'a SiteReader,
+    pub reading: &'a Reading<'a>,
+    /// The directory or the one file that was named.
+    pub path: &'a Path,
+    pub files: &'a [String],
+}
+
+impl Imported<'_> {
+    /// Fails if a directory's files are probably meant for another environment.
+    pub fn check_link(&self, environment: &Name) -> Result<(), Error> {
+        let links = Links::new(file::readable_links());
+        let Some(place) = links.covering(self.path) else {
+            return Ok(());
+        };
+        let linked = place.link.environment();
+        if linked == environment.as_str() || self.reading.stored.is_empty() || self.reading.choices.overwrite
+        {
+            return Ok(());
         }
+
+        let folder = self.path.display();
+        let message =
+            cause!("{folder} is linked to {linked}, so its files may not be meant for {environment}");
+        Err(Error::new(
+            ErrorKind::InvalidArgument,
+            message.hint("if they are, add --overwrite"),
+        ))
     }
-    let own = format!(".env.{app_env}");
-    let is_unread = |file: &String| !is_symfony && has(dir, file) && !files.contains(file);
-    if is_unread(&own) {
-        warnings.push(format!(
-            "{own} is not imported, but Laravel reads it instead of .env once a link or the web server sets APP_ENV; import it with --app-env {app_env}, or remove it"
-        ));
-    } else if !reading.is_settled(&app_env) {
-        let unread = listed(
-            [".env.local", ".env.production"]
-                .map(str::to_owned)
-                .into_iter()
-                .filter(is_unread),
-        );
-        warnings.extend((!unread.is_empty()).then(|| {
-            format!(
-                "these files are not imported: {unread}; if the application reads one, import it by its name"
-            )
-        }));
+
+    /// Examines a directory, from which the application gets these `values`.
+    pub fn surprises(&self, values: &Values) -> Vec<ImportWarning> {
+        let mut warnings = self.outdated_files();
+        for option in RUNTIME_OPTIONS {
+            if mentions(self.site, self.path, composer::MANIFEST, option) {
+                warnings.push(ImportWarning::RuntimeOption(option));
+            }
+        }
+        if Reader::dialect(self.reading.reader) != Dialect::Symfony {
+            warnings.extend(self.unread_files(values.get(APP_ENV).map(Seen::value).unwrap_or_default()));
+        }
+        warnings
     }
-    Ok(warnings)
+
+    fn outdated_files(&self) -> Vec<ImportWarning> {
+        let modified = |file: &str| {
+            self.path
+                .join(file)
+                .metadata()
+                .and_then(|found| found.modified())
+                .ok()
+        };
+        let mut warnings = Vec::new();
+
+        let cache = laravel::CONFIG_CACHE;
+        let is_cache_older =
+            has(self.path, cache) && self.files.iter().any(|file| modified(file) > modified(cache));
+        if self.reading.stored.is_empty() && is_cache_older {
+            warnings.push(ImportWarning::OldConfigCache);
+        }
+
+        let mut lines = self.reading.lines.iter();
+        if self.files == [DUMP] && lines.any(|line| modified(&line.source) > modified(DUMP)) {
+            warnings.push(ImportWarning::OldDump);
+        }
+        warnings
+    }
+
+    fn unread_files(&self, app_env: String) -> Option<ImportWarning> {
+        let is_unread = |file: &str| has(self.path, file) && !self.files.iter().any(|read| read == file);
+        if laravel::own_dotenv(Some(&app_env), is_unread).is_some() {
+            return Some(ImportWarning::UnreadOwnFile { app_env });
+        }
+        if self.reading.is_settled(&app_env) {
+            return None;
+        }
+
+        let unread = [".env.local", ".env.production"]
+            .into_iter()
+            .filter(|file| is_unread(file));
+        let unread = Vec::from_iter(unread.map(String::from));
+        (!unread.is_empty()).then_some(ImportWarning::UnreadFiles(unread))
+    }
+
+    /// A container's variables outrank what its framework reads from the same file.
+    pub fn compare_with_compose(&self) -> Vec<ImportWarning> {
+        let folder = match self.path.parent() {
+            Some(folder) if !self.path.is_dir() => folder,
+            _ => self.path,
+        };
+
+        // A project often keeps such a file in a folder such as docker/php.
+        let real = target_of(&folder.join(".")).unwrap_or_default();
+        let projects = real.ancestors().take(3);
+        let named = BTreeSet::from_iter(projects.flat_map(|project| compose::env_files(self.site, project)));
+        named
+            .iter()
+            .filter_map(|file| self.compare(folder, file))
+            .collect()
+    }
+
+    fn compare(&self, folder: &Path, env_file: &EnvFile) -> Option<ImportWarning> {
+        let file = self
+            .files
+            .iter()
+            .find(|file| env_file.is(&folder.join(file)))?
+            .clone();
+        let read = |reader| {
+            let files = Vec::new();
+            values_from(self.site, &folder.join(&file), None, &Sources { reader, files })
+        };
+        let is_compose_imported = self.reading.reader == Some(Reader::Compose);
+        let of_php = read(if is_compose_imported {
+            None
+        } else {
+            self.reading.reader
+        })?;
+        if env_file.is_raw {
+            return Some(ImportWarning::RawEnvFile { file });
+        }
+
+        let mut names = Vec::new();
+        if let Some(mut of_compose) = read(Some(Reader::Compose)) {
+            of_compose.retain(|name, seen| of_php.get(name).map(Seen::value) != Some(seen.value()));
+            if of_compose.is_empty() {
+                return None;
+            }
+            names.extend(of_compose.into_keys());
+        }
+        Some(ImportWarning::ComposeDiffers {
+            file,
+            names,
+            is_compose_imported,
+        })
+    }
 }

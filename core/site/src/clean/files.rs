@@ -1,182 +1,233 @@
-//! Decides which lines of a site's files can go, and rewrites those files.
+//! Decides which lines of a site's files can go, and what remains of each file.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, File};
-use std::io::{self, ErrorKind, Read, Write};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
 
 use cfgstore_documents::{Dialect, Format, Piece, Value, env_entries, env_without};
 use cfgstore_import::{APP_ENV, DUMP, MAX_FILE_BYTES, Reader, Seen};
+use cfgstore_links::deployment::{CURRENT, fixed_part};
 use cfgstore_links::dotenv::MOVED;
-use cfgstore_links::frameworks::{codeigniter, laravel, symfony, wordpress};
-use cfgstore_os::{StagedFile, effective_user_id};
+use cfgstore_links::frameworks::{Framework, codeigniter, laravel, symfony, wordpress};
+use cfgstore_links::resolve::Route;
+use cfgstore_links::{Links, is_application};
 
+use super::git::{Tracking, tracking};
 use super::known::Known;
-use crate::arguments::env::Framework;
-use crate::commands::env::import::values_from;
-use crate::commands::env::site::Site;
-use crate::sys::host::Account;
-use crate::sys::pinned;
+use crate::access::{Account, SiteFile, SiteReader, owner_of, target_of};
+use crate::application::{Site, values_from};
 
-const UNSTORED: &str = "the store does not give them";
-const FOR_BUILD: &str = "the front end's build reads them";
-const REFERRED: &str = "a remaining line refers to them";
+/// Why the lines of a name stay. They are listed in this order.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Kept {
+    DatabaseDriver,
+    AppEnv,
+    /// A remaining line refers to it.
+    Referred,
+    ForBuild,
+    Unstored,
+    UnknownValue,
+}
+
+impl Kept {
+    /// Returns whether such a line is more than an outranked default.
+    fn has_effect(self) -> bool {
+        matches!(self, Kept::Unstored | Kept::ForBuild | Kept::Referred)
+    }
+}
+
+/// Why a whole file stays as it is.
+pub enum Spared {
+    Unreadable(io::Error),
+    /// It is Symfony's file of defaults, in a deployment without `.git`.
+    Committed,
+    Tracked,
+    MayBeTracked,
+    /// The site only points at it, and others may need it.
+    NotOwn,
+}
 
 pub struct Dotenv {
-    pub real: PathBuf,
-    /// Why it stays as it is.
-    pub spared: Option<String>,
+    /// Its bytes are empty if it cannot be read.
+    pub(super) content: SiteFile,
+    pub spared: Option<Spared>,
     /// Each name, with the reason why its lines stay.
-    pub names: BTreeMap<String, Option<&'static str>>,
+    pub names: BTreeMap<String, Option<Kept>>,
     /// `None` for Symfony's dump.
     dialect: Option<Dialect>,
-    bytes: Vec<u8>,
     lines: Vec<(String, Vec<Piece>)>,
 }
 
-/// Returns the files of all copies, each once.
-pub fn examine(site: &Site, copies: &[PathBuf], known: &Known) -> Vec<Dotenv> {
-    let mut all: Vec<Dotenv> = Vec::new();
-    let dump = (site.framework == Framework::Symfony).then_some(DUMP);
-    for copy in copies {
-        let values = values_from(copy, known.present.get(APP_ENV), &site.sources()).unwrap_or_default();
-        for name in site.files.iter().map(String::as_str).chain(dump) {
-            let path = copy.join(name);
-            let real = match path.canonicalize() {
-                Err(error) if error.kind() == ErrorKind::NotFound => continue,
-                found => found.unwrap_or_else(|_| path.clone()),
-            };
-            if all.iter().any(|it| it.real == real) {
-                continue;
+/// The files of one site.
+pub(super) struct SiteFiles<'a> {
+    pub site: &'a Site,
+    pub reader: &'a SiteReader,
+    /// The users that its link names.
+    pub users: BTreeSet<u32>,
+    /// All links of this host.
+    pub links: &'a Links,
+}
+
+impl SiteFiles<'_> {
+    /// Returns the files of all copies, each once.
+    pub fn examine(&self, copies: &[PathBuf], known: &Known) -> Vec<Dotenv> {
+        let site = self.site;
+        let dump = (site.framework == Framework::Symfony).then_some(DUMP);
+        let mut all: Vec<Dotenv> = Vec::new();
+
+        for copy in copies {
+            let values = values_from(self.reader, copy, known.present.get(APP_ENV), &site.sources())
+                .unwrap_or_default();
+            for name in site.files.iter().map(String::as_str).chain(dump) {
+                let path = copy.join(name);
+                if path
+                    .metadata()
+                    .is_err_and(|error| error.kind() == ErrorKind::NotFound)
+                {
+                    continue;
+                }
+                let real = target_of(&path).unwrap_or_else(|| path.clone());
+                if all.iter().any(|file| file.real() == real) {
+                    continue;
+                }
+
+                let mut file = Dotenv::unread(real, (name != DUMP).then(|| Reader::dialect(site.reader())));
+                let is_default =
+                    site.framework == Framework::Symfony && symfony::is_committed(name) && !path.is_symlink();
+                file.spared = self
+                    .read(&mut file, &path, is_default)
+                    .unwrap_or_else(|error| Some(Spared::Unreadable(error)));
+                file.judge(known, |variable| {
+                    let seen = values
+                        .get(variable)
+                        .filter(|seen| path.ends_with(&seen.line.source));
+                    seen.map(Seen::value)
+                });
+                all.push(file);
             }
-            let dialect = (name != DUMP).then(|| Reader::dialect(site.reader()));
-            let mut file = Dotenv {
-                real,
-                spared: None,
-                names: BTreeMap::new(),
-                dialect,
-                bytes: Vec::new(),
-                lines: Vec::new(),
-            };
-            let is_committed =
-                site.framework == Framework::Symfony && symfony::is_committed(name) && !path.is_symlink();
-            file.spared = match site.real(copy, &file.real).and_then(|_| file.read()) {
-                Ok(()) => why_tracked(&file.real, is_committed).map(String::from),
-                Err(error) => Some(error.to_string()),
-            };
-            file.judge(known, |variable| {
-                values
-                    .get(variable)
-                    .filter(|it| path.ends_with(&it.line.source))
-                    .map(Seen::value)
-            });
-            all.push(file);
         }
+
+        keep_targets(&mut all);
+        all
     }
-    keep_targets(&mut all);
-    all
+
+    /// Fills in a file's content, and says whether it must stay.
+    fn read(&self, file: &mut Dotenv, path: &Path, is_default: bool) -> io::Result<Option<Spared>> {
+        let route = self.site.route_to(path)?;
+        let content = self.reader.read(path, MAX_FILE_BYTES)?;
+        if content.real != route.real {
+            return Err(io::Error::other("it was changed meanwhile"));
+        }
+        file.content = content;
+        file.lines = file.parse()?;
+
+        if !self.may_change(&route) {
+            return Ok(Some(Spared::NotOwn));
+        }
+        Ok(match tracking(self.reader, &route.real) {
+            Tracking::NoRepository if is_default => Some(Spared::Committed),
+            Tracking::NoRepository | Tracking::Untracked => None,
+            Tracking::Tracked => Some(Spared::Tracked),
+            Tracking::Unknown => Some(Spared::MayBeTracked),
+        })
+    }
+
+    /// A site may point at any file that it can read, such as the `.env` of a careless neighbour. Root must not empty that.
+    pub fn may_change(&self, route: &Route) -> bool {
+        let real = &route.real;
+        if self.site.contains(real) {
+            return !self.is_of_inner_site(real);
+        }
+        let can_write = |user: u32| Account::with_id(user).can_write(real) != Some(false);
+        if route.exits().iter().all(|exit| can_write(exit.user)) {
+            return true;
+        }
+
+        // Root may keep a site's file elsewhere, as in /etc, and open it only to that site.
+        let is_private = Account::nobody().can_read(real) == Some(false);
+        let has_own_owner = owner_of(real).is_some_and(|owner| owner == 0 || self.users.contains(&owner));
+        let is_site = |folder: &Path| is_application(folder) || folder.join(CURRENT).is_symlink();
+        let mut folders = real
+            .ancestors()
+            .take_while(|folder| !self.site.root.starts_with(folder));
+        is_private && has_own_owner && !folders.any(is_site)
+    }
+
+    fn is_of_inner_site(&self, real: &Path) -> bool {
+        self.links.covering(real).is_some_and(|place| {
+            place.link.environment() != self.site.environment
+                && self.site.contains(&fixed_part(&place.link.directory))
+        })
+    }
 }
 
 /// A line that still has an effect needs those that it refers to, in any of the files.
 fn keep_targets(files: &mut [Dotenv]) {
     loop {
-        let live = files.iter().flat_map(|file| {
-            file.lines.iter().filter(|it| {
-                file.names[&it.0].is_some_and(|why| {
-                    file.spared.is_none() || [UNSTORED, FOR_BUILD, REFERRED].contains(&why)
-                })
-            })
-        });
-        let targets = BTreeSet::from_iter(live.flat_map(|it| &it.1).filter_map(|piece| match piece {
-            Piece::Reference(name, _) => Some(name.clone()),
-            _ => None,
-        }));
-        let names = files
-            .iter_mut()
-            .filter(|it| it.dialect.is_some())
-            .flat_map(|it| &mut it.names);
-        let found = Vec::from_iter(names.filter(|(name, reason)| {
-            targets.contains(*name) && !matches!(reason, Some(UNSTORED | FOR_BUILD | REFERRED))
-        }));
-        if found.is_empty() {
+        let targets = BTreeSet::from_iter(files.iter().flat_map(Dotenv::needed_names));
+
+        let mut has_kept_more = false;
+        let with_references = files.iter_mut().filter(|file| file.dialect.is_some());
+        for (name, kept) in with_references.flat_map(|file| &mut file.names) {
+            if targets.contains(name) && !kept.is_some_and(Kept::has_effect) {
+                *kept = Some(Kept::Referred);
+                has_kept_more = true;
+            }
+        }
+        if !has_kept_more {
             return;
         }
-        found.into_iter().for_each(|(_, reason)| *reason = Some(REFERRED));
     }
-}
-
-/// A deployment may have left out `.git`.
-fn why_tracked(file: &Path, is_usually_committed: bool) -> Option<&'static str> {
-    let Some((top, repository)) = file
-        .ancestors()
-        .find_map(|it| Some((it, it.join(".git").symlink_metadata().ok()?)))
-    else {
-        return is_usually_committed.then_some("it comes with the application's code");
-    };
-    let mut git = Command::new("git");
-    git.args([
-        "-c",
-        "core.fsmonitor=",
-        "-c",
-        "safe.directory=*",
-        "ls-files",
-        "--error-unmatch",
-        "--",
-    ])
-    .arg(file);
-    git.current_dir(top)
-        .env_clear()
-        .env("PATH", "/usr/local/bin:/usr/bin:/bin")
-        .stdin(Stdio::null());
-    // A repository's settings can name programs.
-    if effective_user_id() == 0 {
-        Account::with_id(repository.uid()).apply_with_groups(&mut git);
-    }
-    match git.output().ok().and_then(|it| it.status.code()) {
-        Some(0) => Some("git tracks it"),
-        Some(1) => None,
-        _ => Some("`git ls-files` cannot tell whether git tracks it"),
-    }
-}
-
-fn bytes_of(path: &Path) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    let file = File::options()
-        .read(true)
-        .custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK)
-        .open(path)?;
-    if file.take(MAX_FILE_BYTES as u64 + 1).read_to_end(&mut bytes)? > MAX_FILE_BYTES {
-        return Err(ErrorKind::FileTooLarge.into());
-    }
-    Ok(bytes)
 }
 
 impl Dotenv {
-    fn read(&mut self) -> io::Result<()> {
-        self.bytes = pinned::change(&self.real, bytes_of)?;
-        self.lines = match self.dialect {
-            Some(dialect) => {
-                let entries =
-                    env_entries(&self.bytes, dialect).map_err(|it| io::Error::other(it.to_string()))?;
-                entries
-                    .into_iter()
-                    .map(|it| (it.name, it.pieces.unwrap_or_default()))
-                    .collect()
-            }
-            None => self
+    fn unread(real: PathBuf, dialect: Option<Dialect>) -> Dotenv {
+        Dotenv {
+            content: SiteFile {
+                real,
+                bytes: Vec::new(),
+            },
+            spared: None,
+            names: BTreeMap::new(),
+            dialect,
+            lines: Vec::new(),
+        }
+    }
+
+    pub fn real(&self) -> &Path {
+        &self.content.real
+    }
+
+    /// Returns the names whose lines go.
+    pub fn removed(&self) -> Vec<&str> {
+        if self.spared.is_some() {
+            return Vec::new();
+        }
+        let unneeded = self.names.iter().filter(|(_, kept)| kept.is_none());
+        unneeded.map(|(name, _)| name.as_str()).collect()
+    }
+
+    fn parse(&self) -> io::Result<Vec<(String, Vec<Piece>)>> {
+        let Some(dialect) = self.dialect else {
+            let dumped = self
                 .dumped()
-                .ok_or_else(|| io::Error::other("it is not an array of names and strings"))?
+                .ok_or_else(|| io::Error::other("it is not an array of names and strings"))?;
+            return Ok(dumped
                 .into_iter()
-                .map(|(name, it)| (name, vec![Piece::Text(it)]))
-                .collect(),
+                .map(|(name, text)| (name, vec![Piece::Text(text)]))
+                .collect());
         };
-        Ok(())
+
+        let entries =
+            env_entries(&self.content.bytes, dialect).map_err(|error| io::Error::other(error.to_string()))?;
+        Ok(entries
+            .into_iter()
+            .map(|entry| (entry.name, entry.pieces.unwrap_or_default()))
+            .collect())
     }
 
     fn dumped(&self) -> Option<Vec<(String, String)>> {
-        let Value::Object(members) = Format::Php.parse(&self.bytes).ok()? else {
+        let Value::Object(members) = Format::Php.parse(&self.content.bytes).ok()? else {
             return None;
         };
         let text = |(name, value)| match value {
@@ -186,75 +237,76 @@ impl Dotenv {
         members.into_iter().map(text).collect()
     }
 
+    /// `seen` returns the value of a name, if the application has it from this file.
     fn judge(&mut self, known: &Known, seen: impl Fn(&str) -> Option<String>) {
         for (name, pieces) in &self.lines {
-            let has_references = pieces.iter().any(|it| matches!(it, Piece::Reference(..)));
+            let has_references = pieces.iter().any(|piece| matches!(piece, Piece::Reference(..)));
+            let resolved = if has_references { seen(name) } else { None };
+
             let reason = if !known.present.contains_key(name) {
-                Some(UNSTORED)
+                Some(Kept::Unstored)
             } else if laravel::is_for_build(name) {
-                Some(FOR_BUILD)
-            } else if [APP_ENV, codeigniter::APP_ENV, wordpress::APP_ENV].contains(&&**name) {
-                Some("a program without the link must know where it runs")
+                Some(Kept::ForBuild)
+            } else if [APP_ENV, codeigniter::APP_ENV, wordpress::APP_ENV].contains(&name.as_str()) {
+                Some(Kept::AppEnv)
             } else if name == "DB_CONNECTION" {
-                Some(
-                    "a PHP without the extension would otherwise migrate Laravel's default SQLite file, and report success",
-                )
-            } else if !known.has(name, pieces, seen(name).filter(|_| has_references)) {
-                Some("the store never had these values; it outranks them, so store or delete them yourself")
+                Some(Kept::DatabaseDriver)
+            } else if !known.has(name, pieces, resolved) {
+                Some(Kept::UnknownValue)
             } else {
                 None
             };
-            let known = self.names.entry(name.clone()).or_default();
-            *known = known.or(reason);
+
+            // A name may have several lines, which stay or go together.
+            let kept = self.names.entry(name.clone()).or_default();
+            *kept = kept.or(reason);
         }
     }
 
-    pub fn removed(&self) -> Vec<&str> {
-        self.names
+    /// Returns the names to which its remaining lines refer.
+    fn needed_names(&self) -> Vec<String> {
+        let remains =
+            |name: &String| self.names[name].is_some_and(|kept| self.spared.is_none() || kept.has_effect());
+        let pieces = self
+            .lines
             .iter()
-            .filter(|it| it.1.is_none() && self.spared.is_none())
-            .map(|it| &**it.0)
-            .collect()
+            .filter(|(name, _)| remains(name))
+            .flat_map(|(_, pieces)| pieces);
+        let target = |piece: &Piece| match piece {
+            Piece::Reference(name, _) => Some(name.clone()),
+            _ => None,
+        };
+        pieces.filter_map(target).collect()
     }
 
     /// Returns the new content. `defaults` are the names that also have a line in a file from git.
-    pub fn cleaned(&self, comment: &str, defaults: &BTreeSet<&str>) -> io::Result<Vec<u8>> {
+    pub(super) fn cleaned(&self, comment: &str, defaults: &BTreeSet<&str>) -> io::Result<Vec<u8>> {
         let is_removed = |name: &str| self.names.get(name) == Some(&None);
-        if let Some(dialect) = self.dialect {
-            let moved = Vec::from_iter(defaults.iter().copied().filter(|it| is_removed(it))).join(" ");
-            let second = if moved.is_empty() {
-                comment
-            } else {
-                &format!("{MOVED} {moved}")
-            };
-            return env_without(&self.bytes, dialect, is_removed, second)
-                .and_then(|it| env_without(&it, dialect, |_| false, comment))
-                .map_err(|it| io::Error::other(it.to_string()));
-        }
+        let Some(dialect) = self.dialect else {
+            return Ok(self.cleaned_dump(comment, is_removed).into());
+        };
+
+        let moved = Vec::from_iter(defaults.iter().copied().filter(|name| is_removed(name)));
+        let second_comment = if moved.is_empty() {
+            comment.to_owned()
+        } else {
+            format!("{MOVED} {}", moved.join(" "))
+        };
+        env_without(&self.content.bytes, dialect, is_removed, &second_comment)
+            .and_then(|rest| env_without(&rest, dialect, |_| false, comment))
+            .map_err(|error| io::Error::other(error.to_string()))
+    }
+
+    fn cleaned_dump(&self, comment: &str, is_removed: impl Fn(&str) -> bool) -> String {
         let quoted = |text: &str| text.replace('\\', r"\\").replace('\'', r"\'");
         let kept = self
             .dumped()
             .into_iter()
             .flatten()
-            .filter(|it| !is_removed(&it.0));
-        let lines = Vec::from_iter(
+            .filter(|(name, _)| !is_removed(name));
+        let lines = String::from_iter(
             kept.map(|(name, value)| format!("  '{}' => '{}',\n", quoted(&name), quoted(&value))),
         );
-        Ok(format!("<?php\n\n// {comment}\n\nreturn array (\n{});\n", lines.concat()).into())
-    }
-
-    /// The file keeps its owner and its modes.
-    pub fn replace(&self, content: &[u8]) -> io::Result<()> {
-        pinned::change(&self.real, |path| {
-            let mut staged = StagedFile::new(path, 0o644)?;
-            let (old, new) = (fs::symlink_metadata(path)?, staged.file.metadata()?);
-            if (old.uid(), old.gid()) != (new.uid(), new.gid()) {
-                return Err(io::Error::other("it would lose its owner; use sudo"));
-            } else if bytes_of(path)? != self.bytes {
-                return Err(io::Error::other("it was changed meanwhile"));
-            }
-            staged.file.write_all(content)?;
-            staged.commit()
-        })
+        format!("<?php\n\n// {comment}\n\nreturn array (\n{lines});\n")
     }
 }

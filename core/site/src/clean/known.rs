@@ -7,10 +7,9 @@ use cfgstore_client::{Client, Error, ErrorKind, HistoryQuery, Range, cause};
 use cfgstore_documents::{IfEmpty, Piece};
 use cfgstore_local::Source;
 
-use crate::commands::env::reading::no_copy;
-use crate::views::host_copy::with_source;
+use crate::host_server::{no_copy, with_source};
 
-pub struct Known {
+pub(super) struct Known {
     /// What all of the site's PHP gets from the store now.
     pub present: BTreeMap<String, String>,
     pub secrets: BTreeSet<String>,
@@ -25,7 +24,7 @@ impl Known {
         let read = |source: &mut Source| {
             source
                 .basis_of(environment)
-                .and_then(|it| source.variables_in(&it, environment))
+                .and_then(|basis| source.variables_in(&basis, environment))
         };
         let on_host = with_source(client.options().clone(), read).ok_or_else(|| no_copy(environment))??;
         if on_host.stored != stored {
@@ -35,27 +34,34 @@ impl Known {
                     .hint("try again, or run `sudo cfgctl doctor`"),
             ));
         }
+
         let history = client
             .history(&HistoryQuery::of(Range::prefix(environment.folder())))
             .await?;
-        let earlier = history.iter().filter_map(|it| {
-            let name = String::from_utf8_lossy(Name::of_key(&it.key)?.1).into_owned();
-            Some((name, Stored::parse(&it.value).ok()?))
+        let earlier = history.iter().filter_map(|change| {
+            let (_, name) = Name::of_key(&change.key)?;
+            Some((
+                String::from_utf8_lossy(name).into_owned(),
+                Stored::parse(&change.value).ok()?,
+            ))
         });
-        let (mut texts, mut oldest) = (BTreeSet::new(), BTreeMap::new());
+        let mut texts = BTreeSet::new();
+        let mut oldest = BTreeMap::new();
         for (name, value) in earlier.chain(stored) {
             if let Ok(text) = on_host.open(&name, value) {
                 texts.insert((name.clone(), text.template()));
                 oldest.entry(name).or_insert(text);
             }
         }
+
         let mut present = on_host.resolve(|_, _| None)?;
         // A dump has what the references gave at the import.
         let resolved = resolve(environment, &oldest)
             .unwrap_or_default()
             .into_iter()
             .chain(present.values.clone());
-        texts.extend(resolved.map(|(name, it)| (name, Text::literal(it).template())));
+        texts.extend(resolved.map(|(name, value)| (name, Text::literal(value).template())));
+
         for list in allowed {
             present.keep_allowed(list);
         }
@@ -75,11 +81,11 @@ impl Known {
         };
         let templates = [
             pieces.iter().map(part).collect(),
-            seen.map(|it| Text::literal(it).template()),
+            seen.map(|value| Text::literal(value).template()),
         ];
         templates
             .into_iter()
             .flatten()
-            .any(|it: String| it.is_empty() || self.texts.contains(&(name.to_owned(), it)))
+            .any(|template: String| template.is_empty() || self.texts.contains(&(name.to_owned(), template)))
     }
 }

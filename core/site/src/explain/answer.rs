@@ -1,10 +1,13 @@
-//! The answer, for people and as JSON. `docs/links.md` describes its fields.
+//! The answer. `docs/links.md` describes its fields, which are also those of the JSON.
 
-use cfgstore_common::listed;
-use serde::Serialize;
+use std::fmt::Display;
+use std::path::PathBuf;
 
-use crate::failure::Failure;
-use crate::output::Output;
+use serde::{Serialize, Serializer};
+
+use crate::access::LaunchError;
+use crate::link::Note;
+use crate::php::Obstacle;
 
 #[derive(Clone, Copy, Default, PartialEq, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -52,6 +55,74 @@ pub struct Source {
     pub equals_stored: Option<bool>,
 }
 
+/// The reason for the outcome.
+pub enum Because {
+    /// `cfgstore_links` has decided, and words its own reasons.
+    Decided(String),
+    EnvRun,
+    NoExtension(Obstacle),
+    HasLinkedParent,
+    NotPhp,
+    Unreadable(String),
+}
+
+impl Default for Because {
+    fn default() -> Because {
+        Because::Decided(String::new())
+    }
+}
+
+/// How to change what the program gets.
+pub enum Remedy {
+    Decided(String),
+    /// `name` is `None` for any variable. For a secret, the command prompts.
+    Set {
+        environment: String,
+        name: Option<String>,
+        is_secret: bool,
+        is_override: bool,
+    },
+    RemoveFromShell(String),
+    StartWithEnvRun {
+        environment: Option<String>,
+    },
+}
+
+/// What could not be found out, or may still happen.
+pub enum Remark {
+    Stored(Note),
+    /// The answer does not hold for this server.
+    Exception(Obstacle),
+    ServerSets {
+        server: String,
+        what: String,
+    },
+    PhpNotAsked(LaunchError),
+    PhpNotRun(PathBuf),
+    /// These options could make PHP load a site's code, so root has left them out.
+    OptionsLeftOut(Vec<String>),
+    LinksOutOfReach(PathBuf),
+    IgnoresTools {
+        program: String,
+        version: String,
+    },
+    IgnoresCacheConfig {
+        program: String,
+    },
+    NotAllCompared(String),
+    NoCopy,
+    MayChangeSite {
+        environment: String,
+    },
+    SecretsAreEmpty,
+    UnreadableFile(PathBuf),
+    UsesConfigCache(PathBuf),
+    CachedRequestReadsNoFile,
+    LeftOut(Vec<String>),
+    /// A sentence of `cfgstore_links` about the application.
+    Application(String),
+}
+
 #[derive(Default, Serialize)]
 pub struct Answer {
     pub program: String,
@@ -61,7 +132,7 @@ pub struct Answer {
     pub environment: Option<String>,
     pub documents: Option<String>,
     pub reason: &'static str,
-    pub because: String,
+    pub because: Because,
     /// Whether Laravel would use a configuration cache.
     pub allows_config_cache: bool,
     /// The state of `cache-config` for web requests.
@@ -75,129 +146,44 @@ pub struct Answer {
     pub missing: Vec<String>,
     pub not_compared: Vec<String>,
     pub variable: Option<Variable>,
-    pub notes: Vec<String>,
-    pub to_change: Option<String>,
+    pub notes: Vec<Remark>,
+    pub to_change: Option<Remedy>,
 }
 
 impl Answer {
-    pub fn grant(&mut self, environment: &str) {
+    pub(super) fn grant(&mut self, environment: &str) {
         self.outcome = Gets::Variables;
         self.environment = Some(environment.into());
-        self.to_change = Some(format!("run `cfgctl env set {environment} NAME=VALUE`"));
+        self.to_change = Some(Remedy::Set {
+            environment: environment.into(),
+            name: None,
+            is_secret: false,
+            is_override: false,
+        });
     }
 
     /// Replaces the decision's reason with one that lies outside of it.
-    pub fn restate(&mut self, reason: &'static str, because: String) {
-        self.reason = reason;
+    pub(super) fn restate(&mut self, because: Because) {
+        self.reason = match because {
+            Because::Decided(_) => self.reason,
+            Because::EnvRun => "env_run",
+            Because::NoExtension(_) => "no_extension",
+            Because::HasLinkedParent | Because::NotPhp => "not_php",
+            Because::Unreadable(_) => "unreadable_environment",
+        };
         self.because = because;
         self.to_change = None;
     }
+}
 
-    pub fn print(&self, output: &mut Output) -> Result<(), Failure> {
-        if output.is_json() {
-            return Ok(output.json(self)?);
-        }
-        let mut rows = vec![
-            ("program", self.program.clone()),
-            ("link", self.link.as_ref().map_or("none".into(), Origin::text)),
-            (
-                "variables",
-                format!("{}, because {}", self.outcome_text(), self.because),
-            ),
-        ];
-        rows.extend(match &self.variable {
-            Some(variable) => self.rows_of(variable),
-            None => self.rows_of_all(),
-        });
-        for report in &self.cache_config {
-            let hint = report
-                .hint
-                .as_ref()
-                .map(|it| format!("; {it}"))
-                .unwrap_or_default();
-            rows.push(("config", format!("{}{hint}", report.text)));
-        }
-        rows.extend(self.notes.iter().map(|it| ("note", it.clone())));
-        rows.extend(self.to_change.clone().map(|it| ("to change", it)));
-        Ok(output.table("", rows.into_iter().map(|(title, text)| [title.to_owned(), text]))?)
-    }
-
-    fn outcome_text(&self) -> String {
-        let environment = self.environment.as_deref().unwrap_or_default();
-        match self.outcome {
-            Gets::Variables => format!("from {environment}"),
-            Gets::None => "none".into(),
-            Gets::Documents => format!("from {}", self.documents.as_deref().unwrap_or_default()),
-            Gets::Inherited => "inherited".into(),
-            Gets::Fails => "none, and it fails".into(),
-            Gets::Unknown if environment.is_empty() => "not known yet".into(),
-            Gets::Unknown => format!("from {environment} if PHP can read it"),
-        }
-    }
-
-    fn rows_of_all(&self) -> Vec<(&str, String)> {
-        let files = self.files.join(" and ");
-        let mut rows = Vec::new();
-        if self.outcome == Gets::None && !files.is_empty() {
-            rows.push(("instead", files.clone()));
-        }
-        let mut add = |title, names: &[String], rest: &str| {
-            if !names.is_empty() {
-                rows.push((title, format!("{}{rest}", listed(names.to_vec()))));
+/// The JSON has these as sentences.
+macro_rules! serialize_as_text {
+    ($($name:ty),*) => {$(
+        impl Serialize for $name {
+            fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+                serializer.collect_str(self as &dyn Display)
             }
-        };
-        add("stored", &self.names, "");
-        add("shell", &self.from_shell, ", where the shell's value wins");
-        add("files", &self.from_files, &format!(", only in {files}"));
-        add("differing", &self.differing, "");
-        add("missing", &self.missing, "");
-        add("not compared", &self.not_compared, "");
-        for Ignored { file, names } in &self.ignored {
-            rows.push((
-                "ignored",
-                format!("{} in {file}, because the stored value differs", names.join(", ")),
-            ));
         }
-        rows
-    }
-
-    fn rows_of<'a>(&self, Variable { name, sources }: &'a Variable) -> Vec<(&'a str, String)> {
-        if sources.is_empty() {
-            return vec![(name, "none of the examined sources has it".into())];
-        }
-        let is_uncertain = self.outcome == Gets::Unknown
-            || self.environment.is_some() && self.names.is_empty() && self.from_shell.is_empty();
-        let row = |(index, source): (usize, &Source)| {
-            let value = match (&source.value, source.equals_stored) {
-                (Some(value), _) => format!(": {value}"),
-                (None, Some(true)) => ": the stored value".into(),
-                (None, Some(false)) => ": not the stored value".into(),
-                (None, None) if !is_uncertain && self.environment.as_ref() == Some(&source.source) => {
-                    ": a secret".into()
-                }
-                (None, None) => String::new(),
-            };
-            let title = if index == 0 { name.as_str() } else { "" };
-            let effect = match index {
-                _ if is_uncertain => "may be used",
-                0 => "used",
-                _ => "ignored",
-            };
-            (
-                title,
-                format!("{}. {}{value} ({effect})", index + 1, source.source),
-            )
-        };
-        sources.iter().enumerate().map(row).collect()
-    }
+    )*};
 }
-
-impl Origin {
-    fn text(&self) -> String {
-        let target = format!("{} {}", self.environment, self.options.join(" "));
-        match self.file.as_ref().zip(self.line) {
-            Some((file, line)) => format!("{} = {}  ({file}:{line})", self.directory, target.trim()),
-            None => format!("{}  (cfgstore.environment)", target.trim()),
-        }
-    }
-}
+serialize_as_text!(Because, Remedy, Remark);

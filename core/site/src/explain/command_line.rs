@@ -2,22 +2,22 @@
 
 use std::env;
 use std::ffi::OsStr;
-use std::fs::File;
-use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use cfgstore_client::cause;
 use cfgstore_client::environment::check_name;
+use cfgstore_client::{Error, ErrorKind, Message, cause};
 use cfgstore_links::app_env::APP_ENV;
 use cfgstore_links::mark::{self, Variables};
 use cfgstore_links::process::RUN_VARIABLES;
 use cfgstore_links::{Command, Invocation, Process, SWITCH, tools};
 
+use super::answer::Remark;
+use super::options::PhpOptions;
 use super::question::{Question, Subject};
-use super::site;
-use crate::failure::Failure;
-use crate::views::links::{Examiner, Php};
+use super::request;
+use crate::access::{SiteReader, is_safe_to_use};
+use crate::php::Php;
 
 /// Linux reads no more of a script's first line.
 const MAX_SHEBANG_BYTES: u64 = 256;
@@ -34,84 +34,90 @@ const READ_BY_CFGCTL: [&str; 5] = [
     "PHP_INI_SCAN_DIR",
 ];
 
-pub fn question(line: &[String], examiner: Examiner, timeout: Duration) -> Result<Question, Failure> {
-    let directory = env::current_dir()?;
-    let mut variables = Variables::from_iter(env::vars_os());
-    let words = Vec::from_iter(line.iter().map(String::as_str));
-    let [program, arguments @ ..] = after_variables(&words, &mut variables) else {
-        return Err(Failure::invalid(
-            cause!("the command names no program").hint("add one, as in `-- php artisan migrate`"),
-        ));
-    };
-    let is_new = |name: &&&str| {
-        variables
-            .get(OsStr::new(name))
-            .is_some_and(|it| Some(it) != env::var_os(name).as_ref())
-    };
-    if let Some(name) = READ_BY_CFGCTL.iter().find(is_new) {
-        return Err(Failure::invalid(
-            cause!("{name} must also apply to cfgctl").hint("put it before `cfgctl env explain`"),
-        ));
-    }
-    let path = find(program, &variables)?;
-    if WRAPPERS.iter().any(|it| path.ends_with(it)) {
-        return Err(Failure::invalid(
-            cause!("cannot tell what {program} would start")
-                .hint("put it first, as in `sudo -u www-data cfgctl env explain -- php artisan migrate`"),
-        ));
-    }
-    let mut question = Question {
-        subject: Subject::OtherProgram(Command {
-            script: directory.clone(),
-            ..Command::default()
-        }),
-        process: Process::new(variables.clone()),
-        php: Php {
-            name: path.display().to_string(),
-            ..Php::default()
-        },
-        of_server: Vec::new(),
-        notes: Vec::new(),
-    };
-    let interpreter = interpreter(&path);
-    let path = path.to_string_lossy();
-    let mut words = Vec::from_iter(
-        interpreter
-            .split_whitespace()
-            .skip_while(|it| it.ends_with("/env") || *it == "-S"),
-    );
-    words.push(&path);
-    words.extend(arguments);
-    // A host's PHP may have any name, such as cPanel's `ea-php82`.
-    let php = words[0];
-    if has_php_in_name(php) {
-        words[0] = "php";
-    } else if !php.ends_with("frankenphp") {
-        return Ok(question);
-    }
-    let Some(invocation) = Invocation::parse(&words, &directory) else {
-        return Ok(question);
-    };
+impl Question {
+    /// `line` is a command as somebody would type it in the working directory.
+    pub fn of_command(line: &[String], timeout: Duration) -> Result<Question, Error> {
+        let directory = env::current_dir()
+            .map_err(|error| invalid(cause!("cannot use the working directory: {error}")))?;
+        let mut variables = Variables::from_iter(env::vars_os());
+        let typed = Vec::from_iter(line.iter().map(String::as_str));
+        let [program, arguments @ ..] = after_variables(&typed, &mut variables) else {
+            return Err(invalid(
+                cause!("the command names no program").hint("add one, as in `-- php artisan migrate`"),
+            ));
+        };
+        let path = find_started(program, &variables)?;
+        let mut question = Question::of_other_program(&path, &directory, &variables);
 
-    let options = php_options(&invocation, &directory);
-    let options = Vec::from_iter(options.iter().map(String::as_str));
-    let php = find(php, &variables)?;
-    // A project's own wrapper, such as `bin/php`, is code of the application. FrankenPHP cannot be asked.
-    let is_installed =
-        start_of(&php).starts_with("\x7fELF") || find("php", &variables).is_ok_and(|it| it == php);
-    let asked = if is_installed && words[0] == "php" {
-        (examiner.command_line)(&php, &options, timeout)
-    } else {
-        Err(format!("{} was not run", php.display()))
-    };
-    match asked {
-        Ok(php) => question.php = php,
-        Err(why) => question.notes.push(format!(
-            "the answer assumes that PHP loads the extension, and sets no environment itself: {why}"
-        )),
+        let interpreter = interpreter(&path);
+        let path_text = path.to_string_lossy();
+        let before_script = interpreter
+            .split_whitespace()
+            .skip_while(|word| word.ends_with("/env") || *word == "-S");
+        let mut words = Vec::from_iter(
+            before_script
+                .chain([&*path_text])
+                .chain(arguments.iter().copied()),
+        );
+
+        // A host's PHP may have any name, such as cPanel's `ea-php82`.
+        let php_name = words[0];
+        let is_plain_php = has_php_in_name(php_name);
+        if is_plain_php {
+            words[0] = "php";
+        } else if !php_name.ends_with("frankenphp") {
+            return Ok(question);
+        }
+        let Some(invocation) = Invocation::parse(&words, &directory) else {
+            return Ok(question);
+        };
+
+        // A project's own wrapper, such as `bin/php`, is code of the application. FrankenPHP cannot be asked.
+        let php = find(php_name, &variables)?;
+        let is_installed =
+            start_of(&php).starts_with("\x7fELF") || find("php", &variables).is_ok_and(|usual| usual == php);
+        if is_installed && is_plain_php {
+            let are_of_site = !interpreter.is_empty() && !is_safe_to_use(&path);
+            question.ask(
+                &php,
+                PhpOptions::choose(&invocation.options, are_of_site, &directory),
+                timeout,
+            );
+        } else {
+            question.notes.push(Remark::PhpNotRun(php));
+        }
+
+        question.subject = subject(invocation, directory, &question.process)?;
+        Ok(question)
     }
-    question.subject = subject(invocation, directory, &question.process)?;
-    Ok(question)
+
+    fn of_other_program(path: &Path, directory: &Path, variables: &Variables) -> Question {
+        Question {
+            subject: Subject::OtherProgram(Command {
+                script: directory.into(),
+                ..Command::default()
+            }),
+            process: Process::new(variables.clone()),
+            php: Php {
+                name: path.display().to_string(),
+                ..Php::default()
+            },
+            of_server: Vec::new(),
+            notes: Vec::new(),
+        }
+    }
+
+    /// Asks PHP for its settings.
+    fn ask(&mut self, php: &Path, options: PhpOptions, timeout: Duration) {
+        let words = Vec::from_iter(options.words.iter().map(String::as_str));
+        match Php::command_line(php, &words, timeout) {
+            Ok(php) => self.php = php,
+            Err(error) => self.notes.push(Remark::PhpNotAsked(error)),
+        }
+        if !options.left_out.is_empty() {
+            self.notes.push(Remark::OptionsLeftOut(options.left_out));
+        }
+    }
 }
 
 /// Applies the `NAME=value`, `env` and `cfgctl env run` before a program, and returns the remaining words.
@@ -150,24 +156,48 @@ fn after_variables<'a>(mut words: &'a [&'a str], variables: &mut Variables) -> &
     }
 }
 
+/// Finds the program of a command. It fails if the answer would depend on what cfgctl cannot follow.
+fn find_started(program: &str, variables: &Variables) -> Result<PathBuf, Error> {
+    let is_new = |name: &&&str| {
+        let value = variables.get(OsStr::new(name));
+        value.is_some() && value != env::var_os(name).as_ref()
+    };
+    if let Some(name) = READ_BY_CFGCTL.iter().find(is_new) {
+        return Err(invalid(
+            cause!("{name} must also apply to cfgctl").hint("put it before `cfgctl env explain`"),
+        ));
+    }
+
+    let path = find(program, variables)?;
+    if WRAPPERS.iter().any(|wrapper| path.ends_with(wrapper)) {
+        return Err(invalid(cause!("cannot tell what {program} would start").hint(
+            "put it first, as in `sudo -u www-data cfgctl env explain -- php artisan migrate`",
+        )));
+    }
+    Ok(path)
+}
+
 /// Finds a program as a shell does.
-fn find(program: &str, variables: &Variables) -> Result<PathBuf, Failure> {
-    let found = if program.contains('/') {
-        Some(PathBuf::from(program)).filter(|it| it.is_file())
-    } else {
+fn find(program: &str, variables: &Variables) -> Result<PathBuf, Error> {
+    let mut candidates = vec![PathBuf::from(program)];
+    if !program.contains('/') {
         let folders = variables
             .get(OsStr::new("PATH"))
             .into_iter()
             .flat_map(env::split_paths);
-        folders.map(|it| it.join(program)).find(|it| it.is_file())
-    };
+        candidates = folders.map(|folder| folder.join(program)).collect();
+    }
+
+    let found = candidates.into_iter().find(|file| file.is_file());
     // A whole command in quotes may have a password among its arguments.
     let name = program.split_whitespace().next().unwrap_or_default();
-    Ok(std::path::absolute(found.ok_or_else(|| missing(name))?)?)
+    found
+        .and_then(|file| std::path::absolute(file).ok())
+        .ok_or_else(|| missing(name))
 }
 
-fn missing(name: &str) -> Failure {
-    Failure::invalid(
+fn missing(name: &str) -> Error {
+    invalid(
         cause!("cannot find {name}")
             .hint("give the command as you would type it in this directory, without quotes around it"),
     )
@@ -175,14 +205,12 @@ fn missing(name: &str) -> Failure {
 
 fn has_php_in_name(program: &str) -> bool {
     let name = program.rsplit('/').next().unwrap_or_default();
-    let mut words = name.split(|it: char| !it.is_ascii_alphabetic());
-    !name.contains("fpm") && !name.ends_with(".php") && words.any(|it| it == "php" || it == "phpdbg")
+    let mut words = name.split(|character: char| !character.is_ascii_alphabetic());
+    !name.contains("fpm") && !name.ends_with(".php") && words.any(|word| word == "php" || word == "phpdbg")
 }
 
 fn start_of(file: &Path) -> String {
-    let mut start = Vec::new();
-    let _ = File::open(file).and_then(|it| it.take(MAX_SHEBANG_BYTES).read_to_end(&mut start));
-    String::from_utf8_lossy(&start).into()
+    String::from_utf8_lossy(&SiteReader::default().start_of(file, MAX_SHEBANG_BYTES)).into()
 }
 
 /// Returns the words that come before a script when it is run by its name, or nothing unless that is PHP.
@@ -192,7 +220,7 @@ fn interpreter(script: &Path) -> String {
         script: script.into(),
         ..Command::default()
     };
-    match start.lines().next().and_then(|it| it.strip_prefix("#!")) {
+    match start.lines().next().and_then(|line| line.strip_prefix("#!")) {
         Some(shebang) if shebang.contains("php") => shebang.into(),
         // wp and drush may be shell scripts, which pass their arguments to a PHP script of the same installation.
         _ if tools::is_known(&command) || start.starts_with("<?php") => "php".into(),
@@ -200,27 +228,12 @@ fn interpreter(script: &Path) -> String {
     }
 }
 
-/// Returns the options that choose PHP's settings. PHP is asked in another directory, and must preload no application.
-fn php_options(invocation: &Invocation, directory: &Path) -> Vec<String> {
-    let mut words = Vec::new();
-    for (option, value) in &invocation.options {
-        match option.as_str() {
-            "-n" | "--no-php-ini" => words.push("-n".into()),
-            "-d" | "--define" => words.extend(["-d".into(), value.clone()]),
-            "-c" | "--php-ini" => words.extend(["-c".into(), directory.join(value).display().to_string()]),
-            _ => {}
-        }
-    }
-    words.extend(["-d".into(), "opcache.preload=".into()]);
-    words
-}
-
-fn subject(invocation: Invocation, directory: PathBuf, process: &Process) -> Result<Subject, Failure> {
+fn subject(invocation: Invocation, directory: PathBuf, process: &Process) -> Result<Subject, Error> {
     Ok(match invocation.command {
         Some(command) if command.script.is_file() => Subject::Command(command),
         Some(command) => return Err(missing(&command.script.to_string_lossy())),
         None if invocation.options.iter().any(|(option, _)| option == "-S") => Subject::Request {
-            script: site::script(&directory)?,
+            script: request::script(&directory)?,
             app_env: process.own_text(APP_ENV),
             is_built_in_server: true,
         },
@@ -229,4 +242,8 @@ fn subject(invocation: Invocation, directory: PathBuf, process: &Process) -> Res
             ..Command::default()
         }),
     })
+}
+
+fn invalid(message: Message) -> Error {
+    Error::new(ErrorKind::InvalidArgument, message)
 }

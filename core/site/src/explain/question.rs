@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 
 use cfgstore_links::{Command, Process};
 
-use crate::views::links::Php;
+use super::answer::Remark;
+use crate::php::Php;
 
 pub enum Subject {
     Request {
@@ -25,17 +26,13 @@ pub struct Question {
     /// The variables that the web server sets, by the place that sets them.
     pub of_server: Vec<(String, BTreeMap<String, String>)>,
     /// What could not be found out.
-    pub notes: Vec<String>,
+    pub notes: Vec<Remark>,
 }
 
 impl Question {
     /// Returns a setting of PHP, unless it is empty.
     pub fn setting(&self, name: &str) -> Option<&str> {
-        self.php
-            .settings
-            .get(name)
-            .map(String::as_str)
-            .filter(|it| !it.is_empty())
+        self.php.setting(name)
     }
 
     /// Returns whether it runs with the caller's user and variables.

@@ -1,7 +1,6 @@
 //! Compares the environment with the other places from which a program can have a value.
 
 use std::collections::BTreeMap;
-use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use cfgstore_config_cache::Reports;
@@ -9,269 +8,294 @@ use cfgstore_links::app_env::APP_ENV;
 use cfgstore_links::dotenv::{self, Line, Values};
 use cfgstore_links::frameworks::composer::VENDOR;
 use cfgstore_links::frameworks::{app_env_options, laravel};
+use cfgstore_links::resolve::real_path;
 use cfgstore_links::{Decision, describe_unlisted_tools};
 
-use super::answer::{Answer, Gets, Ignored, Source, Variable};
+use super::answer::{Answer, Gets, Ignored, Remark, Remedy, Source, Variable};
 use super::question::{Question, Subject};
 use super::stored::Stored;
-use crate::views::links::ignores_cache_config;
+use crate::access::SiteReader;
+use crate::link::named_users;
 
-pub fn add(
-    answer: &mut Answer,
-    question: &Question,
-    decision: &Decision,
-    stored: &Stored,
-    name: Option<String>,
-) {
-    let has_variables = answer.environment.is_some();
-    let path = decision.place.as_ref().map(|it| it.path.as_path());
-    // Under `cfgstore.environment`, all requests share one place, which has no path.
-    let path = path.filter(|it| it.is_absolute()).unwrap_or(question.script());
-    let mut files = Vec::new();
-    let mut cache = None;
-    if let Some(application) = application_around(path, question) {
-        let app_env = match stored.app_env() {
-            Some(value) if has_variables => Some(value.to_owned()),
-            _ => own_app_env(question, &application),
-        };
-        files = dotenv::files_or_dump(&application, app_env.as_deref());
-        cache = Some(application.join(laravel::CONFIG_CACHE))
-            .filter(|it| answer.allows_config_cache && it.is_file());
-        if has_variables {
-            examine_application(answer, &application, question, decision, stored);
-            examine_cache_config(answer, &application, question, decision);
-        }
-    }
-    for file in files.iter().filter(|it| File::open(it).is_err()) {
-        answer.notes.push(format!(
-            "this user cannot read {}, so its lines count as missing here",
-            file.display()
-        ));
-    }
-    if let Some(cache) = &cache {
-        answer.notes.push(format!(
-            "Laravel has its configuration from {}, so a change needs `php artisan config:cache`",
-            cache.display()
-        ));
-    }
-    answer.files = files.iter().map(|it| it.display().to_string()).collect();
-
-    let existing = if has_variables {
-        &stored.values
-    } else {
-        &Values::new()
-    };
-    let lines = dotenv::lines(&files, existing);
-    if has_variables {
-        add_names(answer, &lines, question, decision, stored);
-        if !answer.cache_config.is_empty() && !answer.from_files.is_empty() {
-            answer.notes.push(
-                "a cached request reads no dotenv file, so only config/ sees the names that are not stored"
-                    .into(),
-            );
-        }
-    } else if answer.outcome == Gets::None && !files.is_empty() {
-        compare(answer, &lines, question, stored);
-    }
-    if let Some(name) = name {
-        let in_files = lines_of(&name, &files, existing);
-        add_variable(answer, name, cache, in_files, question, stored);
-    }
+pub(super) struct Comparison<'a> {
+    question: &'a Question,
+    decision: &'a Decision,
+    stored: &'a Stored,
+    site: SiteReader,
 }
 
-/// Returns a name's line in each file that has one, from the last file to the first.
-fn lines_of(name: &str, files: &[PathBuf], existing: &Values) -> Vec<Line> {
-    let last_of = |count: usize| dotenv::lines(&files[..count], existing).remove(name);
-    let mut lines = Vec::from_iter((1..=files.len()).rev().filter_map(last_of));
-    lines.dedup_by(|one, other| one.file == other.file);
-    lines
-}
-
-/// Lists the sources of one variable, the winner first.
-fn add_variable(
-    answer: &mut Answer,
-    name: String,
+/// Where an application has its values without a link.
+#[derive(Default)]
+struct OwnSources {
+    files: Vec<PathBuf>,
+    /// Laravel's, if it would use that.
     cache: Option<PathBuf>,
-    in_files: Vec<Line>,
-    question: &Question,
-    stored: &Stored,
-) {
-    let source = |place: String, value: Option<&String>| Source {
-        source: place,
-        value: None,
-        equals_stored: value
-            .zip(stored.values.get(&name))
-            .map(|(own, stored)| own == stored),
-    };
-    let mut sources = Vec::from_iter(cache.map(|it| source(it.display().to_string(), None)));
-    // An environment that the caller cannot read may have any name.
-    let is_from_store =
-        answer.environment.is_some() && (stored.names.contains(&name) || stored.names.is_empty());
-    if let Some(value) = of_shell(question, &name)
-        && (!is_from_store || answer.from_shell.contains(&name))
-    {
-        sources.push(source("the shell".into(), Some(&value)));
+}
+
+impl<'a> Comparison<'a> {
+    pub fn new(question: &'a Question, decision: &'a Decision, stored: &'a Stored) -> Comparison<'a> {
+        Comparison {
+            question,
+            decision,
+            stored,
+            site: decision.link().map(SiteReader::of_link).unwrap_or_default(),
+        }
     }
-    if let Some(environment) = &answer.environment {
-        let (place, verb) = match stored.overridden.contains(&name) {
-            true => (
-                format!("this host's override of {environment}"),
-                "sudo cfgctl env override",
-            ),
-            false => (environment.clone(), "cfgctl env set"),
+
+    /// With a `name`, it also lists the sources of that variable.
+    pub fn add_to(&self, answer: &mut Answer, name: Option<String>) {
+        let has_variables = answer.environment.is_some();
+        let OwnSources { files, cache } = match self.application() {
+            Some(application) => self.examine_application(answer, &application),
+            None => OwnSources::default(),
         };
-        if is_from_store {
-            sources.push(Source {
-                value: stored.printable.get(&name).cloned(),
-                ..source(place, None)
+
+        let unreadable = files.iter().filter(|file| !self.site.can_open(file));
+        answer
+            .notes
+            .extend(unreadable.cloned().map(Remark::UnreadableFile));
+        answer.notes.extend(cache.clone().map(Remark::UsesConfigCache));
+        answer.files = files.iter().map(|file| file.display().to_string()).collect();
+
+        let existing = if has_variables {
+            &self.stored.values
+        } else {
+            &Values::new()
+        };
+        let lines = dotenv::lines(&self.site, &files, existing);
+        if has_variables {
+            self.add_names(answer, &lines);
+            if !answer.cache_config.is_empty() && !answer.from_files.is_empty() {
+                answer.notes.push(Remark::CachedRequestReadsNoFile);
+            }
+        } else if answer.outcome == Gets::None && !files.is_empty() {
+            self.add_differences(answer, &lines);
+        }
+
+        if let Some(name) = name {
+            let in_files = self.lines_of(&name, &files, existing);
+            self.add_variable(answer, name, cache, in_files);
+        }
+    }
+
+    /// Returns the nearest folder with dotenv files or Laravel's console. Those of a package do not count.
+    fn application(&self) -> Option<PathBuf> {
+        if matches!(self.question.subject, Subject::OtherProgram(_)) {
+            return None;
+        }
+        // Under `cfgstore.environment`, all requests share one place, which has no path.
+        let path = match &self.decision.place {
+            Some(place) if place.path.is_absolute() => &place.path,
+            _ => self.question.script(),
+        };
+
+        let start = path
+            .ancestors()
+            .find(|folder| folder.ends_with(VENDOR))
+            .unwrap_or(path);
+        let real = start.ancestors().find_map(|part| real_path(part).ok())?;
+        let mut folders = real.ancestors().chain(start.ancestors());
+        folders
+            .find(|folder| dotenv::exists_in(folder) || laravel::is_in_use(folder))
+            .map(Path::to_owned)
+    }
+
+    fn examine_application(&self, answer: &mut Answer, application: &Path) -> OwnSources {
+        let has_variables = answer.environment.is_some();
+        let app_env = match self.stored.app_env() {
+            Some(value) if has_variables => Some(value.to_owned()),
+            _ => self.own_app_env(application),
+        };
+        if has_variables {
+            self.add_ignored_lines(answer, application);
+            self.add_cache_config(answer, application);
+        }
+
+        let cache = application.join(laravel::CONFIG_CACHE);
+        OwnSources {
+            files: dotenv::files_or_dump(&self.site, application, app_env.as_deref()),
+            cache: (answer.allows_config_cache && cache.is_file()).then_some(cache),
+        }
+    }
+
+    /// Returns the `APP_ENV` that chooses the files when no link sets it. Laravel's `.env` cannot choose another file.
+    fn own_app_env(&self, application: &Path) -> Option<String> {
+        let from_outside = match &self.question.subject {
+            Subject::Request { app_env, .. } => app_env.clone(),
+            Subject::Command(command) | Subject::OtherProgram(command) => {
+                let of_option = app_env_options(command).next().map(String::from);
+                of_option.or_else(|| self.question.process.own_text(APP_ENV))
+            }
+        };
+        if from_outside.is_some() || laravel::is_in_use(application) {
+            return from_outside;
+        }
+
+        let files = dotenv::files_or_dump(&self.site, application, None);
+        dotenv::lines(&self.site, &files, &Values::new())
+            .remove(APP_ENV)?
+            .value
+    }
+
+    fn add_ignored_lines(&self, answer: &mut Answer, application: &Path) {
+        let stored = self.stored;
+        let overwriting = dotenv::overwriting(&self.site, application, |name| stored.names.contains(name));
+        if overwriting.is_empty() {
+            let files = dotenv::files(&self.site, application, stored.app_env());
+            for (file, names) in dotenv::ignored(&self.site, &files, &stored.values, &stored.secrets) {
+                let file = file.display().to_string();
+                answer.ignored.push(Ignored { file, names });
+            }
+        }
+        answer.notes.extend(
+            overwriting
+                .into_iter()
+                .map(|found| Remark::Application(found.sentence)),
+        );
+
+        if !self.question.has_shell()
+            && let Some(link) = self.decision.link()
+        {
+            answer
+                .notes
+                .extend(describe_unlisted_tools(application, link).map(Remark::Application));
+        }
+    }
+
+    fn add_cache_config(&self, answer: &mut Answer, application: &Path) {
+        let Some(link) = self.decision.link().filter(|link| link.caches_config()) else {
+            return;
+        };
+        if self.question.has_shell() || !laravel::is_in_use(application) {
+            return;
+        }
+
+        if self.question.php.lacks_new_options {
+            let program = self.question.php.name.clone();
+            answer.notes.push(Remark::IgnoresCacheConfig { program });
+        } else {
+            answer.cache_config =
+                Reports::read().about(link.environment(), Some(application), &named_users(link));
+        }
+    }
+
+    fn of_shell(&self, name: &str) -> Option<String> {
+        if self.question.has_shell() {
+            self.question.process.of_shell(name)
+        } else {
+            None
+        }
+    }
+
+    /// For a program with the variables, says which names come from where.
+    fn add_names(&self, answer: &mut Answer, lines: &BTreeMap<String, Line>) {
+        let stored = self.stored;
+        if stored.names.is_empty() {
+            return;
+        }
+
+        for name in &stored.names {
+            // Unlike a link, `cfgctl env run` replaces the shell's values.
+            if self.decision.granted().is_some() && self.of_shell(name).is_some() {
+                answer.from_shell.push(name.clone());
+            } else {
+                answer.names.push(name.clone());
+            }
+        }
+        for name in lines.keys() {
+            if !stored.names.contains(name) {
+                answer.from_files.push(name.clone());
+            } else if !stored.values.contains_key(name) {
+                answer.not_compared.push(name.clone());
+            }
+        }
+        if !stored.left_out.is_empty() {
+            answer.notes.push(Remark::LeftOut(stored.left_out.clone()));
+        }
+    }
+
+    /// For a program without the variables, says how its files differ from them.
+    fn add_differences(&self, answer: &mut Answer, lines: &BTreeMap<String, Line>) {
+        for name in &self.stored.names {
+            let values = lines
+                .get(name)
+                .map(|line| line.value.as_ref().zip(self.stored.values.get(name)));
+            let list = match values {
+                _ if self.of_shell(name).is_some() => &mut answer.from_shell,
+                None => &mut answer.missing,
+                Some(None) => &mut answer.not_compared,
+                Some(Some((own, stored))) if own != stored => &mut answer.differing,
+                Some(Some(_)) => continue,
+            };
+            list.push(name.clone());
+        }
+    }
+
+    /// Returns a name's line in each file that has one, from the last file to the first.
+    fn lines_of(&self, name: &str, files: &[PathBuf], existing: &Values) -> Vec<Line> {
+        let last_of = |count: usize| dotenv::lines(&self.site, &files[..count], existing).remove(name);
+        let mut lines = Vec::from_iter((1..=files.len()).rev().filter_map(last_of));
+        lines.dedup_by(|one, other| one.file == other.file);
+        lines
+    }
+
+    /// Lists the sources of one variable, the winner first.
+    fn add_variable(&self, answer: &mut Answer, name: String, cache: Option<PathBuf>, in_files: Vec<Line>) {
+        let stored = self.stored;
+        let source = |place: String, value: Option<&String>| Source {
+            source: place,
+            value: None,
+            equals_stored: value
+                .zip(stored.values.get(&name))
+                .map(|(own, stored)| own == stored),
+        };
+        let mut sources = Vec::from_iter(cache.map(|cache| source(cache.display().to_string(), None)));
+
+        // An environment that the caller cannot read may have any name.
+        let is_from_store =
+            answer.environment.is_some() && (stored.names.contains(&name) || stored.names.is_empty());
+        let shell_wins = answer.from_shell.contains(&name);
+        if let Some(value) = self.of_shell(&name)
+            && (shell_wins || !is_from_store)
+        {
+            sources.push(source("the shell".into(), Some(&value)));
+        }
+
+        if let Some(environment) = answer.environment.clone() {
+            let is_override = stored.overridden.contains(&name);
+            if is_from_store {
+                let place = if is_override {
+                    format!("this host's override of {environment}")
+                } else {
+                    environment.clone()
+                };
+                sources.push(Source {
+                    value: stored.printable.get(&name).cloned(),
+                    ..source(place, None)
+                });
+            }
+            answer.to_change = Some(if shell_wins {
+                Remedy::RemoveFromShell(name.clone())
+            } else {
+                Remedy::Set {
+                    environment,
+                    name: Some(name.clone()),
+                    is_secret: stored.secrets.contains(&name),
+                    is_override,
+                }
             });
         }
-        // Without a value, the command prompts for a secret.
-        let value = if stored.secrets.contains(&name) {
-            ""
-        } else {
-            "=VALUE"
-        };
-        answer.to_change = Some(if answer.from_shell.contains(&name) {
-            format!("remove {name} from the shell")
-        } else {
-            format!("run `{verb} {environment} {name}{value}`")
-        });
-    }
-    for (place, variables) in &question.of_server {
-        sources.extend(variables.get(&name).map(|it| source(place.clone(), Some(it))));
-    }
-    for Line { file, value } in in_files {
-        sources.push(source(file.display().to_string(), value.as_ref()));
-    }
-    answer.variable = Some(Variable { name, sources });
-}
 
-/// Returns the nearest folder with dotenv files or Laravel's console. Those of a package do not count.
-fn application_around(path: &Path, question: &Question) -> Option<PathBuf> {
-    if matches!(question.subject, Subject::OtherProgram(_)) {
-        return None;
-    }
-    let start = path.ancestors().find(|it| it.ends_with(VENDOR)).unwrap_or(path);
-    let real = start.ancestors().find_map(|it| it.canonicalize().ok())?;
-    let mut folders = real.ancestors().chain(start.ancestors());
-    folders
-        .find(|it| dotenv::exists_in(it) || laravel::is_in_use(it))
-        .map(Path::to_owned)
-}
-
-/// Returns the `APP_ENV` that chooses the files when no link sets it. Laravel's `.env` cannot choose another file.
-fn own_app_env(question: &Question, application: &Path) -> Option<String> {
-    let from_outside = match &question.subject {
-        Subject::Request { app_env, .. } => app_env.clone(),
-        Subject::Command(command) | Subject::OtherProgram(command) => app_env_options(command)
-            .next()
-            .map(String::from)
-            .or_else(|| question.process.own_text(APP_ENV)),
-    };
-    if from_outside.is_some() || laravel::is_in_use(application) {
-        return from_outside;
-    }
-    dotenv::lines(&dotenv::files_or_dump(application, None), &Values::new())
-        .remove(APP_ENV)?
-        .value
-}
-
-fn of_shell(question: &Question, name: &str) -> Option<String> {
-    if question.has_shell() {
-        question.process.of_shell(name)
-    } else {
-        None
-    }
-}
-
-fn examine_application(
-    answer: &mut Answer,
-    application: &Path,
-    question: &Question,
-    decision: &Decision,
-    stored: &Stored,
-) {
-    let overwriting = dotenv::overwriting(application, |it| stored.names.contains(it));
-    if overwriting.is_empty() {
-        let files = dotenv::files(application, stored.app_env());
-        for (file, names) in dotenv::ignored(&files, &stored.values, &stored.secrets) {
-            let file = file.display().to_string();
-            answer.ignored.push(Ignored { file, names });
+        for (place, variables) in &self.question.of_server {
+            sources.extend(
+                variables
+                    .get(&name)
+                    .map(|value| source(place.clone(), Some(value))),
+            );
         }
-    }
-    answer.notes.extend(overwriting.into_iter().map(|it| it.sentence));
-    if !question.has_shell() {
-        answer.notes.extend(
-            decision
-                .link()
-                .and_then(|it| describe_unlisted_tools(application, it)),
-        );
-    }
-}
-
-fn examine_cache_config(answer: &mut Answer, application: &Path, question: &Question, decision: &Decision) {
-    let Some(link) = decision.link().filter(|it| it.caches_config()) else {
-        return;
-    };
-    if question.has_shell() || !laravel::is_in_use(application) {
-        return;
-    }
-    if question.php.lacks_new_options {
-        let cause = ignores_cache_config(&question.php.name);
-        answer.notes.push(format!("{cause}; upgrade and restart it"));
-    } else {
-        answer.cache_config = Reports::read().about(link.environment(), Some(application));
-    }
-}
-
-/// For a program with the variables, says which names come from where.
-fn add_names(
-    answer: &mut Answer,
-    lines: &BTreeMap<String, Line>,
-    question: &Question,
-    decision: &Decision,
-    stored: &Stored,
-) {
-    if stored.names.is_empty() {
-        return;
-    }
-    for name in &stored.names {
-        // Unlike a link, `cfgctl env run` replaces the shell's values.
-        if decision.granted().is_some() && of_shell(question, name).is_some() {
-            answer.from_shell.push(name.clone());
-        } else {
-            answer.names.push(name.clone());
+        for Line { file, value } in in_files {
+            sources.push(source(file.display().to_string(), value.as_ref()));
         }
-    }
-    for name in lines.keys() {
-        if !stored.names.contains(name) {
-            answer.from_files.push(name.clone());
-        } else if !stored.values.contains_key(name) {
-            answer.not_compared.push(name.clone());
-        }
-    }
-    if !stored.left_out.is_empty() {
-        let names = stored.left_out.join(", ");
-        answer.notes.push(format!(
-            "PHP leaves out {names}; see cfgstore.env_allow and `cfgctl env allow`"
-        ));
-    }
-}
-
-/// For a program without the variables, says how its files differ from them.
-fn compare(answer: &mut Answer, lines: &BTreeMap<String, Line>, question: &Question, stored: &Stored) {
-    for name in &stored.names {
-        let values = lines
-            .get(name)
-            .map(|line| line.value.as_ref().zip(stored.values.get(name)));
-        let list = match values {
-            _ if of_shell(question, name).is_some() => &mut answer.from_shell,
-            None => &mut answer.missing,
-            Some(None) => &mut answer.not_compared,
-            Some(Some((own, stored))) if own != stored => &mut answer.differing,
-            Some(Some(_)) => continue,
-        };
-        list.push(name.clone());
+        answer.variable = Some(Variable { name, sources });
     }
 }

@@ -10,11 +10,11 @@ use cfgstore_links::dotenv::Values;
 use cfgstore_local::Source;
 use cfgstore_local::environment::Basis;
 
-use crate::views::host_copy::with_source;
-use crate::views::links::describe_basis;
+use crate::host_server::with_source;
+use crate::link::{Note, notes_of};
 
 #[derive(Default)]
-pub struct Stored {
+pub(super) struct Stored {
     pub names: BTreeSet<String>,
     pub secrets: BTreeSet<String>,
     pub overridden: Vec<String>,
@@ -25,12 +25,12 @@ pub struct Stored {
     /// The stored names that PHP leaves out, because they are reserved or not allowed.
     pub left_out: Vec<String>,
     /// Says if the values are not simply those of the store.
-    pub notes: Vec<String>,
+    pub notes: Vec<Note>,
     pub obstacle: Option<Obstacle>,
 }
 
 /// Why PHP would not get the variables as the caller.
-pub enum Obstacle {
+pub(super) enum Obstacle {
     NoCopy,
     /// Another user may have the permission or the key.
     Refused(Error),
@@ -47,7 +47,7 @@ impl Stored {
                 Ok(name) => match source.basis_of(&name) {
                     Err(error) if error.kind != ErrorKind::Internal => return None,
                     basis => basis
-                        .and_then(|it| stored.fill(source, &it, &name, allowed))
+                        .and_then(|basis| stored.fill(source, &basis, &name, allowed))
                         .err(),
                 },
                 Err(error) => Some(error.into()),
@@ -58,7 +58,8 @@ impl Stored {
             });
             Some(stored)
         };
-        match store.and_then(|it| with_source(it, read)?) {
+
+        match store.and_then(|options| with_source(options, read)?) {
             Some(stored) => stored,
             None => Stored {
                 obstacle: Some(Obstacle::NoCopy),
@@ -78,11 +79,12 @@ impl Stored {
             .variables_in(basis, environment)?
             .overridden_by(&source.overrides(environment)?)?;
         self.overridden.clone_from(&variables.overridden);
-        self.notes = describe_basis(environment, basis, &variables);
+        self.notes = notes_of(environment, basis, &variables);
+
         for (name, stored) in variables.stored.clone() {
             if let environment::Stored::Plain(text) = stored {
                 self.values
-                    .extend(text.as_literal().map(|it| (name.clone(), it.to_owned())));
+                    .extend(text.as_literal().map(|value| (name.clone(), value.to_owned())));
                 if !is_secret_variable(&name, &text) {
                     self.printable.insert(name.clone(), text.template());
                 }
@@ -91,16 +93,17 @@ impl Stored {
             }
             self.names.insert(name);
         }
+
         let mut resolved = variables.resolve(|_, _| None)?;
         resolved.keep_allowed(allowed);
         self.values = resolved.values;
         self.left_out = self
             .names
             .iter()
-            .filter(|it| !self.values.contains_key(*it))
+            .filter(|name| !self.values.contains_key(*name))
             .cloned()
             .collect();
-        self.names.retain(|it| self.values.contains_key(it));
+        self.names.retain(|name| self.values.contains_key(name));
         if self.names.is_empty() {
             return Err(Error::new(
                 ErrorKind::InvalidArgument,

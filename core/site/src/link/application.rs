@@ -1,180 +1,253 @@
-//! The files in an application's directory that matter to a link.
+//! The files in an application's directory that matter to a new link.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use cfgstore_check::is_secret_variable;
 use cfgstore_client::environment::Text;
-use cfgstore_common::listed;
-use cfgstore_import::Seen;
-use cfgstore_links::deployment::{children, copies, live_first};
-use cfgstore_links::dotenv::{self, assignments, displaced_by_laravel, text_of};
+use cfgstore_import::{APP_ENV, Seen};
+use cfgstore_links::deployment::{children, copies};
+use cfgstore_links::dotenv::{self, ReadText, assignments, displaced_by_laravel};
 use cfgstore_links::frameworks::laravel::{self, is_for_build};
 use cfgstore_links::frameworks::{cakephp, codeigniter, symfony};
 use cfgstore_links::{KEEP_CONFIG_CACHE, Link, describe_unlisted_tools, document_roots};
 use cfgstore_local::environment::Resolved;
 
-use crate::commands::env::import::own_values;
-use crate::views::links::{Verdict, set_by_apache};
+use super::finding::{Deletion, Finding, Verdict, any_of};
+use super::folders::live;
+use crate::access::{SiteReader, target_of};
+use crate::application::own_values;
 
 const STORE_SETTINGS: [&str; 3] = ["cfgstore.endpoints", "cfgstore.data_dir", "cfgstore.mirror_dir"];
+
+/// Finds what would keep the link from working in any copy.
+pub(super) fn examine(site: &SiteReader, link: &Link, variables: &Resolved, verdict: &mut Verdict) {
+    for copy in copies(&link.directory) {
+        examine_entry_points(site, &copy, verdict);
+        if let Some(app_env) = variables.values.get(APP_ENV) {
+            let displaced =
+                displaced_by_laravel(site, &copy, app_env, |name| variables.values.contains_key(name));
+            verdict.failing.extend(displaced.map(Finding::Displaced));
+        }
+    }
+}
+
+fn examine_entry_points(site: &SiteReader, copy: &Path, verdict: &mut Verdict) {
+    let has_console_above = [laravel::CONSOLE, symfony::CONSOLE]
+        .iter()
+        .any(|console| copy.with_file_name(console).is_file());
+    if copy.ends_with("public") && has_console_above {
+        verdict.failing.push(Finding::IsDocumentRoot(copy.into()));
+    }
+
+    let chooses_store = |line: &str| {
+        !line.trim().starts_with([';', '#']) && STORE_SETTINGS.iter().any(|setting| line.contains(setting))
+    };
+    for file in document_roots(copy).flat_map(|root| [root.join(".user.ini"), root.join(".htaccess")]) {
+        let text = site.text_of(&file);
+        verdict
+            .overridden
+            .push((file.display().to_string(), set_by_apache(&text)));
+        if text.lines().any(chooses_store) {
+            verdict.failing.push(Finding::ChoosesStore(file));
+        }
+    }
+}
+
+/// Returns the names and values of Apache's `SetEnv NAME value` in a file.
+pub(crate) fn set_by_apache(text: &str) -> BTreeMap<String, String> {
+    let unquoted = |text: &str| text.trim().trim_matches(['"', '\'']).to_owned();
+    let assignment = |line: &str| {
+        let (directive, rest) = line.trim().split_once([' ', '\t'])?;
+        let (name, value) = rest.trim().split_once([' ', '\t']).unwrap_or((rest, ""));
+        directive
+            .eq_ignore_ascii_case("SetEnv")
+            .then(|| (unquoted(name), unquoted(value)))
+    };
+    text.lines().filter_map(assignment).collect()
+}
+
+/// Finds the credentials that remain in the application's files.
+pub(super) fn leftovers(site: &SiteReader, link: &Link, variables: &Resolved) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    let live = live(&link.directory);
+    if live
+        .as_ref()
+        .is_some_and(|live| codeigniter_prefers_file(site, live, variables))
+    {
+        findings.push(Finding::CodeigniterPrefersFile);
+    }
+
+    let files = DotenvFiles::of(site, link, variables);
+    // Symfony's dump resolves references without the stored secrets.
+    let needed_by_dump = referred_to(&files.dumped_lines, variables);
+    let lacks_tools = live.is_some_and(|live| describe_unlisted_tools(&live, link).is_some());
+
+    for DotenvFile {
+        path,
+        is_loaded,
+        real,
+    } in files.by_real_path.into_values()
+    {
+        let mut credentials = Credentials::in_file(site, &path, variables);
+        let (referred, unneeded) = (std::mem::take(&mut credentials.stored).into_iter())
+            .partition(|name| needed_by_dump.contains(name));
+        let deletion = if !is_loaded {
+            Deletion::FileIsForOtherAppEnv
+        } else if lacks_tools {
+            Deletion::NeededByTools
+        } else {
+            Deletion::Safe
+        };
+
+        for (names, deletion) in [
+            (unneeded, deletion),
+            (referred, Deletion::NeededByDump),
+            (credentials.differing, Deletion::OtherValue),
+            (credentials.unstored, Deletion::NotStored),
+        ] {
+            if !Vec::is_empty(&names) {
+                let file = real.clone();
+                findings.push(Finding::StillHolds {
+                    file,
+                    names,
+                    deletion,
+                });
+            }
+        }
+    }
+
+    let caches = copies(&link.directory)
+        .into_iter()
+        .map(|copy| copy.join(laravel::CONFIG_CACHE));
+    if let Some(files) = any_of(caches.filter(|cache| cache.is_file())) {
+        findings.push(Finding::CacheHoldsCredentials {
+            files,
+            is_kept: link.has(KEEP_CONFIG_CACHE),
+            caches_config: link.caches_config(),
+        });
+    }
+    findings
+}
+
+fn codeigniter_prefers_file(site: &SiteReader, application: &Path, variables: &Resolved) -> bool {
+    let is_stored = |name: &String| name != codeigniter::APP_ENV && variables.values.contains_key(name);
+    codeigniter::is_in_use(application) && assignments(site, &application.join(".env")).keys().any(is_stored)
+}
+
+/// The dotenv files of all copies of an application.
+#[derive(Default)]
+struct DotenvFiles {
+    by_real_path: BTreeMap<PathBuf, DotenvFile>,
+    /// The lines from which Symfony would make its dump.
+    dumped_lines: Vec<(String, String)>,
+}
+
+struct DotenvFile {
+    /// A path in the site, through which the file may be read.
+    path: PathBuf,
+    real: PathBuf,
+    /// Whether the application loads it under the stored `APP_ENV`.
+    is_loaded: bool,
+}
+
+impl DotenvFiles {
+    fn of(site: &SiteReader, link: &Link, variables: &Resolved) -> DotenvFiles {
+        let app_env = variables.values.get(APP_ENV).map(String::as_str);
+        let mut all = DotenvFiles::default();
+
+        for copy in copies(&link.directory) {
+            let of_cakephp = cakephp::is_in_use(&copy).then(|| copy.join(cakephp::DOTENV));
+            for path in children(&copy)
+                .chain(of_cakephp)
+                .filter(|path| dotenv::is_for_servers(path))
+            {
+                let Some(real) = target_of(&path) else { continue };
+                let is_loaded = dotenv::is_named_for(&path, app_env);
+                if is_loaded && symfony::is_in_use(&copy) {
+                    all.dumped_lines.extend(assignments(site, &path));
+                }
+
+                let file = DotenvFile {
+                    path,
+                    real: real.clone(),
+                    is_loaded,
+                };
+                all.by_real_path.entry(real).or_insert(file).is_loaded |= is_loaded;
+            }
+        }
+        all
+    }
+}
+
+/// The names of the credentials in one file, by what the environment has for them.
+#[derive(Default)]
+struct Credentials {
+    stored: Vec<String>,
+    differing: Vec<String>,
+    unstored: Vec<String>,
+}
+
+impl Credentials {
+    fn in_file(site: &SiteReader, file: &Path, variables: &Resolved) -> Credentials {
+        let lines = assignments(site, file);
+        let exact = own_values(site, file, None).unwrap_or_default();
+        // What a build puts into every page is no secret, and it needs these lines.
+        let is_public = |name: &String| {
+            let mut for_build = lines.iter().filter(|(other, _)| is_for_build(other));
+            for_build.any(|(other, value)| other == name || value.contains(&format!("${{{name}}}")))
+        };
+
+        let mut found = Credentials::default();
+        for (name, value) in &lines {
+            if !is_credential(name, value, variables) || is_public(name) {
+                continue;
+            }
+            match variables.values.get(name) {
+                None => found.unstored.push(name.clone()),
+                Some(stored)
+                    if stored == value || exact.get(name).map(Seen::value).as_ref() == Some(stored) =>
+                {
+                    found.stored.push(name.clone());
+                }
+                Some(_) if is_secret_variable(name, &Text::literal(value)) => {
+                    found.differing.push(name.clone())
+                }
+                // A harmless default may have the name of a stored secret.
+                Some(_) => {}
+            }
+        }
+        found
+    }
+}
+
+fn is_credential(name: &str, value: &str, variables: &Resolved) -> bool {
+    let text = Text::parse(value).unwrap_or_else(|_| Text::literal(value));
+    let refers_to_secret = text.uses().any(|target| variables.secrets.contains(target));
+    let is_secret = variables.secrets.contains(name) || is_secret_variable(name, &text);
+    is_secret && !refers_to_secret && !["", "null"].contains(&value)
+}
 
 /// Returns the names to which lines that are not stored refer, also through other lines. The import's parser would
 /// refuse a malformed file.
 fn referred_to(lines: &[(String, String)], variables: &Resolved) -> BTreeSet<String> {
-    let mut names = BTreeSet::new();
-    let mut waiting = Vec::from_iter(lines.iter().filter(|it| !variables.values.contains_key(&it.0)));
+    let mut targets = BTreeSet::new();
+    let mut waiting = Vec::from_iter(
+        lines
+            .iter()
+            .filter(|(name, _)| !variables.values.contains_key(name)),
+    );
+
     while let Some((_, value)) = waiting.pop() {
         for rest in value.split('$').skip(1) {
             let letters = rest.trim_start_matches('{').chars();
-            let name = String::from_iter(letters.take_while(|it| it.is_ascii_alphanumeric() || *it == '_'));
-            if names.insert(name.clone()) {
-                waiting.extend(lines.iter().filter(|it| it.0 == name));
+            let target = String::from_iter(
+                letters.take_while(|letter| letter.is_ascii_alphanumeric() || *letter == '_'),
+            );
+            if targets.insert(target.clone()) {
+                waiting.extend(lines.iter().filter(|(name, _)| *name == target));
             }
         }
     }
-    names
-}
-
-pub fn examine(link: &Link, variables: &Resolved, verdict: &mut Verdict) {
-    let (mut dotenv_files, mut caches, mut dumped) = (BTreeMap::new(), Vec::new(), Vec::new());
-    for copy in copies(&link.directory) {
-        let of_cakephp = cakephp::is_in_use(&copy).then(|| copy.join(cakephp::DOTENV));
-        let files = children(&copy)
-            .chain(of_cakephp)
-            .filter(|it| dotenv::is_for_servers(it));
-        for file in files {
-            let Ok(real) = file.canonicalize() else { continue };
-            let is_loaded = dotenv::is_named_for(&file, variables.values.get("APP_ENV").map(String::as_str));
-            *dotenv_files.entry(real).or_insert(false) |= is_loaded;
-            if is_loaded && symfony::is_in_use(&copy) {
-                dumped.extend(assignments(&file));
-            }
-        }
-        let cache = copy.join(laravel::CONFIG_CACHE);
-        caches.extend(cache.is_file().then(|| cache.display().to_string()));
-        examine_entry_points(&copy, verdict);
-        let (stored, is_set) = (variables.values.get("APP_ENV"), |name: &str| {
-            variables.values.contains_key(name)
-        });
-        verdict
-            .failing
-            .extend(stored.and_then(|it| displaced_by_laravel(&copy, it, is_set)));
-    }
-    if let Some(live) = live_first(&link.directory)
-        .next()
-        .filter(|it| codeigniter::is_in_use(it))
-        && assignments(&live.join(".env"))
-            .keys()
-            .any(|it| it != codeigniter::APP_ENV && variables.values.contains_key(it))
-    {
-        verdict.warnings.push("CodeIgniter prefers a line of .env to a stored 0 or empty value; `env setup` and `env clean` remove all imported lines".into());
-    }
-    // Symfony's dump resolves references without the stored secrets.
-    let needed = referred_to(&dumped, variables);
-    let lacks_tools = live_first(&link.directory)
-        .next()
-        .is_some_and(|it| describe_unlisted_tools(&it, link).is_some());
-    for (file, is_loaded) in dotenv_files {
-        let is_credential = |(name, value): &(String, String)| {
-            let text = Text::parse(value).unwrap_or_else(|_| Text::literal(value));
-            !["", "null"].contains(&value.as_str())
-                && !text.uses().any(|it| variables.secrets.contains(it))
-                && (variables.secrets.contains(name) || is_secret_variable(name, &text))
-        };
-        let (lines, exact) = (assignments(&file), own_values(&file, None).unwrap_or_default());
-        // What a build puts into every page is no secret, and it needs these lines.
-        let is_public = |name: &String| {
-            lines.iter().any(|(other, value)| {
-                is_for_build(other) && (other == name || value.contains(&format!("${{{name}}}")))
-            })
-        };
-        let names = lines
-            .clone()
-            .into_iter()
-            .filter(is_credential)
-            .map(|it| it.0)
-            .filter(|it| !is_public(it));
-        let (stored, others): (Vec<_>, _) = names.partition(|it| variables.values.contains_key(it));
-        let (same, mut different): (Vec<_>, _) = stored.into_iter().partition(|it| {
-            [lines.get(it), exact.get(it).map(Seen::value).as_ref()].contains(&variables.values.get(it))
-        });
-        // A harmless default may have the name of a stored secret.
-        different.retain(|it| is_secret_variable(it, &Text::literal(&lines[it])));
-        let (kept, same): (Vec<_>, _) = same.into_iter().partition(|it| needed.contains(it));
-        let deletion = if !is_loaded {
-            "another APP_ENV gets no linked variables, so delete those only if nothing loads this file"
-        } else if lacks_tools {
-            "keep those until the link names your tools"
-        } else {
-            "you can delete those lines"
-        };
-        for (names, advice) in [
-            (same, deletion),
-            (
-                kept,
-                "keep those if you dump the files, because lines that are not stored refer to them",
-            ),
-            (
-                different,
-                "the environment has other values, so delete those only if nothing needs them",
-            ),
-            (others, "the environment lacks those"),
-        ] {
-            if !names.is_empty() {
-                verdict.warnings.push(format!(
-                    "{} still holds {}; {advice}",
-                    file.display(),
-                    names.join(", ")
-                ));
-            }
-        }
-    }
-    if !caches.is_empty() {
-        let advice = match link.has(KEEP_CONFIG_CACHE) {
-            true => {
-                "run `php artisan config:cache` now and after each change, and then `queue:restart` or `horizon:terminate`"
-            }
-            false if link.caches_config() => {
-                "it is no longer used, so delete it with `php artisan config:cache`"
-            }
-            false => "it is no longer used, so run `php artisan config:clear`",
-        };
-        let place = if caches.len() > 1 && !link.has(KEEP_CONFIG_CACHE) {
-            " in each of these releases"
-        } else {
-            ""
-        };
-        verdict.warnings.push(format!(
-            "Laravel's cache still holds credentials, in {}; {advice}{place}",
-            listed(caches)
-        ));
-    }
-}
-
-fn examine_entry_points(copy: &Path, verdict: &mut Verdict) {
-    if copy.ends_with("public")
-        && [laravel::CONSOLE, symfony::CONSOLE]
-            .iter()
-            .any(|it| copy.with_file_name(it).is_file())
-    {
-        let copy = copy.display();
-        verdict.failing.push(format!(
-            "{copy} lacks the application's commands; link the directory above it"
-        ));
-    }
-    let chooses_store = |line: &str| {
-        !line.trim().starts_with([';', '#']) && STORE_SETTINGS.iter().any(|it| line.contains(it))
-    };
-    for file in document_roots(copy).flat_map(|it| [it.join(".user.ini"), it.join(".htaccess")]) {
-        let text = text_of(&file);
-        let variables = set_by_apache(&text);
-        verdict.overridden.push((file.display().to_string(), variables));
-        if text.lines().any(chooses_store) {
-            let file = file.display();
-            verdict.failing.push(format!(
-                "{file} chooses a store; move that setting to php.ini or the pool"
-            ));
-        }
-    }
+    targets
 }

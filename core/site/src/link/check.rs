@@ -1,219 +1,99 @@
-//! Tries links as the users of PHP, for `doctor` and before `cfgctl env link` makes one.
+//! Tries links as the users of PHP, for `doctor` and before a link is made or removed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
 use cfgstore_check::is_recent;
-use cfgstore_client::Options;
-use cfgstore_common::listed;
-use cfgstore_links::deployment::{fixed_part, live_first};
 use cfgstore_links::{KEEP_CONFIG_CACHE, Link, Links, describe_unlisted_tools, document_roots, dotenv, file};
 use cfgstore_os::{User, effective_user_id};
 
-use super::external::Runner;
-use super::finding::{Check, Level, Report, Server};
-use super::program::{Program, Trial};
-use super::servers::{self, is_for_host};
-use super::{START_TIME, fpm, php, run_probes, service};
-use crate::sys::host::Account;
-use crate::views::links::{
-    Verdict, inner_applications, knows_new_options, live_laravel, named_users, not_following, owner, running,
-};
-use crate::views::usage::{HostUsage, environment_of};
+use super::finding::{Finding, Verdict, add_new, any_of};
+use super::folders::{inner_applications, live, live_laravel};
+use super::trial::{Gets, Outcome, ProbeRequest, Trial, Tried};
+use super::users::{named_users, owner};
+use crate::access::{Account, Launcher, SiteReader};
+use crate::php::{HostPhp, Obstacle, Pool, Program, Scope, Server, is_for_host, knows_new_options, probe};
 
-pub fn examine_new(links: &[Link], all: &Links, pools: &[String], timeout: Duration) -> Vec<Verdict> {
-    let (runner, mut report) = (Runner::new(timeout.saturating_add(START_TIME)), Report::default());
-    let mut programs = Vec::from_iter(php::command_line(&runner, &mut report));
-    if is_for_host() || !pools.is_empty() {
-        programs.extend(fpm::pools(&runner, &mut report));
-        php::examine_apache(&mut report);
-    }
-    let mut verdicts = Host::new(&programs, pools, &report, true).try_links(links, all, timeout);
-    let unknown = pools
-        .iter()
-        .filter(|pool| !report.servers.iter().any(|it| it.pools.contains_key(*pool)));
+/// Tries some of `all` links as the host's PHP programs, or as the named pools, and returns a verdict for each.
+pub(crate) fn try_as_programs(
+    links: &[Link],
+    all: &Links,
+    pools: &[String],
+    timeout: Duration,
+) -> Vec<Verdict> {
+    let scope = Scope {
+        command_line: true,
+        servers: is_for_host() || !pools.is_empty(),
+    };
+    let php = HostPhp::examine(scope, &Launcher::new(timeout));
+    let mut verdicts = LinkCheck::new(&php, pools, true).try_links(links, all, timeout);
+
+    let is_unknown = |name: &&String| !php.servers.iter().any(|server| server.pools.contains_key(*name));
     for verdict in &mut verdicts {
-        verdict.failing.extend(
-            unknown
-                .clone()
-                .map(|it| format!("no running php-fpm has a pool named {it}")),
-        );
-        verdict.pool_users = pool_users(&programs);
+        verdict
+            .failing
+            .extend(pools.iter().filter(is_unknown).cloned().map(Finding::UnknownPool));
+        verdict.pool_users = php.pool_users();
     }
     verdicts
 }
 
-pub fn pool_users(programs: &[Program]) -> BTreeSet<u32> {
-    programs
-        .iter()
-        .filter(|it| it.pool.is_some())
-        .filter_map(Program::uid)
-        .collect()
-}
-
-pub fn examine_all(programs: &[Program], options: Option<&Options>, timeout: Duration, report: &mut Report) {
-    let all = match file::read(&file::path()) {
-        Ok(text) => Links::new(file::parse(&text)),
-        // A closed directory may hold only the keys of a member.
-        Err(_) if !file::path().exists() => return,
-        Err(error) => return report.problem(Check::Php, error.message, "until then, every PHP script fails"),
-    };
-    if all.is_empty() {
-        return;
-    }
-    let commands = running(&all);
-    let verdicts = Host::new(programs, &[], report, false).try_links(all.lines(), &all, timeout);
-    for (link, mut verdict) in all.lines().iter().zip(verdicts) {
-        let (users, own) = (named_users(link), effective_user_id());
-        // A site's user is meant to fail at its neighbours' links.
-        if own != 0 && !users.is_empty() && !users.contains(&own) && verdict.working.is_empty() {
-            let message = format!("the link of {} is for other users", link.directory.display());
-            report.unexamined(Check::Php, message, php::AS_ROOT);
-            continue;
-        }
-        if !fixed_part(&link.directory).try_exists().unwrap_or(true) {
-            verdict.warnings.push("the directory does not exist".into());
-        }
-        let commands = listed(not_following(&commands, link));
-        verdict
-            .warnings
-            .extend((!commands.is_empty()).then(|| format!("a change does not restart {commands}")));
-        let about = |text| format!("link of {}: {text}", link.directory.display());
-        // While one program works, the others may serve other sites.
-        let level = if verdict.working.is_empty() {
-            Level::Problem
-        } else {
-            Level::Warning
-        };
-        verdict
-            .working
-            .into_iter()
-            .for_each(|it| report.ok(Check::Php, about(it)));
-        for text in BTreeSet::from_iter(verdict.notes) {
-            report.warning(Check::Php, about(text), "see docs/incident.md");
-        }
-        for text in BTreeSet::from_iter(verdict.ignored) {
-            report.warning(Check::Php, about(text), dotenv::IGNORED_ADVICE);
-        }
-        for (level, texts) in [(level, verdict.failing), (Level::Warning, verdict.warnings)] {
-            for text in texts {
-                report.add(
-                    level,
-                    Check::Php,
-                    about(text),
-                    "correct that if it concerns this application",
-                );
-            }
-        }
-    }
-    if let Some(usage) = options.and_then(|it| HostUsage::find(it, &commands)) {
-        for name in BTreeSet::from_iter(all.lines().iter().filter_map(environment_of)) {
-            for it in usage.findings(&name, all.lines()) {
-                report.warning(Check::Php, format!("{name}: {}", it.message), &it.next_step);
-            }
-        }
-    }
-}
-
 /// This host's PHP, examined once for all links.
-struct Host<'a> {
-    programs: &'a [Program],
+pub(super) struct LinkCheck<'a> {
+    php: &'a HostPhp,
     servers: Vec<RunningServer<'a>>,
-    frankenphp: Vec<String>,
-    /// The version of the command line's extension.
-    version: Option<&'a String>,
+    /// Why each FrankenPHP ignores links, with its user.
+    frankenphp: Vec<(Obstacle, Option<u32>)>,
     /// Those of `--pool`.
     named_pools: &'a [String],
+    /// Whether a command is about to rely on the link. `doctor` is more lenient.
     is_new: bool,
 }
 
 struct RunningServer<'a> {
     server: &'a Server,
-    obstacle: Option<String>,
+    obstacle: Option<Obstacle>,
     lacks_new_options: bool,
     /// The users of its workers, if its pools are unknown.
     users: BTreeSet<u32>,
 }
 
-/// A program to try: one of [`Host::programs`] by its index, or the command line as another user.
+/// A program to try: one of [`HostPhp::programs`] by its index, or the command line as another user.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Runs {
+enum Candidate {
     Program(usize),
     PhpAs(u32),
 }
 
-impl<'a> Host<'a> {
-    fn new(programs: &'a [Program], named_pools: &'a [String], found: &'a Report, is_new: bool) -> Host<'a> {
-        let examine = |server: &'a Server| {
-            let workers = server
-                .pools
-                .is_empty()
-                .then(|| php::processes(|name| name == server.process.name));
-            RunningServer {
-                server,
-                obstacle: servers::obstacle(&server.process),
-                lacks_new_options: servers::lacks_new_options(&server.process),
-                users: workers
-                    .iter()
-                    .flatten()
-                    .filter_map(|it| service::status_number(it, "Uid:"))
-                    .collect(),
-            }
+/// What a program makes of a link. It is `None` if its probe has failed.
+type Answer = (Program, Option<Tried>);
+
+impl<'a> LinkCheck<'a> {
+    pub fn new(php: &'a HostPhp, named_pools: &'a [String], is_new: bool) -> LinkCheck<'a> {
+        let examine = |server: &'a Server| RunningServer {
+            server,
+            obstacle: server.obstacle(),
+            lacks_new_options: server.lacks_new_options(),
+            users: if server.pools.is_empty() {
+                server.running_users()
+            } else {
+                BTreeSet::new()
+            },
         };
-        Host {
-            programs,
-            servers: found.servers.iter().map(examine).collect(),
-            frankenphp: servers::frankenphp()
-                .iter()
-                .filter_map(servers::obstacle)
-                .collect(),
-            version: found.versions.get(php::COMMAND_LINE),
+        let of_frankenphp = |server: &Server| Some((server.obstacle()?, server.user_of_workers()));
+
+        LinkCheck {
+            php,
+            servers: php.servers.iter().map(examine).collect(),
+            frankenphp: HostPhp::frankenphp().iter().filter_map(of_frankenphp).collect(),
             named_pools,
             is_new,
         }
     }
 
-    /// Returns whether a pool, or a server without known pools, may serve a link with these users.
-    fn may_serve(&self, pool: Option<&String>, uid: Option<u32>, users: &BTreeSet<u32>) -> bool {
-        match self.named_pools {
-            [] => is_for_host() && (users.is_empty() || uid.is_none_or(|it| users.contains(&it))),
-            named => pool.is_some_and(|it| named.contains(it)),
-        }
-    }
-
-    /// Starts one probe for each program, which tries all its links.
-    fn try_links(&self, links: &[Link], all: &Links, timeout: Duration) -> Vec<Verdict> {
-        let mut positions = BTreeMap::<Runs, Vec<usize>>::new();
-        for (position, link) in links.iter().enumerate() {
-            for runs in self.programs_of(link) {
-                positions.entry(runs).or_default().push(position);
-            }
-        }
-        let trial = |position: &usize| Trial {
-            line: links[*position].line(),
-            file: file::path().display().to_string(),
-            is_new: self.is_new,
-        };
-        let (probes, positions): (Vec<_>, Vec<_>) = positions
-            .into_iter()
-            .filter_map(|(runs, own)| {
-                Some((
-                    Program {
-                        trials: own.iter().map(trial).collect(),
-                        ..self.program(runs)?
-                    },
-                    own,
-                ))
-            })
-            .unzip();
-        let mut answers = Vec::from_iter(links.iter().map(|_| Vec::new()));
-        for ((program, own), report) in probes.iter().zip(positions).zip(run_probes(&probes, timeout)) {
-            let mut verdicts = report.verdicts.into_iter();
-            own.into_iter()
-                .for_each(|it| answers[it].push((program, verdicts.next().flatten())));
-        }
-        let judge = |(link, answers)| {
+    pub fn try_links(&self, links: &[Link], all: &Links, timeout: Duration) -> Vec<Verdict> {
+        let judge = |(link, answers): (&Link, Vec<Answer>)| {
             let mut verdict = Verdict::default();
             self.examine_servers(link, &mut verdict);
             examine_application(link, all, &mut verdict);
@@ -221,35 +101,106 @@ impl<'a> Host<'a> {
             self.add_answers(link, answers, &mut verdict);
             verdict
         };
-        links.iter().zip(answers).map(judge).collect()
-    }
-
-    fn programs_of(&self, link: &Link) -> BTreeSet<Runs> {
-        let users = named_users(link);
-        let is_chosen = |it: &Program| match &it.pool {
-            Some(pool) => self.may_serve(Some(pool), it.uid(), &users),
-            None => it.name == "php",
-        };
-        let chosen = (0..self.programs.len()).filter(|it| is_chosen(&self.programs[*it]));
-        let workers = self
-            .servers
+        links
             .iter()
-            .flat_map(|it| &it.users)
-            .filter(|it| self.may_serve(None, Some(**it), &users));
-        let others = workers
-            .chain(&users)
-            .copied()
-            .chain(owner(link))
-            .filter(|it| *it != 0);
-        chosen.map(Runs::Program).chain(others.map(Runs::PhpAs)).collect()
+            .zip(self.ask_programs(links, timeout))
+            .map(judge)
+            .collect()
     }
 
-    fn program(&self, runs: Runs) -> Option<Program> {
-        let user = match runs {
-            Runs::Program(index) => return Some(self.programs[index].clone()),
-            Runs::PhpAs(uid) => User::with_id(uid).filter(|_| effective_user_id() == 0)?,
+    /// Starts one probe for each program, which tries all its links. Returns the answers for each link.
+    fn ask_programs(&self, links: &[Link], timeout: Duration) -> Vec<Vec<Answer>> {
+        let mut links_of = BTreeMap::<Candidate, Vec<usize>>::new();
+        for (position, link) in links.iter().enumerate() {
+            for candidate in self.candidates_for(link) {
+                links_of.entry(candidate).or_default().push(position);
+            }
+        }
+
+        let trial = |position: &usize| Trial {
+            line: links[*position].line(),
+            file: file::path().display().to_string(),
+            is_new: self.is_new,
         };
-        let mut program = self.programs.iter().find(|it| it.name == "php")?.clone();
+        let mut requests = Vec::new();
+        let mut positions = Vec::new();
+        for (candidate, own) in links_of {
+            if let Some(program) = self.program(candidate) {
+                let trials = own.iter().map(trial).collect();
+                requests.push(ProbeRequest { program, trials });
+                positions.push(own);
+            }
+        }
+
+        let replies = probe::ask_all::<_, Vec<Option<Tried>>>(&requests, timeout);
+        let mut answers = Vec::from_iter(links.iter().map(|_| Vec::new()));
+        for ((request, own), reply) in requests.iter().zip(positions).zip(replies) {
+            let mut results = reply.unwrap_or_default().into_iter();
+            for position in own {
+                answers[position].push((request.program.clone(), results.next().flatten()));
+            }
+        }
+        answers
+    }
+
+    /// Returns whether a server whose workers have this user may serve a link with these `users`.
+    fn may_serve(&self, user: Option<u32>, users: &BTreeSet<u32>) -> bool {
+        self.named_pools.is_empty()
+            && is_for_host()
+            && (users.is_empty() || user.is_none_or(|user| users.contains(&user)))
+    }
+
+    fn pools_for(&self, server: &'a Server, users: &BTreeSet<u32>) -> Vec<(&'a String, &'a Pool)> {
+        let is_named = |name: &String| self.named_pools.contains(name) && self.php.is_meant(name, server);
+        let pools = server.pools.iter();
+        pools
+            .filter(|(name, pool)| is_named(name) || self.may_serve(pool.user(), users))
+            .collect()
+    }
+
+    fn candidates_for(&self, link: &Link) -> BTreeSet<Candidate> {
+        let users = named_users(link);
+        let mut candidates = BTreeSet::new();
+        candidates.extend(self.command_line().map(Candidate::Program));
+
+        let mut other_users = users.clone();
+        other_users.extend(owner(link));
+        for running in &self.servers {
+            for (name, _) in self.pools_for(running.server, &users) {
+                candidates.extend(self.program_of_pool(running.server, name).map(Candidate::Program));
+            }
+            other_users.extend(
+                running
+                    .users
+                    .iter()
+                    .filter(|user| self.may_serve(Some(**user), &users)),
+            );
+        }
+
+        other_users.remove(&0);
+        candidates.extend(other_users.into_iter().map(Candidate::PhpAs));
+        candidates
+    }
+
+    fn command_line(&self) -> Option<usize> {
+        self.php.programs.iter().position(|program| program.name == "php")
+    }
+
+    fn program_of_pool(&self, server: &Server, pool: &String) -> Option<usize> {
+        let is_own = |program: &Program| {
+            program.master == Some(server.process.id) && program.pool.as_ref() == Some(pool)
+        };
+        self.php.programs.iter().position(is_own)
+    }
+
+    fn program(&self, candidate: Candidate) -> Option<Program> {
+        let user = match candidate {
+            Candidate::Program(index) => return Some(self.php.programs[index].clone()),
+            Candidate::PhpAs(_) if effective_user_id() != 0 => return None,
+            Candidate::PhpAs(uid) => User::with_id(uid)?,
+        };
+
+        let mut program = self.php.programs[self.command_line()?].clone();
         program.name = format!("php (user {})", user.name);
         program.account = Some(Account::with_id(user.uid));
         program
@@ -263,176 +214,216 @@ impl<'a> Host<'a> {
         let users = named_users(link);
         let mut is_served = false;
         for running in &self.servers {
-            let Server { process, pools } = running.server;
-            let chosen = pools.iter().filter(|(name, pool)| {
-                self.may_serve(
-                    Some(name),
-                    pool.get("user").and_then(|it| User::id_of(it)),
-                    &users,
-                )
-            });
-            let chosen = Vec::from_iter(chosen);
-            if chosen.is_empty()
-                && !running
+            let pools = self.pools_for(running.server, &users);
+            if !pools.is_empty()
+                || running
                     .users
                     .iter()
-                    .any(|it| self.may_serve(None, Some(*it), &users))
+                    .any(|user| self.may_serve(Some(*user), &users))
             {
-                continue;
-            }
-            is_served = true;
-            for (name, pool) in &chosen {
-                let place = format!("pool {name} of {}", process.name);
-                verdict.failing.extend(servers::obstacle_of_pool(&place, pool));
-                verdict.overridden.push((place, servers::variables_of_pool(pool)));
-            }
-            let is_known = |pool: &String| self.programs.iter().any(|it| it.pool.as_ref() == Some(pool));
-            if let Some(obstacle) = &running.obstacle {
-                verdict.failing.push(obstacle.clone());
-            } else if running.lacks_new_options && !users.is_empty() {
-                verdict.failing.push(too_old_for_users(&process.name));
-            } else if self.is_new && (pools.is_empty() || !chosen.iter().all(|it| is_known(it.0))) {
-                // Doctor says that once, as something that it has not examined.
-                verdict.warnings.push(format!(
-                    "the settings of {} could not be checked; request a page of the site",
-                    process.name
-                ));
+                is_served = true;
+                self.examine_server(running, &pools, !users.is_empty(), verdict);
             }
         }
+
         if !is_served && !users.is_empty() && !self.servers.is_empty() && is_for_host() {
-            let application = live_first(&link.directory).next();
-            let has_page = application
-                .is_some_and(|it| document_roots(&it).any(|root| root.join("index.php").is_file()));
-            let text = "no running pool has one of the link's users; if this host serves the site's pages, add the user of its pool with --unix-user";
+            let has_index =
+                |application: &Path| document_roots(application).any(|root| root.join("index.php").is_file());
+            let has_page = live(&link.directory).is_some_and(|application| has_index(&application));
             if self.is_new && has_page {
-                verdict.failing.push(text.into());
+                verdict.failing.push(Finding::NoPoolOfUsers);
             } else if self.is_new || has_page {
-                verdict.warnings.push(text.into());
+                verdict.warnings.push(Finding::NoPoolOfUsers);
             }
         }
-        verdict.warnings.extend(self.frankenphp.clone());
+
+        for (obstacle, user) in &self.frankenphp {
+            if users.is_empty() || user.is_none_or(|user| users.contains(&user)) {
+                verdict.warnings.push(Finding::Obstacle(obstacle.clone()));
+            }
+        }
+    }
+
+    fn examine_server(
+        &self,
+        running: &RunningServer<'_>,
+        pools: &[(&String, &Pool)],
+        has_users: bool,
+        verdict: &mut Verdict,
+    ) {
+        let server = running.server;
+        for (name, pool) in pools {
+            verdict
+                .failing
+                .extend(server.obstacle_of(name, pool).map(Finding::Obstacle));
+            verdict.overridden.push((server.title_of(name), pool.variables()));
+        }
+
+        let name = server.process.name.clone();
+        let is_known = !server.pools.is_empty()
+            && pools
+                .iter()
+                .all(|(name, _)| self.program_of_pool(server, name).is_some());
+        if let Some(obstacle) = &running.obstacle {
+            verdict.failing.push(Finding::Obstacle(obstacle.clone()));
+        } else if running.lacks_new_options && has_users {
+            verdict.failing.push(Finding::TooOldForUsers { program: name });
+        } else if self.is_new && !is_known {
+            // Doctor says that once, as something that it has not examined.
+            verdict.warnings.push(Finding::ServerNotChecked { server: name });
+        }
     }
 
     fn examine_command_line(&self, link: &Link, verdict: &mut Verdict) {
-        match self.version {
-            Some(version) if is_recent(version) => {
-                if link.users().next().is_some() && !knows_new_options(version) {
-                    verdict.failing.push(too_old_for_users("php"));
-                }
-                if link.tools().next().is_some() && !knows_new_options(version) {
-                    verdict.warnings.push(format!(
-                        "php has the extension {version}, which ignores the link's tools; upgrade it"
-                    ));
-                }
+        let program = "php".to_owned();
+        let Some(version) = self.php.version.clone() else {
+            return verdict.warnings.push(Finding::NoCommandLine);
+        };
+        if !is_recent(&version) {
+            return verdict
+                .failing
+                .push(Finding::Obstacle(Obstacle::OldCommandLine { program, version }));
+        }
+
+        if !knows_new_options(&version) {
+            if link.users().next().is_some() {
+                verdict.failing.push(Finding::TooOldForUsers { program });
             }
-            Some(version) => verdict.failing.push(format!(
-                "php has the extension {version}, which is too old for links; upgrade it"
-            )),
-            None => verdict.warnings.push(format!(
-                "found no `php` that loads the extension, which commands and workers need; {}",
-                php::ENABLE
-            )),
+            if link.tools().next().is_some() {
+                verdict.warnings.push(Finding::IgnoresTools { version });
+            }
         }
     }
 
-    fn add_answers(&self, link: &Link, answers: Vec<(&Program, Option<Verdict>)>, verdict: &mut Verdict) {
+    fn add_answers(&self, link: &Link, answers: Vec<Answer>, verdict: &mut Verdict) {
         let users = named_users(link);
-        let works = |answer: &Option<Verdict>| answer.as_ref().is_some_and(|it| !it.working.is_empty());
+        let works = |tried: &Tried| matches!(tried.outcome, Outcome::Works(_));
         let has_working_pool = answers
             .iter()
-            .any(|(program, answer)| program.pool.is_some() && works(answer));
-        for (program, answer) in answers {
-            let Some(own) = answer else {
+            .any(|(program, tried)| program.pool.is_some() && tried.as_ref().is_some_and(works));
+
+        for (program, tried) in answers {
+            let Some(tried) = tried else {
                 // Doctor has already reported that it cannot examine the program.
-                verdict.failing.extend(
-                    self.is_new
-                        .then(|| format!("{} could not be checked; {}", program.name, php::AS_ROOT)),
+                if self.is_new {
+                    verdict.failing.push(Finding::NotChecked {
+                        program: program.name,
+                    });
+                }
+                continue;
+            };
+
+            let is_denied = matches!(tried.outcome, Outcome::Fails { is_denied: true, .. });
+            let stranger =
+                (program.account.as_ref()).filter(|account| is_denied && !users.contains(&account.uid));
+            let Some(stranger) = stranger else {
+                self.add_answer(link, program.name, tried, verdict);
+                continue;
+            };
+
+            let is_owner = owner(link) == Some(stranger.uid);
+            if is_owner {
+                verdict.unreadable.extend(
+                    tried
+                        .unreadable
+                        .into_iter()
+                        .map(|file| (program.name.clone(), file)),
                 );
-                continue;
-            };
-            let stranger = program
-                .account
-                .as_ref()
-                .filter(|it| own.is_denied && !users.contains(&it.uid));
-            if let Some(Account { uid, name, .. }) = stranger {
-                if owner(link) == Some(*uid) {
-                    verdict.unreadable.extend(own.unreadable);
-                }
-                // The store keeps the pools of other sites out, as it should.
-                if self.is_new || !has_working_pool || owner(link) == Some(*uid) {
-                    verdict.is_denied = true;
-                    verdict.failing.push(format!(
-                        "{} cannot get the variables, because it has no access to {}; if it serves this site, link it with --unix-user {name}",
-                        program.name,
-                        link.environment()
-                    ));
-                }
-                continue;
             }
-            // Without the option, `link` has always succeeded here.
-            let list = if self.is_new && link.caches_config() {
-                &mut verdict.failing
-            } else {
-                &mut verdict.warnings
-            };
-            list.extend(describe_closed_dotenv(link, &own));
-            verdict.working.extend(own.working);
-            verdict.failing.extend(own.failing);
-            verdict.warnings.extend(own.warnings);
-            verdict.ignored.extend(own.ignored);
-            verdict.notes.extend(own.notes);
-            verdict.unreadable.extend(own.unreadable);
+            // The store keeps the pools of other sites out, as it should.
+            if self.is_new || !has_working_pool || is_owner {
+                verdict.is_denied = true;
+                verdict.failing.push(Finding::NoAccess {
+                    program: program.name.clone(),
+                    environment: link.environment().into(),
+                    user: stranger.name.clone(),
+                });
+            }
         }
     }
-}
 
-fn too_old_for_users(program: &str) -> String {
-    format!("{program} has an extension that is too old for the link's unix users; upgrade and restart it")
+    fn add_answer(&self, link: &Link, program: String, tried: Tried, verdict: &mut Verdict) {
+        verdict.unreadable.extend(
+            tried
+                .unreadable
+                .iter()
+                .map(|file| (program.clone(), file.clone())),
+        );
+        match tried.outcome {
+            Outcome::KeptOut => {}
+            Outcome::OutrankedBySetting { source } => {
+                verdict
+                    .warnings
+                    .push(Finding::OutrankedBySetting { program, source });
+            }
+            Outcome::CannotReadLinks { file } => {
+                verdict.failing.push(Finding::CannotReadLinks { program, file })
+            }
+            Outcome::HiddenPassword => verdict.warnings.push(Finding::HiddenPassword { program }),
+            Outcome::NoCopy => verdict.warnings.push(Finding::NoCopy { program }),
+            Outcome::Fails { error, .. } => verdict.failing.push(Finding::NoVariables { program, error }),
+            Outcome::Works(gets) => {
+                // Without the option, `link` has always succeeded here.
+                let closed = closed_dotenv(link, &program, &tried.unreadable, &gets);
+                if self.is_new && link.caches_config() {
+                    verdict.failing.extend(closed);
+                } else {
+                    verdict.warnings.extend(closed);
+                }
+
+                let environment = link.environment().into();
+                verdict.working.push(Finding::Works { program, environment });
+                add_new(
+                    &mut verdict.ignored,
+                    gets.ignored.into_iter().map(Finding::IgnoredLines),
+                );
+                add_new(&mut verdict.notes, gets.notes.into_iter().map(Finding::Note));
+            }
+        }
+    }
 }
 
 fn examine_application(link: &Link, all: &Links, verdict: &mut Verdict) {
-    if let Some(application) = live_first(&link.directory).next() {
-        for found in dotenv::overwriting(&application, |_| true) {
-            let list = if found.prevents_link {
-                &mut verdict.failing
+    if let Some(application) = live(&link.directory) {
+        for found in dotenv::overwriting(&SiteReader::of_link(link), &application, |_| true) {
+            if found.prevents_link {
+                verdict.failing.push(Finding::Overwriting(found.sentence));
             } else {
-                &mut verdict.warnings
-            };
-            list.push(found.sentence);
+                verdict.warnings.push(Finding::Overwriting(found.sentence));
+            }
         }
         verdict
             .warnings
-            .extend(describe_unlisted_tools(&application, link));
+            .extend(describe_unlisted_tools(&application, link).map(Finding::UnlistedTools));
     }
-    let applications = inner_applications(link, all);
-    let inner = listed(applications.covered);
-    let spared = listed(applications.spared);
-    verdict.warnings.extend(
-        (!spared.is_empty())
-            .then(|| format!("the link leaves out the applications in {spared}; each keeps its own .env")),
-    );
-    verdict.failing.extend((!inner.is_empty()).then(|| {
-        format!("{} also overrides the .env of the applications in {inner}; import and link those first, or move them", link.environment())
-    }));
+
+    let inner = inner_applications(link, all);
+    verdict
+        .warnings
+        .extend(any_of(inner.spared).map(Finding::SparesInner));
+    if let Some(folders) = any_of(inner.covered) {
+        let environment = link.environment().into();
+        verdict
+            .failing
+            .push(Finding::CoversInner { environment, folders });
+    }
 }
 
 /// With Laravel's own cache, only the user of the deployments has had to read `.env`. Laravel ignores a closed one.
-fn describe_closed_dotenv(link: &Link, tried: &Verdict) -> Option<String> {
-    let (stored, app_env) = tried.stored.as_ref()?;
-    if tried.unreadable.is_empty() || link.has(KEEP_CONFIG_CACHE) {
+fn closed_dotenv(link: &Link, program: &str, unreadable: &[String], gets: &Gets) -> Option<Finding> {
+    if unreadable.is_empty() || link.has(KEEP_CONFIG_CACHE) {
         return None;
     }
-    let application = live_laravel(&link.directory)?;
-    let loaded = dotenv::files(&application, app_env.as_deref());
-    let (program, file) = tried
-        .unreadable
+
+    let site = SiteReader::of_link(link);
+    let loaded = dotenv::files(&site, &live_laravel(&link.directory)?, gets.app_env.as_deref());
+    let file = unreadable
         .iter()
-        .find(|it| loaded.iter().any(|file| file == Path::new(&it.1)))?;
-    let lost = listed(
-        dotenv::assignments(file.as_ref())
-            .into_keys()
-            .filter(|it| !stored.contains(it)),
-    );
-    (!lost.is_empty())
-        .then(|| format!("{program} cannot read {file}, and so lacks {lost}; let its user read that file"))
+        .find(|file| loaded.iter().any(|loaded| loaded == Path::new(file)))?;
+    let names = dotenv::assignments(&site, file.as_ref()).into_keys();
+    Some(Finding::ClosedDotenv {
+        program: program.into(),
+        file: file.clone(),
+        names: any_of(names.filter(|name| !gets.names.contains(name)))?,
+    })
 }

@@ -1,34 +1,93 @@
-//! What `link` and `unlink` do about the option `cache-config`.
+//! The caches of the option `cache-config`.
 
-use cfgstore_config_cache::{Inputs, remove_for_all_users};
-use cfgstore_links::{KEEP_CONFIG_CACHE, Link, Links};
+use std::path::PathBuf;
 
-use crate::views::links::live_laravel;
+use cfgstore_config_cache::{Inputs, Report, Reports, remove_for_all_users};
+use cfgstore_links::deployment::copies;
+use cfgstore_links::frameworks::laravel;
+use cfgstore_links::{KEEP_CONFIG_CACHE, Link, Links, file};
 
-/// Returns the next step towards a fast Laravel, if there is one.
-pub fn advice(link: &Link) -> Option<String> {
-    let application = live_laravel(&link.directory)?;
-    if link.has(KEEP_CONFIG_CACHE) {
-        None
-    } else if !link.caches_config() {
-        Some("Laravel now reads config/ in each request, which can double the time of a small one; repeat this command with --cache-config to get the speed of config:cache, with live values".into())
-    } else if Inputs::of(&application, None).versions().is_none() {
-        Some(format!(
-            "to turn the cache on, run `php artisan config:cache` in {}, and in each deployment",
-            application.display()
-        ))
-    } else {
-        None
+use super::folders::{directory_of, live_laravel};
+use super::users::named_users;
+use crate::php::Program;
+
+/// The next step towards a fast Laravel.
+pub enum CacheAdvice {
+    AddOption,
+    /// No `config:cache` has run in this copy.
+    AskForCache(PathBuf),
+}
+
+impl CacheAdvice {
+    pub fn of(link: &Link) -> Option<CacheAdvice> {
+        let application = live_laravel(&link.directory)?;
+        if link.has(KEEP_CONFIG_CACHE) {
+            None
+        } else if !link.caches_config() {
+            Some(CacheAdvice::AddOption)
+        } else if Inputs::of(&application, None).versions().is_none() {
+            Some(CacheAdvice::AskForCache(application))
+        } else {
+            None
+        }
     }
 }
 
+/// The state of the cache of one link or pool.
+pub struct LinkedCache {
+    pub link: Link,
+    /// The name of the pool, if its `cfgstore.environment` takes the place of a link.
+    pub pool: Option<String>,
+    /// Laravel's own caches from before the link.
+    pub on_disk: Vec<PathBuf>,
+    pub reports: Vec<Report>,
+}
+
+/// Examines the links and pools that have the option.
+pub fn linked_caches(programs: &[Program]) -> Vec<LinkedCache> {
+    let links = Vec::from_iter(file::readable_links().into_iter().filter(Link::caches_config));
+    let link_of = |pool: &Program| {
+        pool.setting("environment")
+            .map(Link::of_everything)
+            .filter(Link::caches_config)
+    };
+    let pools = programs.iter().filter(|program| program.pool.is_some());
+    let pools = Vec::from_iter(pools.filter_map(|pool| Some((pool, link_of(pool)?))));
+    if links.is_empty() && pools.is_empty() {
+        return Vec::new();
+    }
+
+    let reports = Reports::read();
+    let mut all = Vec::new();
+    for link in links {
+        let application = live_laravel(directory_of(&link));
+        let caches = copies(&link.directory)
+            .into_iter()
+            .map(|copy| copy.join(laravel::CONFIG_CACHE));
+        all.push(LinkedCache {
+            pool: None,
+            on_disk: caches.filter(|cache| cache.is_file()).collect(),
+            reports: reports.about(link.environment(), application.as_deref(), &named_users(&link)),
+            link,
+        });
+    }
+    for (pool, link) in pools {
+        all.push(LinkedCache {
+            pool: Some(pool.name.clone()),
+            on_disk: Vec::new(),
+            reports: reports.about(link.environment(), None, &pool.uid().into_iter().collect()),
+            link,
+        });
+    }
+    all
+}
+
 /// Deletes the caches that only the earlier links used. No request would, and they hold the secrets.
-pub fn remove_unused(earlier: &Links, present: &Links) {
+pub(super) fn remove_unused(earlier: &Links, present: &Links) {
     remove_for_all_users(|application, environment| {
         let is_used_by = |links: &Links| {
-            let place = links.covering(application);
-            place.is_some_and(|it| {
-                it.link.caches_config() && it.link.has_environment_of(&Link::of_everything(environment))
+            links.covering(application).is_some_and(|place| {
+                place.link.caches_config() && place.link.has_environment_of(&Link::of_everything(environment))
             })
         };
         is_used_by(earlier) && !is_used_by(present)

@@ -1,68 +1,71 @@
-//! Turns the arguments of `cfgctl env link` into lines of the file.
+//! Turns the options of `cfgctl env link` into lines of the file.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 
-use cfgstore_client::cause;
-use cfgstore_common::listed;
-use cfgstore_links::deployment::{Directory, copies, is_pattern, is_same};
+use cfgstore_client::{Error, ErrorKind, Message, cause};
+use cfgstore_links::deployment::{Directory, copies, is_same_in_site};
+use cfgstore_links::site_users::check_name;
 use cfgstore_links::{
     CACHE_CONFIG, KEEP_CONFIG_CACHE, Link, Links, NO_CHILDREN, NO_RESTART, SYMLINK, TOOL_PREFIX, USER_PREFIX,
     WRITER_PREFIX, tools,
 };
+use cfgstore_os::User;
 
-use super::users;
-use crate::arguments::env::NewLink;
-use crate::failure::Failure;
+use super::finding::Finding;
+use super::folders::covers;
+use super::options::LinkOptions;
+use crate::application::directory_named;
 
 pub struct NewLines {
     /// One for each directory, and so at least one. All have the same tools and users.
     pub new: Vec<Link>,
     /// The present lines for these directories.
     pub replaced: Vec<Link>,
-    /// Scripts may read the output for one plain directory, which is a single line.
-    pub names_copies: bool,
 }
 
 impl NewLines {
-    pub fn plan(arguments: &NewLink, present: &[Link]) -> Result<NewLines, Failure> {
+    pub(super) fn plan(options: &LinkOptions, present: &[Link]) -> Result<NewLines, Error> {
         let mut directories: Vec<Directory> = Vec::new();
-        for named in &arguments.directories {
-            let directory = Directory::named(named).map_err(|error| {
-                let message = cause!("cannot link {}: {error}", named.display());
-                Failure::invalid(message.hint("name the application's directory"))
-            })?;
-            if directories.iter().all(|it| it.path != directory.path) {
+        for named in &options.directories {
+            let directory = directory_named(named, "link")?;
+            if directories.iter().all(|known| known.path != directory.path) {
                 directories.push(directory);
             }
         }
         let mut replaced = present.to_vec();
-        replaced.retain(|old| directories.iter().any(|it| is_same(&old.directory, &it.path)));
+        replaced.retain(|old| {
+            directories
+                .iter()
+                .any(|new| is_same_in_site(&old.directory, &new.path))
+        });
 
         // A deployment's script may repeat a `link` that is older than these options, and must not remove them.
-        let environment = Link::of_everything(arguments.environment.as_str());
-        let repeated = Vec::from_iter(replaced.iter().filter(|it| it.has_environment_of(&environment)));
-        let tools = tools_of(arguments, &repeated)?;
-        let users = users::of_arguments(arguments, &repeated)?;
-        let caches_config = (arguments.cache_config || repeated.iter().any(|it| it.caches_config()))
-            && !arguments.no_cache_config
-            && !arguments.keep_config_cache;
+        let environment = Link::of_everything(options.environment.as_str());
+        let repeated = Vec::from_iter(replaced.iter().filter(|old| old.has_environment_of(&environment)));
+        let wants_cache = options.cache_config || repeated.iter().any(|old| old.caches_config());
+        let caches_config = wants_cache && !options.no_cache_config && !options.keep_config_cache;
+
+        let tools = tools_of(options, &repeated)?
+            .into_iter()
+            .map(|name| format!("{TOOL_PREFIX}{name}"));
+        let users = users_of(options, &repeated)?.into_iter().map(|(name, writes)| {
+            let prefix = if writes { WRITER_PREFIX } else { USER_PREFIX };
+            format!("{prefix}{name}")
+        });
+        let tools_and_users = Vec::from_iter(tools.chain(users));
+
         let line = |Directory { path, is_symlink }| {
-            let options = [
+            let switches = [
                 caches_config.then_some(CACHE_CONFIG),
-                arguments.keep_config_cache.then_some(KEEP_CONFIG_CACHE),
-                arguments.no_restart.then_some(NO_RESTART),
-                arguments.no_children.then_some(NO_CHILDREN),
+                options.keep_config_cache.then_some(KEEP_CONFIG_CACHE),
+                options.no_restart.then_some(NO_RESTART),
+                options.no_children.then_some(NO_CHILDREN),
                 is_symlink.then_some(SYMLINK),
             ];
-            let mut words = vec![arguments.environment.to_string()];
-            words.extend(options.into_iter().flatten().map(String::from));
-            words.extend(tools.iter().map(|it| format!("{TOOL_PREFIX}{it}")));
-            for (name, writes) in &users {
-                words.push(format!(
-                    "{}{name}",
-                    if *writes { WRITER_PREFIX } else { USER_PREFIX }
-                ));
-            }
+            let mut words = vec![options.environment.as_str()];
+            words.extend(switches.into_iter().flatten());
+            words.extend(tools_and_users.iter().map(String::as_str));
             Link {
                 directory: path,
                 target: words.join(" "),
@@ -71,7 +74,6 @@ impl NewLines {
         Ok(NewLines {
             new: directories.into_iter().map(line).collect(),
             replaced,
-            names_copies: arguments.directories.len() > 1 || is_pattern(&arguments.directories[0]),
         })
     }
 
@@ -79,77 +81,67 @@ impl NewLines {
     pub fn predecessor(&self, new: &Link) -> Option<&Link> {
         self.replaced
             .iter()
-            .find(|it| is_same(&it.directory, &new.directory))
+            .find(|old| is_same_in_site(&old.directory, &new.directory))
     }
 
     /// The innermost link decides. So a tool that is added to `shop` does not reach `shop/releases/*`.
-    pub fn inner_without_tools(&self, all: &Links) -> Vec<String> {
+    pub(super) fn inner_without_tools(&self, all: &Links) -> Vec<Finding> {
         let hides_tool = |inner: &Link, new: &Link| {
             inner.directory.starts_with(&new.directory)
                 && inner.has_environment_of(new)
-                && new.tools().any(|tool| inner.tools().all(|it| it != tool))
+                && new.tools().any(|tool| inner.tools().all(|own| own != tool))
         };
         let hiding = all
             .lines()
             .iter()
             .filter(|inner| self.new.iter().any(|new| hides_tool(inner, new)));
         hiding
-            .map(|it| {
-                format!(
-                    "{} has its own link, without these tools; name that directory too",
-                    it.directory.display()
-                )
-            })
+            .map(|inner| Finding::InnerLinkLacksTools(inner.directory.clone()))
             .collect()
     }
 
-    /// `all` has the new lines among the others.
-    pub fn describe(&self, all: &Links) -> String {
-        let mut sentences = Vec::new();
-        for link in &self.new {
-            let instead = match self.predecessor(link) {
-                Some(old) if old.environment() != link.environment() => {
-                    format!(" instead of {}", old.environment())
-                }
-                _ => String::new(),
-            };
-            sentences.push(format!(
-                "Linked {} to {}{instead}.",
-                link.directory.display(),
-                link.environment()
-            ));
-            let copies = listed(covered(link, all));
-            if self.names_copies && link.directory.to_str() != Some(&copies) {
-                let copies = if copies.is_empty() { "no folder" } else { &copies };
-                sentences.push(format!("At present, that covers {copies}."));
+    /// Says where `--no-unix-user` has had no effect. `all` are the links after the change.
+    pub(super) fn unremoved_users(&self, options: &LinkOptions, all: &Links) -> Vec<Finding> {
+        let examine = |user: &String| {
+            let has_user = |link: &Link| link.users().any(|(name, _)| is_same_user(name, user));
+            let mut own = all
+                .lines()
+                .iter()
+                .filter(|link| link.environment() == options.environment.as_str());
+            match own.find(|link| has_user(link)) {
+                Some(other) => Some(Finding::KeepsAccess {
+                    user: user.clone(),
+                    directory: other.directory.clone(),
+                }),
+                None if self.replaced.iter().any(has_user) => None,
+                None => Some(Finding::HadNoUser(user.clone())),
             }
-        }
-        let tools = Vec::from_iter(self.new[0].tools());
-        if !tools.is_empty() {
-            sentences.push(format!(
-                "These tools get the variables too: {}.",
-                tools.join(", ")
-            ));
-        }
-        let user = |(name, writes)| format!("{name}{}", if writes { " (may change them)" } else { "" });
-        let users = Vec::from_iter(self.new[0].users().map(user));
-        if !users.is_empty() {
-            sentences.push(format!(
-                "These unix users can read the variables: {}.",
-                users.join(", ")
-            ));
-        }
-        sentences.join("\n")
+        };
+        options.removed_users.iter().filter_map(examine).collect()
     }
 }
 
-fn tools_of(arguments: &NewLink, repeated: &[&Link]) -> Result<BTreeSet<String>, Failure> {
-    let mut names = BTreeSet::from_iter(repeated.iter().flat_map(|it| it.tools()).map(tools::plain_name));
-    names.extend(arguments.tools.iter().map(String::as_str));
-    for removed in &arguments.removed_tools {
+/// Returns the existing copies of the application that get their variables from a link.
+pub fn covered(link: &Link, all: &Links) -> Vec<PathBuf> {
+    let copies = copies(&link.directory).into_iter();
+    copies
+        .filter(|copy| copy.is_dir() && covers(link, all, copy))
+        .collect()
+}
+
+fn tools_of(options: &LinkOptions, repeated: &[&Link]) -> Result<BTreeSet<String>, Error> {
+    let mut names = BTreeSet::from_iter(
+        repeated
+            .iter()
+            .flat_map(|link| link.tools())
+            .map(tools::plain_name),
+    );
+    names.extend(options.tools.iter().map(String::as_str));
+
+    for removed in &options.removed_tools {
         let name = tools::check_name(removed).unwrap_or_else(|_| removed.clone());
-        if arguments.tools.contains(&name) {
-            return Err(Failure::invalid(
+        if options.tools.contains(&name) {
+            return Err(invalid(
                 cause!("both --tool and --no-tool name {name}").hint("give only one of them"),
             ));
         }
@@ -158,9 +150,46 @@ fn tools_of(arguments: &NewLink, repeated: &[&Link]) -> Result<BTreeSet<String>,
     Ok(names.into_iter().map(String::from).collect())
 }
 
-/// Returns the existing copies of the application that get their variables from a link.
-pub fn covered(link: &Link, all: &Links) -> Vec<String> {
-    let mut copies = copies(&link.directory);
-    copies.retain(|copy| copy.is_dir() && all.covering(copy).is_some_and(|it| it.link == *link));
-    copies.iter().map(|it| it.display().to_string()).collect()
+/// Returns the users of a new line, and whether each may change the variables.
+fn users_of(options: &LinkOptions, repeated: &[&Link]) -> Result<BTreeMap<String, bool>, Error> {
+    let is_removed = |name: &str| {
+        options
+            .removed_users
+            .iter()
+            .any(|removed| is_same_user(removed, name))
+    };
+    let earlier = repeated.iter().flat_map(|link| link.users());
+    let mut users = BTreeMap::from_iter(earlier.map(|(name, writes)| (name.to_owned(), writes)));
+    users.retain(|name, _| !is_removed(name));
+
+    let readers = options.users.iter().map(|name| (name, false));
+    let writers = options.writers.iter().map(|name| (name, true));
+    for (name, writes) in readers.chain(writers) {
+        let Some(uid) = User::id_of(name).filter(|uid| *uid != u32::MAX) else {
+            let message = cause!("the unix user {name} does not exist");
+            return Err(invalid(
+                message.hint("name the user of the site's pool, cron jobs or deployments"),
+            ));
+        };
+        if is_removed(name) {
+            let message = cause!("the command both adds and removes the unix user {name}");
+            return Err(invalid(message.hint("give only one of these options")));
+        }
+
+        // The server takes another name for another user, and cuts off the first one's connections.
+        users.retain(|known, _| !is_same_user(known, name));
+        users.insert(
+            check_name(&User::name_of(uid)).unwrap_or_else(|_| name.clone()),
+            writes,
+        );
+    }
+    Ok(users)
+}
+
+fn is_same_user(one: &str, other: &str) -> bool {
+    one == other || User::id_of(one).is_some_and(|uid| Some(uid) == User::id_of(other))
+}
+
+fn invalid(message: Message) -> Error {
+    Error::new(ErrorKind::InvalidArgument, message)
 }

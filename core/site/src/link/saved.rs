@@ -1,27 +1,36 @@
 //! Removes the saved copies that a change of the links leaves unused. The server does so too, but it may be stopped.
 
+use cfgstore_client::environment::Name;
 use cfgstore_links::{Link, Links};
 use cfgstore_saved::Folder;
 
-use crate::arguments::Connection;
-use crate::clients;
-use crate::views::host_server::expected_place;
+use super::finding::Finding;
+use crate::access::host_files;
+use crate::host_server::StoreAccess;
 
-/// Returns a warning for each copy that remains.
-pub fn remove_unused(connection: &Connection, former: &[Link], all: &Links) -> Vec<String> {
-    let place = clients::options(connection, false)
-        .ok()
-        .and_then(|it| expected_place(&it));
-    let folders = place.map(|(paths, _)| Folder::all(&paths)).unwrap_or_default();
-    let unused = former
-        .iter()
-        .filter(|old| all.lines().iter().all(|it| !it.has_environment_of(old)));
-    let remove = |link: &Link| {
-        let name = link.environment().parse().ok()?;
-        let error = folders.iter().try_for_each(|it| it.remove(&name)).err()?;
-        Some(format!(
-            "the saved copy of {name} remains until cfgstored removes it: {error}"
-        ))
+/// Returns a finding for each copy that remains.
+pub(super) fn remove_unused(store: &StoreAccess, earlier: &Links, present: &Links) -> Vec<Finding> {
+    let Some(paths) = store.host_paths() else {
+        return Vec::new();
     };
-    unused.filter_map(remove).collect()
+    let is_unused = |old: &&Link| present.lines().iter().all(|link| !link.has_environment_of(old));
+
+    let remove = |link: &Link| {
+        let name: Name = link.environment().parse().ok()?;
+        let environment = name.to_string();
+        let folders = Folder::all(&paths);
+        let removed = host_files::as_server(&paths, move || {
+            folders.iter().try_for_each(|folder| folder.remove(&name))
+        });
+        Some(Finding::SavedCopyRemains {
+            environment,
+            error: removed.err()?.to_string(),
+        })
+    };
+    earlier
+        .lines()
+        .iter()
+        .filter(is_unused)
+        .filter_map(remove)
+        .collect()
 }

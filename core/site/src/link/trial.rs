@@ -4,84 +4,163 @@ use std::path::Path;
 
 use cfgstore_client::{Address, Error, ErrorKind, Options, Result};
 use cfgstore_links::app_env::APP_ENV;
-use cfgstore_links::deployment::{children, copies, fixed_part, live_first};
+use cfgstore_links::deployment::{children, copies, fixed_part};
 use cfgstore_links::{Link, dotenv};
 use cfgstore_local::environment::Resolved;
 use rustix::fs::{Access, access};
+use rustix::io::Errno;
+use serde::{Deserialize, Serialize};
 
-use super::program::{HIDDEN_PASSWORD, Program, Trial};
-use crate::failure::is_outage;
-use crate::views::links::{Verdict, read_and_describe};
+use super::finding::Note;
+use super::folders::{directory_of, live};
+use super::stored::read_with_notes;
+use crate::access::SiteReader;
+use crate::host_server::is_outage;
+use crate::php::{HIDDEN_PASSWORD, Program};
+
+/// What a probe gets on its standard input.
+#[derive(Serialize, Deserialize)]
+pub struct ProbeRequest {
+    #[serde(flatten)]
+    pub program: Program,
+    /// With none, the probe examines the program's store.
+    #[serde(default)]
+    pub(super) trials: Vec<Trial>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Trial {
+    pub line: String,
+    /// The file of links.
+    pub file: String,
+    pub is_new: bool,
+}
+
+/// What one program makes of one link.
+#[derive(Serialize, Deserialize)]
+pub struct Tried {
+    pub(super) outcome: Outcome,
+    /// The application's dotenv files that it may not read.
+    pub(super) unreadable: Vec<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) enum Outcome {
+    /// It cannot enter the directory, so it does not run the site.
+    KeptOut,
+    OutrankedBySetting {
+        source: String,
+    },
+    CannotReadLinks {
+        file: String,
+    },
+    HiddenPassword,
+    NoCopy,
+    Fails {
+        error: String,
+        is_denied: bool,
+    },
+    Works(Gets),
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Gets {
+    pub names: Vec<String>,
+    pub app_env: Option<String>,
+    pub notes: Vec<Note>,
+    /// The sentences of [`dotenv::describe_ignored`].
+    pub ignored: Vec<String>,
+}
+
+impl AsRef<Program> for ProbeRequest {
+    fn as_ref(&self) -> &Program {
+        &self.program
+    }
+}
+
+impl ProbeRequest {
+    pub fn has_trials(&self) -> bool {
+        !self.trials.is_empty()
+    }
+
+    /// Tries each link with the rights of this process. `options` are those of the program's client.
+    pub fn try_links(&self, options: &Result<Options>) -> Vec<Option<Tried>> {
+        let try_one =
+            |trial: &Trial| Some(trial.run(&self.program, &Link::parse(&trial.line)?, options.clone()));
+        self.trials.iter().map(try_one).collect()
+    }
+}
 
 impl Trial {
-    pub fn run(&self, program: &Program, options: Result<Options>) -> Option<Verdict> {
-        let (name, link, mut verdict) = (&program.name, Link::parse(&self.line)?, Verdict::default());
-        let is_closed = |path: &Path, mode| access(path, mode) == Err(rustix::io::Errno::ACCESS);
+    fn run(&self, program: &Program, link: &Link, options: Result<Options>) -> Tried {
         if is_closed(&fixed_part(&link.directory), Access::EXEC_OK) {
-            return Some(verdict);
+            return Tried {
+                outcome: Outcome::KeptOut,
+                unreadable: Vec::new(),
+            };
         }
-        for file in copies(&link.directory).iter().flat_map(|it| children(it)) {
-            let is_dotenv = file
-                .file_name()
-                .is_some_and(|it| it.as_encoded_bytes().starts_with(b".env"));
-            if is_dotenv && is_closed(&file, Access::READ_OK) {
-                verdict
-                    .unreadable
-                    .push((name.clone(), file.display().to_string()));
-            }
-        }
-        if let Some(setting) = ["env", "environment"]
+
+        let is_dotenv = |file: &Path| {
+            file.file_name()
+                .is_some_and(|name| name.as_encoded_bytes().starts_with(b".env"))
+        };
+        let files = copies(&link.directory)
             .into_iter()
-            .find(|it| program.setting(it).is_some())
-        {
-            let source = &program.settings[setting].source;
-            verdict
-                .warnings
-                .push(format!("{name} ignores the link until you remove {source}"));
-        } else if is_closed(self.file.as_ref(), Access::READ_OK) {
-            verdict.failing.push(format!(
-                "{name} cannot read {}; open it and its directory to all users",
-                self.file
-            ));
-        } else if program.setting("password") == Some(HIDDEN_PASSWORD) {
-            verdict.warnings.push(format!(
-                "{name} could not be checked, because php.ini hides its password"
-            ));
-        } else {
-            match options.and_then(|it| variables_of(program, it, link.environment(), self.is_new)) {
-                Ok((Resolved { values, secrets, .. }, notes)) => {
-                    verdict.notes = notes;
-                    let environment = link.environment();
-                    verdict.stored = Some((values.keys().cloned().collect(), values.get(APP_ENV).cloned()));
-                    verdict
-                        .working
-                        .push(format!("{name} gets the variables of {environment}"));
-                    // A container's link names no directory, and its working directory is usually the application's.
-                    let directory = if link.is_of_everything() {
-                        Path::new(".")
-                    } else {
-                        &link.directory
-                    };
-                    if let Some(application) = live_first(directory).next() {
-                        verdict.ignored =
-                            dotenv::describe_ignored(&application, environment, &values, &secrets);
-                    }
-                }
-                Err(error) if !self.is_new && is_outage(&error) => {
-                    verdict.warnings.push(format!(
-                        "{name} has neither a mirror nor a saved copy, so it fails while its store does not answer"
-                    ));
-                }
-                Err(error) => {
-                    verdict.is_denied = error.kind == ErrorKind::Denied;
-                    verdict
-                        .failing
-                        .push(format!("{name} cannot get the variables: {}", error.message));
-                }
-            }
+            .flat_map(|copy| children(&copy));
+        let unreadable = files.filter(|file| is_dotenv(file) && is_closed(file, Access::READ_OK));
+        Tried {
+            unreadable: unreadable.map(|file| file.display().to_string()).collect(),
+            outcome: self.outcome(program, link, options),
         }
-        Some(verdict)
     }
+
+    fn outcome(&self, program: &Program, link: &Link, options: Result<Options>) -> Outcome {
+        let mut outranking = ["env", "environment"].into_iter();
+        if let Some(setting) = outranking.find(|name| program.setting(name).is_some()) {
+            let source = program.settings[setting].source.clone();
+            return Outcome::OutrankedBySetting { source };
+        }
+        if is_closed(self.file.as_ref(), Access::READ_OK) {
+            return Outcome::CannotReadLinks {
+                file: self.file.clone(),
+            };
+        }
+        if program.setting("password") == Some(HIDDEN_PASSWORD) {
+            return Outcome::HiddenPassword;
+        }
+
+        match options.and_then(|options| variables_of(program, options, link.environment(), self.is_new)) {
+            Ok((variables, notes)) => Outcome::Works(Gets {
+                names: variables.values.keys().cloned().collect(),
+                app_env: variables.values.get(APP_ENV).cloned(),
+                notes,
+                ignored: ignored_lines(link, &variables),
+            }),
+            Err(error) if !self.is_new && is_outage(&error) => Outcome::NoCopy,
+            Err(error) => Outcome::Fails {
+                is_denied: error.kind == ErrorKind::Denied,
+                error: error.message,
+            },
+        }
+    }
+}
+
+fn is_closed(path: &Path, mode: Access) -> bool {
+    access(path, mode) == Err(Errno::ACCESS)
+}
+
+fn ignored_lines(link: &Link, variables: &Resolved) -> Vec<String> {
+    let Some(application) = live(directory_of(link)) else {
+        return Vec::new();
+    };
+    let site = SiteReader::of_link(link);
+    dotenv::describe_ignored(
+        &site,
+        &application,
+        link.environment(),
+        &variables.values,
+        &variables.secrets,
+    )
 }
 
 /// Reads what a program gets from an environment. It never starts an embedded store, which would be empty.
@@ -90,10 +169,14 @@ pub fn variables_of(
     mut options: Options,
     environment: &str,
     may_start: bool,
-) -> Result<(Resolved, Vec<String>)> {
+) -> Result<(Resolved, Vec<Note>)> {
     options.autostart &= may_start && (options.address != Address::Embedded || options.credentials.is_some());
-    let allowed = program.settings.get("env_allow").map_or("*", |it| &it.value);
-    let (mut variables, notes) = read_and_describe(options, &environment.parse()?)?;
+    let (mut variables, notes) = read_with_notes(options, &environment.parse()?)?;
+
+    let allowed = program
+        .settings
+        .get("env_allow")
+        .map_or("*", |setting| &setting.value);
     if let Some(refusal) = variables.keep_allowed(allowed).into_iter().next() {
         return Err(Error::new(ErrorKind::InvalidArgument, refusal));
     }

@@ -2,12 +2,14 @@
 
 use std::path::{Path, PathBuf};
 
-use cfgstore_links::dotenv::text_of;
+use cfgstore_links::dotenv::ReadText;
 
-use crate::sys::host::glob;
+use crate::access::{Account, SiteReader, glob, is_safe_to_use, owner_of};
 
 /// nginx looks for the files of a relative `include` here.
 const FOLDER: &str = "/etc/nginx";
+const MAX_FILES: usize = 20_000;
+const MAX_LINES: usize = 1_000_000;
 
 /// A line `fastcgi_param NAME value;`.
 pub struct Parameter {
@@ -23,32 +25,57 @@ struct Line {
 
 /// Returns those of each `server` block that has a line with the site's directory.
 pub fn parameters(names_site: impl Fn(&str) -> bool) -> Vec<Parameter> {
-    let mut lines = Vec::new();
-    read(&Path::new(FOLDER).join("nginx.conf"), &[], &mut lines);
-    let blocks = lines.split(|it| begins_server(&it.text));
-    let own = blocks.filter(|block| block.iter().any(|it| names_site(&it.text)));
+    let mut configuration = Configuration::default();
+    configuration.add_file(&Path::new(FOLDER).join("nginx.conf"), &[]);
+
+    let blocks = configuration.lines.split(|line| begins_server(&line.text));
+    let own = blocks.filter(|block| block.iter().any(|line| names_site(&line.text)));
     own.flatten().filter_map(parameter).collect()
 }
 
-/// Adds the lines of a file, with those of the files that it includes in their place.
-fn read(file: &Path, parents: &[&Path], lines: &mut Vec<Line>) {
-    if parents.contains(&file) {
-        return;
-    }
-    let parents = [parents, &[file]].concat();
-    for text in text_of(file).lines().map(str::trim) {
-        match text.strip_prefix("include").and_then(first_word) {
-            Some((pattern, _)) => {
-                for included in glob(&Path::new(FOLDER).join(pattern)).unwrap_or_default() {
-                    read(&included, &parents, lines);
-                }
+#[derive(Default)]
+struct Configuration {
+    lines: Vec<Line>,
+    files: usize,
+}
+
+impl Configuration {
+    /// Adds the lines of a file, with those of the files that it includes in their place.
+    fn add_file(&mut self, file: &Path, parents: &[&Path]) {
+        self.files += 1;
+        if parents.contains(&file) || self.files > MAX_FILES || self.lines.len() > MAX_LINES {
+            return;
+        }
+
+        let parents = [parents, &[file]].concat();
+        for text in SiteReader::default().text_of(file).lines().map(str::trim) {
+            let Some((pattern, _)) = text.strip_prefix("include").and_then(first_word) else {
+                self.lines.push(Line {
+                    file: file.to_owned(),
+                    text: text.to_owned(),
+                });
+                continue;
+            };
+            for included in included_by(file, Path::new(FOLDER).join(pattern)) {
+                self.add_file(&included, &parents);
             }
-            None => lines.push(Line {
-                file: file.to_owned(),
-                text: text.to_owned(),
-            }),
         }
     }
+}
+
+/// nginx may include a site's own file. That one can name only further files that the site's user can read.
+fn included_by(file: &Path, pattern: PathBuf) -> Vec<PathBuf> {
+    if is_safe_to_use(file) {
+        return glob(&pattern).unwrap_or_default();
+    }
+
+    let user = owner_of(file).filter(|owner| *owner != 0);
+    let account = user.map_or_else(Account::nobody, Account::with_id);
+    let matches = account.with_rights(move || glob(&pattern).unwrap_or_default());
+    let mut files = matches.unwrap_or_default();
+    files.truncate(MAX_FILES);
+    files.retain(|file| account.can_read(file) == Some(true));
+    files
 }
 
 fn begins_server(line: &str) -> bool {

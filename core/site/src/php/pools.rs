@@ -1,119 +1,161 @@
 //! Reads the configuration of php-fpm. `php-fpm -tt` would print it, but also copies it, with its passwords, to the log.
 
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::{self, Read};
-use std::os::unix::fs::OpenOptionsExt;
+use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::sys::host::glob;
+use cfgstore_os::effective_user_id;
 
-const MAX_FILE_BYTES: u64 = 1 << 20;
+use crate::access::{Account, SiteReader, glob, is_safe_to_use};
+
+pub(crate) const MAX_FILE_BYTES: usize = 1 << 20;
 const MAX_FILES: usize = 10_000;
 const MAX_INCLUDE_DEPTH: usize = 5;
+/// A later one takes precedence.
+const SETTING_ARRAYS: [&str; 4] = ["php_value", "php_flag", "php_admin_value", "php_admin_flag"];
 
 /// The directives of a pool by their names, such as `user` and `env[HOME]`.
 pub type Directives = BTreeMap<String, String>;
 
+/// Why the pools of a master are unknown.
+pub enum PoolsError {
+    RelativePath(PathBuf),
+    TooManyFiles(PathBuf),
+    NotRegular(PathBuf),
+    TooLarge(PathBuf),
+    /// The master is root's, but another user can change this file.
+    Untrusted(PathBuf),
+    ClosedToMaster {
+        file: PathBuf,
+        user: String,
+    },
+    Unreadable(PathBuf, io::Error),
+}
+
 /// Returns the keys and values of an array such as `env`.
-pub fn entries<'a>(pool: &'a Directives, array: &'a str) -> impl Iterator<Item = (&'a str, String)> {
-    pool.iter().filter_map(move |(key, value)| {
-        Some((
-            key.strip_prefix(array)?.strip_prefix('[')?.strip_suffix(']')?,
-            value.clone(),
-        ))
+pub(super) fn entries<'a>(pool: &'a Directives, array: &'a str) -> impl Iterator<Item = (&'a str, String)> {
+    pool.iter().filter_map(move |(directive, value)| {
+        let key = directive
+            .strip_prefix(array)?
+            .strip_prefix('[')?
+            .strip_suffix(']')?;
+        Some((key, value.clone()))
     })
 }
 
-pub fn has_chroot(pool: &Directives) -> bool {
+/// Returns the array, name and value of each setting of PHP. A later one takes precedence.
+pub(super) fn settings(pool: &Directives) -> impl Iterator<Item = (&'static str, &str, String)> {
+    let of_array = |array| entries(pool, array).map(move |(name, value)| (array, name, value));
+    SETTING_ARRAYS.into_iter().flat_map(of_array)
+}
+
+pub(super) fn has_chroot(pool: &Directives) -> bool {
     pool.get("chroot").is_some_and(|root| !root.is_empty())
 }
-/// Says why a file must not be read.
-pub type Guard<'a> = &'a dyn Fn(&Path, &File) -> Result<(), String>;
 
-struct Reader<'a> {
-    /// The directory of relative paths.
-    prefix: &'a Path,
-    guard: Guard<'a>,
+/// Returns the pools by their names. `prefix` is the directory of relative paths.
+///
+/// Any process can claim a configuration. So it is read with the rights of its `master`, and within a time limit.
+pub(super) fn read(
+    file: &Path,
+    prefix: &Path,
+    master: &Account,
+) -> Result<BTreeMap<String, Directives>, PoolsError> {
+    if file.is_relative() {
+        return Err(PoolsError::RelativePath(file.into()));
+    }
+
+    let is_root = effective_user_id() == 0;
+    let mut parser = Parser {
+        prefix: prefix.into(),
+        files: 0,
+        section: "global".to_owned(),
+        pools: BTreeMap::new(),
+    };
+    let path = file.to_owned();
+    let parse = move || parser.add_file(&path, 0).map(|()| parser.pools);
+    let rights = if is_root {
+        master.clone()
+    } else {
+        Account::with_id(effective_user_id())
+    };
+
+    match rights.with_rights(parse) {
+        Ok(Ok(mut pools)) => {
+            pools.retain(|name, _| !name.eq_ignore_ascii_case("global"));
+            Ok(pools)
+        }
+        Ok(Err(PoolsError::Unreadable(file, error)))
+            if is_root && error.kind() == io::ErrorKind::PermissionDenied =>
+        {
+            let user = master.name.clone();
+            Err(PoolsError::ClosedToMaster { file, user })
+        }
+        Ok(Err(error)) => Err(error),
+        Err(error) => Err(PoolsError::Unreadable(file.into(), error)),
+    }
+}
+
+struct Parser {
+    prefix: PathBuf,
     files: usize,
     section: String,
     pools: BTreeMap<String, Directives>,
 }
 
-/// Returns the pools by their names.
-pub fn read(file: &Path, prefix: &Path, guard: Guard<'_>) -> Result<BTreeMap<String, Directives>, String> {
-    let mut reader = Reader {
-        prefix,
-        guard,
-        files: 0,
-        section: "global".to_owned(),
-        pools: BTreeMap::new(),
-    };
-    reader.read(file, 0)?;
-    reader
-        .pools
-        .retain(|name, _| !name.eq_ignore_ascii_case("global"));
-    Ok(reader.pools)
-}
-
-impl Reader<'_> {
-    fn read(&mut self, file: &Path, depth: usize) -> Result<(), String> {
+impl Parser {
+    fn add_file(&mut self, file: &Path, depth: usize) -> Result<(), PoolsError> {
         self.files += 1;
         if depth > MAX_INCLUDE_DEPTH || self.files > MAX_FILES {
-            return Err(format!("{} is one of too many included files", file.display()));
+            return Err(PoolsError::TooManyFiles(file.into()));
         }
-        for line in self.text_of(file)?.lines().map(str::trim) {
+
+        for line in text_of(file)?.lines().map(str::trim) {
             if let Some((name, _)) = line.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
                 self.section = name.trim_matches(['"', '\'']).to_owned();
-            } else if let Some((name, rest)) = line.split_once('=').filter(|_| !line.starts_with(';')) {
-                let name = name.replace(['"', '\'', ' ', '\t'], "");
-                let value = value_of(rest.trim()).replace("$pool", &self.section);
-                if name == "include" {
-                    let pattern: PathBuf = self.prefix.join(value);
-                    for included in glob(&pattern).map_err(|error| unreadable(&pattern, &error))? {
-                        self.read(&included, depth + 1)?;
-                    }
-                } else {
-                    self.pools
-                        .entry(self.section.clone())
-                        .or_default()
-                        .insert(name, value);
-                }
+            } else if !line.starts_with(';')
+                && let Some((name, value)) = line.split_once('=')
+            {
+                self.add_directive(name, value, depth)?;
             }
         }
         Ok(())
     }
 
-    fn text_of(&self, path: &Path) -> Result<String, String> {
-        let failed = |error| unreadable(path, &error);
-        if !path.metadata().map_err(failed)?.is_file() {
-            return Err(format!("{} is not a regular file", path.display()));
+    fn add_directive(&mut self, name: &str, value: &str, depth: usize) -> Result<(), PoolsError> {
+        let name = name.replace(['"', '\'', ' ', '\t'], "");
+        let value = value_of(value.trim()).replace("$pool", &self.section);
+        if name != "include" {
+            self.pools
+                .entry(self.section.clone())
+                .or_default()
+                .insert(name, value);
+            return Ok(());
         }
-        let file = File::options()
-            .read(true)
-            .custom_flags(libc::O_NONBLOCK)
-            .open(path)
-            .map_err(failed)?;
-        (self.guard)(path, &file)?;
-        let mut bytes = Vec::new();
-        if file
-            .take(MAX_FILE_BYTES + 1)
-            .read_to_end(&mut bytes)
-            .map_err(failed)? as u64
-            > MAX_FILE_BYTES
-        {
-            return Err(format!(
-                "{} is larger than {MAX_FILE_BYTES} bytes",
-                path.display()
-            ));
-        }
-        // PHP takes the bytes as they are, and a comment may be in any encoding.
-        Ok(String::from_utf8_lossy(&bytes).into_owned())
+
+        let pattern = self.prefix.join(value);
+        let included = glob(&pattern).map_err(|error| PoolsError::Unreadable(pattern, error))?;
+        included
+            .iter()
+            .try_for_each(|file| self.add_file(file, depth + 1))
     }
 }
 
-fn unreadable(path: &Path, error: &io::Error) -> String {
-    format!("cannot read {}: {error}", path.display())
+fn text_of(path: &Path) -> Result<String, PoolsError> {
+    let unreadable = |error| PoolsError::Unreadable(path.into(), error);
+    if !path.metadata().map_err(unreadable)?.is_file() {
+        return Err(PoolsError::NotRegular(path.into()));
+    }
+    if !is_safe_to_use(path) {
+        return Err(PoolsError::Untrusted(path.into()));
+    }
+
+    match SiteReader::default().read(path, MAX_FILE_BYTES) {
+        // PHP takes the bytes as they are, and a comment may be in any encoding.
+        Ok(file) => Ok(String::from_utf8_lossy(&file.bytes).into_owned()),
+        Err(error) if error.kind() == io::ErrorKind::FileTooLarge => Err(PoolsError::TooLarge(path.into())),
+        Err(error) => Err(unreadable(error)),
+    }
 }
 
 /// Removes quotes and a comment, and converts PHP's words for true and false.

@@ -1,15 +1,12 @@
 //! A program that uses a store, and the settings that choose it.
 
 use std::collections::BTreeMap;
-use std::env;
 use std::path::PathBuf;
 
 use cfgstore_client::{Address, Options, RequireEndpoints, Secret, SecuritySettings, Selection};
 use serde::{Deserialize, Serialize};
 
-use super::external::own_variables;
-use crate::arguments::Connection;
-use crate::sys::host::Account;
+use crate::access::{Account, own_variables};
 
 /// What PHP shows in place of a password.
 pub const HIDDEN_PASSWORD: &str = "*";
@@ -24,14 +21,15 @@ pub struct Program {
     pub environment: Option<BTreeMap<String, String>>,
     /// The name of its pool in php-fpm.
     pub pool: Option<String>,
+    /// The process of that pool's master.
+    #[serde(default)]
+    pub master: Option<u32>,
     /// `None` for the user of the command.
     pub account: Option<Account>,
     /// Whether root reads the host's settings file for it.
     pub has_root_master: bool,
     /// The directories in which it sees other files than the rest of the host.
     pub private_dirs: Vec<PathBuf>,
-    #[serde(default)]
-    pub trials: Vec<Trial>,
     /// Whether the store may well refuse it, because the host gives access only to the users of its sites.
     #[serde(default)]
     pub needs_no_access: bool,
@@ -42,14 +40,6 @@ pub struct Setting {
     pub value: String,
     /// Where it is set.
     pub source: String,
-}
-
-/// Asks a probe to try a link instead of examining the store.
-#[derive(Clone, Serialize, Deserialize)]
-pub struct Trial {
-    pub line: String,
-    pub file: String,
-    pub is_new: bool,
 }
 
 impl Program {
@@ -70,7 +60,12 @@ impl Program {
     }
 
     pub fn uid(&self) -> Option<u32> {
-        self.account.as_ref().map(|it| it.uid)
+        self.account.as_ref().map(|account| account.uid)
+    }
+
+    /// Returns whether a user other than root has chosen its variables.
+    pub fn has_untrusted_variables(&self) -> bool {
+        self.pool.is_some() && !self.has_root_master
     }
 
     pub fn is_cfgctl(&self) -> bool {
@@ -124,39 +119,5 @@ impl Program {
             client_name: "cfgctl".to_owned(),
             ..Options::default()
         })
-    }
-
-    /// Names the setting that has chosen its store.
-    pub fn reason(&self, connection: &Connection, options: &Options) -> String {
-        let variable = |name| env::var(name).ok().filter(|value| !value.is_empty());
-        let of_php = ["endpoints", "data_dir"]
-            .into_iter()
-            .find(|name| self.setting(name).is_some());
-        if let Some(name) = of_php {
-            self.settings[name].source.clone()
-        } else if self.is_cfgctl() && !connection.endpoints.trim().is_empty() {
-            let is_variable = variable("CFGSTORE_ENDPOINTS").as_ref() == Some(&connection.endpoints);
-            if is_variable {
-                "$CFGSTORE_ENDPOINTS"
-            } else {
-                "--endpoints"
-            }
-            .to_owned()
-        } else if connection.data_dir.is_some() {
-            "--data-dir".to_owned()
-        } else if options
-            .address
-            .urls()
-            .concat()
-            .contains(cfgstore_client::container::PREFIX)
-        {
-            "the container's entrypoint".to_owned()
-        } else if variable("CFGSTORE_DATA_DIR").is_some() {
-            "$CFGSTORE_DATA_DIR".to_owned()
-        } else if options.data_dir.is_some() || options.address != Address::Embedded {
-            variable("CFGSTORE_CONFIG").unwrap_or_else(|| "/etc/cfgstore/client.conf".to_owned())
-        } else {
-            "default".to_owned()
-        }
     }
 }

@@ -1,191 +1,215 @@
-//! Whether this host's PHP programs obey links, and with which settings.
+//! What matters to links about one PHP: a pool, another server or a command line.
 
 use std::collections::BTreeMap;
-use std::ffi::OsStr;
-use std::fs;
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::Duration;
 
 use cfgstore_check::is_recent;
-use cfgstore_client::Selection;
-use cfgstore_links::file;
-use cfgstore_links::process::RUN_VARIABLES;
+use cfgstore_client::{Options, Selection};
+use cfgstore_links::Link;
+use cfgstore_os::User;
 
-use super::external::{Runner, find_program};
-use super::finding::Report;
-use super::php::{self, Extension};
-use super::pools::{Directives, entries, has_chroot};
+use super::extension::{Extension, knows_new_options};
+use super::finding::Obstacle;
+use super::host::{HostPhp, Scope, is_for_host};
 use super::program::Program;
-use super::{START_TIME, fpm, service};
-use crate::server_process::Process;
-use crate::views::links::{Php, Pool};
+use super::server::{Pool, Server};
+use crate::access::{Account, LaunchError, Launcher, find_program};
 
-const FRANKENPHP: &str = "frankenphp";
-
-/// Says why a running server would ignore links. The file that it has loaded decides, not the one that php.ini names now.
-pub fn obstacle(server: &Process) -> Option<String> {
-    // A running server cannot be asked for its version. The first that obeys links there also introduced this name.
-    let (needed, extension) = match server.name.as_str() {
-        FRANKENPHP => (RUN_VARIABLES, "a thread-safe build of the extension"),
-        _ => ("cfgstore.environment\0", "the extension"),
-    };
-    let why = match php::loaded_file(server)? {
-        None => &format!("has not loaded {extension}; add it to php.ini, and"),
-        Some(file) if file.ends_with(" (deleted)") => "still runs an extension that was replaced;",
-        Some(file) if contains(&file, needed)? => return None,
-        Some(_) => "runs an extension that is too old for links; upgrade it, and",
-    };
-    let Process { name, id, .. } = server;
-    Some(format!(
-        "{name} (process {id}) {why} {}",
-        service::restart(server)
-    ))
+#[derive(Clone, Default)]
+pub struct Php {
+    /// For people.
+    pub name: String,
+    pub pool: Option<PoolOfServer>,
+    /// The user of its workers.
+    pub user: Option<u32>,
+    /// Why it ignores links.
+    pub obstacle: Option<Obstacle>,
+    /// The version of its extension, if that is known.
+    pub version: Option<String>,
+    /// Whether a running server has an extension from before [`knows_new_options`].
+    pub lacks_new_options: bool,
+    /// Its settings, without the prefix `cfgstore.`.
+    pub settings: BTreeMap<String, String>,
+    /// What a pool sets with `env[NAME]`.
+    pub variables: BTreeMap<String, String>,
+    /// The store that a command line's settings choose, if they do.
+    pub store: Option<Options>,
 }
 
-/// Returns whether a running server has an extension from before 0.5, which introduced this name.
-pub fn lacks_new_options(server: &Process) -> bool {
-    php::loaded_file(server)
-        .flatten()
-        .is_some_and(|it| contains(&it, RUN_VARIABLES) == Some(false))
+#[derive(Clone)]
+pub struct PoolOfServer {
+    /// The process of its master.
+    pub master: u32,
+    pub pool: Pool,
 }
 
-fn contains(file: &str, text: &str) -> Option<bool> {
-    let content = fs::read(file).ok()?;
-    Some(memchr::memmem::find(&content, text.as_bytes()).is_some())
-}
+impl Php {
+    /// Returns this host's web servers and its command line.
+    pub fn all(timeout: Duration) -> Vec<Php> {
+        let mut all = Php::servers(None, timeout);
+        all.extend(Php::command_line(Path::new("php"), &[], timeout));
+        all
+    }
 
-/// Says why a pool would ignore links.
-pub fn obstacle_of_pool(name: &str, pool: &Directives) -> Option<String> {
-    has_chroot(pool).then(|| format!("{name} runs in a chroot, where it sees no links"))
-}
+    /// Returns the running web servers and their pools, or only the pools with one name.
+    pub fn servers(wanted_pool: Option<&str>, timeout: Duration) -> Vec<Php> {
+        let scope = Scope {
+            command_line: false,
+            servers: is_for_host() || wanted_pool.is_some(),
+        };
+        let host = HostPhp::examine(scope, &Launcher::new(timeout));
 
-/// Returns what a pool sets with `env[NAME]`. php-fpm hides what `$NAME` takes from its master.
-pub fn variables_of_pool(pool: &Directives) -> BTreeMap<String, String> {
-    let known = entries(pool, "env").filter(|(_, value)| !value.starts_with('$'));
-    known.map(|(name, value)| (name.to_owned(), value)).collect()
-}
+        let mut all = Vec::new();
+        for server in &host.servers {
+            let is_wanted =
+                |name: &str| wanted_pool.is_none_or(|wanted| wanted == name && host.is_meant(name, server));
+            all.extend(Php::pools_of(server, &host.programs, is_wanted));
+        }
+        if wanted_pool.is_none() {
+            let without_pools = host.servers.iter().filter(|server| server.pools.is_empty());
+            all.extend(
+                HostPhp::frankenphp()
+                    .iter()
+                    .chain(without_pools)
+                    .map(Php::of_server),
+            );
+        }
+        all
+    }
 
-/// php-fpm hides its environment, so nobody knows which servers read another file.
-pub fn is_for_host() -> bool {
-    file::path() == Path::new(file::DEFAULT_PATH)
-}
+    /// Asks a command-line PHP, with these options, for its settings. The caller vouches for the options.
+    pub(crate) fn command_line(
+        program: &Path,
+        options: &[&str],
+        timeout: Duration,
+    ) -> Result<Php, LaunchError> {
+        let name = program.display().to_string();
+        // Root runs a program only by its whole path.
+        let found = if name.contains('/') {
+            None
+        } else {
+            find_program(&name)
+        };
+        let program = found.as_deref().unwrap_or(program);
 
-/// Returns the running servers of FrankenPHP that read the same links as this command. They show their environment.
-pub fn frankenphp() -> Vec<Process> {
-    let file_of = |id| {
-        let mut variables = cfgstore_links::Process::with_id(id)?.own;
-        let root = fs::metadata(format!("/proc/{id}/root")).ok()?;
-        Some((
-            root.dev(),
-            root.ino(),
-            variables.remove(OsStr::new(file::VARIABLE)),
-        ))
-    };
-    let mut servers = php::processes(|name| name == FRANKENPHP);
-    servers.retain(|it| file_of(it.id) == file_of(std::process::id()));
-    servers
-}
-
-pub fn command_line(program: &Path, options: &[&str], timeout: Duration) -> Result<Php, String> {
-    let name = program.display().to_string();
-    // Root runs a program only by its whole path.
-    let found = find_program(&name).filter(|_| !name.contains('/'));
-    let program = found.as_deref().unwrap_or(program);
-    let runner = Runner::new(timeout.saturating_add(START_TIME));
-    let Some(Extension { version, settings }) = Extension::with_options(program, options, &runner)? else {
-        return Ok(Php {
-            obstacle: Some(format!("{name} does not load the extension; {}", php::ENABLE)),
-            name,
-            ..Php::default()
-        });
-    };
-    let too_old = || format!("{name} has the extension {version}, which is too old for links; upgrade it");
-    Ok(Php {
-        obstacle: (!is_recent(&version)).then(too_old),
-        version: Some(version),
-        ..with_settings(&Program {
+        let Some(Extension { version, settings }) = Extension::of(program, options, &Launcher::new(timeout))?
+        else {
+            return Ok(Php {
+                obstacle: Some(Obstacle::NotInstalled {
+                    program: name.clone(),
+                }),
+                name,
+                ..Php::default()
+            });
+        };
+        let program = Program {
             settings,
             ..Program::in_this_shell(&name)
-        })
-    })
-}
+        };
+        let chooses_store = program
+            .setting("endpoints")
+            .or(program.setting("data_dir"))
+            .is_some();
+        let obstacle = (!is_recent(&version)).then(|| Obstacle::OldCommandLine {
+            program: name.clone(),
+            version: version.clone(),
+        });
 
-pub fn running(wanted_pool: Option<&str>, timeout: Duration) -> Vec<Php> {
-    let mut report = Report::default();
-    let mut programs = Vec::new();
-    if is_for_host() || wanted_pool.is_some() {
-        programs = fpm::pools(&Runner::new(timeout.saturating_add(START_TIME)), &mut report);
-        php::examine_apache(&mut report);
-    }
-    let mut all = Vec::new();
-    let mut without_pools = frankenphp();
-    for server in report.servers {
-        let lacks_new_options = lacks_new_options(&server.process);
-        for (pool, directives) in &server.pools {
-            if wanted_pool.is_some_and(|it| it != pool) {
-                continue;
-            }
-            let name = format!("pool {pool} of {}", server.process.name);
-            let program = programs.iter().find(|it| it.name.starts_with(&name));
-            all.push(Php {
-                obstacle: obstacle(&server.process).or_else(|| obstacle_of_pool(&name, directives)),
-                lacks_new_options,
-                user: directives.get("user").and_then(|it| cfgstore_os::User::id_of(it)),
-                pool: Some(Pool {
-                    master: server.process.id,
-                    directives: directives.clone(),
-                }),
-                variables: variables_of_pool(directives),
-                name,
-                ..program.map(with_settings).unwrap_or_default()
-            });
-        }
-        if server.pools.is_empty() {
-            without_pools.push(server.process);
-        }
-    }
-    if wanted_pool.is_none() {
-        all.extend(without_pools.iter().map(|server| Php {
-            name: server.name.clone(),
-            user: user_of_workers(server),
-            obstacle: obstacle(server),
-            lacks_new_options: lacks_new_options(server),
+        Ok(Php {
+            name,
+            obstacle,
+            version: Some(version),
+            settings: values_of_settings(&program),
+            store: chooses_store
+                .then(|| program.options(Selection::of_host()).ok())
+                .flatten(),
             ..Php::default()
-        }));
+        })
     }
-    all
-}
 
-/// Returns `None` if they have several, as under Apache's ITK.
-fn user_of_workers(server: &Process) -> Option<u32> {
-    let workers = php::processes(|it| it == server.name);
-    let mut users = workers
-        .iter()
-        .filter_map(|it| service::status_number(it, "Uid:"))
-        .filter(|it| *it != 0);
-    users.next().filter(|first| users.all(|it| it == *first))
-}
+    /// Another user may control a pool's settings, and must not make root send a file as a password. So a pool has no
+    /// `store`.
+    fn pools_of(server: &Server, programs: &[Program], is_wanted: impl Fn(&str) -> bool) -> Vec<Php> {
+        let obstacle = server.obstacle();
+        let lacks_new_options = server.lacks_new_options();
+        let master = server.process.id;
 
-fn with_settings(program: &Program) -> Php {
-    let chooses_store = program
-        .setting("endpoints")
-        .or(program.setting("data_dir"))
-        .is_some();
-    // Another user may control a pool's settings, and must not make root send a file as a password.
-    let is_callers = program.pool.is_none();
-    Php {
-        name: program.name.clone(),
-        settings: program
-            .settings
+        let describe = |(name, pool): (&String, &Pool)| {
+            let is_own =
+                |program: &&Program| program.master == Some(master) && program.pool.as_ref() == Some(name);
+            Php {
+                name: server.title_of(name),
+                pool: Some(PoolOfServer {
+                    master,
+                    pool: pool.clone(),
+                }),
+                user: pool.user(),
+                obstacle: obstacle.clone().or_else(|| server.obstacle_of(name, pool)),
+                lacks_new_options,
+                settings: programs
+                    .iter()
+                    .find(is_own)
+                    .map(values_of_settings)
+                    .unwrap_or_default(),
+                variables: pool.variables(),
+                ..Php::default()
+            }
+        };
+        server
+            .pools
             .iter()
-            .map(|(name, it)| (name.clone(), it.value.clone()))
-            .collect(),
-        store: if chooses_store && is_callers {
-            program.options(Selection::of_host()).ok()
-        } else {
-            None
-        },
-        ..Php::default()
+            .filter(|(name, _)| is_wanted(name))
+            .map(describe)
+            .collect()
     }
+
+    fn of_server(server: &Server) -> Php {
+        Php {
+            name: server.process.name.clone(),
+            user: server.user_of_workers(),
+            obstacle: server.obstacle(),
+            lacks_new_options: server.lacks_new_options(),
+            ..Php::default()
+        }
+    }
+
+    /// Returns the user and the group of its workers.
+    pub fn account(&self) -> Option<Account> {
+        match &self.pool {
+            Some(PoolOfServer { pool, .. }) => pool.account.clone(),
+            None => self.user.map(Account::with_id),
+        }
+    }
+
+    /// Returns a setting, unless it is empty.
+    pub fn setting(&self, name: &str) -> Option<&str> {
+        self.settings
+            .get(name)
+            .map(String::as_str)
+            .filter(|value| !value.is_empty())
+    }
+
+    /// Returns `false` if the link names its users, and this server has another one.
+    pub fn may_run(&self, link: &Link) -> bool {
+        let users = Vec::from_iter(link.users().filter_map(|(name, _)| User::id_of(name)));
+        users.is_empty() || self.user.is_none_or(|user| users.contains(&user))
+    }
+
+    /// Returns whether its extension is known to be older than [`knows_new_options`].
+    pub fn is_outdated(&self) -> bool {
+        self.lacks_new_options
+            || self
+                .version
+                .as_ref()
+                .is_some_and(|version| !knows_new_options(version))
+    }
+}
+
+fn values_of_settings(program: &Program) -> BTreeMap<String, String> {
+    let values = program
+        .settings
+        .iter()
+        .map(|(name, setting)| (name.clone(), setting.value.clone()));
+    values.collect()
 }

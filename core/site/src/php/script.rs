@@ -1,16 +1,14 @@
 //! Runs PHP code on the command line as a pool would run it: with its user, version, php.ini, settings and variables.
 
 use std::collections::BTreeMap;
-use std::os::unix::fs::{PermissionsExt, chown};
-use std::path::Path;
-use std::process::Command;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 
-use cfgstore_os::{effective_user_id, group_id};
-
-use super::external::{Runner, find_program, output_of};
-use super::{fpm, pools};
-use crate::sys::host::Account;
-use crate::views::links::{Pool, Script};
+use super::fpm::Master;
+use super::pools;
+use super::runtime::{Php, PoolOfServer};
+use crate::access::{Account, Launch, LaunchError, Launcher, Process, find_program};
 
 /// These serve only web requests, or would write to the site's log.
 const OWN_SETTINGS: [(&str, &str); 10] = [
@@ -34,101 +32,120 @@ const KEPT_VARIABLES: [&str; 5] = [
     "PHP_INI_SCAN_DIR",
 ];
 
-/// The code finds a private folder in `CFGSTORE_SCRATCH`.
-pub fn run(script: &Script<'_>) -> Result<String, String> {
-    let mut account = Account::with_id(script.user);
-    let scratch = tempfile::Builder::new()
-        .permissions(PermissionsExt::from_mode(0o700))
-        .tempdir_in(cfgstore_os::scratch_dir())
-        .and_then(|it| chown(it.path(), Some(script.user), None).map(|()| it));
-    let scratch = scratch.map_err(|it| format!("cannot create a temporary folder: {it}"))?;
-    let mut settings = BTreeMap::new();
-    let mut command = match script.server.and_then(|it| it.pool.as_ref()) {
-        Some(pool) => {
-            account.gid = pool
-                .directives
-                .get("group")
-                .and_then(|it| group_id(it))
-                .unwrap_or(account.gid);
-            like_pool(pool, &Runner::new(script.limit), &mut settings)?
+type Settings = BTreeMap<String, String>;
+
+/// PHP code that runs as a site's user, and with the settings of its web server as far as those are known.
+pub struct Script<'a> {
+    /// It finds a private folder in `CFGSTORE_SCRATCH`.
+    pub code: &'a str,
+    /// A pool of `server` brings its own user and group.
+    pub user: u32,
+    pub server: Option<&'a Php>,
+    pub directory: &'a Path,
+    /// The value of `cfgstore.environment`.
+    pub environment: &'a str,
+    pub variables: BTreeMap<String, String>,
+    pub limit: Duration,
+}
+
+pub enum ScriptError {
+    /// Root never runs a site's code.
+    AsRoot,
+    NoScratch(io::Error),
+    NoPhp,
+    MasterStopped,
+    Launch(LaunchError),
+}
+
+impl Script<'_> {
+    /// Returns what the code prints.
+    pub fn run(&self) -> Result<String, ScriptError> {
+        let account = self
+            .server
+            .and_then(Php::account)
+            .unwrap_or_else(|| Account::with_id(self.user));
+        if account.uid == 0 {
+            return Err(ScriptError::AsRoot);
         }
-        None => without_variables(&find_program("php").ok_or("php is not in $PATH")?),
-    };
-    if let Some(folders) = settings.get_mut("open_basedir").filter(|it| !it.is_empty()) {
-        *folders = format!("{folders}:{}", scratch.path().display());
+        let launcher = Launcher::with_limit(self.limit).as_user(&account);
+        let scratch = launcher.scratch(&[]).map_err(ScriptError::NoScratch)?;
+
+        let (mut launch, mut settings) = match self.server.and_then(|server| server.pool.as_ref()) {
+            Some(pool) => like_pool(pool, self.limit)?,
+            None => (
+                launch_of(find_program("php").ok_or(ScriptError::NoPhp)?),
+                Settings::new(),
+            ),
+        };
+        if let Some(folders) = settings
+            .get_mut("open_basedir")
+            .filter(|folders| !folders.is_empty())
+        {
+            *folders = format!("{folders}:{}", scratch.path().display());
+        }
+        settings.extend(OWN_SETTINGS.map(|(name, value)| (name.into(), value.into())));
+        let environment = settings.entry("cfgstore.environment".into());
+        environment.or_insert_with(|| self.environment.into());
+
+        // Every user can read the arguments, and a pool's setting may have a password.
+        for (number, (name, value)) in settings.iter().enumerate() {
+            let variable = format!("CFGSTORE_SETTING_{number}");
+            launch.arguments.push(format!("-d{name}=${{{variable}}}").into());
+            launch.set(variable, value);
+        }
+        launch.arguments.extend(["-r".into(), self.code.into()]);
+
+        launch.set("USER", &account.name);
+        if let Some(home) = &account.home {
+            launch.set("HOME", home);
+        }
+        let of_server = self.server.iter().flat_map(|server| &server.variables);
+        for (name, value) in of_server.chain(&self.variables) {
+            launch.set(name, value);
+        }
+        launch.set("CFGSTORE_SCRATCH", scratch.path());
+
+        launch.directory = self.directory.into();
+        launcher.run(launch).map_err(ScriptError::Launch)
     }
-    settings.extend(OWN_SETTINGS.map(|(name, value)| (name.into(), value.into())));
-    settings
-        .entry("cfgstore.environment".into())
-        .or_insert_with(|| script.environment.into());
-    // Every user can read the arguments, and a pool's setting may have a password.
-    for (number, (name, value)) in settings.iter().enumerate() {
-        command
-            .arg(format!("-d{name}=${{CFGSTORE_SETTING_{number}}}"))
-            .env(format!("CFGSTORE_SETTING_{number}"), value);
-    }
-    command
-        .env("USER", &account.name)
-        .envs(account.home.iter().map(|it| ("HOME", it)));
-    command
-        .envs(script.server.iter().flat_map(|it| &it.variables))
-        .envs(&script.variables);
-    command
-        .env("CFGSTORE_SCRATCH", scratch.path())
-        .current_dir(script.directory)
-        .args(["-r", script.code]);
-    if effective_user_id() == 0 {
-        account.apply_with_groups(&mut command);
-    }
-    output_of(&mut command, Vec::new(), script.limit)
-        .map_err(|why| format!("{} {why}", command.get_program().display()))
 }
 
-fn without_variables(php: &Path) -> Command {
-    let mut command = Command::new(php);
-    command.env_clear().envs(
-        KEPT_VARIABLES
-            .iter()
-            .filter_map(|it| Some((it, std::env::var_os(it)?))),
-    );
-    command
+fn launch_of(php: PathBuf) -> Launch {
+    let mut launch = Launch::of(php, &[]);
+    for name in KEPT_VARIABLES {
+        if let Some(value) = std::env::var_os(name) {
+            launch.set(name, value);
+        }
+    }
+    launch
 }
 
-fn like_pool(
-    pool: &Pool,
-    runner: &Runner,
-    settings: &mut BTreeMap<String, String>,
-) -> Result<Command, String> {
-    let (program, information) = fpm::information(pool.master, runner)?;
+/// Returns the command line of a pool's PHP with its php.ini, and the pool's own settings.
+fn like_pool(pool: &PoolOfServer, limit: Duration) -> Result<(Launch, Settings), ScriptError> {
+    let master = Process::find(pool.master).and_then(Master::of);
+    let master = master.ok_or(ScriptError::MasterStopped)?;
+    let information = master
+        .information(&Launcher::with_limit(limit))
+        .map_err(ScriptError::Launch)?;
     let shown = |name: &str| {
-        let row = information
-            .lines()
-            .find_map(|it| it.strip_prefix(name)?.strip_prefix(" => "))?;
+        let mut rows = information.lines();
+        let row = rows.find_map(|line| line.strip_prefix(name)?.strip_prefix(" => "))?;
         row.split(" => ")
             .next()
-            .filter(|it| !["(none)", "no value"].contains(it))
+            .filter(|value| !["(none)", "no value"].contains(value))
     };
-    // /usr/sbin/php-fpm8.2 belongs to /usr/bin/php8.2.
-    let name = program
-        .file_name()
-        .unwrap_or_default()
-        .to_string_lossy()
-        .replace("-fpm", "");
-    let php = program
-        .ancestors()
-        .nth(2)
-        .unwrap_or(Path::new("/"))
-        .join("bin")
-        .join(name);
-    let mut command = without_variables(&php);
-    command.args(["-c", shown("Loaded Configuration File").unwrap_or("/dev/null")]);
-    let scanned = shown("Scan this dir for additional .ini files");
-    command.env("PHP_INI_SCAN_DIR", scanned.unwrap_or_default());
-    settings.extend(shown("open_basedir").map(|it| ("open_basedir".into(), it.into())));
-    for array in ["php_value", "php_flag", "php_admin_value", "php_admin_flag"] {
-        settings
-            .extend(pools::entries(&pool.directives, array).map(|(name, value)| (name.to_owned(), value)));
-    }
+
+    let mut launch = launch_of(command_line_beside(&master.program()));
+    let ini = shown("Loaded Configuration File").unwrap_or("/dev/null");
+    launch.arguments.extend(["-c".into(), ini.into()]);
+    launch.set(
+        "PHP_INI_SCAN_DIR",
+        shown("Scan this dir for additional .ini files").unwrap_or_default(),
+    );
+
+    let mut settings =
+        Settings::from_iter(shown("open_basedir").map(|folders| ("open_basedir".into(), folders.into())));
+    settings.extend(pools::settings(&pool.pool.directives).map(|(_, name, value)| (name.to_owned(), value)));
     // A pool adds to this list, and cannot shorten it.
     if let Some((own, common)) = settings
         .get_mut("disable_functions")
@@ -136,5 +153,16 @@ fn like_pool(
     {
         *own = format!("{common},{own}");
     }
-    Ok(command)
+    Ok((launch, settings))
+}
+
+/// `/usr/sbin/php-fpm8.2` belongs to `/usr/bin/php8.2`.
+fn command_line_beside(fpm: &Path) -> PathBuf {
+    let name = fpm
+        .file_name()
+        .unwrap_or_default()
+        .to_string_lossy()
+        .replace("-fpm", "");
+    let prefix = fpm.ancestors().nth(2).unwrap_or(Path::new("/"));
+    prefix.join("bin").join(name)
 }

@@ -4,130 +4,102 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use cfgstore_client::cause;
+use cfgstore_client::{Error, ErrorKind, Message, cause};
 use cfgstore_config_cache::Inputs;
-use cfgstore_import::{APP_ENV, Reader};
-use cfgstore_links::deployment::{copies, is_same};
+use cfgstore_import::{APP_ENV, Values};
 use cfgstore_links::file::readable_links;
 use cfgstore_links::{
-    CACHE_CONFIG, KEEP_CONFIG_CACHE, Link, Links, NO_CHILDREN, NO_RESTART, TOOL_PREFIX, USER_PREFIX, dotenv,
-    tools,
+    CACHE_CONFIG, KEEP_CONFIG_CACHE, Link, Links, NO_CHILDREN, NO_RESTART, TOOL_PREFIX, USER_PREFIX, tools,
 };
 use cfgstore_os::{User, effective_user_id};
 
-use super::layout::{Layout, directory_named, links_of};
-use super::nginx;
-use super::users::{Search, Servers, Users, owner};
-use crate::arguments::env::{Framework, NewLink, Setup};
-use crate::commands::env::compose;
-use crate::commands::env::framework::Sources;
-use crate::commands::env::import::find_files;
-use crate::commands::env::site::{Site, name_of_reader};
-use crate::failure::Failure;
-use crate::views::exposure::is_open_to;
-use crate::views::links::{Examiner, named_users};
+use super::options::{SetupOptions, StoreFacts};
+use super::record::{FileSearch, new_site};
+use super::users::{Search, Servers, Users};
+use crate::access::SiteReader;
+use crate::application::{Layout, NoDotenv, Site, values_from};
+use crate::link::{LinkOptions, LinksFile, named_users};
+use crate::php::{Php, nginx};
 
 pub struct Plan {
     pub site: Site,
+    /// The real path of the live copy.
     pub application: PathBuf,
+    /// It gives the import the very bytes that the plan has seen.
+    pub reader: SiteReader,
     pub app_env: Option<String>,
     /// The link that the application has now.
     pub present: Option<Link>,
     pub servers: Servers,
-    pub nginx: Vec<nginx::Parameter>,
+    pub(super) nginx: Vec<nginx::Parameter>,
     pub users: Users,
-    pub link: NewLink,
-}
-
-/// What a plan needs to know of the store.
-pub struct Store {
-    /// The user of this host's server.
-    pub user: Option<u32>,
-    pub app_env: Option<String>,
+    pub link: LinkOptions,
 }
 
 impl Plan {
-    pub fn new(
-        arguments: &Setup,
-        store: &Store,
-        examiner: Examiner,
-        timeout: Duration,
-    ) -> Result<Plan, Failure> {
-        let (layout, earlier) = (
-            Layout::of(&arguments.directory)?,
-            Site::find(&arguments.directory)?,
-        );
-        let present = present_link(arguments, &layout.application)?;
+    pub fn new(options: &SetupOptions, store: &StoreFacts, timeout: Duration) -> Result<Plan, Error> {
+        let layout = Layout::of(&options.directory)?;
+        let earlier = Site::find(&options.directory)?;
+        let present = present_link(options, &layout.application)?;
+        let mut site = new_site(options, &layout, earlier.as_ref(), present.as_ref())?;
+        let application = layout.application;
+
         let repeated = present
             .as_ref()
-            .filter(|it| it.environment() == arguments.environment.as_str());
-        let mut site = new_site(arguments, &layout, earlier.as_ref(), present.as_ref())?;
-        let application = layout.application;
-        let sources = sources(arguments, site.framework, earlier.as_ref(), &application)?;
-        let mut app_env = arguments.app_env.clone().or_else(|| store.app_env.clone());
-        add_files(&mut site, &application, app_env.as_ref(), &sources)?;
-
-        let mut known = repeated.map(named_users).unwrap_or_default();
-        known.extend(
-            arguments
-                .users
-                .iter()
-                .chain(&arguments.writers)
-                .filter_map(|it| User::id_of(it)),
+            .filter(|link| link.environment() == site.environment);
+        let linked_users = repeated.map(named_users).unwrap_or_default();
+        let added_users = options.link.users.iter().chain(&options.link.writers);
+        let named = BTreeSet::from_iter(
+            added_users
+                .filter_map(|name| User::id_of(name))
+                .chain(linked_users.clone()),
         );
-        let search = Search {
-            site: &site,
+
+        let reader = SiteReader::with_users(named.clone());
+        let files = FileSearch {
+            reader: &reader,
             application: &application,
-            named: &std::path::absolute(&arguments.directory)?,
         };
-        let is_declined = |uid: u32| {
-            site.declined
-                .contains(&format!("{USER_PREFIX}{}", User::name_of(uid)))
-        };
-        let servers = if arguments.pools.is_empty() {
-            let mut all = (examiner.servers)(None, timeout);
-            all.retain(|it| !it.user.is_some_and(is_declined));
-            search.own_servers(all, &known)?
-        } else {
-            let own = arguments
-                .pools
-                .iter()
-                .flat_map(|it| (examiner.servers)(Some(it), timeout))
-                .collect();
-            Servers {
-                own,
-                ..Servers::default()
-            }
-        };
+        let sources = files.sources(options, site.framework, earlier.as_ref())?;
+        files.add_to(
+            &mut site,
+            options.app_env.as_ref().or(store.app_env.as_ref()),
+            &sources,
+        )?;
+
+        let search = Search::new(&site, &application, &options.directory, &named);
+        let servers = find_servers(&search, &site, &options.link.pools, timeout)?;
         let nginx = nginx::parameters(|text| search.is_mentioned_in(text));
         let mut users = search.users(&servers);
-        for &uid in &known {
-            users.entry(uid).or_insert_with(|| ["named".into()].into());
-        }
-        users.retain(|uid, _| *uid != 0 && !is_declined(*uid));
+        users.retain(|user, _| *user != 0 && !is_declined(&site, *user));
 
-        app_env = arguments.app_env.clone().or_else(|| {
+        // A pool's APP_ENV may choose other files.
+        let of_pool = || {
             servers
                 .own
                 .iter()
-                .find_map(|it| it.variables.get(APP_ENV).cloned())
-        });
+                .find_map(|server| server.variables.get(APP_ENV).cloned())
+        };
+        let app_env = options.app_env.clone().or_else(of_pool);
         if app_env.is_some() {
-            add_files(&mut site, &application, app_env.as_ref(), &sources)?;
+            files.add_to(&mut site, app_env.as_ref(), &sources)?;
         }
-        check_files(&site, &application, &known)?;
-        let mut link = options(arguments, &site, &application, repeated);
+        files.check_outer_files(&site, &named)?;
+
+        let mut link = link_options(&options.link, &site, &application, repeated);
         // Only root can admit users, and the server's own user needs no admission.
         if effective_user_id() == 0 && store.user.is_some() {
-            let kept = repeated.map(named_users).unwrap_or_default();
             let new = users
                 .keys()
-                .filter(|it| Some(**it) != store.user && !kept.contains(it));
-            link.users.extend(new.map(|it| User::name_of(*it)));
+                .filter(|user| Some(**user) != store.user && !linked_users.contains(user));
+            link.users.extend(new.map(|user| User::name_of(*user)));
         }
+
+        site.is_importing |= store.is_empty;
         Ok(Plan {
             site,
             application,
+            reader,
             app_env,
             present,
             servers,
@@ -137,13 +109,15 @@ impl Plan {
         })
     }
 
+    /// Returns whether the site has a link to this environment already.
     pub fn is_repeated(&self) -> bool {
         self.present
             .as_ref()
-            .is_some_and(|it| it.environment() == self.site.environment)
+            .is_some_and(|link| link.environment() == self.site.environment)
     }
 
-    pub fn options(&self) -> Vec<&'static str> {
+    /// Returns the options of the link that take no value.
+    pub fn switches(&self) -> Vec<&'static str> {
         let link = &self.link;
         let all = [
             (link.cache_config, CACHE_CONFIG),
@@ -151,215 +125,165 @@ impl Plan {
             (link.no_restart, NO_RESTART),
             (link.no_children, NO_CHILDREN),
         ];
-        all.into_iter().filter(|it| it.0).map(|it| it.1).collect()
+        all.into_iter()
+            .filter_map(|(is_on, name)| is_on.then_some(name))
+            .collect()
     }
-}
 
-fn present_link(arguments: &Setup, application: &Path) -> Result<Option<Link>, Failure> {
-    let present = Links::new(readable_links())
-        .covering(&application.join("index.php"))
-        .map(|it| it.link.clone());
-    match present {
-        Some(link) if link.environment() != arguments.environment.as_str() && !arguments.replace => {
-            Err(Failure::invalid(
-                cause!("{} is linked to {}", link.directory.display(), link.environment()).hint(format!(
-                    "check the directory; if it should get {} instead, add --replace",
-                    arguments.environment
-                )),
-            ))
+    /// Returns what the application gets from its files.
+    pub(super) fn own_values(&self) -> Option<Values> {
+        values_from(
+            &self.reader,
+            &self.application,
+            self.app_env.as_ref(),
+            &self.site.sources(),
+        )
+    }
+
+    /// Returns whether the move begins with an import. It fails if that would be needed but has no files.
+    pub fn needs_import(&self, options: &SetupOptions) -> Result<bool, Error> {
+        let name = &self.site.environment;
+        if !self.site.is_importing {
+            if options.chooses_variables {
+                return Err(invalid(
+                    cause!("{name} has its variables already, so --secret, --plain and --except would have no effect")
+                        .hint("leave them out, and change a variable with `cfgctl env set`"),
+                ));
+            }
+            return Ok(false);
         }
-        other => Ok(other),
+
+        // The files of a linked site may have lost their values.
+        if let Some(link) = &self.present
+            && !link.is_of_everything()
+            && self.site.has(link)
+        {
+            let present = link.environment();
+            return Err(invalid(cause!("{name} has no variables, and the site does not run on its files").hint(format!(
+                "first run `sudo cfgctl env export {present} --host-copy -o last.env` and `sudo cfgctl env import {name} last.env`"
+            ))));
+        }
+
+        let is_ignored = || NoDotenv::is_ignored(self.site.framework, &self.reader, &self.application);
+        if self.site.files.is_empty() || (options.files.is_empty() && is_ignored()) {
+            return Err(self.without_variables());
+        }
+        Ok(true)
+    }
+
+    /// Returns the error for an application from which there is nothing to import.
+    pub fn without_variables(&self) -> Error {
+        let hint = match NoDotenv::of(self.site.framework, &self.reader, &self.application) {
+            NoDotenv::IsSubfolder => {
+                "the directory above it has one, so name that if it is the application's"
+            }
+            NoDotenv::PlainWordpress => {
+                "plain WordPress has its settings in wp-config.php, so use the plugin of docs/wordpress.md. Put no .env into its folder, which the web server offers to everybody"
+            }
+            NoDotenv::DisabledInCakephp => {
+                "enable the dotenv block in config/bootstrap.php and write config/.env, or move app_local.php as in docs/existing-applications.md"
+            }
+            NoDotenv::Unknown => {
+                "name the application's directory, or its file with --file. For settings in PHP files or in the web server, see docs/existing-applications.md"
+            }
+        };
+        let application = self.application.display();
+        let name = &self.site.environment;
+        invalid(cause!("{application} loads no dotenv file with variables, and {name} has none").hint(hint))
+    }
+
+    /// Records that the import begins, so that a repeated command goes on with it.
+    pub fn record_import(&self) -> Result<(), Error> {
+        let _lock = LinksFile::lock()?;
+        self.site.save()
+    }
+
+    /// Records the finished move. The caller has locked the links.
+    pub fn record_move(&self) -> Result<(), Error> {
+        let site = Site {
+            is_importing: false,
+            ..self.site.clone()
+        };
+        site.save()
     }
 }
 
-fn new_site(
-    arguments: &Setup,
-    layout: &Layout,
-    earlier: Option<&Site>,
-    present: Option<&Link>,
-) -> Result<Site, Failure> {
-    let mut directories = Vec::new();
-    for named in &arguments.directories {
-        directories.push(directory_named(named)?.path);
-    }
-    // Each present line of the site gets the new options, and goes with the others.
-    if let Some(link) = present.filter(|it| {
-        is_same(&it.directory, &layout.root) || copies(&it.directory).contains(&layout.application)
-    }) {
-        let former = earlier
-            .filter(|it| it.has(link))
-            .map_or_else(|| vec![link.directory.clone()], |it| it.directories.clone());
-        directories.retain(|it| !former.contains(it));
-        directories.extend(former);
-    } else if directories.is_empty() {
-        directories.extend(layout.directory.clone());
-    }
+fn present_link(options: &SetupOptions, application: &Path) -> Result<Option<Link>, Error> {
+    let links = Links::new(readable_links());
+    let Some(place) = links.covering(&application.join("index.php")) else {
+        return Ok(None);
+    };
 
-    if present.is_none()
-        && links_of(&directories)
-            .covering(&layout.application.join("index.php"))
-            .is_none()
-    {
-        return Err(Failure::invalid(
-            cause!("cannot tell which folders are copies of {}", layout.application.display())
-                .hint("name it and each other copy with --link, which also takes a quoted *, or deploy to releases/ beside a symlink named current"),
+    let link = &place.link;
+    let wanted = &options.link.environment;
+    if link.environment() != wanted.as_str() && !options.replace {
+        return Err(invalid(
+            cause!("{} is linked to {}", link.directory.display(), link.environment()).hint(format!(
+                "check the directory; if it should get {wanted} instead, add --replace"
+            )),
         ));
     }
-    let mut declined = earlier.map(|it| it.declined.clone()).unwrap_or_default();
-    let words =
-        |prefix: &str, names: &[String]| BTreeSet::from_iter(names.iter().map(|it| format!("{prefix}{it}")));
-    for (prefix, added) in [
-        (USER_PREFIX, &arguments.users),
-        (USER_PREFIX, &arguments.writers),
-        (TOOL_PREFIX, &arguments.tools),
-    ] {
-        declined = &declined - &words(prefix, added);
-    }
-    declined.extend(
-        &words(USER_PREFIX, &arguments.removed_users) | &words(TOOL_PREFIX, &arguments.removed_tools),
-    );
-    if arguments.no_cache_config {
-        declined.insert(CACHE_CONFIG.into());
-    } else if arguments.cache_config {
-        declined.remove(CACHE_CONFIG);
-    }
-    Ok(Site {
-        environment: arguments.environment.to_string(),
-        root: layout.root.clone(),
-        directories,
-        framework: arguments
-            .framework
-            .or(earlier.filter(|it| !it.files.is_empty()).map(|it| it.framework))
-            .unwrap_or_else(|| Framework::of(&layout.application)),
-        reader: None,
-        files: Vec::new(),
-        has_usual_files: true,
-        real_files: Vec::new(),
-        declined,
-        is_importing: present.is_none()
-            && earlier.is_some_and(|it| it.is_importing && it.environment == arguments.environment.as_str()),
-    })
+    Ok(Some(link.clone()))
 }
 
-fn sources(
-    arguments: &Setup,
-    framework: Framework,
-    earlier: Option<&Site>,
-    application: &Path,
-) -> Result<Sources, Failure> {
-    let recorded = earlier.filter(|it| it.framework == framework && !it.files.is_empty());
-    let mut sources = recorded.map_or_else(|| framework.sources(application), Site::sources);
-    sources.reader = arguments.reader.or(sources.reader);
-    if let Some(missing) = arguments
-        .files
-        .iter()
-        .map(|it| application.join(it))
-        .find(|it| !it.is_file())
-    {
-        return Err(Failure::invalid(
-            cause!("{} is no file", missing.display()).hint("--file is relative to the application"),
-        ));
-    } else if !arguments.files.is_empty() {
-        sources.files.clone_from(&arguments.files);
-    }
-    if recorded.is_none()
-        && arguments.reader.is_none()
-        && are_env_files(application, arguments.app_env.as_deref(), &sources.files)
-    {
-        sources.reader = Some(Reader::Compose);
-    }
-    Ok(sources)
+fn is_declined(site: &Site, user: u32) -> bool {
+    site.declined
+        .contains(&format!("{USER_PREFIX}{}", User::name_of(user)))
 }
 
-/// Returns whether Compose gives the application all its files.
-fn are_env_files(application: &Path, app_env: Option<&str>, chosen: &[String]) -> bool {
-    let files = match chosen {
-        [] => dotenv::files(application, app_env),
-        _ => chosen
+fn find_servers(
+    search: &Search<'_>,
+    site: &Site,
+    named_pools: &[String],
+    timeout: Duration,
+) -> Result<Servers, Error> {
+    if !named_pools.is_empty() {
+        let pools = named_pools
             .iter()
-            .map(|it| application.join(it))
-            .filter(|it| it.exists())
-            .collect(),
-    };
-    let of_compose = compose::env_files(application);
-    !files.is_empty()
-        && files
-            .iter()
-            .all(|file| of_compose.iter().any(|it| !it.is_raw && it.is(file)))
-}
-
-fn add_files(
-    site: &mut Site,
-    application: &Path,
-    app_env: Option<&String>,
-    sources: &Sources,
-) -> Result<(), Failure> {
-    let found = find_files(application, app_env, sources)?;
-    site.reader = found.reader.map(name_of_reader);
-    site.has_usual_files = sources.files.is_empty();
-    site.real_files = found
-        .files
-        .iter()
-        .flat_map(|it| application.join(it).canonicalize())
-        .collect();
-    site.files = found.files;
-    Ok(())
-}
-
-/// Root reads the files, so a site must not get another one's secrets through a symbolic link.
-fn check_files(site: &Site, application: &Path, named: &BTreeSet<u32>) -> Result<(), Failure> {
-    let is_closed = |file: &&PathBuf| {
-        !file.starts_with(&site.root)
-            && !named
-                .iter()
-                .copied()
-                .chain(owner(application))
-                .any(|it| is_open_to(it, file))
-    };
-    match site.real_files.iter().find(is_closed) {
-        Some(file) => Err(Failure::invalid(
-            cause!(
-                "a dotenv file leads to {}, which the directory's owner cannot read",
-                file.display()
-            )
-            .hint("if that is this site's file, name a user that reads it with --unix-user"),
-        )),
-        None => Ok(()),
+            .flat_map(|name| Php::servers(Some(name), timeout));
+        return Ok(search.named_servers(pools.collect()));
     }
+
+    let mut all = Php::servers(None, timeout);
+    all.retain(|server| !server.user.is_some_and(|user| is_declined(site, user)));
+    search.own_servers(all)
 }
 
-fn options(arguments: &Setup, site: &Site, application: &Path, repeated: Option<&Link>) -> NewLink {
-    let had = |option| repeated.is_some_and(|it| it.has(option));
-    let keep_config_cache = arguments.keep_config_cache
-        || had(KEEP_CONFIG_CACHE) && !arguments.cache_config && !arguments.no_cache_config;
+/// Completes what the administrator has `asked` with what the site has, and with the options of a `repeated` link.
+fn link_options(
+    asked: &LinkOptions,
+    site: &Site,
+    application: &Path,
+    repeated: Option<&Link>,
+) -> LinkOptions {
+    let had = |option| repeated.is_some_and(|link| link.has(option));
+    let chooses_cache = asked.cache_config || asked.no_cache_config;
+    let keep_config_cache = asked.keep_config_cache || (had(KEEP_CONFIG_CACHE) && !chooses_cache);
     let has_cache = Inputs::of(application, None).versions().is_some();
-    let caches = has_cache && !site.declined.contains(CACHE_CONFIG) || had(CACHE_CONFIG);
-    let found = tools::unlisted(application, &Link::of_everything(&site.environment));
-    let mut tools = BTreeSet::from_iter(found.into_iter().map(String::from).chain(arguments.tools.clone()));
-    tools.retain(|it| !site.declined.contains(&format!("{TOOL_PREFIX}{it}")));
-    tools.extend(
-        repeated
-            .iter()
-            .flat_map(|it| it.tools())
-            .map(String::from)
-            .filter(|it| !arguments.removed_tools.contains(it)),
-    );
-    let mut removed_users = arguments.removed_users.clone();
-    removed_users.retain(|name| repeated.is_some_and(|link| link.users().any(|it| it.0 == name)));
-    NewLink {
-        environment: arguments.environment.clone(),
+    let is_cached = had(CACHE_CONFIG) || (has_cache && !site.declined.contains(CACHE_CONFIG));
+
+    let installed = tools::unlisted(application, &Link::of_everything(&site.environment));
+    let mut tools = BTreeSet::from_iter(installed.into_iter().map(String::from).chain(asked.tools.clone()));
+    tools.retain(|name| !site.declined.contains(&format!("{TOOL_PREFIX}{name}")));
+    let linked_tools = repeated.iter().flat_map(|link| link.tools()).map(String::from);
+    tools.extend(linked_tools.filter(|name| !asked.removed_tools.contains(name)));
+
+    let mut removed_users = asked.removed_users.clone();
+    removed_users
+        .retain(|removed| repeated.is_some_and(|link| link.users().any(|(name, _)| name == removed)));
+
+    LinkOptions {
         directories: site.directories.clone(),
-        users: arguments.users.clone(),
-        writers: arguments.writers.clone(),
         removed_users,
         tools: tools.into_iter().collect(),
-        removed_tools: arguments.removed_tools.clone(),
-        pools: arguments.pools.clone(),
-        cache_config: arguments.cache_config || caches && !keep_config_cache && !arguments.no_cache_config,
-        no_cache_config: arguments.no_cache_config,
+        cache_config: asked.cache_config || (is_cached && !keep_config_cache && !asked.no_cache_config),
         keep_config_cache,
-        no_restart: arguments.no_restart || had(NO_RESTART),
+        no_restart: asked.no_restart || had(NO_RESTART),
         no_children: had(NO_CHILDREN),
-        force: false,
+        ..asked.clone()
     }
+}
+
+fn invalid(message: Message) -> Error {
+    Error::new(ErrorKind::InvalidArgument, message)
 }

@@ -1,197 +1,223 @@
-//! Finds the unix users that run a site. Only one that can read its files today is proposed.
+//! Finds the unix users that run a site. Only one whom the kernel lets read its files today is proposed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use cfgstore_client::cause;
+use cfgstore_client::{Error, ErrorKind, cause};
 use cfgstore_common::listed;
 use cfgstore_links::deployment::children;
-use cfgstore_links::dotenv::text_of;
+use cfgstore_links::frameworks::{Framework, symfony};
 
-use cfgstore_links::frameworks::{laravel, symfony};
-use cfgstore_os::User;
-
-use super::layout::links_of;
-use crate::arguments::env::Framework;
-use crate::commands::env::jobs::{SYSTEM_CRONTABS, UNITS, USER_CRONTABS, files, words};
-use crate::commands::env::site::Site;
-use crate::failure::Failure;
-use crate::views::exposure::is_open_to;
-use crate::views::links::{Php, running};
+use crate::access::{Account, owner_of, target_of};
+use crate::application::{Site, links_of};
+use crate::link::{ValueFiles, running};
+use crate::php::{Php, jobs};
 
 const MAX_EXAMINED_FILES: usize = 200;
 
-/// What each user does for the site.
-pub type Users = BTreeMap<u32, BTreeSet<String>>;
+/// What a user does for the site.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Task {
+    Cron,
+    Deployments,
+    /// The administrator has named it.
+    Named,
+    /// It runs the pool or web server of this name.
+    Server(String),
+    RunningCommands,
+    Workers,
+}
+
+pub type Users = BTreeMap<u32, BTreeSet<Task>>;
 
 /// The web servers and pools that can read a site's values today.
 #[derive(Default)]
 pub struct Servers {
     pub own: Vec<Php>,
+    /// Those of `own` as whose user the site's code may be run.
+    pub(super) runners: Vec<Php>,
     /// A file's group or access list admits these. They keep their access, but the site's code is not run as their user.
     pub admitted: Vec<Php>,
     pub left_out: Vec<Php>,
 }
 
-pub struct Search<'a> {
-    pub site: &'a Site,
-    pub application: &'a Path,
+pub(super) struct Search<'a> {
+    site: &'a Site,
+    files: ValueFiles,
     /// The path that was typed, which cron jobs may use too.
-    pub named: &'a Path,
+    typed: PathBuf,
+    /// The users that somebody has named.
+    named: &'a BTreeSet<u32>,
 }
 
-pub fn owner(path: &Path) -> Option<u32> {
-    path.metadata().ok().map(|it| it.uid())
-}
+impl<'a> Search<'a> {
+    pub fn new(site: &'a Site, application: &Path, typed: &Path, named: &'a BTreeSet<u32>) -> Search<'a> {
+        Search {
+            site,
+            files: ValueFiles {
+                application: application.into(),
+                dotenv: site.real_files.clone(),
+            },
+            typed: std::path::absolute(typed).unwrap_or_else(|_| site.root.clone()),
+            named,
+        }
+    }
 
-impl Search<'_> {
     pub fn is_mentioned_in(&self, text: &str) -> bool {
-        words(text).any(|word| {
-            [&*self.site.root, self.named]
-                .iter()
-                .any(|it| word.starts_with(it))
-        })
+        jobs::paths_in(text).any(|path| path.starts_with(&self.site.root) || path.starts_with(&self.typed))
     }
 
-    /// With a cache, the web server needs no dotenv file.
-    fn has_values(&self, uid: u32) -> bool {
-        let cache = self.application.join(laravel::CONFIG_CACHE);
-        let dump = self.application.join(symfony::DUMP);
-        let may_enter = children(self.application)
-            .take(MAX_EXAMINED_FILES)
-            .any(|it| is_open_to(uid, &it));
-        (may_enter || owner(self.application) == Some(uid))
-            && self.site.real_files.iter().all(|it| is_open_to(uid, it))
-            || [cache, dump].iter().any(|it| it.exists() && is_open_to(uid, it))
+    fn has_values(&self, server: &Php) -> bool {
+        let account = server.account();
+        account.is_some_and(|account| self.named.contains(&account.uid) || self.files.are_open_to(&account))
     }
 
-    /// Keeps the web servers and pools of this site. `known` are users that somebody has named.
-    pub fn own_servers(&self, mut servers: Vec<Php>, known: &BTreeSet<u32>) -> Result<Servers, Failure> {
-        servers.retain(|it| {
-            it.user
-                .is_some_and(|uid| known.contains(&uid) || self.has_values(uid))
-        });
-        let written = self
+    /// Takes the pools that the administrator has named. Any user can give a pool of its own such a name.
+    pub fn named_servers(&self, mut pools: Vec<Php>) -> Servers {
+        let has_root_master = |php: &Php| php.pool.as_ref().is_some_and(|pool| pool.pool.has_root_master);
+        pools.retain(|php| has_root_master(php) || self.has_values(php));
+        Servers {
+            runners: pools.clone(),
+            own: pools,
+            ..Servers::default()
+        }
+    }
+
+    /// Sorts this host's web servers and pools by what they have to do with the site.
+    pub fn own_servers(&self, mut all: Vec<Php>) -> Result<Servers, Error> {
+        all.retain(|server| self.has_values(server));
+        let file_owners = self.owners_of_files();
+        let has_left_traces = |server: &Php| {
+            self.is_vouched_for(server) || server.user.is_some_and(|user| file_owners.contains(&user))
+        };
+        let is_admitted = |server: &Php| self.is_admitted_by_files(server);
+
+        let mut servers = Servers::default();
+        if all.iter().any(has_left_traces) {
+            let others: Vec<Php>;
+            (servers.own, others) = all.into_iter().partition(has_left_traces);
+            (servers.admitted, servers.left_out) = others.into_iter().partition(is_admitted);
+        } else if all.iter().any(is_admitted) {
+            (servers.own, servers.left_out) = all.into_iter().partition(is_admitted);
+        } else if all.iter().all(|server| server.user == all[0].user) {
+            servers.own = all;
+        } else {
+            let names = listed(all.into_iter().map(|server| server.name));
+            let message = cause!("any of these could serve the site: {names}")
+                .hint("name its pool with --pool, or that pool's user with --unix-user");
+            return Err(Error::new(ErrorKind::InvalidArgument, message));
+        }
+
+        // A site can move a neighbour's file into its folders, and must not get its code run as that neighbour.
+        let owner = owner_of(&self.files.application);
+        let is_certain = |server: &&Php| server.user == owner || self.is_vouched_for(server);
+        servers.runners = servers.own.iter().filter(is_certain).cloned().collect();
+        if servers.runners.is_empty() {
+            servers.runners = servers.own.clone();
+        }
+        Ok(servers)
+    }
+
+    /// Returns whether the administrator has named a server's user, or has written the site's path into its pool.
+    fn is_vouched_for(&self, server: &Php) -> bool {
+        let pool = server
+            .pool
+            .as_ref()
+            .map(|pool| &pool.pool)
+            .filter(|pool| pool.has_root_master);
+        server.user.is_some_and(|user| self.named.contains(&user))
+            || pool.is_some_and(|pool| pool.directives.values().any(|value| self.is_mentioned_in(value)))
+    }
+
+    /// Returns the users other than root who own the site's directory, its dotenv files, or what its requests write.
+    fn owners_of_files(&self) -> BTreeSet<u32> {
+        let application = &self.files.application;
+        let mut paths = vec![application.clone()];
+        paths.extend(self.site.real_files.clone());
+        for folder in self
             .site
             .framework
             .written_folders()
             .iter()
-            .map(|it| self.application.join(it));
-        let paths = written.flat_map(|it| children(&it).take(MAX_EXAMINED_FILES).chain([it]));
-        let paths = paths
-            .chain(self.site.real_files.clone())
-            .chain([self.application.to_owned()]);
-        // Through a symbolic link, a site could make its code run as the user of another.
-        let owners = BTreeSet::from_iter(
-            paths
-                .flat_map(|it| it.canonicalize())
-                .filter(|it| it.starts_with(&self.site.root))
-                .filter_map(|it| owner(&it)),
-        );
-        let has_left_traces = |server: &Php| {
-            server
-                .user
-                .is_some_and(|it| it != 0 && owners.contains(&it) || known.contains(&it))
-                || server
-                    .pool
-                    .iter()
-                    .flat_map(|it| it.directives.values())
-                    .any(|it| self.is_mentioned_in(it))
-        };
-        let is_in_group = |server: &Php| {
-            let is_closed = |file: &PathBuf| file.metadata().is_ok_and(|it| it.mode() & 0o004 == 0);
-            let Some(user) = server.user.filter(|it| *it != 0).and_then(User::with_id) else {
-                return false;
-            };
-            let is_of_group = |file: &PathBuf| file.metadata().is_ok_and(|it| it.gid() == user.gid);
-            self.site
-                .real_files
-                .iter()
-                .any(|it| is_of_group(it) || is_closed(it) && is_open_to(user.uid, it))
-        };
-        if servers.iter().any(has_left_traces) {
-            let (own, others): (_, Vec<_>) = servers.into_iter().partition(has_left_traces);
-            let (admitted, left_out) = others.into_iter().partition(is_in_group);
-            return Ok(Servers {
-                own,
-                admitted,
-                left_out,
-            });
-        } else if servers.iter().any(is_in_group) {
-            let (own, left_out) = servers.into_iter().partition(is_in_group);
-            return Ok(Servers {
-                own,
-                left_out,
-                ..Servers::default()
-            });
-        } else if servers.iter().any(|it| it.user != servers[0].user) {
-            let names = listed(servers.into_iter().map(|it| it.name));
-            return Err(Failure::invalid(
-                cause!("any of these could serve the site: {names}")
-                    .hint("name its pool with --pool, or that pool's user with --unix-user"),
-            ));
+            .map(|name| application.join(name))
+        {
+            paths.extend(children(&folder).take(MAX_EXAMINED_FILES));
+            paths.push(folder);
         }
-        Ok(Servers {
-            own: servers,
-            ..Servers::default()
+
+        // Through a symbolic link, a site could make its code run as the user of another.
+        let own = paths
+            .iter()
+            .filter_map(|path| target_of(path))
+            .filter(|real| real.starts_with(&self.site.root));
+        let owners = own
+            .filter_map(|real| real.symlink_metadata().ok())
+            .map(|found| found.uid());
+        owners.filter(|owner| *owner != 0).collect()
+    }
+
+    /// Returns whether a dotenv file has the group of a server, or lets it in although it is closed to others.
+    fn is_admitted_by_files(&self, server: &Php) -> bool {
+        let Some(account) = server.account().filter(|account| account.uid != 0) else {
+            return false;
+        };
+        self.site.real_files.iter().any(|file| {
+            let Ok(found) = file.metadata() else { return false };
+            let is_private = found.mode() & 0o004 == 0;
+            found.gid() == account.gid || (is_private && account.can_read(file) == Some(true))
         })
     }
 
     pub fn users(&self, servers: &Servers) -> Users {
-        let mut found = Vec::new();
-        for folder in [self.application, &self.site.root] {
-            found.push((owner(folder), "deployments"));
-        }
-        for text in files(&SYSTEM_CRONTABS).map(|it| text_of(&it)) {
-            for line in text.lines().filter(|it| self.is_mentioned_in(it)) {
-                let name = line
-                    .split_whitespace()
-                    .nth(if line.trim().starts_with('@') { 1 } else { 5 });
-                found.push((name.and_then(User::id_of), "cron"));
-            }
-        }
-        // Any user can start a command or have a crontab, so only the site's own files can vouch for it.
-        let has_own_files = self
-            .site
-            .files
-            .iter()
-            .any(|it| self.site.framework != Framework::Symfony || !symfony::is_committed(it));
-        for file in files(&USER_CRONTABS).filter(|it| has_own_files && self.is_mentioned_in(&text_of(it))) {
-            found.push((file.file_name().and_then(|it| User::id_of(it.to_str()?)), "cron"));
-        }
-        for text in files(&UNITS).map(|it| text_of(&it)) {
-            for section in text.split("\n[").filter(|it| self.is_mentioned_in(it)) {
-                let mut settings = section.lines().filter_map(|it| it.split_once('='));
-                let name = settings
-                    .find(|it| it.0.trim().eq_ignore_ascii_case("user"))
-                    .and_then(|it| it.1.split_whitespace().next());
-                found.push((name.and_then(User::id_of), "workers"));
-            }
-        }
-
-        for command in running(&links_of(&self.site.directories))
-            .iter()
-            .filter(|_| has_own_files)
-        {
-            found.push((
-                owner(Path::new(&format!("/proc/{}", command.id))),
-                "running commands",
-            ));
-        }
-        found.retain(|it| it.0.is_some_and(|uid| self.has_values(uid)));
         let mut users = Users::new();
-        for (uid, task) in servers
-            .own
-            .iter()
-            .chain(&servers.admitted)
-            .map(|it| (it.user, &*it.name))
-            .chain(found)
-        {
-            if let Some(uid) = uid {
-                users.entry(uid).or_default().insert(task.to_owned());
+        for server in servers.own.iter().chain(&servers.admitted) {
+            if let Some(user) = server.user {
+                users
+                    .entry(user)
+                    .or_default()
+                    .insert(Task::Server(server.name.clone()));
             }
+        }
+        for (user, task) in self.other_users() {
+            if self.files.are_open_to(&Account::with_id(user)) {
+                users.entry(user).or_default().insert(task);
+            }
+        }
+        for user in self.named {
+            users.entry(*user).or_insert_with(|| [Task::Named].into());
         }
         users
+    }
+
+    fn other_users(&self) -> BTreeSet<(u32, Task)> {
+        let is_meant = |text: &str| self.is_mentioned_in(text);
+        let mut found = BTreeSet::new();
+        let mut add =
+            |users: Vec<u32>, task: Task| found.extend(users.into_iter().map(|user| (user, task.clone())));
+
+        let folders = [&self.files.application, &self.site.root];
+        add(
+            folders
+                .into_iter()
+                .filter_map(|folder| owner_of(folder))
+                .collect(),
+            Task::Deployments,
+        );
+        add(jobs::users_of_system_cron(is_meant), Task::Cron);
+        add(jobs::users_of_workers(is_meant), Task::Workers);
+
+        // Any user can start a command or have a crontab, so only the site's own files can vouch for it.
+        let is_of_server =
+            |file: &String| self.site.framework != Framework::Symfony || !symfony::is_committed(file);
+        if self.site.files.iter().any(is_of_server) {
+            add(jobs::users_of_own_cron(is_meant), Task::Cron);
+            let commands = running(&links_of(&self.site.directories));
+            add(
+                commands.iter().map(|command| command.user).collect(),
+                Task::RunningCommands,
+            );
+        }
+        found
     }
 }

@@ -4,23 +4,15 @@ use std::path::PathBuf;
 
 use cfgstore_client::environment::Name;
 use cfgstore_import::Reader;
+use cfgstore_links::frameworks::Framework;
 use cfgstore_links::{site_users, tools};
-use clap::{Args, ValueEnum};
-use serde::{Deserialize, Serialize};
+use clap::Args;
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 
 const PLAN: &str = "Overrule the plan";
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Framework {
-    Laravel,
-    Symfony,
-    Bedrock,
-    Drupal,
-    Codeigniter,
-    Cakephp,
-    #[serde(other)]
-    Other,
+fn framework() -> impl TypedValueParser<Value = Framework> {
+    PossibleValuesParser::new(Framework::ALL.map(Framework::key)).map(|key| Framework::with_key(&key))
 }
 
 #[derive(Debug, Args)]
@@ -46,7 +38,7 @@ pub struct Setup {
     #[arg(long)]
     pub replace: bool,
     /// The application's framework
-    #[arg(long, help_heading = PLAN)]
+    #[arg(long, value_parser = framework(), help_heading = PLAN)]
     pub framework: Option<Framework>,
     /// A dotenv file, relative to the application. It may be repeated, and a later one wins
     #[arg(long = "file", value_name = "FILE", help_heading = PLAN)]

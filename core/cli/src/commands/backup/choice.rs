@@ -9,7 +9,7 @@ use cfgstore_saved::Folder;
 
 use crate::failure::Failure;
 use crate::stderr;
-use crate::views::local::failed;
+use crate::steps::local::failed;
 
 pub fn newest(present: &Overview) -> Result<PathBuf, Failure> {
     let dir = &present.backup_dir;

@@ -15,11 +15,9 @@ use cfgstore_store::{KeyRange, Record, State};
 use super::variables;
 use crate::failure::Failure;
 use crate::prefixes::closed;
+use crate::print::secrets::HIDDEN;
+use crate::steps::check::{temporary, unless_refused};
 use crate::value::to_line;
-use crate::views::{
-    check::{temporary, unless_refused},
-    secrets::HIDDEN,
-};
 
 /// Returns the users' permanent keys of a prefix. `/shop` is that key and the folder `/shop/`, but not `/shopping`.
 pub fn select<'a>(state: &'a State, prefix: &str) -> Vec<&'a Record> {

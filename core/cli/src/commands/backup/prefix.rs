@@ -14,9 +14,10 @@ use crate::arguments::{BackupRestore, Connection};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::prefixes::{check_prefix, closed};
-use crate::views::check::{self, Check};
-use crate::views::difference::{JsonDifference, counts};
-use crate::views::{proposal::report_proposed, secrets::for_log, show::Style};
+use crate::print::difference::{JsonDifference, counts};
+use crate::print::{secrets::for_log, show::Style};
+use crate::steps::check::{self, Check};
+use crate::steps::proposal::report_proposed;
 use crate::{clients, stderr, time};
 
 const TRY_OLDER: &str = "name an older file from `cfgctl backup list`";

@@ -8,8 +8,8 @@ use cfgstore_client::seal::{is_managed, master::DATA_KEYS_PREFIX};
 use cfgstore_client::{Client, KeyDifference, Range, cause};
 
 use crate::failure::Failure;
-use crate::views::check::unless_refused;
-use crate::views::secrets::HIDDEN;
+use crate::print::secrets::HIDDEN;
+use crate::steps::check::unless_refused;
 
 /// A store keeps every encryption key, so its own secrets return as they are. It encrypts those that the recovery key
 /// opens, and plaintext that it would refuse. Until the environment `exists`, these get a placeholder.

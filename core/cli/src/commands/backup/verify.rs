@@ -17,8 +17,8 @@ use crate::arguments::{BackupVerify, Connection};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::signals::Signals;
+use crate::steps::check;
 use crate::value::to_line;
-use crate::views::check;
 use crate::{clients, time};
 
 pub async fn run(connection: &Connection, wish: BackupVerify, out: &mut Output) -> Result<ExitCode, Failure> {

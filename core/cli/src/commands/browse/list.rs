@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::{count_of_keys, json_of_key, shown};
 use crate::failure::Failure;
 use crate::output::{Output, human_bytes};
-use crate::views::hints;
+use crate::steps::hints;
 
 /// The content of a folder.
 pub struct Found {

@@ -9,9 +9,9 @@ use crate::arguments::SourceAndTarget;
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::prefixes::closed;
+use crate::steps::check::{Check, temporary};
+use crate::steps::{hints, paths, proposal};
 use crate::value::to_line;
-use crate::views::check::{Check, temporary};
-use crate::views::{hints, paths, proposal};
 
 pub async fn run(
     client: &Client,

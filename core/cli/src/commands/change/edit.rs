@@ -22,14 +22,15 @@ use crate::arguments::{Connection, Edit, EditFormat};
 use crate::clients::connect_with_keyring;
 use crate::failure::Failure;
 use crate::output::Output;
+use crate::print::difference::JsonDifference;
+use crate::print::secrets;
+use crate::print::show::Style;
 use crate::question::is_interactive;
 use crate::signals::Signals;
 use crate::stderr::say;
+use crate::steps::check::Check;
+use crate::steps::{hints, paths, proposal};
 use crate::value::to_line;
-use crate::views::check::Check;
-use crate::views::difference::JsonDifference;
-use crate::views::show::Style;
-use crate::views::{hints, paths, proposal, secrets};
 
 /// How a round of editing ends, unless it fails.
 enum Outcome {

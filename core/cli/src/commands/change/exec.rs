@@ -17,12 +17,12 @@ use crate::clients::{connect_with_keyring, keyring_source};
 use crate::failure::{Failure, is_outage};
 use crate::output::Output;
 use crate::prefixes::{closed, is_promotion_list};
+use crate::steps::hints;
+use crate::steps::host_copy::HostCopy;
+use crate::steps::program::{Program, report_start};
+use crate::steps::restart::Environment;
+use crate::steps::sealed::check_opened;
 use crate::value::to_line;
-use crate::views::hints;
-use crate::views::host_copy::HostCopy;
-use crate::views::program::{Program, report_start};
-use crate::views::restart::Environment;
-use crate::views::sealed::check_opened;
 
 /// Where the variables come from: `--prefix` or `--env`.
 enum Source {

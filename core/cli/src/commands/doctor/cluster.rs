@@ -8,7 +8,7 @@ use tokio::task::JoinSet;
 
 use super::finding::{Check, Level, Report};
 use crate::joined::Joined;
-use crate::views::health::find;
+use crate::steps::health::find;
 
 const START_MEMBERS: &str =
     "start the members that are down, and check the network between this host and them";

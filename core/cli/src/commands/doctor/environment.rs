@@ -7,8 +7,8 @@ use cfgstore_client::variables::{Problem, Variables, php};
 use cfgstore_client::{Address, Client, ErrorKind, LiveKeyring, Options, Result};
 
 use super::finding::{Check, Report};
-use super::program::Program;
 use crate::failure::is_outage;
+use cfgstore_site::php::Program;
 
 /// `options` is `None` if the store has not answered.
 pub async fn examine(program: &Program, options: Option<Options>, report: &mut Report) {
@@ -70,7 +70,7 @@ fn examine_declared(program: &Program, options: Option<Options>, report: &mut Re
     let name = program.setting("environment").and_then(|it| it.split(' ').next());
     match name
         .zip(options)
-        .map(|(name, options)| super::trial::variables_of(program, options, name, false).map(|_| name))
+        .map(|(name, options)| cfgstore_site::link::variables_of(program, options, name, false).map(|_| name))
     {
         None => {}
         Some(Ok(name)) => report.ok(

@@ -14,9 +14,9 @@ use cfgstore_os::effective_user_id;
 use cfgstore_tls::Connector;
 
 use super::finding::{Check, Level, Report};
-use super::program::Program;
-use crate::sys::host::Account;
 use crate::value::quoted;
+use cfgstore_site::access::{Account, is_fixed_by_root};
+use cfgstore_site::php::Program;
 
 pub fn examine_keyring(program: &str, setting: Option<&OsStr>, report: &mut Report) {
     let Some(setting) = setting.filter(|setting| !setting.is_empty()) else {
@@ -118,6 +118,10 @@ fn check_readable(program: &str, what: &str, file: &Path, report: &mut Report) -
     };
     let Err(error) = opened else { return true };
     let remedy = match error.kind() {
+        // Another user could replace the file with a symbolic link, which these commands follow.
+        ErrorKind::PermissionDenied if !is_fixed_by_root(file) => {
+            "let that user read the file, and enter the directories above".to_owned()
+        }
         ErrorKind::PermissionDenied => format!(
             "run `chgrp {} {file} && chmod g+r {file}` as root, and let that group enter the directories above",
             Account::with_id(effective_user_id()).gid,

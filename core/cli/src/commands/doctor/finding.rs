@@ -7,12 +7,10 @@ use cfgstore_common::printable;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::pools::Directives;
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::server_process::Process;
-use crate::views::host_server::HostServer;
-use crate::views::links::Verdict;
+use cfgstore_site::host_server::HostServer;
+use cfgstore_site::wording::{Advice, Severity, Topic};
 
 /// The topics, in the order of the output.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -59,13 +57,6 @@ pub struct Store {
     pub cluster_id: Option<u64>,
 }
 
-/// A running web server with PHP.
-pub struct Server {
-    pub process: Process,
-    /// Empty for Apache, and if they are unknown.
-    pub pools: BTreeMap<String, Directives>,
-}
-
 /// Findings, and the facts that are compared between programs.
 #[derive(Default, Serialize, Deserialize)]
 pub struct Report {
@@ -73,10 +64,6 @@ pub struct Report {
     pub stores: Vec<Store>,
     /// The version of each part.
     pub versions: BTreeMap<String, String>,
-    #[serde(skip)]
-    pub servers: Vec<Server>,
-    /// The answers of a probe that has tried links.
-    pub verdicts: Vec<Option<Verdict>>,
     /// What the probe for cfgctl has found.
     #[serde(skip)]
     pub local_server: Option<HostServer>,
@@ -124,6 +111,35 @@ impl Report {
             remedy: Some(remedy.to_owned()),
             commands,
         });
+    }
+
+    pub fn advise(&mut self, advice: Advice) {
+        let check = match advice.topic {
+            Topic::Php => Check::Php,
+            Topic::Store => Check::Store,
+            Topic::Versions => Check::Versions,
+        };
+        let level = match advice.severity {
+            Severity::Ok => return self.ok(check, advice.message),
+            Severity::Unexamined => Level::Unexamined,
+            Severity::Warning => Level::Warning,
+            Severity::Problem => Level::Problem,
+        };
+        self.add(level, check, advice.message, &advice.remedy);
+    }
+
+    /// Marks the report on a program whose settings its own user has chosen. They could make it quote any text, and
+    /// advise a command on any path.
+    pub fn distrust(&mut self, program: &str) {
+        for finding in &mut self.findings {
+            finding.commands.clear();
+            if let Some(remedy) = &mut finding.remedy {
+                *remedy = "its user has chosen its settings, so run `cfgctl doctor` as that user".into();
+                if !finding.message.contains(program) {
+                    finding.message = format!("{program}: {}", finding.message);
+                }
+            }
+        }
     }
 
     pub fn version(&mut self, part: &str, version: &str) {

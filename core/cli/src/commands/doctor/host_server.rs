@@ -11,12 +11,13 @@ use cfgstore_mirror::{ReadError, Reader};
 use tokio::net::UnixStream;
 
 use super::finding::{Check, Level, Report};
-use super::program::Program;
 use super::{service, start};
 use crate::output::human_bytes;
-use crate::server_process::{Process, is_server, outdated_warning};
+use crate::server_process::{self, is_server, outdated_warning};
+use crate::steps::local::LocalServer;
 use crate::value::quoted;
-use crate::views::local::LocalServer;
+use cfgstore_site::access::Process;
+use cfgstore_site::php::Program;
 
 /// The default of `cfgstore.stale_after`.
 const STALE_AFTER: Duration = Duration::from_secs(30);
@@ -181,7 +182,7 @@ fn examine_process(agent: &AgentStatus, paths: &HostPaths, read_log: &str, repor
     }
     // The reported id may be that of another container, so the holder of the lock comes first.
     let process = match File::open(paths.lock()) {
-        Ok(lock) => Process::locking(&lock).ok().flatten(),
+        Ok(lock) => server_process::locking(&lock).ok().flatten(),
         Err(_) => Process::find(agent.pid).filter(is_server),
     };
     match process {

@@ -1,61 +1,55 @@
 //! Examines the store of one program, in a process that has the user and the environment of that program.
 
-use std::io;
 use std::path::Path;
+use std::{env, io};
 
 use cfgstore_client::{Address, Options, RequireEndpoints, Selection};
-use cfgstore_os::effective_user_id;
+use cfgstore_site::link::ProbeRequest;
+use cfgstore_site::php::probe::{Imitation, imitate};
 use rustix::fs::{Access, access};
 use rustix::io::Errno;
 
 use super::finding::{Check, Report, Store};
-use super::php::AS_ROOT;
-use super::program::{HIDDEN_PASSWORD, Program};
 use super::{cluster, environment, files, host_server};
 use crate::arguments::Connection;
 use crate::clients::with_host_settings;
 use crate::failure::Failure;
+use crate::output::Output;
 use crate::time::seconds;
-use crate::views::host_server::HostServer;
+use cfgstore_site::host_server::HostServer;
+use cfgstore_site::php::{HIDDEN_PASSWORD, Program};
+use cfgstore_site::wording::AS_ROOT;
 
-/// Examines the program that standard input describes.
-pub async fn run(connection: &Connection) -> Result<Report, Failure> {
-    let program: Program = serde_json::from_reader(io::stdin().lock())
+/// Examines the program that standard input describes, or tries links as that program.
+pub async fn run(connection: &Connection, output: &mut Output) -> Result<(), Failure> {
+    let request: ProbeRequest = serde_json::from_reader(io::stdin().lock())
         .map_err(|_| Failure::invalid("--probe is for cfgctl's own use: leave it out".to_owned()))?;
-    let read_by_master = program.has_root_master.then(Selection::of_host);
-    let other_user = program
-        .account
-        .as_ref()
-        .filter(|account| account.uid != effective_user_id());
-    let is_its_user = other_user.is_none_or(|account| account.assume().is_ok());
-    if !is_its_user && effective_user_id() == 0 {
-        let (message, mut report) = (
-            format!("root cannot become the user of {}", program.name),
-            Report::default(),
-        );
-        report.unexamined(Check::Store, message, "run `cfgctl doctor` as that user");
-        return Ok(report);
-    }
-    let options = program.options(read_by_master.unwrap_or_else(Selection::of_host));
-    if !program.trials.is_empty() {
-        let (call_timeout, mut report) = (seconds(connection.timeout), Report::default());
-        if is_its_user {
-            let options = options.map(|it| Options { call_timeout, ..it });
-            report.verdicts = program
-                .trials
-                .iter()
-                .map(|it| it.run(&program, options.clone()))
-                .collect();
+    let imitation = imitate(&request.program);
+
+    if request.has_trials() {
+        let mut results = Vec::new();
+        if let Some(imitation) = imitation.filter(|imitation| imitation.is_its_user) {
+            let call_timeout = seconds(connection.timeout);
+            results = request.try_links(&imitation.options.map(|options| Options {
+                call_timeout,
+                ..options
+            }));
         }
-        return Ok(report);
+        return Ok(output.json(&results)?);
     }
-    Ok(examine(
-        program,
-        connection,
-        options.map_err(|error| error.message),
-        is_its_user,
-    )
-    .await)
+
+    let mut report = Report::default();
+    match imitation {
+        Some(Imitation { is_its_user, options }) => {
+            let options = options.map_err(|error| error.message);
+            report = examine(request.program, connection, options, is_its_user).await;
+        }
+        None => {
+            let message = format!("root cannot become the user of {}", request.program.name);
+            report.unexamined(Check::Store, message, "run `cfgctl doctor` as that user");
+        }
+    }
+    Ok(output.json(&report)?)
 }
 
 /// Returns the options that any other command would use. It may ask for a password.
@@ -88,7 +82,10 @@ pub async fn examine(
     let store = store_name(&options);
     report.ok(
         Check::Store,
-        format!("{name} uses {store}, by {}", program.reason(connection, &options)),
+        format!(
+            "{name} uses {store}, by {}",
+            reason(&program, connection, &options)
+        ),
     );
 
     if options.address == Address::Embedded
@@ -145,6 +142,40 @@ pub async fn examine(
         cluster_id: cluster_id.filter(|id| *id != 0),
     });
     report
+}
+
+/// Names the setting that has chosen a program's store.
+fn reason(program: &Program, connection: &Connection, options: &Options) -> String {
+    let variable = |name| env::var(name).ok().filter(|value| !value.is_empty());
+    let of_php = ["endpoints", "data_dir"]
+        .into_iter()
+        .find(|name| program.setting(name).is_some());
+    if let Some(name) = of_php {
+        program.settings[name].source.clone()
+    } else if program.is_cfgctl() && !connection.endpoints.trim().is_empty() {
+        let is_variable = variable("CFGSTORE_ENDPOINTS").as_ref() == Some(&connection.endpoints);
+        if is_variable {
+            "$CFGSTORE_ENDPOINTS"
+        } else {
+            "--endpoints"
+        }
+        .to_owned()
+    } else if connection.data_dir.is_some() {
+        "--data-dir".to_owned()
+    } else if options
+        .address
+        .urls()
+        .concat()
+        .contains(cfgstore_client::container::PREFIX)
+    {
+        "the container's entrypoint".to_owned()
+    } else if variable("CFGSTORE_DATA_DIR").is_some() {
+        "$CFGSTORE_DATA_DIR".to_owned()
+    } else if options.data_dir.is_some() || options.address != Address::Embedded {
+        variable("CFGSTORE_CONFIG").unwrap_or_else(|| "/etc/cfgstore/client.conf".to_owned())
+    } else {
+        "default".to_owned()
+    }
 }
 
 /// Returns the same name for the forms of an address that certainly lead to one store.

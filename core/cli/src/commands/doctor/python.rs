@@ -2,22 +2,23 @@
 
 use std::path::Path;
 
-use super::external::{self, Runner, check_safe, check_search_path, find_program};
 use super::finding::{Check, Report};
-use super::program::Program;
+use cfgstore_site::access::{LaunchError, Launcher, check_search_path, find_program, is_safe_to_use};
+use cfgstore_site::php::Program;
+use cfgstore_site::wording::NOT_ASKED;
 
 /// Prints the file of the module without loading it.
 const LOCATE: &str = "import importlib.util as u; s = u.find_spec('cfgstore'); print(s and s.origin or '')";
 const VERSION: &str = "import cfgstore; print(cfgstore.__version__)";
 
 /// Examines the first `python3` in `$PATH`, and returns it if it has the module.
-pub fn module(runner: &Runner, report: &mut Report) -> Option<Program> {
+pub fn module(launcher: &Launcher, report: &mut Report) -> Option<Program> {
     let Some(python) = find_program("python3") else {
         report.ok(Check::Python, "python3 is not in $PATH".to_owned());
         return None;
     };
-    match locate(&python, runner) {
-        Ok(Some(file)) => match ask(&python, VERSION, runner) {
+    match locate(&python, launcher) {
+        Ok(Some(file)) => match ask(&python, VERSION, launcher) {
             Ok(version) => {
                 report.ok(Check::Python, format!("{} loads {file}", python.display()));
                 report.version("the Python module", &version);
@@ -33,23 +34,26 @@ pub fn module(runner: &Runner, report: &mut Report) -> Option<Program> {
             Check::Python,
             format!("{} has no module cfgstore", python.display()),
         ),
-        Err(why) => report.unexamined(Check::Python, why, external::REMEDY),
+        Err(why) => report.unexamined(Check::Python, why.to_string(), NOT_ASKED),
     }
     None
 }
 
-fn ask(python: &Path, code: &str, runner: &Runner) -> Result<String, String> {
+fn ask(python: &Path, code: &str, launcher: &Launcher) -> Result<String, LaunchError> {
     // Without -B, Python would write its caches.
-    runner
-        .run(python, &["-B", "-c", code])
+    launcher
+        .ask(python, &["-B", "-c", code])
         .map(|text| text.trim().to_owned())
 }
 
 /// Returns the file of the module, if this user may load it.
-fn locate(python: &Path, runner: &Runner) -> Result<Option<String>, String> {
-    let file = ask(python, LOCATE, runner)?;
+fn locate(python: &Path, launcher: &Launcher) -> Result<Option<String>, LaunchError> {
+    let file = ask(python, LOCATE, launcher)?;
     if !file.is_empty() {
-        return check_safe(Path::new(&file)).map(|()| Some(file));
+        if !is_safe_to_use(Path::new(&file)) {
+            return Err(LaunchError::Untrusted(file.into()));
+        }
+        return Ok(Some(file));
     }
     // It may be in a directory that root has left out of the search.
     check_search_path("PYTHONPATH")?;

@@ -1,4 +1,4 @@
-//! What systemd does to a server: control groups, `PrivateTmp=` and `RemoveIPC=`.
+//! What systemd does to cfgstored: control groups and `RemoveIPC=`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,8 +9,9 @@ use cfgstore_client::host::HostPaths;
 
 use super::finding::{Check, Report};
 use crate::server_process::Process;
-use crate::sys::host::{Account, glob};
 use crate::value::quoted;
+use cfgstore_site::access::{Account, glob};
+use cfgstore_site::php::service::service_of;
 
 /// systemd's default for the highest id of a system user, whose files logind never removes.
 const LAST_SYSTEM_UID: u32 = 999;
@@ -34,25 +35,6 @@ pub fn is_left_disabled(paths: &HostPaths) -> bool {
         && !Path::new("/etc/cfgstore/agent.env").exists()
 }
 
-/// Returns the service in whose control group a process runs.
-fn service_of(process: &Process) -> Option<String> {
-    let groups = fs::read_to_string(format!("/proc/{}/cgroup", process.id)).ok()?;
-    let paths = groups
-        .lines()
-        .filter(|line| line.starts_with("0::") || line.contains(":name=systemd:"));
-    let mut units = paths.flat_map(|line| line.rsplit('/'));
-    let unit = units.find(|name| name.ends_with(".service") || name.ends_with(".scope"))?;
-    unit.ends_with(".service").then(|| unit.to_owned())
-}
-
-/// Says how to restart a process.
-pub fn restart(process: &Process) -> String {
-    match service_of(process) {
-        Some(unit) => format!("run `systemctl restart {}`", quoted(unit)),
-        None => format!("restart process {}", process.id),
-    }
-}
-
 /// Says where to read a server's log. Only one that a client has started writes it to its data directory.
 pub fn read_log(server: Option<&Process>, paths: &HostPaths) -> String {
     let stderr = server.and_then(|server| fs::read_link(format!("/proc/{}/fd/2", server.id)).ok());
@@ -68,19 +50,6 @@ pub fn read_log(server: Option<&Process>, paths: &HostPaths) -> String {
             "look for the cause in the server's standard error, such as its container's log".to_owned()
         }
     }
-}
-
-/// Returns the directories of which `PrivateTmp=` gives a process its own.
-pub fn private_dirs(process: &Process) -> Vec<PathBuf> {
-    let mounts = fs::read(format!("/proc/{}/mountinfo", process.id)).unwrap_or_default();
-    let private = |line: &str| match line.split(' ').collect::<Vec<_>>()[..] {
-        [_, _, _, source, dir, ..] if source.contains("/systemd-private-") => Some(dir.into()),
-        _ => None,
-    };
-    String::from_utf8_lossy(&mounts)
-        .lines()
-        .filter_map(private)
-        .collect()
 }
 
 fn has_variable(server: &Process, name: &str) -> std::io::Result<bool> {
@@ -141,7 +110,7 @@ pub fn examine_control_group(server: &Process, data_dir: &Path, report: &mut Rep
 
 /// Warns if logind deletes the mirror at the end of its owner's last session.
 pub fn examine_remove_ipc(server: &Process, mirror_dir: &Path, report: &mut Report) {
-    let Some(uid) = status_number(server, "Uid:").filter(|uid| *uid > LAST_SYSTEM_UID) else {
+    let Some(uid) = server.user().filter(|uid| *uid > LAST_SYSTEM_UID) else {
         return;
     };
     let user = Account::with_id(uid).name;
@@ -177,11 +146,4 @@ fn removes_ipc() -> bool {
         .filter_map(|line| line.split_once('='));
     let last = settings.rfind(|(name, _)| name.trim() == "RemoveIPC");
     last.is_none_or(|(_, value)| !["no", "false", "off", "0"].contains(&value.trim()))
-}
-
-/// Returns the first number in a line of `/proc/ID/status`.
-pub fn status_number(process: &Process, field: &str) -> Option<u32> {
-    let status = fs::read_to_string(format!("/proc/{}/status", process.id)).ok()?;
-    let numbers = status.lines().find_map(|line| line.strip_prefix(field))?;
-    numbers.split_whitespace().next()?.parse().ok()
 }

@@ -11,10 +11,10 @@ use cfgstore_os::effective_user_id;
 use rustix::fs::{Access, access};
 
 use super::finding::{Check, Report};
-use super::program::Program;
 use super::service;
-use crate::sys::host::Account;
 use crate::value::quoted;
+use cfgstore_site::access::{Account, is_fixed_by_root};
+use cfgstore_site::php::Program;
 
 const LOG_END_BYTES: u64 = 4096;
 
@@ -67,6 +67,8 @@ pub fn examine(program: &Program, options: &Options, paths: &HostPaths, report: 
         };
         let remedy = if service::is_left_disabled(&HostPaths::new(wanted)) {
             service::ENABLE.to_owned()
+        } else if !is_fixed_by_root(wanted) {
+            format!("start the server as the directory's owner, or let the user {user} write to it")
         } else if existing == dir {
             format!(
                 "start the server as the directory's owner, or run `chown -R {user}: {}` as root",

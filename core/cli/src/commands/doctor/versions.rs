@@ -5,14 +5,15 @@ use std::path::Path;
 
 use cfgstore_client::autostart::find_binary;
 
-use super::external::{self, Runner};
 use super::finding::{Check, Report};
-use super::program::Program;
+use cfgstore_site::access::Launcher;
+use cfgstore_site::php::Program;
+use cfgstore_site::wording::NOT_ASKED;
 
 const REINSTALL: &str = "install one version of all parts, and then restart the servers and php-fpm";
 
 /// Asks each cfgstored that a program would start. Only these and cfgctl also name their commit.
-pub fn examine_installed(programs: &[Program], runner: &Runner, report: &mut Report) {
+pub fn examine_installed(programs: &[Program], launcher: &Launcher, report: &mut Report) {
     let own = cfgstore_process::version!();
     report.version("cfgctl", cfgstore_client::VERSION);
     let settings = programs.iter().map(|program| program.setting("cfgstored"));
@@ -31,10 +32,10 @@ pub fn examine_installed(programs: &[Program], runner: &Runner, report: &mut Rep
             );
             continue;
         }
-        let text = match runner.run(&server, &["--version"]) {
+        let text = match launcher.ask(&server, &["--version"]) {
             Ok(text) => text,
             Err(why) => {
-                report.unexamined(Check::Versions, why, external::REMEDY);
+                report.unexamined(Check::Versions, why.to_string(), NOT_ASKED);
                 continue;
             }
         };

@@ -7,6 +7,7 @@ use cfgstore_client::seal::is_envelope;
 use cfgstore_client::{Client, KeyDifference, KeyValue, Message, Range, cause};
 use cfgstore_common::printable;
 use cfgstore_documents::Value;
+use cfgstore_site::application::outranking;
 use serde::Serialize;
 use serde_json::json;
 
@@ -18,15 +19,16 @@ use crate::clients::seals;
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::prefixes::{check_prefix, is_open_ended};
+use crate::print::difference::{JsonDifference, counts};
+use crate::print::leased;
+use crate::print::secrets::for_log;
+use crate::print::show::Style;
 use crate::progress::Progress;
+use crate::steps::check::{Check, refuse_if};
+use crate::steps::proposal;
+use crate::steps::sealed;
+use crate::steps::wait::Waiter;
 use crate::value::to_line;
-use crate::views::check::{Check, refuse_if};
-use crate::views::difference::{JsonDifference, counts};
-use crate::views::sealed;
-use crate::views::secrets::for_log;
-use crate::views::show::Style;
-use crate::views::wait::Waiter;
-use crate::views::{leased, proposal};
 
 #[derive(Serialize)]
 struct Report {
@@ -63,7 +65,8 @@ pub async fn run(client: &Client, arguments: &Apply, output: &mut Output) -> Res
         source
             .documents
             .values()
-            .filter_map(|it| crate::dotenv::overridden(&it.file, &it.value)),
+            .filter_map(|it| outranking(&it.file, &it.value))
+            .map(|found| found.to_string()),
     );
     let range = Range::prefix(&arguments.prefix);
     let waiter = Waiter::prepare(client, &range, &arguments.wait).await?;

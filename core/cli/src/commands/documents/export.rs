@@ -19,10 +19,11 @@ use crate::failure::Failure;
 use crate::input::{is_json, single_document};
 use crate::output::Output;
 use crate::prefixes::{closed, is_promotion_list};
+use crate::print::leased;
 use crate::progress::Progress;
+use crate::steps::hints;
+use crate::steps::sealed::check_opened;
 use crate::value::{quoted, to_line};
-use crate::views::sealed::check_opened;
-use crate::views::{hints, leased};
 
 pub async fn run(client: &Client, arguments: &Export, output: &mut Output) -> Result<ExitCode, Failure> {
     let (dir, dotenv_name) = destination(arguments)?;

@@ -15,9 +15,9 @@ use cfgstore_promotion::{overlap, replay};
 use super::plan::Plan;
 use super::source::Source;
 use crate::failure::Failure;
-use crate::views::author::author_text;
-use crate::views::check::temporary_changes;
-use crate::views::sealed::Envelopes;
+use crate::print::author::author_text;
+use crate::steps::check::temporary_changes;
+use crate::steps::sealed::Envelopes;
 
 /// Each key costs a call, so only the most recently changed ones are examined.
 const MAX_KEYS: usize = 100;
@@ -95,7 +95,7 @@ pub async fn keep(
             continue;
         }
         if let (Ok(at), false) = (found, old == new || is_exported) {
-            crate::views::sealed::check_opened(&stored[at])?;
+            crate::steps::sealed::check_opened(&stored[at])?;
         }
         // A temporary value is no edit to keep, and its end would undo a file that agrees with it.
         let sale = temporary

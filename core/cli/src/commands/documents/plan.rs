@@ -13,8 +13,8 @@ use crate::clients::seals;
 use crate::failure::Failure;
 use crate::output::human_bytes;
 use crate::prefixes::is_promotion_list;
-use crate::views::sealed::Envelopes;
-use crate::views::secrets::{HIDDEN, HIDDEN_PLAINTEXT};
+use crate::print::secrets::{HIDDEN, HIDDEN_PLAINTEXT};
+use crate::steps::sealed::Envelopes;
 
 /// What an entry adds to a request besides its key and value, at most.
 const ENTRY_BYTES: usize = 24;

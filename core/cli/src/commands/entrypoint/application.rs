@@ -17,7 +17,7 @@ use super::{environment, start};
 use crate::arguments::Entrypoint;
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::views::program::report_start;
+use crate::steps::program::report_start;
 use crate::{stderr, sys, time};
 
 /// A worker that ends sooner has probably not got along with its values.

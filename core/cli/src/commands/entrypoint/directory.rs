@@ -10,8 +10,8 @@ use cfgstore_links::{Link, file};
 use cfgstore_os::{effective_user_id, group_id, replace_file, try_lock};
 
 use crate::failure::Failure;
-use crate::sys::host::glob;
-use crate::views::local::failed;
+use crate::steps::local::failed;
+use cfgstore_site::access::glob;
 
 /// Dropping it removes the directory, with the mirror and the data keys.
 pub struct Directory {

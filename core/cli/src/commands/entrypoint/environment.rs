@@ -15,6 +15,7 @@ use cfgstore_links::{
     CACHE_CONFIG, Facts, KEEP_CONFIG_CACHE, Link, Links, NO_CHILDREN, NO_RESTART, Outcome, Process, Program,
     Role, TOOL_PREFIX, decide, mark, tools,
 };
+use cfgstore_site::access::SiteReader;
 use cfgstore_usage::{Fingerprint, Record, Tag, Values};
 
 use crate::failure::Failure;
@@ -57,7 +58,12 @@ fn describe_blanked(file: &Path, variables: &Variables) -> Option<String> {
     let is_blanked = |(name, value): &(String, String)| {
         !value.is_empty() && variables.get(name).is_some_and(String::is_empty)
     };
-    let names = cfgstore_common::listed(assignments(file).into_iter().filter(is_blanked).map(|it| it.0));
+    let names = cfgstore_common::listed(
+        assignments(&SiteReader::default(), file)
+            .into_iter()
+            .filter(is_blanked)
+            .map(|it| it.0),
+    );
     (!names.is_empty()).then(|| format!("the stored {names} is empty, and hides the value in {}; if that is the right one, store it with `cfgctl env set`", file.display()))
 }
 
@@ -70,15 +76,16 @@ fn dotenv_problems(variables: &Variables, command: &[OsString]) -> impl Iterator
         .get("APP_ENV")
         .filter(|_| env::var_os("APP_ENV").is_none());
     let is_set = |name: &str| variables.contains_key(name) || env::var_os(name).is_some();
+    let reader = SiteReader::default();
     let displaced = places
         .clone()
-        .find_map(|it| displaced_by_laravel(it, app_env?, is_set));
+        .find_map(|it| displaced_by_laravel(&reader, it, app_env?, is_set));
     let blanked = places
         .clone()
         .find_map(|it| describe_blanked(&it.join(".env"), variables));
     displaced.into_iter().chain(blanked).chain(
         places
-            .find_map(|it| overwriting(it, |name| variables.contains_key(name)).pop())
+            .find_map(|it| overwriting(&reader, it, |name| variables.contains_key(name)).pop())
             .map(|it| it.sentence),
     )
 }

@@ -15,7 +15,7 @@ use cfgstore_usage::Records;
 use super::reader::{Found, PATIENCE, Reader};
 use crate::failure::Failure;
 use crate::input::read_file;
-use crate::views::local::failed;
+use crate::steps::local::failed;
 use crate::{stderr, time};
 
 pub struct OutageCopy {

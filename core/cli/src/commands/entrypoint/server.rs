@@ -14,8 +14,9 @@ use cfgstore_client::{Options, Secret};
 
 use super::volume;
 use crate::failure::Failure;
-use crate::sys::{self, host::Account, init};
-use crate::views::local::failed;
+use crate::steps::local::failed;
+use crate::sys::{self, init};
+use cfgstore_site::access::Account;
 
 const MIN_PAUSE: Duration = Duration::from_millis(250);
 const MAX_PAUSE: Duration = Duration::from_secs(30);

@@ -15,8 +15,8 @@ use super::server::{Server, Upstream};
 use super::volume::Volume;
 use crate::arguments::Connection;
 use crate::failure::Failure;
+use crate::steps::local::failed;
 use crate::sys::init::erase_variable;
-use crate::views::local::failed;
 use crate::{clients, stderr};
 
 /// With these variables, a program would bypass the agent or start another.

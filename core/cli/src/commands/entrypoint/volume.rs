@@ -10,12 +10,12 @@ use cfgstore_mirror::Snapshot;
 use cfgstore_os::data_dir::{
     AUTOSTART_LOCK, CONTAINER, LAST_COPY, LAST_KEYS, LAST_RIGHTS, LOCK, SET_ASIDE, check_room, role,
 };
-use cfgstore_os::{create_dirs, effective_user_id, replace_file, try_lock};
+use cfgstore_os::{create_dirs, effective_user_id, open_without_waiting, replace_file, try_lock};
 
 use crate::failure::Failure;
 use crate::stderr;
-use crate::sys::host::Account;
-use crate::views::local::failed;
+use crate::steps::local::failed;
+use cfgstore_site::access::{Account, is_fixed_by_root};
 
 /// Of the unused folders of other tokens, the newest stay for a rollback and for other services.
 const MAX_UNUSED: usize = 16;
@@ -86,6 +86,7 @@ impl Volume {
         }
         if let Some(php) = Account::named("www-data")
             && is_new
+            && is_fixed_by_root(&self.path)
             && chown(&self.path, Some(php.uid), Some(php.gid)).is_ok()
         {
             set_mode(0o700);
@@ -180,8 +181,9 @@ pub fn claim(dir: &Path) -> io::Result<Option<File>> {
         .write(true)
         .create(true)
         .mode(0o600)
-        .custom_flags(libc::O_NOFOLLOW);
+        .custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK);
     let claim = options.open(dir.join(AUTOSTART_LOCK))?;
-    let is_free = try_lock(&claim)? && File::open(dir.join(LOCK)).map_or(Ok(true), |it| try_lock(&it))?;
+    let is_free =
+        try_lock(&claim)? && open_without_waiting(&dir.join(LOCK)).map_or(Ok(true), |it| try_lock(&it))?;
     Ok(is_free.then_some(claim))
 }

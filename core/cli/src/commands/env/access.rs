@@ -1,7 +1,5 @@
 //! `cfgctl env grant`, `revoke` and `access`.
 
-use std::collections::BTreeSet;
-
 use cfgstore_client::environment::Name;
 use cfgstore_client::{Client, ErrorKind, cause};
 use cfgstore_common::listed;
@@ -14,8 +12,9 @@ use crate::arguments::env::Grants;
 use crate::failure::Failure;
 use crate::joined::Joined;
 use crate::output::Output;
-use crate::views::host_server::HostServer;
-use crate::views::{check, tokens};
+use crate::print::tokens;
+use crate::steps::check;
+use cfgstore_site::host_server::HostServer;
 
 /// Who may do what, as a table and as JSON.
 #[derive(Default)]
@@ -187,7 +186,7 @@ pub async fn list(client: &Client, environment: &Name, output: &mut Output) -> R
     }
     listing.print(client, output).await?;
     if let Some(server) = HostServer::of(client.options()).await {
-        for warning in server.warnings(&readable_links(), &BTreeSet::new(), Some(environment)) {
+        for warning in server.exposures_of(environment, &readable_links()) {
             output.warn(&format!("warning: {warning}"));
         }
     }

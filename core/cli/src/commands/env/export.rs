@@ -4,7 +4,6 @@ mod outage_copy;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IsTerminal};
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use cfgstore_check::is_secret_variable;
@@ -19,10 +18,10 @@ use serde_json::json;
 use super::reading::Reading;
 use crate::arguments::env::ExportVariables;
 use crate::failure::Failure;
-use crate::input::read_file;
 use crate::output::Output;
-use crate::views::check;
-use crate::views::local::failed;
+use crate::steps::check;
+use crate::steps::local::failed;
+use cfgstore_site::application::Destination;
 
 pub async fn run(client: &Client, arguments: &ExportVariables, output: &mut Output) -> Result<(), Failure> {
     if arguments.outage_copy {
@@ -87,12 +86,14 @@ pub async fn run(client: &Client, arguments: &ExportVariables, output: &mut Outp
     }
     match arguments.file.as_deref().filter(|it| *it != Path::new("-")) {
         Some(path) => {
-            if path.is_file() {
-                check_replaceable(path, &values, dialect)?;
-            }
-            save(path, &file, arguments.force).map_err(|error| {
+            let unwritable = |error: io::Error| {
                 Failure::invalid(cause!("cannot write {}", path.display()).because(error.to_string()))
-            })?;
+            };
+            let destination = Destination::of(path).map_err(unwritable)?;
+            if destination.exists {
+                check_replaceable(path, &destination, &values, dialect)?;
+            }
+            save(&destination, &file, arguments.force).map_err(unwritable)?;
             output.print(
                 format!("{} variables in {}", values.len(), path.display()),
                 json!({ "count": values.len(), "omitted": omitted }),
@@ -110,7 +111,8 @@ fn write_copy(copy: &ExportedCopy, arguments: &ExportVariables, output: &mut Out
     let (text, count) = (copy.encode(), copy.variables.len());
     match arguments.file.as_deref().filter(|it| *it != Path::new("-")) {
         Some(path) => {
-            save(path, &text, arguments.force).map_err(failed(path))?;
+            let destination = Destination::of(path).map_err(failed(path))?;
+            save(&destination, &text, arguments.force).map_err(failed(path))?;
             output.print(
                 format!("{count} variables in {}", path.display()),
                 json!({ "count": count, "revision": copy.revision }),
@@ -145,10 +147,11 @@ fn unwritable(name: &str, dialect: Dialect) -> Failure {
 /// An import leaves some variables in the file, which may have their only copy.
 fn check_replaceable(
     path: &Path,
+    destination: &Destination,
     values: &BTreeMap<String, String>,
     dialect: Dialect,
 ) -> Result<(), Failure> {
-    let (read, path) = (read_file(path, MAX_FILE_BYTES), path.display());
+    let (read, path) = (destination.read(MAX_FILE_BYTES), path.display());
     let bytes = read.map_err(|it| Failure::invalid(cause!("cannot read {path}").because(it.to_string())))?;
     let dialects = [dialect, Dialect::Phpdotenv, Dialect::Symfony];
     let Some(entries) = dialects.into_iter().find_map(|it| env_entries(&bytes, it).ok()) else {
@@ -170,24 +173,15 @@ fn check_replaceable(
     )))
 }
 
-fn save(path: &Path, file: &str, replaces: bool) -> io::Result<()> {
-    // Deployments link .env to a shared file, which is the one to replace.
-    let path = path.canonicalize().unwrap_or(path.to_owned());
-    match path.symlink_metadata() {
-        Ok(old) if !old.is_file() => Err(io::Error::other("it is not a regular file")),
-        Ok(_) if !replaces => Err(io::Error::other("it exists; add --force")),
-        old => {
-            // PHP may be able to read the old file only because everybody can.
-            let is_public = old.is_ok_and(|it| it.mode() & 0o004 != 0);
-            check::print(
-                is_public
-                    .then(|| format!("{} stays readable for all users of this machine", path.display()))
-                    .as_slice(),
-            );
-            cfgstore_os::write_files([(&*path, file.as_bytes(), if is_public { 0o644 } else { 0o600 })])
-                .map_err(|it| it.1)
-        }
+fn save(destination: &Destination, content: &str, replaces: bool) -> io::Result<()> {
+    if destination.exists && !replaces {
+        return Err(io::Error::other("it exists; add --force"));
     }
+    if destination.is_public {
+        let file = destination.real.display();
+        check::print(&[format!("{file} stays readable for all users of this machine")]);
+    }
+    destination.write(content)
 }
 
 /// Most readers know only the variables of earlier lines. The references have been resolved, so they have no cycle.

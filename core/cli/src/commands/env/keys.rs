@@ -115,7 +115,7 @@ fn save(file: &Path, content: &str) -> Result<(), Failure> {
     } else if file.is_file() && read_recovery_key(file).is_ok_and(|it| *it.to_text() == content) {
         return Ok(());
     }
-    let written = StagedFile::new(file, 0o600).and_then(|mut staged| {
+    let written = StagedFile::fresh(file, 0o600).and_then(|mut staged| {
         if file.symlink_metadata().is_ok() {
             return Err(ErrorKind::AlreadyExists.into());
         }

@@ -16,28 +16,22 @@ use cfgstore_local::environment::Variables;
 use cfgstore_saved::{Folder, Overrides, SealedOverrides};
 use serde_json::json;
 
-use super::reading::no_copy;
 use super::variables::{assignments, require};
 use crate::arguments::Connection;
 use crate::arguments::env::Override;
 use crate::failure::{Failure, is_outage};
 use crate::output::Output;
+use crate::steps::check;
 use crate::time::seconds;
-use crate::views::check;
-use crate::views::host_copy::with_source;
-use crate::views::links::{Examiner, knows_new_options, running};
-use crate::views::usage::HostUsage;
 use crate::{clients, stderr};
+use cfgstore_site::host_server::{no_copy, with_source};
+use cfgstore_site::link::{HostUsage, running};
+use cfgstore_site::php::Php;
 
 /// Running processes obey the file after this time. Their clock is coarse.
 const READ_TIME: Duration = Duration::from_millis(CHECK_EVERY_MS + 20);
 
-pub fn run(
-    connection: &Connection,
-    arguments: &Override,
-    examiner: Examiner,
-    output: &mut Output,
-) -> Result<(), Failure> {
+pub fn run(connection: &Connection, arguments: &Override, output: &mut Output) -> Result<(), Failure> {
     let (environment, options) = (&arguments.environment, clients::options(connection, false)?);
     let paths = with_source(options.clone(), |it| it.host_paths()).ok_or_else(|| no_copy(environment))?;
     if !arguments.remove && arguments.variables.is_empty() {
@@ -73,7 +67,7 @@ pub fn run(
         }
     }
     if !arguments.remove {
-        check::print(&too_old(examiner, seconds(connection.timeout)));
+        check::print(&too_old(seconds(connection.timeout)));
         if !output.is_json() {
             stderr::hint(&format!(
                 "repeat this on each host. Later, store the values with `cfgctl env set`, and run `sudo cfgctl env override {environment} --remove`"
@@ -234,16 +228,9 @@ fn warn_of_return(options: &Options, paths: &HostPaths, environment: &Name, remo
     }
 }
 
-fn too_old(examiner: Examiner, timeout: Duration) -> Vec<String> {
-    let mut programs = (examiner.servers)(None, timeout);
-    programs.extend((examiner.command_line)("php".as_ref(), &[], timeout));
-    programs.retain(|it| {
-        it.lacks_new_options
-            || it
-                .version
-                .as_ref()
-                .is_some_and(|version| !knows_new_options(version))
-    });
+fn too_old(timeout: Duration) -> Vec<String> {
+    let mut programs = Php::all(timeout);
+    programs.retain(Php::is_outdated);
     programs.iter().map(|it| format!("{} has an extension that is too old for overrides, and keeps the stored values; upgrade and restart it", it.name)).collect()
 }
 

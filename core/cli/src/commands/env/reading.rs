@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 
 use cfgstore_client::environment::{Name, Text};
 use cfgstore_client::environments::Variables;
-use cfgstore_client::{Client, Error, ErrorKind, Options, Result, cause};
+use cfgstore_client::{Client, Error, Options, Result};
 use cfgstore_common::listed;
 use cfgstore_local::environment::{self as local, Basis};
 
 use crate::failure::is_outage;
-use crate::views::check;
-use crate::views::host_copy::with_source;
+use crate::steps::check;
+use cfgstore_site::host_server::{no_copy, with_source};
 
 pub struct Reading<'a> {
     pub stored: Variables,
@@ -89,14 +89,6 @@ pub fn name_the_override(error: Error) -> Error {
         true => error.with_hint("`sudo cfgctl env override` changes one host without the store; `cfgctl doctor` looks for the cause"),
         false => error,
     }
-}
-
-pub fn no_copy(environment: &Name) -> Error {
-    let message = cause!("this host has no copy of {environment} that this user may read");
-    Error::new(
-        ErrorKind::Unavailable,
-        message.hint("compare the name with `cfgctl env links`, and use sudo"),
-    )
 }
 
 pub fn read_host(options: &Options, environment: &Name) -> Result<(local::Variables, Basis)> {

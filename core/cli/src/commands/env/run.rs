@@ -23,9 +23,9 @@ use super::reading::{has_overrides, read_host, warn_of_overrides};
 use crate::arguments::Running;
 use crate::failure::{Failure, is_outage};
 use crate::output::Output;
-use crate::views::host_copy::HostCopy;
-use crate::views::program::{Program, report_start};
-use crate::views::restart::Environment;
+use crate::steps::host_copy::HostCopy;
+use crate::steps::program::{Program, report_start};
+use crate::steps::restart::Environment;
 use recording::Recording;
 
 pub async fn run(

@@ -18,10 +18,12 @@ use crate::clients;
 use crate::failure::{Failure, is_outage};
 use crate::joined::Joined;
 use crate::output::Output;
+use crate::print::env::usage_json;
+use crate::steps::hosts::cell;
 use crate::time::seconds;
-use crate::views::hosts::cell;
-use crate::views::links::{Examiner, running};
-use crate::views::usage::{HostUsage, environment_of, php_of_host, to_json, without_extension};
+use cfgstore_site::link::{HostUsage, environment_of, obstacles_of, running};
+use cfgstore_site::php::Php;
+use cfgstore_site::wording::without_extension;
 
 const PAUSE: Duration = Duration::from_millis(500);
 /// A host reports on a change within this time.
@@ -30,12 +32,7 @@ const ARRIVAL_TIME: Duration = Duration::from_secs(5);
 const QUIET_TIME: Duration = Duration::from_secs(10);
 const UNSEEN: &str = "Not seen: exported copies, other programs that a script or a container has started, and PHP without the extension, unless you ask with sudo on its host.";
 
-pub async fn run(
-    connection: &Connection,
-    arguments: &Status,
-    examiner: Examiner,
-    output: &mut Output,
-) -> Result<(), Failure> {
+pub async fn run(connection: &Connection, arguments: &Status, output: &mut Output) -> Result<(), Failure> {
     let (name, client, began) = (
         &arguments.environment,
         clients::connect(connection)?,
@@ -54,7 +51,7 @@ pub async fn run(
     let mut examined: Option<Instant> = None;
     loop {
         if examined.is_none_or(|it| it.elapsed() > ARRIVAL_TIME) {
-            local = examine_host(connection, name, examiner)?;
+            local = examine_host(connection, name)?;
             examined = Some(Instant::now());
         }
         let waited = began.elapsed();
@@ -120,11 +117,7 @@ fn explain(error: Error) -> Error {
 }
 
 /// Returns what the server of this host cannot see.
-fn examine_host(
-    connection: &Connection,
-    name: &Name,
-    examiner: Examiner,
-) -> Result<Vec<UsageFinding>, Failure> {
+fn examine_host(connection: &Connection, name: &Name) -> Result<Vec<UsageFinding>, Failure> {
     let all = Links::new(readable_links());
     let own = Vec::from_iter(
         all.lines()
@@ -134,8 +127,12 @@ fn examine_host(
     if own.is_empty() {
         return Ok(Vec::new());
     }
-    let programs = php_of_host(examiner, seconds(connection.timeout));
-    let mut findings = Vec::from_iter(own.iter().flat_map(|it| without_extension(&programs, it)));
+    let programs = Php::all(seconds(connection.timeout));
+    let mut findings = Vec::new();
+    for link in own {
+        let obstacles = obstacles_of(&programs, link).into_iter();
+        findings.extend(obstacles.map(|obstacle| without_extension(&link.directory, obstacle)));
+    }
     if let Some(usage) = HostUsage::find(&clients::options(connection, false)?, &running(&all)) {
         findings.extend(usage.unreported(name));
     }
@@ -201,7 +198,7 @@ fn print(
 ) -> Result<(), Failure> {
     if output.is_json() {
         let host = |it: &EnvironmentOnHost| {
-            let findings = Vec::from_iter(it.findings.iter().map(to_json));
+            let findings = Vec::from_iter(it.findings.iter().map(usage_json));
             json!({"name": it.name, "container": it.container, "data_dir": it.data_dir, "state": it.state, "current_processes": it.current, "findings": findings})
         };
         let hosts = Vec::from_iter(status.hosts.iter().map(host));

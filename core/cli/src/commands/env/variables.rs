@@ -22,8 +22,8 @@ use crate::failure::Failure;
 use crate::input::Input;
 use crate::output::Output;
 use crate::question::{confirm, is_interactive};
-use crate::views::check::{self, unless_refused};
-use crate::views::siblings;
+use crate::steps::check::{self, unless_refused};
+use crate::steps::siblings;
 use crate::{security, stderr};
 
 pub async fn run(client: &Client, command: VariablesCommand, output: &mut Output) -> Result<(), Failure> {

@@ -17,11 +17,11 @@ use super::access::warn_of_inheritance;
 use crate::arguments::env::Writing;
 use crate::failure::Failure;
 use crate::output::Output;
+use crate::print::change_set::text::warn_of_timelines;
 use crate::stderr;
-use crate::views::change_set::text::warn_of_timelines;
-use crate::views::check::{self, Check};
-use crate::views::hosts::discover;
-use crate::views::wait::Waiter;
+use crate::steps::check::{self, Check};
+use crate::steps::hosts::discover;
+use crate::steps::wait::Waiter;
 
 /// Writes the variables of `request`, whose other fields the arguments supply. `sources` names each variable's file.
 pub async fn write(

@@ -16,8 +16,8 @@ use crate::failure::Failure;
 use crate::input::Input;
 use crate::output::Output;
 use crate::stderr;
-use crate::views::check::Check;
-use crate::views::{proposal, sealed};
+use crate::steps::check::Check;
+use crate::steps::{proposal, sealed};
 
 pub async fn run(
     client: &Client,

@@ -15,9 +15,9 @@ use crate::clients::seals;
 use crate::failure::Failure;
 use crate::input::Input;
 use crate::output::Output;
+use crate::steps::check::Check;
+use crate::steps::proposal;
 use crate::value;
-use crate::views::check::Check;
-use crate::views::proposal;
 
 /// Deeper references are a cycle, or exceed the depth of a flag.
 const MAX_NESTING: usize = 64;

@@ -8,11 +8,11 @@ use serde_json::value::RawValue;
 
 use crate::failure::Failure;
 use crate::output::Output;
+use crate::print::author::{JsonAuthor, author_text};
+use crate::print::show::shown;
+use crate::steps::hints;
 use crate::time::utc;
 use crate::value::{to_json, to_line};
-use crate::views::author::{JsonAuthor, author_text};
-use crate::views::hints;
-use crate::views::show::shown;
 
 /// JSON output for one leaf. `change` is null if the change was pruned.
 #[derive(Serialize)]

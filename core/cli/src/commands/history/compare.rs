@@ -10,13 +10,13 @@ use crate::arguments::{Diff, Intent, Rollback};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::prefixes::{check_prefix, is_open_ended};
+use crate::print::difference::{JsonDifference, counts};
+use crate::print::leased;
+use crate::print::secrets::for_log;
+use crate::print::show::Style;
+use crate::steps::check::{Check, temporary, unless_refused};
+use crate::steps::proposal::report_proposed;
 use crate::value::to_line;
-use crate::views::check::{Check, temporary, unless_refused};
-use crate::views::difference::{JsonDifference, counts};
-use crate::views::leased;
-use crate::views::proposal::report_proposed;
-use crate::views::secrets::for_log;
-use crate::views::show::Style;
 
 /// JSON output of `diff`.
 #[derive(Serialize)]
@@ -124,7 +124,7 @@ pub async fn rollback(
         let set = check.write(client.propose_rollback(&range, *to, comment)).await?;
         let changes = Vec::from_iter(set.differences.iter().map(|it| it.change.clone()));
         if preview.is_err() {
-            crate::views::proposal::check(client, &set, false)
+            crate::steps::proposal::check(client, &set, false)
                 .report()
                 .await?;
         }

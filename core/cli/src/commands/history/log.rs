@@ -8,12 +8,12 @@ use super::{range, warn_if_unknown};
 use crate::arguments::{History, Log};
 use crate::failure::Failure;
 use crate::output::Output;
+use crate::print::author::{JsonAuthor, author_text};
+use crate::print::difference::JsonDifference;
+use crate::print::secrets::mask_history;
+use crate::print::show::Style;
 use crate::time::{Since, utc};
 use crate::value::to_line;
-use crate::views::author::{JsonAuthor, author_text};
-use crate::views::difference::JsonDifference;
-use crate::views::secrets::mask_history;
-use crate::views::show::Style;
 
 #[derive(Serialize)]
 struct JsonChange<'a> {

@@ -7,10 +7,10 @@ use cfgstore_client::{Client, Error, ErrorKind, PathOptions};
 use crate::arguments::{Intent, PathWrite};
 use crate::failure::Failure;
 use crate::output::Output;
+use crate::steps::check::Check;
+use crate::steps::paths::Reader;
+use crate::steps::proposal;
 use crate::value;
-use crate::views::check::Check;
-use crate::views::paths::Reader;
-use crate::views::proposal;
 
 /// Sets a path to the value of an argument, or removes it.
 pub async fn write(

@@ -14,7 +14,7 @@ use crate::failure::Failure;
 use crate::output::Output;
 use crate::prefixes::is_server_key;
 use crate::progress::Progress;
-use crate::views::check::unless_refused;
+use crate::steps::check::unless_refused;
 
 /// Number of keys per request.
 const PAGE_KEYS: u32 = 200;

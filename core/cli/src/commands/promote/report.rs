@@ -9,10 +9,10 @@ use serde_json::{Value, json};
 use super::sides::Sides;
 use crate::failure::Failure;
 use crate::output::Output;
+use crate::print::difference::{JsonDifference, counts};
+use crate::print::secrets::{HIDDEN, for_log};
+use crate::print::show::Style;
 use crate::value::to_line;
-use crate::views::difference::{JsonDifference, counts};
-use crate::views::secrets::{HIDDEN, for_log};
-use crate::views::show::Style;
 
 #[derive(Serialize)]
 struct Report {

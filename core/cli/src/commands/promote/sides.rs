@@ -15,7 +15,7 @@ use crate::clients::{connect_as_stored, live_keyring, options_for};
 use crate::failure::Failure;
 use crate::prefixes::closed;
 use crate::security;
-use crate::views::sealed;
+use crate::steps::sealed;
 
 type Keyring = Option<Arc<LiveKeyring>>;
 

@@ -11,11 +11,11 @@ use super::text;
 use crate::arguments::Follow;
 use crate::failure::Failure;
 use crate::output::Output;
+use crate::print::author::author_text;
+use crate::print::change_set::json::Summary;
+use crate::print::change_set::text::position;
 use crate::signals::Signals;
 use crate::time::{now, utc};
-use crate::views::author::author_text;
-use crate::views::change_set::json::Summary;
-use crate::views::change_set::text::position;
 
 /// Counts and verdicts are no keys, so there is nothing to watch.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);

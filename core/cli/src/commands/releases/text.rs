@@ -9,8 +9,8 @@ use cfgstore_common::printable;
 use cfgstore_releases::Share;
 
 use crate::output::Output;
+use crate::print::change_set::text::{keys_text, position, title};
 use crate::time::{duration_text, utc};
-use crate::views::change_set::text::{keys_text, position, title};
 
 /// Returns the judge's sentence, or why the release has ended.
 pub fn reason(set: &ChangeSet) -> &str {

@@ -10,8 +10,8 @@ use crate::arguments::Connection;
 use crate::arguments::env::ImportVariables;
 use crate::clients::connect_with_keyring;
 use crate::failure::Failure;
-use crate::views::check::unless_refused;
-use crate::views::sealed::check_opened;
+use crate::steps::check::unless_refused;
+use crate::steps::sealed::check_opened;
 
 /// Reads the named documents, or else the usual ones that exist.
 pub async fn read(

@@ -7,8 +7,8 @@ use cfgstore_client::environment::Name;
 use cfgstore_links::Role;
 use cfgstore_usage::{Fingerprint, Record, Tag, Values};
 
-use crate::views::host_copy::with_source;
-use crate::views::restart::Environment;
+use crate::steps::restart::Environment;
+use cfgstore_site::host_server::with_source;
 
 pub struct Recording {
     /// `None` on a machine without a server.

@@ -1,0 +1,168 @@
+//! Reports on the links of this host: whether they work, keep their sites private, and have their caches.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use cfgstore_client::Options;
+use cfgstore_config_cache::State;
+use cfgstore_links::dotenv::IGNORED_ADVICE;
+use cfgstore_links::{Link, file};
+use cfgstore_site::host_server::HostServer;
+use cfgstore_site::link::{self, HostUsage, LinkHealth, LinksFile, ListedUser, Verdict, environment_of};
+use cfgstore_site::php::{HostPhp, knows_new_options};
+use cfgstore_site::wording::{AS_ROOT, ignores_cache_config, list_paths};
+
+use super::finding::{Check, Level, Report};
+
+const IF_CONCERNED: &str = "correct that if it concerns this application";
+
+pub fn examine_links(php: &HostPhp, options: Option<&Options>, timeout: Duration, report: &mut Report) {
+    let all = match LinksFile::read() {
+        Ok(all) if all.is_empty() => return,
+        Ok(all) => all,
+        // A closed directory may hold only the keys of a member.
+        Err(_) if !file::path().exists() => return,
+        Err(error) => return report.problem(Check::Php, error.message, "until then, every PHP script fails"),
+    };
+
+    let commands = link::running(&all);
+    for (link, health) in all
+        .lines()
+        .iter()
+        .zip(link::examine_links(&all, php, &commands, timeout))
+    {
+        match health {
+            LinkHealth::Examined(verdict) => add_verdict(link, &verdict, report),
+            LinkHealth::ForOtherUsers => {
+                let message = format!("the link of {} is for other users", link.directory.display());
+                report.unexamined(Check::Php, message, AS_ROOT);
+            }
+        }
+    }
+
+    let Some(usage) = options.and_then(|options| HostUsage::find(options, &commands)) else {
+        return;
+    };
+    for name in BTreeSet::from_iter(all.lines().iter().filter_map(environment_of)) {
+        for finding in usage.findings(&name, all.lines()) {
+            report.warning(
+                Check::Php,
+                format!("{name}: {}", finding.message),
+                &finding.next_step,
+            );
+        }
+    }
+}
+
+fn add_verdict(link: &Link, verdict: &Verdict, report: &mut Report) {
+    let about = |finding| format!("link of {}: {finding}", link.directory.display());
+    // While one program works, the others may serve other sites.
+    let level_of_failure = if verdict.working.is_empty() {
+        Level::Problem
+    } else {
+        Level::Warning
+    };
+
+    for finding in &verdict.working {
+        report.ok(Check::Php, about(finding));
+    }
+    for (findings, level, remedy) in [
+        (&verdict.notes, Level::Warning, "see docs/incident.md"),
+        (&verdict.ignored, Level::Warning, IGNORED_ADVICE),
+        (&verdict.failing, level_of_failure, IF_CONCERNED),
+        (&verdict.warnings, Level::Warning, IF_CONCERNED),
+    ] {
+        for finding in findings {
+            report.add(level, Check::Php, about(finding), remedy);
+        }
+    }
+}
+
+pub fn examine_privacy(server: &HostServer, php: &HostPhp, report: &mut Report) {
+    let links = file::readable_links();
+    for exposure in server.exposures(&links, &php.pool_users()) {
+        let remedy = exposure.remedy();
+        report.add_with_commands(
+            Level::Warning,
+            Check::Permissions,
+            exposure.cause(),
+            &remedy,
+            exposure.commands(),
+        );
+    }
+
+    if let Some(status) = &server.status
+        && !status.site_users_error.is_empty()
+    {
+        let message = format!(
+            "cfgstored has not applied the links' unix users: {}",
+            status.site_users_error
+        );
+        report.warning(Check::Permissions, message, "see the server's log");
+    }
+
+    for entry in link::stale_users(server, &links) {
+        let (message, remedy) = match entry {
+            ListedUser::WithoutLink(user) => (
+                format!(
+                    "the user {} can read {}, although no link names it",
+                    user.name, user.environment
+                ),
+                format!("delete its line in {}", server.paths.site_users().display()),
+            ),
+            ListedUser::Renumbered(user) => (
+                format!(
+                    "the id {} can read {}, but no longer belongs to the user {}",
+                    user.uid, user.environment, user.name
+                ),
+                format!(
+                    "repeat `cfgctl env link`, with --no-unix-user {} if that user is gone",
+                    user.name
+                ),
+            ),
+        };
+        report.warning(Check::Permissions, message, &remedy);
+    }
+}
+
+pub fn examine_caches(php: &HostPhp, report: &mut Report) {
+    let caches = link::linked_caches(&php.programs);
+    if caches.is_empty() {
+        return;
+    }
+
+    // Web servers use the cache, and the command line asks for it.
+    let old_servers = php.servers.iter().filter(|server| server.lacks_new_options());
+    let old_command_line = php.version.iter().filter(|version| !knows_new_options(version));
+    for name in old_servers
+        .map(|server| server.process.name.as_str())
+        .chain(old_command_line.map(|_| "php"))
+    {
+        report.warning(Check::Php, ignores_cache_config(name), "upgrade and restart it");
+    }
+
+    for cache in caches {
+        let owner = cache
+            .pool
+            .unwrap_or_else(|| format!("link of {}", cache.link.directory.display()));
+        if !cache.on_disk.is_empty() {
+            let files = list_paths(&cache.on_disk);
+            report.warning(
+                Check::Php,
+                format!("{owner}: Laravel's configuration from before the link is still in {files}, with its secrets"),
+                "run `php artisan config:cache` in each of these releases, as the site's user",
+            );
+        }
+
+        for found in cache.reports {
+            let message = format!("{owner}: Laravel's configuration is {}", found.text);
+            let hint = found.hint.unwrap_or_default();
+            match found.state {
+                State::Pending if !hint.is_empty() => report.unexamined(Check::Php, message, &hint),
+                State::Cached | State::Pending => report.ok(Check::Php, message),
+                State::Off | State::Failed => report.warning(Check::Php, message, &hint),
+                State::Unknown => report.unexamined(Check::Php, message, &hint),
+            }
+        }
+    }
+}

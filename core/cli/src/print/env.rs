@@ -1,0 +1,23 @@
+//! The output of the commands that move, link and explain a site.
+
+pub mod clean;
+pub mod explain;
+pub mod links;
+pub mod setup;
+
+use cfgstore_join::pb::UsageFinding;
+use serde_json::json;
+
+pub fn usage_json(finding: &UsageFinding) -> serde_json::Value {
+    json!({
+        "state": finding.state,
+        "cause": finding.cause,
+        "message": finding.message,
+        "next_step": finding.next_step,
+        "processes": finding.processes,
+    })
+}
+
+fn sentences(findings: &[impl ToString]) -> Vec<String> {
+    findings.iter().map(ToString::to_string).collect()
+}

@@ -1,0 +1,66 @@
+//! What `cfgctl env clean` removes and keeps.
+
+use std::collections::BTreeMap;
+
+use cfgstore_site::clean::{Cleaning, Dotenv, Kept};
+use serde_json::json;
+
+use crate::failure::Failure;
+use crate::output::Output;
+
+const NAMES_PER_LINE: usize = 5;
+
+pub fn plan(cleaning: &Cleaning<'_>, output: &mut Output) -> Result<(), Failure> {
+    let caches = Vec::from_iter(cleaning.caches().iter().map(|cache| cache.display().to_string()));
+    let mut lines = Vec::from_iter(cleaning.files.iter().flat_map(lines_of));
+    lines.extend(
+        caches
+            .iter()
+            .map(|cache| format!("{cache}\n  remove  this unused cache, which has the secrets")),
+    );
+
+    let object = |file: &Dotenv| {
+        json!({
+            "file": file.real().to_string_lossy(),
+            "removed": file.removed(),
+            "kept": Vec::from_iter(kept_by_reason(file).into_values().flatten()),
+            "spared": file.spared.as_ref().map(ToString::to_string),
+        })
+    };
+    let files = Vec::from_iter(cleaning.files.iter().map(object));
+    output.print(lines.join("\n"), json!({"files": files, "caches": caches}))
+}
+
+fn kept_by_reason(file: &Dotenv) -> BTreeMap<Kept, Vec<&str>> {
+    let mut kept = BTreeMap::<Kept, Vec<&str>>::new();
+    for (name, reason) in &file.names {
+        if let Some(reason) = reason {
+            kept.entry(*reason).or_default().push(name);
+        }
+    }
+    kept
+}
+
+fn lines_of(file: &Dotenv) -> Vec<String> {
+    let path = file.real().display();
+    if let Some(reason) = &file.spared {
+        return vec![format!("{path} stays, because {reason}")];
+    }
+
+    let mut lines = vec![path.to_string()];
+    for names in file.removed().chunks(NAMES_PER_LINE) {
+        lines.push(format!("  remove  {}", names.join(" ")));
+    }
+    for (reason, names) in kept_by_reason(file) {
+        lines.push(format!("  keep    {}, because {reason}", names.join(" ")));
+    }
+    lines
+}
+
+/// Reminds of the readers that no check can find.
+pub fn other_readers(output: &mut Output) -> Result<(), Failure> {
+    if !output.is_json() {
+        output.line("Tests, tools that the link does not name, programs other than PHP, and unlinked applications or hosts that share these files lose these lines, so give tests their own values, such as Laravel's APP_KEY. The application's own backups keep the old files.")?;
+    }
+    Ok(())
+}

@@ -1,0 +1,123 @@
+//! The answer of `cfgctl env explain`.
+
+use cfgstore_common::listed;
+use cfgstore_site::explain::{Answer, Gets, Ignored, Origin, Source, Variable};
+
+use crate::failure::Failure;
+use crate::output::Output;
+
+/// A title and its text.
+type Row<'a> = (&'a str, String);
+
+pub fn answer(answer: &Answer, output: &mut Output) -> Result<(), Failure> {
+    if output.is_json() {
+        return Ok(output.json(answer)?);
+    }
+
+    let mut rows = vec![
+        ("program", answer.program.clone()),
+        ("link", answer.link.as_ref().map_or("none".into(), origin)),
+        (
+            "variables",
+            format!("{}, because {}", outcome(answer), answer.because),
+        ),
+    ];
+    rows.extend(match &answer.variable {
+        Some(variable) => rows_of_variable(answer, variable),
+        None => rows_of_all(answer),
+    });
+
+    for report in &answer.cache_config {
+        let hint = report.hint.as_ref().map(|hint| format!("; {hint}"));
+        rows.push(("config", format!("{}{}", report.text, hint.unwrap_or_default())));
+    }
+    rows.extend(answer.notes.iter().map(|note| ("note", note.to_string())));
+    rows.extend(
+        answer
+            .to_change
+            .as_ref()
+            .map(|remedy| ("to change", remedy.to_string())),
+    );
+    Ok(output.table("", rows.into_iter().map(|(title, text)| [title.to_owned(), text]))?)
+}
+
+fn origin(origin: &Origin) -> String {
+    let target = format!("{} {}", origin.environment, origin.options.join(" "));
+    match origin.file.as_ref().zip(origin.line) {
+        Some((file, line)) => format!("{} = {}  ({file}:{line})", origin.directory, target.trim()),
+        None => format!("{}  (cfgstore.environment)", target.trim()),
+    }
+}
+
+fn outcome(answer: &Answer) -> String {
+    let environment = answer.environment.as_deref().unwrap_or_default();
+    match answer.outcome {
+        Gets::Variables => format!("from {environment}"),
+        Gets::None => "none".into(),
+        Gets::Documents => format!("from {}", answer.documents.as_deref().unwrap_or_default()),
+        Gets::Inherited => "inherited".into(),
+        Gets::Fails => "none, and it fails".into(),
+        Gets::Unknown if environment.is_empty() => "not known yet".into(),
+        Gets::Unknown => format!("from {environment} if PHP can read it"),
+    }
+}
+
+fn rows_of_all(answer: &Answer) -> Vec<Row<'_>> {
+    let files = answer.files.join(" and ");
+    let mut rows = Vec::new();
+    if answer.outcome == Gets::None && !files.is_empty() {
+        rows.push(("instead", files.clone()));
+    }
+
+    for (title, names, rest) in [
+        ("stored", &answer.names, ""),
+        ("shell", &answer.from_shell, ", where the shell's value wins"),
+        ("files", &answer.from_files, &format!(", only in {files}")),
+        ("differing", &answer.differing, ""),
+        ("missing", &answer.missing, ""),
+        ("not compared", &answer.not_compared, ""),
+    ] {
+        if !names.is_empty() {
+            rows.push((title, format!("{}{rest}", listed(names.clone()))));
+        }
+    }
+    for Ignored { file, names } in &answer.ignored {
+        rows.push((
+            "ignored",
+            format!("{} in {file}, because the stored value differs", names.join(", ")),
+        ));
+    }
+    rows
+}
+
+fn rows_of_variable<'a>(answer: &Answer, Variable { name, sources }: &'a Variable) -> Vec<Row<'a>> {
+    if sources.is_empty() {
+        return vec![(name, "none of the examined sources has it".into())];
+    }
+    let has_unread_environment =
+        answer.environment.is_some() && answer.names.is_empty() && answer.from_shell.is_empty();
+    let is_uncertain = answer.outcome == Gets::Unknown || has_unread_environment;
+
+    let row = |(index, source): (usize, &Source)| {
+        let value = match (&source.value, source.equals_stored) {
+            (Some(value), _) => format!(": {value}"),
+            (None, Some(true)) => ": the stored value".into(),
+            (None, Some(false)) => ": not the stored value".into(),
+            (None, None) if !is_uncertain && answer.environment.as_ref() == Some(&source.source) => {
+                ": a secret".into()
+            }
+            (None, None) => String::new(),
+        };
+        let title = if index == 0 { name.as_str() } else { "" };
+        let effect = match index {
+            _ if is_uncertain => "may be used",
+            0 => "used",
+            _ => "ignored",
+        };
+        (
+            title,
+            format!("{}. {}{value} ({effect})", index + 1, source.source),
+        )
+    };
+    sources.iter().enumerate().map(row).collect()
+}

@@ -1,0 +1,184 @@
+//! `cfgctl env link`, `unlink` and `links`.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+use cfgstore_common::listed;
+use cfgstore_join::pb::UsageFinding;
+use cfgstore_links::Link;
+use cfgstore_site::link::{Made, Refused, Unlinked};
+use cfgstore_site::wording::list_paths;
+use serde_json::json;
+
+use super::{sentences, usage_json};
+use crate::failure::Failure;
+use crate::output::Output;
+
+/// `covered` has the copies that each new link covers. The text names them only with `names_copies`.
+pub fn linked(
+    made: &Made,
+    covered: &[Vec<PathBuf>],
+    names_copies: bool,
+    output: &mut Output,
+) -> Result<(), Failure> {
+    let links = &made.lines.new;
+    let mut lines = Vec::new();
+    for (link, copies) in links.iter().zip(covered) {
+        let earlier = made.lines.predecessor(link).map(Link::environment);
+        let instead = match earlier {
+            Some(earlier) if earlier != link.environment() => format!(" instead of {earlier}"),
+            _ => String::new(),
+        };
+        lines.push(format!(
+            "Linked {} to {}{instead}.",
+            link.directory.display(),
+            link.environment()
+        ));
+
+        if names_copies && copies[..] != [link.directory.clone()] {
+            let copies = if copies.is_empty() {
+                "no folder".into()
+            } else {
+                list_paths(copies)
+            };
+            lines.push(format!("At present, that covers {copies}."));
+        }
+    }
+    lines.extend(tools_and_users(&links[0]));
+
+    let warnings = [sentences(&made.warnings), sentences(&made.exposures)].concat();
+    let users = links[0]
+        .users()
+        .map(|(name, writes)| json!({"name": name, "writes": writes}));
+    let json = json!({
+        "directory": links[0].directory,
+        "environment": links[0].environment(),
+        "warnings": warnings,
+        "directories": Vec::from_iter(links.iter().map(|link| &link.directory)),
+        "covers": Vec::from_iter(covered.iter().flatten().map(|copy| copy.display().to_string())),
+        "tools": Vec::from_iter(links[0].tools()),
+        "unix_users": Vec::from_iter(users),
+    });
+    output.print(lines.join("\n"), json)?;
+    warn_of(&warnings, output);
+    Ok(())
+}
+
+fn tools_and_users(link: &Link) -> Vec<String> {
+    let mut lines = Vec::new();
+    let tools = Vec::from_iter(link.tools());
+    if !tools.is_empty() {
+        lines.push(format!(
+            "These tools get the variables too: {}.",
+            tools.join(", ")
+        ));
+    }
+
+    let describe = |(name, writes)| format!("{name}{}", if writes { " (may change them)" } else { "" });
+    let users = Vec::from_iter(link.users().map(describe));
+    if !users.is_empty() {
+        lines.push(format!(
+            "These unix users can read the variables: {}.",
+            users.join(", ")
+        ));
+    }
+    lines
+}
+
+pub fn unlinked(unlinked: &Unlinked, output: &mut Output) -> Result<(), Failure> {
+    let link = &unlinked.link;
+    warn_of(&sentences(&unlinked.warnings), output);
+    if link.caches_config() && unlinked.outer_environment.is_none() {
+        output.warn(
+            "run `php artisan config:cache` as the site's user, so that Laravel has its own cache again",
+        );
+    }
+
+    let source = unlinked.outer_environment.as_deref().unwrap_or("its own files");
+    output.print(
+        format!(
+            "Unlinked {} from {}. Its variables now come from {source}.",
+            link.directory.display(),
+            link.environment()
+        ),
+        json!({"directory": link.directory, "environment": link.environment()}),
+    )
+}
+
+/// Prints why the links were not changed, and returns the command's failure.
+pub fn refusal(refused: Refused, output: &mut Output) -> Failure {
+    for finding in &refused.failing {
+        output.warn(&finding.to_string());
+    }
+    warn_of(&sentences(&refused.warnings), output);
+    Failure::from(*refused.error)
+}
+
+fn warn_of(warnings: &[String], output: &mut Output) {
+    for warning in warnings {
+        output.warn(&format!("warning: {warning}"));
+    }
+}
+
+pub struct ListedLink<'a> {
+    pub link: &'a Link,
+    /// The running commands that keep their variables after a change.
+    pub not_following: Vec<String>,
+    pub findings: Vec<UsageFinding>,
+}
+
+pub fn list(all: &[ListedLink<'_>], output: &mut Output) -> Result<(), Failure> {
+    if output.is_json() {
+        let object = |ListedLink {
+                          link,
+                          not_following,
+                          findings,
+                      }: &ListedLink<'_>| {
+            json!({
+                "directory": link.directory,
+                "environment": link.environment(),
+                "options": Vec::from_iter(link.options()),
+                "not_following": not_following,
+                "findings": Vec::from_iter(findings.iter().map(usage_json)),
+            })
+        };
+        return Ok(output.json(&json!({"links": Vec::from_iter(all.iter().map(object))}))?);
+    }
+    if all.is_empty() {
+        return Ok(
+            output.line("This host has no links. Add one with `cfgctl env setup` or `cfgctl env link`.")?
+        );
+    }
+
+    let head = ["DIRECTORY", "ENVIRONMENT", "OPTIONS", "RESTART AFTER A CHANGE"].map(String::from);
+    let row = |ListedLink {
+                   link, not_following, ..
+               }: &ListedLink<'_>| {
+        [
+            link.directory.display().to_string(),
+            link.environment().into(),
+            Vec::from_iter(link.options()).join(" "),
+            listed(not_following.clone()),
+        ]
+    };
+    output.table("", [head].into_iter().chain(all.iter().map(row)))?;
+
+    let mut paragraphs = BTreeSet::new();
+    for ListedLink { link, findings, .. } in all {
+        for UsageFinding {
+            state,
+            message,
+            next_step,
+            ..
+        } in findings
+        {
+            paragraphs.insert(format!(
+                "\n{} is {state} here: {message}\n  next: {next_step}",
+                link.environment()
+            ));
+        }
+    }
+    Ok(paragraphs
+        .iter()
+        .try_for_each(|paragraph| output.line(paragraph))?)
+}

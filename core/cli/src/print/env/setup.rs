@@ -1,0 +1,166 @@
+//! The plan and the result of `cfgctl env setup`.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+use cfgstore_client::environments::VariableResult;
+use cfgstore_common::listed;
+use cfgstore_os::User;
+use cfgstore_site::link::Made;
+use cfgstore_site::setup::{Checked, Gap, NextStep, Plan};
+use cfgstore_site::wording::name_of_framework;
+use serde_json::json;
+
+use super::sentences;
+use crate::failure::Failure;
+use crate::output::Output;
+use crate::print::warnings;
+
+const WORDS_PER_LINE: usize = 5;
+
+/// `runners` are the users as whom the application's code will run.
+pub fn plan(
+    plan: &Plan,
+    imported: &[VariableResult],
+    runners: &BTreeSet<String>,
+    output: &mut Output,
+) -> Result<(), Failure> {
+    let site = &plan.site;
+    let names = |are_secret: bool| {
+        let variables = imported.iter().filter(|variable| variable.secret == are_secret);
+        Vec::from_iter(variables.map(|variable| variable.name.as_str()))
+    };
+    let check = if runners.is_empty() {
+        "compare the files with the store, without running the application".into()
+    } else {
+        format!(
+            "load the configuration with and without the link, as {}",
+            listed(runners.clone())
+        )
+    };
+
+    if output.is_json() {
+        let users = users(plan)
+            .into_iter()
+            .map(|(name, tasks)| json!({"name": name, "tasks": tasks}));
+        return Ok(output.json(&json!({
+            "environment": site.environment,
+            "framework": site.framework.key(),
+            "reader": site.reader,
+            "files": site.real_files,
+            "encrypted": names(true),
+            "plain": names(false),
+            "directories": site.directories,
+            "users": Vec::from_iter(users),
+            "tools": plan.link.tools,
+            "options": plan.switches(),
+            "check": check,
+        }))?);
+    }
+
+    let plain = if site.is_importing {
+        wrapped(&names(false))
+    } else {
+        vec![format!("nothing, because {} has its variables", site.environment)]
+    };
+    let sections = [
+        ("framework", vec![name_of_framework(site.framework).to_owned()]),
+        ("files", paths(&site.real_files)),
+        ("encrypt", wrapped(&names(true))),
+        ("import", plain),
+        ("link", paths(&site.directories)),
+        ("users", lines_of_users(plan)),
+        ("left out", left_out(plan)),
+        ("tools", plan.link.tools.clone()),
+        ("options", wrapped(&plan.switches())),
+        ("check", vec![check]),
+    ];
+
+    // Only the first line of a section has its title.
+    let rows = sections.into_iter().flat_map(|(mut title, lines)| {
+        lines
+            .into_iter()
+            .map(move |line| [std::mem::take(&mut title).to_owned(), line])
+    });
+    Ok(output.table("", rows)?)
+}
+
+/// Returns the name and the tasks of each user.
+fn users(plan: &Plan) -> Vec<(String, BTreeSet<String>)> {
+    let users = plan.users.iter();
+    users
+        .map(|(uid, tasks)| {
+            (
+                User::name_of(*uid),
+                tasks.iter().map(ToString::to_string).collect(),
+            )
+        })
+        .collect()
+}
+
+fn lines_of_users(plan: &Plan) -> Vec<String> {
+    let describe = |(name, tasks)| format!("{name} ({})", Vec::from_iter(tasks).join(", "));
+    let mut lines = Vec::from_iter(users(plan).into_iter().map(describe));
+    if !lines.is_empty() {
+        lines.push("Add any other with --unix-user, or its commands will fail.".into());
+    }
+    lines
+}
+
+fn left_out(plan: &Plan) -> Vec<String> {
+    if plan.servers.left_out.is_empty() {
+        return Vec::new();
+    }
+    let names = listed(plan.servers.left_out.iter().map(|server| server.name.clone()));
+    vec![format!("{names}; if one serves this site, name it with --pool")]
+}
+
+fn paths(all: &[PathBuf]) -> Vec<String> {
+    all.iter().map(|path| path.display().to_string()).collect()
+}
+
+fn wrapped(words: &[&str]) -> Vec<String> {
+    words.chunks(WORDS_PER_LINE).map(|line| line.join(" ")).collect()
+}
+
+pub struct Moved {
+    pub made: Made,
+    pub checked: Checked,
+    pub gaps: Vec<Gap>,
+    /// The warnings about the application's other environments.
+    pub of_siblings: Vec<String>,
+    pub next_steps: Vec<NextStep>,
+}
+
+pub fn moved(plan: &Plan, moved: &Moved, output: &mut Output) -> Result<(), Failure> {
+    let all_warnings = [
+        sentences(&moved.made.warnings),
+        sentences(&moved.gaps),
+        moved.of_siblings.clone(),
+    ]
+    .concat();
+    warnings(&all_warnings);
+
+    let exposures = moved.made.exposures.iter();
+    let mut steps = Vec::from_iter(
+        exposures.map(|exposure| format!("Keep the sites private, and safe from changes: {exposure}")),
+    );
+    steps.extend(sentences(&moved.next_steps));
+
+    let checked = moved.checked.to_string();
+    let mut text = format!(
+        "\nLinked {} to {}. {checked}",
+        plan.site.root.display(),
+        plan.site.environment
+    );
+    if !steps.is_empty() {
+        text += "\n\nNext:";
+    }
+    for (step, number) in steps.iter().zip(1..) {
+        text += &format!("\n{number}. {step}");
+    }
+    output.print(
+        text,
+        json!({"linked": true, "checked": checked, "warnings": all_warnings, "next_steps": steps}),
+    )
+}

@@ -1,0 +1,267 @@
+//! Prints differences as text: one line per key, followed by one line per changed path.
+
+use std::collections::HashMap;
+use std::io::{self, IsTerminal};
+
+use cfgstore_client::environment::Stored;
+use cfgstore_client::{DifferenceKind, KeyDifference};
+use cfgstore_common::printable;
+use cfgstore_common::redacted::is_placeholder;
+use cfgstore_documents::{Value, diff};
+use cfgstore_flags::FlagChange;
+
+use crate::output::Output;
+use crate::print::secrets::{HIDDEN_PLAINTEXT, is_sealed, masked_difference};
+use crate::value::to_line;
+
+/// Values are truncated to this many characters.
+const MAX_SHOWN: usize = 120;
+/// If two values differ only later, this many characters before their first difference are shown.
+const CONTEXT: usize = 40;
+
+/// Output style. Colours are used only on a terminal.
+pub struct Style {
+    colours: bool,
+    is_unabridged: bool,
+}
+
+impl Style {
+    pub fn of_stdout() -> Style {
+        Style {
+            is_unabridged: false,
+            colours: io::stdout().is_terminal()
+                && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty()),
+        }
+    }
+
+    /// Returns a style that truncates no value, and does not hide one that merely looks sealed.
+    pub fn unabridged(self) -> Style {
+        Style {
+            is_unabridged: true,
+            ..self
+        }
+    }
+
+    fn abridged(&self, text: String) -> String {
+        if self.is_unabridged { text } else { truncate(&text) }
+    }
+
+    /// Formats the change of a value so that its first difference is visible.
+    fn pair(&self, before: String, after: String) -> String {
+        let common = before
+            .chars()
+            .zip(after.chars())
+            .take_while(|(old, new)| old == new)
+            .count();
+        let is_hidden = !self.is_unabridged && common >= MAX_SHOWN && before != after;
+        let excerpt = |text: String| match text.char_indices().nth(common.saturating_sub(CONTEXT)) {
+            Some((at, _)) if is_hidden => format!("…{}", truncate(&text[at..])),
+            _ => self.abridged(text),
+        };
+        format!("{} → {}", excerpt(before), excerpt(after))
+    }
+
+    fn bytes(&self, bytes: &[u8]) -> String {
+        if self.is_unabridged && !is_sealed(bytes) && bytes != HIDDEN_PLAINTEXT {
+            to_line(bytes)
+        } else {
+            whole_bytes(bytes)
+        }
+    }
+
+    fn value(&self, value: &Value) -> String {
+        if self.is_unabridged {
+            printable(&value.to_json()).into_owned()
+        } else {
+            whole(value)
+        }
+    }
+
+    /// Returns the two documents, unless their paths would show a seal, or hide a change of the format or order.
+    fn documents(&self, difference: &KeyDifference) -> Option<(Value, Value)> {
+        let needs_whole = |(old, new): &(Value, Value)| old == new || is_reordered(old, new);
+        let is_redacted = difference
+            .before
+            .iter()
+            .chain(&difference.after)
+            .any(|it| is_placeholder(it));
+        difference
+            .documents()
+            .filter(|(old, new)| !old.is_sealed() && !new.is_sealed() && !is_redacted)
+            .filter(|both| !(self.is_unabridged && needs_whole(both)))
+    }
+
+    fn line(&self, output: &mut Output, indent: &str, mark: char, text: &str) -> io::Result<()> {
+        let colour = match mark {
+            '+' => 32,
+            '-' => 31,
+            _ => 33,
+        };
+        if self.colours {
+            output.styled_line(&format!("{indent}\x1b[{colour}m{mark} {text}\x1b[0m"))
+        } else {
+            output.line(&format!("{indent}{mark} {text}"))
+        }
+    }
+
+    /// Prints the difference for one key.
+    pub fn change(&self, output: &mut Output, difference: &KeyDifference) -> io::Result<()> {
+        self.change_below(output, b"", difference)
+    }
+
+    /// Like [`Style::change`], for a key that is named without its prefix. A flag is described in words, and its
+    /// values follow only if those leave something out.
+    pub fn change_below(
+        &self,
+        output: &mut Output,
+        prefix: &[u8],
+        difference: &KeyDifference,
+    ) -> io::Result<()> {
+        let difference = &masked_difference(difference);
+        let (before, after) = (difference.before.as_deref(), difference.after.as_deref());
+        let Some(flag) = FlagChange::of(&[prefix, &difference.key].concat(), before, after) else {
+            return self.values(output, difference);
+        };
+        let mark = match difference.kind() {
+            DifferenceKind::Added => '+',
+            DifferenceKind::Changed => '~',
+            DifferenceKind::Deleted => '-',
+        };
+        let audiences = flag.audiences(|text| printable(text).into_owned());
+        self.line(
+            output,
+            "",
+            mark,
+            &format!("{}: {audiences}", to_line(&difference.key)),
+        )?;
+        for detail in &flag.details {
+            self.line(output, "    ", mark, &printable(detail))?;
+        }
+        if flag.complete {
+            Ok(())
+        } else {
+            self.values(output, difference)
+        }
+    }
+
+    fn values(&self, output: &mut Output, difference: &KeyDifference) -> io::Result<()> {
+        let key = to_line(&difference.key);
+        let shown = |bytes: &[u8]| self.abridged(self.bytes(bytes));
+        match (&difference.before, &difference.after) {
+            (None, Some(after)) => self.line(output, "", '+', &format!("{key}: {}", shown(after))),
+            (Some(before), None) => self.line(output, "", '-', &format!("{key}: {}", shown(before))),
+            (Some(before), Some(after)) => match self.documents(difference) {
+                Some((old, new)) => self.paths(output, &key, &old, &new),
+                None => self.line(
+                    output,
+                    "",
+                    '~',
+                    &format!("{key}: {}", self.pair(self.bytes(before), self.bytes(after))),
+                ),
+            },
+            (None, None) => Ok(()),
+        }
+    }
+
+    /// Prints a key whose previous value is unknown.
+    pub fn replaced(&self, output: &mut Output, key: &[u8], after: &[u8]) -> io::Result<()> {
+        let text = format!(
+            "{}: (no longer kept) → {}",
+            to_line(key),
+            self.abridged(self.bytes(after))
+        );
+        self.line(output, "", '~', &text)
+    }
+
+    fn paths(&self, output: &mut Output, key: &str, old: &Value, new: &Value) -> io::Result<()> {
+        let differences = diff(old, new);
+        if let [only] = &differences[..]
+            && only.path.is_empty()
+            && !only.is_order()
+        {
+            return self.line(
+                output,
+                "",
+                '~',
+                &format!("{key}: {}", self.pair(self.value(old), self.value(new))),
+            );
+        }
+        self.line(output, "", '~', key)?;
+        for difference in differences {
+            let path = printable(&difference.path);
+            let (mark, text) = match (difference.before, difference.after) {
+                _ if difference.is_order() => (
+                    '~',
+                    format!(
+                        "{path}{}fields in another order",
+                        if path.is_empty() { "" } else { ": " }
+                    ),
+                ),
+                (Some(before), Some(after)) => (
+                    '~',
+                    format!("{path}: {}", self.pair(self.value(before), self.value(after))),
+                ),
+                (None, Some(after)) => ('+', format!("{path}: {}", self.abridged(self.value(after)))),
+                (Some(before), None) => ('-', format!("{path}: {}", self.abridged(self.value(before)))),
+                (None, None) => continue,
+            };
+            self.line(output, "    ", mark, &text)?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns whether some object has the members that it keeps in another order.
+fn is_reordered(old: &Value, new: &Value) -> bool {
+    match (old, new) {
+        (Value::Array(old), Value::Array(new)) => {
+            old.iter().zip(new).any(|(old, new)| is_reordered(old, new))
+        }
+        (Value::Object(old), Value::Object(new)) => {
+            let positions: HashMap<_, _> = new.iter().enumerate().map(|(at, (name, _))| (name, at)).collect();
+            let kept = old
+                .iter()
+                .filter_map(|(name, value)| Some((*positions.get(name)?, value)));
+            !kept.clone().is_sorted_by_key(|(at, _)| at)
+                || kept
+                    .into_iter()
+                    .any(|(at, value)| is_reordered(value, &new[at].1))
+        }
+        _ => false,
+    }
+}
+
+/// Like [`shown`], for a value as it is stored.
+pub fn shown_bytes(bytes: &[u8]) -> String {
+    truncate(&whole_bytes(bytes))
+}
+
+/// Formats a value on one line, hiding sealed values.
+pub fn shown(value: &Value) -> String {
+    truncate(&whole(value))
+}
+
+fn whole_bytes(bytes: &[u8]) -> String {
+    Value::of_stored(bytes).map_or_else(|_| to_line(bytes), |value| whole(&value))
+}
+
+fn whole(value: &Value) -> String {
+    match value.to_json() {
+        json if json.as_bytes() == HIDDEN_PLAINTEXT => "<hidden plaintext>".to_owned(),
+        json if value.is_sealed() => match Stored::parse(json.as_bytes()) {
+            Ok(Stored::Secret { uses, .. }) if !uses.is_empty() => {
+                format!("<sealed, uses {}>", uses.join(" "))
+            }
+            _ => "<sealed>".to_owned(),
+        },
+        json => printable(&json).into_owned(),
+    }
+}
+
+fn truncate(text: &str) -> String {
+    let text = printable(text);
+    match text.char_indices().nth(MAX_SHOWN) {
+        Some((at, _)) => format!("{}…", &text[..at]),
+        None => text.into_owned(),
+    }
+}

@@ -1,0 +1,95 @@
+//! Reads this host's mirror as an application does, for use while the store is unreachable.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use cfgstore_client::{Error, ErrorKind, KeyValue, LiveKeyring, Options, cause};
+use cfgstore_common::namespace::is_reserved;
+use cfgstore_local::{MinRevision, Source, from_mirror};
+use cfgstore_mirror::Snapshot;
+use cfgstore_site::host_server::with_source;
+
+use crate::output::Output;
+use crate::value::to_line;
+
+pub struct HostCopy {
+    snapshot: Arc<Snapshot>,
+    stale_ms: u64,
+    keyring: Option<Arc<LiveKeyring>>,
+}
+
+impl HostCopy {
+    /// Returns `None` if the host has no copy that these options may read.
+    pub fn open(options: Options) -> Option<HostCopy> {
+        HostCopy::open_and(options, |_| ()).map(|it| it.0)
+    }
+
+    /// Like [`HostCopy::open`], and also returns what `read` takes from the mirror.
+    pub fn open_and<T: Send>(
+        options: Options,
+        read: impl FnOnce(&mut Source) -> T + Send,
+    ) -> Option<(HostCopy, T)> {
+        let (timeout, keyring) = (options.call_timeout, options.keyring.clone());
+        with_source(options, |source| {
+            let stale_ms = source.advance(0, MinRevision::default(), timeout).ok()?.stale_ms;
+            let copy = HostCopy {
+                snapshot: source.snapshot()?.clone(),
+                stale_ms,
+                keyring,
+            };
+            Some((copy, read(source)))
+        })?
+    }
+
+    pub fn revision(&self) -> i64 {
+        self.snapshot.revision()
+    }
+
+    pub fn warn(&self, outage: &Error, output: &mut Output) {
+        let age = match self.stale_ms {
+            u64::MAX => "of unknown age".to_owned(),
+            ms => format!("confirmed {} s ago", ms / 1000),
+        };
+        output.warn(&format!(
+            "warning: using this host's copy (revision {}, {age}): {outage}",
+            self.revision()
+        ));
+    }
+
+    /// Returns all keys below a prefix, or with `is_exact` only the key of that name, decrypted.
+    pub fn read(&self, prefix: &[u8], is_exact: bool) -> Result<Vec<KeyValue>, Error> {
+        if !(self.snapshot.covers_prefix(prefix) || is_exact && self.snapshot.covers(prefix)) {
+            let message = cause!(
+                "the store is unreachable, and this user may not read all keys below {} in this host's copy",
+                to_line(prefix)
+            );
+            return Err(Error::new(ErrorKind::Denied, message));
+        }
+        let mut found = Vec::new();
+        for entry in self.snapshot.iter_prefix(prefix) {
+            let entry = entry.map_err(|error| from_mirror(&error))?;
+            if is_reserved(entry.key) || is_exact && entry.key != prefix {
+                continue;
+            }
+            let (plain, unopened) = match self
+                .keyring
+                .as_ref()
+                .map(|ring| ring.open(entry.key, entry.value))
+            {
+                Some(Ok(plain)) => (plain, None),
+                Some(Err(error)) => (None, Some(Box::new(error.into()))),
+                None => (None, None),
+            };
+            found.push(KeyValue {
+                key: Bytes::copy_from_slice(entry.key),
+                value: plain.unwrap_or_else(|| entry.value.to_vec()).into(),
+                unopened,
+                create_revision: entry.create_revision,
+                mod_revision: entry.mod_revision,
+                version: entry.version,
+                lease: 0,
+            });
+        }
+        Ok(found)
+    }
+}

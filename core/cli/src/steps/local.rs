@@ -1,0 +1,152 @@
+//! The calls that change the role of this host's server.
+
+use std::fs::File;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::time::Duration;
+
+use cfgstore_client::{Address, Client, Error, ErrorCode, ErrorKind, MAY_HAVE_HAPPENED, Options, cause};
+use cfgstore_client::{host::HostPaths, trust};
+use cfgstore_join::local::{Changed, Role};
+use cfgstore_os::Machine;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tokio::time::{Instant, sleep};
+
+use crate::arguments::Connection;
+use crate::clients;
+use crate::failure::Failure;
+use cfgstore_site::access::Account;
+
+/// A new member may have to receive a large store.
+const TIMEOUT: Duration = Duration::from_secs(120);
+const POLL: Duration = Duration::from_millis(50);
+const MAX_RETRIES: usize = 200;
+
+fn is_restart(error: &Error) -> bool {
+    error.code == Some(ErrorCode::Disconnected)
+}
+
+/// The socket and the method would only hide the cause.
+fn without_preamble(error: Error) -> Error {
+    let mut message = match error.kind {
+        ErrorKind::Unsupported => cause!("the running cfgstored is too old").hint("upgrade and restart it"),
+        _ => error.without_call(),
+    };
+    message.hint = message.hint.replace(MAY_HAVE_HAPPENED, "then repeat the command");
+    Error::new(error.kind, message)
+}
+
+pub fn failed(path: &Path) -> impl Fn(std::io::Error) -> Failure {
+    move |error| Failure::invalid(cause!("cannot use {}", path.display()).because(error.to_string()))
+}
+
+pub fn host_paths(connection: &Connection) -> Result<HostPaths, Failure> {
+    let options = clients::options(connection, false)?;
+    Ok(match (&options.address, &connection.data_dir) {
+        (Address::Unix(socket), None) => HostPaths::new(socket.with_file_name("")),
+        _ => options.host_paths(),
+    })
+}
+
+/// Root becomes the store's user, whose files and links it must not touch as root.
+pub fn become_owner(connection: &Connection) -> Result<HostPaths, Failure> {
+    let paths = host_paths(connection)?;
+    let files = [paths.data_dir().metadata(), paths.lock().symlink_metadata()];
+    let owner = files.iter().flatten().map(|it| it.uid()).find(|uid| *uid != 0);
+    if let (0, Some(owner)) = (cfgstore_os::effective_user_id(), owner) {
+        trust::check(paths.data_dir()).map_err(|error| Failure::invalid(error.to_string()))?;
+        let account = Account::with_id(owner);
+        account.assume().map_err(failed(paths.data_dir()))?;
+    }
+    Ok(paths)
+}
+
+pub fn lock(path: &Path, if_taken: &str) -> Result<File, Failure> {
+    let file = File::open(path).map_err(failed(path))?;
+    match cfgstore_os::try_lock(&file) {
+        Ok(false) => Err(Failure::unreachable(if_taken.to_owned())),
+        _ => Ok(file),
+    }
+}
+
+/// Keeps a server from starting while its files change.
+pub fn lock_stopped(paths: &HostPaths) -> Result<File, Failure> {
+    lock(
+        &paths.lock(),
+        "the server runs but does not answer; stop it, and repeat the command",
+    )
+}
+
+/// The server of this host.
+pub struct LocalServer(pub Client);
+
+impl LocalServer {
+    /// Starts the server if necessary, even where `require_endpoints` keeps programs from that.
+    pub async fn connect(connection: &Connection) -> Result<LocalServer, Failure> {
+        LocalServer::open(connection, true).await
+    }
+
+    pub async fn open(connection: &Connection, may_start: bool) -> Result<LocalServer, Failure> {
+        let options = Options {
+            autostart: may_start && !connection.no_start,
+            ..clients::options(connection, false)?
+        };
+        if !matches!(options.address, Address::Embedded | Address::Unix(_)) {
+            return Err(Failure::invalid(
+                "this command works only on this host's server; remove the endpoints from the command, \
+                 $CFGSTORE_ENDPOINTS and /etc/cfgstore/client.conf"
+                    .to_owned(),
+            ));
+        }
+        // A server that is down is reported after the usual time.
+        LocalServer(Client::new(options.clone())?).role().await?;
+        Ok(LocalServer(Client::new(Options {
+            call_timeout: options.call_timeout.max(TIMEOUT),
+            ..options
+        })?))
+    }
+
+    pub async fn role(&self) -> Result<Role, Error> {
+        self.call("role", &serde_json::Map::new()).await
+    }
+
+    /// Every such call is safe to repeat.
+    pub async fn call<T: DeserializeOwned>(&self, name: &str, request: &impl Serialize) -> Result<T, Error> {
+        let body = serde_json::json!(request).to_string();
+        let (method, body) = (format!("local/{name}"), bytes::Bytes::from(body));
+        let mut retries = 0..MAX_RETRIES;
+        let answer = loop {
+            match self.0.call_json(method.as_bytes(), body.clone()).await {
+                // An earlier command has finished meanwhile, and the server restarts.
+                Err(error) if is_restart(&error) && retries.next().is_some() => sleep(POLL).await,
+                result => break result.map_err(without_preamble)?,
+            }
+        };
+        serde_json::from_slice(&answer).map_err(|error| Error::new(ErrorKind::Internal, error.to_string()))
+    }
+
+    /// Makes a call, and waits until the server works in its new role.
+    pub async fn switch(&self, name: &str, request: &impl Serialize) -> Result<(Role, Changed), Failure> {
+        let changed = self.call(name, request).await?;
+        let deadline = Instant::now() + self.0.options().call_timeout;
+        while Instant::now() < deadline {
+            match self.role().await {
+                Ok(Role {
+                    refusal: Some(reason),
+                    ..
+                }) => return Err(Failure::invalid(reason)),
+                // An older server reports its refusal only to a repetition.
+                Ok(Role { node: None, .. }) if ["create", "join"].contains(&name) => {
+                    self.call::<serde_json::Value>(name, request).await?;
+                }
+                Ok(role) if role.is_ready => return Ok((role, changed)),
+                _ => sleep(POLL).await,
+            }
+        }
+        Err(Failure::unreachable(format!(
+            "the server is not ready in its new role yet; see its log ({}), and repeat the command",
+            Machine::this().log()
+        )))
+    }
+}

@@ -1,0 +1,21 @@
+//! The steps that several commands share. They call the store or read the host.
+
+pub mod check;
+pub mod sealed;
+
+pub mod health;
+pub mod hints;
+pub mod host_copy;
+pub mod hosts;
+pub mod left_behind;
+pub mod local;
+pub mod restart;
+pub mod siblings;
+
+pub mod paths;
+pub mod program;
+pub mod recoverable;
+pub mod wait;
+pub mod wrong_store;
+
+pub mod proposal;

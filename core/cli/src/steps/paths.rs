@@ -1,0 +1,378 @@
+//! Paths and layers on the command line: the value that a name selects, and the warnings about names that are paths.
+
+use std::process::ExitCode;
+
+use bytes::Bytes;
+use cfgstore_client::documents::{Format, Value, leaves};
+use cfgstore_client::paths::{Layers, json, path, sealed};
+use cfgstore_client::{Client, Error, ErrorKind, KeyValue, Range, cause};
+use serde::Serialize;
+
+use crate::arguments::InLayers;
+use crate::failure::Failure;
+use crate::output::Output;
+use crate::stderr;
+use crate::steps::{self, hints};
+use crate::value::{self, to_line};
+
+/// Fails if a name that is no key is a path, for a command that takes only keys.
+pub async fn refuse_path(client: &Client, name: &str) -> Result<(), Failure> {
+    match Reader::new(client, &[], false, 0)?.find(name).await {
+        Ok(Some(document)) if document.path.is_some() && document.selected().is_some() => {
+            Err(Failure::invalid(
+                cause!(
+                    "{name:?} is a path in the key {}, and this command takes whole keys",
+                    to_line(&document.layers[0].1.key)
+                )
+                .hint("name that key, or use `cfgctl set`"),
+            ))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Prints a hint if a watched name is a field of a document, and no key begins with it.
+pub async fn hint_if_watch_of_field(client: &Client, name: &str) {
+    let Ok(mut reader) = Reader::new(client, &[], false, 0) else {
+        return;
+    };
+    if path::parent(name.as_bytes()).is_some()
+        && let Ok(Some(document)) = reader.find(name).await
+        && document.path.is_some()
+        && document.selected().is_some()
+        && let Ok(first) = client.range(&Range::prefix(name).limit(1).keys_only()).await
+        && first.kvs.is_empty()
+    {
+        let key = to_line(&document.layers[0].1.key);
+        stderr::hint(&format!(
+            "this watches whole keys, and {name:?} is a field; watch {key} instead"
+        ));
+    }
+}
+
+/// Warns of a rule's key, prefix or pattern that looks like a path. It may also name a future key.
+/// Without a client, it is unknown whether the name selects a key.
+pub async fn warn_if_field(client: Option<&Client>, name: &[u8], output: &mut Output) {
+    let name = name.strip_suffix(b"*").unwrap_or(name);
+    let Some((document, _)) = cfgstore_check::documents(name)
+        .last()
+        .filter(|_| !output.is_json())
+    else {
+        return;
+    };
+    if let Some(client) = client {
+        let first = client.range(&Range::prefix(name).limit(1).keys_only()).await;
+        if !first.is_ok_and(|first| first.kvs.is_empty()) {
+            return;
+        }
+    }
+    let [name, document] = [name, document].map(to_line);
+    output.warn(&format!(
+        "warning: this covers only whole keys; if {name} is a field of a document such as {document}, name the document"
+    ));
+}
+
+#[derive(Serialize)]
+struct Origin<'a> {
+    path: String,
+    layer: &'a str,
+    value: Box<serde_json::value::RawValue>,
+}
+
+/// The key that a name selects.
+pub struct Document<'a> {
+    /// The key in each layer that counts, with that layer's prefix. There is at least one.
+    layers: Vec<(&'a str, KeyValue)>,
+    /// The value that these layers give together.
+    value: Bytes,
+    /// The rest of the name, unless the name is the key.
+    path: Option<&'a [u8]>,
+}
+
+impl Document<'_> {
+    fn at_path<'v>(&self, value: &'v [u8]) -> Option<&'v [u8]> {
+        self.path.map_or(Some(value), |path| json::find(value, path))
+    }
+
+    /// Returns whether the name selects a variable whose text is a JSON list or object.
+    pub fn is_variable_with_json(&self) -> bool {
+        let text = self
+            .selected()
+            .and_then(|it| serde_json::from_slice::<String>(it).ok());
+        self.path.is_some()
+            && self.layers[0].1.key.ends_with(b"/env")
+            && text.is_some_and(|it| it.starts_with(['[', '{']) && crate::input::is_json(it.as_bytes()))
+    }
+
+    fn selected(&self) -> Option<&[u8]> {
+        self.at_path(&self.value)
+    }
+
+    /// Returns `name` with its last dots escaped, if only that exists, as it does in a `.properties` file.
+    pub fn with_dots_in_name(&self, name: &str) -> Option<String> {
+        let path = str::from_utf8(self.path?)
+            .ok()
+            .filter(|_| self.selected().is_none())?;
+        let starts = [0]
+            .into_iter()
+            .chain(path.match_indices('.').map(|(at, _)| at + 1));
+        let meant = starts
+            .map(|at| format!("{}{}", &path[..at], path[at..].replace('.', "\\.")))
+            .find(|meant| json::find(&self.value, meant.as_bytes()).is_some())?;
+        Some(format!("{}{meant}", name.strip_suffix(path)?))
+    }
+}
+
+/// Resolves names as the libraries do, with all reads at one revision.
+pub struct Reader<'a> {
+    client: &'a Client,
+    prefixes: Vec<&'a str>,
+    layers: Layers,
+    /// 0 until the first read has chosen one.
+    revision: i64,
+    /// Why the document at the start of the name could not be examined.
+    obstacle: Option<Error>,
+}
+
+impl<'a> Reader<'a> {
+    pub fn new(
+        client: &'a Client,
+        layers: &'a [String],
+        merge: bool,
+        revision: i64,
+    ) -> Result<Reader<'a>, Error> {
+        let mut prefixes: Vec<&str> = layers.iter().map(String::as_str).collect();
+        if prefixes.is_empty() {
+            prefixes.push("");
+        }
+        let layers = Layers::new(prefixes.iter().map(|&prefix| prefix.into()).collect(), merge)?;
+        Ok(Reader {
+            client,
+            prefixes,
+            layers,
+            revision,
+            obstacle: None,
+        })
+    }
+
+    /// Returns the longest key at the start of a name. A key that the caller may not read is skipped, unless
+    /// another layer has it.
+    ///
+    /// Scripts rely on the exit code for a missing or refused key, so a shorter key changes it only if it has the path.
+    pub async fn find(&mut self, name: &'a str) -> Result<Option<Document<'a>>, Error> {
+        let (mut found, denial) = self.read(name.as_bytes(), None).await?;
+        for (key, path) in path::documents(name.as_bytes()) {
+            if found.is_some() || self.obstacle.is_some() {
+                break;
+            }
+            match self.read(key, Some(path)).await {
+                Err(error) if matches!(error.kind, ErrorKind::Denied | ErrorKind::Sealed) => {
+                    self.obstacle = Some(error);
+                }
+                read => found = read?.0,
+            }
+        }
+        match denial {
+            Some(denial) if found.as_ref().and_then(Document::selected).is_none() => Err(denial),
+            _ => Ok(found),
+        }
+    }
+
+    /// Returns a key in the layers that count, or else the first refusal of a layer, if any.
+    async fn read(
+        &mut self,
+        key: &[u8],
+        path: Option<&'a [u8]>,
+    ) -> Result<(Option<Document<'a>>, Option<Error>), Error> {
+        let (mut found, mut denial) = (Vec::new(), None);
+        for &prefix in &self.prefixes {
+            let range = Range::key([prefix.as_bytes(), key].concat()).revision(self.revision);
+            let mut read = match self.client.range(&range).await {
+                Err(error) if error.kind == ErrorKind::Denied => {
+                    denial = denial.or(Some(error));
+                    continue;
+                }
+                read => read?,
+            };
+            if self.revision == 0 {
+                self.revision = read.revision;
+            }
+            if let Some(kv) = read
+                .kvs
+                .pop()
+                .filter(|_| found.is_empty() || self.layers.merges())
+            {
+                if let Some(error) = kv.unopened {
+                    return Err(*error);
+                }
+                found.push((prefix, kv));
+            }
+        }
+        let value = self.layers.combine(found.iter().map(|(_, kv)| &kv.value[..]));
+        match (value.map(|value| Bytes::from(value.into_owned())), denial) {
+            (None, denial) => Ok((None, denial)),
+            (Some(_), Some(denial)) => Err(denial),
+            (Some(value), None) => {
+                let layers = found;
+                Ok((Some(Document { layers, value, path }), None))
+            }
+        }
+    }
+
+    /// Hints end up in logs, so they must not reveal the names inside a secret. A keyring also decrypts keys outside
+    /// its patterns, so only the stored value tells.
+    async fn may_be_secret(&self, document: &Document<'_>) -> bool {
+        if self.client.options().keyring.is_none() {
+            return false;
+        }
+        for (_, kv) in &document.layers {
+            let range = Range::key(&kv.key).revision(self.revision);
+            let stored = steps::sealed::read(self.client, &range).await;
+            if !stored.is_ok_and(|(_, envelopes)| envelopes.is_empty()) {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Explains why [`Reader::find`] has found no value for a name.
+    pub async fn hint(&self, name: &str, found: Option<Document<'_>>, for_prefix: &str) {
+        if let Some(error) = &self.obstacle {
+            stderr::hint(&format!(
+                "it may be a path into a key that cannot be read: {}",
+                error.cause_first()
+            ));
+        } else if let Some(meant) = found
+            .as_ref()
+            .and_then(|document| document.with_dots_in_name(name))
+        {
+            stderr::hint(&format!(
+                "did you mean '{meant}'? A dot in a field's name is written as \\."
+            ));
+        } else if let Some(document) = found
+            && let Some(path) = document.path
+        {
+            if !self.may_be_secret(&document).await {
+                let key = String::from_utf8_lossy(&document.layers[0].1.key);
+                hints::about_path(&key, &document.value, path);
+            }
+        } else if name.starts_with('/') || !hints::about_layers(self.client, &self.prefixes).await {
+            hints::about_key(self.client, &format!("{}{name}", self.prefixes[0]), for_prefix).await;
+        }
+    }
+}
+
+/// How `get` prints a value as text.
+#[derive(Clone, Copy)]
+pub enum Shape {
+    Stored,
+    /// A JSON string loses its quotes and escapes.
+    Raw,
+    File(Format),
+}
+
+impl Shape {
+    fn of(self, name: &str, value: &[u8]) -> Result<Bytes, Failure> {
+        let bad = |why: String| Failure::invalid(format!("{name:?} can't be converted: {why}"));
+        Ok(match (self, serde_json::from_slice::<String>(value)) {
+            (Shape::Raw, Ok(text)) => text.into(),
+            (Shape::File(format), _) => {
+                let value = Value::of_stored(value).map_err(|error| bad(error.to_string()))?;
+                let text = format.print(&value).map_err(|error| bad(error.to_string()))?;
+                text.strip_suffix('\n').unwrap_or(&text).to_owned().into()
+            }
+            _ => Bytes::copy_from_slice(value),
+        })
+    }
+}
+
+/// Prints the value that a reader with these layers gets for a key or a path, or the layer of each of its leaves.
+pub async fn get(
+    client: &Client,
+    name: &str,
+    is_exact: bool,
+    revision: i64,
+    from: &InLayers,
+    shape: Shape,
+    output: &mut Output,
+) -> Result<ExitCode, Failure> {
+    let mut reader = Reader::new(client, &from.layers, from.merge, revision)?;
+    let found = match is_exact {
+        true => match reader.read(name.as_bytes(), None).await? {
+            (_, Some(denial)) => return Err(denial.into()),
+            (found, None) => found,
+        },
+        false => reader.find(name).await?,
+    };
+    // A script would take "does not exist" as the cue for its default.
+    if let Some(document) = &found
+        && document.path.is_some()
+        && sealed::hides(&document.value, document.selected())
+    {
+        return Err(Error::needs_keyring(&document.layers[0].1.key).into());
+    }
+    let at_path = found
+        .as_ref()
+        .and_then(|document| Some((document, document.selected()?)));
+    let Some((document, value)) = at_path else {
+        let code = Failure::not_found(name).report(output.is_json());
+        // The search for similar keys reads the present.
+        if !output.is_json() && (found.is_some() || reader.obstacle.is_some() || revision == 0) {
+            reader
+                .hint(name, found, "`cfgctl get --prefix PREFIX` prints them")
+                .await;
+        }
+        return Ok(code);
+    };
+    if from.explain {
+        explain(name, document, value, output)?;
+    } else {
+        let shape = if output.is_json() { Shape::Stored } else { shape };
+        let value = shape.of(name, value)?;
+        output.value(
+            &KeyValue {
+                value,
+                ..document.layers[0].1.clone()
+            },
+            false,
+        )?;
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn explain(name: &str, document: &Document<'_>, value: &[u8], output: &mut Output) -> Result<(), Failure> {
+    let value = Value::of_stored(value)
+        .map_err(|error| Failure::invalid(format!("cannot explain the value: {error}")))?;
+    // In an object, the empty path belongs to a member without a name.
+    let is_whole = !matches!(&value, Value::Object(members) if !members.is_empty());
+    for (path, leaf) in leaves(&value) {
+        let has_leaf = |(_, kv): &&(&str, KeyValue)| {
+            let part = document.at_path(&kv.value);
+            part.is_some_and(|part| {
+                (is_whole && path.is_empty()) || json::find(part, path.as_bytes()).is_some()
+            })
+        };
+        let origin = Origin {
+            layer: document
+                .layers
+                .iter()
+                .find(has_leaf)
+                .unwrap_or(&document.layers[0])
+                .0,
+            value: value::to_json(leaf.to_json().as_bytes()).0,
+            path: if path.is_empty() {
+                name.to_owned()
+            } else {
+                format!("{name}.{path}")
+            },
+        };
+        if output.is_json() {
+            output.json(&origin)?;
+        } else {
+            let columns =
+                [&origin.path, origin.layer, origin.value.get()].map(|text| to_line(text.as_bytes()));
+            output.line(&columns.join("\t"))?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,112 @@
+//! `--propose` of the commands that write, and the refusal of a publication.
+
+use std::process::ExitCode;
+
+use cfgstore_check::Kind;
+use cfgstore_client::{ChangeSet, ChangeSetState, Client, Error, ErrorCode, ErrorKind, Txn};
+
+use crate::failure::Failure;
+use crate::output::Output;
+use crate::print::change_set::json::Details;
+use crate::print::change_set::text;
+use crate::stderr;
+use crate::steps::check::Check;
+
+/// The states of a change set that may still be published.
+pub const UNDECIDED: &[ChangeSetState] = &[ChangeSetState::Open, ChangeSetState::Releasing];
+
+/// One page of a listing.
+const RECENT_SETS: usize = 100;
+
+/// Ends a command with `--propose`.
+pub async fn propose(
+    mut check: Check<'_>,
+    txn: &Txn,
+    description: &str,
+    output: &mut Output,
+) -> Result<ExitCode, Failure> {
+    check.is_change_set = true;
+    let set = check.write(check.client.propose(txn, description)).await?;
+    report_proposed(check.client, &set, output).await
+}
+
+/// Prints the id and no value, because the client may have opened sealed ones.
+pub async fn report_proposed(
+    client: &Client,
+    set: &ChangeSet,
+    output: &mut Output,
+) -> Result<ExitCode, Failure> {
+    super::check::print(&set.warnings);
+    text::warn_of_timelines(client, set);
+    if !output.is_json() {
+        hint_if_repeated(client, set).await;
+    }
+    if set.violations.count > 0 && !output.is_json() {
+        let violations = text::violations(set).join("\n");
+        output.warn(&format!(
+            "warning: the schemas refuse its publication:\n{violations}"
+        ));
+    }
+    let json =
+        serde_json::json!({ "change_set": set.id, "keys": set.keys, "violations": set.violations.count });
+    output.print(format!("change set {}", set.id), json)?;
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Returns the check of a stored change set, whose values must not be decrypted.
+pub fn check<'a>(client: &'a Client, set: &ChangeSet, is_strict: bool) -> Check<'a> {
+    let changes = set.differences.iter().filter(|_| UNDECIDED.contains(&set.state));
+    Check {
+        is_change_set: true,
+        ..Check::of_stored(client, changes.map(|it| &it.change), is_strict)
+    }
+}
+
+/// Returns the warnings about its values for a reviewer, who need not have the keyring.
+pub async fn warnings(client: &Client, set: &ChangeSet) -> Vec<String> {
+    let warnings = check(client, set, false).warnings(0).await.unwrap_or_default();
+    let warnings = warnings.iter().filter(|it| it.kind != Kind::UnverifiedSecret);
+    warnings.map(ToString::to_string).collect()
+}
+
+/// Prints those warnings and the values over time, before a step.
+pub async fn warn(client: &Client, set: &ChangeSet) {
+    super::check::print(&warnings(client, set).await);
+    text::warn_of_timelines(client, set);
+}
+
+/// A proposal whose response was lost may have been stored.
+async fn hint_if_repeated(client: &Client, set: &ChangeSet) {
+    let recent = client.change_sets(&[ChangeSetState::Open], RECENT_SETS).await;
+    let is_twin = |it: &&ChangeSet| {
+        it.id < set.id
+            && (&it.author.user, &it.description, &it.prefix, it.keys)
+                == (&set.author.user, &set.description, &set.prefix, set.keys)
+    };
+    if let Some(ChangeSet { id, .. }) = recent.iter().flatten().find(is_twin) {
+        stderr::hint(&format!(
+            "change set {id} is open with the same author and comment; if this one repeats it, run `cfgctl change discard {id}`"
+        ));
+    }
+}
+
+/// Adds a hint to the error of a publication or of the start of a release, or prints the conflicts.
+pub async fn explain_refusal(client: &Client, id: i64, error: Error, output: &mut Output) -> Failure {
+    if error.code == Some(ErrorCode::Protected) {
+        return Failure::from(error).with_hint("another user approves it with `cfgctl change approve ID`");
+    }
+    if error.kind == ErrorKind::SchemaViolation {
+        return Failure::from(error)
+            .with_hint("a change set cannot be amended: discard it, and propose a valid value");
+    }
+    if error.kind == ErrorKind::Conflict
+        && let Ok(set) = client.change_set(id).await
+    {
+        // A closed output must not turn the refusal into a success.
+        let _ = match output.is_json() {
+            true => output.json(&Details::of(&set, Vec::new())),
+            false => text::conflicts(client, &set, output),
+        };
+    }
+    error.into()
+}

@@ -1,0 +1,130 @@
+//! Recognises an application's framework. Everything that depends on it, such as the dotenv files, starts here.
+
+use std::path::Path;
+
+use cfgstore_documents::Dialect;
+
+use super::{cakephp, codeigniter, drupal, laravel, symfony, wordpress};
+
+/// A framework whose way to load dotenv files is known.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the names say it")]
+pub enum Framework {
+    Laravel,
+    Symfony,
+    Bedrock,
+    Drupal,
+    Codeigniter,
+    Cakephp,
+    Other,
+}
+
+impl Framework {
+    /// In the order of `--framework`.
+    pub const ALL: [Framework; 7] = [
+        Framework::Laravel,
+        Framework::Symfony,
+        Framework::Bedrock,
+        Framework::Drupal,
+        Framework::Codeigniter,
+        Framework::Cakephp,
+        Framework::Other,
+    ];
+
+    /// Looks at an application's directory.
+    pub fn of(application: &Path) -> Framework {
+        if laravel::is_in_use(application) {
+            Framework::Laravel
+        } else if codeigniter::is_in_use(application) {
+            Framework::Codeigniter
+        } else if cakephp::is_in_use(application) {
+            Framework::Cakephp
+        } else if drupal::is_in_use(application) {
+            Framework::Drupal
+        } else if wordpress::is_in_use(application) && application.join(wordpress::BEDROCK_LOADER).is_file() {
+            Framework::Bedrock
+        } else if symfony::is_in_use(application) {
+            Framework::Symfony
+        } else {
+            Framework::Other
+        }
+    }
+
+    /// Returns the word for it in options and records.
+    pub fn key(self) -> &'static str {
+        match self {
+            Framework::Laravel => "laravel",
+            Framework::Symfony => "symfony",
+            Framework::Bedrock => "bedrock",
+            Framework::Drupal => "drupal",
+            Framework::Codeigniter => "codeigniter",
+            Framework::Cakephp => "cakephp",
+            Framework::Other => "other",
+        }
+    }
+
+    /// A word of a later version gives [`Framework::Other`].
+    pub fn with_key(key: &str) -> Framework {
+        let known = Framework::ALL
+            .into_iter()
+            .find(|framework| framework.key() == key);
+        known.unwrap_or(Framework::Other)
+    }
+
+    /// Returns the folders into which the application's requests write.
+    pub fn written_folders(self) -> &'static [&'static str] {
+        match self {
+            Framework::Laravel => laravel::WRITTEN,
+            Framework::Symfony => symfony::WRITTEN,
+            Framework::Drupal => drupal::WRITTEN,
+            Framework::Codeigniter => codeigniter::WRITTEN,
+            Framework::Cakephp => cakephp::WRITTEN,
+            Framework::Bedrock | Framework::Other => wordpress::WRITTEN,
+        }
+    }
+
+    /// Returns the syntax of the application's dotenv files, and the names of those that it looks for under an
+    /// `APP_ENV`. A later file wins. `text_of` reads a file of the application.
+    pub fn dotenv(
+        self,
+        application: &Path,
+        app_env: Option<&str>,
+        text_of: &dyn Fn(&Path) -> String,
+    ) -> Dotenv {
+        let exists = |name: &str| application.join(name).is_file();
+        let fixed = |dialect: Dialect, names: &[&str]| Dotenv {
+            dialect,
+            files: names.iter().map(ToString::to_string).collect(),
+        };
+
+        match self {
+            Framework::Laravel => Dotenv {
+                dialect: Dialect::Phpdotenv,
+                files: vec![laravel::own_dotenv(app_env, exists).unwrap_or_else(|| ".env".into())],
+            },
+            Framework::Codeigniter => fixed(Dialect::Codeigniter, &[".env"]),
+            Framework::Cakephp if exists(cakephp::DOTENV) => fixed(Dialect::Cakephp, &[cakephp::DOTENV]),
+            Framework::Bedrock => {
+                if text_of(&application.join(wordpress::BEDROCK_LOADER)).contains(".env.local") {
+                    fixed(Dialect::Phpdotenv, &wordpress::BEDROCK_FILES)
+                } else {
+                    fixed(Dialect::Phpdotenv, &[".env"])
+                }
+            }
+            // Drupal and others may be built on Symfony's skeleton.
+            _ if self == Framework::Symfony || symfony::is_in_use(application) => Dotenv {
+                dialect: Dialect::Symfony,
+                files: symfony::dotenv_files(app_env, exists),
+            },
+            _ => fixed(Dialect::Phpdotenv, &wordpress::BEDROCK_FILES),
+        }
+    }
+}
+
+/// How an application loads its variables.
+pub struct Dotenv {
+    /// The syntax of its files.
+    pub dialect: Dialect,
+    /// Their paths below the application. They need not exist.
+    pub files: Vec<String>,
+}

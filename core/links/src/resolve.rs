@@ -1,0 +1,244 @@
+//! Decides where a site's symbolic links may lead.
+//!
+//! A site's user can point `current` or `.env` anywhere. Inside the site's own folder that is harmless, because the
+//! user could as well move the target. A symbolic link that leaves this folder is an [`Exit`], and counts only if
+//! its owner has a right to the target. Those of root are trusted, because no other user can create one.
+
+use std::ffi::OsString;
+use std::fmt;
+use std::io;
+use std::os::fd::OwnedFd;
+use std::os::unix::ffi::OsStringExt;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Component, Path, PathBuf};
+
+use cfgstore_os::User;
+use rustix::fs::{CWD, FileType, Mode, OFlags, Stat, fstat, openat, readlinkat};
+use rustix::io::Errno;
+
+use crate::after_switch;
+use crate::deployment::{CURRENT, is_named_for_releases};
+
+/// Linux follows no more in one path.
+const MAX_SYMLINKS: usize = 40;
+const WRITABLE_BY_OTHERS: u32 = 0o022;
+
+/// The way from a path to what it names.
+pub struct Route {
+    /// The path without symbolic links.
+    pub real: PathBuf,
+    /// The symbolic links on the way that a user other than root can change.
+    steps: Vec<Step>,
+    /// The owners of the target and of the folder that holds it.
+    owner: u32,
+    folder_owner: u32,
+    is_folder: bool,
+}
+
+struct Step {
+    symlink: PathBuf,
+    user: u32,
+    /// In a folder such as `/tmp`, a user cannot move the entries of others.
+    is_in_sticky_folder: bool,
+}
+
+/// A symbolic link that leads out of its site, to something that its owner does not own.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Exit {
+    /// Its real path.
+    pub symlink: PathBuf,
+    /// Its owner.
+    pub user: u32,
+    /// Where the whole path leads.
+    pub target: PathBuf,
+}
+
+impl fmt::Display for Exit {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            formatter,
+            "the symbolic link {} of the user {} leads to {}, which is outside its site and belongs to another user",
+            self.symlink.display(),
+            User::name_of(self.user),
+            self.target.display()
+        )
+    }
+}
+
+impl std::error::Error for Exit {}
+
+impl Exit {
+    /// What an administrator can do about one that is intended.
+    pub const ADVICE: &str = "if that is this site's own folder, link it by its real path, or give it to the owner of the symbolic link";
+
+    /// Returns the exit that is the cause of an error.
+    pub fn of(error: &io::Error) -> Option<&Exit> {
+        error.get_ref()?.downcast_ref()
+    }
+}
+
+/// Returns the real path of a site's file or folder. It fails with an [`Exit`] if the way to it has one.
+pub fn real_path(path: &Path) -> io::Result<PathBuf> {
+    let route = Route::to(path)?;
+    match route.exits().into_iter().next() {
+        Some(exit) => Err(io::Error::new(io::ErrorKind::PermissionDenied, exit)),
+        None => Ok(route.real),
+    }
+}
+
+impl Route {
+    /// Follows a path as the kernel does. It opens no content, so a pipe cannot block it.
+    pub fn to(path: &Path) -> io::Result<Route> {
+        let mut walk = Walk::from_root()?;
+        walk.follow(&std::path::absolute(path)?)?;
+
+        let target = &walk.here().status;
+        let folder = walk.entries.iter().nth_back(1).unwrap_or(walk.here());
+        Ok(Route {
+            real: walk.path(),
+            owner: target.st_uid,
+            folder_owner: folder.status.st_uid,
+            is_folder: FileType::from_raw_mode(target.st_mode) == FileType::Directory,
+            steps: walk.steps,
+        })
+    }
+
+    /// Returns the symbolic links that leave their site for something of another user.
+    pub fn exits(&self) -> Vec<Exit> {
+        let is_owned_by = |user: u32| user == self.owner || (!self.is_folder && user == self.folder_owner);
+        let leaving = self
+            .steps
+            .iter()
+            .filter(|step| !is_owned_by(step.user) && !step.stays_in_site(&self.real));
+        leaving
+            .map(|step| Exit {
+                symlink: step.symlink.clone(),
+                user: step.user,
+                target: self.real.clone(),
+            })
+            .collect()
+    }
+
+    /// Returns whether a user other than root has chosen that it leaves a site, whoever owns the target.
+    pub fn leaves_site(&self) -> bool {
+        self.steps.iter().any(|step| !step.stays_in_site(&self.real))
+    }
+
+    /// Returns the folder of the last symbolic link that a user other than root can change.
+    pub(crate) fn last_changeable_folder(&self) -> Option<&Path> {
+        self.steps.last()?.symlink.parent()
+    }
+}
+
+impl Step {
+    fn stays_in_site(&self, target: &Path) -> bool {
+        let folder = self.symlink.with_file_name("");
+        if self.is_in_sticky_folder {
+            return false;
+        }
+        target.starts_with(&folder) || deployment_around(&folder).is_some_and(|top| target.starts_with(top))
+    }
+}
+
+/// Returns the folder with `current` if `folder` lies in one of its copies. A release links to the `shared` there.
+fn deployment_around(folder: &Path) -> Option<&Path> {
+    folder.ancestors().skip(1).find(|top| {
+        let current = top.join(CURRENT);
+        let is_sticky = top
+            .metadata()
+            .is_ok_and(|found| found.mode() & libc::S_ISVTX != 0);
+        if is_sticky || !current.is_symlink() {
+            return false;
+        }
+
+        let is_release = folder
+            .ancestors()
+            .any(|releases| releases.parent() == Some(top) && is_named_for_releases(releases));
+        is_release || after_switch(&current, folder).is_some()
+    })
+}
+
+/// Each step opens an entry of the folder before it, so a site cannot swap a symbolic link between two looks at it.
+struct Walk {
+    /// The root, and each folder from there on.
+    entries: Vec<OpenEntry>,
+    steps: Vec<Step>,
+    followed: usize,
+}
+
+struct OpenEntry {
+    name: OsString,
+    handle: OwnedFd,
+    status: Stat,
+}
+
+impl OpenEntry {
+    fn open(folder: impl rustix::fd::AsFd, name: OsString) -> io::Result<OpenEntry> {
+        let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+        let handle = openat(folder, &name, flags, Mode::empty())?;
+        Ok(OpenEntry {
+            status: fstat(&handle)?,
+            name,
+            handle,
+        })
+    }
+
+    fn is_changeable(&self) -> bool {
+        self.status.st_uid != 0 || self.status.st_mode & WRITABLE_BY_OTHERS != 0
+    }
+}
+
+impl Walk {
+    fn from_root() -> io::Result<Walk> {
+        Ok(Walk {
+            entries: vec![OpenEntry::open(CWD, "/".into())?],
+            steps: Vec::new(),
+            followed: 0,
+        })
+    }
+
+    fn here(&self) -> &OpenEntry {
+        &self.entries[self.entries.len() - 1]
+    }
+
+    fn path(&self) -> PathBuf {
+        self.entries.iter().map(|entry| &entry.name).collect()
+    }
+
+    fn follow(&mut self, path: &Path) -> io::Result<()> {
+        for component in path.components() {
+            match component {
+                Component::RootDir => self.entries.truncate(1),
+                Component::ParentDir if self.entries.len() > 1 => drop(self.entries.pop()),
+                Component::Normal(name) => self.enter(name.into())?,
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn enter(&mut self, name: OsString) -> io::Result<()> {
+        let entry = OpenEntry::open(&self.here().handle, name)?;
+        if FileType::from_raw_mode(entry.status.st_mode) != FileType::Symlink {
+            self.entries.push(entry);
+            return Ok(());
+        }
+
+        self.followed += 1;
+        if self.followed > MAX_SYMLINKS {
+            return Err(Errno::LOOP.into());
+        }
+        if entry.status.st_uid != 0 && self.entries.iter().any(OpenEntry::is_changeable) {
+            let folder = &self.here().status;
+            self.steps.push(Step {
+                symlink: self.path().join(&entry.name),
+                user: entry.status.st_uid,
+                is_in_sticky_folder: folder.st_mode & libc::S_ISVTX != 0
+                    && folder.st_uid != entry.status.st_uid,
+            });
+        }
+
+        let target = readlinkat(&entry.handle, "", Vec::new())?;
+        self.follow(&PathBuf::from(OsString::from_vec(target.into_bytes())))
+    }
+}

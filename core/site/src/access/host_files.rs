@@ -1,0 +1,67 @@
+//! Reads and writes the files that only the administrator or the server controls, such as the file of links.
+
+use std::fs::{self, File, Permissions};
+use std::io::{self, Write};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
+use std::path::Path;
+
+use cfgstore_client::host::HostPaths;
+use cfgstore_links::file;
+use cfgstore_os::{StagedFile, create_dirs, effective_user_id};
+use rustix::fs::{FlockOperation, flock};
+
+use super::account::Account;
+
+/// Returns the text of the file of links. It is empty if that is missing.
+pub fn links_text() -> cfgstore_client::Result<String> {
+    file::read(&file::path())
+}
+
+/// Waits for other commands that change the links. Their turn comes when the returned file is closed.
+pub fn lock_links() -> io::Result<File> {
+    let path = file::path();
+    let folder = path.parent().unwrap_or(Path::new("/"));
+    if !folder.exists() {
+        create_dirs(folder, 0o755)?;
+        fs::set_permissions(folder, Permissions::from_mode(0o755))?;
+    }
+
+    let mut options = File::options();
+    options.append(true).create(true).mode(0o600);
+    let lock = options.open(path.with_extension("lock"))?;
+    flock(&lock, FlockOperation::LockExclusive)?;
+    Ok(lock)
+}
+
+/// Reads a file beside the links.
+pub fn read(path: &Path) -> io::Result<Vec<u8>> {
+    fs::read(path)
+}
+
+/// Replaces a file that every user's PHP reads, whatever the administrator's umask.
+pub fn publish(path: &Path, content: &str) -> io::Result<()> {
+    let mut staged = StagedFile::with_suffix(path, ".tmp", 0o644)?;
+    staged.file.set_permissions(Permissions::from_mode(0o644))?;
+    staged.file.write_all(content.as_bytes())?;
+    staged.commit()
+}
+
+/// Replaces a file that only the server's user reads.
+pub fn give_to_server(path: &Path, server_user: u32, content: &str) -> io::Result<()> {
+    let mut staged = StagedFile::with_suffix(path, ".tmp", 0o600)?;
+    fchown(&staged.file, Some(server_user), None)?;
+    staged.file.write_all(content.as_bytes())?;
+    staged.commit()
+}
+
+/// Changes the data directory with the rights of its server. That user may run a site, and could have put a symbolic
+/// link into it.
+pub fn as_server(
+    paths: &HostPaths,
+    change: impl FnOnce() -> io::Result<()> + Send + 'static,
+) -> io::Result<()> {
+    match paths.lock().symlink_metadata() {
+        Ok(lock) if effective_user_id() == 0 => Account::with_id(lock.uid()).with_rights(change)?,
+        _ => change(),
+    }
+}

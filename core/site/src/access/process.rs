@@ -1,0 +1,110 @@
+//! A running process, as `/proc` shows it. It chooses its own name and title, but not its user or its parent.
+
+use std::fs::{self, File};
+use std::io::Read;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+/// A process can make its own list of mappings very long.
+const MAX_FILE_BYTES: u64 = 16 << 20;
+
+/// A process, which is distinct from later ones with the same id.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Process {
+    pub id: u32,
+    /// The first 15 bytes of the name of its program.
+    pub name: String,
+    /// When it began, in clock ticks since the boot.
+    pub start_ticks: u64,
+}
+
+impl Process {
+    /// Returns `None` if the process has exited.
+    pub fn find(id: u32) -> Option<Process> {
+        let stat = fs::read(format!("/proc/{id}/stat")).ok()?;
+        let stat = String::from_utf8_lossy(&stat);
+        let (name, rest) = stat.split_once('(')?.1.rsplit_once(") ")?;
+
+        // These are the fields from the third on.
+        let fields: Vec<&str> = rest.split(' ').collect();
+        let (state, threads, start) = (*fields.first()?, *fields.get(17)?, fields.get(19)?);
+
+        // The files of a zombie stay open until its other threads have exited.
+        if matches!(state, "Z" | "X") && matches!(threads, "0" | "1") {
+            return None;
+        }
+        Some(Process {
+            id,
+            name: name.to_owned(),
+            start_ticks: start.parse().ok()?,
+        })
+    }
+
+    /// Returns the processes with a name that `is_wanted` accepts.
+    pub fn all_named(is_wanted: impl Fn(&str) -> bool) -> Vec<Process> {
+        let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+        let all = entries.filter_map(|entry| Process::find(entry.file_name().to_str()?.parse().ok()?));
+        all.filter(|process| is_wanted(&process.name)).collect()
+    }
+
+    pub fn is_running(&self) -> bool {
+        Process::find(self.id).is_some_and(|now| now.start_ticks == self.start_ticks)
+    }
+
+    /// Returns the path of one of its entries in `/proc`.
+    pub fn entry(&self, name: &str) -> PathBuf {
+        format!("/proc/{}/{name}", self.id).into()
+    }
+
+    /// Returns the text of such an entry, if this user may read it.
+    pub fn read(&self, name: &str) -> Option<String> {
+        let mut bytes = Vec::new();
+        let file = File::open(self.entry(name)).ok()?;
+        file.take(MAX_FILE_BYTES).read_to_end(&mut bytes).ok()?;
+        Some(String::from_utf8_lossy(&bytes).into_owned())
+    }
+
+    /// Returns its real user.
+    pub fn user(&self) -> Option<u32> {
+        self.status_numbers("Uid:").first().copied()
+    }
+
+    /// Returns its primary and other groups.
+    pub fn groups(&self) -> Vec<u32> {
+        [self.status_numbers("Gid:"), self.status_numbers("Groups:")].concat()
+    }
+
+    pub fn parent(&self) -> Option<u32> {
+        self.status_numbers("PPid:").first().copied()
+    }
+
+    /// Returns its children that have the same name, as the workers of a server do.
+    pub fn workers(&self) -> Vec<Process> {
+        let mut workers = Process::all_named(|name| name == self.name);
+        workers.retain(|worker| worker.parent() == Some(self.id));
+        workers
+    }
+
+    /// Returns `false` if this user cannot see its root directory.
+    pub fn is_in_container(&self) -> bool {
+        let identity = |path: &Path| path.metadata().ok().map(|root| (root.dev(), root.ino()));
+        identity(&self.entry("root")).is_some_and(|root| Some(root) != identity(Path::new("/")))
+    }
+
+    /// Returns the paths of the files in its memory, if this user may see them. That of a replaced file ends in
+    /// ` (deleted)`.
+    pub fn mapped_files(&self) -> Option<Vec<String>> {
+        let maps = self.read("maps")?;
+        let files = maps
+            .lines()
+            .filter_map(|line| Some(line[line.find('/')?..].to_owned()));
+        Some(files.collect())
+    }
+
+    fn status_numbers(&self, field: &str) -> Vec<u32> {
+        let status = self.read("status").unwrap_or_default();
+        let numbers = status.lines().find_map(|line| line.strip_prefix(field));
+        let numbers = numbers.unwrap_or_default().split_whitespace();
+        numbers.filter_map(|number| number.parse().ok()).collect()
+    }
+}

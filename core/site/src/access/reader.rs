@@ -1,0 +1,259 @@
+//! Reads a site's files.
+//!
+//! Root reads a regular file with one name that lies in the site, whoever owns it. For any other file, the site's user
+//! has only pointed at it, with a symbolic link or a hard link. It is then opened with the rights of that user, or of
+//! one whom the administrator has named for the site.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::fs::File;
+use std::io::{self, Read};
+use std::os::fd::OwnedFd;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use cfgstore_common::text;
+use cfgstore_links::Link;
+use cfgstore_links::dotenv::ReadText;
+use cfgstore_links::resolve::{Route, real_path};
+use cfgstore_os::{User, effective_user_id};
+use rustix::fs::{Mode, OFlags, open, openat};
+
+use super::account::Account;
+use super::trust::is_controlled_by_root;
+
+const MAX_TEXT_BYTES: usize = 1 << 20;
+
+/// Why root does not read a file.
+#[derive(Debug)]
+pub enum Refusal {
+    /// A symbolic link leads out of the site, to a file that none of its users can read.
+    ClosedTarget { target: PathBuf },
+    /// The file has a second name, which may be in another site.
+    HardLink { file: PathBuf },
+}
+
+impl Refusal {
+    /// Returns the refusal that is the cause of an error.
+    pub fn of(error: &io::Error) -> Option<&Refusal> {
+        error.get_ref()?.downcast_ref()
+    }
+}
+
+impl fmt::Display for Refusal {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Refusal::ClosedTarget { target } => {
+                write!(
+                    formatter,
+                    "it leads to {}, which the site's user cannot read",
+                    target.display()
+                )
+            }
+            Refusal::HardLink { file } => {
+                write!(
+                    formatter,
+                    "{} is a hard link to a file that the site's user cannot read",
+                    file.display()
+                )
+            }
+        }
+    }
+}
+
+impl std::error::Error for Refusal {}
+
+/// The content of a file, and where it came from.
+#[derive(Clone)]
+pub struct SiteFile {
+    pub real: PathBuf,
+    pub bytes: Vec<u8>,
+}
+
+/// The reader for one site.
+#[derive(Default)]
+pub struct SiteReader {
+    /// The users whom the administrator has named for the site. Its code can read whatever they can.
+    users: BTreeSet<u32>,
+    /// What [`SiteReader::read_once`] has returned.
+    known: RefCell<BTreeMap<PathBuf, SiteFile>>,
+}
+
+impl SiteReader {
+    pub fn with_users(users: BTreeSet<u32>) -> SiteReader {
+        SiteReader {
+            users,
+            ..SiteReader::default()
+        }
+    }
+
+    /// Returns the reader for the site of a link.
+    pub fn of_link(link: &Link) -> SiteReader {
+        SiteReader::with_users(link.users().filter_map(|(name, _)| User::id_of(name)).collect())
+    }
+
+    /// Reads a regular file. It fails if that has more than `max_bytes`.
+    pub fn read(&self, path: &Path, max_bytes: usize) -> io::Result<SiteFile> {
+        let (real, file) = self.open(path)?;
+        let bytes = read_at_most(file, max_bytes)?;
+        Ok(SiteFile { real, bytes })
+    }
+
+    /// Like [`SiteReader::read`], but gives the same result each time. So a site cannot replace a file between a plan
+    /// and its import.
+    pub fn read_once(&self, path: &Path, max_bytes: usize) -> io::Result<SiteFile> {
+        if let Some(known) = self.known.borrow().get(path) {
+            return Ok(known.clone());
+        }
+        let file = self.read(path, max_bytes)?;
+        self.known.borrow_mut().insert(path.into(), file.clone());
+        Ok(file)
+    }
+
+    /// Returns the real path from which [`SiteReader::read_once`] has read a file, or else where it leads now.
+    pub fn origin_of(&self, path: &Path) -> Option<PathBuf> {
+        match self.known.borrow().get(path) {
+            Some(known) => Some(known.real.clone()),
+            None => target_of(path),
+        }
+    }
+
+    /// Returns whether a file can be read.
+    pub fn can_open(&self, path: &Path) -> bool {
+        self.open(path).is_ok()
+    }
+
+    /// Returns the start of a regular file, or nothing.
+    pub fn start_of(&self, path: &Path, bytes: u64) -> Vec<u8> {
+        let mut start = Vec::new();
+        if let Ok((_, file)) = self.open(path) {
+            let _ = file.take(bytes).read_to_end(&mut start);
+        }
+        start
+    }
+
+    /// Reads a file that the administrator has named. It may be a pipe, as in `<(sops -d .env)`.
+    pub fn read_named(&self, path: &Path, max_bytes: usize) -> io::Result<Vec<u8>> {
+        if path.starts_with("/dev") && !path.starts_with("/dev/shm") || path.starts_with("/proc/self/fd") {
+            return read_at_most(File::open(path)?, max_bytes);
+        }
+        let real = real_path(path);
+        match real {
+            Ok(real) if !real.is_file() => {
+                read_at_most(open_exactly(&real, OFlags::RDONLY)?.into(), max_bytes)
+            }
+            _ => Ok(self.read(path, max_bytes)?.bytes),
+        }
+    }
+
+    /// Reads a file whose path a user has written down, such as the library that its process has loaded.
+    pub fn read_for(user: u32, path: &Path, max_bytes: usize) -> io::Result<Vec<u8>> {
+        let file = if effective_user_id() != 0 || is_controlled_by_root(path) {
+            open_regular(&Route::to(path)?.real)?
+        } else {
+            open_as(&Account::with_id(user), &Route::to(path)?.real)?
+        };
+        read_at_most(file, max_bytes)
+    }
+
+    /// Returns the real path of a file, and the open file.
+    fn open(&self, path: &Path) -> io::Result<(PathBuf, File)> {
+        let route = Route::to(path)?;
+        let real = route.real.clone();
+        if effective_user_id() != 0 {
+            return open_regular(&real).map(|file| (real, file));
+        }
+
+        let mut choosers = Vec::from_iter(route.exits().into_iter().map(|exit| exit.user));
+        let mut refusal = Refusal::ClosedTarget { target: real.clone() };
+        if choosers.is_empty() {
+            let file = open_regular(&real)?;
+            let folder = real.with_file_name("");
+            if file.metadata()?.nlink() <= 1 || is_controlled_by_root(&folder) {
+                return Ok((real, file));
+            }
+            choosers.push(user_of_folder(&folder));
+            refusal = Refusal::HardLink { file: real.clone() };
+        }
+
+        let open_as = |user: &u32| open_as(&Account::with_id(*user), &real).ok();
+        let of_choosers = Option::<Vec<File>>::from_iter(choosers.iter().map(open_as));
+        let file = of_choosers
+            .and_then(|mut files| files.pop())
+            .or_else(|| self.users.iter().filter(|user| **user != 0).find_map(open_as));
+        match file {
+            Some(file) => Ok((real, file)),
+            None => Err(io::Error::new(io::ErrorKind::PermissionDenied, refusal)),
+        }
+    }
+}
+
+impl ReadText for SiteReader {
+    fn text_of(&self, file: &Path) -> String {
+        let bytes = self
+            .read(file, MAX_TEXT_BYTES)
+            .map(|file| file.bytes)
+            .unwrap_or_default();
+        text::decode(&bytes).map(String::from).unwrap_or_default()
+    }
+}
+
+/// Returns where a path leads, wherever that is. This serves to compare paths, and gives no right to the target.
+pub fn target_of(path: &Path) -> Option<PathBuf> {
+    Route::to(path).ok().map(|route| route.real)
+}
+
+/// Returns the user who fills a folder. In one of root that others can write to, it could have been anybody.
+fn user_of_folder(folder: &Path) -> u32 {
+    let mut owners = folder.ancestors().filter_map(|part| part.symlink_metadata().ok());
+    owners
+        .find(|found| found.uid() != 0 || found.mode() & 0o022 != 0)
+        .map(|found| found.uid())
+        .filter(|owner| *owner != 0)
+        .unwrap_or_else(|| Account::nobody().uid)
+}
+
+fn open_as(account: &Account, real: &Path) -> io::Result<File> {
+    let real = real.to_owned();
+    account.with_rights(move || open_regular(&real))?
+}
+
+fn open_regular(real: &Path) -> io::Result<File> {
+    let not_regular = || io::Error::other("it is not a regular file");
+    if !real.symlink_metadata()?.is_file() {
+        return Err(not_regular());
+    }
+
+    let file = File::from(open_exactly(real, OFlags::RDONLY | OFlags::NONBLOCK)?);
+    if !file.metadata()?.is_file() {
+        return Err(not_regular());
+    }
+    Ok(file)
+}
+
+/// Opens a real path. It fails if a part of it has become a symbolic link meanwhile.
+pub(super) fn open_exactly(real: &Path, flags: OFlags) -> io::Result<OwnedFd> {
+    let always = OFlags::NOFOLLOW | OFlags::CLOEXEC;
+    let to_search = OFlags::PATH | OFlags::DIRECTORY | always;
+
+    let mut folder = open("/", to_search, Mode::empty())?;
+    for name in real.parent().unwrap_or(real).iter().skip(1) {
+        folder = openat(&folder, name, to_search, Mode::empty())?;
+    }
+    let name = real.file_name().unwrap_or(".".as_ref());
+    Ok(openat(
+        &folder,
+        name,
+        flags | always | OFlags::NOCTTY,
+        Mode::empty(),
+    )?)
+}
+
+pub(super) fn read_at_most(file: File, max_bytes: usize) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    if file.take(max_bytes as u64 + 1).read_to_end(&mut bytes)? > max_bytes {
+        return Err(io::ErrorKind::FileTooLarge.into());
+    }
+    Ok(bytes)
+}

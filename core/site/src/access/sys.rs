@@ -1,0 +1,107 @@
+//! All unsafe code of this crate.
+
+use std::collections::BTreeMap;
+use std::ffi::{CStr, CString, OsStr};
+use std::io;
+use std::mem::MaybeUninit;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use rustix::process::{Signal, chdir, set_parent_process_death_signal, setsid};
+
+const MAX_GROUPS: libc::c_int = 65_536;
+
+/// All that the kernel checks a process's access by.
+#[derive(Clone)]
+pub(super) struct Credentials {
+    pub uid: u32,
+    pub gid: u32,
+    pub groups: Vec<u32>,
+}
+
+/// Returns `gid` and the other groups of a user, as php-fpm gives them to its workers.
+pub(super) fn groups_of(name: &str, gid: u32) -> Vec<u32> {
+    let name = CString::new(name).unwrap_or_default();
+    let mut groups = vec![gid; MAX_GROUPS as usize];
+    let mut count = MAX_GROUPS;
+    // SAFETY: `name` is a C string, and `groups` has room for `count` ids.
+    unsafe { libc::getgrouplist(name.as_ptr(), gid, groups.as_mut_ptr(), &raw mut count) };
+    groups.truncate(count.unsigned_abs() as usize);
+    groups
+}
+
+/// Gives this whole process other credentials for good. It only makes system calls.
+pub(super) fn assume(credentials: &Credentials) -> io::Result<()> {
+    let Credentials { uid, gid, groups } = credentials;
+    // SAFETY: the calls take numbers, and a list with its length.
+    let has_failed = unsafe {
+        libc::setgroups(groups.len(), groups.as_ptr()) != 0
+            || libc::setgid(*gid) != 0
+            || libc::setuid(*uid) != 0
+    };
+    if has_failed {
+        Err(io::Error::last_os_error())
+    } else {
+        Ok(())
+    }
+}
+
+/// Makes a child run as another user, out of reach of this terminal, and end with this process.
+///
+/// It enters `directory` only as that user, because root could bring it into a folder that is closed to it.
+pub(super) fn confine(
+    command: &mut Command,
+    credentials: Option<Credentials>,
+    directory: &Path,
+) -> io::Result<()> {
+    let directory = CString::new(directory.as_os_str().as_bytes())?;
+    let prepare = move || {
+        if let Some(credentials) = &credentials {
+            setsid()?;
+            assume(credentials)?;
+        }
+        chdir(directory.as_c_str())?;
+        // A change of the user clears this.
+        Ok(set_parent_process_death_signal(Some(Signal::TERM))?)
+    };
+    // SAFETY: `prepare` only makes system calls, and allocates nothing.
+    unsafe { command.pre_exec(prepare) };
+    Ok(())
+}
+
+/// Adds variables to this process. It does nothing once the process has a second thread, which could be reading them.
+pub fn set_variables(variables: &BTreeMap<String, String>) -> io::Result<()> {
+    if Path::new("/proc/self/task").read_dir()?.count() != 1 {
+        return Err(io::Error::other("the process has several threads"));
+    }
+    for (name, value) in variables {
+        if name.is_empty() || name.contains(['=', '\0']) || value.contains('\0') {
+            return Err(io::ErrorKind::InvalidInput.into());
+        }
+        // SAFETY: this is the only thread.
+        unsafe { std::env::set_var(name, value) };
+    }
+    Ok(())
+}
+
+/// Returns the sorted paths that match a shell pattern. It fails if a directory cannot be read.
+pub fn glob(pattern: &Path) -> io::Result<Vec<PathBuf>> {
+    let pattern = CString::new(pattern.as_os_str().as_bytes())?;
+    let mut found = MaybeUninit::<libc::glob_t>::zeroed();
+    // SAFETY: the pattern is a C string, and a zeroed struct is a valid empty result. The call stores `gl_pathc` C
+    // strings, which are copied before they are freed.
+    unsafe {
+        let status = libc::glob(pattern.as_ptr(), libc::GLOB_ERR, None, found.as_mut_ptr());
+        let error = io::Error::last_os_error();
+        let found = found.assume_init_mut();
+        let path = |index| OsStr::from_bytes(CStr::from_ptr(*found.gl_pathv.add(index)).to_bytes()).into();
+        let paths = (0..found.gl_pathc).map(path).collect();
+        libc::globfree(found);
+        match status {
+            0 | libc::GLOB_NOMATCH => Ok(paths),
+            _ => Err(error),
+        }
+    }
+}

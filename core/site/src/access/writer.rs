@@ -1,0 +1,81 @@
+//! Changes a site's files. Each call takes a real path, and fails if the site has put a symbolic link into it since.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Write};
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::{MetadataExt, fchown};
+use std::path::{Path, PathBuf};
+
+use cfgstore_os::StagedFile;
+use rustix::fs::{Mode, OFlags};
+
+use super::reader::{SiteFile, open_exactly, read_at_most};
+
+/// Replaces a file, unless it has changed since it was read. It keeps its owner and its modes.
+pub fn replace(old: &SiteFile, content: &[u8]) -> io::Result<()> {
+    in_folder_of(&old.real, |path| {
+        let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+        let present = File::from(rustix::fs::open(path, flags, Mode::empty())?);
+        let mut staged = StagedFile::new(path, 0o644)?;
+
+        let (before, after) = (present.metadata()?, staged.file.metadata()?);
+        if (before.uid(), before.gid()) != (after.uid(), after.gid()) {
+            return Err(io::Error::other("it would lose its owner; use sudo"));
+        }
+        if !read_at_most(present, old.bytes.len()).is_ok_and(|bytes| bytes == old.bytes) {
+            return Err(io::Error::other("it was changed meanwhile"));
+        }
+
+        staged.file.write_all(content)?;
+        staged.commit()
+    })
+}
+
+pub fn remove(real: &Path) -> io::Result<()> {
+    in_folder_of(real, |path| fs::remove_file(path))
+}
+
+/// Creates an empty file for the owner of its folder, unless it exists.
+pub fn touch(real: &Path) -> io::Result<()> {
+    in_folder_of(real, |path| match File::create_new(path) {
+        Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
+        file => {
+            // A deployment may change the modes of all files there.
+            let folder = path.with_file_name(".").metadata()?;
+            let _ = fchown(file?, Some(folder.uid()), Some(folder.gid()));
+            Ok(())
+        }
+    })
+}
+
+/// Calls `change` with a path that stays in the folder of `real`, whatever happens to the folders above it.
+fn in_folder_of<T>(real: &Path, change: impl FnOnce(&Path) -> io::Result<T>) -> io::Result<T> {
+    let (folder, name) = real
+        .parent()
+        .zip(real.file_name())
+        .ok_or(ErrorKind::InvalidInput)?;
+    let opened =
+        open_exactly(folder, OFlags::PATH | OFlags::DIRECTORY).map_err(|error| match error.kind() {
+            ErrorKind::NotADirectory => io::Error::other("its folder was moved meanwhile"),
+            _ => error,
+        })?;
+    change(&PathBuf::from(format!("/proc/self/fd/{}", opened.as_raw_fd())).join(name))
+}
+
+/// Creates a file for this user alone. It fails if one exists.
+pub fn create_private(real: &Path, content: &[u8]) -> io::Result<()> {
+    in_folder_of(real, |path| {
+        let mut staged = StagedFile::fresh(path, 0o600)?;
+        staged.file.write_all(content)?;
+        staged.commit_new()
+    })
+}
+
+/// Replaces a file whatever it holds, as [`StagedFile::new`] describes.
+pub fn overwrite(real: &Path, content: &[u8], mode: u32) -> io::Result<()> {
+    in_folder_of(real, |path| {
+        let mut staged = StagedFile::new(path, mode)?;
+        staged.file.write_all(content)?;
+        staged.commit()
+    })
+}

@@ -1,0 +1,77 @@
+//! The file to which an administrator exports variables. It often lies in a site, whose user can point it anywhere.
+
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use cfgstore_links::resolve::Route;
+use cfgstore_os::effective_user_id;
+
+use crate::access::{Account, SiteReader, writer};
+
+pub struct Destination {
+    /// Deployments link `.env` to a shared file, which is the one to replace.
+    pub real: PathBuf,
+    pub exists: bool,
+    /// PHP may be able to read the old file only because everybody can, so the new one stays readable for all.
+    pub is_public: bool,
+}
+
+impl Destination {
+    /// Fails if a site's symbolic link leads to a place that its owner could not write to.
+    pub fn of(path: &Path) -> io::Result<Destination> {
+        let not_regular = || io::Error::other("it is not a regular file");
+        if path
+            .symlink_metadata()
+            .is_err_and(|error| error.kind() == ErrorKind::NotFound)
+        {
+            let folder = checked(Route::to(&path.with_file_name("."))?)?;
+            return Ok(Destination {
+                real: folder.join(path.file_name().ok_or_else(not_regular)?),
+                exists: false,
+                is_public: false,
+            });
+        }
+
+        let real = match Route::to(path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Err(not_regular()),
+            route => checked(route?)?,
+        };
+        let found = real.symlink_metadata()?;
+        if !found.is_file() {
+            return Err(not_regular());
+        }
+        Ok(Destination {
+            real,
+            exists: true,
+            is_public: found.mode() & 0o004 != 0,
+        })
+    }
+
+    pub fn read(&self, max_bytes: usize) -> io::Result<Vec<u8>> {
+        Ok(SiteReader::default().read(&self.real, max_bytes)?.bytes)
+    }
+
+    pub fn write(&self, content: &str) -> io::Result<()> {
+        if self.exists {
+            writer::overwrite(
+                &self.real,
+                content.as_bytes(),
+                if self.is_public { 0o644 } else { 0o600 },
+            )
+        } else {
+            writer::create_private(&self.real, content.as_bytes())
+        }
+    }
+}
+
+fn checked(route: Route) -> io::Result<PathBuf> {
+    let is_closed_to =
+        |user: u32| effective_user_id() == 0 && Account::with_id(user).can_write(&route.real) != Some(true);
+    match route.exits().into_iter().find(|exit| is_closed_to(exit.user)) {
+        Some(exit) => Err(io::Error::other(format!(
+            "{exit}; if you mean that place, name its real path"
+        ))),
+        None => Ok(route.real),
+    }
+}

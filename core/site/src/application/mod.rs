@@ -1,0 +1,23 @@
+//! An application's directory: its copies, its dotenv files and their reader, and the record of its move.
+
+pub mod compose;
+mod destination;
+mod named;
+mod outranking;
+mod sources;
+
+mod layout;
+mod loading;
+mod record;
+
+mod surprises;
+
+pub use cfgstore_links::frameworks::Framework;
+pub use destination::Destination;
+pub use layout::{Layout, links_of};
+pub use loading::{find_files, load_directory, load_file, own_values, read_named, values_from, vault};
+pub use named::{NamedDirectory, directory_named};
+pub use outranking::{Outranking, outranking};
+pub use record::Site;
+pub use sources::{NoDotenv, Sources, has, name_of_reader};
+pub use surprises::{ImportWarning, Imported};

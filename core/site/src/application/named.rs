@@ -1,0 +1,54 @@
+//! The directory that an administrator has typed.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use cfgstore_client::{Error, ErrorKind, Message, cause};
+use cfgstore_links::deployment::{CURRENT, Directory, is_same_in_site};
+use cfgstore_links::resolve::Exit;
+
+/// Turns it into the directory of a link. `verb` says what the command would do with it.
+pub fn directory_named(named: &Path, verb: &str) -> Result<Directory, Error> {
+    Directory::named(named).map_err(|error| unusable(named, verb, &error))
+}
+
+pub(crate) fn unusable(named: &Path, verb: &str, error: &io::Error) -> Error {
+    let hint = if Exit::of(error).is_some() {
+        Exit::ADVICE
+    } else {
+        "name the application's directory"
+    };
+    let message: Message = cause!("cannot {verb} {}: {error}", named.display());
+    Error::new(ErrorKind::InvalidArgument, message.hint(hint))
+}
+
+/// A directory that refers to an existing link or record. It may be gone, or its site may have pointed it elsewhere.
+pub struct NamedDirectory {
+    /// The absolute form of what was typed.
+    pub typed: PathBuf,
+    /// The directory that a new link would get.
+    pub place: PathBuf,
+}
+
+impl NamedDirectory {
+    pub fn of(named: &Path) -> NamedDirectory {
+        let typed = PathBuf::from_iter(&std::path::absolute(named).unwrap_or_default());
+        let place = Directory::named(named).map_or_else(|_| typed.clone(), |directory| directory.path);
+        NamedDirectory { typed, place }
+    }
+
+    /// Returns whether it names a directory literally. Such a match outranks one through a symbolic link.
+    pub fn is_exactly(&self, directory: &Path) -> bool {
+        directory == self.typed || directory == self.place
+    }
+
+    /// Returns whether both lead to the same folder, through no symbolic link that has left its site.
+    pub fn leads_to(&self, directory: &Path) -> bool {
+        is_same_in_site(directory, &self.place)
+            || (self.is_led_astray() && directory == self.typed.join(CURRENT))
+    }
+
+    fn is_led_astray(&self) -> bool {
+        Directory::named(&self.typed).is_err_and(|error| Exit::of(&error).is_some())
+    }
+}

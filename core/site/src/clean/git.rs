@@ -1,0 +1,130 @@
+//! Asks git whether it tracks a file.
+//!
+//! A repository's settings can name programs, and any part of it can be a pipe. So git never sees the site's repository.
+//! It gets a copy of the index in an empty one, and runs as nobody.
+
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use cfgstore_links::deployment::children;
+use cfgstore_links::dotenv::ReadText;
+
+use crate::access::{Account, Launch, Launcher, SiteReader, owner_of};
+
+const PROGRAMS: [&str; 3] = ["/usr/local/bin/git", "/usr/bin/git", "/bin/git"];
+const TIME_LIMIT: Duration = Duration::from_secs(20);
+/// This suffices for a million files.
+const MAX_INDEX_BYTES: usize = 256 << 20;
+/// With `core.splitIndex`, most entries are in such a file. Older ones stay for a while.
+const SHARED_INDEX: &str = "sharedindex.";
+const MAX_SHARED_INDEXES: usize = 4;
+
+pub(super) enum Tracking {
+    NoRepository,
+    Tracked,
+    Untracked,
+    Unknown,
+}
+
+/// `real` is the real path of a site's file.
+pub(super) fn tracking(site: &SiteReader, real: &Path) -> Tracking {
+    let Some(top) = real
+        .ancestors()
+        .find(|folder| folder.join(".git").symlink_metadata().is_ok())
+    else {
+        return Tracking::NoRepository;
+    };
+    let repository = Repository::at(site, top);
+
+    match repository.index_files() {
+        // Nothing has been added to it yet.
+        Err(error) if error.kind() == ErrorKind::NotFound && repository.read("HEAD").is_ok() => {
+            Tracking::Untracked
+        }
+        Err(_) => Tracking::Unknown,
+        Ok(files) => match is_in_index(&files, real.strip_prefix(top).unwrap_or(real)) {
+            Some(true) => Tracking::Tracked,
+            Some(false) => Tracking::Untracked,
+            None => Tracking::Unknown,
+        },
+    }
+}
+
+struct Repository<'a> {
+    site: &'a SiteReader,
+    folder: PathBuf,
+    /// In a work tree or a submodule, `.git` is a file that names the folder. This is its owner.
+    named_by: Option<u32>,
+}
+
+impl<'a> Repository<'a> {
+    fn at(site: &'a SiteReader, top: &Path) -> Repository<'a> {
+        let entry = top.join(".git");
+        match site.text_of(&entry).trim_end().strip_prefix("gitdir: ") {
+            Some(folder) => Repository {
+                site,
+                folder: top.join(folder),
+                named_by: Some(owner_of(&entry).unwrap_or(Account::nobody().uid)),
+            },
+            None => Repository {
+                site,
+                folder: entry,
+                named_by: None,
+            },
+        }
+    }
+
+    fn read(&self, name: &str) -> io::Result<Vec<u8>> {
+        let path = self.folder.join(name);
+        match self.named_by {
+            Some(user) => SiteReader::read_for(user, &path, MAX_INDEX_BYTES),
+            None => Ok(self.site.read(&path, MAX_INDEX_BYTES)?.bytes),
+        }
+    }
+
+    /// Returns the names and contents of the files that make up its index.
+    fn index_files(&self) -> io::Result<Vec<(String, Vec<u8>)>> {
+        let mut shared = Vec::from_iter(children(&self.folder));
+        shared.retain(|file| {
+            file.file_name()
+                .is_some_and(|name| name.to_string_lossy().starts_with(SHARED_INDEX))
+        });
+        shared.sort_by_key(|file| file.metadata().and_then(|found| found.modified()).ok());
+
+        let newest = shared.iter().rev().take(MAX_SHARED_INDEXES);
+        let names = newest
+            .filter_map(|file| file.file_name()?.to_str())
+            .chain(["index"]);
+        names
+            .map(|name| Ok((name.to_owned(), self.read(name)?)))
+            .collect()
+    }
+}
+
+fn is_in_index(index_files: &[(String, Vec<u8>)], file: &Path) -> Option<bool> {
+    let mut files: Vec<(&str, &[u8])> = vec![
+        ("HEAD", b"ref: refs/heads/main\n"),
+        ("objects/", b""),
+        ("refs/", b""),
+    ];
+    files.extend(
+        index_files
+            .iter()
+            .map(|(name, content)| (name.as_str(), content.as_slice())),
+    );
+    let launcher = Launcher::with_limit(TIME_LIMIT).as_user(&Account::nobody());
+    let scratch = launcher.scratch(&files).ok()?;
+
+    let git = PROGRAMS
+        .into_iter()
+        .find(|program| Path::new(program).is_file())?;
+    let mut launch = Launch::of(
+        git,
+        &["--git-dir=.", "--literal-pathspecs", "ls-files", "--cached", "--"],
+    );
+    launch.arguments.push(file.into());
+    launch.set("GIT_CONFIG_NOSYSTEM", "1");
+    launch.directory = scratch.path().into();
+    launcher.run(launch).ok().map(|listing| !listing.is_empty())
+}

@@ -1,0 +1,71 @@
+//! Chooses the options with which PHP is asked for its settings.
+//!
+//! An option can load a library, or name a server and a file to send it as a password. Root passes on none that a site
+//! has chosen, or that leads to a site's file.
+
+use std::path::Path;
+
+use crate::access::is_safe_to_use;
+
+/// These decide who gets which variables, and can do nothing else.
+const HARMLESS_SETTINGS: [&str; 3] = ["cfgstore.env", "cfgstore.env_allow", "cfgstore.environment"];
+const LOADING_SETTINGS: [&str; 3] = ["extension", "zend_extension", "extension_dir"];
+
+#[derive(Default)]
+pub(super) struct PhpOptions {
+    pub words: Vec<String>,
+    /// The names of those that might have changed the answer.
+    pub left_out: Vec<String>,
+}
+
+impl PhpOptions {
+    /// `are_of_site` if they are in the first line of a script that root does not trust. PHP is asked in another
+    /// directory than the command's.
+    pub fn choose(options: &[(String, String)], are_of_site: bool, directory: &Path) -> PhpOptions {
+        let mut chosen = PhpOptions::default();
+        for (option, value) in options {
+            match option.as_str() {
+                "-n" | "--no-php-ini" => chosen.words.push("-n".into()),
+                "-d" | "--define" => chosen.add_setting(value, are_of_site),
+                "-c" | "--php-ini" => chosen.add_ini(&directory.join(value), are_of_site),
+                _ => {}
+            }
+        }
+
+        // It must preload no application.
+        chosen.words.extend(["-d".into(), "opcache.preload=".into()]);
+        chosen
+    }
+
+    fn add_setting(&mut self, setting: &str, is_of_site: bool) {
+        let (name, value) = setting.split_once('=').unwrap_or((setting, ""));
+        let is_loading = LOADING_SETTINGS
+            .iter()
+            .any(|known| known.eq_ignore_ascii_case(name.trim()));
+
+        let is_safe = if is_of_site {
+            let is_plain =
+                |character: char| character.is_ascii_alphanumeric() || "/_-.,:*".contains(character);
+            HARMLESS_SETTINGS.contains(&name) && value.chars().all(is_plain)
+        } else {
+            let path = Path::new("/").join(value.trim_matches(['"', '\'', ' ']));
+            !is_loading || !value.contains('/') || is_safe_to_use(&path)
+        };
+
+        if is_safe {
+            self.words.extend(["-d".into(), setting.into()]);
+        } else if is_loading || name.starts_with("cfgstore.") {
+            self.left_out.push(format!("-d {name}"));
+        }
+    }
+
+    fn add_ini(&mut self, path: &Path, is_of_site: bool) {
+        // In a folder, PHP looks for a file of one of several names.
+        let mut entries = cfgstore_links::deployment::children(path);
+        if is_of_site || !is_safe_to_use(path) || !entries.all(|entry| is_safe_to_use(&entry)) {
+            self.left_out.push("-c".into());
+        } else {
+            self.words.extend(["-c".into(), path.display().to_string()]);
+        }
+    }
+}

@@ -1,0 +1,233 @@
+//! Answers a question with the decision of `cfgstore_links`, and with what lies outside of that.
+
+use cfgstore_client::{Error, Options};
+use cfgstore_links::frameworks::symfony;
+use cfgstore_links::process::own_ancestors;
+use cfgstore_links::{
+    Decision, Facts, KEEP_CONFIG_CACHE, Link, Links, Outcome, Program, Reason, Request, TOOL_PREFIX, decide,
+    file, tools,
+};
+
+use super::answer::{Answer, Because, Gets, Origin, Remark, Remedy};
+use super::question::{Question, Subject};
+use super::sources::Comparison;
+use super::stored::{Obstacle, Stored};
+use crate::access::host_files;
+use crate::php::knows_new_options;
+
+impl Question {
+    /// With a `name`, the answer lists the sources of that variable. `store` is asked only if a link applies.
+    pub fn answer(mut self, name: Option<String>, store: impl FnOnce() -> Option<Options>) -> Answer {
+        let links = self.links();
+        let mut decision = self.decide(&links);
+
+        let environment = match &decision.reason {
+            Reason::EnvRun(environment) => Some(environment.as_str()),
+            _ => decision.link().map(Link::environment),
+        };
+        let stored = match environment {
+            Some(environment) => {
+                let allowed = self.setting("env_allow").unwrap_or("*");
+                Stored::read(self.php.store.clone().or_else(store), environment, allowed)
+            }
+            None => Stored::default(),
+        };
+        if stored.knows_app_env()
+            && let Some(other) = decision.overruled_by(stored.app_env())
+        {
+            decision = other;
+        }
+
+        let mut answer = self.verdict(&decision);
+        answer.notes = std::mem::take(&mut self.notes);
+        if let Some(obstacle) = &stored.obstacle {
+            self.apply_obstacle(&mut answer, obstacle);
+        }
+        answer.link = decision.link().map(|link| origin(link, &links));
+        answer
+            .notes
+            .extend(stored.notes.iter().cloned().map(Remark::Stored));
+        answer.notes.extend(self.remarks(&decision, &links));
+
+        if !matches!(answer.outcome, Gets::Fails | Gets::Documents) {
+            Comparison::new(&self, &decision, &stored).add_to(&mut answer, name);
+        }
+        answer
+    }
+
+    /// Returns the links as the question's PHP reads them.
+    fn links(&mut self) -> Links {
+        let mut links = Links::default();
+        links.read(&file::path());
+        if file::path().try_exists().is_err() {
+            self.notes.push(Remark::LinksOutOfReach(file::path()));
+        }
+
+        let mut setting = self.setting("environment").unwrap_or_default().to_owned();
+        let has_tools =
+            setting.contains(TOOL_PREFIX) || links.lines().iter().any(|link| link.tools().next().is_some());
+        if has_tools
+            && let Some(version) = self
+                .php
+                .version
+                .clone()
+                .filter(|version| !knows_new_options(version))
+        {
+            let lines = links.lines().iter().map(|link| Link {
+                directory: link.directory.clone(),
+                target: without_tools(&link.target),
+            });
+            links = Links::new(lines.collect());
+            setting = without_tools(&setting);
+
+            let program = self.php.name.clone();
+            self.notes.push(Remark::IgnoresTools { program, version });
+        }
+        links.set_setting(&setting);
+        links
+    }
+
+    fn decide(&self, links: &Links) -> Decision {
+        let program = match &self.subject {
+            Subject::Command(command) | Subject::OtherProgram(command) => Program::Command(command),
+            Subject::Request {
+                script,
+                app_env,
+                is_built_in_server,
+            } => Program::Request(Request {
+                script: Some(script),
+                app_env: app_env.as_deref(),
+                is_built_in_server: *is_built_in_server,
+            }),
+        };
+        decide(&Facts {
+            program,
+            process: &self.process,
+            ancestors: &own_ancestors,
+            links,
+            has_documents: self.setting("env").is_some(),
+        })
+    }
+
+    /// The decision holds only where the extension runs.
+    fn verdict(&self, decision: &Decision) -> Answer {
+        let keeps_cache = decision
+            .granted()
+            .is_some_and(|place| place.link.has(KEEP_CONFIG_CACHE));
+        let mut answer = Answer {
+            program: self.title(),
+            reason: decision.reason.code(),
+            because: Because::Decided(decision.because()),
+            allows_config_cache: self.php.obstacle.is_some()
+                || decision.outcome() == Outcome::Untouched
+                || keeps_cache,
+            to_change: decision.remedy().map(Remedy::Decided),
+            ..Answer::default()
+        };
+
+        let is_php = !matches!(self.subject, Subject::OtherProgram(_));
+        if is_php && self.php.obstacle.is_none() && self.apply_decision(&mut answer, decision) {
+            return answer;
+        }
+
+        if let Some(run) = &self.process.run {
+            // `cfgctl env run` needs neither a link nor the extension.
+            answer.restate(Because::EnvRun);
+            answer.grant(&run.environment);
+        } else if let Some(obstacle) = &self.php.obstacle {
+            answer.restate(Because::NoExtension(obstacle.clone()));
+        } else if !is_php && self.process.has_linked_parent {
+            answer.restate(Because::HasLinkedParent);
+            answer.outcome = Gets::Inherited;
+        } else if !is_php {
+            answer.restate(Because::NotPhp);
+            let environment = decision.link().map(|link| link.environment().into());
+            answer.to_change = Some(Remedy::StartWithEnvRun { environment });
+        }
+        answer
+    }
+
+    /// Returns `false` if the extension leaves the program alone.
+    fn apply_decision(&self, answer: &mut Answer, decision: &Decision) -> bool {
+        if let Some(place) = decision.granted() {
+            answer.grant(place.link.environment());
+        } else if matches!(decision.reason, Reason::Documents) {
+            answer.outcome = Gets::Documents;
+            answer.documents = self.setting("env").map(String::from);
+        } else if decision.outcome() == Outcome::Stopped {
+            answer.outcome = Gets::Fails;
+        } else if matches!(decision.reason, Reason::ToolWithAlias(_)) {
+            answer.outcome = Gets::Unknown;
+        } else {
+            return false;
+        }
+        true
+    }
+
+    fn apply_obstacle(&self, answer: &mut Answer, obstacle: &Obstacle) {
+        let is_linked = answer.outcome == Gets::Variables && answer.reason != "env_run";
+        // A command runs as the caller. A web server has a user of its own, but never more rights than root.
+        let is_caller = self.has_shell() || cfgstore_os::effective_user_id() == 0;
+        let mut fail = |error: &Error| {
+            answer.restate(Because::Unreadable(error.message.clone()));
+            answer.outcome = Gets::Fails;
+            answer.environment = None;
+        };
+
+        match obstacle {
+            Obstacle::Broken(error) if is_linked => fail(error),
+            Obstacle::Refused(error) if is_linked && is_caller => fail(error),
+            Obstacle::Broken(error) | Obstacle::Refused(error) => {
+                answer.notes.push(Remark::NotAllCompared(error.message.clone()));
+            }
+            Obstacle::NoCopy => {
+                if is_linked {
+                    answer.outcome = Gets::Unknown;
+                }
+                answer.notes.push(Remark::NoCopy);
+            }
+        }
+    }
+
+    /// Returns what may still happen once a linked command runs.
+    fn remarks(&self, decision: &Decision, links: &Links) -> Vec<Remark> {
+        let mut remarks = Vec::new();
+        let (Subject::Command(command), Some(place)) = (&self.subject, decision.granted()) else {
+            return remarks;
+        };
+
+        if tools::has_alias(command) || tools::other_named_site(command, &place.link, links).is_some() {
+            let environment = place.link.environment().into();
+            remarks.push(Remark::MayChangeSite { environment });
+        }
+        if symfony::dumps_variables(command) {
+            remarks.push(Remark::SecretsAreEmpty);
+        }
+        remarks
+    }
+}
+
+fn without_tools(target: &str) -> String {
+    let words = target
+        .split_ascii_whitespace()
+        .filter(|word| !word.starts_with(TOOL_PREFIX));
+    Vec::from_iter(words).join(" ")
+}
+
+fn origin(link: &Link, links: &Links) -> Origin {
+    let text = host_files::links_text().unwrap_or_default();
+    let has_link = |line: &str| Link::parse(line).is_some_and(|parsed| parsed.directory == link.directory);
+    let index = if links.has_setting() {
+        None
+    } else {
+        text.lines().position(has_link)
+    };
+
+    Origin {
+        directory: link.directory.display().to_string(),
+        environment: link.environment().into(),
+        options: link.options().map(String::from).collect(),
+        file: index.map(|_| file::path().display().to_string()),
+        line: index.map(|index| index + 1),
+    }
+}

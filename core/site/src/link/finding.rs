@@ -1,0 +1,333 @@
+//! What a link means for an application and the programs of this host.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+
+use cfgstore_client::Error;
+use cfgstore_import::Reader;
+use cfgstore_links::resolve::Exit;
+use serde::{Deserialize, Serialize};
+
+use crate::php::Obstacle;
+
+/// `program` and `server` are names for people, and `names` are those of variables. A variant with only a `String` has
+/// a sentence from a lower crate, which PHP's log shares.
+#[derive(Clone, PartialEq)]
+pub enum Finding {
+    // What a program gets.
+    Works {
+        program: String,
+        environment: String,
+    },
+    OutrankedBySetting {
+        program: String,
+        source: String,
+    },
+    CannotReadLinks {
+        program: String,
+        file: String,
+    },
+    HiddenPassword {
+        program: String,
+    },
+    NoCopy {
+        program: String,
+    },
+    NoVariables {
+        program: String,
+        error: String,
+    },
+    NoAccess {
+        program: String,
+        environment: String,
+        user: String,
+    },
+    NotChecked {
+        program: String,
+    },
+    ClosedDotenv {
+        program: String,
+        file: String,
+        names: Vec<String>,
+    },
+    Note(Note),
+
+    // This host's servers and its command line.
+    Obstacle(Obstacle),
+    TooOldForUsers {
+        program: String,
+    },
+    IgnoresTools {
+        version: String,
+    },
+    NoCommandLine,
+    ServerNotChecked {
+        server: String,
+    },
+    NoPoolOfUsers,
+    UnknownPool(String),
+
+    // The application's folders.
+    MissingDirectory,
+    LeavesSite(Exit),
+    IsDocumentRoot(PathBuf),
+    CoversInner {
+        environment: String,
+        folders: Vec<PathBuf>,
+    },
+    SparesInner(Vec<PathBuf>),
+    CoversForeignCopies(Vec<PathBuf>),
+    PatternCoversForeign(Vec<PathBuf>),
+    UnlinkedCopies {
+        folders: Vec<PathBuf>,
+        symlink: PathBuf,
+    },
+    MissedCopies {
+        folders: Vec<PathBuf>,
+        symlink: PathBuf,
+    },
+    CoversOnlyTarget(PathBuf),
+    /// Several directories of one command. `other` is one whose files differ, unless only their links do.
+    DifferentSites {
+        other: Option<PathBuf>,
+    },
+    InnerLinkLacksTools(PathBuf),
+
+    // Its files.
+    Overwriting(String),
+    UnlistedTools(String),
+    Displaced(String),
+    IgnoredLines(String),
+    ChoosesStore(PathBuf),
+    CodeigniterPrefersFile,
+    StillHolds {
+        file: PathBuf,
+        names: Vec<String>,
+        deletion: Deletion,
+    },
+    CacheHoldsCredentials {
+        files: Vec<PathBuf>,
+        is_kept: bool,
+        caches_config: bool,
+    },
+
+    // Its values before and after the link.
+    OverridesServer {
+        environment: String,
+        place: String,
+        names: Vec<String>,
+    },
+    EmptySecrets {
+        environment: String,
+        names: Vec<String>,
+    },
+    OtherValues {
+        environment: String,
+        names: Vec<String>,
+    },
+    ReadByBuild {
+        environment: String,
+        names: Vec<String>,
+    },
+    LostValues {
+        old: String,
+        new: String,
+        names: Vec<String>,
+    },
+    ReplacedValues {
+        old: String,
+        new: String,
+        names: Vec<String>,
+    },
+    OutranksFile {
+        environment: String,
+        file: PathBuf,
+        names: Vec<String>,
+    },
+    OutranksMoreFiles {
+        environment: String,
+        count: usize,
+    },
+
+    // Its users and processes.
+    UsersMayLackAccess(String),
+    UserMayKeepAccess(String),
+    UsersKeepAccess(String),
+    LostAccess {
+        user: String,
+        environment: String,
+        is_immediate: bool,
+    },
+    KeepsAccess {
+        user: String,
+        directory: PathBuf,
+    },
+    HadNoUser(String),
+    /// The link gives this user the secrets, which these files have kept from it.
+    UserCouldNotRead {
+        user: String,
+        environment: String,
+        directory: PathBuf,
+        files: Vec<PathBuf>,
+    },
+    OpenPort,
+    SavedCopyRemains {
+        environment: String,
+        error: String,
+    },
+    CommandsNotListed(String),
+    EarlierCommands(Vec<String>),
+    NotFollowing(Vec<String>),
+    KeepsValues {
+        message: String,
+        environment: String,
+        next_step: String,
+    },
+
+    // Its return to the files.
+    OuterLinkApplies {
+        environment: String,
+        directory: PathBuf,
+    },
+    ReleasesLackValues(Vec<PathBuf>),
+    FilesLackValues {
+        copy: PathBuf,
+        environment: String,
+        names: Vec<String>,
+        leaving: Option<Leaving>,
+    },
+    CannotReadFile {
+        programs: Vec<String>,
+        file: String,
+    },
+    DumpInOpcache,
+    OldConfigCache(PathBuf),
+}
+
+/// A way in which a program's values may differ from the store's.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub enum Note {
+    SavedWhileLocked {
+        environment: String,
+    },
+    FromEarlierStore {
+        environment: String,
+    },
+    Saved {
+        environment: String,
+        revision: i64,
+    },
+    /// `names` is empty if the overrides cannot be decrypted.
+    Overridden {
+        environment: String,
+        names: Vec<String>,
+    },
+}
+
+/// Whether the lines with some credentials can go.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Deletion {
+    Safe,
+    FileIsForOtherAppEnv,
+    NeededByTools,
+    NeededByDump,
+    OtherValue,
+    NotStored,
+}
+
+/// How the stored values get back into an application's files.
+#[derive(Clone, PartialEq)]
+pub enum Leaving {
+    Append(Appending),
+    CreateAndAppend(Appending),
+    /// In CodeIgniter, the first line for a name wins.
+    ReplaceLines(Appending),
+    Symfony {
+        appending: Appending,
+        is_new: bool,
+        dumps: Vec<(PathBuf, Writer)>,
+    },
+}
+
+#[derive(Clone, PartialEq)]
+pub struct Appending {
+    /// The path below the application.
+    pub name: String,
+    pub file: PathBuf,
+    pub reader: Option<Reader>,
+    pub writer: Writer,
+    /// A private file, whose owner and mode this one must get first.
+    pub model: Option<PathBuf>,
+}
+
+/// With whose rights a printed command changes a file. A site can replace it with a symbolic link before that is run.
+#[derive(Clone, PartialEq)]
+pub enum Writer {
+    /// No other user can change the path.
+    Root,
+    User(String),
+    /// No command is safe to print.
+    Nobody,
+}
+
+/// The findings about one link.
+#[derive(Default)]
+pub struct Verdict {
+    pub working: Vec<Finding>,
+    pub failing: Vec<Finding>,
+    pub warnings: Vec<Finding>,
+    /// Each is a [`Finding::Note`].
+    pub notes: Vec<Finding>,
+    /// The lines of dotenv files that an existing link outranks.
+    pub ignored: Vec<Finding>,
+    /// Whether the store refuses a program.
+    pub is_denied: bool,
+    /// The users of all running pools.
+    pub pool_users: BTreeSet<u32>,
+    /// Each program with a dotenv file that it may not read, which matters once the link is gone.
+    pub unreadable: Vec<(String, String)>,
+    /// The pools and files of the web server, with the variables that each sets. A link outranks them.
+    pub overridden: Vec<(String, BTreeMap<String, String>)>,
+}
+
+impl Verdict {
+    /// Adds the failures and warnings that are new. Several directories of one application have many in common.
+    pub(super) fn merge(&mut self, other: Verdict) {
+        add_new(&mut self.failing, other.failing);
+        add_new(&mut self.warnings, other.warnings);
+        self.is_denied |= other.is_denied;
+        self.pool_users.extend(other.pool_users);
+    }
+}
+
+pub(super) fn add_new(all: &mut Vec<Finding>, found: impl IntoIterator<Item = Finding>) {
+    for finding in found {
+        if !all.contains(&finding) {
+            all.push(finding);
+        }
+    }
+}
+
+/// Collects some items, or returns `None` if there are none.
+pub(crate) fn any_of<T>(items: impl IntoIterator<Item = T>) -> Option<Vec<T>> {
+    let items = Vec::from_iter(items);
+    (!items.is_empty()).then_some(items)
+}
+
+/// A change of the links that was not made.
+pub struct Refused {
+    pub error: Box<Error>,
+    /// What has prevented it.
+    pub failing: Vec<Finding>,
+    pub warnings: Vec<Finding>,
+}
+
+impl From<Error> for Refused {
+    fn from(error: Error) -> Refused {
+        Refused {
+            error: Box::new(error),
+            failing: Vec::new(),
+            warnings: Vec::new(),
+        }
+    }
+}

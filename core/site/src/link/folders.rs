@@ -1,0 +1,99 @@
+//! Searches the folders below a link.
+
+use std::collections::VecDeque;
+use std::path::{Path, PathBuf};
+
+use cfgstore_links::deployment::{copies, live_first};
+use cfgstore_links::frameworks::laravel;
+use cfgstore_links::{Link, Links, dotenv, is_application};
+
+/// A search skips these folders, and reads at most so many others.
+const WITHOUT_APPLICATIONS: [&str; 6] = [".git", "node_modules", "storage", "tests", "var", "vendor"];
+const MAX_SEARCHED_FOLDERS: usize = 5_000;
+
+/// Returns the live copy of a link's directory.
+pub(super) fn live(directory: &Path) -> Option<PathBuf> {
+    live_first(directory).next()
+}
+
+/// Returns the live copy, if that is a Laravel application.
+pub(super) fn live_laravel(directory: &Path) -> Option<PathBuf> {
+    live(directory).filter(|copy| laravel::is_in_use(copy))
+}
+
+/// A container's link names no directory, and its working directory is usually the application's.
+pub(super) fn directory_of(link: &Link) -> &Path {
+    if link.is_of_everything() {
+        Path::new(".")
+    } else {
+        &link.directory
+    }
+}
+
+/// Returns whether a folder gets its variables from this link among `all`.
+pub(super) fn covers(link: &Link, all: &Links, folder: &Path) -> bool {
+    all.covering(folder).is_some_and(|place| place.link == *link)
+}
+
+/// Visits some folders, and those below each one for which `visit` returns true. It enters no symbolic link.
+pub(super) fn search(roots: impl IntoIterator<Item = PathBuf>, mut visit: impl FnMut(&Path) -> bool) {
+    let roots = Vec::from_iter(roots);
+    let mut waiting = VecDeque::from(roots.clone());
+
+    for _ in 0..MAX_SEARCHED_FOLDERS {
+        let Some(folder) = waiting.pop_front() else { break };
+        if !visit(&folder) || folder.is_symlink() {
+            continue;
+        }
+
+        for entry in folder.read_dir().into_iter().flatten().flatten() {
+            let path = entry.path();
+            let may_hold_pages = entry
+                .file_type()
+                .is_ok_and(|kind| kind.is_dir() || (kind.is_symlink() && path.join("index.php").is_file()));
+            let is_skipped = WITHOUT_APPLICATIONS.iter().any(|name| path.ends_with(name));
+            if may_hold_pages && !is_skipped && !roots.contains(&path) {
+                waiting.push_back(path);
+            }
+        }
+        waiting.truncate(MAX_SEARCHED_FOLDERS);
+    }
+}
+
+/// The applications below a link that have their own dotenv file, but no link of their own.
+#[derive(Default)]
+pub(super) struct InnerApplications {
+    /// These get the outer one's variables.
+    pub covered: Vec<PathBuf>,
+    /// The link ends at these.
+    pub spared: Vec<PathBuf>,
+}
+
+pub(super) fn inner_applications(link: &Link, all: &Links) -> InnerApplications {
+    let mut inner = InnerApplications::default();
+    // A container's link of everything is meant for all its applications.
+    if link.is_of_everything() {
+        return inner;
+    }
+
+    let own = copies(&link.directory);
+    search(own.clone(), |folder| {
+        if folder.is_symlink() {
+            if all.around(folder).is_some_and(|place| place.nested.is_some()) {
+                inner.spared.push(folder.into());
+            }
+            return false;
+        }
+        if own.contains(folder) || !dotenv::exists_in(folder) || !is_application(folder) {
+            return true;
+        }
+
+        match all.covering(&folder.join("index.php")) {
+            Some(place) if place.link == *link => inner.covered.push(folder.into()),
+            Some(_) => {}
+            None => inner.spared.push(folder.into()),
+        }
+        false
+    });
+    inner
+}

@@ -1,0 +1,144 @@
+//! Examines the existing links, for `doctor`.
+
+use std::collections::BTreeSet;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::time::Duration;
+
+use cfgstore_links::deployment::{CURRENT, fixed_part, is_pattern};
+use cfgstore_links::file::readable_links;
+use cfgstore_links::resolve::{Exit, real_path};
+use cfgstore_links::site_users::{SiteUser, SiteUsers};
+use cfgstore_links::{Link, Links};
+use cfgstore_os::{User, effective_user_id};
+
+use super::check::LinkCheck;
+use super::finding::{Finding, Verdict, any_of};
+use super::running::{RunningCommand, not_following};
+use super::users::{ValueFiles, named_users, owner};
+use crate::access::Account;
+use crate::host_server::HostServer;
+use crate::php::{HostPhp, Program, is_for_host};
+
+pub enum LinkHealth {
+    /// A site's user is meant to fail at its neighbours' links.
+    ForOtherUsers,
+    Examined(Verdict),
+}
+
+/// Returns a result for each line.
+pub fn examine_links(
+    all: &Links,
+    php: &HostPhp,
+    commands: &[RunningCommand],
+    timeout: Duration,
+) -> Vec<LinkHealth> {
+    let verdicts = LinkCheck::new(php, &[], false).try_links(all.lines(), all, timeout);
+    let caller = effective_user_id();
+
+    let complete = |(link, mut verdict): (&Link, Verdict)| {
+        let users = named_users(link);
+        if caller != 0 && !users.is_empty() && !users.contains(&caller) && verdict.working.is_empty() {
+            return LinkHealth::ForOtherUsers;
+        }
+
+        if !fixed_part(&link.directory).try_exists().unwrap_or(true) {
+            verdict.warnings.push(Finding::MissingDirectory);
+        }
+        verdict.warnings.extend(exit_of(link).map(Finding::LeavesSite));
+        verdict
+            .warnings
+            .extend(any_of(not_following(commands, link)).map(Finding::NotFollowing));
+        verdict.warnings.extend(users_kept_from_files(link, php));
+        LinkHealth::Examined(verdict)
+    };
+    all.lines().iter().zip(verdicts).map(complete).collect()
+}
+
+/// Returns the symbolic link of a site that the link does not follow.
+fn exit_of(link: &Link) -> Option<Exit> {
+    let fixed = fixed_part(&link.directory);
+    let current = if is_pattern(&link.directory) {
+        fixed.with_file_name(CURRENT)
+    } else {
+        fixed.join(CURRENT)
+    };
+    let mut errors = [fixed, current]
+        .into_iter()
+        .filter_map(|path| real_path(&path).err());
+    errors.find_map(|error| Exit::of(&error).cloned())
+}
+
+/// Names the users to whom the link gives more than the site's files would.
+fn users_kept_from_files(link: &Link, php: &HostPhp) -> Vec<Finding> {
+    let Some(mut files) = ValueFiles::of_link(link) else {
+        return Vec::new();
+    };
+    // A file for root alone says nothing about who runs the site.
+    let is_for_root = |file: &Path| {
+        file.metadata()
+            .is_ok_and(|found| found.uid() == 0 && found.mode() & 0o077 == 0)
+    };
+    files.dotenv.retain(|file| !is_for_root(file));
+
+    let examine = |uid: u32| {
+        // A pool may give its user another group.
+        let pools = php.programs.iter().filter_map(|program| program.account.clone());
+        let mut accounts = pools
+            .filter(|account| account.uid == uid)
+            .chain([Account::with_id(uid)]);
+        if accounts.any(|account| files.closed_to(&account).is_empty() || files.has_cache_for(&account)) {
+            return None;
+        }
+        Some(Finding::UserCouldNotRead {
+            user: User::name_of(uid),
+            environment: link.environment().into(),
+            directory: link.directory.clone(),
+            files: files.closed_to(&Account::with_id(uid)),
+        })
+    };
+    let users = named_users(link)
+        .into_iter()
+        .filter(|uid| owner(link) != Some(*uid));
+    users.filter_map(examine).collect()
+}
+
+/// Where links name their users, the other pools are meant to be kept out, unless their settings ask for the store.
+pub fn mark_other_pools(programs: &mut [Program]) {
+    let named = BTreeSet::from_iter(readable_links().iter().flat_map(named_users));
+    if named.is_empty() {
+        return;
+    }
+
+    for pool in programs.iter_mut().filter(|program| program.pool.is_some()) {
+        let asks_for_store = ["env", "environment"]
+            .iter()
+            .any(|name| pool.setting(name).is_some());
+        pool.needs_no_access = !asks_for_store && pool.uid().is_some_and(|uid| !named.contains(&uid));
+    }
+}
+
+/// An entry of the server's list of users that should not be there.
+pub enum ListedUser {
+    WithoutLink(SiteUser),
+    /// Its id belongs to another user now.
+    Renumbered(SiteUser),
+}
+
+pub fn stale_users(server: &HostServer, links: &[Link]) -> Vec<ListedUser> {
+    let examine = |user: &SiteUser| {
+        let mut own = links
+            .iter()
+            .filter(|link| link.environment() == user.environment.as_str());
+        let is_named = own.any(|link| link.users().any(|(name, _)| name == user.name));
+        if !is_named && is_for_host() {
+            Some(ListedUser::WithoutLink(user.clone()))
+        } else if User::id_of(&user.name) != Some(user.uid) {
+            Some(ListedUser::Renumbered(user.clone()))
+        } else {
+            None
+        }
+    };
+    let listed = SiteUsers::read(&server.paths.site_users()).unwrap_or_default();
+    listed.iter().filter_map(examine).collect()
+}

@@ -1,0 +1,229 @@
+//! Checks and writes new links.
+
+use cfgstore_client::{Error, ErrorKind, cause};
+use cfgstore_links::{Link, Links};
+use cfgstore_local::environment::Resolved;
+
+use super::admissions::Admissions;
+use super::check::try_as_programs;
+use super::exposure::Exposure;
+use super::file::LinksFile;
+use super::finding::{Finding, Refused, Verdict, any_of};
+use super::lines::NewLines;
+use super::options::LinkOptions;
+use super::running::running;
+use super::stored::{overrides_of, read};
+use super::usage::{HostUsage, environment_of};
+use super::{application, comparison, config_cache, neighbours, saved};
+use crate::access::SiteReader;
+use crate::host_server::StoreAccess;
+
+/// The last check of `env setup`, which runs once the link's users have access. That command compares the files itself,
+/// and has its own advice for them.
+pub type Proof<'a> = &'a dyn Fn(&Resolved) -> Result<(), Error>;
+
+/// Links that are planned. No other command can change the file meanwhile.
+pub struct NewLinks<'a> {
+    options: &'a LinkOptions,
+    store: &'a StoreAccess,
+    file: LinksFile,
+    lines: NewLines,
+}
+
+pub struct Made {
+    pub lines: NewLines,
+    pub all: Links,
+    pub warnings: Vec<Finding>,
+    /// The users that can read the secrets of other sites.
+    pub exposures: Vec<Exposure>,
+}
+
+impl<'a> NewLinks<'a> {
+    pub fn plan(options: &'a LinkOptions, store: &'a StoreAccess) -> Result<NewLinks<'a>, Error> {
+        let file = LinksFile::lock()?;
+        let lines = NewLines::plan(options, &file.links())?;
+        Ok(NewLinks {
+            options,
+            store,
+            file,
+            lines,
+        })
+    }
+
+    /// `variables` are those of the environment. Without them, nothing is checked.
+    pub async fn make(self, variables: Option<&Resolved>, proof: Option<Proof<'_>>) -> Result<Made, Refused> {
+        let (options, store) = (self.options, self.store);
+        let changed = [&self.lines.new[..], &self.lines.replaced].concat();
+        let admissions = Admissions::of(store, &changed, !options.removed_users.is_empty()).await?;
+
+        let checked = self.admit_and_check(admissions.as_ref(), variables, proof).await;
+        let NewLinks { file, lines, .. } = self;
+        let earlier = Links::new(file.links());
+        let written = match checked {
+            Ok(verdict) => file
+                .replace(&lines.replaced, &lines.new)
+                .map(|all| (verdict, all))
+                .map_err(Refused::from),
+            Err(refused) => {
+                drop(file);
+                Err(refused)
+            }
+        };
+
+        let settled = match &admissions {
+            Some(admissions) => admissions.settle().await,
+            None => Vec::new(),
+        };
+        let (verdict, all) = match written {
+            Ok(written) => written,
+            Err(mut refused) => {
+                let failures = settled
+                    .into_iter()
+                    .filter(|finding| matches!(finding, Finding::UserMayKeepAccess(_)));
+                refused.warnings.extend(failures);
+                return Err(refused);
+            }
+        };
+
+        let mut made = Made {
+            warnings: [verdict.warnings, settled, lines.unremoved_users(options, &all)].concat(),
+            exposures: Vec::new(),
+            lines,
+            all,
+        };
+        made.tidy_up(store, &earlier, proof.is_some());
+        if !options.force
+            && let Some(server) = store.host_server().await
+        {
+            let moved = proof.is_some().then_some(&options.environment);
+            made.exposures = server.find_exposures(made.all.lines(), &verdict.pool_users, moved);
+            if let Some(admissions) = &admissions {
+                made.warnings.extend(admissions.open_port().await);
+            }
+        }
+        Ok(made)
+    }
+
+    async fn admit_and_check(
+        &self,
+        admissions: Option<&Admissions>,
+        variables: Option<&Resolved>,
+        proof: Option<Proof<'_>>,
+    ) -> Result<Verdict, Refused> {
+        let mut verdict = Verdict::default();
+        if let Some(admissions) = admissions {
+            // The users of both links have access until running requests follow the new one.
+            let both = [self.file.links(), self.lines.new.clone()].concat();
+            verdict
+                .warnings
+                .extend(admissions.admit(&both, self.options.force).await?);
+        }
+        let Some(variables) = variables else {
+            return Ok(verdict);
+        };
+
+        self.examine(variables, proof.is_some(), &mut verdict);
+        if !verdict.failing.is_empty() {
+            return Err(refusal(verdict, proof.is_some()));
+        }
+        if let Some(proof) = proof {
+            proof(variables)?;
+        }
+        Ok(verdict)
+    }
+
+    fn examine(&self, variables: &Resolved, is_setup: bool, verdict: &mut Verdict) {
+        let lines = &self.lines;
+        let kept = self
+            .file
+            .links()
+            .into_iter()
+            .filter(|link| !lines.replaced.contains(link));
+        let all = Links::new(lines.new.iter().cloned().chain(kept).collect());
+        let site = SiteReader::of_link(&lines.new[0]);
+        if lines.new.len() > 1 {
+            verdict
+                .failing
+                .extend(neighbours::examine_together(&site, lines, variables));
+        }
+
+        let tried = try_as_programs(&lines.new, &all, &self.options.pools, self.store.timeout);
+        for (link, mut own) in lines.new.iter().zip(tried) {
+            application::examine(&site, link, variables, &mut own);
+            if !is_setup {
+                own.warnings
+                    .extend(application::leftovers(&site, link, variables));
+            }
+            neighbours::examine(&site, link, &all, variables, &mut own);
+
+            comparison::with_servers(link, variables, &mut own);
+            if !is_setup {
+                comparison::with_files(&site, link, variables, &mut own);
+            }
+            own.warnings
+                .extend(comparison::with_other_files(&site, link, &all, variables));
+            own.warnings
+                .extend(self.compare_with_predecessor(link, variables).unwrap_or_default());
+            verdict.merge(own);
+        }
+    }
+
+    fn compare_with_predecessor(&self, link: &Link, variables: &Resolved) -> Option<Vec<Finding>> {
+        let old = self
+            .lines
+            .predecessor(link)
+            .filter(|old| !old.has_environment_of(link))?;
+        let had = read(self.store.options.clone()?, &environment_of(old)?).ok()?;
+        Some(comparison::with_earlier_link(old, &had, link, variables))
+    }
+}
+
+impl Made {
+    /// Removes what only the `earlier` links needed, and looks for what the new ones do not reach.
+    fn tidy_up(&mut self, store: &StoreAccess, earlier: &Links, is_setup: bool) {
+        config_cache::remove_unused(earlier, &self.all);
+        self.warnings
+            .extend(saved::remove_unused(store, earlier, &self.all));
+        self.warnings.extend(self.lines.inner_without_tools(&self.all));
+
+        let commands = running(&self.all);
+        if let Some(options) = &store.options
+            && let Some(usage) = HostUsage::find(options, &commands)
+            && let Ok(_lock) = LinksFile::lock()
+            && let Err(error) = usage.list_unrecorded()
+        {
+            self.warnings.push(Finding::CommandsNotListed(error.to_string()));
+        }
+
+        // `env setup` names both at other steps.
+        if is_setup {
+            return;
+        }
+        let is_first_link =
+            |link: &Link| self.lines.new.contains(link) && self.lines.predecessor(link).is_none();
+        let unlinked = commands
+            .into_iter()
+            .filter(|command| is_first_link(&command.link));
+        self.warnings
+            .extend(any_of(unlinked.map(|command| command.name)).map(Finding::EarlierCommands));
+        if let Some((options, name)) = store.options.as_ref().zip(environment_of(&self.lines.new[0])) {
+            self.warnings
+                .extend(overrides_of(options, &name).map(Finding::Note));
+        }
+    }
+}
+
+fn refusal(verdict: Verdict, is_setup: bool) -> Refused {
+    let hint = if verdict.is_denied {
+        "name only this site's own users with --unix-user, or its pool with --pool. The other pools are then left out"
+    } else if is_setup {
+        "correct that, and repeat this command; if it concerns other sites, name this one's pool with --pool"
+    } else {
+        "correct that; if it concerns other sites, name this one's pool with --pool, or add --force"
+    };
+    let message = cause!("nothing was linked, because the application could fail").hint(hint);
+    Refused {
+        failing: verdict.failing,
+        ..Error::new(ErrorKind::InvalidArgument, message).into()
+    }
+}

@@ -1,0 +1,47 @@
+//! Checks, makes and removes links, and finds out who can read their secrets.
+
+mod file;
+mod finding;
+mod folders;
+mod options;
+mod stored;
+mod users;
+
+mod admissions;
+mod application;
+mod comparison;
+mod config_cache;
+mod exposure;
+mod lines;
+mod running;
+mod saved;
+mod trial;
+
+mod check;
+mod leaving;
+mod neighbours;
+mod usage;
+
+mod health;
+mod make;
+mod unlink;
+
+pub use config_cache::{CacheAdvice, LinkedCache, linked_caches};
+pub use exposure::{Ability, Exposure, ExposureStep, WayIn};
+pub use file::LinksFile;
+pub use finding::{Appending, Deletion, Finding, Leaving, Note, Refused, Verdict, Writer};
+pub use health::{LinkHealth, ListedUser, examine_links, mark_other_pools, stale_users};
+pub use lines::{NewLines, covered};
+pub use make::{Made, NewLinks, Proof};
+pub use options::LinkOptions;
+pub use running::{RunningCommand, not_following, running};
+pub use stored::{overrides_of, read};
+pub use trial::{ProbeRequest, Tried, variables_of};
+pub use unlink::{Unlinked, unlink};
+pub use usage::{HostUsage, environment_of, obstacles_of};
+
+pub(crate) use application::set_by_apache;
+pub(crate) use check::try_as_programs;
+pub(crate) use finding::any_of;
+pub(crate) use stored::notes_of;
+pub(crate) use users::{ValueFiles, named_users};

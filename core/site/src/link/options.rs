@@ -1,0 +1,27 @@
+//! What an administrator asks of a link.
+
+use std::path::PathBuf;
+
+use cfgstore_client::environment::Name;
+
+/// The options of `cfgctl env link`.
+#[derive(Clone)]
+pub struct LinkOptions {
+    pub environment: Name,
+    /// There is at least one.
+    pub directories: Vec<PathBuf>,
+    pub users: Vec<String>,
+    pub writers: Vec<String>,
+    pub removed_users: Vec<String>,
+    pub tools: Vec<String>,
+    pub removed_tools: Vec<String>,
+    /// The only pools to check.
+    pub pools: Vec<String>,
+    pub cache_config: bool,
+    pub no_cache_config: bool,
+    pub keep_config_cache: bool,
+    pub no_restart: bool,
+    pub no_children: bool,
+    /// Whether to link without any check and without a store.
+    pub force: bool,
+}

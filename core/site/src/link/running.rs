@@ -1,0 +1,89 @@
+//! The PHP commands that run under a link.
+
+use cfgstore_links::{
+    Command, Facts, Link, Links, NO_RESTART, Process, Program, Reason, Role, decide, frameworks, process,
+};
+
+use super::users::{ValueFiles, named_users, owner};
+use crate::access::{self, Account};
+
+pub struct RunningCommand {
+    pub link: Link,
+    /// For people.
+    pub name: String,
+    pub follows_changes: bool,
+    pub id: u32,
+    pub user: u32,
+    pub role: Role,
+}
+
+/// Returns the running commands that would get variables if they started now.
+///
+/// It needs no store, and cannot see a process's php.ini. So it also lists one that asks for another `APP_ENV`, or that
+/// has its variables from a setting.
+pub fn running(links: &Links) -> Vec<RunningCommand> {
+    let processes = access::Process::all_named(|_| true);
+    processes
+        .iter()
+        .filter_map(|process| command_of(process, links))
+        .collect()
+}
+
+fn command_of(running: &access::Process, links: &Links) -> Option<RunningCommand> {
+    let id = running.id;
+    let command = Command::of_process(id)?;
+    let process = Process::with_id(id).unwrap_or_default();
+    let decision = decide(&Facts {
+        program: Program::Command(&command),
+        process: &process,
+        ancestors: &|| process::ancestors(id),
+        links,
+        has_documents: false,
+    });
+
+    let place_of_script = links.covering(&command.script);
+    let (place, role) = match decision.reason {
+        // It has stored variables too, although not through the link.
+        Reason::EnvRun(_) => (place_of_script.as_ref()?, Role::EnvRun),
+        _ => (decision.granted()?, Role::of(&command, &process)),
+    };
+    let user = running.user()?;
+    if is_stranger(running, user, &place.link) {
+        return None;
+    }
+
+    let script = place_of_script
+        .as_ref()
+        .map_or(&command.script, |place| &place.rest);
+    let script = script.display().to_string();
+    Some(RunningCommand {
+        link: place.link.clone(),
+        name: format!("{} (process {id})", frameworks::public_name(&command, &script)),
+        follows_changes: frameworks::follows_changes(&command) && !place.link.has(NO_RESTART),
+        id,
+        user,
+        role,
+    })
+}
+
+/// Any user can give a process the command line of a site's worker. That of a neighbour has none of the site's values.
+fn is_stranger(process: &access::Process, user: u32, link: &Link) -> bool {
+    let users = named_users(link);
+    if users.is_empty() || users.contains(&user) || user == 0 || owner(link) == Some(user) {
+        return false;
+    }
+
+    let account = Account {
+        further_groups: process.groups(),
+        ..Account::with_id(user)
+    };
+    ValueFiles::of_link(link).is_some_and(|files| !files.are_open_to(&account))
+}
+
+/// Names those of a link that keep their variables after a change.
+pub fn not_following(running: &[RunningCommand], link: &Link) -> Vec<String> {
+    let found = running
+        .iter()
+        .filter(|command| command.link == *link && !command.follows_changes);
+    found.map(|command| command.name.clone()).collect()
+}

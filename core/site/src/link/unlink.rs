@@ -1,0 +1,174 @@
+//! Removes the links of one site.
+
+use std::path::Path;
+
+use cfgstore_client::{Client, Error, ErrorKind, Options, cause};
+use cfgstore_links::{Link, Links};
+use cfgstore_local::environment::Resolved;
+
+use super::admissions::Admissions;
+use super::check::try_as_programs;
+use super::file::LinksFile;
+use super::finding::{Finding, Refused, Verdict};
+use super::leaving::Departure;
+use super::stored::read;
+use super::usage::{HostUsage, environment_of};
+use super::{config_cache, saved};
+use crate::access::SiteReader;
+use crate::application::{NamedDirectory, Site};
+use crate::host_server::{StoreAccess, expected_place, is_outage};
+
+pub struct Unlinked {
+    /// The first of the removed links.
+    pub link: Link,
+    /// The environment of a link around it, which applies now.
+    pub outer_environment: Option<String>,
+    pub warnings: Vec<Finding>,
+}
+
+/// Unless it `is_forced`, it first checks that the application's files have the stored values.
+pub async fn unlink(store: &StoreAccess, directory: &Path, is_forced: bool) -> Result<Unlinked, Refused> {
+    let file = LinksFile::lock()?;
+    let earlier = Links::new(file.links());
+    let named = NamedDirectory::of(directory);
+    let record = Site::find_linked(directory, earlier.lines())?;
+
+    let removed = links_meant(&named, record.as_ref(), earlier.lines());
+    let Some(link) = removed.first().cloned() else {
+        let message =
+            cause!("{} has no link", named.typed.display()).hint("name a directory from `cfgctl env links`");
+        return Err(Error::new(ErrorKind::InvalidArgument, message).into());
+    };
+    let mut warnings = Vec::new();
+    if !is_forced {
+        warnings = check_files(store, &removed, record.as_ref(), &earlier).await?;
+    }
+
+    let admissions = Admissions::of(store, std::slice::from_ref(&link), true).await;
+    let remaining = file.replace(&removed, &[])?;
+    if let Some(record) = &record {
+        // The record of a site without links has no effect.
+        let _ = LinksFile::lock().and_then(|_lock| record.forget());
+    }
+    match admissions {
+        Ok(Some(admissions)) => warnings.extend(admissions.settle().await),
+        Ok(None) => {}
+        Err(error) => warnings.push(Finding::UsersKeepAccess(error.message)),
+    }
+
+    config_cache::remove_unused(&earlier, &remaining);
+    warnings.extend(saved::remove_unused(store, &earlier, &remaining));
+    warnings.extend(lasting_holders(store, &link, &remaining).unwrap_or_default());
+    Ok(Unlinked {
+        outer_environment: remaining
+            .covering(&named.typed)
+            .map(|place| place.link.environment().into()),
+        link,
+        warnings,
+    })
+}
+
+/// A site can point its `current` at a neighbour. So a link counts by where it leads only if none has the very name.
+fn links_meant(named: &NamedDirectory, record: Option<&Site>, all: &[Link]) -> Vec<Link> {
+    let has_exact_link = record.is_some() || all.iter().any(|link| named.is_exactly(&link.directory));
+    let is_meant = |link: &&Link| {
+        if has_exact_link {
+            named.is_exactly(&link.directory) || record.is_some_and(|record| record.has(link))
+        } else {
+            named.leads_to(&link.directory)
+        }
+    };
+    all.iter().filter(is_meant).cloned().collect()
+}
+
+/// Returns warnings, or fails if the application would get other values.
+async fn check_files(
+    store: &StoreAccess,
+    removed: &[Link],
+    record: Option<&Site>,
+    all: &Links,
+) -> Result<Vec<Finding>, Refused> {
+    let Some(variables) = present_variables(store, &removed[0]).await? else {
+        return Ok(Vec::new());
+    };
+    let others = Links::new(
+        all.lines()
+            .iter()
+            .filter(|link| !removed.contains(link))
+            .cloned()
+            .collect(),
+    );
+    let tried = try_as_programs(&removed[..1], all, &[], store.timeout);
+
+    let mut verdict = Verdict::default();
+    for link in removed {
+        let departure = Departure {
+            link,
+            record,
+            site: SiteReader::of_link(link),
+            stored: &variables.values,
+        };
+        verdict.merge(departure.examine(&others, &tried[0].unreadable));
+    }
+    if verdict.failing.is_empty() {
+        return Ok(verdict.warnings);
+    }
+
+    let message = cause!("nothing was unlinked, because the application could fail")
+        .hint("correct that, or add --force");
+    Err(Refused {
+        failing: verdict.failing,
+        ..Error::new(ErrorKind::InvalidArgument, message).into()
+    })
+}
+
+/// Returns `None` if the link gives no variables, so that the application's requests fail already.
+async fn present_variables(store: &StoreAccess, link: &Link) -> Result<Option<Resolved>, Error> {
+    let Some((options, name)) = store.options.clone().zip(environment_of(link)) else {
+        return Ok(None);
+    };
+    let variables = match server_outage(&options).await? {
+        Some(outage) => Err(outage),
+        None => read(options, &name),
+    };
+
+    match variables {
+        // The application outlasts an outage, on the host's copy.
+        Err(error) if is_outage(&error) => {
+            Err(error.with_hint("--force unlinks without comparing the application's files"))
+        }
+        variables => Ok(variables.ok()),
+    }
+}
+
+/// Without its server, this host's copy may be old.
+async fn server_outage(options: &Options) -> Result<Option<Error>, Error> {
+    if expected_place(options).is_none() {
+        return Ok(None);
+    }
+    Ok(Client::new(options.clone())?
+        .agent_status()
+        .await
+        .err()
+        .filter(is_outage))
+}
+
+/// Nothing reports these processes once their environment has lost its last link, and Swoole keeps its values through a reload.
+fn lasting_holders(store: &StoreAccess, removed: &Link, remaining: &Links) -> Option<Vec<Finding>> {
+    if remaining
+        .lines()
+        .iter()
+        .any(|link| link.has_environment_of(removed))
+    {
+        return None;
+    }
+
+    let usage = HostUsage::find(store.options.as_ref()?, &[])?;
+    let holders = usage.lasting_holders(&environment_of(removed)?).into_iter();
+    let findings = holders.map(|holder| Finding::KeepsValues {
+        message: holder.message,
+        environment: removed.environment().into(),
+        next_step: holder.next_step,
+    });
+    Some(findings.collect())
+}

@@ -1,0 +1,69 @@
+//! The unix users of a site, and which of them can read its files.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use cfgstore_links::deployment::{children, fixed_part, live_first};
+use cfgstore_links::frameworks::{laravel, symfony};
+use cfgstore_links::{Link, dotenv};
+use cfgstore_os::User;
+
+use crate::access::{Account, SiteReader, owner_of, target_of};
+
+const MAX_EXAMINED_FILES: usize = 200;
+
+/// Returns the existing users that a link names.
+pub(crate) fn named_users(link: &Link) -> BTreeSet<u32> {
+    link.users().filter_map(|(name, _)| User::id_of(name)).collect()
+}
+
+/// Returns the owner of a link's directory, who runs deployments and cron jobs.
+pub(super) fn owner(link: &Link) -> Option<u32> {
+    owner_of(&fixed_part(&link.directory))
+}
+
+/// The files from which an application has its values without a link.
+pub(crate) struct ValueFiles {
+    pub application: PathBuf,
+    /// The real paths of its dotenv files.
+    pub dotenv: Vec<PathBuf>,
+}
+
+impl ValueFiles {
+    /// Returns those of a link's live copy.
+    pub fn of_link(link: &Link) -> Option<ValueFiles> {
+        let application = live_first(&link.directory).next()?;
+        let files = dotenv::files(&SiteReader::of_link(link), &application, None);
+        Some(ValueFiles {
+            dotenv: files.iter().filter_map(|file| target_of(file)).collect(),
+            application,
+        })
+    }
+
+    /// Asks the kernel whether a user can get the values from them. Without root there is no answer, which counts as yes.
+    pub fn are_open_to(&self, account: &Account) -> bool {
+        (self.can_be_entered_by(account) && self.closed_to(account).is_empty()) || self.has_cache_for(account)
+    }
+
+    /// Returns the dotenv files that a user certainly cannot read.
+    pub fn closed_to(&self, account: &Account) -> Vec<PathBuf> {
+        let closed = self
+            .dotenv
+            .iter()
+            .filter(|file| account.can_read(file) == Some(false));
+        closed.cloned().collect()
+    }
+
+    fn can_be_entered_by(&self, account: &Account) -> bool {
+        let entries = children(&self.application).take(MAX_EXAMINED_FILES);
+        owner_of(&self.application) == Some(account.uid)
+            || account.can_read_any(entries.collect()) != Some(false)
+    }
+
+    /// With a cache, the web server needs no dotenv file.
+    pub fn has_cache_for(&self, account: &Account) -> bool {
+        let caches = [laravel::CONFIG_CACHE, symfony::DUMP].map(|name| self.application.join(name));
+        let existing = Vec::from_iter(caches.into_iter().filter(|cache| Path::exists(cache)));
+        !existing.is_empty() && account.can_read_any(existing) != Some(false)
+    }
+}

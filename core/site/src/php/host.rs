@@ -1,0 +1,163 @@
+//! All PHP programs and servers of this host.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsStr;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
+use cfgstore_links::file;
+
+use super::extension::{Extension, LoadedExtension};
+use super::finding::PhpFinding;
+use super::fpm::Master;
+use super::program::Program;
+use super::server::{FRANKENPHP, Server};
+use super::service::Restart;
+use crate::access::{Launcher, Process, find_program};
+
+/// What to examine.
+#[derive(Clone, Copy)]
+pub struct Scope {
+    pub command_line: bool,
+    pub servers: bool,
+}
+
+#[derive(Default)]
+pub struct HostPhp {
+    /// The command line and the pools that load the extension.
+    pub programs: Vec<Program>,
+    /// The masters of php-fpm, and Apache with its module.
+    pub servers: Vec<Server>,
+    /// The version of the command line's extension.
+    pub version: Option<String>,
+    /// That of each master's, by the name of its program.
+    pub server_versions: BTreeMap<String, String>,
+    pub findings: Vec<PhpFinding>,
+}
+
+/// Returns whether the command uses the usual file of links. php-fpm hides its environment, so nobody knows which
+/// servers read another one.
+pub fn is_for_host() -> bool {
+    file::path() == Path::new(file::DEFAULT_PATH)
+}
+
+impl HostPhp {
+    pub fn examine(scope: Scope, launcher: &Launcher) -> HostPhp {
+        let mut host = HostPhp::default();
+        if scope.command_line {
+            host.examine_command_line(launcher);
+        }
+        if scope.servers {
+            host.examine_fpm(launcher);
+            host.examine_apache();
+        }
+        host
+    }
+
+    /// Returns the users of all pools that load the extension. An idle pool may have no process.
+    pub fn pool_users(&self) -> BTreeSet<u32> {
+        let pools = self.programs.iter().filter(|program| program.pool.is_some());
+        pools.filter_map(Program::uid).collect()
+    }
+
+    /// Returns whether the administrator means this server's pool by a name. A pool of root's master outranks one that
+    /// a user has given the same name.
+    pub fn is_meant(&self, name: &str, server: &Server) -> bool {
+        let has_root_master =
+            |server: &Server| server.pools.get(name).is_some_and(|pool| pool.has_root_master);
+        has_root_master(server)
+            || (server.pools.contains_key(name) && !self.servers.iter().any(has_root_master))
+    }
+
+    /// Examines the first `php` in `$PATH`.
+    fn examine_command_line(&mut self, launcher: &Launcher) {
+        let Some(php) = find_program("php") else {
+            return self.findings.push(PhpFinding::NoCommandLine);
+        };
+
+        match Extension::of(&php, &[], launcher) {
+            Ok(Some(Extension { version, settings })) => {
+                let program = php.display().to_string();
+                self.findings.push(PhpFinding::LoadsExtension { program });
+                self.version = Some(version);
+                self.programs.push(Program {
+                    settings,
+                    ..Program::in_this_shell("php")
+                });
+            }
+            Ok(None) => self.findings.push(PhpFinding::CommandLineLacksExtension { php }),
+            Err(error) => self.findings.push(PhpFinding::CommandLineNotAsked(error)),
+        }
+    }
+
+    fn examine_fpm(&mut self, launcher: &Launcher) {
+        let masters = Master::all();
+        if masters.is_empty() {
+            self.findings.push(PhpFinding::NoFpm);
+        }
+
+        for master in masters {
+            let examined = master.examine(launcher);
+            if let Some(version) = examined.version {
+                self.server_versions
+                    .insert(master.process().name.clone(), version);
+            }
+            self.servers.extend(examined.server);
+            self.programs.extend(examined.programs);
+            self.findings.extend(examined.findings);
+        }
+    }
+
+    /// Apache's PHP cannot be asked for its settings.
+    fn examine_apache(&mut self) {
+        let processes = Process::all_named(|name| matches!(name, "apache2" | "httpd"));
+        let is_worker = |process: &Process| {
+            let parent = process.parent();
+            processes.iter().any(|other| Some(other.id) == parent)
+        };
+
+        for process in processes.iter().filter(|process| !is_worker(process)) {
+            if has_apache_module(process) {
+                self.servers.push(Server::without_pools(process.clone()));
+            }
+
+            let server = format!("Apache (process {})", process.id);
+            match LoadedExtension::of(process) {
+                LoadedExtension::Missing => {}
+                LoadedExtension::Hidden => self.findings.push(PhpFinding::ApacheOfOtherUser { server }),
+                LoadedExtension::File(_) => self.findings.push(PhpFinding::ApacheHidesSettings { server }),
+                LoadedExtension::Replaced(file) => self.findings.extend([
+                    PhpFinding::ReplacedExtension {
+                        server: server.clone(),
+                        file,
+                        restart: Restart::of(process),
+                    },
+                    PhpFinding::ApacheHidesSettings { server },
+                ]),
+            }
+        }
+    }
+
+    /// Returns the running servers of FrankenPHP that read the same links as this command. They show their environment.
+    pub fn frankenphp() -> Vec<Server> {
+        let links_of = |id: u32| {
+            let mut variables = cfgstore_links::Process::with_id(id)?.own;
+            let root = Path::new(&format!("/proc/{id}/root")).metadata().ok()?;
+            Some((
+                root.dev(),
+                root.ino(),
+                variables.remove(OsStr::new(file::VARIABLE)),
+            ))
+        };
+
+        let mut processes = Process::all_named(|name| name == FRANKENPHP);
+        processes.retain(|process| links_of(process.id) == links_of(std::process::id()));
+        processes.into_iter().map(Server::without_pools).collect()
+    }
+}
+
+/// Returns whether a process of Apache runs PHP itself.
+pub(crate) fn has_apache_module(process: &Process) -> bool {
+    let files = process.mapped_files().unwrap_or_default();
+    files.iter().any(|file| file.contains("/libphp"))
+}

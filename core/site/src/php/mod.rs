@@ -1,0 +1,32 @@
+//! Finds and probes this host's PHP: the command line, php-fpm's pools, Apache and FrankenPHP.
+
+pub mod jobs;
+pub mod nginx;
+pub mod pools;
+mod program;
+pub mod service;
+
+mod extension;
+mod finding;
+pub mod probe;
+
+mod server;
+
+mod fpm;
+
+mod host;
+
+mod runtime;
+
+mod script;
+
+pub(crate) use extension::LoadedExtension;
+pub use extension::knows_new_options;
+pub use finding::{Obstacle, PhpFinding, PoolObstacle};
+pub(crate) use host::has_apache_module;
+pub use host::{HostPhp, Scope, is_for_host};
+pub use pools::PoolsError;
+pub use program::{HIDDEN_PASSWORD, Program, Setting};
+pub use runtime::{Php, PoolOfServer};
+pub use script::{Script, ScriptError};
+pub use server::{Pool, Server};

@@ -1,0 +1,115 @@
+//! Runs `cfgctl` again as a *probe*, with the user and the environment of one program.
+//!
+//! The client's own rules then choose the store, the kernel decides on permissions, and a probe that hangs can be killed.
+
+use std::thread;
+use std::time::Duration;
+
+use cfgstore_client::{Options, Selection, join_token};
+use cfgstore_os::effective_user_id;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::program::Program;
+use crate::access::{Launch, LaunchError, Launcher, set_variables};
+
+/// A probe makes at most this many calls one after another, each within --timeout.
+const CALLS_PER_PROBE: u32 = 8;
+const PARALLEL_PROBES: usize = 16;
+
+/// Why a probe gave no answer.
+pub enum ProbeError {
+    Launch(LaunchError),
+    NoReport,
+}
+
+/// Returns the launcher for probes whose calls have this `timeout`.
+pub fn launcher(timeout: Duration) -> Launcher {
+    Launcher::new(timeout.saturating_mul(CALLS_PER_PROBE))
+}
+
+/// Gives each request to a probe of its program, and returns the answers in the same order.
+pub fn ask_all<Request, Answer>(requests: &[Request], timeout: Duration) -> Vec<Result<Answer, ProbeError>>
+where
+    Request: AsRef<Program> + Serialize + Sync,
+    Answer: DeserializeOwned + Send,
+{
+    let mut answers = Vec::new();
+    for requests in requests.chunks(PARALLEL_PROBES) {
+        thread::scope(|scope| {
+            let start = |request| scope.spawn(move || ask(request, timeout));
+            for probe in Vec::from_iter(requests.iter().map(start)) {
+                answers.push(probe.join().expect("running a probe does not panic"));
+            }
+        });
+    }
+    answers
+}
+
+fn ask<Answer: DeserializeOwned>(
+    request: &(impl AsRef<Program> + Serialize),
+    timeout: Duration,
+) -> Result<Answer, ProbeError> {
+    let program = request.as_ref();
+    let mut launch = Launch::of_cfgctl(&[
+        "doctor",
+        "--probe",
+        "--timeout",
+        &timeout.as_secs_f64().to_string(),
+    ]);
+    launch.input = serde_json::to_vec(request).expect("a request consists of strings and numbers");
+
+    // The probe starts as root, so that the program's user cannot trace it. It takes such variables only afterwards.
+    if !program.has_untrusted_variables() {
+        for (name, value) in program.environment.iter().flatten() {
+            launch.set(name, value);
+        }
+    }
+    match &program.pool {
+        Some(pool) => {
+            // php-fpm hides its environment, which in a container is also this one. A probe never joins.
+            if join_token::is_set() {
+                launch.set(join_token::VARIABLE, "hidden");
+            }
+            // The server and the client find the access rule of a pool by this title.
+            launch.title = Some(format!("php-fpm: pool {pool}"));
+        }
+        None => launch.directory = ".".into(),
+    }
+
+    let output = launcher(timeout).run(launch).map_err(ProbeError::Launch)?;
+    serde_json::from_str(&output).map_err(|_| ProbeError::NoReport)
+}
+
+/// A probe that imitates a program.
+pub struct Imitation {
+    /// Without root, a probe keeps the user of the command.
+    pub is_its_user: bool,
+    /// Those of the program's client.
+    pub options: cfgstore_client::Result<Options>,
+}
+
+/// Gives this process the user and the variables of a program. Returns `None` if it is root, and would have to stay so.
+pub fn imitate(program: &Program) -> Option<Imitation> {
+    let read_by_master = program.has_root_master.then(Selection::of_host);
+
+    let other_user = (program.account.as_ref()).filter(|account| account.uid != effective_user_id());
+    let is_its_user = other_user.is_none_or(|account| account.assume().is_ok());
+    if !is_its_user && effective_user_id() == 0 {
+        return None;
+    }
+    if program.has_untrusted_variables() {
+        set_variables(program.environment.as_ref()?).ok()?;
+    }
+
+    Some(Imitation {
+        is_its_user,
+        options: program.options(read_by_master.unwrap_or_else(Selection::of_host)),
+    })
+}
+
+impl AsRef<Program> for Program {
+    fn as_ref(&self) -> &Program {
+        self
+    }
+}

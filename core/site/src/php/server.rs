@@ -1,0 +1,113 @@
+//! A running web server with PHP.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cfgstore_links::process::RUN_VARIABLES;
+
+use super::extension::LoadedExtension;
+use super::finding::Obstacle;
+use super::pools::{self, Directives};
+use super::service::Restart;
+use crate::access::{Account, Process};
+
+pub(super) const FRANKENPHP: &str = "frankenphp";
+
+pub struct Server {
+    pub process: Process,
+    /// Empty for Apache and FrankenPHP, and if they are unknown.
+    pub pools: BTreeMap<String, Pool>,
+}
+
+/// A pool of php-fpm.
+#[derive(Clone)]
+pub struct Pool {
+    pub directives: Directives,
+    /// The user and group that its workers really have. `None` if these do not exist.
+    pub account: Option<Account>,
+    /// Without root, any user may have written the directives, and may have chosen the name of a neighbour's pool.
+    pub has_root_master: bool,
+}
+
+impl Pool {
+    pub fn user(&self) -> Option<u32> {
+        self.account.as_ref().map(|account| account.uid)
+    }
+
+    /// Returns what it sets with `env[NAME]`. php-fpm hides what `$NAME` takes from its master.
+    pub fn variables(&self) -> BTreeMap<String, String> {
+        let known = pools::entries(&self.directives, "env").filter(|(_, value)| !value.starts_with('$'));
+        known.map(|(name, value)| (name.to_owned(), value)).collect()
+    }
+}
+
+impl Server {
+    pub(super) fn without_pools(process: Process) -> Server {
+        Server {
+            process,
+            pools: BTreeMap::new(),
+        }
+    }
+
+    /// Returns the name of one of its pools, for people.
+    pub fn title_of(&self, pool: &str) -> String {
+        format!("pool {pool} of {}", self.process.name)
+    }
+
+    /// Says why it would ignore links. The file that it has loaded decides, not the one that php.ini names now.
+    pub fn obstacle(&self) -> Option<Obstacle> {
+        let is_thread_safe = self.process.name == FRANKENPHP;
+        // The first version that obeys links in such a server also introduced this name.
+        let needed = if is_thread_safe {
+            RUN_VARIABLES
+        } else {
+            "cfgstore.environment\0"
+        };
+        let server = format!("{} (process {})", self.process.name, self.process.id);
+        let restart = Restart::of(&self.process);
+
+        match LoadedExtension::of(&self.process) {
+            LoadedExtension::Missing => Some(Obstacle::NotLoaded {
+                server,
+                is_thread_safe,
+                restart,
+            }),
+            LoadedExtension::Replaced(_) => Some(Obstacle::Replaced { server, restart }),
+            LoadedExtension::File(library) if library.contains(needed) == Some(false) => {
+                Some(Obstacle::OldServer { server, restart })
+            }
+            LoadedExtension::File(_) | LoadedExtension::Hidden => None,
+        }
+    }
+
+    /// Says why one of its pools would ignore links.
+    pub fn obstacle_of(&self, name: &str, pool: &Pool) -> Option<Obstacle> {
+        pools::has_chroot(&pool.directives).then(|| Obstacle::Chroot {
+            pool: self.title_of(name),
+        })
+    }
+
+    /// Returns whether it has an extension from before 0.5, which introduced this name.
+    pub fn lacks_new_options(&self) -> bool {
+        match LoadedExtension::of(&self.process) {
+            LoadedExtension::File(library) => library.contains(RUN_VARIABLES) == Some(false),
+            _ => false,
+        }
+    }
+
+    /// Returns the users of the server and its workers. Another process may have taken the same name, and does not count.
+    pub fn running_users(&self) -> BTreeSet<u32> {
+        let workers = self.process.workers();
+        workers
+            .iter()
+            .chain([&self.process])
+            .filter_map(Process::user)
+            .collect()
+    }
+
+    /// Returns the user that serves its pages, or `None` if that is root or there are several, as under Apache's ITK.
+    pub fn user_of_workers(&self) -> Option<u32> {
+        let mut users = self.running_users();
+        users.remove(&0);
+        if users.len() == 1 { users.pop_first() } else { None }
+    }
+}

@@ -1,0 +1,46 @@
+//! What systemd does to a server.
+
+use std::path::PathBuf;
+
+use crate::access::Process;
+
+/// How an administrator restarts a server.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Restart {
+    Unit(String),
+    Process(u32),
+}
+
+impl Restart {
+    pub fn of(process: &Process) -> Restart {
+        // A user can give a service of its own the name of any service of the system.
+        let is_of_user = process
+            .read("cgroup")
+            .is_some_and(|groups| groups.contains("/user@"));
+        match service_of(process) {
+            Some(unit) if !is_of_user => Restart::Unit(unit),
+            _ => Restart::Process(process.id),
+        }
+    }
+}
+
+/// Returns the service in whose control group a process runs.
+pub fn service_of(process: &Process) -> Option<String> {
+    let groups = process.read("cgroup")?;
+    let paths = groups
+        .lines()
+        .filter(|line| line.starts_with("0::") || line.contains(":name=systemd:"));
+    let mut units = paths.flat_map(|line| line.rsplit('/'));
+    let unit = units.find(|name| name.ends_with(".service") || name.ends_with(".scope"))?;
+    unit.ends_with(".service").then(|| unit.to_owned())
+}
+
+/// Returns the directories of which `PrivateTmp=` gives a process its own.
+pub(super) fn private_dirs(process: &Process) -> Vec<PathBuf> {
+    let private = |line: &str| match line.split(' ').collect::<Vec<_>>()[..] {
+        [_, _, _, source, dir, ..] if source.contains("/systemd-private-") => Some(dir.into()),
+        _ => None,
+    };
+    let mounts = process.read("mountinfo").unwrap_or_default();
+    mounts.lines().filter_map(private).collect()
+}

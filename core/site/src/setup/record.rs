@@ -1,0 +1,204 @@
+//! Fills the record of a site: its directories, its files, and what the administrator has declined.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use cfgstore_client::{Error, ErrorKind, Message, cause};
+use cfgstore_import::Reader;
+use cfgstore_links::deployment::{copies, is_same_in_site};
+use cfgstore_links::frameworks::Framework;
+use cfgstore_links::{CACHE_CONFIG, Link, TOOL_PREFIX, USER_PREFIX, dotenv};
+
+use super::options::SetupOptions;
+use crate::access::{Account, SiteReader, owner_of};
+use crate::application::{
+    Layout, Site, Sources, compose, directory_named, find_files, links_of, name_of_reader,
+};
+
+/// `earlier` is the site's record so far, and `present` its link. The new record has no files yet.
+pub(super) fn new_site(
+    options: &SetupOptions,
+    layout: &Layout,
+    earlier: Option<&Site>,
+    present: Option<&Link>,
+) -> Result<Site, Error> {
+    let environment = options.link.environment.to_string();
+    let recorded_framework = earlier
+        .filter(|site| !site.files.is_empty())
+        .map(|site| site.framework);
+    let was_importing = earlier.is_some_and(|site| site.is_importing && site.environment == environment);
+
+    Ok(Site {
+        environment,
+        root: layout.root.clone(),
+        directories: directories(options, layout, earlier, present)?,
+        framework: (options.framework.or(recorded_framework))
+            .unwrap_or_else(|| Framework::of(&layout.application)),
+        reader: None,
+        files: Vec::new(),
+        has_usual_files: true,
+        real_files: Vec::new(),
+        declined: declined(options, earlier),
+        is_importing: was_importing && present.is_none(),
+    })
+}
+
+fn directories(
+    options: &SetupOptions,
+    layout: &Layout,
+    earlier: Option<&Site>,
+    present: Option<&Link>,
+) -> Result<Vec<PathBuf>, Error> {
+    let mut directories = Vec::new();
+    for named in &options.link.directories {
+        directories.push(directory_named(named, "use")?.path);
+    }
+
+    // Each present line of the site gets the new options, and goes with the others.
+    let is_own = |link: &&Link| {
+        is_same_in_site(&link.directory, &layout.root)
+            || copies(&link.directory).contains(&layout.application)
+    };
+    if let Some(link) = present.filter(is_own) {
+        let former = match earlier {
+            Some(site) if site.has(link) => site.directories.clone(),
+            _ => vec![link.directory.clone()],
+        };
+        directories.retain(|directory| !former.contains(directory));
+        directories.extend(former);
+    } else if directories.is_empty() {
+        directories.extend(layout.directory.clone());
+    }
+
+    if present.is_none()
+        && links_of(&directories)
+            .covering(&layout.application.join("index.php"))
+            .is_none()
+    {
+        return Err(invalid(
+            cause!("cannot tell which folders are copies of {}", layout.application.display())
+                .hint("name it and each other copy with --link, which also takes a quoted *, or deploy to releases/ beside a symlink named current"),
+        ));
+    }
+    Ok(directories)
+}
+
+fn declined(options: &SetupOptions, earlier: Option<&Site>) -> BTreeSet<String> {
+    let link = &options.link;
+    let words =
+        |prefix: &str, names: &[String]| Vec::from_iter(names.iter().map(|name| format!("{prefix}{name}")));
+    let mut declined = earlier.map(|site| site.declined.clone()).unwrap_or_default();
+
+    let wanted = [
+        words(USER_PREFIX, &link.users),
+        words(USER_PREFIX, &link.writers),
+        words(TOOL_PREFIX, &link.tools),
+    ];
+    for word in wanted.concat() {
+        declined.remove(&word);
+    }
+    declined.extend(words(USER_PREFIX, &link.removed_users));
+    declined.extend(words(TOOL_PREFIX, &link.removed_tools));
+
+    if link.no_cache_config {
+        declined.insert(CACHE_CONFIG.into());
+    } else if link.cache_config {
+        declined.remove(CACHE_CONFIG);
+    }
+    declined
+}
+
+/// The dotenv files of the live copy.
+pub(super) struct FileSearch<'a> {
+    pub reader: &'a SiteReader,
+    pub application: &'a Path,
+}
+
+impl FileSearch<'_> {
+    /// The options outrank an `earlier` record, and that outranks what the framework suggests.
+    pub fn sources(
+        &self,
+        options: &SetupOptions,
+        framework: Framework,
+        earlier: Option<&Site>,
+    ) -> Result<Sources, Error> {
+        let recorded = earlier.filter(|site| site.framework == framework && !site.files.is_empty());
+        let mut sources = recorded.map_or_else(
+            || Sources::of(framework, self.reader, self.application),
+            Site::sources,
+        );
+        sources.reader = options.reader.or(sources.reader);
+
+        let mut named = options.files.iter().map(|file| self.application.join(file));
+        if let Some(missing) = named.find(|file| !file.is_file()) {
+            let message = cause!("{} is no file", missing.display());
+            return Err(invalid(message.hint("--file is relative to the application")));
+        }
+        if !options.files.is_empty() {
+            sources.files.clone_from(&options.files);
+        }
+
+        if recorded.is_none()
+            && options.reader.is_none()
+            && self.are_env_files(options.app_env.as_deref(), &sources.files)
+        {
+            sources.reader = Some(Reader::Compose);
+        }
+        Ok(sources)
+    }
+
+    /// Returns whether Compose gives the application all its files.
+    fn are_env_files(&self, app_env: Option<&str>, chosen: &[String]) -> bool {
+        let mut files = Vec::from_iter(chosen.iter().map(|file| self.application.join(file)));
+        files.retain(|file| file.exists());
+        if chosen.is_empty() {
+            files = dotenv::files(self.reader, self.application, app_env);
+        }
+
+        let of_compose = compose::env_files(self.reader, self.application);
+        let is_of_compose = |file: &PathBuf| {
+            of_compose
+                .iter()
+                .any(|env_file| !env_file.is_raw && env_file.is(file))
+        };
+        !files.is_empty() && files.iter().all(is_of_compose)
+    }
+
+    /// Records the files that an import would read.
+    pub fn add_to(&self, site: &mut Site, app_env: Option<&String>, sources: &Sources) -> Result<(), Error> {
+        let found = find_files(self.reader, self.application, app_env, sources)?;
+        let real_path = |file: &String| self.reader.origin_of(&self.application.join(file));
+
+        site.reader = found.reader.map(name_of_reader);
+        site.has_usual_files = sources.files.is_empty();
+        site.real_files = found.files.iter().filter_map(real_path).collect();
+        site.files = found.files;
+        Ok(())
+    }
+
+    /// A file outside the site must be one that its owner or a `named` user can read, whoever has made the symbolic link.
+    pub fn check_outer_files(&self, site: &Site, named: &BTreeSet<u32>) -> Result<(), Error> {
+        let users = Vec::from_iter(named.iter().copied().chain(owner_of(self.application)));
+        let is_closed = |file: &&PathBuf| {
+            !file.starts_with(&site.root)
+                && users
+                    .iter()
+                    .all(|user| Account::with_id(*user).can_read(file) == Some(false))
+        };
+
+        match site.real_files.iter().find(is_closed) {
+            Some(file) => Err(invalid(
+                cause!(
+                    "a dotenv file leads to {}, which the directory's owner cannot read",
+                    file.display()
+                )
+                .hint("if that is this site's file, name a user that reads it with --unix-user"),
+            )),
+            None => Ok(()),
+        }
+    }
+}
+
+fn invalid(message: Message) -> Error {
+    Error::new(ErrorKind::InvalidArgument, message)
+}

@@ -1,0 +1,96 @@
+//! The files of an import.
+
+use std::fmt::{self, Display, Formatter};
+
+use cfgstore_common::{listed, printable};
+use cfgstore_import::DUMP;
+use cfgstore_links::frameworks::{Framework, laravel};
+
+use super::list;
+use crate::application::{ImportWarning, Outranking};
+
+/// Returns the name of a framework for people.
+pub fn name_of_framework(framework: Framework) -> &'static str {
+    match framework {
+        Framework::Laravel => "Laravel",
+        Framework::Symfony => "Symfony",
+        Framework::Bedrock => "Bedrock",
+        Framework::Drupal => "Drupal",
+        Framework::Codeigniter => "CodeIgniter",
+        Framework::Cakephp => "CakePHP",
+        Framework::Other => "none that is known",
+    }
+}
+
+impl Display for ImportWarning {
+    fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
+        match self {
+            ImportWarning::OldConfigCache => write!(
+                out,
+                "{} is older than the imported file, so the application may still run with other values; check them before you link it",
+                laravel::CONFIG_CACHE
+            ),
+            ImportWarning::OldDump => write!(
+                out,
+                "new variables come only from {DUMP}, as for Symfony, although other files are newer; `composer dump-env` renews it"
+            ),
+            ImportWarning::RuntimeOption(option) => write!(
+                out,
+                "composer.json sets {option}, which the import does not follow; compare the result with `bin/console debug:dotenv`"
+            ),
+            ImportWarning::UnreadOwnFile { app_env } => write!(
+                out,
+                ".env.{app_env} is not imported, but Laravel reads it instead of .env once a link or the web server sets APP_ENV; import it with --app-env {}, or remove it",
+                cfgstore_client::shell_word(app_env)
+            ),
+            ImportWarning::UnreadFiles(files) => write!(
+                out,
+                "these files are not imported: {}; if the application reads one, import it by its name",
+                list(files)
+            ),
+            ImportWarning::RawEnvFile { file } => write!(
+                out,
+                "Compose passes {file} on with `format: raw`, so containers have its quotes and comments in their values; compare the result with `docker compose config`"
+            ),
+            ImportWarning::ComposeDiffers {
+                file,
+                names,
+                is_compose_imported,
+            } => {
+                let names = if names.is_empty() {
+                    "some lines".into()
+                } else {
+                    list(names)
+                };
+                let advice = if *is_compose_imported {
+                    "Compose's values are imported, so if PHP runs outside the containers, name its --reader"
+                } else {
+                    "to store what the containers have, add --reader compose"
+                };
+                write!(
+                    out,
+                    "{file} is an env_file of Compose, which reads {names} differently than PHP does; {advice}"
+                )
+            }
+        }
+    }
+}
+
+impl Display for Outranking {
+    fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
+        let describe = |(file, names): &(String, Vec<String>)| {
+            if names.is_empty() {
+                file.clone()
+            } else {
+                format!("{file} ({})", list(names))
+            }
+        };
+        write!(
+            out,
+            "with cfgstore.env or `cfgctl exec`, the values of {} will override those of {}; if the application loads \
+             such a file, import the values that it uses instead",
+            printable(&self.stored),
+            printable(&listed(self.files.iter().map(describe)))
+        )
+    }
+}

@@ -1,0 +1,106 @@
+//! Why a program gets its variables.
+
+use std::fmt::{self, Display, Formatter};
+
+use cfgstore_links::BECAUSE_OF_ENV_RUN;
+
+use super::php::ignores_cache_config;
+use crate::explain::{Because, Remark, Remedy};
+
+const ASSUMPTION: &str = "the answer assumes that PHP loads the extension, and sets no environment itself";
+
+impl Display for Because {
+    fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
+        match self {
+            Because::Decided(text) | Because::Unreadable(text) => out.write_str(text),
+            Because::EnvRun => out.write_str(BECAUSE_OF_ENV_RUN),
+            Because::NoExtension(obstacle) => obstacle.fmt(out),
+            Because::HasLinkedParent => {
+                out.write_str("it is not PHP, and keeps what its linked parent has passed on")
+            }
+            Because::NotPhp => out.write_str("links reach only PHP and its children"),
+        }
+    }
+}
+
+impl Display for Remedy {
+    fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
+        match self {
+            Remedy::Decided(text) => out.write_str(text),
+            Remedy::Set {
+                environment,
+                name,
+                is_secret,
+                is_override,
+            } => {
+                let command = if *is_override {
+                    "sudo cfgctl env override"
+                } else {
+                    "cfgctl env set"
+                };
+                let name = name.as_deref().unwrap_or("NAME");
+                let value = if *is_secret { "" } else { "=VALUE" };
+                write!(out, "run `{command} {environment} {name}{value}`")
+            }
+            Remedy::RemoveFromShell(name) => write!(out, "remove {name} from the shell"),
+            Remedy::StartWithEnvRun { environment } => write!(
+                out,
+                "if it starts PHP, explain that command; otherwise start it with `cfgctl env run {} --`",
+                environment.as_deref().unwrap_or("ENVIRONMENT")
+            ),
+        }
+    }
+}
+
+impl Display for Remark {
+    fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
+        match self {
+            Remark::Stored(note) => note.fmt(out),
+            Remark::Exception(obstacle) => obstacle.fmt(out),
+            Remark::ServerSets { server, what } => {
+                write!(out, "{server} sets {what}; if it serves this site, name it with --pool")
+            }
+            Remark::PhpNotAsked(error) => write!(out, "{ASSUMPTION}: {error}"),
+            Remark::PhpNotRun(php) => write!(out, "{ASSUMPTION}: {} was not run", php.display()),
+            Remark::OptionsLeftOut(options) => write!(
+                out,
+                "the answer leaves out PHP's {}, because root loads nothing that another user can change; ask again as the site's user",
+                options.join(", ")
+            ),
+            Remark::LinksOutOfReach(file) => write!(
+                out,
+                "this user cannot reach {}, so its PHP sees no links; open that directory to all users",
+                file.display()
+            ),
+            Remark::IgnoresTools { program, version } => write!(
+                out,
+                "{program} has the extension {version}, which is too old for the tools of a link and ignores them; upgrade it"
+            ),
+            Remark::IgnoresCacheConfig { program } => write!(out, "{}; upgrade and restart it", ignores_cache_config(program)),
+            Remark::NotAllCompared(error) => write!(out, "not all values can be compared: {error}"),
+            Remark::NoCopy => out.write_str(
+                "this user cannot read this host's copy of the store, and neither can its PHP; ask again with sudo, and then run `sudo cfgctl doctor`",
+            ),
+            Remark::MayChangeSite { environment } => write!(
+                out,
+                "it starts with {environment}, whichever site it names; it stops if it loads another site's settings, but may start that site's own copy of itself, which follows its own link"
+            ),
+            Remark::SecretsAreEmpty => out.write_str("the secrets are empty for this command, which would write them to a file"),
+            Remark::UnreadableFile(file) => {
+                write!(out, "this user cannot read {}, so its lines count as missing here", file.display())
+            }
+            Remark::UsesConfigCache(cache) => write!(
+                out,
+                "Laravel has its configuration from {}, so a change needs `php artisan config:cache`",
+                cache.display()
+            ),
+            Remark::CachedRequestReadsNoFile => {
+                out.write_str("a cached request reads no dotenv file, so only config/ sees the names that are not stored")
+            }
+            Remark::LeftOut(names) => {
+                write!(out, "PHP leaves out {}; see cfgstore.env_allow and `cfgctl env allow`", names.join(", "))
+            }
+            Remark::Application(sentence) => out.write_str(sentence),
+        }
+    }
+}

@@ -1,0 +1,95 @@
+//! A user's access to the secrets of other sites.
+
+use std::fmt::{self, Display, Formatter};
+
+use cfgstore_client::shell_word;
+use cfgstore_common::listed;
+use cfgstore_links::{KEEP_CONFIG_CACHE, Link, NO_CHILDREN, NO_RESTART};
+use cfgstore_os::group_name;
+
+use crate::link::{Ability, Exposure, ExposureStep, WayIn};
+
+impl Exposure {
+    pub fn cause(&self) -> String {
+        let ability = match &self.ability {
+            Ability::ReadsSecrets(environments) => {
+                format!("can read the secrets of {}", listed(environments.clone()))
+            }
+            Ability::HasAllRights => "has all of this host's rights in the store".into(),
+        };
+        let reason = match &self.way_in {
+            WayIn::RunsServer => "it runs cfgstored".into(),
+            WayIn::Rule { .. } => "its access rule admits it".into(),
+            WayIn::Group {
+                gid, is_member: true, ..
+            } => format!("it is in the group {}", group_name(*gid)),
+            WayIn::Group { gid, .. } => format!("its running programs are in the group {}", group_name(*gid)),
+        };
+        format!("the user {} runs PHP and {ability}, because {reason}", self.user)
+    }
+
+    /// It may refer to [`Exposure::commands`].
+    pub fn remedy(&self) -> String {
+        match &self.way_in {
+            WayIn::RunsServer => {
+                "run the store as a service with its own user, as in docs/local-access.md".into()
+            }
+            WayIn::Rule { rules } => format!(
+                "give it a narrower role in {}, or add --unix-user to the link of each site that it serves",
+                rules.display()
+            ),
+            WayIn::Group { steps, .. } if steps.is_empty() => "restart them".into(),
+            WayIn::Group { own_environments, .. } => {
+                let kept = if own_environments.is_empty() {
+                    "no access to the store".into()
+                } else {
+                    format!("access only to {}", listed(own_environments.clone()))
+                };
+                format!(
+                    "after these commands it has {kept}, so first link any other site that it serves with --unix-user {}. Skip them if its code reads other keys with Cfgstore\\Client. Restart its queue workers last:",
+                    shell_word(&self.user)
+                )
+            }
+        }
+    }
+
+    pub fn commands(&self) -> Vec<String> {
+        let WayIn::Group { gid, steps, .. } = &self.way_in else {
+            return Vec::new();
+        };
+        let user = shell_word(&self.user);
+        let command = |step: &ExposureStep| match step {
+            ExposureStep::AddToLink(link) => format!("{} --unix-user {user}", repetition_of(link)),
+            ExposureStep::LeaveGroup => format!("sudo gpasswd -d {user} {}", shell_word(group_name(*gid))),
+            // These workers finish their requests. By default, a reload of php-fpm ends those of every site at once.
+            ExposureStep::EndWorkers { masters } => {
+                let masters = Vec::from_iter(masters.iter().map(u32::to_string)).join(",");
+                format!("sudo pkill -QUIT -u {user} -P {masters} php")
+            }
+            ExposureStep::RestartApache => "sudo apachectl graceful".into(),
+        };
+        steps.iter().map(command).collect()
+    }
+}
+
+/// Repeating a link removes these options unless the command has them.
+fn repetition_of(link: &Link) -> String {
+    let options = [KEEP_CONFIG_CACHE, NO_RESTART, NO_CHILDREN]
+        .into_iter()
+        .filter(|option| link.has(option));
+    format!(
+        "sudo cfgctl env link {} {}{}",
+        shell_word(link.environment()),
+        shell_word(&link.directory),
+        String::from_iter(options.map(|option| format!(" --{option}"))),
+    )
+}
+
+impl Display for Exposure {
+    fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
+        write!(out, "{}; {}", self.cause(), self.remedy())?;
+        self.commands()
+            .iter()
+            .try_for_each(|command| write!(out, "\n    {command}"))
+    }
+}

@@ -1,0 +1,352 @@
+//! What a link means for an application.
+
+use std::fmt::{self, Display, Formatter};
+use std::path::PathBuf;
+
+use cfgstore_client::shell_word;
+use cfgstore_import::DUMP;
+use cfgstore_links::resolve::Exit;
+
+use super::php::{AS_ROOT, ENABLE};
+use super::{list, list_paths};
+use crate::application::name_of_reader;
+use crate::link::{Appending, CacheAdvice, Deletion, Finding, Leaving, Note, Writer};
+
+const LINK_EACH_COPY: &str =
+    "link each copy by its real path, or deploy to releases/ beside a symlink named current";
+
+impl Display for Finding {
+    fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
+        out.write_str(&sentence(self))
+    }
+}
+
+#[rustfmt::skip]
+fn sentence(finding: &Finding) -> String {
+    use Finding::*;
+
+    match finding {
+        // What a program gets.
+        Works { program, environment } =>
+            format!("{program} gets the variables of {environment}"),
+        OutrankedBySetting { program, source } =>
+            format!("{program} ignores the link until you remove {source}"),
+        CannotReadLinks { program, file } =>
+            format!("{program} cannot read {file}; open it and its directory to all users"),
+        HiddenPassword { program } =>
+            format!("{program} could not be checked, because php.ini hides its password"),
+        NoCopy { program } =>
+            format!("{program} has neither a mirror nor a saved copy, so it fails while its store does not answer"),
+        NoVariables { program, error } =>
+            format!("{program} cannot get the variables: {error}"),
+        NoAccess { program, environment, user } =>
+            format!("{program} cannot get the variables, because it has no access to {environment}; if it serves this site, link it with --unix-user {user}"),
+        NotChecked { program } =>
+            format!("{program} could not be checked; {AS_ROOT}"),
+        ClosedDotenv { program, file, names } =>
+            format!("{program} cannot read {file}, and so lacks {}; let its user read that file", list(names)),
+        Note(note) => note.to_string(),
+
+        // This host's servers and its command line.
+        Obstacle(obstacle) => obstacle.to_string(),
+        TooOldForUsers { program } =>
+            format!("{program} has an extension that is too old for the link's unix users; upgrade and restart it"),
+        IgnoresTools { version } =>
+            format!("php has the extension {version}, which ignores the link's tools; upgrade it"),
+        NoCommandLine =>
+            format!("found no `php` that loads the extension, which commands and workers need; {ENABLE}"),
+        ServerNotChecked { server } =>
+            format!("the settings of {server} could not be checked; request a page of the site"),
+        NoPoolOfUsers =>
+            "no running pool has one of the link's users; if this host serves the site's pages, add the user of its pool with --unix-user".into(),
+        UnknownPool(name) =>
+            format!("no running php-fpm has a pool named {name}"),
+
+        // The application's folders.
+        MissingDirectory => "the directory does not exist".into(),
+        LeavesSite(exit) =>
+            format!("it does not cover that target, because {exit}; {}", Exit::ADVICE),
+        IsDocumentRoot(copy) =>
+            format!("{} lacks the application's commands; link the directory above it", copy.display()),
+        CoversInner { environment, folders } =>
+            format!("{environment} also overrides the .env of the applications in {}; import and link those first, or move them", list_paths(folders)),
+        SparesInner(folders) =>
+            format!("the link leaves out the applications in {}; each keeps its own .env", list_paths(folders)),
+        CoversForeignCopies(folders) =>
+            format!("the link would also cover {}, whose files have other secrets or another database; link those first, or move them", list_paths(folders)),
+        PatternCoversForeign(folders) =>
+            format!("the * would cover {}, whose files have other secrets or another database; if those are other sites, name each directory instead", list_paths(folders)),
+        UnlinkedCopies { folders, symlink } =>
+            format!("the copies in {} have no link; name those too, or link {} instead", list_paths(folders), symlink.display()),
+        MissedCopies { folders, symlink } =>
+            format!("commands in {} would lack this link until {} points there; {LINK_EACH_COPY}", list_paths(folders), symlink.display()),
+        CoversOnlyTarget(symlink) =>
+            format!("the link covers only the target of {}; if deployments switch that, {LINK_EACH_COPY}", symlink.display()),
+        DifferentSites { other } => different_sites(other.as_ref()),
+        InnerLinkLacksTools(directory) =>
+            format!("{} has its own link, without these tools; name that directory too", directory.display()),
+
+        // Its files.
+        Overwriting(sentence) | UnlistedTools(sentence) | Displaced(sentence) | IgnoredLines(sentence) => sentence.clone(),
+        ChoosesStore(file) =>
+            format!("{} chooses a store; move that setting to php.ini or the pool", file.display()),
+        CodeigniterPrefersFile =>
+            "CodeIgniter prefers a line of .env to a stored 0 or empty value; `env setup` and `env clean` remove all imported lines".into(),
+        StillHolds { file, names, deletion } =>
+            format!("{} still holds {}; {}", file.display(), names.join(", "), advice_on(*deletion)),
+        CacheHoldsCredentials { files, is_kept, caches_config } => cache_holds_credentials(files, *is_kept, *caches_config),
+
+        // Its values before and after the link.
+        OverridesServer { environment, place, names } =>
+            format!("{environment} would override what {place} sets for {}; store those values with `cfgctl env set`, or remove them there", list(names)),
+        EmptySecrets { environment, names } =>
+            format!("these secrets are empty in {environment}, but not in the application's files: {}; set or import them", list(names)),
+        OtherValues { environment, names } =>
+            format!("{environment} has other values than the application's files for {}", list(names)),
+        ReadByBuild { environment, names } =>
+            format!("the front end's build still reads {} from .env; build with: cfgctl env run {environment} -- npm run build", list(names)),
+        LostValues { old, new, names } =>
+            format!("the application had these variables from {old}, and they are empty or missing in {new}: {}; set them, or link {old} again", list(names)),
+        ReplacedValues { old, new, names } =>
+            format!("{new} has other values than {old} for {}", list(names)),
+        OutranksFile { environment, file, names } =>
+            format!("a script that loads {} itself now gets {} from {environment} instead", file.display(), list(names)),
+        OutranksMoreFiles { environment, count } =>
+            format!("{environment} also replaces values in {count} further dotenv files"),
+
+        // Its users and processes.
+        UsersMayLackAccess(error) =>
+            format!("the link's unix users may lack their access: {error}"),
+        UserMayKeepAccess(error) =>
+            format!("a unix user may have kept its access: {error}"),
+        UsersKeepAccess(error) =>
+            format!("its unix users keep their access, because {error}"),
+        LostAccess { user, environment, is_immediate } => {
+            let verb = if *is_immediate { "has lost" } else { "loses, once cfgstored starts," };
+            format!("the unix user {user} {verb} its access to {environment} through a link; if it may have kept the keys, run `cfgctl env rotate {environment}`, and change the passwords")
+        }
+        KeepsAccess { user, directory } =>
+            format!("the unix user {user} keeps its access through the link of {}", directory.display()),
+        HadNoUser(user) =>
+            format!("the link had no unix user {user}"),
+        UserCouldNotRead { user, environment, directory, files } => format!(
+            "the unix user {user} gets the secrets of {environment}, although it cannot read {}; unless it runs this site, repeat `cfgctl env link` for {} with --no-unix-user {}, and change the secrets",
+            list_paths(files), shell_word(directory), shell_word(user)
+        ),
+        OpenPort =>
+            "the store has a port and no authentication, so every unix user can take it over; run `cfgctl auth init`".into(),
+        SavedCopyRemains { environment, error } =>
+            format!("the saved copy of {environment} remains until cfgstored removes it: {error}"),
+        CommandsNotListed(error) =>
+            format!("other hosts will not learn of the commands that began before the link: {error}"),
+        EarlierCommands(commands) =>
+            format!("restart the commands that began before the link: {}", list(commands)),
+        NotFollowing(commands) =>
+            format!("a change does not restart {}", list(commands)),
+        KeepsValues { message, environment, next_step } =>
+            format!("{message} from {environment}; {next_step}"),
+
+        // Its return to the files.
+        OuterLinkApplies { environment, directory } =>
+            format!("the application would get {environment} from the link of {}; remove that link first", directory.display()),
+        ReleasesLackValues(copies) =>
+            format!("the files in {} lack stored variables, so do not return to such a release", list_paths(copies)),
+        FilesLackValues { copy, environment, names, leaving: Some(leaving) } =>
+            format!("the files in {} have another value or none for {}; {}", copy.display(), list(names), way_back(leaving, environment)),
+        FilesLackValues { copy, environment, names, leaving: None } => format!(
+            "{} has no dotenv file, so nothing shows that it would still get {}; put the values of `cfgctl env export {environment} --host-copy` where the application had them, and add --force",
+            copy.display(), list(names)
+        ),
+        CannotReadFile { programs, file } =>
+            format!("{} cannot read {file}; give the application's users access to it", list(programs)),
+        DumpInOpcache =>
+            format!("reload php-fpm, because opcache may still have an earlier {DUMP}"),
+        OldConfigCache(copy) =>
+            format!("Laravel would return to an old configuration cache; run `php artisan config:clear` in {}, as the site's user", copy.display()),
+    }
+}
+
+fn different_sites(other: Option<&PathBuf>) -> String {
+    let sign = match other {
+        Some(other) => format!(
+            "the files of {} have other secrets or another database",
+            other.display()
+        ),
+        None => "only some of them are linked to another environment".into(),
+    };
+    format!(
+        "these directories may be different sites, because {sign}; link each on its own, and put a * in quotes"
+    )
+}
+
+fn advice_on(deletion: Deletion) -> &'static str {
+    match deletion {
+        Deletion::Safe => "you can delete those lines",
+        Deletion::FileIsForOtherAppEnv => {
+            "another APP_ENV gets no linked variables, so delete those only if nothing loads this file"
+        }
+        Deletion::NeededByTools => "keep those until the link names your tools",
+        Deletion::NeededByDump => {
+            "keep those if you dump the files, because lines that are not stored refer to them"
+        }
+        Deletion::OtherValue => {
+            "the environment has other values, so delete those only if nothing needs them"
+        }
+        Deletion::NotStored => "the environment lacks those",
+    }
+}
+
+fn cache_holds_credentials(files: &[PathBuf], is_kept: bool, caches_config: bool) -> String {
+    let advice = if is_kept {
+        "run `php artisan config:cache` now and after each change, and then `queue:restart` or `horizon:terminate`"
+    } else if caches_config {
+        "it is no longer used, so delete it with `php artisan config:cache`"
+    } else {
+        "it is no longer used, so run `php artisan config:clear`"
+    };
+    let place = if files.len() > 1 && !is_kept {
+        " in each of these releases"
+    } else {
+        ""
+    };
+    format!(
+        "Laravel's cache still holds credentials, in {}; {advice}{place}, as the site's user",
+        list_paths(files)
+    )
+}
+
+fn way_back(leaving: &Leaving, environment: &str) -> String {
+    match leaving {
+        Leaving::Append(appending) => append(appending, environment),
+        Leaving::CreateAndAppend(appending) => {
+            format!(
+                "create .env for the site's users alone, and {}",
+                append(appending, environment)
+            )
+        }
+        Leaving::ReplaceLines(appending) => format!(
+            "delete any lines for those, because the first one wins in CodeIgniter, and {}",
+            append(appending, environment)
+        ),
+        Leaving::Symfony {
+            appending,
+            is_new,
+            dumps,
+        } => {
+            let mut text = String::new();
+            if *is_new {
+                let name = &appending.name;
+                text =
+                    format!("create {name} for the site's users alone, and let deployments keep it. Then ");
+            }
+            text += &append(appending, environment);
+            text += &remove(dumps);
+            text + ". APP_ENV must be in .env.local"
+        }
+    }
+}
+
+/// Returns the start of a command that has the rights of a writer.
+fn sudo(writer: &Writer) -> Option<String> {
+    match writer {
+        Writer::Root => Some("sudo".into()),
+        Writer::User(user) => Some(format!("sudo -u {}", shell_word(user))),
+        Writer::Nobody => None,
+    }
+}
+
+fn append(appending: &Appending, environment: &str) -> String {
+    let reader = appending
+        .reader
+        .map(|reader| format!(" --reader {}", name_of_reader(reader)));
+    let export = format!(
+        "sudo cfgctl env export {environment} --host-copy{}",
+        reader.unwrap_or_default()
+    );
+    let file = shell_word(&appending.file);
+
+    let (first_step, first_commands) = match (&appending.model, &appending.writer) {
+        (None, _) => Default::default(),
+        (Some(model), Writer::Root) => {
+            let both = format!("--reference={} {file}", shell_word(model));
+            (
+                String::new(),
+                format!("sudo chown {both} && sudo chmod {both} && "),
+            )
+        }
+        (Some(model), _) => (
+            format!(
+                "give {file} the owner, group and mode of {}, and then ",
+                shell_word(model)
+            ),
+            String::new(),
+        ),
+    };
+    match sudo(&appending.writer) {
+        Some(sudo) => {
+            format!("{first_step}run `{first_commands}(echo; {export}) | {sudo} tee -a {file} >/dev/null`")
+        }
+        None => format!(
+            "{first_step}add the output of `{export}` to {file}, once you have checked where that path leads"
+        ),
+    }
+}
+
+fn remove(files: &[(PathBuf, Writer)]) -> String {
+    let groups = files.chunk_by(|(_, one), (_, other)| one == other);
+    String::from_iter(groups.map(|group| {
+        let paths = Vec::from_iter(group.iter().map(|(file, _)| shell_word(file))).join(" ");
+        match sudo(&group[0].1) {
+            Some(sudo) => format!(", and `{sudo} rm {paths}`"),
+            None => format!(", and delete {paths}"),
+        }
+    }))
+}
+
+impl Display for Note {
+    fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
+        match self {
+            Note::SavedWhileLocked { environment } => write!(
+                out,
+                "the values come from this host's saved copy, because the secrets of {environment} are locked; run `cfgctl env unlock FILE`"
+            ),
+            Note::FromEarlierStore { environment } => write!(
+                out,
+                "the values are those of this host's earlier store, because the present one does not give it {environment}"
+            ),
+            Note::Saved {
+                environment,
+                revision,
+            } => write!(
+                out,
+                "the values come from this host's saved copy of revision {revision}, until cfgstored serves {environment} again"
+            ),
+            Note::Overridden { environment, names } => {
+                let names = if names.is_empty() {
+                    "some variables".into()
+                } else {
+                    list(names)
+                };
+                write!(
+                    out,
+                    "this host overrides {names}, until you run `sudo cfgctl env override {environment} --remove`"
+                )
+            }
+        }
+    }
+}
+
+impl Display for CacheAdvice {
+    fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
+        match self {
+            CacheAdvice::AddOption => out.write_str(
+                "Laravel now reads config/ in each request, which can double the time of a small one; repeat this command with --cache-config to get the speed of config:cache, with live values",
+            ),
+            CacheAdvice::AskForCache(application) => write!(
+                out,
+                "to turn the cache on, run `php artisan config:cache` in {}, and in each deployment, as the site's user",
+                application.display()
+            ),
+        }
+    }
+}

@@ -1,0 +1,29 @@
+//! Puts the findings into sentences. Nothing here reads a file, or decides anything.
+//!
+//! An administrator pastes the commands in them into root's shell. So each path is quoted, and no command follows a path
+//! that a site can change, unless it runs as that site's user.
+
+mod application;
+mod clean;
+mod explain;
+mod exposure;
+mod link;
+mod php;
+mod setup;
+
+pub use application::name_of_framework;
+pub use php::{AS_ROOT, Advice, ENABLE, NOT_ASKED, Severity, Topic, ignores_cache_config, without_extension};
+
+use std::path::PathBuf;
+
+use cfgstore_common::listed;
+
+/// Joins the first names with commas, and counts the others.
+fn list(names: &[String]) -> String {
+    listed(names.iter().cloned())
+}
+
+/// Joins the first paths with commas, and counts the others.
+pub fn list_paths(paths: &[PathBuf]) -> String {
+    listed(paths.iter().map(|path| path.display().to_string()))
+}

@@ -1,0 +1,280 @@
+//! This host's PHP.
+
+use std::fmt::{self, Display, Formatter};
+use std::path::Path;
+
+use cfgstore_client::shell_word;
+use cfgstore_join::pb::UsageFinding;
+use cfgstore_os::effective_user_id;
+use cfgstore_usage::wording::unknown;
+
+use crate::access::LaunchError;
+use crate::php::pools::MAX_FILE_BYTES;
+use crate::php::probe::ProbeError;
+use crate::php::service::Restart;
+use crate::php::{Obstacle, PhpFinding, PoolObstacle, PoolsError, ScriptError};
+
+pub const ENABLE: &str =
+    "install the extension, and run `phpenmod cfgstore` or add `extension=cfgstore.so` to php.ini";
+pub const AS_ROOT: &str = "run `sudo cfgctl doctor`";
+/// What to do if a program could not be asked.
+pub const NOT_ASKED: &str = "check that it runs, or run `cfgctl doctor` as its owner";
+const BY_SCRIPT: &str = "read the section cfgstore of phpinfo() in a page of that pool";
+
+#[derive(Clone, Copy)]
+pub enum Severity {
+    Ok,
+    Unexamined,
+    Warning,
+    Problem,
+}
+
+#[derive(Clone, Copy)]
+pub enum Topic {
+    Php,
+    Store,
+    Versions,
+}
+
+/// A line of `doctor`.
+pub struct Advice {
+    pub severity: Severity,
+    pub topic: Topic,
+    pub message: String,
+    /// It is empty if all is well.
+    pub remedy: String,
+}
+
+impl Severity {
+    fn says(self, message: impl Into<String>, remedy: impl Display) -> Advice {
+        Advice {
+            severity: self,
+            topic: Topic::Php,
+            message: message.into(),
+            remedy: remedy.to_string(),
+        }
+    }
+}
+
+impl Advice {
+    fn about(self, topic: Topic) -> Advice {
+        Advice { topic, ..self }
+    }
+}
+
+impl PhpFinding {
+    pub fn advice(&self) -> Advice {
+        use Severity::{Problem, Unexamined, Warning};
+
+        match self {
+            PhpFinding::NoCommandLine => Severity::Ok.says("php is not in $PATH", ""),
+            PhpFinding::NoFpm => Severity::Ok.says("no running php-fpm is visible", ""),
+            PhpFinding::LoadsExtension { program } => Severity::Ok.says(format!("{program} loads the extension"), ""),
+            PhpFinding::CommandLineLacksExtension { php } => {
+                Warning.says(format!("{} does not load the extension", php.display()), ENABLE)
+            }
+            PhpFinding::CommandLineNotAsked(error) => Unexamined.says(error.to_string(), NOT_ASKED),
+            PhpFinding::ServerNotAsked { server, error } => Unexamined.says(format!("{server}: {error}"), NOT_ASKED),
+            PhpFinding::InContainer { server } => {
+                Unexamined.says(format!("{server} runs in a container"), "run `cfgctl doctor` in it")
+            }
+            PhpFinding::MasterOfOtherUser { server } => {
+                let message = format!("{server} belongs to another user, so the extension that it runs is unknown");
+                Unexamined.says(message, AS_ROOT).about(Topic::Versions)
+            }
+            PhpFinding::ReplacedExtension { server, file, restart } => {
+                let message = format!("{server} still runs an extension that was replaced or removed: {file}");
+                Warning.says(message, restart).about(Topic::Versions)
+            }
+            PhpFinding::NotRestarted { server, restart } => {
+                Warning.says(format!("{server} has not loaded the extension that its php.ini names"), restart)
+            }
+            PhpFinding::ServerLacksExtension { server, restart } => {
+                Warning.says(format!("{server} does not load the extension"), format!("{ENABLE}; then {restart}"))
+            }
+            PhpFinding::OtherIni { server } => Unexamined.says(
+                format!("{server} does not get the extension from its default php.ini, so only the settings in its pools are known"),
+                BY_SCRIPT,
+            ),
+            PhpFinding::DocumentsWithoutExtension { server, restart } => Problem.says(
+                format!("a pool of {server} sets cfgstore.env, which needs the extension in php.ini"),
+                format!("{ENABLE}; then {restart}"),
+            ),
+            PhpFinding::UnknownPools { server, error } => {
+                let remedy = if effective_user_id() == 0 { BY_SCRIPT } else { AS_ROOT };
+                Unexamined.says(format!("the pools of {server}: {error}"), remedy)
+            }
+            PhpFinding::IgnoredVariable { pool, variable } => Warning.says(
+                format!("{pool} sets env[{variable}], which the extension ignores"),
+                "set php_admin_value[cfgstore.endpoints] or php_admin_value[cfgstore.keyring] instead",
+            ),
+            PhpFinding::UnknownStore { pool, obstacle } => {
+                let why = match obstacle {
+                    PoolObstacle::Chroot => "runs in a chroot",
+                    PoolObstacle::SettingsFromMaster => "takes settings from the environment of its master, which php-fpm hides",
+                    PoolObstacle::UnknownAccount => "has an unknown user or group",
+                };
+                Unexamined.says(format!("{pool} {why}"), BY_SCRIPT).about(Topic::Store)
+            }
+            PhpFinding::KeepsMastersVariables { pool } => {
+                let message = format!("{pool} has clear_env = no, so a CFGSTORE_DATA_DIR of its master would apply, which php-fpm hides");
+                Unexamined.says(message, "set the store in the pool, with php_admin_value[cfgstore.data_dir]").about(Topic::Store)
+            }
+            PhpFinding::ApacheHidesSettings { server } => Unexamined.says(
+                format!("{server} has loaded the extension, but only a script can see its settings"),
+                "compare the section cfgstore of phpinfo() in a page with the stores above",
+            ),
+            PhpFinding::ApacheOfOtherUser { server } => Unexamined.says(format!("{server} belongs to another user"), AS_ROOT),
+        }
+    }
+}
+
+impl Obstacle {
+    fn cause(&self) -> String {
+        match self {
+            Obstacle::NotLoaded {
+                server,
+                is_thread_safe: true,
+                ..
+            } => {
+                format!("{server} has not loaded a thread-safe build of the extension")
+            }
+            Obstacle::NotLoaded { server, .. } => format!("{server} has not loaded the extension"),
+            Obstacle::Replaced { server, .. } => {
+                format!("{server} still runs an extension that was replaced")
+            }
+            Obstacle::OldServer { server, .. } => {
+                format!("{server} runs an extension that is too old for links")
+            }
+            Obstacle::Chroot { pool } => format!("{pool} runs in a chroot, where it sees no links"),
+            Obstacle::NotInstalled { program } => format!("{program} does not load the extension"),
+            Obstacle::OldCommandLine { program, version } => {
+                format!("{program} has the extension {version}, which is too old for links")
+            }
+        }
+    }
+
+    fn remedy(&self) -> Option<String> {
+        match self {
+            Obstacle::NotLoaded { restart, .. } => Some(format!("add it to php.ini, and {restart}")),
+            Obstacle::Replaced { restart, .. } => Some(restart.to_string()),
+            Obstacle::OldServer { restart, .. } => Some(format!("upgrade it, and {restart}")),
+            Obstacle::Chroot { .. } => None,
+            Obstacle::NotInstalled { .. } => Some(ENABLE.into()),
+            Obstacle::OldCommandLine { .. } => Some("upgrade it".into()),
+        }
+    }
+}
+
+impl Display for Obstacle {
+    fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
+        match self.remedy() {
+            Some(remedy) => write!(out, "{}; {remedy}", self.cause()),
+            None => out.write_str(&self.cause()),
+        }
+    }
+}
+
+/// Says that a linked directory may be served by a PHP that ignores links.
+pub fn without_extension(directory: &Path, obstacle: &Obstacle) -> UsageFinding {
+    let message = format!(
+        "{} may run on its own files, because {}",
+        directory.display(),
+        obstacle.cause()
+    );
+    let remedy = obstacle.remedy().unwrap_or_else(|| "correct that".into());
+    let next_step = format!(
+        "{remedy}. A pool of another site does not count once the link names its users with --unix-user"
+    );
+    unknown("no_extension", message, &next_step)
+}
+
+pub fn ignores_cache_config(program: &str) -> String {
+    format!("{program} has an extension that is too old for cache-config, and ignores it")
+}
+
+impl Display for Restart {
+    fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
+        match self {
+            Restart::Unit(unit) => write!(out, "run `systemctl restart {}`", shell_word(unit)),
+            Restart::Process(id) => write!(out, "restart process {id}"),
+        }
+    }
+}
+
+impl LaunchError {
+    /// Continues the name of the program.
+    fn predicate(&self) -> String {
+        match self {
+            LaunchError::Untrusted(_) => "can be changed by another user".into(),
+            LaunchError::NotStarted(_, error) => format!("cannot be started: {error}"),
+            LaunchError::Failed(_, status) => format!("failed with {status}"),
+            LaunchError::TimedOut(_, limit) => format!("did not finish within {} s", limit.as_secs()),
+        }
+    }
+}
+
+fn write_untrusted(out: &mut Formatter<'_>, path: &Path) -> fmt::Result {
+    write!(
+        out,
+        "root does not use {}, because another user can change it",
+        path.display()
+    )
+}
+
+impl Display for LaunchError {
+    fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
+        match self {
+            LaunchError::Untrusted(path) => write_untrusted(out, path),
+            LaunchError::NotStarted(program, _)
+            | LaunchError::Failed(program, _)
+            | LaunchError::TimedOut(program, _) => {
+                write!(out, "{} {}", program.display(), self.predicate())
+            }
+        }
+    }
+}
+
+/// Continues "the examination of PROGRAM".
+impl Display for ProbeError {
+    fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
+        match self {
+            ProbeError::Launch(error) => out.write_str(&error.predicate()),
+            ProbeError::NoReport => out.write_str("gave no report"),
+        }
+    }
+}
+
+impl Display for PoolsError {
+    fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
+        match self {
+            PoolsError::RelativePath(file) => {
+                write!(out, "it was started with the relative path {}", file.display())
+            }
+            PoolsError::TooManyFiles(file) => {
+                write!(out, "{} is one of too many included files", file.display())
+            }
+            PoolsError::NotRegular(file) => write!(out, "{} is not a regular file", file.display()),
+            PoolsError::TooLarge(file) => {
+                write!(out, "{} is larger than {MAX_FILE_BYTES} bytes", file.display())
+            }
+            PoolsError::Untrusted(file) => write_untrusted(out, file),
+            PoolsError::ClosedToMaster { file, user } => {
+                write!(out, "{} may not be readable by user {user}", file.display())
+            }
+            PoolsError::Unreadable(file, error) => write!(out, "cannot read {}: {error}", file.display()),
+        }
+    }
+}
+
+impl Display for ScriptError {
+    fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
+        match self {
+            ScriptError::AsRoot => out.write_str("root does not run a site's code"),
+            ScriptError::NoScratch(error) => write!(out, "cannot create a temporary folder: {error}"),
+            ScriptError::NoPhp => out.write_str("php is not in $PATH"),
+            ScriptError::MasterStopped => out.write_str("php-fpm has just stopped"),
+            ScriptError::Launch(error) => error.fmt(out),
+        }
+    }
+}
