@@ -13,7 +13,8 @@ use crate::{document_roots, file, name_of};
 
 /// The files in which a server keeps an application's values under any `APP_ENV`. In PHP, only the first ends a link at
 /// a nested application. So `cfgctl env link` refuses a nested one that has only the others.
-const USUAL: [&str; 3] = [".env", symfony::LOCAL, symfony::DUMP];
+/// The files that most applications load.
+pub const USUAL: [&str; 3] = [".env", symfony::LOCAL, symfony::DUMP];
 const SAMPLES: [&str; 4] = ["dist", "example", "sample", "template"];
 const FOR_TESTS: [&str; 2] = ["test", "testing"];
 

@@ -119,6 +119,11 @@ impl Route {
             .collect()
     }
 
+    /// Returns the users other than root who can change where it leads.
+    pub fn choosers(&self) -> impl Iterator<Item = u32> {
+        self.steps.iter().map(|step| step.user)
+    }
+
     /// Returns whether a user other than root has chosen that it leaves a site, whoever owns the target.
     pub fn leaves_site(&self) -> bool {
         self.steps.iter().any(|step| !step.stays_in_site(&self.real))

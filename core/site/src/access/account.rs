@@ -2,7 +2,7 @@
 
 use std::fs::File;
 use std::io;
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 use std::time::Duration;
@@ -18,6 +18,11 @@ use super::sys::{self, Credentials};
 const NOBODY: u32 = 65_534;
 /// The time for the files that are opened with a user's rights. They may be on a file system that hangs.
 const TIME_LIMIT: Duration = Duration::from_secs(20);
+
+/// Returns the owner of what a path leads to.
+pub fn owner_of(path: &Path) -> Option<u32> {
+    path.metadata().ok().map(|found| found.uid())
+}
 
 /// A unix user and its primary group.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -113,6 +118,12 @@ impl Account {
             is_ordinary && File::options().read(true).custom_flags(flags).open(path).is_ok()
         };
         self.with_rights(move || paths.iter().any(can_open)).ok()
+    }
+
+    /// Asks the kernel whether this user can reach the entries of a folder.
+    pub fn can_enter(&self, folder: &Path) -> Option<bool> {
+        let inside = folder.join(".");
+        self.with_rights(move || inside.metadata().is_ok()).ok()
     }
 
     /// Asks the kernel whether this user can change a file, or add one to a folder.

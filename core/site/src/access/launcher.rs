@@ -1,6 +1,6 @@
 //! Starts every program, with a time limit. Root runs only those that no other user can change.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::env;
 use std::ffi::OsString;
 use std::fs;
@@ -9,7 +9,7 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::mpsc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -81,6 +81,8 @@ pub struct Launcher {
     limit: Duration,
     /// `None` for the user of the command.
     account: Option<Account>,
+    /// The users whose programs have timed out. They get no further time, however many pools they have set up.
+    stalled_users: Arc<Mutex<BTreeSet<u32>>>,
 }
 
 impl Launcher {
@@ -90,7 +92,11 @@ impl Launcher {
     }
 
     pub fn with_limit(limit: Duration) -> Launcher {
-        Launcher { limit, account: None }
+        Launcher {
+            limit,
+            account: None,
+            stalled_users: Arc::default(),
+        }
     }
 
     pub fn limit(&self) -> Duration {
@@ -101,8 +107,8 @@ impl Launcher {
     pub fn as_user(&self, account: &Account) -> Launcher {
         let changes_user = effective_user_id() == 0 && account.uid != 0;
         Launcher {
-            limit: self.limit,
             account: changes_user.then(|| account.clone()),
+            ..self.clone()
         }
     }
 
@@ -139,6 +145,10 @@ impl Launcher {
             return Err(LaunchError::Untrusted(program));
         }
 
+        let user = self.account.as_ref().map(|account| account.uid);
+        if user.is_some_and(|user| self.stalled_users().contains(&user)) {
+            return Err(LaunchError::TimedOut(program, self.limit));
+        }
         let mut child = match self.spawn(&launch) {
             Ok(child) => child,
             Err(error) => return Err(LaunchError::NotStarted(program, error)),
@@ -153,9 +163,14 @@ impl Launcher {
             Some((_, status)) => Err(LaunchError::Failed(program, status)),
             None => {
                 self.kill(&mut child);
+                self.stalled_users().extend(user);
                 Err(LaunchError::TimedOut(program, self.limit))
             }
         }
+    }
+
+    fn stalled_users(&self) -> MutexGuard<'_, BTreeSet<u32>> {
+        self.stalled_users.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn spawn(&self, launch: &Launch) -> io::Result<Child> {
@@ -190,9 +205,18 @@ impl Launcher {
 
     /// Creates a folder that only the user of this launcher's programs can enter, with some files for them.
     pub fn scratch(&self, files: &[(&str, &[u8])]) -> io::Result<Scratch> {
+        // Root's own $TMPDIR may be closed to that user.
+        let usual = cfgstore_os::scratch_dir();
+        let is_closed = |account: &Account| account.can_enter(&usual) == Some(false);
+        let parent = if self.account.as_ref().is_some_and(is_closed) {
+            "/tmp".into()
+        } else {
+            usual
+        };
+
         let folder = tempfile::Builder::new()
             .permissions(PermissionsExt::from_mode(0o700))
-            .tempdir_in(cfgstore_os::scratch_dir())?;
+            .tempdir_in(parent)?;
         let user = self.account.as_ref().map(|account| account.uid);
 
         for (name, content) in files {
@@ -313,4 +337,16 @@ pub fn find_program(name: &str) -> Option<PathBuf> {
     env::split_paths(&folders)
         .map(|folder| folder.join(name))
         .find(is_program)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_program_that_never_ends_is_given_up() {
+        let launcher = Launcher::with_limit(Duration::from_millis(50));
+        let result = launcher.run(Launch::of("/bin/sleep", &["1000"]));
+        assert!(matches!(result, Err(LaunchError::TimedOut(..))), "{result:?}");
+    }
 }

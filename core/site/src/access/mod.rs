@@ -15,7 +15,7 @@ mod reader;
 
 pub mod writer;
 
-pub use account::Account;
+pub use account::{Account, owner_of};
 pub use launcher::{
     Launch, LaunchError, Launcher, Scratch, check_search_path, client_variables, find_program, own_variables,
 };
@@ -24,14 +24,7 @@ pub use reader::{Refusal, SiteFile, SiteReader, target_of};
 pub use sys::{glob, set_variables};
 pub use trust::{is_controlled_by_root, is_fixed_by_root, is_safe_to_use};
 
-use std::os::unix::fs::MetadataExt;
-use std::path::Path;
 use std::sync::mpsc;
-
-/// Returns the owner of what a path leads to.
-pub fn owner_of(path: &Path) -> Option<u32> {
-    path.metadata().ok().map(|found| found.uid())
-}
 
 /// Runs `work` in a thread that nothing waits for, so that the caller can give it up.
 pub fn thread_with_result<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> mpsc::Receiver<T> {

@@ -14,13 +14,14 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use cfgstore_common::text;
-use cfgstore_links::Link;
-use cfgstore_links::dotenv::ReadText;
+use cfgstore_links::deployment::CURRENT;
+use cfgstore_links::dotenv::{self, ReadText};
 use cfgstore_links::resolve::{Route, real_path};
+use cfgstore_links::{Link, is_application};
 use cfgstore_os::{User, effective_user_id};
 use rustix::fs::{Mode, OFlags, open, openat};
 
-use super::account::Account;
+use super::account::{Account, owner_of};
 use super::trust::is_controlled_by_root;
 
 const MAX_TEXT_BYTES: usize = 1 << 20;
@@ -124,6 +125,15 @@ impl SiteReader {
         self.open(path).is_ok()
     }
 
+    /// Returns the first of an application's usual dotenv files that root refuses to read, and why.
+    pub fn refused_dotenv(&self, application: &Path) -> Option<(PathBuf, String)> {
+        dotenv::USUAL.iter().find_map(|name| {
+            let file = application.join(name);
+            let refusal = Refusal::of(&self.open(&file).err()?)?.to_string();
+            Some((file, refusal))
+        })
+    }
+
     /// Returns the start of a regular file, or nothing.
     pub fn start_of(&self, path: &Path, bytes: u64) -> Vec<u8> {
         let mut start = Vec::new();
@@ -140,7 +150,7 @@ impl SiteReader {
         }
         let real = real_path(path);
         match real {
-            Ok(real) if !real.is_file() => {
+            Ok(real) if !real.is_file() && owner_of(&real).is_some_and(is_caller) => {
                 read_at_most(open_exactly(&real, OFlags::RDONLY)?.into(), max_bytes)
             }
             _ => Ok(self.read(path, max_bytes)?.bytes),
@@ -165,11 +175,16 @@ impl SiteReader {
             return open_regular(&real).map(|file| (real, file));
         }
 
+        let folder = real.with_file_name("");
         let mut choosers = Vec::from_iter(route.exits().into_iter().map(|exit| exit.user));
+        choosers.extend(
+            route
+                .choosers()
+                .filter(|user| is_private_to_another(&folder, *user)),
+        );
         let mut refusal = Refusal::ClosedTarget { target: real.clone() };
         if choosers.is_empty() {
             let file = open_regular(&real)?;
-            let folder = real.with_file_name("");
             if file.metadata()?.nlink() <= 1 || is_controlled_by_root(&folder) {
                 return Ok((real, file));
             }
@@ -179,9 +194,11 @@ impl SiteReader {
 
         let open_as = |user: &u32| open_as(&Account::with_id(*user), &real).ok();
         let of_choosers = Option::<Vec<File>>::from_iter(choosers.iter().map(open_as));
-        let file = of_choosers
-            .and_then(|mut files| files.pop())
-            .or_else(|| self.users.iter().filter(|user| **user != 0).find_map(open_as));
+        let mut file = of_choosers.and_then(|mut files| files.pop());
+        // One deployment user may serve several sites, and does not lend its rights from one to another.
+        if file.is_none() && !is_in_other_site(&real, path) {
+            file = self.users.iter().filter(|user| **user != 0).find_map(open_as);
+        }
         match file {
             Some(file) => Ok((real, file)),
             None => Err(io::Error::new(io::ErrorKind::PermissionDenied, refusal)),
@@ -199,9 +216,31 @@ impl ReadText for SiteReader {
     }
 }
 
+/// Returns whether a user is the one who has typed the command. A pipe of anybody else could hang it.
+fn is_caller(user: u32) -> bool {
+    user == effective_user_id() || std::env::var("SUDO_UID").is_ok_and(|id| id == user.to_string())
+}
+
 /// Returns where a path leads, wherever that is. This serves to compare paths, and gives no right to the target.
 pub fn target_of(path: &Path) -> Option<PathBuf> {
     Route::to(path).ok().map(|route| route.real)
+}
+
+/// Returns whether a folder is closed to `user` and has another owner than root, as that of a site inside a site.
+fn is_private_to_another(folder: &Path, user: u32) -> bool {
+    owner_of(folder).is_some_and(|owner| owner != 0 && owner != user)
+        && Account::with_id(user).can_enter(folder) == Some(false)
+}
+
+/// Returns whether `real` lies in an application or a deployment that does not hold the file `named`.
+fn is_in_other_site(real: &Path, named: &Path) -> bool {
+    let own_folder = target_of(&named.with_file_name(".")).unwrap_or_default();
+    let is_site = |folder: &Path| is_application(folder) || folder.join(CURRENT).is_symlink();
+    let mut folders = real
+        .ancestors()
+        .skip(1)
+        .take_while(|folder| !own_folder.starts_with(folder));
+    folders.any(is_site)
 }
 
 /// Returns the user who fills a folder. In one of root that others can write to, it could have been anybody.

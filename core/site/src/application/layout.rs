@@ -1,6 +1,7 @@
 //! Finds an application's live copy, and directories that cover its later copies without a guess in PHP.
 
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use cfgstore_client::Error;
@@ -11,6 +12,7 @@ use cfgstore_links::resolve::real_path;
 use cfgstore_links::{Link, Links, SYMLINK, after_switch, is_application};
 
 use super::named::{directory_named, unusable};
+use crate::access::owner_of;
 
 pub struct Layout {
     /// The real path of the folder with the application or its releases.
@@ -28,6 +30,17 @@ pub fn links_of(directories: &[PathBuf]) -> Links {
         target: format!("any {}", if directory.is_symlink() { SYMLINK } else { "" }),
     };
     Links::new(directories.iter().map(line).collect())
+}
+
+/// Returns the site around a folder of copies. Any user can make `/tmp/releases`, and does not get all of `/tmp` by that.
+fn top_of(copies: &Path) -> &Path {
+    let is_open_to_all = |folder: &Path| folder.metadata().is_ok_and(|found| found.mode() & 0o002 != 0);
+    match copies.parent() {
+        Some(top) if is_named_for_releases(copies) && !(is_open_to_all(top) && owner_of(top) == Some(0)) => {
+            top
+        }
+        _ => copies,
+    }
 }
 
 impl Layout {
@@ -52,12 +65,8 @@ impl Layout {
 
     fn of_releases(pattern: PathBuf) -> Layout {
         let releases = fixed_part(&pattern);
-        let root = match releases.parent() {
-            Some(top) if is_named_for_releases(&releases) => top,
-            _ => &releases,
-        };
         Layout {
-            root: root.into(),
+            root: top_of(&releases).into(),
             application: live_first(&pattern).next().unwrap_or_else(|| releases.clone()),
             directory: Some(pattern),
         }
@@ -94,7 +103,7 @@ impl Layout {
         let pattern = folder_of_copies.join("*").iter().chain(below_copy).collect();
         if holds_releases {
             return Ok(Layout {
-                root: folder_of_copies.parent().unwrap_or(folder_of_copies).into(),
+                root: top_of(folder_of_copies).into(),
                 application,
                 directory: Some(pattern),
             });

@@ -386,7 +386,8 @@ fn malformed(path: &Path, why: &str) -> Error {
 }
 
 fn unreadable(path: &Path, error: &io::Error) -> Error {
-    const WAY_OUT: &str = "if that is this site's file, name a user that reads it with --unix-user";
+    const WAY_OUT: &str =
+        "if that is this site's file, give `env setup` a user that reads it with --unix-user";
     let name = title_of(path);
 
     invalid(match Refusal::of(error) {

@@ -13,12 +13,14 @@ use cfgstore_links::deployment::{children, live_first};
 use cfgstore_links::dotenv::{self, ReadText};
 use cfgstore_links::file::readable_links;
 use cfgstore_links::frameworks::laravel::CONFIG_CACHE;
+use cfgstore_links::resolve::Exit;
 use cfgstore_links::{KEEP_CONFIG_CACHE, Link, Links, describe_unlisted_tools};
 
-use super::files::{Dotenv, SiteFiles};
+use super::files::{Dotenv, SiteFiles, Spared};
 use super::known::Known;
 use crate::access::{SiteReader, writer};
 use crate::application::{Site, compose};
+use crate::link::exit_of;
 use crate::link::{Finding, HostUsage, any_of, named_users, obstacles_of, running, try_as_programs};
 use crate::php::{Obstacle, Php, jobs};
 
@@ -138,6 +140,12 @@ impl<'a> Cleaning<'a> {
             links: &site.all,
         };
         let copies = site.copies();
+        if copies.is_empty()
+            && let Some(exit) = exit_of(link)
+        {
+            let message = cause!("cannot clean {}, because {exit}", link.directory.display());
+            return Err(Error::new(ErrorKind::InvalidArgument, message.hint(Exit::ADVICE)));
+        }
         let files = site_files.examine(&copies, &known);
 
         let mut caches = BTreeMap::new();
@@ -186,6 +194,11 @@ impl<'a> Cleaning<'a> {
         };
         let mut others = BTreeSet::from_iter(folders.flat_map(children));
         others.retain(|other| dotenv::is_dotenv(other) && !other.is_symlink() && !is_cleaned(other));
+        let shared = self
+            .files
+            .iter()
+            .filter(|file| matches!(file.spared, Some(Spared::NotOwn)));
+        others.extend(shared.map(|file| file.real().to_owned()));
 
         let examine = |file: PathBuf| {
             Some(CleanFinding::Leftover {

@@ -19,6 +19,7 @@ const MAX_INDEX_BYTES: usize = 256 << 20;
 /// With `core.splitIndex`, most entries are in such a file. Older ones stay for a while.
 const SHARED_INDEX: &str = "sharedindex.";
 const MAX_SHARED_INDEXES: usize = 4;
+const SHA256_CONFIG: &str = "[core]\nrepositoryformatversion = 1\n[extensions]\nobjectformat = sha256\n";
 
 pub(super) enum Tracking {
     NoRepository,
@@ -43,11 +44,17 @@ pub(super) fn tracking(site: &SiteReader, real: &Path) -> Tracking {
             Tracking::Untracked
         }
         Err(_) => Tracking::Unknown,
-        Ok(files) => match is_in_index(&files, real.strip_prefix(top).unwrap_or(real)) {
-            Some(true) => Tracking::Tracked,
-            Some(false) => Tracking::Untracked,
-            None => Tracking::Unknown,
-        },
+        Ok(files) => {
+            let file = real.strip_prefix(top).unwrap_or(real);
+            let uses_sha256 = repository
+                .read("config")
+                .is_ok_and(|config| String::from_utf8_lossy(&config).contains("objectformat = sha256"));
+            match is_in_index(&files, uses_sha256, file) {
+                Some(true) => Tracking::Tracked,
+                Some(false) => Tracking::Untracked,
+                None => Tracking::Unknown,
+            }
+        }
     }
 }
 
@@ -102,12 +109,15 @@ impl<'a> Repository<'a> {
     }
 }
 
-fn is_in_index(index_files: &[(String, Vec<u8>)], file: &Path) -> Option<bool> {
+fn is_in_index(index_files: &[(String, Vec<u8>)], uses_sha256: bool, file: &Path) -> Option<bool> {
     let mut files: Vec<(&str, &[u8])> = vec![
         ("HEAD", b"ref: refs/heads/main\n"),
         ("objects/", b""),
         ("refs/", b""),
     ];
+    if uses_sha256 {
+        files.push(("config", SHA256_CONFIG.as_bytes()));
+    }
     files.extend(
         index_files
             .iter()

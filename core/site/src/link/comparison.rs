@@ -32,6 +32,9 @@ pub(super) fn with_servers(link: &Link, variables: &Resolved, verdict: &mut Verd
 
 /// Compares the files that the application loads.
 pub(super) fn with_files(site: &SiteReader, link: &Link, variables: &Resolved, verdict: &mut Verdict) {
+    let refused = live_first(&link.directory).find_map(|copy| site.refused_dotenv(&copy));
+    verdict.warnings.extend(refused.map(Finding::NotCompared));
+
     let stored = &variables.values;
     // The files may choose APP_ENV, or the web server may already set the stored one.
     let readings = [None, stored.get(APP_ENV)].map(|app_env| newest_values(site, link, app_env));

@@ -70,6 +70,8 @@ pub enum Finding {
     // The application's folders.
     MissingDirectory,
     LeavesSite(Exit),
+    /// A dotenv file that root does not read, and the reason.
+    NotCompared((PathBuf, String)),
     IsDocumentRoot(PathBuf),
     CoversInner {
         environment: String,

@@ -3,8 +3,9 @@
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 
-use cfgstore_links::deployment::{copies, live_first};
+use cfgstore_links::deployment::{CURRENT, copies, fixed_part, is_pattern, live_first};
 use cfgstore_links::frameworks::laravel;
+use cfgstore_links::resolve::{Exit, real_path};
 use cfgstore_links::{Link, Links, dotenv, is_application};
 
 /// A search skips these folders, and reads at most so many others.
@@ -96,4 +97,18 @@ pub(super) fn inner_applications(link: &Link, all: &Links) -> InnerApplications 
         false
     });
     inner
+}
+
+/// Returns the symbolic link of a site that the link does not follow.
+pub fn exit_of(link: &Link) -> Option<Exit> {
+    let fixed = fixed_part(&link.directory);
+    let current = if is_pattern(&link.directory) {
+        fixed.with_file_name(CURRENT)
+    } else {
+        fixed.join(CURRENT)
+    };
+    let mut errors = [fixed, current]
+        .into_iter()
+        .filter_map(|path| real_path(&path).err());
+    errors.find_map(|error| Exit::of(&error).cloned())
 }

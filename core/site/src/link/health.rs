@@ -5,15 +5,15 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::Duration;
 
-use cfgstore_links::deployment::{CURRENT, fixed_part, is_pattern};
+use cfgstore_links::deployment::fixed_part;
 use cfgstore_links::file::readable_links;
-use cfgstore_links::resolve::{Exit, real_path};
 use cfgstore_links::site_users::{SiteUser, SiteUsers};
 use cfgstore_links::{Link, Links};
 use cfgstore_os::{User, effective_user_id};
 
 use super::check::LinkCheck;
 use super::finding::{Finding, Verdict, any_of};
+use super::folders::exit_of;
 use super::running::{RunningCommand, not_following};
 use super::users::{ValueFiles, named_users, owner};
 use crate::access::Account;
@@ -53,20 +53,6 @@ pub fn examine_links(
         LinkHealth::Examined(verdict)
     };
     all.lines().iter().zip(verdicts).map(complete).collect()
-}
-
-/// Returns the symbolic link of a site that the link does not follow.
-fn exit_of(link: &Link) -> Option<Exit> {
-    let fixed = fixed_part(&link.directory);
-    let current = if is_pattern(&link.directory) {
-        fixed.with_file_name(CURRENT)
-    } else {
-        fixed.join(CURRENT)
-    };
-    let mut errors = [fixed, current]
-        .into_iter()
-        .filter_map(|path| real_path(&path).err());
-    errors.find_map(|error| Exit::of(&error).cloned())
 }
 
 /// Names the users to whom the link gives more than the site's files would.

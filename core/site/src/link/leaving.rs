@@ -13,6 +13,7 @@ use cfgstore_links::{KEEP_CONFIG_CACHE, Link, Links, dotenv};
 use cfgstore_os::User;
 
 use super::finding::{Appending, Finding, Leaving, Verdict, Writer, any_of};
+use super::folders::exit_of;
 use crate::access::{SiteReader, is_safe_to_use, owner_of};
 use crate::application::{Site, Sources, find_files, values_from};
 
@@ -29,6 +30,9 @@ impl Departure<'_> {
     pub fn examine(&self, others: &Links, unreadable: &[(String, String)]) -> Verdict {
         let mut verdict = Verdict::default();
         let Some(last) = copies(&self.link.directory).pop_last() else {
+            verdict
+                .failing
+                .extend(exit_of(self.link).map(Finding::LeavesSite));
             return verdict;
         };
         if let Some(place) = others.covering(&last.join("index.php")) {
@@ -38,6 +42,14 @@ impl Departure<'_> {
                     directory: place.link.directory.clone(),
                 });
             }
+            return verdict;
+        }
+
+        if let Some(refused) = live_first(&self.link.directory)
+            .take(1)
+            .find_map(|copy| self.site.refused_dotenv(&copy))
+        {
+            verdict.failing.push(Finding::NotCompared(refused));
             return verdict;
         }
 

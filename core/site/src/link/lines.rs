@@ -1,7 +1,7 @@
 //! Turns the options of `cfgctl env link` into lines of the file.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use cfgstore_client::{Error, ErrorKind, Message, cause};
 use cfgstore_links::deployment::{Directory, copies, is_same_in_site};
@@ -13,9 +13,9 @@ use cfgstore_links::{
 use cfgstore_os::User;
 
 use super::finding::Finding;
-use super::folders::covers;
+use super::folders::{covers, exit_of};
 use super::options::LinkOptions;
-use crate::application::directory_named;
+use crate::application::{NamedDirectory, directory_named};
 
 pub struct NewLines {
     /// One for each directory, and so at least one. All have the same tools and users.
@@ -24,11 +24,28 @@ pub struct NewLines {
     pub replaced: Vec<Link>,
 }
 
+/// A site that has led its `current` astray must not keep root from changing the users of its link.
+fn directory_to_link(named: &Path, present: &[Link]) -> Result<Directory, Error> {
+    directory_named(named, "link").or_else(|error| {
+        let typed = NamedDirectory::of(named).typed;
+        match present
+            .iter()
+            .find(|link| link.directory == typed && exit_of(link).is_some())
+        {
+            Some(link) => Ok(Directory {
+                path: typed,
+                is_symlink: link.has(SYMLINK),
+            }),
+            None => Err(error),
+        }
+    })
+}
+
 impl NewLines {
     pub(super) fn plan(options: &LinkOptions, present: &[Link]) -> Result<NewLines, Error> {
         let mut directories: Vec<Directory> = Vec::new();
         for named in &options.directories {
-            let directory = directory_named(named, "link")?;
+            let directory = directory_to_link(named, present)?;
             if directories.iter().all(|known| known.path != directory.path) {
                 directories.push(directory);
             }

@@ -30,6 +30,7 @@ pub use config_cache::{CacheAdvice, LinkedCache, linked_caches};
 pub use exposure::{Ability, Exposure, ExposureStep, WayIn};
 pub use file::LinksFile;
 pub use finding::{Appending, Deletion, Finding, Leaving, Note, Refused, Verdict, Writer};
+pub(crate) use folders::exit_of;
 pub use health::{LinkHealth, ListedUser, examine_links, mark_other_pools, stale_users};
 pub use lines::{NewLines, covered};
 pub use make::{Made, NewLinks, Proof};

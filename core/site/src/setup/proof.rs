@@ -16,6 +16,7 @@ use serde::Deserialize;
 
 use super::options::SetupOptions;
 use super::plan::Plan;
+use super::users::Task;
 use crate::access::owner_of;
 use crate::php::{Php, Script, ScriptError};
 
@@ -323,10 +324,17 @@ fn runners_of(plan: &Plan) -> Result<Vec<Runner<'_>>, Error> {
     }
 
     let owner = owner_of(&plan.application).filter(|owner| plan.users.contains_key(owner));
-    let mut users = owner
-        .into_iter()
-        .chain(plan.users.keys().copied())
-        .chain([caller]);
+    let runs_the_site = |user: &u32| {
+        let mut tasks = plan.users[user].iter();
+        tasks.any(|task| !matches!(task, Task::Server(_)))
+            || plan
+                .servers
+                .runners
+                .iter()
+                .any(|server| server.user == Some(*user))
+    };
+    let others = plan.users.keys().copied().filter(runs_the_site);
+    let mut users = owner.into_iter().chain(others).chain([caller]);
     match users.find(can_become) {
         Some(user) => Ok(vec![Runner { user, server: None }]),
         None => Err(invalid(

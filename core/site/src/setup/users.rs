@@ -86,6 +86,7 @@ impl<'a> Search<'a> {
 
     /// Sorts this host's web servers and pools by what they have to do with the site.
     pub fn own_servers(&self, mut all: Vec<Php>) -> Result<Servers, Error> {
+        let users_of_host = BTreeSet::from_iter(all.iter().filter_map(|server| server.user));
         all.retain(|server| self.has_values(server));
         let file_owners = self.owners_of_files();
         let has_left_traces = |server: &Php| {
@@ -109,12 +110,15 @@ impl<'a> Search<'a> {
             return Err(Error::new(ErrorKind::InvalidArgument, message));
         }
 
-        // A site can move a neighbour's file into its folders, and must not get its code run as that neighbour.
+        // A site can open its files to a neighbour, or hold one of that neighbour's, and must not get its code run as
+        // that user. So files decide only for a directory whose owner has no pool, such as a deployment's user.
         let owner = owner_of(&self.files.application);
+        let owner_has_pool = owner.is_some_and(|owner| owner != 0 && users_of_host.contains(&owner));
         let is_certain = |server: &&Php| server.user == owner || self.is_vouched_for(server);
+        let is_likely = |server: &&Php| has_left_traces(server) || users_of_host.len() == 1;
         servers.runners = servers.own.iter().filter(is_certain).cloned().collect();
-        if servers.runners.is_empty() {
-            servers.runners = servers.own.clone();
+        if servers.runners.is_empty() && !owner_has_pool {
+            servers.runners = servers.own.iter().filter(is_likely).cloned().collect();
         }
         Ok(servers)
     }

@@ -66,6 +66,8 @@ fn sentence(finding: &Finding) -> String {
         MissingDirectory => "the directory does not exist".into(),
         LeavesSite(exit) =>
             format!("it does not cover that target, because {exit}; {}", Exit::ADVICE),
+        NotCompared((file, reason)) =>
+            format!("{} was not compared with the store, because {reason}; if it is this site's file, give `cfgctl env link` a user that reads it with --unix-user", file.display()),
         IsDocumentRoot(copy) =>
             format!("{} lacks the application's commands; link the directory above it", copy.display()),
         CoversInner { environment, folders } =>
