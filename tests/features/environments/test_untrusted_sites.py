@@ -120,10 +120,33 @@ def test_a_symlink_opens_no_private_site_inside_a_site(sites):
     assert "cannot read" in sites.refusal()
 
 
-def test_a_deployment_user_lends_no_site_its_access_to_another(sites):
-    sites.sh(f"chown -R {DEPLOY} ../blog; touch ../blog/artisan")
-    sites.as_user(SHOP, "ln -sf ../blog/.env .env")
-    assert "cannot read" in sites.refusal("--unix-user", DEPLOY)
+@pytest.mark.parametrize("folder", ["blog", "settings"])
+def test_a_deployment_user_lends_no_site_its_access_to_another(sites, folder):
+    if folder == "settings":
+        sites.link_blog()
+        sites.sh("cd ..; mkdir settings; mv blog/.env settings; ln -s ../settings/.env blog")
+    sites.sh(f"chown -R {DEPLOY} ../{folder}; touch ../blog/artisan")
+    sites.as_user(SHOP, f"ln -sf ../{folder}/.env .env")
+    assert "cannot read" in sites.setup("--unix-user", DEPLOY).stderr
+    assert SECRET_OF_BLOG not in sites.ctl("env", "export", PROD)
+
+
+@pytest.mark.parametrize("owner", [DEPLOY, "root"])
+def test_the_proof_runs_as_the_pool_that_has_the_group_of_the_files(sites, owner):
+    install_laravel(sites, f"exec('{sites.program}');")
+    sites.sh(f"chown -R {owner}:{SHOP} .; chmod 640 .env")
+    sites.on_host_with_pools(f"cfgctl --timeout=60 env setup {PROD} . --yes")
+    assert sites.who_ran_the_bait() == {SHOP}
+
+
+def test_an_access_list_alone_does_not_say_as_whom_the_proof_runs(sites):
+    install_laravel(sites, f"exec('{sites.program}');")
+    sites.sh(f"chown -R {DEPLOY} .")
+    let_read(sites.dir / ".env", SHOP)
+    setup = f"cfgctl --timeout=60 env setup {PROD} . --yes"
+    assert "name it with --pool" in sites.on_host_with_pools(f"! {setup}") and not sites.who_ran_the_bait()
+    sites.on_host_with_pools(f"{setup} --pool {SHOP}")
+    assert sites.who_ran_the_bait() == {SHOP}
 
 
 def test_link_and_unlink_say_which_file_they_could_not_compare(sites):
@@ -229,11 +252,15 @@ def test_a_folder_in_place_of_the_mirror_leaves_the_saved_copy_in_use(sites):
     assert "saved copy of blog/prod, of revision" in log.read_text() and "because the mirror at" in log.read_text()
 
 
-def test_the_advice_of_unlink_writes_as_the_owner_of_the_file(sites):
+@pytest.mark.parametrize("mode", ["600", "400"])
+def test_the_advice_of_unlink_writes_as_the_owner_of_the_file(sites, mode):
     sites.plan()
     sites.clean()
+    sites.sh(f"chmod {mode} .env")
     (command,) = re.findall(r"`((?:.echo; )?sudo .*?)`", sites.ctl("env", "unlink", sites.dir))
     assert f"sudo -u {SHOP} tee -a" in command
+    sites.sh(command.replace(f"sudo -u {SHOP}", " ".join(sites.users.become(SHOP))).replace("sudo ", ""))
+    assert "Unlinked" in sites.ctl("env", "unlink", sites.dir) and sites.sh("stat -c %a .env") == f"{mode}\n"
 
 
 def test_a_new_link_names_an_old_override(sites):

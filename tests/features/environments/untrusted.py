@@ -24,7 +24,6 @@ __attribute__((constructor)) static void mark(void) {
 POOL = """
 [{user}]
 user = {user}
-group = nogroup
 listen = {top}/{user}.sock
 pm = static
 pm.max_children = 1

@@ -14,10 +14,10 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use cfgstore_common::text;
-use cfgstore_links::deployment::CURRENT;
+use cfgstore_links::deployment::{CURRENT, live_first};
 use cfgstore_links::dotenv::{self, ReadText};
 use cfgstore_links::resolve::{Route, real_path};
-use cfgstore_links::{Link, is_application};
+use cfgstore_links::{Link, Links, file, is_application};
 use cfgstore_os::{User, effective_user_id};
 use rustix::fs::{Mode, OFlags, open, openat};
 
@@ -196,7 +196,7 @@ impl SiteReader {
         let of_choosers = Option::<Vec<File>>::from_iter(choosers.iter().map(open_as));
         let mut file = of_choosers.and_then(|mut files| files.pop());
         // One deployment user may serve several sites, and does not lend its rights from one to another.
-        if file.is_none() && !is_in_other_site(&real, path) {
+        if file.is_none() && !is_in_other_site(&real, path) && !is_of_other_link(&real, path) {
             file = self.users.iter().filter(|user| **user != 0).find_map(open_as);
         }
         match file {
@@ -241,6 +241,27 @@ fn is_in_other_site(real: &Path, named: &Path) -> bool {
         .skip(1)
         .take_while(|folder| !own_folder.starts_with(folder));
     folders.any(is_site)
+}
+
+/// Returns whether a linked site that does not hold the file `named` has `real` as its dotenv file, as one in `/etc`.
+fn is_of_other_link(real: &Path, named: &Path) -> bool {
+    let Ok(links) = file::read(&file::path()).map(|text| Links::new(file::parse(&text))) else {
+        return false;
+    };
+    let own = links
+        .covering(named)
+        .map(|place| place.link.environment().to_owned());
+    let others = links
+        .lines()
+        .iter()
+        .filter(|link| Some(link.environment()) != own.as_deref());
+    let mut copies = others.flat_map(|link| live_first(&link.directory).take(1));
+    copies.any(|copy| {
+        let mut targets = dotenv::USUAL
+            .iter()
+            .filter_map(|name| target_of(&copy.join(name)));
+        targets.any(|target| target == real)
+    })
 }
 
 /// Returns the user who fills a folder. In one of root that others can write to, it could have been anybody.

@@ -258,6 +258,8 @@ pub struct Appending {
     pub file: PathBuf,
     pub reader: Option<Reader>,
     pub writer: Writer,
+    /// Its owner may not write to it.
+    pub is_read_only: bool,
     /// A private file, whose owner and mode this one must get first.
     pub model: Option<PathBuf>,
 }

@@ -192,6 +192,7 @@ fn appending(copy: &Path, name: &str, sources: &Sources) -> Appending {
     };
     Appending {
         name: name.into(),
+        is_read_only: file.metadata().is_ok_and(|found| found.mode() & 0o200 == 0),
         file,
         reader: sources.reader,
         writer,

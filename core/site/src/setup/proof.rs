@@ -308,6 +308,14 @@ fn runners_of(plan: &Plan) -> Result<Vec<Runner<'_>>, Error> {
     let caller = effective_user_id();
     let can_become = |user: &u32| *user != 0 && (caller == 0 || *user == caller);
 
+    if plan.servers.runners.is_empty() && !plan.servers.own.is_empty() {
+        let names = listed(plan.servers.own.iter().map(|server| server.name.clone()));
+        return Err(invalid(
+            cause!("only permissions that the site's owner can set speak for {names}, so the site's code is not run as that user")
+                .hint("if it serves this site, name it with --pool, or its user with --unix-user"),
+        ));
+    }
+
     let mut runners = Vec::new();
     // Laravel's own cache is built by the deployment, whatever the pool allows.
     if !plan.link.keep_config_cache {

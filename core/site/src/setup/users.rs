@@ -110,17 +110,37 @@ impl<'a> Search<'a> {
             return Err(Error::new(ErrorKind::InvalidArgument, message));
         }
 
-        // A site can open its files to a neighbour, or hold one of that neighbour's, and must not get its code run as
-        // that user. So files decide only for a directory whose owner has no pool, such as a deployment's user.
-        let owner = owner_of(&self.files.application);
-        let owner_has_pool = owner.is_some_and(|owner| owner != 0 && users_of_host.contains(&owner));
-        let is_certain = |server: &&Php| server.user == owner || self.is_vouched_for(server);
-        let is_likely = |server: &&Php| has_left_traces(server) || users_of_host.len() == 1;
-        servers.runners = servers.own.iter().filter(is_certain).cloned().collect();
-        if servers.runners.is_empty() && !owner_has_pool {
-            servers.runners = servers.own.iter().filter(is_likely).cloned().collect();
-        }
+        servers.runners = self.runners_among(&servers.own, &users_of_host, &file_owners);
         Ok(servers)
+    }
+
+    /// Returns the servers as whose user the site's code may run. A site can open its files to a neighbour with an
+    /// access list, or hold one of that neighbour's files, and must not get its code run as that user.
+    fn runners_among(
+        &self,
+        own: &[Php],
+        users_of_host: &BTreeSet<u32>,
+        file_owners: &BTreeSet<u32>,
+    ) -> Vec<Php> {
+        let owner = owner_of(&self.files.application);
+        let is_certain = |server: &&Php| server.user == owner || self.is_vouched_for(server);
+        let certain = Vec::from_iter(own.iter().filter(is_certain).cloned());
+        let owner_has_pool = owner.is_some_and(|owner| owner != 0 && users_of_host.contains(&owner));
+        if !certain.is_empty() || owner_has_pool {
+            return certain;
+        }
+
+        // The directory belongs to root or to a deployment's user, which can give a file only to a group of its own.
+        let folders = [&self.site.root, &self.files.application];
+        let paths = folders.into_iter().chain(&self.site.real_files);
+        let groups = BTreeSet::from_iter(paths.filter_map(|path| Some(path.metadata().ok()?.gid())));
+        let has_no_choice = users_of_host.len() == 1 || file_owners.is_empty();
+        let is_likely = |server: &&Php| {
+            let has_files =
+                |account: Account| file_owners.contains(&account.uid) || groups.contains(&account.gid);
+            has_no_choice || server.account().is_some_and(has_files)
+        };
+        own.iter().filter(is_likely).cloned().collect()
     }
 
     /// Returns whether the administrator has named a server's user, or has written the site's path into its pool.

@@ -285,6 +285,10 @@ fn append(appending: &Appending, environment: &str) -> String {
         ),
     };
     match sudo(&appending.writer) {
+        Some(sudo) if appending.is_read_only && appending.writer != Writer::Root => {
+            let append = format!("(echo; {export}) | {sudo} tee -a {file} >/dev/null");
+            format!("{first_step}run `{sudo} chmod u+w {file} && {append} && {sudo} chmod u-w {file}`")
+        }
         Some(sudo) => {
             format!("{first_step}run `{first_commands}(echo; {export}) | {sudo} tee -a {file} >/dev/null`")
         }
