@@ -271,6 +271,7 @@
    <file name="core/cli/src/print/secrets.rs" role="src"/>
    <file name="core/cli/src/print/show.rs" role="src"/>
    <file name="core/cli/src/print/tokens.rs" role="src"/>
+   <file name="core/cli/src/print/warnings.rs" role="src"/>
    <file name="core/cli/src/progress.rs" role="src"/>
    <file name="core/cli/src/question.rs" role="src"/>
    <file name="core/cli/src/retry.rs" role="src"/>

@@ -6,6 +6,7 @@ pub mod restore;
 pub mod rules;
 pub mod secrets;
 pub mod tokens;
+mod warnings;
 
 pub mod difference;
 pub mod env;
@@ -13,11 +14,4 @@ pub mod show;
 
 pub mod change_set;
 
-use crate::stderr;
-
-/// Prints each warning to the standard error.
-pub fn warnings(all: &[impl std::fmt::Display]) {
-    for warning in all {
-        stderr::above_bars(|| format!("warning: {warning}").lines().for_each(stderr::say));
-    }
-}
+pub use warnings::warnings;

@@ -4,8 +4,9 @@ mod file;
 mod finding;
 mod folders;
 mod options;
-mod stored;
 mod users;
+
+mod stored;
 
 mod admissions;
 mod application;
