@@ -63,7 +63,7 @@ def move(site):
 def leave(site):
     advice = site.host.run(f"cfgctl env unlink {site.top} || true")
     for command in re.findall(r"`((?:.echo; )?sudo [^`]*)`", advice):
-        site.host.run(re.sub(r"sudo -u (\S+)", r"runuser -u \1 --", command).replace("sudo ", ""))
+        site.host.run(command.replace("sudo ", ""))
     assert "Unlinked" in site.host.run(f"cfgctl env unlink {site.top}")
     site.check(site.expected)
 

@@ -258,8 +258,8 @@ def test_the_advice_of_unlink_writes_as_the_owner_of_the_file(sites, mode):
     sites.clean()
     sites.sh(f"chmod {mode} .env")
     (command,) = re.findall(r"`((?:.echo; )?sudo .*?)`", sites.ctl("env", "unlink", sites.dir))
-    assert f"sudo -u {SHOP} tee -a" in command
-    sites.sh(command.replace(f"sudo -u {SHOP}", " ".join(sites.users.become(SHOP))).replace("sudo ", ""))
+    assert f"runuser -u {SHOP} -- tee -a" in command
+    sites.sh(command.replace("sudo ", ""))
     assert "Unlinked" in sites.ctl("env", "unlink", sites.dir) and sites.sh("stat -c %a .env") == f"{mode}\n"
 
 

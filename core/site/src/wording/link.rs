@@ -249,10 +249,11 @@ fn way_back(leaving: &Leaving, environment: &str) -> String {
 }
 
 /// Returns the start of a command that has the rights of a writer.
+/// Without its `sudo`, the command also works in a shell of root.
 fn sudo(writer: &Writer) -> Option<String> {
     match writer {
         Writer::Root => Some("sudo".into()),
-        Writer::User(user) => Some(format!("sudo -u {}", shell_word(user))),
+        Writer::User(user) => Some(format!("sudo runuser -u {} --", shell_word(user))),
         Writer::Nobody => None,
     }
 }
