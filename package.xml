@@ -1769,6 +1769,7 @@
    <file name="core/site/src/access/process.rs" role="src"/>
    <file name="core/site/src/access/reader.rs" role="src"/>
    <file name="core/site/src/access/sys.rs" role="src"/>
+   <file name="core/site/src/access/thread.rs" role="src"/>
    <file name="core/site/src/access/trust.rs" role="src"/>
    <file name="core/site/src/access/writer.rs" role="src"/>
    <file name="core/site/src/application/compose.rs" role="src"/>

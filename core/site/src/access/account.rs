@@ -4,7 +4,6 @@ use std::fs::File;
 use std::io;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::mpsc;
 use std::time::Duration;
 
 use cfgstore_os::{User, effective_user_id};
@@ -14,6 +13,7 @@ use rustix::thread::{set_thread_groups, set_thread_res_gid, set_thread_res_uid};
 use serde::{Deserialize, Serialize};
 
 use super::sys::{self, Credentials};
+use super::thread::thread_with_result;
 
 const NOBODY: u32 = 65_534;
 /// The time for the files that are opened with a user's rights. They may be on a file system that hangs.
@@ -92,10 +92,9 @@ impl Account {
     /// Fails unless this process is root or that user, and after a time limit.
     pub fn with_rights<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
         let credentials = (self.uid != effective_user_id()).then(|| self.credentials());
-        let (sender, receiver) = mpsc::channel();
-        std::thread::spawn(move || {
+        let receiver = thread_with_result(move || {
             let restricted = credentials.as_ref().map_or(Ok(()), restrict_this_thread);
-            sender.send(restricted.map(|()| work())).is_ok()
+            restricted.map(|()| work())
         });
         receiver
             .recv_timeout(TIME_LIMIT)

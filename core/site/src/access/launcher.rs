@@ -18,6 +18,7 @@ use rustix::process::{Pid, Signal, kill_process_group};
 
 use super::account::Account;
 use super::sys;
+use super::thread::thread_with_result;
 use super::trust::is_safe_to_use;
 
 /// The time that a process gets in addition to --timeout, to start on a busy host.
@@ -247,16 +248,14 @@ impl Scratch {
 fn exchange(child: &mut Child, input: Vec<u8>) -> mpsc::Receiver<Vec<u8>> {
     let pipes = child.stdin.take().zip(child.stdout.take());
     let (mut stdin, stdout) = pipes.expect("both are pipes");
-    let (sender, receiver) = mpsc::channel();
-    thread::spawn(move || {
+    thread_with_result(move || {
         let _ = stdin.write_all(&input);
         drop(stdin);
 
         let mut output = Vec::new();
         let _ = stdout.take(MAX_OUTPUT_BYTES).read_to_end(&mut output);
-        sender.send(output).is_ok()
-    });
-    receiver
+        output
+    })
 }
 
 fn wait_for_exit(child: &mut Child) -> Option<ExitStatus> {

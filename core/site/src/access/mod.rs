@@ -4,6 +4,7 @@
 
 #[expect(unsafe_code, reason = "the standard library lacks these calls")]
 mod sys;
+mod thread;
 mod trust;
 
 mod account;
@@ -20,15 +21,7 @@ pub use launcher::{
     Launch, LaunchError, Launcher, Scratch, check_search_path, client_variables, find_program, own_variables,
 };
 pub use process::Process;
-pub use reader::{Refusal, SiteFile, SiteReader, target_of};
+pub use reader::{Refusal, SiteFile, SiteReader, is_in_other_site, target_of};
 pub use sys::{glob, set_variables};
+pub use thread::thread_with_result;
 pub use trust::{is_controlled_by_root, is_fixed_by_root, is_safe_to_use};
-
-use std::sync::mpsc;
-
-/// Runs `work` in a thread that nothing waits for, so that the caller can give it up.
-pub fn thread_with_result<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> mpsc::Receiver<T> {
-    let (sender, receiver) = mpsc::channel();
-    std::thread::spawn(move || sender.send(work()).is_ok());
-    receiver
-}

@@ -196,7 +196,8 @@ impl SiteReader {
         let of_choosers = Option::<Vec<File>>::from_iter(choosers.iter().map(open_as));
         let mut file = of_choosers.and_then(|mut files| files.pop());
         // One deployment user may serve several sites, and does not lend its rights from one to another.
-        if file.is_none() && !is_in_other_site(&real, path) && !is_of_other_link(&real, path) {
+        let own_folder = || target_of(&path.with_file_name(".")).unwrap_or_default();
+        if file.is_none() && !is_in_other_site(&real, &own_folder()) && !is_of_other_link(&real, path) {
             file = self.users.iter().filter(|user| **user != 0).find_map(open_as);
         }
         match file {
@@ -232,13 +233,11 @@ fn is_private_to_another(folder: &Path, user: u32) -> bool {
         && Account::with_id(user).can_enter(folder) == Some(false)
 }
 
-/// Returns whether `real` lies in an application or a deployment that does not hold the file `named`.
-fn is_in_other_site(real: &Path, named: &Path) -> bool {
-    let own_folder = target_of(&named.with_file_name(".")).unwrap_or_default();
+/// Returns whether `real` lies in an application or a deployment that does not hold `own_folder`.
+pub fn is_in_other_site(real: &Path, own_folder: &Path) -> bool {
     let is_site = |folder: &Path| is_application(folder) || folder.join(CURRENT).is_symlink();
     let mut folders = real
         .ancestors()
-        .skip(1)
         .take_while(|folder| !own_folder.starts_with(folder));
     folders.any(is_site)
 }

@@ -6,15 +6,15 @@ use std::path::{Path, PathBuf};
 
 use cfgstore_documents::{Dialect, Format, Piece, Value, env_entries, env_without};
 use cfgstore_import::{APP_ENV, DUMP, MAX_FILE_BYTES, Reader, Seen};
-use cfgstore_links::deployment::{CURRENT, fixed_part};
+use cfgstore_links::Links;
+use cfgstore_links::deployment::fixed_part;
 use cfgstore_links::dotenv::MOVED;
 use cfgstore_links::frameworks::{Framework, codeigniter, laravel, symfony, wordpress};
 use cfgstore_links::resolve::Route;
-use cfgstore_links::{Links, is_application};
 
 use super::git::{Tracking, tracking};
 use super::known::Known;
-use crate::access::{Account, SiteFile, SiteReader, owner_of, target_of};
+use crate::access::{Account, SiteFile, SiteReader, is_in_other_site, owner_of, target_of};
 use crate::application::{Site, values_from};
 
 /// Why the lines of a name stay. They are listed in this order.
@@ -146,11 +146,7 @@ impl SiteFiles<'_> {
         // Root may keep a site's file elsewhere, as in /etc, and open it only to that site.
         let is_private = Account::nobody().can_read(real) == Some(false);
         let has_own_owner = owner_of(real).is_some_and(|owner| owner == 0 || self.users.contains(&owner));
-        let is_site = |folder: &Path| is_application(folder) || folder.join(CURRENT).is_symlink();
-        let mut folders = real
-            .ancestors()
-            .take_while(|folder| !self.site.root.starts_with(folder));
-        is_private && has_own_owner && !folders.any(is_site)
+        is_private && has_own_owner && !is_in_other_site(real, &self.site.root)
     }
 
     fn is_of_inner_site(&self, real: &Path) -> bool {

@@ -1,0 +1,10 @@
+//! Work that may hang.
+
+use std::sync::mpsc;
+
+/// Runs `work` in a thread that nothing waits for, so that the caller can give it up.
+pub fn thread_with_result<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> mpsc::Receiver<T> {
+    let (sender, receiver) = mpsc::channel();
+    std::thread::spawn(move || sender.send(work()).is_ok());
+    receiver
+}
