@@ -101,7 +101,7 @@ impl Cache {
         let scope = globals().registry.default_scope()?;
         let store = &scope.store;
         let known = self.known(store, link, allowed)?;
-        if known.files.is_due() && known.files.check(store, &known.name)? {
+        if known.files.is_due(store) && known.files.check(store, &known.name)? {
             known.variants.take();
         }
         loop {

@@ -23,9 +23,13 @@ pub struct HostFiles {
 
 impl HostFiles {
     #[inline]
-    pub fn is_due(&self) -> bool {
+    pub fn is_due(&self, store: &Store) -> bool {
+        let uses_copy = self.saved.borrow().is_some();
+        if (uses_copy || store.source().is_publisher_late()) && store.follow_returned_server() {
+            return true;
+        }
         // Each request has its own settings.
-        now_ms() >= self.next_check_ms.get() || self.saved.borrow().is_some() && refuses_stale()
+        now_ms() >= self.next_check_ms.get() || uses_copy && refuses_stale()
     }
 
     /// Returns whether anything has changed.

@@ -443,6 +443,18 @@ impl Store {
         self.ensure_view()
     }
 
+    /// Returns whether a server publishes a mirror again, and makes the next view come from that. Another worker may
+    /// have served its values already, so this one must not wait for its regular check.
+    #[cold]
+    pub fn follow_returned_server(&self) -> bool {
+        let has_returned = self.source().has_live_mirror();
+        if has_returned {
+            self.source().expect_successor();
+            self.invalidate();
+        }
+        has_returned
+    }
+
     pub fn pin(&self) -> Result<i64> {
         self.ensure_view()?;
         self.request.pinned.set(true);

@@ -10,7 +10,7 @@ use cfgstore_mirror::{ReadError, Reader, Snapshot};
 use cfgstore_saved::{Folder, SavedCopy, SealedOverrides};
 
 use super::outage::is_outage;
-use super::{SILENT_MS, Source, open};
+use super::{SILENT_MS, Source, millis, open};
 use crate::MinRevision;
 use crate::sys::{coarse_now_ms, is_bound};
 
@@ -18,6 +18,8 @@ use crate::sys::{coarse_now_ms, is_bound};
 const FIRST_WAIT: Duration = Duration::from_secs(1);
 /// This suffices to start one.
 const LATER_WAIT: Duration = Duration::from_millis(100);
+/// A running server sends a heartbeat every second.
+const LATE_MS: u64 = 1_500;
 const ATTEMPT_INTERVAL: Duration = Duration::from_secs(10);
 
 impl Source {
@@ -117,6 +119,20 @@ impl Source {
         self.stale_ms < SILENT_MS && self.last_error.is_none()
     }
 
+    /// Returns whether the server of the open mirror has stopped, or has missed a heartbeat. This makes no system call.
+    #[inline]
+    pub fn is_publisher_late(&self) -> bool {
+        self.reader.as_ref().is_some_and(is_late)
+    }
+
+    /// Returns whether this process can open a mirror that has content and a running server.
+    pub fn has_live_mirror(&mut self) -> bool {
+        if self.reader.is_none() {
+            self.locate();
+        }
+        Reader::open(&self.mirror_path).is_ok_and(|reader| reader.generation() > 0 && !is_late(&reader))
+    }
+
     /// Returns the copy if it is newer than the mirror, or stands in for it.
     ///
     /// The server ends a stand-in only after its mirror has the environment. So if this returns `None` for a snapshot
@@ -130,14 +146,23 @@ impl Source {
                 !copy.is_reached_by(snapshot.cluster_id(), snapshot.revision())
                     || !matches!(self.environment_keyring(environment), Ok(Some(_)))
             }
-            // This process may have missed a later mirror.
             Some(_) => {
-                !self.is_confirmed()
-                    && copy.cluster_id == snapshot.cluster_id()
-                    && copy.revision > snapshot.revision()
+                // This process may have missed a later mirror.
+                let is_behind = !self.is_confirmed() && copy.revision > snapshot.revision();
+                // A revocation withdraws the snapshot. Without one, somebody has deleted the mirror's file of keys.
+                let has_lost_keys = !copy.keys.is_empty()
+                    && !snapshot.is_withdrawn()
+                    && (!self.is_confirmed() || !is_bound(&self.socket))
+                    && !matches!(self.environment_keyring(environment), Ok(Some(_)));
+                copy.cluster_id == snapshot.cluster_id() && (is_behind || has_lost_keys)
             }
         };
         let is_newer = is_better && snapshot.covers_prefix(environment.folder().as_bytes());
         (is_newer || copy.stands_in.is_some()).then_some(copy)
     }
+}
+
+#[inline]
+fn is_late(reader: &Reader) -> bool {
+    reader.is_closed() || millis(reader.silence()) >= LATE_MS
 }
