@@ -16,6 +16,8 @@ use crate::{Lack, SavedCopy, file};
 
 /// An environment can grow by this much while the disk is full.
 const SPARE_BYTES: usize = 4 << 10;
+/// That of the folder around those of all mirrors.
+const PARENT_MODE: u32 = 0o711;
 
 /// Who may enter a mirror, beside its owner.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -94,11 +96,16 @@ impl Folder {
             })
     }
 
-    /// A new folder is private until [`Folder::admit`]. After a failure, the old copy does not remain, because it may
+    /// A new folder is private until [`Folder::admit`].
+    pub fn create(&self) -> io::Result<()> {
+        file::create_folder(&self.0.with_file_name(""), PARENT_MODE)?;
+        file::create_folder(&self.0, 0o700)
+    }
+
+    /// After a failure, the old copy does not remain, because it may
     /// have a revoked key or a redacted value.
     pub fn write(&self, environment: &Name, copy: &SavedCopy) -> io::Result<()> {
-        file::create_folder(&self.0.with_file_name(""), 0o711)?;
-        file::create_folder(&self.0, 0o700)?;
+        self.create()?;
         let (path, mut content) = (self.path_of(environment), copy.encode());
         if file::replace(&path, &[&content[..], &[b'\n'; SPARE_BYTES]].concat()).is_ok() {
             return Ok(());
@@ -132,6 +139,9 @@ impl Folder {
         if !self.0.exists() {
             return Ok(());
         }
+        // A crash may have left it with the mode that the umask gives.
+        file::open_folder(&self.0.with_file_name(""))?
+            .set_permissions(Permissions::from_mode(PARENT_MODE))?;
         match readers {
             Readers::Mode(mode) => fs::set_permissions(&self.0, Permissions::from_mode(mode))?,
             Readers::Only(grantee) => acl::grant(&self.0, [grantee], acl::SEARCH)?,

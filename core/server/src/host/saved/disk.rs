@@ -173,8 +173,11 @@ impl Known {
                     folder.write(name, &new).map(|()| Some(new))
                 }
                 (None, Some(new)) => {
-                    // The folder may be new.
+                    // The folder may be new. Without older files it can open first, so that a crash hides no copy.
                     self.readers = None;
+                    if present.is_empty() {
+                        result = result.and(folder.create().and_then(|()| self.admit(folder, shown.readers)));
+                    }
                     folder.write(name, &new).map(|()| Some(new))
                 }
                 _ if present.contains(name) && !matches!(content, Content::Unknown) => {
@@ -184,7 +187,8 @@ impl Known {
             };
             result = result.and(changed.map(|it| drop(self.copies.insert(name.clone(), it))));
         }
-        if !has_older_copy {
+        // The folder of one user or group has never had the keys of anybody else.
+        if !has_older_copy || matches!(shown.readers, Readers::Only(_)) {
             self.admit(folder, shown.readers)?;
         }
         result
