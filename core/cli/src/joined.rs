@@ -1,7 +1,8 @@
 //! What `cfgctl` can find out on a host that has joined with a token.
 
 use cfgstore_client::{Address, AgentStatus, Client, Error, ErrorKind};
-use cfgstore_join::{Folder, enroll};
+use cfgstore_join::{Folder, Node, enroll, pb};
+use tokio::task::JoinSet;
 
 const PATIENCE: std::time::Duration = std::time::Duration::from_secs(3);
 pub const ON_A_MEMBER: &str = "run `sudo cfgctl cluster status` on a member";
@@ -68,12 +69,42 @@ impl Joined {
                     node.name
                 ),
             ),
-            _ => (
-                cut_off(&error.message),
-                format!(
-                    "check the network, and {ON_A_MEMBER}; if the cluster has other addresses now, run `cfgctl join TOKEN --keep-rights` here"
+            _ => match self.member_without_leader(&node).await {
+                Some(member) => (
+                    format!(
+                        "this host reaches the member at {member}, but that has no leader, because it has lost its quorum"
+                    ),
+                    format!(
+                        "start the missing members; to find them, {ON_A_MEMBER}. If they are gone for good, see docs/lost-cluster.md"
+                    ),
                 ),
-            ),
+                None => (
+                    cut_off(&error.message),
+                    format!(
+                        "check the network, and {ON_A_MEMBER}; if the cluster has other addresses now, run `cfgctl join TOKEN --keep-rights` here"
+                    ),
+                ),
+            },
         })
+    }
+
+    /// Returns the address of a member that answers, if none of those that answer can write.
+    async fn member_without_leader(&self, node: &Node) -> Option<String> {
+        let mut calls = JoinSet::new();
+        for endpoint in node.endpoints() {
+            let client = enroll::anonymous(&self.folder, &endpoint).ok()?;
+            calls.spawn(async move {
+                let request = pb::DiscoverRequest::default();
+                let answer = tokio::time::timeout(PATIENCE, client.discover(&request)).await;
+                Some((endpoint, answer.ok()?.ok()?))
+            });
+        }
+
+        let mut answers = Vec::from_iter(calls.join_all().await.into_iter().flatten());
+        answers.retain(|(_, answer)| answer.cluster_id == node.cluster_id);
+        if answers.iter().any(|(_, answer)| answer.is_writable) {
+            return None;
+        }
+        answers.into_iter().map(|(endpoint, _)| endpoint).min()
     }
 }
