@@ -127,6 +127,9 @@ pub struct Override {
     /// Return to the stored values of these variables, or of all
     #[arg(long)]
     pub remove: bool,
+    /// Remove them only once this host has the values that the store has now. After --timeout, it fails and keeps them
+    #[arg(long, requires = "remove")]
+    pub when_current: bool,
     /// Take the values as they are, and keep ${…} as text
     #[arg(long, conflicts_with = "remove")]
     pub literal: bool,

@@ -2,17 +2,17 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use cfgstore_check::{Typed, is_secret_variable};
 use cfgstore_client::environment::{Name, Stored, Text, resolve};
 use cfgstore_client::host::HostPaths;
 use cfgstore_client::seal::Keyring;
-use cfgstore_client::{Error, ErrorKind, Options, cause};
+use cfgstore_client::{Client, Error, ErrorKind, Options, cause};
 use cfgstore_common::listed;
 use cfgstore_links::Links;
 use cfgstore_links::file::{CHECK_EVERY_MS, readable_links};
-use cfgstore_local::environment::Variables;
+use cfgstore_local::environment::{Basis, Variables};
 use cfgstore_saved::{Folder, Overrides, SealedOverrides};
 use serde_json::json;
 
@@ -30,8 +30,9 @@ use cfgstore_site::php::Php;
 
 /// Running processes obey the file after this time. Their clock is coarse.
 const READ_TIME: Duration = Duration::from_millis(CHECK_EVERY_MS + 20);
+const PAUSE: Duration = Duration::from_millis(200);
 
-pub fn run(connection: &Connection, arguments: &Override, output: &mut Output) -> Result<(), Failure> {
+pub async fn run(connection: &Connection, arguments: &Override, output: &mut Output) -> Result<(), Failure> {
     let (environment, options) = (&arguments.environment, clients::options(connection, false)?);
     let paths = with_source(options.clone(), |it| it.host_paths()).ok_or_else(|| no_copy(environment))?;
     if !arguments.remove && arguments.variables.is_empty() {
@@ -39,6 +40,9 @@ pub fn run(connection: &Connection, arguments: &Override, output: &mut Output) -
         let present =
             SealedOverrides::read(&paths, environment)?.open(environment, variables.keyring.as_ref())?;
         return print(environment, &present, output);
+    }
+    if arguments.when_current {
+        wait_until_current(&options, environment).await?;
     }
     // Nobody must wait for the lock while somebody types.
     let typed = assignments(if arguments.remove {
@@ -70,11 +74,33 @@ pub fn run(connection: &Connection, arguments: &Override, output: &mut Output) -
         check::print(&too_old(seconds(connection.timeout)));
         if !output.is_json() {
             stderr::hint(&format!(
-                "repeat this on each host. Later, store the values with `cfgctl env set`, and run `sudo cfgctl env override {environment} --remove`"
+                "repeat this on each host. Later, store the values with `cfgctl env set`, and run `sudo cfgctl env override {environment} --remove --when-current`"
             ));
         }
     }
     Ok(())
+}
+
+/// Waits until this host's copy has what a majority of the members has. An older copy may have a dropped password.
+async fn wait_until_current(options: &Options, environment: &Name) -> Result<(), Failure> {
+    let client = Client::new(options.clone())?;
+    let deadline = Instant::now() + options.call_timeout;
+    loop {
+        let cause = match client.variables(environment, 0).await {
+            Ok(stored) if read(options, environment)?.stored == stored => return Ok(()),
+            Ok(_) => "its copy has other values than the store".to_owned(),
+            Err(error) if is_outage(&error) => format!("it does not reach the store: {}", error.message),
+            Err(error) => return Err(error.into()),
+        };
+        if Instant::now() >= deadline {
+            return Err(Failure::unconfirmed(
+                cause!("the overrides stay, because this host is not current")
+                    .because(cause)
+                    .hint("repeat this command once `sudo cfgctl doctor` finds no problem"),
+            ));
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
 }
 
 /// Returns the variables without their overrides.
@@ -221,11 +247,21 @@ fn warn_of_return(options: &Options, paths: &HostPaths, environment: &Name, remo
         });
         Ok::<_, Error>(listed(names))
     };
-    if let Some(names) = differing().ok().filter(|it| !it.is_empty()) {
-        check::print(&[format!(
-            "the store has another value for {names}, to which this host returns"
-        )]);
-    }
+    let Some(names) = differing().ok().filter(|it| !it.is_empty()) else {
+        return;
+    };
+
+    let is_current = with_source(options.clone(), |source| {
+        matches!(source.basis_of(environment), Ok(Basis::Mirror(_))) && source.is_confirmed()
+    });
+    check::print(&[if is_current == Some(true) {
+        format!("the store has another value for {names}, to which this host returns")
+    } else {
+        format!(
+            "this host is not current, and returns to the value for {names} that it had last, whatever the store has now; \
+             if that is wrong, override it again, and later remove it with --when-current"
+        )
+    }]);
 }
 
 fn too_old(timeout: Duration) -> Vec<String> {

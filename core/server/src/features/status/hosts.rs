@@ -149,7 +149,7 @@ pub(super) fn faults(state: &State, processes: &Processes, only: Option<&str>) -
     for ((environment, names), hosts) in overridden.into_iter().take(10) {
         let names = if names.is_empty() { "variables" } else { &names };
         let remedy = format!(
-            "once the store has the right values, run `sudo cfgctl env override {environment} --remove` there"
+            "once the store has the right values, run `sudo cfgctl env override {environment} --remove --when-current` there"
         );
         warn(
             Topic::Host,
