@@ -10,7 +10,7 @@ use crate::error::ParseError;
 use crate::format::decoded;
 
 /// What decoding takes for one line end, the longest first.
-const LINE_ENDS: [&str; 4] = ["\r\r\n", "\r\n", "\r", "\n"];
+pub(crate) const LINE_ENDS: [&str; 4] = ["\r\r\n", "\r\n", "\r", "\n"];
 
 /// Returns the file without any assignment of the chosen names, and with `# {comment}` as its first line unless it
 /// has that line. Where the removal joins runs of blank lines, the first run stays.
@@ -27,10 +27,7 @@ pub fn env_without(
         .partition(|it| is_removed(&it.entry.name));
     let removed = BTreeSet::from_iter(removed.into_iter().flat_map(|it| it.lines));
     let (text, encoding, comment) = (decoded(bytes)?, Encoding::of(bytes), format!("# {comment}"));
-    let (mark, mut body) = (encoded("\u{feff}", encoding), bytes);
-    while let Some(rest) = body.strip_prefix(&*mark) {
-        body = rest;
-    }
+    let body = without_marks(bytes, encoding);
     let (mut file, mut lines) = (bytes[..bytes.len() - body.len()].to_vec(), Vec::new());
     let ends = LINE_ENDS.map(|it| encoded(it, encoding));
     let saved = saved_lines(body, &ends, encoding);
@@ -60,8 +57,17 @@ pub fn env_without(
     ))
 }
 
+/// Returns what follows the byte order marks.
+pub(crate) fn without_marks(mut bytes: &[u8], encoding: Encoding) -> &[u8] {
+    let mark = encoded("\u{feff}", encoding);
+    while let Some(rest) = bytes.strip_prefix(&*mark) {
+        bytes = rest;
+    }
+    bytes
+}
+
 /// Returns the bytes of each line, with its end.
-fn saved_lines<'a>(mut rest: &'a [u8], ends: &[Vec<u8>], encoding: Encoding) -> Vec<&'a [u8]> {
+pub(crate) fn saved_lines<'a>(mut rest: &'a [u8], ends: &[Vec<u8>], encoding: Encoding) -> Vec<&'a [u8]> {
     let mut lines = Vec::new();
     while !rest.is_empty() {
         let length = (0..rest.len())
@@ -74,7 +80,7 @@ fn saved_lines<'a>(mut rest: &'a [u8], ends: &[Vec<u8>], encoding: Encoding) -> 
     lines
 }
 
-fn encoded(text: &str, encoding: Encoding) -> Vec<u8> {
+pub(crate) fn encoded(text: &str, encoding: Encoding) -> Vec<u8> {
     let (utf16, utf32) = (text.encode_utf16(), text.chars().map(u32::from));
     match encoding {
         Encoding::Plain | Encoding::MarkedUtf8 => text.into(),
