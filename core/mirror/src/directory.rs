@@ -237,6 +237,7 @@ fn is_our_name(name: &str) -> bool {
         crate::keys::KEYS_NAME,
         LOCK_NAME,
         NEXT_NAME,
+        crate::notes::PAGE_NAME,
         releases::PAGE_NAME,
         releases::RESPONSES_NAME,
     ]

@@ -3,14 +3,13 @@
 //! Other users may be able to truncate the page, so a worker never maps it.
 
 use std::fs::File;
-use std::io::{self, ErrorKind};
-use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
+use std::io;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use cfgstore_releases::responses::Class;
 use cfgstore_releases::subjects::{Subject, Trouble};
 use cfgstore_releases::{Group, OnHost};
-use rustix::process::{Resource, getrlimit};
 
 use super::format::{
     self, MARKS, PAGE_BYTES, PAGE_NAME, ROWS, Row, RowMark, SLOT_BYTES, SLOTS, State, StepId, offset_of,
@@ -222,20 +221,5 @@ fn add_mark(marks: &mut Vec<RowMark>, mark: RowMark) {
 }
 
 fn open(mirror_dir: &Path, name: &str) -> io::Result<File> {
-    // A write beyond this limit would raise `SIGXFSZ`.
-    if (getrlimit(Resource::Fsize).current).is_some_and(|limit| limit < PAGE_BYTES as u64) {
-        let reason = format!("the process may not write files of the size of {name}");
-        return Err(io::Error::new(ErrorKind::FileTooLarge, reason));
-    }
-    let file = File::options()
-        .read(true)
-        .write(true)
-        .custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK)
-        .open(mirror_dir.join(name))?;
-    let metadata = file.metadata()?;
-    if !metadata.is_file() || metadata.uid() != mirror_dir.metadata()?.uid() {
-        let reason = format!("{name} is not a file of the mirror's publisher");
-        return Err(io::Error::new(ErrorKind::InvalidData, reason));
-    }
-    Ok(file)
+    crate::workers::open_as_reader(mirror_dir, name, PAGE_BYTES)
 }

@@ -14,5 +14,5 @@ mod tests;
 pub(crate) use format::is_page_name;
 pub use format::{Counters, DURATION_BOUNDS_US, EXCEPTIONS, MEMORY_BOUNDS_KIB, Record, counter};
 pub use page::Page;
-pub(crate) use page::{open_page, restore_size};
+pub(crate) use page::{open_as_reader, open_page, restore_size};
 pub use slot::Slot;

@@ -3,8 +3,10 @@
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+
+use rustix::process::{Resource, getrlimit};
 
 use super::format::{
     COUNTERS, PAGE_BYTES, PAGE_NAME, Record, SERIES, SLOT_BYTES, SLOTS, VARIABLES, offset_of, page_of_user,
@@ -132,6 +134,26 @@ pub(crate) fn open_page(
         None => set_permissions(&file, path, mode, gid)?,
     }
     restore_size(&file, size_bytes).map_err(|error| PublishError::io(path, "resize", error))?;
+    Ok(file)
+}
+
+/// Opens a page of this size that the publisher has created, to read and write it.
+pub(crate) fn open_as_reader(mirror_dir: &Path, name: &str, size_bytes: usize) -> io::Result<File> {
+    // A write beyond this limit would raise `SIGXFSZ`.
+    if (getrlimit(Resource::Fsize).current).is_some_and(|limit| limit < size_bytes as u64) {
+        let reason = format!("the process may not write files of the size of {name}");
+        return Err(io::Error::new(io::ErrorKind::FileTooLarge, reason));
+    }
+    let file = File::options()
+        .read(true)
+        .write(true)
+        .custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK)
+        .open(mirror_dir.join(name))?;
+    let metadata = file.metadata()?;
+    if !metadata.is_file() || metadata.uid() != mirror_dir.metadata()?.uid() {
+        let reason = format!("{name} is not a file of the mirror's publisher");
+        return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
+    }
     Ok(file)
 }
 
