@@ -74,10 +74,24 @@ impl Invocation {
 impl Command {
     /// Returns the command of a process, if that is PHP's command-line program with a script.
     pub fn of_process(id: u32) -> Option<Command> {
+        Command::of_process_named(id, None)
+    }
+
+    /// Like [`Command::of_process`], for a process that is known to be PHP, under whatever name it was started.
+    pub fn of_php_process(id: u32) -> Option<Command> {
+        Command::of_process_named(id, Some("php"))
+    }
+
+    fn of_process_named(id: u32, program: Option<&str>) -> Option<Command> {
         let line = fs::read(format!("/proc/{id}/cmdline")).ok()?;
         let line = String::from_utf8_lossy(&line);
+        let mut words = Vec::from_iter(line.split_terminator('\0'));
+        if let Some(program) = program {
+            *words.first_mut()? = program;
+        }
+
         let directory = fs::read_link(format!("/proc/{id}/cwd")).unwrap_or_default();
-        Invocation::parse(&Vec::from_iter(line.split_terminator('\0')), &directory)?.command
+        Invocation::parse(&words, &directory)?.command
     }
 
     /// Returns the script's file name.

@@ -12,10 +12,12 @@
 
 pub mod app_env;
 mod command;
+
+pub mod frameworks;
+
 mod link;
 
 pub mod file;
-pub mod frameworks;
 pub mod mark;
 pub mod process;
 pub mod site_users;
@@ -39,8 +41,8 @@ mod wording;
 pub use command::{Command, Invocation};
 pub use decision::{Decision, Facts, Program, Request, decide};
 pub use link::{
-    CACHE_CONFIG, KEEP_CONFIG_CACHE, Link, NO_CHILDREN, NO_RESTART, SYMLINK, TOOL_PREFIX, USER_PREFIX,
-    WRITER_PREFIX,
+    CACHE_CONFIG, CACHE_FILE_PREFIX, KEEP_CONFIG_CACHE, Link, NO_CHILDREN, NO_RESTART, POOL_PREFIX, SYMLINK,
+    TOOL_PREFIX, UNKNOWN_FILE, USER_PREFIX, WRITER_PREFIX,
 };
 pub use loads::{Loaded, Loads, Running};
 pub use nested::{document_roots, is_application};

@@ -8,7 +8,9 @@
 //! A mistake in a line fails only the scripts of its directory. Unknown options are ignored, for later versions.
 //! Every version splits a line at its last `=`, so an option must never contain one.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+
+use crate::frameworks::laravel;
 
 /// The option with which Laravel uses its configuration cache.
 pub const KEEP_CONFIG_CACHE: &str = "keep-config-cache";
@@ -20,6 +22,12 @@ pub const NO_RESTART: &str = "no-restart";
 pub const NO_CHILDREN: &str = "no-children";
 /// The option for a directory that is named through a symbolic link, which readers must resolve.
 pub const SYMLINK: &str = "symlink";
+/// The start of an option that says where the application has the cache of [`KEEP_CONFIG_CACHE`], if not in the usual file.
+pub const CACHE_FILE_PREFIX: &str = "cache-file:";
+/// What follows that if a line cannot hold the path.
+pub const UNKNOWN_FILE: &str = "?";
+/// The start of an option that names a pool which serves the site, as `--pool` does. PHP ignores it.
+pub const POOL_PREFIX: &str = "pool:";
 /// The start of an option that names a tool, as in `tool:wp`.
 pub const TOOL_PREFIX: &str = "tool:";
 /// The start of an option that names a unix user of the site. The server has [its own list](crate::site_users).
@@ -84,6 +92,32 @@ impl Link {
     /// Returns whether [`CACHE_CONFIG`] applies. Older versions know only [`KEEP_CONFIG_CACHE`], so that one wins.
     pub fn caches_config(&self) -> bool {
         self.has(CACHE_CONFIG) && !self.has(KEEP_CONFIG_CACHE)
+    }
+
+    /// Returns whether an option can have this word in it.
+    pub fn can_hold(word: &str) -> bool {
+        let is_special = |letter: char| letter == '=' || letter.is_whitespace() || letter.is_control();
+        !word.is_empty() && !word.contains(is_special)
+    }
+
+    /// Returns what follows [`CACHE_FILE_PREFIX`].
+    pub fn cache_file(&self) -> Option<&str> {
+        self.options()
+            .find_map(|option| option.strip_prefix(CACHE_FILE_PREFIX))
+    }
+
+    /// Returns the path of Laravel's own cache in one copy of the application, unless it is unknown.
+    pub fn config_cache_in(&self, application: &Path) -> Option<PathBuf> {
+        match self.cache_file() {
+            Some(UNKNOWN_FILE) => None,
+            file => Some(application.join(file.unwrap_or(laravel::CONFIG_CACHE))),
+        }
+    }
+
+    /// Returns the names or addresses of the pools that the administrator has chosen for the site.
+    pub fn pools(&self) -> impl Iterator<Item = &str> {
+        self.options()
+            .filter_map(|option| option.strip_prefix(POOL_PREFIX))
     }
 
     /// Returns the names of the tools that get the variables.

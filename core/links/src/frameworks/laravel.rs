@@ -11,6 +11,8 @@ pub const CONSOLE: &str = "artisan";
 pub const CONFIG_CACHE: &str = "bootstrap/cache/config.php";
 /// The variable that gives [`CONFIG_CACHE`] another path.
 pub const CONFIG_CACHE_VARIABLE: &str = "APP_CONFIG_CACHE";
+/// The end of the name of the class that requires a cache, and its method.
+pub const CACHE_LOADER: (&[u8], &CStr) = (br"\LoadConfiguration", c"bootstrap");
 /// The list of packages, which each `composer install` writes again.
 pub const PACKAGE_MANIFEST: &str = "bootstrap/cache/packages.php";
 /// The start of the names of the classes that look for the configuration cache.
@@ -93,6 +95,13 @@ pub(crate) const OVERWRITING: &[&str] = &["Dotenv::createMutable(", "Dotenv::cre
 /// Returns whether a directory holds a Laravel application.
 pub fn is_in_use(application: &Path) -> bool {
     application.join(CONSOLE).is_file()
+}
+
+/// Returns whether a script has a name that applications give to [`CONFIG_CACHE`].
+#[inline]
+pub fn is_named_like_cache(script: &[u8]) -> bool {
+    script.ends_with(b"/config.php")
+        && (script.ends_with(b"/cache/config.php") || script.ends_with(b"/framework/config.php"))
 }
 
 /// Returns the file, such as `.env.production`, that Laravel loads in place of `.env` once `APP_ENV` comes from outside.

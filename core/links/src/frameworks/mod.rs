@@ -100,6 +100,12 @@ pub fn follows_changes(command: &Command) -> bool {
     lists.iter().any(|it| is_in(it, word)) && !word.starts_with("octane:")
 }
 
+/// Returns whether a console's subcommand is a worker that exits after a change.
+pub fn restarts_after_change(subcommand: &str) -> bool {
+    let lists = [laravel::HORIZON, &[laravel::QUEUE_WORKER], symfony::FOLLOWING];
+    lists.iter().any(|list| is_in(list, subcommand))
+}
+
 /// Names a command by its `script`. Only a console's subcommand follows, because another argument could be a password.
 pub fn public_name(command: &Command, script: &str) -> String {
     match is_console(command) {
