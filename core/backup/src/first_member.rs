@@ -64,6 +64,7 @@ pub async fn prepare(
             first.former_members.push(other.clone());
         }
     }
+    first.machines_before_restore.clone_from(&present.machines);
     staged.save_node(&first)?;
     check_majority(&staged, backup, &node, present).await?;
     Ok(Some(format!("{name} at {}", address.endpoint())))

@@ -58,6 +58,12 @@ pub struct Overview {
     /// The names of its cluster's application hosts.
     #[serde(default)]
     pub hosts: Vec<String>,
+    /// The names of all members and hosts that it knows, or that it has not heard from since a restore.
+    #[serde(default)]
+    pub machines: Vec<String>,
+    /// Whether it runs no command that could copy a backup elsewhere.
+    #[serde(default)]
+    pub lacks_backup_command: bool,
     /// The keys of the variables that have changed last, each with a hash of its stored form.
     #[serde(default)]
     pub variables: Vec<(String, u64)>,

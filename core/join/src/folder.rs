@@ -43,6 +43,9 @@ pub struct Node {
     /// On a member that was restored: the members before that.
     #[serde(default)]
     pub former_members: Vec<Address>,
+    /// Until a restored member has registered itself: the names that the store before the restore knew.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub machines_before_restore: Vec<String>,
     /// Whether a restore has stopped this member's cluster, which may have the only copy of some writes.
     #[serde(default)]
     pub is_superseded: bool,

@@ -105,6 +105,7 @@ pub use embedded::thread::ServerThread;
 pub use errors::CLOSED;
 pub use features::join::records::permanent_records;
 pub use features::join::status_of;
+pub use features::join::unheard::known_machines;
 pub use features::sign_on::{Person, Session, SignOn};
 pub use grpc::Channel;
 pub use host::mirror_writer::remove_mirrors;

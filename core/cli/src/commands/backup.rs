@@ -26,7 +26,9 @@ use serde_json::json;
 use crate::arguments::{BackupCommand, BackupRestore, Connection};
 use crate::failure::{Failure, is_outage};
 use crate::output::Output;
-use crate::print::restore::{warn_of_keys, warn_of_lost_links, warn_of_unseen_hosts, warn_of_users};
+use crate::print::restore::{
+    warn_of_keys, warn_of_lost_links, warn_of_unheard, warn_of_unseen_hosts, warn_of_users,
+};
 use crate::question;
 use crate::steps::local::{LocalServer, become_owner, failed, host_paths, lock, lock_stopped};
 use crate::{clients, time};
@@ -231,6 +233,9 @@ async fn restore(connection: &Connection, wish: BackupRestore, output: &mut Outp
             warn_of_unseen_hosts(&restored, output);
         }
         warn_of_lost_links(&restored, output);
+    }
+    if let Ok(first) = cfgstore_join::Folder::of_host(&staged).node() {
+        warn_of_unheard(&restored, &first, output);
     }
     // Only a store that nobody has written to is at revision 1.
     if !wish.yes && present.revision != 1 {

@@ -1,7 +1,9 @@
 //! What `snapshot restore` and `backup restore` share.
 
+use std::collections::BTreeSet;
+
 use cfgstore_common::listed;
-use cfgstore_join::HOST_USER_PREFIX;
+use cfgstore_join::{HOST_USER_PREFIX, Node};
 use cfgstore_links::file;
 use cfgstore_os::Machine;
 
@@ -49,6 +51,24 @@ pub fn warn_of_unseen_hosts(restore: &cfgstore_backup::Restore, output: &mut Out
         output.warn(&format!(
             "warning: the sites of {names} return to the backup's values once their hosts reach this machine; if a variable has changed \
              since, run `sudo cfgctl env export ENV --host-copy -o last.env` on such a host before that, and import that file here with --overwrite"
+        ));
+    }
+}
+
+/// Names the machines for which `env status` will wait. `first` is the restored member.
+pub fn warn_of_unheard(restore: &cfgstore_backup::Restore, first: &Node, output: &mut Output) {
+    let state = restore.loaded.store.state();
+    let users = state.auth().users().map(|(name, _)| name);
+    let of_backup = users.filter_map(|user| user.strip_prefix(HOST_USER_PREFIX));
+
+    let mut names = BTreeSet::from_iter(of_backup.map(String::from));
+    names.extend(first.machines_before_restore.iter().cloned());
+    names.remove(&first.name);
+    if !names.is_empty() && state.environments().next().is_some() {
+        output.warn(&format!(
+            "warning: these machines may keep serving their last values, so `env status` waits for each that had an \
+             environment until it reports: {}. Give one up with `cfgctl cluster remove NAME`",
+            listed(names)
         ));
     }
 }

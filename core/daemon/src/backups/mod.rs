@@ -77,6 +77,8 @@ pub(crate) async fn overview(flags: &BackupFlags, data_dir: &Path, backups: Opti
         overview
             .hosts
             .retain(|name| members.iter().all(|it| it.name != *name));
+        overview.machines = cfgstore_server::known_machines(&state);
+        overview.lacks_backup_command = backups.files.hook.is_none();
         overview.is_cut_off = !backups.is_confirmed().await;
         if !overview.is_cut_off {
             overview.members = members.iter().flat_map(|it| it.peer_urls.clone()).collect();

@@ -61,6 +61,7 @@ impl Join {
         let (folder, keychain, saved) = (self.folder.clone(), self.keychain()?, node.clone());
         let mut current = Node {
             is_founding: false,
+            machines_before_restore: Vec::new(),
             is_superseded: self.ctx.stored_successor().is_some(),
             ..node.clone()
         };

@@ -12,6 +12,7 @@ pub(crate) mod records;
 mod rejoin;
 mod split;
 mod tokens;
+pub(crate) mod unheard;
 
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};

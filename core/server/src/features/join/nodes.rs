@@ -52,6 +52,13 @@ impl Join {
         // This also raises the feature level.
         self.change_auth(AuthCommand::ResetTokenSecret).await?;
         let (records, state) = self.records().await?;
+        // This needs the rights of the former members, which are deleted below.
+        self.update(|records| {
+            records.await_others(node, &state);
+            Ok(())
+        })
+        .await?;
+
         let (caller, auth) = (Caller::internal(), state.auth());
         // Local programs of a store that had authentication gain nothing.
         let is_new_machine =
@@ -105,8 +112,15 @@ impl Join {
         self.ctx.read_as_root(&request.caller()).await?;
         let records = self.records().await?.0;
         let found = records.nodes().find(|(_, it)| it.name == *name);
-        let (key, identity) = found.ok_or_else(missing)?;
-        self.remove_node(key, identity, true).await
+        let removed = match found {
+            Some((key, identity)) => self.remove_node(key, identity, true).await?,
+            None if records.unheard.contains_key(name) => Response::new(pb::RemoveNodeResponse::default()),
+            None => return Err(missing()),
+        };
+        if records.unheard.contains_key(name) {
+            self.update(|all| Ok(all.unheard.remove(name))).await?;
+        }
+        Ok(removed)
     }
 
     pub async fn leave(&self, request: Request<pb::LeaveRequest>) -> Reply<pb::RemoveNodeResponse> {
@@ -124,6 +138,7 @@ impl Join {
         let (identity, key) = found?;
         request.describe(|_| format!("host {}", identity.name));
         self.check_original(&identity, asked.member_id).await?;
+        self.update(|all| Ok(all.unheard.remove(&identity.name))).await?;
         self.remove_node(&key, &identity, false).await
     }
 
@@ -259,6 +274,7 @@ impl Join {
             self.delete(key, identity, false).await?;
         }
         let prune = |records: &mut Records| {
+            self.forget_heard(records);
             records.authorities.is_rotating = !records.awaited_members().is_empty();
             let (
                 Records {

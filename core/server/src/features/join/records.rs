@@ -1,4 +1,5 @@
-//! The JSON records below `/_cfgstore/join/`: `ca`, `successor`, `token/ID` and `key/FINGERPRINT`. They contain no secret.
+//! The JSON records below `/_cfgstore/join/`: `ca`, `successor`, `token/ID`, `key/FINGERPRINT` and `unheard/NAME`.
+//! They contain no secret.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -17,6 +18,7 @@ use tokio::sync::oneshot;
 use tonic::Status;
 
 use super::Join;
+use super::unheard::Unheard;
 
 const MAX_ATTEMPTS: u64 = 30;
 const MAX_BATCH: usize = 16;
@@ -143,6 +145,7 @@ pub(crate) struct Records {
     pub authorities: Authorities,
     pub tokens: BTreeMap<String, TokenRecord>,
     pub identities: BTreeMap<String, Identity>,
+    pub unheard: BTreeMap<String, Unheard>,
 }
 
 pub(super) fn key_of(folder: &str, name: &str) -> Bytes {
@@ -223,6 +226,7 @@ impl Records {
             authorities: authorities(state).unwrap_or_default(),
             tokens: read_all(state, "token/"),
             identities: read_all(state, "key/"),
+            unheard: read_all(state, "unheard/"),
         }
     }
 
@@ -245,6 +249,7 @@ impl Records {
     fn change_to(&self, new: &Records, state: &State) -> Txn {
         let mut changes = differences("token/", &self.tokens, &new.tokens);
         changes.extend(differences("key/", &self.identities, &new.identities));
+        changes.extend(differences("unheard/", &self.unheard, &new.unheard));
         if self.authorities != new.authorities {
             changes.push((key_of("ca", ""), serde_json::to_vec(&new.authorities).ok()));
         }
