@@ -203,10 +203,16 @@ bool cfg_caller_has(const zend_execute_data *frame, const char *name, bool wante
 	return Z_TYPE_P(value) == (wanted ? IS_TRUE : IS_FALSE);
 }
 
+/* Returns whether a frame is that of a function or method with this name. */
+bool cfg_frame_is(const zend_execute_data *frame, const char *name)
+{
+	const zend_function *function = frame ? frame->func : NULL;
+	return function && function->common.function_name && strcmp(ZSTR_VAL(function->common.function_name), name) == 0;
+}
+
 bool cfg_caller_is(const zend_execute_data *frame, const char *name)
 {
-	const zend_function *function = frame->prev_execute_data ? frame->prev_execute_data->func : NULL;
-	return function && function->common.function_name && strcmp(ZSTR_VAL(function->common.function_name), name) == 0;
+	return cfg_frame_is(frame->prev_execute_data, name);
 }
 
 /* Returns whether the caller, which must be a function, has an object as its first argument. */

@@ -4,6 +4,9 @@ use cfgstore_proto::ErrorCode;
 pub use cfgstore_proto::cfgstore::v1::ClusterFinding as Finding;
 use cfgstore_proto::cfgstore::v1::ClusterStatus;
 
+/// The advice of a member without a backup command.
+pub const BACKUPS_NEVER_LEAVE: &str = "backups never leave the machine that takes them";
+
 /// What to do about a certificate that does not renew itself.
 pub const RENEW: &str = "install a valid one, for example from `cfgctl tls init --renew --dir DIR` with --member or --client; no restart is needed";
 /// Continues the message of a member that waits for `cfgctl auth init`.

@@ -34,6 +34,8 @@ pub enum Error {
     OverShare,
     #[error("{0} is not a private folder of its user")]
     NotPrivate(String),
+    #[error("Laravel cannot read or parse that file")]
+    BrokenDotenv,
     #[error("{0}")]
     System(String),
 }
@@ -62,6 +64,9 @@ impl Error {
             Error::Damaged => "a later request builds it again",
             Error::NoRoom | Error::OverShare => "give /dev/shm more space",
             Error::NotPrivate(_) => "delete it",
+            Error::BrokenDotenv => {
+                "correct it before the next change of a variable; any artisan command names a malformed line"
+            }
             Error::System(_) => {
                 "let the web server start programs and write to /dev/shm, also under SELinux or AppArmor"
             }

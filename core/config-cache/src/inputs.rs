@@ -34,6 +34,13 @@ struct Version {
     changed: (i64, i64),
 }
 
+impl Versions {
+    /// Returns whether both are equal but for the dotenv file.
+    pub(crate) fn is_of_same_deployment(self, other: Versions) -> bool {
+        self.0[..3] == other.0[..3]
+    }
+}
+
 impl Inputs {
     /// `app_env` is the request's `APP_ENV`.
     pub fn of(application: &Path, app_env: Option<&str>) -> Inputs {
@@ -56,6 +63,12 @@ impl Inputs {
             .and_then(version)
             .or_else(|| version(&self.dotenv));
         Some(Versions([stamp, real_cache, version(&self.packages), dotenv]))
+    }
+
+    /// Returns the dotenv file that Laravel loads.
+    pub fn dotenv(&self) -> &Path {
+        let own = self.own_dotenv.as_ref().filter(|file| file.exists());
+        own.unwrap_or(&self.dotenv)
     }
 }
 

@@ -35,4 +35,4 @@ pub use job::{BuilderInput, Role};
 pub use pool::Pool;
 pub use report::{Report, Reports, State};
 pub use supervisor::supervise;
-pub use wanted::{Values, Wanted};
+pub use wanted::{Built, Values, Wanted};

@@ -29,7 +29,8 @@ pub struct Name {
     pub published: u64,
     /// The number of releases whose candidates it has.
     pub canaries: u64,
-    /// The application, the pool, the link, `APP_ENV` and the canaries. A slot has one record, and one builder at a time.
+    /// The application, the pool, the link, `APP_ENV` and the canaries. A slot has one builder at a time, and one
+    /// record. After an edit of the dotenv file, it also keeps the last good one until a build succeeds.
     pub slot: u64,
     /// The values and the [`Versions`].
     pub content: u64,
@@ -107,6 +108,12 @@ impl Header {
     /// Returns whether the application still has the files from which it was built.
     pub fn is_current(&self) -> bool {
         self.inputs.versions() == Some(self.versions)
+    }
+
+    /// Returns whether it is current, or could stand in for a build from a broken dotenv file.
+    pub fn is_of_use(&self) -> bool {
+        let present = self.inputs.versions();
+        present.is_some_and(|present| present.is_of_same_deployment(self.versions))
     }
 }
 

@@ -131,11 +131,11 @@ impl Reports {
                 Some(&hint),
             )];
         }
-        let is_meant = |header: &Header| {
+        let is_of_application = |header: &Header| {
             header.environment == environment.trim_matches('/')
                 && application.is_none_or(|it| is_same(it, &header.application))
-                && header.is_current()
         };
+        let is_meant = |header: &Header| is_of_application(header) && header.is_current();
         let mut found = Vec::from_iter(
             self.records
                 .iter()
@@ -147,6 +147,20 @@ impl Reports {
         if !found.is_empty() {
             return found;
         }
+        let stands_in = |(user, header, report): &(u32, Header, Report)| {
+            is_of_site(user)
+                && is_of_application(header)
+                && header.is_of_use()
+                && report.state == State::Cached
+        };
+        if self.records.iter().any(stands_in) {
+            return vec![Report::new(
+                State::Pending,
+                "not known to be cached since the last edit of the dotenv file",
+                Some("request a page; if this answer stays, see PHP's log"),
+            )];
+        }
+
         let own = self
             .obstacles
             .iter()

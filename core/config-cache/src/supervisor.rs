@@ -11,7 +11,7 @@ use crate::builder::build;
 use crate::error::{Error, Result};
 use crate::folder::Folder;
 use crate::job::Job;
-use crate::record::{Outcome, append};
+use crate::record::{Name, Outcome, append};
 
 const MAX_SUMMARY_CHARACTERS: usize = 400;
 /// A shorter value is replaced only if it is a secret, because `1` or `file` would garble any message.
@@ -23,7 +23,7 @@ pub fn supervise() -> io::Result<()> {
     let record = File::from(io::stdout().as_fd().try_clone_to_owned()?);
     let folder = Folder(io::stderr().as_fd().try_clone_to_owned()?.into());
     // No request comes for a release that was deleted.
-    folder.remove(|name| folder.read(name).is_some_and(|it| !it.header.is_current()));
+    folder.remove(|name| folder.read(name).is_some_and(|it| !it.header.is_of_use()));
 
     let mut output = Vec::new();
     let outcome = match build(&job, &mut output).and_then(|it| seal(&job, &it, &folder)) {
@@ -33,7 +33,12 @@ pub fn supervise() -> io::Result<()> {
         }
         Err(error) => Outcome::Failed(error, String::new()),
     };
-    append(&record, &outcome).map_err(io::Error::other)
+    append(&record, &outcome).map_err(io::Error::other)?;
+
+    if let (Outcome::Built(_), Some(own)) = (outcome, Name::parse(&job.record)) {
+        folder.remove(|other| other.slot == own.slot && *other != own);
+    }
+    Ok(())
 }
 
 fn seal(job: &Job, configuration: &[u8], folder: &Folder) -> Result<String> {

@@ -57,26 +57,84 @@ pub struct Wanted<'a> {
     pub may_run: bool,
 }
 
+/// What a builder has written.
+pub struct Built {
+    /// The configuration.
+    pub serialized: Vec<u8>,
+    /// Set if it is from before an edit of the dotenv file, with the reason why there is no newer one.
+    pub in_spite_of: Option<Error>,
+}
+
 impl Wanted<'_> {
-    /// Returns what the builder has written, or `None` until a build has ended. It never waits.
-    pub fn fetch(&self) -> Result<Option<Vec<u8>>> {
+    /// Returns `None` until a build has ended. It never waits. After an edit of the dotenv file, it asks the caller whether
+    /// Laravel `can_load` that, because an uncached request would otherwise fail.
+    pub fn fetch(&self, can_load: impl FnOnce(&Path) -> bool) -> Result<Option<Built>> {
         let folder = Folder::own()?;
         let name = self.name();
         let Some(mut record) = folder.read(&name) else {
             self.remove_old_values(&folder, &name);
+            if let Some(last) = self.last_good(&folder)
+                && !can_load(self.inputs.dotenv())
+            {
+                return self.stand_in(last, Error::BrokenDotenv).map(Some);
+            }
             return self.start(folder, &name, 0).map(|()| None);
         };
+
         let failures = record.header.failures;
-        match record.outcome(folder.is_building(&name)) {
-            None => Ok(None),
-            Some(Outcome::Built(sealed)) => self.open(&name, &sealed).map(Some),
-            Some(Outcome::Failed(error, _)) => {
-                if record.age >= retry_delay(failures) {
-                    self.start(folder, &name, failures.saturating_add(1))?;
-                }
-                Err(error)
+        let is_building = folder.is_building(&name);
+        let error = match record.outcome(is_building) {
+            Some(Outcome::Built(sealed)) => {
+                let serialized = self.open(&name, &sealed)?;
+                return Ok(Some(Built {
+                    serialized,
+                    in_spite_of: None,
+                }));
             }
+            Some(Outcome::Failed(error, _)) => error,
+            None if failures == 0 => return Ok(None),
+            None => Error::Failed("it is being tried again".into()),
+        };
+
+        // If the application does not start with its new dotenv file, an uncached request would fail too.
+        let last = match error {
+            Error::Failed(_) => self.last_good(&folder),
+            _ => None,
+        };
+        if is_building && last.is_none() {
+            return Ok(None);
         }
+        if record.age >= retry_delay(failures) {
+            self.start(folder, &name, failures.saturating_add(1))?;
+        }
+        match last {
+            Some(last) => self.stand_in(last, error).map(Some),
+            None => Err(error),
+        }
+    }
+
+    /// Returns the name and the sealed content of a build that differs from the wanted one only by the dotenv file.
+    fn last_good(&self, folder: &Folder) -> Option<(Name, String)> {
+        let slot = self.name().slot;
+        let mut names = folder.names().into_iter().filter(|name| name.slot == slot);
+        names.find_map(|name| {
+            let mut record = folder.read(&name)?;
+            let versions = record.header.versions;
+            if !versions.is_of_same_deployment(self.versions) || self.name_for(versions) != name {
+                return None;
+            }
+            match record.outcome(true)? {
+                Outcome::Built(sealed) => Some((name, sealed)),
+                Outcome::Failed(..) => None,
+            }
+        })
+    }
+
+    fn stand_in(&self, (name, sealed): (Name, String), cause: Error) -> Result<Built> {
+        Ok(Built {
+            serialized: self.open(&name, &sealed)?,
+            in_spite_of: Some(cause),
+        })
     }
 
     /// Records that a built configuration is of no use, and returns the error.
@@ -89,6 +147,10 @@ impl Wanted<'_> {
     }
 
     fn name(&self) -> Name {
+        self.name_for(self.versions)
+    }
+
+    fn name_for(&self, versions: Versions) -> Name {
         let Values {
             cluster_id,
             canaries,
@@ -112,10 +174,7 @@ impl Wanted<'_> {
                     canaries,
                 ),
             ),
-            content: hash(
-                keys.as_bytes(),
-                (env!("CARGO_PKG_VERSION"), self.versions, variables),
-            ),
+            content: hash(keys.as_bytes(), (env!("CARGO_PKG_VERSION"), versions, variables)),
         }
     }
 
@@ -152,7 +211,8 @@ impl Wanted<'_> {
         if folder.names().iter().any(is_newer) {
             return Ok(());
         }
-        folder.remove(|it| it.slot == name.slot);
+        let last_good = self.last_good(&folder).map(|(name, _)| name);
+        folder.remove(|it| it.slot == name.slot && Some(*it) != last_good);
         folder.make_room(0)?;
         let php = if self.may_run {
             self.pool.php()

@@ -59,6 +59,8 @@ const LOGIN_BYTES: usize = 2_048;
 pub struct Context {
     /// The result of [`Config::transport_warnings`] at startup.
     pub(crate) transport_warnings: Vec<String>,
+    /// Whether the store is older than this process, so that an earlier version may have served it.
+    pub(crate) was_reopened: bool,
     pub(crate) certificates: Arc<Certificates>,
     /// Whether the other members have reached this one since its start.
     pub(crate) was_reached: std::sync::atomic::AtomicBool,
@@ -127,6 +129,7 @@ impl Context {
         let is_standalone = config.peer_urls.is_empty() && member.members().len() == 1;
         Context {
             transport_warnings: config.transport_warnings(),
+            was_reopened: false,
             was_reached: false.into(),
             reachability_wanted: Default::default(),
             certificates,

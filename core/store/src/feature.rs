@@ -130,6 +130,17 @@ impl FeatureLevel {
     /// The highest level that this program supports.
     pub const SUPPORTED: FeatureLevel = FeatureLevel::ALL[FeatureLevel::ALL.len() - 1];
 
+    /// Returns the first version that supports it. Where two releases had one number, it means the later one.
+    pub fn first_version(self) -> &'static str {
+        match self as u8 {
+            0..=2 => "0.1",
+            3..=7 => "0.2",
+            8..=10 => "0.3",
+            11..=14 => "0.4",
+            _ => "0.5",
+        }
+    }
+
     /// Returns the level that a member needs to decode and apply a command.
     pub fn of(caller: &Caller, command: &Command) -> FeatureLevel {
         of_caller(caller).max(of_command(command))

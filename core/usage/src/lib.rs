@@ -1,11 +1,14 @@
 //! Which values of an environment the running processes of a host have.
 //!
 //! Each process keeps a [`Record`] of its [`Values`]. A [`Survey`] reads the records and names the laggards, for the
-//! host's reports, `cfgctl env links` and `doctor` alike. `core/usage/README.md` specifies the files.
+//! host's reports, `cfgctl env links` and `doctor` alike. What must outlast its process is in the [`notes`].
+//! `core/usage/README.md` specifies the files.
 
 #![forbid(unsafe_code)]
 
 mod values;
+
+pub mod notes;
 
 pub mod container;
 pub mod earlier;
@@ -13,10 +16,14 @@ pub mod kept_cache;
 mod record;
 
 mod survey;
+
+mod remarks;
 pub mod wording;
 
-pub use cfgstore_proto::cfgstore::v1::Laggard;
 pub use cfgstore_proto::cfgstore::v1::laggard::Cause;
+pub use cfgstore_proto::cfgstore::v1::remark::Kind as RemarkKind;
+pub use cfgstore_proto::cfgstore::v1::{Laggard, Remark};
 pub use record::{Activity, Holder, Record, Records};
+pub use remarks::Evidence;
 pub use survey::{Survey, goes_by_itself, laggard};
 pub use values::{Fingerprint, Tag, Values};

@@ -5,7 +5,7 @@ use cfgstore_links::Role;
 use cfgstore_links::frameworks::codeigniter;
 use cfgstore_proto::cfgstore::v1::UsageFinding;
 
-use crate::{Cause, Laggard};
+use crate::{Cause, Laggard, Remark, RemarkKind};
 
 /// Everything that can be seen has the stored values.
 pub const CURRENT: &str = "current";
@@ -15,6 +15,11 @@ pub const OUTDATED: &str = "outdated";
 pub const UNKNOWN: &str = "unknown";
 /// The caller has given a silent host up.
 pub const LOST: &str = "lost";
+
+/// The cause of a warning about lines of a dotenv file that have no effect.
+pub const IGNORED_EDIT: &str = "ignored_edit";
+/// What to do about a cache that a link does not know.
+pub const OWN_CACHE_ADVICE: &str = "repeat `sudo cfgctl env setup` for the site, or link it with --keep-config-cache, and run `php artisan config:cache` after each change";
 
 /// Returns the state that a cause gives to its host.
 pub fn state_of(cause: Cause) -> &'static str {
@@ -32,6 +37,7 @@ pub fn state_of(cause: Cause) -> &'static str {
         | Cause::OldExtension
         | Cause::UnseenCache
         | Cause::CodeigniterCache
+        | Cause::OwnCache
         | Cause::Arriving
         | Cause::Starting
         | Cause::Unreadable
@@ -59,13 +65,84 @@ pub fn unknown(cause: &str, message: String, next_step: &str) -> UsageFinding {
     }
 }
 
+/// Returns a finding that has no effect on the state of its host.
+pub fn warning(cause: &str, message: String, next_step: &str) -> UsageFinding {
+    UsageFinding {
+        state: String::new(),
+        ..unknown(cause, message, next_step)
+    }
+}
+
+/// Any process can choose the text in a laggard or a remark, which must not pass for our advice.
+fn harmless(text: &str) -> String {
+    let is_odd = |letter: char| !letter.is_alphanumeric() && !" ,-_.:/*".contains(letter);
+    text.replace(is_odd, "?")
+}
+
+/// Says what to do about lines that an environment outranks.
+pub fn edit_advice(environment: &str) -> String {
+    format!(
+        "take the edit with `cfgctl env import {environment} FILE --overwrite`, or leave a variable to the file with `cfgctl env unset {environment} NAME`"
+    )
+}
+
+/// Returns whether a remark asks somebody to act.
+pub fn is_warning(remark: &Remark) -> bool {
+    !matches!(remark.kind(), RemarkKind::Served | RemarkKind::Unserved)
+}
+
+/// Puts a remark into words, unless it comes from a later version.
+pub fn describe_remark(environment: &Name, remark: &Remark) -> Option<UsageFinding> {
+    let (name, detail) = (harmless(&remark.name), harmless(&remark.detail));
+    let ago = match remark.age_secs {
+        secs @ ..120 => format!("{secs}s ago"),
+        secs @ ..7_200 => format!("{} minutes ago", secs / 60),
+        secs => format!("{} hours ago", secs / 3_600),
+    };
+    let request = if name.is_empty() {
+        "request".to_owned()
+    } else {
+        format!("request in {name}")
+    };
+
+    let (message, next_step): (String, &str) = match remark.kind() {
+        RemarkKind::Other => return None,
+        RemarkKind::Served => (format!("{detail} answered a linked {request} {ago}"), ""),
+        RemarkKind::Unserved => (
+            format!("no {request} seen since the link or the host's start"),
+            "if this host serves the site's pages, request one",
+        ),
+        RemarkKind::WorkerLeft => {
+            let more = match remark.count {
+                0 | 1 => String::new(),
+                count => format!(" (and {} more)", count - 1),
+            };
+            (
+                format!("{name}{more} stopped for a change {ago}, and no successor is running"),
+                "if this lasts, start it, and let its supervisor do so after any exit: autorestart=true, or Restart=always",
+            )
+        }
+        RemarkKind::BrokenFile => (
+            format!(
+                "Laravel does not start with {name}, so requests keep their cache from before its last edit"
+            ),
+            "correct that file before you change a variable, which would take the site down",
+        ),
+        RemarkKind::IgnoredEdit => (
+            format!("the application wrote {name} {ago}, but its lines for {detail} are ignored"),
+            &edit_advice(environment.as_str()),
+        ),
+    };
+    Some(UsageFinding {
+        processes: remark.count,
+        ..warning(&remark.kind().as_str_name().to_lowercase(), message, next_step)
+    })
+}
+
 /// Puts a laggard into words.
 pub fn describe(environment: &Name, laggard: &Laggard) -> UsageFinding {
     let (cause, role) = (laggard.cause(), Role::with_number(laggard.role));
-    // Any process can choose this text, which must not pass for our advice.
-    let name = laggard
-        .name
-        .replace(|it: char| !it.is_alphanumeric() && !" ,-_.:/*".contains(it), "?");
+    let name = harmless(&laggard.name);
     let who = match role {
         _ if name.is_empty() => role.noun().to_owned(),
         Role::Request => format!("a request of the pool {name}"),
@@ -114,7 +191,7 @@ pub fn describe(environment: &Name, laggard: &Laggard) -> UsageFinding {
         Cause::Override => (
             format!("an override outranks the stored {}", or("variables")),
             &format!(
-                "once the store has the right values, run `sudo cfgctl env override {environment} --remove` there"
+                "once the store has the right values, run `sudo cfgctl env override {environment} --remove --when-current` there"
             ),
         ),
         Cause::Unsaved => (
@@ -141,6 +218,13 @@ pub fn describe(environment: &Name, laggard: &Laggard) -> UsageFinding {
                 or("a linked directory")
             ),
             codeigniter::UNCACHING,
+        ),
+        Cause::OwnCache => (
+            format!(
+                "Laravel ignores the link's APP_CONFIG_CACHE, and loads {}, which no change reaches",
+                or("a cache of its own")
+            ),
+            OWN_CACHE_ADVICE,
         ),
         Cause::Release => (
             "a release gives other values to some requests".into(),

@@ -8,6 +8,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicPtr, Ordering};
 
 use cfgstore_common::IgnorePoison;
+use cfgstore_links::frameworks::laravel::is_named_like_cache;
 use cfgstore_links::frameworks::test_runners::starts_phpunit;
 use ext_php_rs::ffi;
 use ext_php_rs::types::{ZendStr, Zval};
@@ -15,7 +16,7 @@ use ext_php_rs::zend::ExecuteData;
 
 use super::facts::AT_START;
 use super::sys::{self, CompileFile, CompileString, CreateGlobal, Handler};
-use super::{config_cache, inherited, opened, run};
+use super::{config_cache, edits, inherited, opened, run};
 use crate::engine::sys::cfg_has_exception;
 use crate::engine::{arguments, protect, zval};
 use crate::failure::{boundary, ignore_panic};
@@ -105,6 +106,7 @@ pub fn install() {
 fn wrap_functions() {
     // SAFETY: this happens once for an engine, and the names are C strings.
     unsafe {
+        edits::wrap_functions();
         config_cache::wrap_functions();
         GETENV.wrap(sys::cfg_function_handler(c"getenv".as_ptr()), getenv);
         PUTENV.wrap(sys::cfg_function_handler(c"putenv".as_ptr()), putenv);
@@ -139,6 +141,9 @@ unsafe extern "C" fn compile_file(file: *mut c_void, kind: c_int) -> *mut c_void
             {
                 ptr::null_mut()
             }
+            Some(name) if is_named_like_cache(zval::bytes(name)) && !check_for_own_cache(name) => {
+                ptr::null_mut()
+            }
             Some(name) if globals().env.opened.is_watching.get() && !opened::may_read(name.val.as_ptr()) => {
                 ptr::null_mut()
             }
@@ -151,6 +156,12 @@ unsafe extern "C" fn compile_file(file: *mut c_void, kind: c_int) -> *mut c_void
 #[inline(never)]
 fn compile_config_cache(name: &ZendStr) -> *mut c_void {
     boundary(|| globals().env.config_cache.compile(name)).unwrap_or(ptr::null_mut())
+}
+
+/// Returns whether PHP may go on.
+#[inline(never)]
+fn check_for_own_cache(name: &ZendStr) -> bool {
+    boundary(|| globals().env.notes.check_for_own_cache(zval::bytes(name))).is_some()
 }
 
 unsafe extern "C" fn compile_string(code: *mut ZendStr, name: *const c_char, position: c_int) -> *mut c_void {

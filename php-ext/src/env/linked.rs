@@ -1,6 +1,7 @@
 //! Obeys the decision of `cfgstore_links`: gives a request or a command its variables, withholds them, or stops it.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::rc::Rc;
 use std::{env, ptr};
 
@@ -14,7 +15,7 @@ use ext_php_rs::types::ZendHashTable;
 
 use super::declared::{Purpose, Variant};
 use super::facts::{self, SAPI, Sapi};
-use super::{Environment, cache, config_cache, hooks, left_out};
+use super::{Environment, cache, config_cache, hooks, left_out, usage};
 use crate::failure::Result;
 
 impl Environment {
@@ -59,6 +60,18 @@ impl Environment {
     /// Returns the place whose variables the request has.
     pub(super) fn granted(&self) -> Option<Rc<Place>> {
         self.decision.borrow().as_ref()?.granted().cloned()
+    }
+
+    pub(super) fn variant(&self) -> Option<Rc<Variant>> {
+        self.variant.borrow().clone()
+    }
+
+    /// An application may build its kept cache in any command, or in a request.
+    #[cold]
+    pub(super) fn note_if_kept_cache(&self, written: &Path) {
+        if let Some((place, variant)) = self.granted().zip(self.variant()) {
+            usage::note_if_kept_cache(&place, written, variant.recorded);
+        }
     }
 
     /// Laravel passes its `.env` on with `putenv()`, so a link does the same.
@@ -117,11 +130,12 @@ impl Environment {
             let role = self.usage.begin_command(place, &command, variant.recorded)?;
             report_unused_edits(&command, place, &variant)?;
             self.worker.watch(place, &command, &variant, role)?;
-            self.opened.variant.replace(Some(variant.clone()));
         } else {
             self.usage
                 .begin_request(place, &variant, self.links.has_setting())?;
+            self.notes.begin_request(&place.link);
         }
+        self.variant.replace(Some(variant.clone()));
         if variant.origin.is_some() {
             self.config_cache.offer(&variant);
         }

@@ -10,6 +10,7 @@ mod cache;
 mod children;
 mod config_cache;
 mod declared;
+mod edits;
 mod facts;
 mod hooks;
 mod host_files;
@@ -17,8 +18,10 @@ mod inherited;
 mod left_out;
 mod linked;
 mod links;
+mod notes;
 mod opened;
 mod run;
+mod succession;
 mod supervision;
 mod sys;
 mod usage;
@@ -66,11 +69,15 @@ pub struct Environment {
     decision: RefCell<Option<Rc<Decision>>>,
     /// `None` in a web server.
     command: RefCell<Option<Rc<Command>>>,
+    /// The linked variables as the request got them, whatever it has set since.
+    variant: RefCell<Option<Rc<declared::Variant>>>,
     links: links::HostLinks,
     opened: opened::Opened,
     declared: declared::Cache,
     config_cache: config_cache::ConfigCache,
     usage: usage::Usage,
+    notes: notes::Notes,
+    edits: edits::Edits,
     worker: worker::Worker,
     cache: cache::Cache,
     children: children::Children,
@@ -112,7 +119,10 @@ impl Environment {
         self.is_pending.set(false);
         self.has_fastcgi_setting.set(false);
         self.has_own_store.set(false);
+        // No script is left that a failure to log could stop.
+        let _ = self.edits.finish();
         if self.decision.take().is_some() {
+            self.variant.take();
             self.config_cache.end_request();
             self.usage.end_request();
         }

@@ -4,12 +4,10 @@ use std::cell::{Cell, RefCell};
 use std::ffi::{CStr, OsStr, c_char};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
-use std::rc::Rc;
 
 use cfgstore_links::app_env::APP_ENV;
 use cfgstore_links::{Command, Decision, Loaded, Loads, Program, Running};
 
-use super::declared::Variant;
 use super::{Environment, facts, hooks, left_out, sys};
 use crate::engine::{current_frame, zval};
 use crate::failure::{Result, boundary, ignore_panic};
@@ -19,8 +17,6 @@ use crate::module::globals;
 pub struct Opened {
     pub is_watching: Cell<bool>,
     loads: RefCell<Option<Loads>>,
-    /// The variables as the command got them, whatever it has set since.
-    pub variant: RefCell<Option<Rc<Variant>>>,
 }
 
 impl Opened {
@@ -77,7 +73,7 @@ impl Environment {
         let command = self.command.borrow().clone()?;
         let decision = self.decision.borrow().clone()?;
         let links = self.links.known.borrow();
-        let stored = self.opened.variant.borrow().as_ref().map(|it| it.values());
+        let stored = self.variant().map(|variant| variant.values());
         // SAFETY: each name is null, or a string that outlasts the running call.
         let [function, class] = unsafe {
             [

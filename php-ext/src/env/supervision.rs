@@ -1,5 +1,9 @@
 //! Finds out what restarts a queue worker in a container, and tells the entrypoint how its own worker fares.
 
+use std::fs::File;
+use std::io::Write;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
 use std::sync::LazyLock;
 
 use cfgstore_links::frameworks::laravel::ENDING_OPTIONS;
@@ -37,7 +41,7 @@ pub fn begin(command: &Command, role: Role, values: Values) -> Option<MainWorker
     {
         return None;
     }
-    let warn = |cause: &str, remedy| left_out::tell_user(&log_line(&format!("warning: {cause}"), remedy));
+    let warn = |cause: &str, remedy| tell_container(&log_line(&format!("warning: {cause}"), remedy));
     if role == Role::WithoutPcntl {
         warn(
             "without PHP's extension pcntl, this worker follows no change of its variables, and a stop cuts its job short",
@@ -66,4 +70,18 @@ pub fn begin(command: &Command, role: Role, values: Values) -> Option<MainWorker
             values,
         })
         .inspect(|it| it.announce())
+}
+
+/// A start script may discard a worker's output, as in `nohup … >/dev/null 2>&1 &`. The line then goes to the container's log.
+fn tell_container(line: &str) {
+    left_out::tell_user(line);
+    let is_discarded = std::fs::read_link("/proc/self/fd/2").is_ok_and(|file| file == Path::new("/dev/null"));
+    if is_discarded
+        && let Ok(mut log) = File::options()
+            .append(true)
+            .custom_flags(libc::O_NONBLOCK)
+            .open("/proc/1/fd/2")
+    {
+        let _ = writeln!(log, "{line}");
+    }
 }

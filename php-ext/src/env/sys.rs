@@ -40,6 +40,7 @@ unsafe extern "C" {
     pub fn cfg_calling_class(frame: *mut ExecuteData, depth: u32) -> *const ZendStr;
     pub fn cfg_caller_has(frame: *mut ExecuteData, name: *const c_char, wanted: bool) -> bool;
     pub fn cfg_caller_got_object(frame: *mut ExecuteData) -> bool;
+    pub fn cfg_frame_is(frame: *mut ExecuteData, name: *const c_char) -> bool;
     pub fn cfg_caller_is(frame: *mut ExecuteData, name: *const c_char) -> bool;
     pub fn cfg_phpinfo_without_variables(frame: *mut ExecuteData, result: *mut Zval);
     pub safe fn cfg_handles_sigterm() -> bool;

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::rc::{Rc, Weak};
 use std::sync::Once;
 
+use cfgstore_links::deployment::is_same;
 use cfgstore_links::frameworks::{self, laravel};
 use cfgstore_links::{Command, KEEP_CONFIG_CACHE, Place, Role};
 use cfgstore_usage::{Fingerprint, Record, Values, kept_cache};
@@ -35,7 +36,7 @@ pub struct Usage {
 
 /// A command that may write Laravel's own configuration cache.
 struct Caching {
-    application: PathBuf,
+    cache: PathBuf,
     former_version: Option<String>,
     values: Fingerprint,
 }
@@ -76,11 +77,16 @@ impl Usage {
         } else if effective == values && role.stopping_under(&place.link) == Role::Worker {
             role = Role::WithoutPcntl;
         }
-        self.keep(&globals().registry.default_scope()?.store, effective, role);
-        if let Some(application) = with_kept_cache(place).filter(|_| frameworks::applies_dotenv(command)) {
+        // Messenger's loop may lack the listeners through which it stops. The worker says so once it has met them.
+        let is_unproven = Role::of(command, &AT_START) == Role::StayingMessenger && role == Role::Worker;
+        let recorded = if is_unproven { Role::StayingMessenger } else { role };
+        self.keep(&globals().registry.default_scope()?.store, effective, recorded);
+        if frameworks::applies_dotenv(command)
+            && let Some(cache) = kept_cache_of(place)
+        {
             self.caching.set(Some(Box::new(Caching {
-                former_version: kept_cache::version(application).unwrap_or_default(),
-                application: application.into(),
+                former_version: kept_cache::version(&cache).unwrap_or_default(),
+                cache,
                 values: values.fingerprint,
             })));
         }
@@ -136,11 +142,11 @@ impl Usage {
     fn end_command(&self) {
         IS_COMMAND.set(false);
         if let Some(caching) = self.caching.take()
-            && let Ok(Some(version)) = kept_cache::version(&caching.application)
+            && let Ok(Some(version)) = kept_cache::version(&caching.cache)
             && caching.former_version.as_ref() != Some(&version)
         {
             // Without the note, the cache counts as outdated.
-            let _ = kept_cache::note(&caching.application, &version, caching.values);
+            let _ = kept_cache::note(&caching.cache, &version, caching.values);
         }
     }
 }
@@ -160,17 +166,29 @@ fn is_frankenphp_worker() -> bool {
     server.is_some_and(|it| zval::find(it, b"FRANKENPHP_WORKER").is_some())
 }
 
-/// Returns the Laravel application around a script, if its link keeps Laravel's own cache.
-fn with_kept_cache(place: &Place) -> Option<&Path> {
-    place
-        .link
-        .has(KEEP_CONFIG_CACHE)
-        .then(|| place.path.ancestors().find(|it| laravel::is_in_use(it)))?
+/// Returns the cache of the Laravel application around a script, if its link keeps that.
+fn kept_cache_of(place: &Place) -> Option<PathBuf> {
+    if !place.link.has(KEEP_CONFIG_CACHE) {
+        return None;
+    }
+    let application = place.path.ancestors().find(|folder| laravel::is_in_use(folder))?;
+    place.link.config_cache_in(application)
+}
+
+/// Says that the kept cache has these values now, if it is the file that this process has written.
+pub fn note_if_kept_cache(place: &Place, written: &Path, values: Values) {
+    if let Some(cache) = kept_cache_of(place)
+        && is_same(&cache, written)
+        && let Ok(Some(version)) = kept_cache::version(&cache)
+    {
+        // Without the note, the cache counts as outdated.
+        let _ = kept_cache::note(&cache, &version, values.fingerprint);
+    }
 }
 
 /// Such a cache outranks the variables.
 #[cold]
 fn in_effect(place: &Place, values: Values) -> Values {
-    let cached = with_kept_cache(place).and_then(|it| kept_cache::values(it).ok()?);
+    let cached = kept_cache_of(place).and_then(|cache| kept_cache::values(&cache).ok()?);
     cached.map_or(values, |it| values.with(it))
 }

@@ -27,6 +27,7 @@ use ext_php_rs::zend::ExecuteData;
 use super::declared::Variant;
 use super::facts::AT_START;
 use super::hooks::Original;
+use super::succession::Succession;
 use super::sys::{self, Handler};
 use super::{left_out, supervision};
 use crate::engine::sys::cfg_has_exception;
@@ -76,6 +77,10 @@ struct Watch {
     started_ms: u64,
     due_since_ms: Option<u64>,
     lacks_pcntl: bool,
+    /// Whether it should stop by itself, but its record does not say so yet.
+    is_unproven: bool,
+    /// `None` if nobody expects a successor.
+    succession: Option<Succession>,
     /// Its last announcement, if it is a container's command.
     main: Option<MainWorker>,
 }
@@ -106,6 +111,8 @@ impl Worker {
             started_ms: now_ms(),
             due_since_ms: None,
             lacks_pcntl: role == Role::WithoutPcntl,
+            is_unproven: role == Role::Worker && Role::of(command, &AT_START) == Role::StayingMessenger,
+            succession: Succession::begin(&place.link, command, role),
             main: supervision::begin(command, role, variant.recorded),
         })));
         static WRAP: Once = Once::new();
@@ -131,6 +138,13 @@ impl Worker {
         };
         if now_ms() >= watch.started_ms + TRIAL_MS && !caller.is_quitting {
             watch.report_survival(caller);
+        }
+        if watch.is_unproven && is_in_loop && protect(|| sys::cfg_handles_sigterm())? {
+            watch.is_unproven = false;
+            globals()
+                .env
+                .usage
+                .with_record(|record| record.renew(Role::Worker));
         }
         watch.is_recognised |= is_in_loop;
         if watch.is_recognised != is_in_loop || !watch.is_due() {
@@ -167,6 +181,9 @@ impl Worker {
         ))?;
         if stops {
             watch.announce(Stage::Leaving);
+            if let Some(succession) = watch.succession.take() {
+                succession.leave(&watch.place);
+            }
             // SAFETY: pcntl's handler only queues the signal.
             unsafe { libc::raise(libc::SIGTERM) };
         } else {
@@ -179,6 +196,10 @@ impl Worker {
 impl Watch {
     /// Horizon's master needs no database, so only one of its workers can show that the values work.
     fn report_survival(&mut self, caller: &Caller<'_>) {
+        if let Some(succession) = &mut self.succession {
+            succession.confirm();
+        }
+
         if self.role != Role::StayingHorizon {
             self.announce(Stage::Working);
         } else if self.main.is_some() {

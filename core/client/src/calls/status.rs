@@ -40,6 +40,13 @@ pub struct Status {
     pub warnings: Vec<Warning>,
     /// The active alarms, which stop writes.
     pub alarms: Vec<Alarm>,
+    /// The oldest version that can open the store. A server that has just created its store does not say.
+    pub oldest_version: Option<String>,
+}
+
+impl Status {
+    /// The key of [`Status::oldest_version`] in a response's metadata.
+    pub const OLDEST_VERSION: &str = "cfgstore-oldest-version";
 }
 
 /// A warning in a server's status.
@@ -135,14 +142,16 @@ impl Client {
     /// Returns the status of the connected server.
     pub async fn status(&self) -> Result<Status> {
         let call = Call::read("status", b"");
-        let (endpoint, warnings, response) = self
+        let (endpoint, warnings, oldest_version, response) = self
             .call(call, |connection| async move {
                 let endpoint = connection.endpoint().to_string();
                 let response = on!(MaintenanceClient, connection)
                     .status(pb::StatusRequest {})
                     .await?;
                 let warnings = Warning::read_all(response.metadata().as_ref());
-                Ok(response.map(|response| (endpoint, warnings, response)))
+                let oldest = response.metadata().get(Status::OLDEST_VERSION);
+                let oldest = oldest.and_then(|value| value.to_str().ok()).map(String::from);
+                Ok(response.map(|response| (endpoint, warnings, oldest, response)))
             })
             .await?;
         let mut status = Status {
@@ -154,6 +163,7 @@ impl Client {
             term: response.raft_term,
             db_size_bytes: response.db_size,
             agent: None,
+            oldest_version,
             warnings,
             alarms: response
                 .errors

@@ -188,6 +188,9 @@ impl MirrorWriter {
         }
         self.reports.pools.open(publisher.dir(), &self.options);
         self.reports.releases.open(publisher.dir(), &self.options);
+        if let Err(error) = cfgstore_mirror::notes::create(publisher.dir(), &self.options) {
+            tracing::warn!(%error, "the status will not see the requests and departed workers of this mirror's readers");
+        }
         self.reports.releases.show(publisher.current());
         self.reports
             .directory

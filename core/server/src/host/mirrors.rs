@@ -434,11 +434,16 @@ impl Mirrors {
 
     /// Compares the host's processes with the mirror, in the background.
     pub fn scan_usage(&self) {
-        usage_scan::start(
-            self.scanner.clone(),
-            self.layout.clone(),
-            self.main.current().cloned(),
-        );
+        let writers = self.rules.iter().map(|open| &open.writer).chain([&self.main]);
+        let place_and_content = |writer: &MirrorWriter| {
+            let dir = writer.reports().directory.borrow().clone()?;
+            Some((dir, writer.current()?.clone()))
+        };
+        let shown = usage_scan::Shown {
+            main: self.main.current().cloned(),
+            all: writers.filter_map(place_and_content).collect(),
+        };
+        usage_scan::start(self.scanner.clone(), self.layout.clone(), shown);
     }
 
     /// See [`MirrorWriter::close`].

@@ -7,8 +7,8 @@ use std::time::Instant;
 use cfgstore_client::environment::Name;
 use cfgstore_common::IgnorePoison;
 use cfgstore_proto::cfgstore::v1::{EnvironmentUsage, HostUsage};
-use cfgstore_usage::wording::{CURRENT, OUTDATED, UNKNOWN, state_of};
-use cfgstore_usage::{Cause, Laggard, laggard};
+use cfgstore_usage::wording::{CURRENT, OUTDATED, UNKNOWN, is_warning, state_of};
+use cfgstore_usage::{Cause, Laggard, Remark, laggard};
 use prost::Message;
 
 use crate::metrics::{Samples, catalog};
@@ -16,6 +16,7 @@ use crate::metrics::{Samples, catalog};
 /// The limits for this part of a report.
 const MAX_BYTES: usize = 3 << 10;
 const MAX_LAGGARDS: usize = 16;
+const MAX_REMARKS: usize = 8;
 
 #[derive(Default)]
 pub(crate) struct Usage {
@@ -67,7 +68,14 @@ impl Usage {
                 counts.push((name.clone(), state, own.map(|it| u64::from(it.count)).sum()));
             }
         }
-        let mut report = bounded(environments.into_iter().map(|it| it.1).collect());
+        let mut environments = Vec::from_iter(environments.into_iter().map(|it| it.1));
+        let remarks = Vec::from_iter(
+            environments
+                .iter_mut()
+                .map(|usage| std::mem::take(&mut usage.remarks)),
+        );
+        let mut report = bounded(environments);
+        add_remarks(&mut report, &remarks);
         report.is_cut |= !is_complete;
         let news = gist(&report);
         let former = self.last.lock().ignore_poison().replace(Found {
@@ -79,13 +87,39 @@ impl Usage {
     }
 }
 
-/// What the members should learn before the next regular report: each tag with its values and causes, but no count.
+/// What the members should learn before the next regular report: each tag with its values, its causes
+/// and the negated kinds of its remarks, but no count.
 pub(crate) type Gist = Vec<(u32, u32, Vec<i32>)>;
 
 pub(crate) fn gist(usage: &HostUsage) -> Gist {
-    let of_environment =
-        |it: &EnvironmentUsage| (it.tag, it.values, it.laggards.iter().map(|it| it.cause).collect());
+    let of_environment = |it: &EnvironmentUsage| {
+        let kinds = it.remarks.iter().map(|remark| -remark.kind);
+        (
+            it.tag,
+            it.values,
+            it.laggards.iter().map(|it| it.cause).chain(kinds).collect(),
+        )
+    };
     usage.environments.iter().map(of_environment).collect()
+}
+
+/// Fills the room that the report has left, with the warnings first. `remarks` has a list for each environment.
+fn add_remarks(report: &mut HostUsage, remarks: &[Vec<Remark>]) {
+    // A remark needs a tag and a length, and may lengthen the length of its environment.
+    const FRAME_BYTES: usize = 4;
+    let mut room = MAX_BYTES.saturating_sub(report.encoded_len());
+
+    for wants_warnings in [true, false] {
+        for (usage, own) in report.environments.iter_mut().zip(remarks) {
+            let wanted = own.iter().filter(|remark| is_warning(remark) == wants_warnings);
+            for remark in wanted.take(MAX_REMARKS) {
+                if let Some(rest) = room.checked_sub(remark.encoded_len() + FRAME_BYTES) {
+                    room = rest;
+                    usage.remarks.push(remark.clone());
+                }
+            }
+        }
+    }
 }
 
 /// Drops laggards first, and then environments. Neither makes one look current.
@@ -122,6 +156,25 @@ mod tests {
     use super::*;
 
     #[test]
+    fn remarks_take_only_the_remaining_room_and_warnings_come_first() {
+        let of_kind = |kind: cfgstore_usage::RemarkKind| Remark {
+            kind: kind.into(),
+            name: "x".repeat(100),
+            ..Remark::default()
+        };
+        let served = of_kind(cfgstore_usage::RemarkKind::Served);
+        let left = of_kind(cfgstore_usage::RemarkKind::WorkerLeft);
+        let mut remarks = vec![vec![served]; 100];
+        remarks[99].push(left.clone());
+
+        let mut report = bounded(vec![EnvironmentUsage::default(); 100]);
+        add_remarks(&mut report, &remarks);
+        assert!(report.encoded_len() <= MAX_BYTES);
+        assert_eq!(report.environments[0].remarks, remarks[0]);
+        assert_eq!(report.environments[99].remarks, [left]);
+    }
+
+    #[test]
     fn a_report_keeps_its_counts_or_says_that_it_is_cut() {
         let one = Laggard {
             count: 1,
@@ -132,6 +185,7 @@ mod tests {
             values: 1,
             current: 1,
             laggards: vec![one; 40],
+            remarks: Vec::new(),
         };
         for (environments, is_cut) in [(1, false), (20, false), (150, false), (256, true)] {
             let usage = bounded(vec![environment.clone(); environments]);

@@ -1,6 +1,7 @@
 //! Compares the processes, overrides and saved copies of this host with its mirror.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -13,7 +14,8 @@ use cfgstore_mirror::Snapshot;
 use cfgstore_proto::cfgstore::v1::EnvironmentUsage;
 use cfgstore_releases::canary_key;
 use cfgstore_saved::{SealedOverrides, digest};
-use cfgstore_usage::{Cause, Fingerprint, Laggard, Records, Survey, Tag, Values, laggard};
+use cfgstore_usage::notes::Note;
+use cfgstore_usage::{Cause, Evidence, Fingerprint, Laggard, Records, Survey, Tag, Values, laggard};
 
 use super::layout::Layout;
 use super::pools;
@@ -39,14 +41,21 @@ struct Known {
     since: Instant,
 }
 
+/// What the mirrors show at the start of a scan.
+pub(super) struct Shown {
+    pub main: Option<Arc<Snapshot>>,
+    /// The directory and the snapshot of each mirror, including the main one.
+    pub all: Vec<(PathBuf, Arc<Snapshot>)>,
+}
+
 /// Starts a scan in the background, unless the last one still runs.
-pub(super) fn start(scanner: Arc<Mutex<Scanner>>, layout: Arc<Layout>, snapshot: Option<Arc<Snapshot>>) {
+pub(super) fn start(scanner: Arc<Mutex<Scanner>>, layout: Arc<Layout>, shown: Shown) {
     let began = Instant::now();
     tokio::task::spawn_blocking(move || {
         let Ok(mut scanner) = scanner.try_lock() else {
             return;
         };
-        let (environments, is_complete) = scanner.scan(&layout, snapshot);
+        let (environments, is_complete) = scanner.scan(&layout, shown);
         if layout.usage.replace(began, environments, is_complete) {
             layout.news.send_replace(());
         }
@@ -55,11 +64,7 @@ pub(super) fn start(scanner: Arc<Mutex<Scanner>>, layout: Arc<Layout>, snapshot:
 
 impl Scanner {
     /// Returns the used environments, with their names if the host knows them, and whether they are all. This blocks.
-    fn scan(
-        &mut self,
-        layout: &Layout,
-        snapshot: Option<Arc<Snapshot>>,
-    ) -> (Vec<(Option<Name>, EnvironmentUsage)>, bool) {
+    fn scan(&mut self, layout: &Layout, shown: Shown) -> (Vec<(Option<Name>, EnvironmentUsage)>, bool) {
         let (began, text) = (Instant::now(), file::read(&layout.links_file));
         let links = file::parse(text.as_deref().unwrap_or_default());
         let links = Vec::from_iter(
@@ -75,12 +80,23 @@ impl Scanner {
         let read = |(tag, name): (&Tag, &Option<Name>)| {
             Some((
                 *tag,
-                Known::read(layout, snapshot.as_deref()?, name.as_ref()?, self.known.get(tag))?,
+                Known::read(
+                    layout,
+                    shown.main.as_deref()?,
+                    name.as_ref()?,
+                    self.known.get(tag),
+                )?,
             ))
         };
         self.known = used.iter().take(MAX_ENVIRONMENTS).filter_map(read).collect();
+        // A worker writes its note before its record ends, so the notes must be read after the survey.
+        let notes = if used.is_empty() {
+            Vec::new()
+        } else {
+            shown.notes()
+        };
         // A site's directory may be on a file system that hangs.
-        drop(snapshot);
+        drop(shown);
         let describe = |(tag, name): (Tag, Option<Name>)| {
             let mut usage = EnvironmentUsage {
                 tag: tag.0,
@@ -96,7 +112,19 @@ impl Scanner {
                     usage.values = known.stored.0;
                     usage.current = survey.count_current(wanted);
                     usage.laggards = known.laggards(layout, name, !own_links.is_empty(), began);
-                    usage.laggards.extend(survey.laggards(wanted, own_links));
+                    usage
+                        .laggards
+                        .extend(survey.laggards(wanted, own_links.iter().copied()));
+
+                    let own_notes = notes.iter().filter(|note| note.environment == name.as_str());
+                    let evidence = Evidence {
+                        notes: own_notes.collect(),
+                        links: &own_links,
+                    };
+                    usage.laggards.extend(evidence.own_caches());
+                    usage.remarks = evidence.missing_workers(&survey, tag);
+                    usage.remarks.extend(evidence.ignored_edits());
+                    usage.remarks.extend(evidence.requests());
                 }
                 None => usage.laggards.push(laggard(Cause::Unreadable, "")),
             }
@@ -106,6 +134,16 @@ impl Scanner {
             used.into_iter().take(MAX_ENVIRONMENTS).map(describe).collect(),
             is_complete,
         )
+    }
+}
+
+impl Shown {
+    fn notes(&self) -> Vec<Note> {
+        let mut notes = Vec::new();
+        for (dir, snapshot) in &self.all {
+            notes.extend(Note::read_all(dir, snapshot).unwrap_or_default());
+        }
+        notes
     }
 }
 

@@ -4,15 +4,17 @@ use std::cell::Cell;
 use std::path::Path;
 use std::rc::Rc;
 
-use cfgstore_config_cache::{Error, Inputs, Values, Wanted, remove_of_application};
+use cfgstore_config_cache::{Built, Error, Inputs, Values, Wanted, remove_of_application};
 use cfgstore_links::app_env::APP_ENV;
 use cfgstore_links::frameworks::laravel;
 use cfgstore_links::{Link, log_line};
+use cfgstore_usage::notes::{Event, version_of};
 
 use super::configuration::Configuration;
 use super::memory::{Entry, Offer};
-use super::{Origin, may_use, pool};
-use crate::env::left_out;
+use super::{Origin, may_use, pool, sys};
+use crate::engine::protect;
+use crate::env::{left_out, notes};
 use crate::failure::Result;
 use crate::read::now_ms;
 
@@ -50,8 +52,25 @@ pub fn entry(application: &Path, link: &Link, offer: &Offer) -> Result<Entry> {
         pool: pool::current()?,
         may_run: may_use(&application.join(laravel::CONSOLE))?,
     };
-    let fetched = match wanted.fetch() {
-        Ok(Some(serialized)) => {
+    let mut asked = Ok(true);
+    let fetched = wanted.fetch(|dotenv| {
+        asked = can_load(dotenv);
+        !matches!(asked, Ok(false))
+    });
+    asked?;
+
+    let fetched = match fetched {
+        Ok(Some(Built {
+            serialized,
+            in_spite_of,
+        })) => {
+            if let Some(cause) = in_spite_of {
+                report_stand_in(link, entry.inputs.dotenv(), &cause)?;
+                // A broken file is tried again when it changes.
+                if cause != Error::BrokenDotenv {
+                    entry.until_ms = now_ms() + RECHECK_FAILURE_MS;
+                }
+            }
             // After a fatal error too, the next request must not try the same.
             let reject = || wanted.reject(Error::NotRestored);
             let restored = Configuration::restore(serialized).inspect_err(|_| _ = reject())?;
@@ -89,6 +108,41 @@ fn log(application: &Path, error: &Error) -> Result {
     let cause = format!(
         "Laravel's configuration in {} is not cached, because {error}",
         application.display()
+    );
+    left_out::log_hourly(&[log_line(&cause, error.hint())])
+}
+
+/// Asks the application's own phpdotenv. A version without this method counts as able to load the file.
+fn can_load(dotenv: &Path) -> Result<bool> {
+    let path = String::from_iter(
+        dotenv
+            .as_os_str()
+            .as_encoded_bytes()
+            .iter()
+            .map(|byte| format!("{byte:02x}")),
+    );
+    let trial = format!(
+        "(static function ($file) {{
+            if (!is_readable($file)) return !file_exists($file);
+            try {{ Dotenv\\Dotenv::parse(file_get_contents($file)); }}
+            catch (Throwable $error) {{ return !$error instanceof Dotenv\\Exception\\ExceptionInterface; }}
+            return true;
+        }})(hex2bin('{path}'))"
+    );
+    // SAFETY: the text comes with its length.
+    protect(|| unsafe { sys::cfg_is_expression_true(trial.as_ptr(), trial.len()) })
+}
+
+fn report_stand_in(link: &Link, dotenv: &Path, error: &Error) -> Result {
+    let event = Event::Broken {
+        file: dotenv.into(),
+        version: version_of(dotenv).unwrap_or_default(),
+    };
+    notes::save(link, event);
+
+    let cause = format!(
+        "Laravel keeps its configuration from before the last edit of {}, because {error}",
+        dotenv.display()
     );
     left_out::log_hourly(&[log_line(&cause, error.hint())])
 }

@@ -2,6 +2,7 @@
 //!
 //! A host is current only by its own recent report. None of this concerns the cluster's health.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -10,7 +11,7 @@ use cfgstore_common::prefix_range_end;
 use cfgstore_join::{HOST_USER_PREFIX, now, pb};
 use cfgstore_os::Machine;
 use cfgstore_store::{KeyRange, State};
-use cfgstore_usage::wording::{LOST, describe, state_of_host, unknown};
+use cfgstore_usage::wording::{LOST, describe, describe_remark, is_warning, state_of_host, unknown};
 use cfgstore_usage::{Cause, Fingerprint, Tag, Values, laggard};
 use futures_util::future::join_all;
 use tonic::Status;
@@ -120,6 +121,7 @@ impl Question<'_> {
             .any(|it| self.may_read(it.user.clone()));
         let mut status = pb::EnvironmentStatus {
             incomplete: why_incomplete(has_overflowed, hosts.is_settled(began)).into(),
+            is_restored: !self.state.ancestors().is_empty(),
             ..Default::default()
         };
         for ((name, _), machines) in &processes.by_host {
@@ -139,12 +141,31 @@ impl Question<'_> {
                 absent.push(node.name.clone());
             }
         }
-        for name in absent {
-            let findings = vec![unknown(
-                "silent",
-                "no report of the host is known".into(),
-                Machine::Host.revive(),
-            )];
+        for (name, record) in &records.unheard {
+            if record.may_serve(&self.name)
+                && processes.of_node(name).is_empty()
+                && members.iter().all(|member| member.name != *name)
+            {
+                absent.push(name.clone());
+            }
+        }
+
+        for name in BTreeSet::from_iter(absent) {
+            let findings = vec![if records.unheard.contains_key(&name) {
+                unknown(
+                    "silent",
+                    "the cluster has not heard from it since the restore, so it may still serve its last values".into(),
+                    &format!(
+                        "let it join again as in docs/lost-cluster.md. If it is gone, run `cfgctl cluster remove {name}`, or add --lost-after 30s"
+                    ),
+                )
+            } else {
+                unknown(
+                    "silent",
+                    "no report of the host is known".into(),
+                    Machine::Host.revive(),
+                )
+            }];
             let state = self.state_of(&findings, hosts.listened(began));
             status.hosts.push(pb::EnvironmentOnHost {
                 name,
@@ -232,7 +253,21 @@ impl Question<'_> {
         for finding in &mut findings {
             finding.next_step = machine.fit(&finding.next_step);
         }
+
+        let remarks = match own {
+            Some(own) if is_reporting(entry) && !is_stuck => &own.remarks[..],
+            _ => &[],
+        };
+        let in_words = |wants_warnings: bool| {
+            let wanted = remarks
+                .iter()
+                .filter(|remark| is_warning(remark) == wants_warnings);
+            let described = wanted.filter_map(|remark| describe_remark(&self.name, remark));
+            described.take(MAX_FINDINGS_OF_HOST).collect()
+        };
         status.hosts.push(pb::EnvironmentOnHost {
+            warnings: in_words(true),
+            requests: in_words(false),
             name: name.into(),
             data_dir: report.data_dir.clone(),
             container: report.container_name.clone(),

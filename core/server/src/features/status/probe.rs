@@ -43,7 +43,7 @@ pub(super) fn own_report(ctx: &Context, mirror: &Mirror) -> pb::MemberReport {
     let mut findings = Vec::from_iter(backups.problems.iter().map(|it| finding(BackupProblem, it, "")));
     if backups.is_enabled && !backups.has_hook {
         let remedy = Machine::this().copy_backups();
-        findings.push(Topic::Backup.advice("backups never leave the machine that takes them", remedy));
+        findings.push(Topic::Backup.advice(cfgstore_client::health::BACKUPS_NEVER_LEAVE, remedy));
     }
     let mut warnings = certificates.warnings(false);
     warnings.extend(ctx.transport_warnings.iter().cloned().map(Into::into));

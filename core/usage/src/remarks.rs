@@ -1,0 +1,130 @@
+//! Decides what the [notes](crate::notes) of one environment still say.
+
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
+use std::time::Duration;
+
+use cfgstore_links::{KEEP_CONFIG_CACHE, Link};
+
+use crate::notes::{Event, Note, version_of};
+use crate::{Cause, Laggard, Remark, RemarkKind, Survey, Tag, laggard};
+
+/// A worker that has not returned is listed for this long. So is an edit of a file that the server cannot see.
+const MAX_AGE: Duration = Duration::from_secs(24 * 3_600);
+const MAX_TEXT_CHARS: usize = 120;
+const MAX_SERVERS_OF_LINK: usize = 3;
+
+/// The notes and the links of one environment on one host.
+pub struct Evidence<'a> {
+    /// The notes.
+    pub notes: Vec<&'a Note>,
+    /// The lines of the host's file. A pool that names the environment in a setting has none.
+    pub links: &'a [&'a Link],
+}
+
+impl Evidence<'_> {
+    /// Returns the notes whose link still exists.
+    fn present(&self) -> impl Iterator<Item = &Note> {
+        let is_present = |note: &&Note| {
+            let is_of_setting = note.directory.parent().is_none();
+            is_of_setting || self.links.iter().any(|link| note.is_of(link))
+        };
+        self.notes.iter().copied().filter(is_present)
+    }
+
+    /// Returns the caches that requests have loaded, although their link does not keep one.
+    pub fn own_caches(&self) -> Vec<Laggard> {
+        let mut found = Vec::new();
+        for note in self.present() {
+            let is_kept = |link: &&Link| note.is_of(link) && link.has(KEEP_CONFIG_CACHE);
+            if let Event::OwnCache { file } = &note.event
+                && !self.links.iter().any(is_kept)
+                && file.try_exists().unwrap_or(note.age() < MAX_AGE)
+            {
+                found.push(laggard(Cause::OwnCache, &file.to_string_lossy()));
+            }
+        }
+        found
+    }
+
+    /// Returns the workers that have left for a change, and in whose place no process runs.
+    pub fn missing_workers(&self, survey: &Survey, tag: Tag) -> Vec<Remark> {
+        let mut by_name = BTreeMap::<&str, Remark>::new();
+        for note in self.present().filter(|note| note.age() < MAX_AGE) {
+            let Event::Left(departure) = &note.event else {
+                continue;
+            };
+            let mut processes = departure.successor.into_iter().chain([departure.process]);
+            if processes.any(|process| survey.has_record(process, tag)) {
+                continue;
+            }
+
+            let first = remark(RemarkKind::WorkerLeft, &departure.name, "", note.age());
+            by_name.entry(&departure.name).or_insert(first).count += 1;
+        }
+        by_name.into_values().collect()
+    }
+
+    /// Returns the edits that have no effect, as long as their files are unchanged.
+    pub fn ignored_edits(&self) -> Vec<Remark> {
+        let mut found = Vec::new();
+        for note in self.present() {
+            let (kind, file, version, names) = match &note.event {
+                Event::Edited {
+                    file, version, names, ..
+                } if !names.is_empty() => (RemarkKind::IgnoredEdit, file, version, names.join(", ")),
+                Event::Broken { file, version } => (RemarkKind::BrokenFile, file, version, String::new()),
+                _ => continue,
+            };
+            let is_unchanged = match version_of(file) {
+                Ok(present) => present == *version,
+                Err(error) => error.kind() != ErrorKind::NotFound && note.age() < MAX_AGE,
+            };
+            if is_unchanged {
+                found.push(remark(kind, &file.to_string_lossy(), &names, note.age()));
+            }
+        }
+        found
+    }
+
+    /// Says for each link which servers have answered its last requests, or that none has been seen.
+    pub fn requests(&self) -> Vec<Remark> {
+        let mut by_directory = BTreeMap::<_, Vec<_>>::new();
+        by_directory.extend(self.links.iter().map(|link| (&link.directory, Vec::new())));
+        for note in self.present() {
+            if let Event::Served { server, .. } = &note.event {
+                let servers = by_directory.entry(&note.directory).or_default();
+                servers.push((note.age(), server));
+            }
+        }
+
+        let has_one_link = by_directory.len() == 1;
+        let mut found = Vec::new();
+        for (directory, mut servers) in by_directory {
+            let directory = if has_one_link {
+                Default::default()
+            } else {
+                directory.to_string_lossy()
+            };
+            if servers.is_empty() {
+                found.push(remark(RemarkKind::Unserved, &directory, "", Duration::ZERO));
+            }
+
+            servers.sort();
+            for (age, server) in servers.into_iter().take(MAX_SERVERS_OF_LINK) {
+                found.push(remark(RemarkKind::Served, &directory, server, age));
+            }
+        }
+        found
+    }
+}
+
+fn remark(kind: RemarkKind, name: &str, detail: &str, age: Duration) -> Remark {
+    Remark {
+        kind: kind.into(),
+        name: name.chars().take(MAX_TEXT_CHARS).collect(),
+        detail: detail.chars().take(MAX_TEXT_CHARS).collect(),
+        count: 0,
+        age_secs: age.as_secs() as u32,
+    }
+}

@@ -1,0 +1,199 @@
+//! Notices when a linked process writes one of its site's dotenv files, as an application's settings page does.
+//!
+//! The link outranks such an edit, while the page says "saved". So PHP's log and the host's status name the variables.
+
+use std::cell::RefCell;
+use std::ffi::{CStr, OsStr};
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+
+use cfgstore_links::deployment::is_same;
+use cfgstore_links::dotenv::{self, AsSite};
+use cfgstore_links::{Place, log_line};
+use cfgstore_usage::notes::{Event, version_of};
+use cfgstore_usage::wording::edit_advice;
+use ext_php_rs::types::Zval;
+use ext_php_rs::zend::ExecuteData;
+
+use super::declared::Variant;
+use super::hooks::Original;
+use super::sys::{self, Handler};
+use super::{left_out, notes};
+use crate::engine::{arguments, zval};
+use crate::failure::{Result, boundary, ignore_panic};
+use crate::module::globals;
+
+/// A script lies at most so many folders below its application.
+const MAX_DEPTH: usize = 5;
+const MAX_OPEN_FILES: usize = 8;
+
+/// Each function with the position of the argument that names the written file.
+const WRITERS: [(&CStr, Handler); 3] = [
+    (c"file_put_contents", write::<0, 0>),
+    (c"rename", write::<1, 1>),
+    (c"copy", write::<2, 1>),
+];
+static ORIGINALS: [Original<Handler>; WRITERS.len()] = [const { Original::new() }; WRITERS.len()];
+static FOPEN: Original<Handler> = Original::new();
+
+/// The files that are being written, each with what it had before.
+#[derive(Default)]
+pub struct Edits(RefCell<Vec<(PathBuf, Lines)>>);
+
+type Lines = std::collections::BTreeMap<String, dotenv::Line>;
+
+/// # Safety
+/// It may be called only once for an engine.
+pub unsafe fn wrap_functions() {
+    // SAFETY: the names are C strings.
+    unsafe {
+        for (original, (name, wrapper)) in ORIGINALS.iter().zip(WRITERS) {
+            original.wrap(sys::cfg_function_handler(name.as_ptr()), wrapper);
+        }
+        FOPEN.wrap(sys::cfg_function_handler(c"fopen".as_ptr()), fopen);
+    }
+}
+
+/// Returns an argument if it is a string, and the request has linked variables.
+///
+/// # Safety
+/// `frame` must be that of the running function.
+#[inline]
+unsafe fn text_argument<'a>(frame: *mut ExecuteData, position: usize) -> Option<&'a [u8]> {
+    if globals().env.table.get().is_null() {
+        return None;
+    }
+    // SAFETY: the caller guarantees the frame, which owns its arguments.
+    let argument = unsafe { arguments::of_frame(&mut *frame) }.get(position)?;
+    zval::as_string(argument).map(zval::bytes)
+}
+
+fn as_path(bytes: &[u8]) -> &Path {
+    Path::new(OsStr::from_bytes(bytes))
+}
+
+/// Every request writes its session, so this test must be cheap.
+#[inline]
+fn may_be_dotenv(path: &[u8]) -> bool {
+    let mut last_bytes = path.iter().rev().take_while(|byte| **byte != b'/');
+    last_bytes.any(|byte| *byte == b'.') && dotenv::is_dotenv(as_path(path))
+}
+
+unsafe extern "C" fn write<const INDEX: usize, const POSITION: usize>(
+    frame: *mut ExecuteData,
+    result: *mut Zval,
+) {
+    let env = &globals().env;
+    // SAFETY: the arguments are the engine's.
+    unsafe {
+        let is_dotenv = text_argument(frame, POSITION).is_some_and(|path| env.edits.begin(path));
+        ORIGINALS[INDEX].get()(frame, result);
+
+        if is_dotenv {
+            boundary(|| env.edits.finish());
+        } else if let Some(path) = text_argument(frame, POSITION)
+            && path.ends_with(b".php")
+            && zval::type_of(&*result) != ext_php_rs::ffi::IS_FALSE
+        {
+            ignore_panic(|| env.note_if_kept_cache(as_path(path)));
+        }
+    }
+}
+
+/// The script writes later, so the end of the request compares the file.
+unsafe extern "C" fn fopen(frame: *mut ExecuteData, result: *mut Zval) {
+    // SAFETY: the arguments are the engine's.
+    unsafe {
+        let is_for_writing = |mode: &[u8]| !mode.starts_with(b"r") || mode.contains(&b'+');
+        if text_argument(frame, 1).is_some_and(is_for_writing)
+            && let Some(path) = text_argument(frame, 0)
+        {
+            globals().env.edits.begin(path);
+        }
+        FOPEN.get()(frame, result);
+    }
+}
+
+impl Edits {
+    /// Remembers the lines of a file that is about to be written. Returns whether it is named like a dotenv file.
+    #[inline]
+    fn begin(&self, path: &[u8]) -> bool {
+        let mut is_dotenv = false;
+        ignore_panic(|| {
+            is_dotenv = may_be_dotenv(path);
+            if is_dotenv {
+                self.remember(as_path(path));
+            }
+        });
+        is_dotenv
+    }
+
+    #[cold]
+    fn remember(&self, path: &Path) {
+        let (Ok(file), Some(variant)) = (std::path::absolute(path), globals().env.variant()) else {
+            return;
+        };
+        let mut open = self.0.borrow_mut();
+        if open.len() < MAX_OPEN_FILES && open.iter().all(|(known, _)| *known != file) {
+            let before = dotenv::lines(&AsSite, std::slice::from_ref(&file), &variant.values());
+            open.push((file, before));
+        }
+    }
+
+    /// Reports the edits so far.
+    #[inline]
+    pub fn finish(&self) -> Result {
+        if self.0.borrow().is_empty() {
+            return Ok(());
+        }
+        let env = &globals().env;
+        for (file, before) in self.0.take() {
+            if let Some((place, variant)) = env.granted().zip(env.variant()) {
+                report(&place, &variant, &file, &before)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cold]
+fn report(place: &Place, variant: &Variant, written: &Path, before: &Lines) -> Result {
+    let Some((files, file)) = site_files_with(place, variant, written) else {
+        return Ok(());
+    };
+    let stored = variant.values();
+    let names = dotenv::ignored(&AsSite, &files, &stored, &variant.secrets).remove(&file);
+    let names = names.unwrap_or_default();
+
+    let after = dotenv::lines(&AsSite, std::slice::from_ref(&file), &stored);
+    let value_in = |lines: &Lines, name: &str| lines.get(name).map(|line| line.value.clone());
+    let is_edited = |name: &&str| value_in(before, name) != value_in(&after, name);
+    let edited = Vec::from_iter(names.iter().map(String::as_str).filter(is_edited));
+    if edited.is_empty() {
+        return Ok(());
+    }
+
+    let environment = place.link.environment();
+    let cause = format!(
+        "this edit of {} has no effect, because {environment} outranks it: {}",
+        file.display(),
+        edited.join(", ")
+    );
+    let event = Event::Edited {
+        version: version_of(&file).unwrap_or_default(),
+        revision: globals().registry.default_scope()?.store.revision(),
+        file,
+        names,
+    };
+    notes::save(&place.link, event);
+    left_out::write(log_line(&cause, &edit_advice(environment)))
+}
+
+/// Returns the dotenv files of the script's application, and the one among them that was written.
+fn site_files_with(place: &Place, variant: &Variant, written: &Path) -> Option<(Vec<PathBuf>, PathBuf)> {
+    place.path.ancestors().take(MAX_DEPTH).find_map(|application| {
+        let files = dotenv::files(&AsSite, application, variant.app_env.as_deref());
+        let file = files.iter().find(|file| is_same(file, written))?.clone();
+        Some((files, file))
+    })
+}

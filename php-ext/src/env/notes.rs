@@ -1,0 +1,121 @@
+//! Leaves [notes](cfgstore_usage::notes) about the requests of this worker, for `cfgctl env status` and `env clean`.
+
+use std::cell::{Cell, RefCell};
+use std::collections::HashMap;
+use std::ffi::{OsStr, OsString};
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
+
+use cfgstore_client::host::Process;
+use cfgstore_links::frameworks::laravel;
+use cfgstore_links::{KEEP_CONFIG_CACHE, Link, log_line};
+use cfgstore_usage::notes::{Event, Note};
+use cfgstore_usage::wording::OWN_CACHE_ADVICE;
+use foldhash::fast::RandomState;
+
+use super::facts::{SAPI, Sapi};
+use super::{left_out, sys};
+use crate::engine::{current_frame, zval};
+use crate::failure::Result;
+use crate::module::globals;
+use crate::read::now_ms;
+
+/// A worker repeats a note after this time, so its age shows whether the server still gets requests.
+const REPEAT_MS: u64 = 10_000;
+const MAX_LINKS: usize = 1_024;
+
+/// The name of this server, as `cfgctl` spells it. php-fpm's workers have got their title before their first request.
+static SERVER: LazyLock<String> = LazyLock::new(|| {
+    let program = std::fs::read_to_string("/proc/self/comm").unwrap_or_else(|_| "PHP".into());
+    match Process::pool_of("self") {
+        Some(pool) => format!("pool {pool} of {}", program.trim()),
+        None => program.trim().to_owned(),
+    }
+});
+
+#[derive(Default)]
+pub struct Notes {
+    /// When the next request of each link's directory is noted.
+    next_request_ms: RefCell<HashMap<OsString, u64, RandomState>>,
+    next_cache_ms: Cell<u64>,
+}
+
+/// Returns the directory of this process's mirror, if it has one.
+pub fn mirror_dir() -> Option<PathBuf> {
+    let scope = globals().registry.default_scope().ok()?;
+    let source = scope.store.source();
+    source.mirror_dir().map(Path::to_owned)
+}
+
+/// Without a note, the status only says that it has seen nothing. So a failure is no error.
+pub fn save(link: &Link, event: Event) {
+    if let Some(dir) = mirror_dir() {
+        let _ = Note::new(link, event).save(&dir);
+    }
+}
+
+impl Notes {
+    #[inline]
+    pub fn begin_request(&self, link: &Link) {
+        let next_ms = self
+            .next_request_ms
+            .borrow()
+            .get(link.directory.as_os_str())
+            .copied();
+        if next_ms.is_none_or(|next_ms| now_ms() >= next_ms) {
+            self.note_request(link);
+        }
+    }
+
+    #[cold]
+    fn note_request(&self, link: &Link) {
+        let event = Event::Served {
+            server: SERVER.clone(),
+            is_built_in: *SAPI == Sapi::BuiltInServer,
+        };
+        save(link, event);
+
+        let mut next_request_ms = self.next_request_ms.borrow_mut();
+        if next_request_ms.len() >= MAX_LINKS {
+            next_request_ms.clear();
+        }
+        next_request_ms.insert(link.directory.clone().into(), now_ms() + REPEAT_MS);
+    }
+
+    /// Some applications load Laravel's cache from a fixed path, whatever the link has told them. No change reaches
+    /// their requests. `script` is about to be compiled, and has the name of such a cache.
+    #[cold]
+    pub fn check_for_own_cache(&self, script: &[u8]) -> Result {
+        if *SAPI == Sapi::CommandLine || now_ms() < self.next_cache_ms.get() || !is_loading_cache() {
+            return Ok(());
+        }
+        let Some(place) = globals().env.granted() else {
+            return Ok(());
+        };
+        if place.link.has(KEEP_CONFIG_CACHE) {
+            return Ok(());
+        }
+
+        self.next_cache_ms.set(now_ms() + REPEAT_MS);
+        let file = PathBuf::from(OsStr::from_bytes(script));
+        let cause = format!(
+            "Laravel loads {}, which no change of {} reaches",
+            file.display(),
+            place.link.environment()
+        );
+        save(&place.link, Event::OwnCache { file });
+        left_out::log_hourly(&[log_line(&cause, OWN_CACHE_ADVICE)])
+    }
+}
+
+/// Returns whether the running code is the line with which Laravel requires its cache.
+fn is_loading_cache() -> bool {
+    let (class, method) = laravel::CACHE_LOADER;
+    // SAFETY: the frame is null or the running one, and the name of its class outlasts this call.
+    unsafe {
+        let running = sys::cfg_calling_class(current_frame(), 0).as_ref();
+        running.is_some_and(|name| zval::bytes(name).ends_with(class))
+            && sys::cfg_frame_is(current_frame(), method.as_ptr())
+    }
+}
