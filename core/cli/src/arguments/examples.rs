@@ -51,7 +51,7 @@ cfgctl env explain -- php vendor/bin/phinx migrate
 # Show the linked directories
 cfgctl env links
 # Return to the .env file
-cfgctl env unlink /var/www/shop
+cfgctl env unlink /var/www/shop --restore-files
 # Point this host at another database while the store is down
 cfgctl env override shop/prod DB_HOST=db2
 # Print one variable

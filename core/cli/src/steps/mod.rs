@@ -11,6 +11,7 @@ pub mod left_behind;
 pub mod local;
 pub mod restart;
 pub mod siblings;
+pub mod way_back;
 
 pub mod paths;
 pub mod program;

@@ -8,11 +8,14 @@ use std::time::Duration;
 use cfgstore_backup::{Overview, list, open_file};
 use cfgstore_client::environment::{Name, Stored};
 use cfgstore_client::environments::Variables;
+use cfgstore_client::health::{BACKUPS_NEVER_LEAVE, Finding};
 use cfgstore_client::{Address, Client, ErrorCode, Message, cause};
 use cfgstore_etcd_snapshot::Loaded;
+use cfgstore_os::Machine;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
+use super::health;
 use super::local::{LocalServer, failed};
 use crate::arguments::Connection;
 use crate::failure::Failure;
@@ -20,6 +23,9 @@ use crate::{clients, stderr};
 
 const MAX_WAIT: Duration = Duration::from_secs(20);
 const POLL: Duration = Duration::from_millis(250);
+
+/// Nobody can see a copy that was made by hand, so this is only advice.
+pub const BACKUPS_STAY_HERE: &str = "the recovery key restores secrets such as APP_KEY only from a backup of the store, and no command copies those to another machine";
 
 pub enum Recoverable {
     Yes,
@@ -62,6 +68,39 @@ pub async fn check(connection: &Connection, environment: &Name) -> Result<Recove
     let dir = overview.backup_dir.display();
     let message = cause!("{dir} has no current backup of the variables of {environment}");
     Ok(Recoverable::No(message.hint("run `sudo cfgctl backup create`")))
+}
+
+/// Returns whether this host has a store with variables, and no member is known to copy its backups elsewhere.
+pub async fn backups_stay_here(client: &Client) -> bool {
+    if !matches!(client.options().address, Address::Embedded | Address::Unix(_)) {
+        return false;
+    }
+    let server = LocalServer(client.clone());
+    let Ok(overview) = server.call::<Overview>("backups", &json!({})).await else {
+        return false;
+    };
+    if !overview.lacks_backup_command || overview.environments.is_empty() {
+        return false;
+    }
+
+    // The cluster's status keeps its advice only if every member has it.
+    let is_advice = |finding: &Finding| finding.message.contains(BACKUPS_NEVER_LEAVE);
+    overview.members.len() <= 1
+        || health::find(client)
+            .await
+            .is_ok_and(|status| status.findings.iter().any(is_advice))
+}
+
+/// Says what to do about [`BACKUPS_STAY_HERE`].
+pub fn advice_on_backups() -> String {
+    let machine = Machine::this();
+    let regularly = machine.copy_backups();
+    match machine {
+        Machine::Host => format!(
+            "unless you have done so, copy the file that `sudo cfgctl backup create` names. For later changes, {regularly}"
+        ),
+        Machine::Container => regularly.to_owned(),
+    }
 }
 
 fn on_member_only(environment: &Name) -> Recoverable {

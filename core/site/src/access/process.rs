@@ -64,6 +64,20 @@ impl Process {
         Some(String::from_utf8_lossy(&bytes).into_owned())
     }
 
+    /// Returns the name by which it was started, and that of its program's file if this user may see that.
+    pub fn program_names(&self) -> Vec<String> {
+        let program = self.entry("exe").read_link().unwrap_or_default();
+        let of_file = program
+            .file_name()
+            .map(|name| name.to_string_lossy().into_owned());
+        of_file.into_iter().chain([self.name.clone()]).collect()
+    }
+
+    /// Returns when it began, in milliseconds since the boot.
+    pub fn started_ms(&self) -> u64 {
+        self.start_ticks * 1_000 / cfgstore_os::clock_ticks_per_sec()
+    }
+
     /// Returns its real user.
     pub fn user(&self) -> Option<u32> {
         self.status_numbers("Uid:").first().copied()

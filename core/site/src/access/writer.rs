@@ -1,11 +1,13 @@
 //! Changes a site's files. Each call takes a real path, and fails if the site has put a symbolic link into it since.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::{Path, PathBuf};
 
+use cfgstore_mirror::acl::{self, Grantee};
 use cfgstore_os::StagedFile;
 use rustix::fs::{Mode, OFlags};
 
@@ -67,6 +69,27 @@ pub fn create_private(real: &Path, content: &[u8]) -> io::Result<()> {
     in_folder_of(real, |path| {
         let mut staged = StagedFile::fresh(path, 0o600)?;
         staged.file.write_all(content)?;
+        staged.commit_new()
+    })
+}
+
+/// Creates an empty file for the owner of its folder, which only some further users can read. It fails if one exists.
+pub fn create_for_readers(real: &Path, readers: &BTreeSet<u32>) -> io::Result<()> {
+    in_folder_of(real, |path| {
+        let staged = StagedFile::fresh(path, 0o600)?;
+        let folder = path.with_file_name(".").metadata()?;
+        fchown(&staged.file, Some(folder.uid()), Some(folder.gid()))?;
+
+        let others = Vec::from_iter(readers.iter().filter(|user| **user != folder.uid()));
+        if !others.is_empty() {
+            // The site could put a symbolic link in the place of the file's name.
+            let opened = PathBuf::from(format!("/proc/self/fd/{}", staged.file.as_raw_fd()));
+            acl::grant(
+                &opened,
+                others.into_iter().map(|user| Grantee::User(*user)),
+                acl::READ,
+            )?;
+        }
         staged.commit_new()
     })
 }

@@ -1,5 +1,6 @@
 //! Finds the dotenv files that reach an application through Docker Compose, which has its own way to read them.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use cfgstore_documents::{Value, parse_yaml_as_text};
@@ -23,29 +24,96 @@ impl EnvFile {
     }
 }
 
-/// Lists those that the Compose files in a folder name.
-pub fn env_files(site: &SiteReader, folder: &Path) -> Vec<EnvFile> {
-    let mut found = Vec::new();
-    for file in children(&folder.join(".")).filter(|file| is_compose_file(file)) {
-        let project = parse_yaml_as_text(site.text_of(&file).as_bytes()).unwrap_or(Value::Null);
-        for (_, service) in member(&project, "services").into_iter().flat_map(members) {
-            if let Some(setting) = member(service, "env_file") {
-                found.extend(entries(setting, folder));
+/// Compose reads the variables with this prefix itself, such as the name of the project and so of its volumes.
+pub const OWN_PREFIX: &str = "COMPOSE_";
+const MAX_FILES: usize = 100;
+
+/// What the files of a Compose project take from dotenv files.
+#[derive(Default)]
+pub struct Use {
+    pub env_files: Vec<EnvFile>,
+    /// All that could be the name of a variable, as in `${NAME}`, `$NAME`, or a `NAME` that is passed on.
+    pub words: BTreeSet<String>,
+}
+
+impl Use {
+    /// Reads some Compose `files`, or else those in the project's folder, and the ones that they include or extend.
+    pub fn of(site: &SiteReader, folder: &Path, files: &[PathBuf]) -> Use {
+        let mut waiting = if files.is_empty() {
+            files_in(folder)
+        } else {
+            files.to_vec()
+        };
+        let (mut found, mut seen) = (Use::default(), BTreeSet::new());
+
+        while let Some(file) = waiting.pop() {
+            if seen.len() >= MAX_FILES || !seen.insert(target_of(&file)) {
+                continue;
+            }
+            let text = site.text_of(&file);
+            found.env_files.extend(env_files_in(&text, folder));
+
+            for line in text.lines().filter(|line| !line.trim().starts_with('#')) {
+                found.words.extend(names_in(line).map(String::from));
+                let words = line.split([' ', '"', '\'', '[', ']', ',']).map(Path::new);
+                waiting.extend(
+                    words
+                        .filter(|word| is_yaml(word))
+                        .map(|other| file.with_file_name(other)),
+                );
             }
         }
+        found
     }
+}
 
+/// A line that gives a variable a value of its own, as `NAME: text` does, takes nothing from a file.
+fn names_in(line: &str) -> impl Iterator<Item = &str> {
+    let is_in_name = |letter: char| letter.is_ascii_alphanumeric() || letter == '_';
+    let line = line
+        .trim()
+        .trim_start_matches("- ")
+        .trim_start_matches(['"', '\'']);
+    let after_name = line.trim_start_matches(is_in_name);
+    let has_own_value =
+        after_name.starts_with([':', '=']) && !["", "null", "~"].contains(&after_name[1..].trim());
+
+    let rest = if has_own_value { after_name } else { line };
+    rest.split(move |letter| !is_in_name(letter))
+        .filter(|word| !word.is_empty())
+}
+
+/// Lists those that the Compose files in a folder name.
+pub fn env_files(site: &SiteReader, folder: &Path) -> Vec<EnvFile> {
+    let files = files_in(folder).into_iter();
+    let mut found = Vec::from_iter(files.flat_map(|file| env_files_in(&site.text_of(&file), folder)));
     found.sort();
     found.dedup();
     found
 }
 
+/// Lists the Compose files in a folder.
+pub fn files_in(folder: &Path) -> Vec<PathBuf> {
+    children(&folder.join("."))
+        .filter(|file| is_compose_file(file))
+        .collect()
+}
+
+fn env_files_in(text: &str, folder: &Path) -> Vec<EnvFile> {
+    let project = parse_yaml_as_text(text.as_bytes()).unwrap_or(Value::Null);
+    let services = member(&project, "services").into_iter().flat_map(members);
+    let settings = services.filter_map(|(_, service)| member(service, "env_file"));
+    settings.flat_map(|setting| entries(setting, folder)).collect()
+}
+
+fn is_yaml(file: &Path) -> bool {
+    file.extension()
+        .is_some_and(|extension| extension == "yaml" || extension == "yml")
+}
+
 fn is_compose_file(file: &Path) -> bool {
     let name = file.file_name().unwrap_or_default().to_string_lossy();
-    let is_yaml = file
-        .extension()
-        .is_some_and(|extension| extension == "yaml" || extension == "yml");
-    is_yaml && name.trim_start_matches("docker-").starts_with("compose")
+    is_yaml(file) && name.trim_start_matches("docker-").starts_with("compose")
 }
 
 fn members(value: &Value) -> &[(String, Value)] {

@@ -1,9 +1,11 @@
 //! An application's directory: its copies, its dotenv files and their reader, and the record of its move.
 
 pub mod compose;
+pub mod containers;
 mod destination;
 mod named;
 mod outranking;
+pub mod printing;
 mod sources;
 
 mod layout;

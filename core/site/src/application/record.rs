@@ -134,6 +134,12 @@ impl Site {
         }
     }
 
+    /// Returns the stored `APP_ENV` if the web server gives it to Laravel, which has loaded another file for that.
+    pub fn app_env_from_outside<'a>(&self, stored: Option<&'a String>) -> Option<&'a String> {
+        let has_own_file = |app_env: &&String| self.files.contains(&format!(".env.{app_env}"));
+        stored.filter(|app_env| self.framework == Framework::Laravel && has_own_file(app_env))
+    }
+
     /// Returns whether a real path lies in its folders.
     pub fn contains(&self, real: &Path) -> bool {
         let mut linked = self.directories.iter().map(|directory| fixed_part(directory));
@@ -146,8 +152,11 @@ impl Site {
         if self.contains(&route.real) || self.real_files.contains(&route.real) {
             return Ok(route);
         }
-        let real = route.real.display();
-        Err(io::Error::other(format!("it leads to {real}, outside the site")))
+        Err(io::Error::other(if route.real == path {
+            "it lies outside the site".into()
+        } else {
+            format!("it leads to {}, outside the site", route.real.display())
+        }))
     }
 
     /// Asks for the cache of `cache-config` in one copy, unless that has been done.

@@ -6,23 +6,26 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use cfgstore_client::environment::Name;
-use cfgstore_client::{Client, Error, ErrorKind, Options, cause, shell_word};
+use cfgstore_client::{Client, Error, ErrorKind, Options, cause};
 use cfgstore_import::Reader;
 use cfgstore_join::pb::UsageFinding;
-use cfgstore_links::deployment::{children, live_first};
+use cfgstore_links::deployment::children;
 use cfgstore_links::dotenv::{self, ReadText};
-use cfgstore_links::file::readable_links;
-use cfgstore_links::frameworks::laravel::CONFIG_CACHE;
 use cfgstore_links::resolve::Exit;
-use cfgstore_links::{KEEP_CONFIG_CACHE, Link, Links, describe_unlisted_tools};
+use cfgstore_links::{KEEP_CONFIG_CACHE, describe_unlisted_tools};
 
-use super::files::{Dotenv, SiteFiles, Spared};
+use super::containers::Needs;
+use super::files::{Dotenv, SiteFiles, Spared, WHERE_VALUES_ARE};
 use super::known::Known;
-use crate::access::{SiteReader, writer};
-use crate::application::{Site, compose};
-use crate::link::exit_of;
-use crate::link::{Finding, HostUsage, any_of, named_users, obstacles_of, running, try_as_programs};
-use crate::php::{Obstacle, Php, jobs};
+use super::site::MovedSite;
+use crate::access::{Launcher, SiteReader, writer};
+use crate::application::compose;
+use crate::application::containers::containers;
+use crate::link::{
+    Finding, HostServers, HostUsage, SeenRequest, Serving, any_of, covers_only_target, exit_of, named_users,
+    running, try_as_programs,
+};
+use crate::php::{Obstacle, jobs};
 
 /// A shorter secret, such as `root`, is a part of other text by chance.
 const MIN_SEARCHED_BYTES: usize = 8;
@@ -38,7 +41,16 @@ pub enum CleanFinding {
         directory: PathBuf,
         obstacle: Obstacle,
     },
+    /// A PHP that ignores links, and that does not count for this site.
+    OtherPhp(Obstacle),
     Link(Finding),
+    KeptCache(PathBuf),
+    /// Requests load it, although the link does not keep it.
+    OwnCache(PathBuf),
+    ComposeReferences {
+        files: Vec<PathBuf>,
+        names: Vec<String>,
+    },
     /// With another reader than Compose's, the Compose file may serve only developers.
     EnvFile {
         file: PathBuf,
@@ -58,59 +70,13 @@ pub struct Dependants {
     pub warnings: Vec<CleanFinding>,
 }
 
-/// A site that `env setup` has linked.
-pub struct MovedSite {
-    pub record: Site,
-    pub environment: Name,
-    /// All links of this host.
-    pub all: Links,
-    /// There is at least one.
-    links: Vec<Link>,
-}
-
-impl MovedSite {
-    pub fn find(directory: &Path) -> Result<MovedSite, Error> {
-        let all = Links::new(readable_links());
-        let record = Site::find(directory)?;
-        let is_own = |link: &&Link| {
-            record
-                .as_ref()
-                .is_some_and(|site| site.has(link) && link.environment() == site.environment)
-        };
-
-        let links = any_of(all.lines().iter().filter(is_own).cloned());
-        let Some((record, links)) = record.zip(links) else {
-            let hint = format!(
-                "run `sudo cfgctl env setup ENV {}`, which also takes over an existing link",
-                shell_word(directory)
-            );
-            let message = cause!("{} has no link from `env setup`", directory.display());
-            return Err(Error::new(ErrorKind::InvalidArgument, message.hint(hint)));
-        };
-        Ok(MovedSite {
-            environment: record.environment.parse()?,
-            record,
-            all,
-            links,
-        })
-    }
-
-    /// Returns the copies that get their variables from the site's links, the live one first.
-    fn copies(&self) -> Vec<PathBuf> {
-        let is_covered = |copy: &PathBuf| {
-            let place = self.all.covering(&copy.join("index.php"));
-            place.is_some_and(|place| self.links.contains(&place.link))
-        };
-        let all = self.links.iter().flat_map(|link| live_first(&link.directory));
-        all.filter(is_covered).collect()
-    }
-}
-
 /// What would be removed.
 pub struct Cleaning<'a> {
     site: &'a MovedSite,
     reader: SiteReader,
-    programs: Vec<Php>,
+    servers: HostServers,
+    /// Whether a container engine has said what runs on this machine.
+    has_engine: bool,
     known: Known,
     copies: Vec<PathBuf>,
     pub files: Vec<Dotenv>,
@@ -127,8 +93,8 @@ impl<'a> Cleaning<'a> {
         timeout: Duration,
     ) -> Result<Cleaning<'a>, Error> {
         let link = &site.links[0];
-        let programs = Php::all(timeout);
-        let own_programs = programs.iter().filter(|php| php.may_run(link));
+        let servers = HostServers::find(Some(client.options()), timeout);
+        let own_programs = servers.serving(link).programs.into_iter();
         let allowed = Vec::from_iter(own_programs.filter_map(|php| php.settings.get("env_allow").cloned()));
         let known = Known::read(client, &site.environment, &allowed).await?;
 
@@ -146,24 +112,24 @@ impl<'a> Cleaning<'a> {
             let message = cause!("cannot clean {}, because {exit}", link.directory.display());
             return Err(Error::new(ErrorKind::InvalidArgument, message.hint(Exit::ADVICE)));
         }
-        let files = site_files.examine(&copies, &known);
+        let containers = containers(&Launcher::new(timeout));
+        let files = site_files.examine(&copies, &known, containers.as_deref().unwrap_or_default());
 
-        let mut caches = BTreeMap::new();
-        for copy in &copies {
-            if !link.has(KEEP_CONFIG_CACHE)
-                && let Ok(route) = site.record.route_to(&copy.join(CONFIG_CACHE))
-                && route.real.ends_with(CONFIG_CACHE)
-                && site_files.may_change(&route)
-            {
-                caches.insert(route.real, copy.clone());
-            }
+        let mut caches = site_files.unused_caches(&copies, link);
+        if site
+            .links
+            .iter()
+            .any(|link| servers.serving(link).own_cache.is_some())
+        {
+            caches.clear();
         }
 
         Ok(Cleaning {
             contents: new_contents(&files, &site.environment)?,
             site,
             reader,
-            programs,
+            servers,
+            has_engine: containers.is_some(),
             known,
             copies,
             files,
@@ -197,7 +163,7 @@ impl<'a> Cleaning<'a> {
         let shared = self
             .files
             .iter()
-            .filter(|file| matches!(file.spared, Some(Spared::NotOwn)));
+            .filter(|file| matches!(file.spared, Some(Spared::NotOwn | Spared::ForContainer(_))));
         others.extend(shared.map(|file| file.real().to_owned()));
 
         let examine = |file: PathBuf| {
@@ -206,7 +172,33 @@ impl<'a> Cleaning<'a> {
                 file,
             })
         };
-        others.into_iter().filter_map(examine).collect()
+        let mut found = Vec::from_iter(others.into_iter().filter_map(examine));
+        found.extend(self.cache_in_use());
+        found
+    }
+
+    fn cache_in_use(&self) -> Option<CleanFinding> {
+        let link = &self.site.links[0];
+        if link.has(KEEP_CONFIG_CACHE) {
+            let cache = link.config_cache_in(self.copies.first()?)?;
+            return cache.is_file().then_some(CleanFinding::KeptCache(cache));
+        }
+        let mut links = self.site.links.iter();
+        links
+            .find_map(|link| self.servers.serving(link).own_cache)
+            .map(CleanFinding::OwnCache)
+    }
+
+    /// Returns the last request that has got the site's variables.
+    pub fn last_request(&self) -> Option<SeenRequest> {
+        let links = self.site.links.iter();
+        let requests = links.filter_map(|link| self.servers.serving(link).last_request);
+        requests.min_by_key(|request| request.age)
+    }
+
+    /// Returns whether a container engine has said what runs on this machine.
+    pub fn has_engine(&self) -> bool {
+        self.has_engine
     }
 
     /// A site must not make root search another folder by pointing into it.
@@ -252,12 +244,9 @@ impl<'a> Cleaning<'a> {
             let unrecorded = unrecorded.filter(|finding| finding.cause == "unrecorded");
             found.obstacles.extend(unrecorded.map(CleanFinding::Process));
         }
-        for obstacle in obstacles_of(&self.programs, &links[0]) {
-            found.obstacles.push(CleanFinding::WithoutExtension {
-                directory: links[0].directory.clone(),
-                obstacle: obstacle.clone(),
-            });
-        }
+        self.add_servers(&mut found);
+        let only_targets = links.iter().filter_map(|link| covers_only_target(link, all));
+        found.warnings.extend(only_targets.map(CleanFinding::Link));
         for verdict in try_as_programs(links, all, &[], timeout) {
             if verdict.working.is_empty() {
                 found
@@ -270,6 +259,32 @@ impl<'a> Cleaning<'a> {
         found
     }
 
+    /// Finds the PHP programs that may run the site without its link.
+    fn add_servers(&self, found: &mut Dependants) {
+        // A request is noted under the innermost link.
+        let all = self.site.links.iter().map(|link| self.servers.serving(link));
+        let age_of_request = |serving: &Serving<'_>| {
+            serving
+                .last_request
+                .as_ref()
+                .map_or(Duration::MAX, |request| request.age)
+        };
+        let Some(serving) = all.min_by_key(age_of_request) else {
+            return;
+        };
+
+        for obstacle in serving.obstacles.union(&serving.of_other_kinds) {
+            found.obstacles.push(CleanFinding::WithoutExtension {
+                directory: self.site.links[0].directory.clone(),
+                obstacle: (*obstacle).clone(),
+            });
+        }
+        let others = serving.ruled_out.union(&serving.of_other_users);
+        found
+            .warnings
+            .extend(others.map(|obstacle| CleanFinding::OtherPhp((*obstacle).clone())));
+    }
+
     /// Finds the containers and jobs that read a file without PHP.
     fn add_other_readers(&self, found: &mut Dependants) {
         let env_files = Vec::from_iter(
@@ -279,7 +294,11 @@ impl<'a> Cleaning<'a> {
         );
         let is_read_by_compose = self.site.record.reader() == Some(Reader::Compose);
 
-        for file in self.contents.keys().map(|position| self.files[*position].real()) {
+        for dotenv in self.contents.keys().map(|position| &self.files[*position]) {
+            let file = dotenv.real();
+            if !self.has_engine {
+                found.warnings.extend(self.compose_references(dotenv));
+            }
             if env_files.iter().any(|env_file| env_file.path == file) {
                 let list = if is_read_by_compose {
                     &mut found.obstacles
@@ -291,7 +310,7 @@ impl<'a> Cleaning<'a> {
                     is_read_by_compose,
                 });
             }
-            for job in jobs::naming(file) {
+            for job in jobs::naming(file, &self.reader) {
                 found.warnings.push(CleanFinding::Job {
                     job,
                     file: file.into(),
@@ -299,6 +318,18 @@ impl<'a> Cleaning<'a> {
                 });
             }
         }
+    }
+
+    /// Without an engine, nobody knows whether a Compose file in the site is in use here.
+    fn compose_references(&self, dotenv: &Dotenv) -> Option<CleanFinding> {
+        self.copies.iter().find_map(|copy| {
+            let needs = Needs::guessed(dotenv.real(), copy, &self.reader);
+            let names = dotenv.removed().into_iter().filter(|name| needs.has(name));
+            Some(CleanFinding::ComposeReferences {
+                names: any_of(names.map(String::from))?,
+                files: compose::files_in(copy),
+            })
+        })
     }
 
     /// Finds the tools of the live copy that the link leaves on the files.
@@ -325,7 +356,7 @@ impl<'a> Cleaning<'a> {
 }
 
 fn new_contents(files: &[Dotenv], environment: &Name) -> Result<BTreeMap<usize, Vec<u8>>, Error> {
-    let comment = format!("The other values are in cfgstore. See them with: cfgctl env list {environment}");
+    let comment = format!("{WHERE_VALUES_ARE} See them with: cfgctl env list {environment}");
     let spared = files.iter().filter(|file| file.spared.is_some());
     let defaults = spared
         .flat_map(|file| file.names.keys().map(String::as_str))

@@ -2,20 +2,26 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use cfgstore_documents::{Dialect, Format, Piece, Value, env_entries, env_without};
 use cfgstore_import::{APP_ENV, DUMP, MAX_FILE_BYTES, Reader, Seen};
-use cfgstore_links::Links;
 use cfgstore_links::deployment::fixed_part;
 use cfgstore_links::dotenv::MOVED;
 use cfgstore_links::frameworks::{Framework, codeigniter, laravel, symfony, wordpress};
 use cfgstore_links::resolve::Route;
+use cfgstore_links::{KEEP_CONFIG_CACHE, Link, Links};
 
+use super::containers::Needs;
 use super::git::{Tracking, tracking};
 use super::known::Known;
 use crate::access::{Account, SiteFile, SiteReader, is_in_other_site, owner_of, target_of};
+use crate::application::containers::Container;
 use crate::application::{Site, values_from};
+
+/// The start of the comment that a cleaned file gets.
+pub(super) const WHERE_VALUES_ARE: &str = "The other values are in cfgstore.";
 
 /// Why the lines of a name stay. They are listed in this order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -25,6 +31,7 @@ pub enum Kept {
     /// A remaining line refers to it.
     Referred,
     ForBuild,
+    ForCompose,
     Unstored,
     UnknownValue,
 }
@@ -32,7 +39,10 @@ pub enum Kept {
 impl Kept {
     /// Returns whether such a line is more than an outranked default.
     fn has_effect(self) -> bool {
-        matches!(self, Kept::Unstored | Kept::ForBuild | Kept::Referred)
+        matches!(
+            self,
+            Kept::Unstored | Kept::ForBuild | Kept::ForCompose | Kept::Referred
+        )
     }
 }
 
@@ -45,6 +55,8 @@ pub enum Spared {
     MayBeTracked,
     /// The site only points at it, and others may need it.
     NotOwn,
+    /// This container reads it.
+    ForContainer(String),
 }
 
 pub struct Dotenv {
@@ -70,7 +82,7 @@ pub(super) struct SiteFiles<'a> {
 
 impl SiteFiles<'_> {
     /// Returns the files of all copies, each once.
-    pub fn examine(&self, copies: &[PathBuf], known: &Known) -> Vec<Dotenv> {
+    pub fn examine(&self, copies: &[PathBuf], known: &Known, containers: &[Container]) -> Vec<Dotenv> {
         let site = self.site;
         let dump = (site.framework == Framework::Symfony).then_some(DUMP);
         let mut all: Vec<Dotenv> = Vec::new();
@@ -80,24 +92,20 @@ impl SiteFiles<'_> {
                 .unwrap_or_default();
             for name in site.files.iter().map(String::as_str).chain(dump) {
                 let path = copy.join(name);
-                if path
-                    .metadata()
-                    .is_err_and(|error| error.kind() == ErrorKind::NotFound)
-                {
-                    continue;
-                }
                 let real = target_of(&path).unwrap_or_else(|| path.clone());
                 if all.iter().any(|file| file.real() == real) {
                     continue;
                 }
+                let Some(mut file) = self.open(copy, name) else {
+                    continue;
+                };
 
-                let mut file = Dotenv::unread(real, (name != DUMP).then(|| Reader::dialect(site.reader())));
-                let is_default =
-                    site.framework == Framework::Symfony && symfony::is_committed(name) && !path.is_symlink();
-                file.spared = self
-                    .read(&mut file, &path, is_default)
-                    .unwrap_or_else(|error| Some(Spared::Unreadable(error)));
-                file.judge(known, |variable| {
+                let needs = Needs::of(&real, containers, site, self.reader);
+                // `clean` refuses for the files that it knows to be Compose's.
+                if file.spared.is_none() && site.reader() != Some(Reader::Compose) {
+                    file.spared = needs.reader.clone().map(Spared::ForContainer);
+                }
+                file.judge(known, &needs, |variable| {
                     let seen = values
                         .get(variable)
                         .filter(|seen| path.ends_with(&seen.line.source));
@@ -109,6 +117,41 @@ impl SiteFiles<'_> {
 
         keep_targets(&mut all);
         all
+    }
+
+    /// Reads one file of a copy, unless it is missing.
+    pub fn open(&self, copy: &Path, name: &str) -> Option<Dotenv> {
+        let path = copy.join(name);
+        if path
+            .metadata()
+            .is_err_and(|error| error.kind() == ErrorKind::NotFound)
+        {
+            return None;
+        }
+
+        let real = target_of(&path).unwrap_or_else(|| path.clone());
+        let mut file = Dotenv::unread(real, (name != DUMP).then(|| dialect_of(self.site)));
+        let is_default =
+            self.site.framework == Framework::Symfony && symfony::is_committed(name) && !path.is_symlink();
+        file.spared = self
+            .read(&mut file, &path, is_default)
+            .unwrap_or_else(|error| Some(Spared::Unreadable(error)));
+        Some(file)
+    }
+
+    /// Returns Laravel's caches that a link leaves unused, by their real paths, each with its copy.
+    pub fn unused_caches(&self, copies: &[PathBuf], link: &Link) -> BTreeMap<PathBuf, PathBuf> {
+        let mut caches = BTreeMap::new();
+        for copy in copies {
+            if !link.has(KEEP_CONFIG_CACHE)
+                && let Ok(route) = self.site.route_to(&copy.join(laravel::CONFIG_CACHE))
+                && route.real.ends_with(laravel::CONFIG_CACHE)
+                && self.may_change(&route)
+            {
+                caches.insert(route.real, copy.clone());
+            }
+        }
+        caches
     }
 
     /// Fills in a file's content, and says whether it must stay.
@@ -133,7 +176,7 @@ impl SiteFiles<'_> {
     }
 
     /// A site may point at any file that it can read, such as the `.env` of a careless neighbour. Root must not empty that.
-    pub fn may_change(&self, route: &Route) -> bool {
+    fn may_change(&self, route: &Route) -> bool {
         let real = &route.real;
         if self.site.contains(real) {
             return !self.is_of_inner_site(real);
@@ -155,6 +198,31 @@ impl SiteFiles<'_> {
                 && self.site.contains(&fixed_part(&place.link.directory))
         })
     }
+}
+
+pub(super) fn dialect_of(site: &Site) -> Dialect {
+    Reader::dialect(site.reader())
+}
+
+/// Returns whether `clean` has written a comment.
+pub(super) fn is_our_comment(line: &str) -> bool {
+    line.contains(WHERE_VALUES_ARE) || line.contains(MOVED)
+}
+
+/// Returns the content of Symfony's dump.
+pub(super) fn dump_of(
+    comment: Option<&str>,
+    variables: impl IntoIterator<Item = (String, String)>,
+) -> String {
+    let quoted = |text: &str| text.replace('\\', r"\\").replace('\'', r"\'");
+    let line = |(name, value): (String, String)| format!("  '{}' => '{}',\n", quoted(&name), quoted(&value));
+    let lines = String::from_iter(variables.into_iter().map(line));
+
+    let comment = comment.map(|comment| format!("// {comment}\n\n"));
+    format!(
+        "<?php\n\n{}return array (\n{lines});\n",
+        comment.unwrap_or_default()
+    )
 }
 
 /// A line that still has an effect needs those that it refers to, in any of the files.
@@ -194,6 +262,26 @@ impl Dotenv {
         &self.content.real
     }
 
+    pub(super) fn check_readable(&self) -> io::Result<()> {
+        match &self.spared {
+            Some(Spared::Unreadable(error)) => Err(io::Error::other(error.to_string())),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns whether every user can read it.
+    pub(super) fn is_public(&self) -> bool {
+        Account::nobody().can_read(self.real()).unwrap_or_else(|| {
+            self.real()
+                .metadata()
+                .is_ok_and(|found| found.mode() & 0o004 != 0)
+        })
+    }
+
+    pub(super) fn count_lines_of(&self, wanted: &str) -> usize {
+        self.lines.iter().filter(|(name, _)| name == wanted).count()
+    }
+
     /// Returns the names whose lines go.
     pub fn removed(&self) -> Vec<&str> {
         if self.spared.is_some() {
@@ -222,7 +310,7 @@ impl Dotenv {
             .collect())
     }
 
-    fn dumped(&self) -> Option<Vec<(String, String)>> {
+    pub(super) fn dumped(&self) -> Option<Vec<(String, String)>> {
         let Value::Object(members) = Format::Php.parse(&self.content.bytes).ok()? else {
             return None;
         };
@@ -234,7 +322,7 @@ impl Dotenv {
     }
 
     /// `seen` returns the value of a name, if the application has it from this file.
-    fn judge(&mut self, known: &Known, seen: impl Fn(&str) -> Option<String>) {
+    fn judge(&mut self, known: &Known, needs: &Needs, seen: impl Fn(&str) -> Option<String>) {
         for (name, pieces) in &self.lines {
             let has_references = pieces.iter().any(|piece| matches!(piece, Piece::Reference(..)));
             let resolved = if has_references { seen(name) } else { None };
@@ -243,6 +331,8 @@ impl Dotenv {
                 Some(Kept::Unstored)
             } else if laravel::is_for_build(name) {
                 Some(Kept::ForBuild)
+            } else if needs.has(name) {
+                Some(Kept::ForCompose)
             } else if [APP_ENV, codeigniter::APP_ENV, wordpress::APP_ENV].contains(&name.as_str()) {
                 Some(Kept::AppEnv)
             } else if name == "DB_CONNECTION" {
@@ -294,15 +384,7 @@ impl Dotenv {
     }
 
     fn cleaned_dump(&self, comment: &str, is_removed: impl Fn(&str) -> bool) -> String {
-        let quoted = |text: &str| text.replace('\\', r"\\").replace('\'', r"\'");
-        let kept = self
-            .dumped()
-            .into_iter()
-            .flatten()
-            .filter(|(name, _)| !is_removed(name));
-        let lines = String::from_iter(
-            kept.map(|(name, value)| format!("  '{}' => '{}',\n", quoted(&name), quoted(&value))),
-        );
-        format!("<?php\n\n// {comment}\n\nreturn array (\n{lines});\n")
+        let dumped = self.dumped().into_iter().flatten();
+        dump_of(Some(comment), dumped.filter(|(name, _)| !is_removed(name)))
     }
 }

@@ -5,15 +5,29 @@ use std::path::Path;
 use std::time::Duration;
 
 use cfgstore_check::is_recent;
+use cfgstore_client::Selection;
+use cfgstore_client::host::Subject;
 use cfgstore_links::{KEEP_CONFIG_CACHE, Link, Links, describe_unlisted_tools, document_roots, dotenv, file};
 use cfgstore_os::{User, effective_user_id};
 
 use super::finding::{Finding, Verdict, add_new, any_of};
-use super::folders::{inner_applications, live, live_laravel};
+use super::folders::{inner_applications, live, live_laravel, real_folders};
 use super::trial::{Gets, Outcome, ProbeRequest, Trial, Tried};
 use super::users::{named_users, owner};
 use crate::access::{Account, Launcher, SiteReader};
+use crate::host_server::expected_place;
 use crate::php::{HostPhp, Obstacle, Pool, Program, Scope, Server, is_for_host, knows_new_options, probe};
+
+/// Up to this many pools with equal settings are tried one by one. Of more, the first stands for all.
+const MAX_EQUAL_POOLS: usize = 3;
+
+/// How far a check goes.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Depth {
+    /// It only reads settings and files, because the link's users have no access to the store yet.
+    Settings,
+    Probes,
+}
 
 /// Tries some of `all` links as the host's PHP programs, or as the named pools, and returns a verdict for each.
 pub(crate) fn try_as_programs(
@@ -22,18 +36,26 @@ pub(crate) fn try_as_programs(
     pools: &[String],
     timeout: Duration,
 ) -> Vec<Verdict> {
+    check_links(links, all, pools, Depth::Probes, timeout)
+}
+
+pub(super) fn check_links(
+    links: &[Link],
+    all: &Links,
+    pools: &[String],
+    depth: Depth,
+    timeout: Duration,
+) -> Vec<Verdict> {
     let scope = Scope {
         command_line: true,
         servers: is_for_host() || !pools.is_empty(),
     };
     let php = HostPhp::examine(scope, &Launcher::new(timeout));
-    let mut verdicts = LinkCheck::new(&php, pools, true).try_links(links, all, timeout);
+    let mut verdicts = LinkCheck::new(&php, pools, true).try_links(links, all, depth, timeout);
 
-    let is_unknown = |name: &&String| !php.servers.iter().any(|server| server.pools.contains_key(*name));
     for verdict in &mut verdicts {
-        verdict
-            .failing
-            .extend(pools.iter().filter(is_unknown).cloned().map(Finding::UnknownPool));
+        let unknown = pools.iter().filter(|wanted| !php.has_pool(wanted));
+        verdict.failing.extend(unknown.cloned().map(Finding::UnknownPool));
         verdict.pool_users = php.pool_users();
     }
     verdicts
@@ -45,6 +67,8 @@ pub(super) struct LinkCheck<'a> {
     servers: Vec<RunningServer<'a>>,
     /// Why each FrankenPHP ignores links, with its user.
     frankenphp: Vec<(Obstacle, Option<u32>)>,
+    /// For each of the host's programs, the position of the first one that would give the same answers.
+    first_equal: Vec<usize>,
     /// Those of `--pool`.
     named_pools: &'a [String],
     /// Whether a command is about to rely on the link. `doctor` is more lenient.
@@ -57,6 +81,23 @@ struct RunningServer<'a> {
     lacks_new_options: bool,
     /// The users of its workers, if its pools are unknown.
     users: BTreeSet<u32>,
+}
+
+/// The position of its server, its name and a pool.
+type PoolOf<'a> = (usize, &'a String, &'a Pool);
+
+/// The servers that count for one link.
+struct Choice<'a> {
+    users: BTreeSet<u32>,
+    pools: Vec<PoolOf<'a>>,
+    /// Whether nobody has chosen pools, so that servers without pools count too.
+    is_open: bool,
+}
+
+impl Choice<'_> {
+    fn admits_server_of(&self, user: u32) -> bool {
+        self.is_open && (self.users.is_empty() || self.users.contains(&user))
+    }
 }
 
 /// A program to try: one of [`HostPhp::programs`] by its index, or the command line as another user.
@@ -87,37 +128,47 @@ impl<'a> LinkCheck<'a> {
             php,
             servers: php.servers.iter().map(examine).collect(),
             frankenphp: HostPhp::frankenphp().iter().filter_map(of_frankenphp).collect(),
+            first_equal: first_equal_of(&php.programs),
             named_pools,
             is_new,
         }
     }
 
-    pub fn try_links(&self, links: &[Link], all: &Links, timeout: Duration) -> Vec<Verdict> {
-        let judge = |(link, answers): (&Link, Vec<Answer>)| {
+    pub fn try_links(&self, links: &[Link], all: &Links, depth: Depth, timeout: Duration) -> Vec<Verdict> {
+        let choices = Vec::from_iter(links.iter().map(|link| self.choice_for(link)));
+        let mut answers = Vec::from_iter(links.iter().map(|_| Vec::new()));
+        if depth == Depth::Probes {
+            self.ask_programs(links, &choices, timeout, &mut answers);
+        }
+
+        let judge = |((link, choice), answers): ((&Link, &Choice<'_>), Vec<Answer>)| {
             let mut verdict = Verdict::default();
-            self.examine_servers(link, &mut verdict);
+            self.examine_servers(link, choice, &mut verdict);
             examine_application(link, all, &mut verdict);
             self.examine_command_line(link, &mut verdict);
             self.add_answers(link, answers, &mut verdict);
             verdict
         };
-        links
-            .iter()
-            .zip(self.ask_programs(links, timeout))
-            .map(judge)
-            .collect()
+        links.iter().zip(&choices).zip(answers).map(judge).collect()
     }
 
-    /// Starts one probe for each program, which tries all its links. Returns the answers for each link.
-    fn ask_programs(&self, links: &[Link], timeout: Duration) -> Vec<Vec<Answer>> {
-        let mut links_of = BTreeMap::<Candidate, Vec<usize>>::new();
-        for (position, link) in links.iter().enumerate() {
-            for candidate in self.candidates_for(link) {
-                links_of.entry(candidate).or_default().push(position);
+    /// Starts one probe for each program, which tries all its links. Adds the `answers` for each link.
+    fn ask_programs(
+        &self,
+        links: &[Link],
+        choices: &[Choice<'_>],
+        timeout: Duration,
+        answers: &mut [Vec<Answer>],
+    ) {
+        // Each link by its position, with the number of further pools for which the candidate stands.
+        let mut links_of = BTreeMap::<Candidate, Vec<(usize, usize)>>::new();
+        for (position, (link, choice)) in links.iter().zip(choices).enumerate() {
+            for (candidate, further) in self.candidates_for(link, choice) {
+                links_of.entry(candidate).or_default().push((position, further));
             }
         }
 
-        let trial = |position: &usize| Trial {
+        let trial = |(position, _): &(usize, usize)| Trial {
             line: links[*position].line(),
             file: file::path().display().to_string(),
             is_new: self.is_new,
@@ -133,52 +184,91 @@ impl<'a> LinkCheck<'a> {
         }
 
         let replies = probe::ask_all::<_, Vec<Option<Tried>>>(&requests, timeout);
-        let mut answers = Vec::from_iter(links.iter().map(|_| Vec::new()));
         for ((request, own), reply) in requests.iter().zip(positions).zip(replies) {
             let mut results = reply.unwrap_or_default().into_iter();
-            for position in own {
-                answers[position].push((request.program.clone(), results.next().flatten()));
+            for (position, further) in own {
+                let mut program = request.program.clone();
+                if further > 0 {
+                    program.name += &format!(", like {further} more with its settings,");
+                }
+                answers[position].push((program, results.next().flatten()));
             }
         }
-        answers
     }
 
-    /// Returns whether a server whose workers have this user may serve a link with these `users`.
-    fn may_serve(&self, user: Option<u32>, users: &BTreeSet<u32>) -> bool {
-        self.named_pools.is_empty()
-            && is_for_host()
-            && (users.is_empty() || user.is_none_or(|user| users.contains(&user)))
-    }
-
-    fn pools_for(&self, server: &'a Server, users: &BTreeSet<u32>) -> Vec<(&'a String, &'a Pool)> {
-        let is_named = |name: &String| self.named_pools.contains(name) && self.php.is_meant(name, server);
-        let pools = server.pools.iter();
-        pools
-            .filter(|(name, pool)| is_named(name) || self.may_serve(pool.user(), users))
-            .collect()
-    }
-
-    fn candidates_for(&self, link: &Link) -> BTreeSet<Candidate> {
+    /// The pools of `--pool` outrank those that the link records, which count as long as one of them runs.
+    fn choice_for(&self, link: &Link) -> Choice<'a> {
         let users = named_users(link);
-        let mut candidates = BTreeSet::new();
-        candidates.extend(self.command_line().map(Candidate::Program));
+        let has_user = |pool: &Pool| users.is_empty() || pool.user().is_none_or(|user| users.contains(&user));
+        let is_among = |chosen: &[&str], (_, name, pool): &PoolOf<'_>| {
+            chosen.iter().any(|wanted| self.php.is_meant(wanted, name, pool))
+        };
 
-        let mut other_users = users.clone();
-        other_users.extend(owner(link));
-        for running in &self.servers {
-            for (name, _) in self.pools_for(running.server, &users) {
-                candidates.extend(self.program_of_pool(running.server, name).map(Candidate::Program));
-            }
-            other_users.extend(
-                running
-                    .users
-                    .iter()
-                    .filter(|user| self.may_serve(Some(**user), &users)),
-            );
+        let mut pools = Vec::new();
+        for (position, running) in self.servers.iter().enumerate() {
+            let server: &'a Server = running.server;
+            pools.extend(server.pools.iter().map(|(name, pool)| (position, name, pool)));
         }
 
+        let named = Vec::from_iter(self.named_pools.iter().map(String::as_str));
+        let recorded = Vec::from_iter(link.pools());
+        let folders = real_folders(link);
+        let mut is_open = false;
+        if !named.is_empty() {
+            pools.retain(|pool| is_among(&named, pool));
+        } else {
+            pools.retain(|(_, _, pool)| is_for_host() && has_user(pool));
+            if pools.iter().any(|pool| is_among(&recorded, pool)) {
+                pools.retain(|pool| is_among(&recorded, pool));
+            } else {
+                is_open = is_for_host();
+                if pools.iter().any(|(_, _, pool)| pool.can_reach(&folders)) {
+                    pools.retain(|(_, _, pool)| pool.can_reach(&folders));
+                }
+            }
+        }
+        Choice {
+            users,
+            pools,
+            is_open,
+        }
+    }
+
+    /// Returns the programs to try, each with the number of further pools for which it stands.
+    fn candidates_for(&self, link: &Link, choice: &Choice<'_>) -> BTreeMap<Candidate, usize> {
+        let mut candidates = BTreeMap::new();
+        candidates.extend(
+            self.command_line()
+                .map(|position| (Candidate::Program(position), 0)),
+        );
+
+        let mut equal_pools = BTreeMap::<usize, Vec<usize>>::new();
+        for (server, name, _) in &choice.pools {
+            if let Some(position) = self.program_of_pool(self.servers[*server].server, name) {
+                equal_pools
+                    .entry(self.first_equal[position])
+                    .or_default()
+                    .push(position);
+            }
+        }
+        for positions in equal_pools.into_values() {
+            if positions.len() > MAX_EQUAL_POOLS {
+                candidates.insert(Candidate::Program(positions[0]), positions.len() - 1);
+            } else {
+                candidates.extend(
+                    positions
+                        .into_iter()
+                        .map(|position| (Candidate::Program(position), 0)),
+                );
+            }
+        }
+
+        let mut other_users = choice.users.clone();
+        other_users.extend(owner(link));
+        let of_servers = self.servers.iter().flat_map(|running| &running.users);
+        other_users.extend(of_servers.filter(|user| choice.admits_server_of(**user)));
         other_users.remove(&0);
-        candidates.extend(other_users.into_iter().map(Candidate::PhpAs));
+        candidates.extend(other_users.into_iter().map(|user| (Candidate::PhpAs(user), 0)));
         candidates
     }
 
@@ -210,19 +300,22 @@ impl<'a> LinkCheck<'a> {
         Some(program)
     }
 
-    fn examine_servers(&self, link: &Link, verdict: &mut Verdict) {
-        let users = named_users(link);
+    fn examine_servers(&self, link: &Link, choice: &Choice<'_>, verdict: &mut Verdict) {
+        let users = &choice.users;
         let mut is_served = false;
-        for running in &self.servers {
-            let pools = self.pools_for(running.server, &users);
-            if !pools.is_empty()
-                || running
-                    .users
-                    .iter()
-                    .any(|user| self.may_serve(Some(*user), &users))
-            {
+        for (position, running) in self.servers.iter().enumerate() {
+            let own = choice.pools.iter().filter(|(server, _, _)| *server == position);
+            let pools = Vec::from_iter(own.map(|(_, name, pool)| (*name, *pool)));
+            if !pools.is_empty() || running.users.iter().any(|user| choice.admits_server_of(*user)) {
                 is_served = true;
                 self.examine_server(running, &pools, !users.is_empty(), verdict);
+            }
+
+            if self.is_new && choice.pools.len() > 1 && running.obstacle.is_none() {
+                let describe = |(name, pool): &(&String, &Pool)| {
+                    (running.server.title_of(name), self.php.word_for(name, pool))
+                };
+                verdict.pool_choices.extend(pools.iter().map(describe));
             }
         }
 
@@ -381,6 +474,50 @@ impl<'a> LinkCheck<'a> {
             }
         }
     }
+}
+
+/// Returns [`LinkCheck::first_equal`]. Otherwise the work would grow with the square of the sites of one user.
+fn first_equal_of(programs: &[Program]) -> Vec<usize> {
+    let usual_store = Program::in_this_shell("php").options(Selection::of_host()).ok();
+    let paths = usual_store
+        .as_ref()
+        .and_then(expected_place)
+        .map(|(paths, _socket)| paths);
+
+    // Only an access rule can tell two pools of one user apart.
+    let likeness = |program: &Program| {
+        let (name, account) = (program.pool.clone()?, program.account.as_ref()?);
+        let subject = Subject::Pool {
+            name,
+            uid: account.uid,
+        };
+        let has_own_store = ["data_dir", "endpoints"]
+            .iter()
+            .any(|name| program.setting(name).is_some());
+        if has_own_store || paths.as_ref()?.rule_link(&subject).is_symlink() {
+            return None;
+        }
+        let settings = Vec::from_iter(
+            program
+                .settings
+                .iter()
+                .map(|(name, setting)| (name.clone(), setting.value.clone())),
+        );
+        Some((
+            program.master,
+            account.uid,
+            account.gid,
+            settings,
+            program.environment.clone(),
+        ))
+    };
+
+    let mut first = BTreeMap::new();
+    let position_of = |(position, program)| match likeness(program) {
+        Some(likeness) => *first.entry(likeness).or_insert(position),
+        None => position,
+    };
+    programs.iter().enumerate().map(position_of).collect()
 }
 
 fn examine_application(link: &Link, all: &Links, verdict: &mut Verdict) {

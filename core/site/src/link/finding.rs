@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use cfgstore_client::Error;
-use cfgstore_import::Reader;
 use cfgstore_links::resolve::Exit;
 use serde::{Deserialize, Serialize};
 
@@ -88,7 +87,12 @@ pub enum Finding {
         folders: Vec<PathBuf>,
         symlink: PathBuf,
     },
-    CoversOnlyTarget(PathBuf),
+    CoversOnlyTarget {
+        symlink: PathBuf,
+        environment: String,
+        /// It would cover the folders beside the target. `None` if those may be other sites.
+        pattern: Option<PathBuf>,
+    },
     /// Several directories of one command. `other` is one whose files differ, unless only their links do.
     DifferentSites {
         other: Option<PathBuf>,
@@ -196,7 +200,8 @@ pub enum Finding {
         copy: PathBuf,
         environment: String,
         names: Vec<String>,
-        leaving: Option<Leaving>,
+        /// The directory to unlink. `None` if the application is not known to load any file.
+        directory: Option<PathBuf>,
     },
     CannotReadFile {
         programs: Vec<String>,
@@ -237,43 +242,6 @@ pub enum Deletion {
     NotStored,
 }
 
-/// How the stored values get back into an application's files.
-#[derive(Clone, PartialEq)]
-pub enum Leaving {
-    Append(Appending),
-    CreateAndAppend(Appending),
-    /// In CodeIgniter, the first line for a name wins.
-    ReplaceLines(Appending),
-    Symfony {
-        appending: Appending,
-        is_new: bool,
-        dumps: Vec<(PathBuf, Writer)>,
-    },
-}
-
-#[derive(Clone, PartialEq)]
-pub struct Appending {
-    /// The path below the application.
-    pub name: String,
-    pub file: PathBuf,
-    pub reader: Option<Reader>,
-    pub writer: Writer,
-    /// Its owner may not write to it.
-    pub is_read_only: bool,
-    /// A private file, whose owner and mode this one must get first.
-    pub model: Option<PathBuf>,
-}
-
-/// With whose rights a printed command changes a file. A site can replace it with a symbolic link before that is run.
-#[derive(Clone, PartialEq)]
-pub enum Writer {
-    /// No other user can change the path.
-    Root,
-    User(String),
-    /// No command is safe to print.
-    Nobody,
-}
-
 /// The findings about one link.
 #[derive(Default)]
 pub struct Verdict {
@@ -286,6 +254,8 @@ pub struct Verdict {
     pub ignored: Vec<Finding>,
     /// Whether the store refuses a program.
     pub is_denied: bool,
+    /// If several pools were checked: the names of those without an obstacle, each with its word for `--pool`.
+    pub pool_choices: Vec<(String, String)>,
     /// The users of all running pools.
     pub pool_users: BTreeSet<u32>,
     /// Each program with a dotenv file that it may not read, which matters once the link is gone.
@@ -301,6 +271,9 @@ impl Verdict {
         add_new(&mut self.warnings, other.warnings);
         self.is_denied |= other.is_denied;
         self.pool_users.extend(other.pool_users);
+        if self.pool_choices.is_empty() {
+            self.pool_choices = other.pool_choices;
+        }
     }
 }
 

@@ -22,6 +22,17 @@ pub(super) fn live_laravel(directory: &Path) -> Option<PathBuf> {
     live(directory).filter(|copy| laravel::is_in_use(copy))
 }
 
+/// Returns the folders of a link's scripts, as it names them and as real paths.
+pub(super) fn real_folders(link: &Link) -> Vec<PathBuf> {
+    let named = fixed_part(&link.directory);
+    let real = real_path(&named).ok();
+    [named]
+        .into_iter()
+        .chain(real)
+        .chain(live(&link.directory))
+        .collect()
+}
+
 /// A container's link names no directory, and its working directory is usually the application's.
 pub(super) fn directory_of(link: &Link) -> &Path {
     if link.is_of_everything() {

@@ -11,7 +11,7 @@ use cfgstore_links::site_users::{SiteUser, SiteUsers};
 use cfgstore_links::{Link, Links};
 use cfgstore_os::{User, effective_user_id};
 
-use super::check::LinkCheck;
+use super::check::{Depth, LinkCheck};
 use super::finding::{Finding, Verdict, any_of};
 use super::folders::exit_of;
 use super::running::{RunningCommand, not_following};
@@ -23,7 +23,7 @@ use crate::php::{HostPhp, Program, is_for_host};
 pub enum LinkHealth {
     /// A site's user is meant to fail at its neighbours' links.
     ForOtherUsers,
-    Examined(Verdict),
+    Examined(Box<Verdict>),
 }
 
 /// Returns a result for each line.
@@ -33,7 +33,7 @@ pub fn examine_links(
     commands: &[RunningCommand],
     timeout: Duration,
 ) -> Vec<LinkHealth> {
-    let verdicts = LinkCheck::new(php, &[], false).try_links(all.lines(), all, timeout);
+    let verdicts = LinkCheck::new(php, &[], false).try_links(all.lines(), all, Depth::Probes, timeout);
     let caller = effective_user_id();
 
     let complete = |(link, mut verdict): (&Link, Verdict)| {
@@ -50,7 +50,7 @@ pub fn examine_links(
             .warnings
             .extend(any_of(not_following(commands, link)).map(Finding::NotFollowing));
         verdict.warnings.extend(users_kept_from_files(link, php));
-        LinkHealth::Examined(verdict)
+        LinkHealth::Examined(Box::new(verdict))
     };
     all.lines().iter().zip(verdicts).map(complete).collect()
 }

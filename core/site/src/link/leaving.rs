@@ -1,25 +1,23 @@
-//! Checks that an application gets the same variables without its link, and finds the way there.
+//! Checks that an application gets the same variables without its link.
 
 use std::collections::BTreeSet;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use cfgstore_documents::Dialect;
-use cfgstore_import::{APP_ENV, DUMP, Reader, Seen, Values};
+use cfgstore_import::{APP_ENV, DUMP, Seen, Values};
 use cfgstore_links::deployment::{copies, live_first};
-use cfgstore_links::frameworks::{Framework, cakephp, laravel, symfony};
-use cfgstore_links::resolve::Route;
+use cfgstore_links::frameworks::{Framework, cakephp, laravel};
 use cfgstore_links::{KEEP_CONFIG_CACHE, Link, Links, dotenv};
-use cfgstore_os::User;
 
-use super::finding::{Appending, Finding, Leaving, Verdict, Writer, any_of};
+use super::finding::{Finding, Verdict, any_of};
 use super::folders::exit_of;
-use crate::access::{SiteReader, is_safe_to_use, owner_of};
+use crate::access::SiteReader;
 use crate::application::{Site, Sources, find_files, values_from};
 
 /// A link that is about to be removed.
 pub(super) struct Departure<'a> {
     pub link: &'a Link,
+    /// The directory that the command has named.
+    pub named: &'a Path,
     pub record: Option<&'a Site>,
     pub site: SiteReader,
     pub stored: &'a dotenv::Values,
@@ -84,7 +82,10 @@ impl Departure<'_> {
     }
 
     fn values_of(&self, copy: &Path) -> Option<Values> {
-        values_from(&self.site, copy, None, &self.sources_of(copy))
+        let app_env = self
+            .record
+            .and_then(|record| record.app_env_from_outside(self.stored.get(APP_ENV)));
+        values_from(&self.site, copy, app_env, &self.sources_of(copy))
     }
 
     /// `env clean` has also removed the lines of earlier releases.
@@ -103,61 +104,20 @@ impl Departure<'_> {
             names: any_of(self.stored.keys().filter(is_changed).cloned())?,
             copy: copy.into(),
             environment: self.link.environment().into(),
-            leaving: self.way_back(copy),
+            directory: self.loads_files(copy).then(|| self.named.into()),
         })
     }
 
-    /// Returns `None` if the application is not known to load any file. A new one could then only end up on the web.
-    fn way_back(&self, copy: &Path) -> Option<Leaving> {
-        let framework = self.framework_of(copy);
-        let mut sources = self.sources_of(copy);
-        if let Some(record) = self.record {
-            sources.files.clone_from(&record.files);
-        }
-
-        let found = find_files(&self.site, copy, None, &sources).unwrap_or_default();
-        if framework == Framework::Symfony || Reader::dialect(found.reader) == Dialect::Symfony {
-            return Some(self.way_back_to_symfony(copy, &sources));
-        }
-
-        let mut names = sources.files.iter().map(String::as_str).rev().chain([".env"]);
-        match (names.find(|name| copy.join(name).is_file()), framework) {
-            (None, Framework::Laravel) => Some(Leaving::CreateAndAppend(appending(copy, ".env", &sources))),
-            (None, _) => None,
-            (Some(name), Framework::Codeigniter) => {
-                Some(Leaving::ReplaceLines(appending(copy, name, &sources)))
-            }
-            (Some(name), _) => Some(Leaving::Append(appending(copy, name, &sources))),
-        }
-    }
-
-    fn way_back_to_symfony(&self, copy: &Path, sources: &Sources) -> Leaving {
-        let app_env = self.stored.get(APP_ENV).map_or("prod", String::as_str);
-        let mut name = symfony::LOCAL.to_owned();
-
-        // A deployment usually shares only .env.local, but a committed file may outrank that one.
-        if let [committed, last] = &symfony::own_dotenv(app_env)[..] {
-            let differs = |(name, value): (&String, &String)| {
-                self.stored.get(name).is_some_and(|stored| stored != value)
-            };
-            if copy.join(last).is_file()
-                || dotenv::assignments(&self.site, &copy.join(committed))
-                    .iter()
-                    .any(differs)
-            {
-                name.clone_from(last);
-            }
-        }
-
-        // A rollback, or PHP's cache of real paths, would use the dump of an earlier release.
-        let copies_with_dump = live_first(&self.link.directory).filter(|copy| copy.join(DUMP).is_file());
-        Leaving::Symfony {
-            is_new: !copy.join(&name).is_file(),
-            appending: appending(copy, &name, sources),
-            dumps: copies_with_dump
-                .map(|copy| (copy.join(DUMP), writer_of(&copy)))
-                .collect(),
-        }
+    /// In an unknown application, a new file could only end up on the web.
+    fn loads_files(&self, copy: &Path) -> bool {
+        let has_recorded_files = self.record.is_some_and(|record| !record.files.is_empty());
+        let has_files = || {
+            let found = find_files(&self.site, copy, None, &self.sources_of(copy));
+            !found.is_ok_and(|found| found.files.is_empty())
+        };
+        has_recorded_files
+            || matches!(self.framework_of(copy), Framework::Laravel | Framework::Symfony)
+            || has_files()
     }
 }
 
@@ -172,51 +132,4 @@ fn closed_files(copy: &Path, own: &Values, unreadable: &[(String, String)]) -> V
         Some(Finding::CannotReadFile { programs, file })
     };
     names.into_iter().filter_map(finding).collect()
-}
-
-fn appending(copy: &Path, name: &str, sources: &Sources) -> Appending {
-    let file = copy.join(name);
-    let is_private = |file: &Path| file.metadata().is_ok_and(|found| found.mode() & 0o004 == 0);
-    let mut others = sources.files.iter().map(|other| copy.join(other));
-    let model = if file.is_file() && !is_private(&file) {
-        others.find(|other| is_private(other))
-    } else {
-        None
-    };
-
-    // Once it has the owner of the model, only that user can write to it.
-    let writer = match &model {
-        Some(_) if !is_safe_to_use(&file) => writer_of(model.as_deref().unwrap_or(&file)),
-        _ if file.is_symlink() || file.exists() => writer_of(&file),
-        _ => writer_of(copy),
-    };
-    Appending {
-        name: name.into(),
-        is_read_only: file.metadata().is_ok_and(|found| found.mode() & 0o200 == 0),
-        file,
-        reader: sources.reader,
-        writer,
-        model,
-    }
-}
-
-/// Returns the user whose rights suffice to change a file or folder, and reach no further than its site.
-fn writer_of(path: &Path) -> Writer {
-    if is_safe_to_use(path) {
-        return Writer::Root;
-    }
-    let Ok(route) = Route::to(path) else {
-        return Writer::Nobody;
-    };
-
-    let is_hard_link = route
-        .real
-        .metadata()
-        .is_ok_and(|found| found.is_file() && found.nlink() > 1);
-    match owner_of(&route.real) {
-        Some(owner) if owner != 0 && route.exits().is_empty() && !is_hard_link => {
-            Writer::User(User::name_of(owner))
-        }
-        _ => Writer::Nobody,
-    }
 }

@@ -5,10 +5,11 @@ use std::path::{Path, PathBuf};
 
 use cfgstore_client::{Error, ErrorKind, Message, cause};
 use cfgstore_links::deployment::{Directory, copies, is_same_in_site};
+use cfgstore_links::frameworks::laravel;
 use cfgstore_links::site_users::check_name;
 use cfgstore_links::{
-    CACHE_CONFIG, KEEP_CONFIG_CACHE, Link, Links, NO_CHILDREN, NO_RESTART, SYMLINK, TOOL_PREFIX, USER_PREFIX,
-    WRITER_PREFIX, tools,
+    CACHE_CONFIG, CACHE_FILE_PREFIX, KEEP_CONFIG_CACHE, Link, Links, NO_CHILDREN, NO_RESTART, POOL_PREFIX,
+    SYMLINK, TOOL_PREFIX, USER_PREFIX, WRITER_PREFIX, tools,
 };
 use cfgstore_os::User;
 
@@ -70,7 +71,11 @@ impl NewLines {
             let prefix = if writes { WRITER_PREFIX } else { USER_PREFIX };
             format!("{prefix}{name}")
         });
-        let tools_and_users = Vec::from_iter(tools.chain(users));
+        let pools = pools_of(options, &repeated)
+            .into_iter()
+            .map(|pool| format!("{POOL_PREFIX}{pool}"));
+        let cache_file = cache_file_of(options, &repeated).map(|file| format!("{CACHE_FILE_PREFIX}{file}"));
+        let named_options = Vec::from_iter(tools.chain(users).chain(pools).chain(cache_file));
 
         let line = |Directory { path, is_symlink }| {
             let switches = [
@@ -82,7 +87,7 @@ impl NewLines {
             ];
             let mut words = vec![options.environment.as_str()];
             words.extend(switches.into_iter().flatten());
-            words.extend(tools_and_users.iter().map(String::as_str));
+            words.extend(named_options.iter().map(String::as_str));
             Link {
                 directory: path,
                 target: words.join(" "),
@@ -165,6 +170,23 @@ fn tools_of(options: &LinkOptions, repeated: &[&Link]) -> Result<BTreeSet<String
         names.remove(name.as_str());
     }
     Ok(names.into_iter().map(String::from).collect())
+}
+
+/// A new choice replaces the earlier one. A line must not hold only a part of it.
+fn pools_of<'a>(options: &'a LinkOptions, repeated: &[&'a Link]) -> BTreeSet<&'a str> {
+    if options.pools.is_empty() {
+        repeated.iter().flat_map(|link| link.pools()).collect()
+    } else if options.pools.iter().all(|pool| Link::can_hold(pool)) {
+        options.pools.iter().map(String::as_str).collect()
+    } else {
+        BTreeSet::new()
+    }
+}
+
+fn cache_file_of<'a>(options: &'a LinkOptions, repeated: &[&'a Link]) -> Option<&'a str> {
+    let earlier = repeated.iter().find_map(|link| link.cache_file());
+    let file = options.cache_file.as_deref().or(earlier)?;
+    (options.keep_config_cache && file != laravel::CONFIG_CACHE).then_some(file)
 }
 
 /// Returns the users of a new line, and whether each may change the variables.

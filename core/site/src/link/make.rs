@@ -1,11 +1,12 @@
 //! Checks and writes new links.
 
-use cfgstore_client::{Error, ErrorKind, cause};
+use cfgstore_client::{Error, ErrorKind, cause, shell_word};
+use cfgstore_common::listed;
 use cfgstore_links::{Link, Links};
 use cfgstore_local::environment::Resolved;
 
 use super::admissions::Admissions;
-use super::check::try_as_programs;
+use super::check::{Depth, check_links};
 use super::exposure::Exposure;
 use super::file::LinksFile;
 use super::finding::{Finding, Refused, Verdict, any_of};
@@ -19,8 +20,8 @@ use crate::access::SiteReader;
 use crate::host_server::StoreAccess;
 
 /// The last check of `env setup`, which runs once the link's users have access. That command compares the files itself,
-/// and has its own advice for them.
-pub type Proof<'a> = &'a dyn Fn(&Resolved) -> Result<(), Error>;
+/// and has its own advice for them. It returns other options if the application turns out to need those.
+pub type Proof<'a> = &'a dyn Fn(&Resolved) -> Result<Option<LinkOptions>, Error>;
 
 /// Links that are planned. No other command can change the file meanwhile.
 pub struct NewLinks<'a> {
@@ -51,7 +52,11 @@ impl<'a> NewLinks<'a> {
     }
 
     /// `variables` are those of the environment. Without them, nothing is checked.
-    pub async fn make(self, variables: Option<&Resolved>, proof: Option<Proof<'_>>) -> Result<Made, Refused> {
+    pub async fn make(
+        mut self,
+        variables: Option<&Resolved>,
+        proof: Option<Proof<'_>>,
+    ) -> Result<Made, Refused> {
         let (options, store) = (self.options, self.store);
         let changed = [&self.lines.new[..], &self.lines.replaced].concat();
         let admissions = Admissions::of(store, &changed, !options.removed_users.is_empty()).await?;
@@ -105,7 +110,7 @@ impl<'a> NewLinks<'a> {
     }
 
     async fn admit_and_check(
-        &self,
+        &mut self,
         admissions: Option<&Admissions>,
         variables: Option<&Resolved>,
         proof: Option<Proof<'_>>,
@@ -122,24 +127,56 @@ impl<'a> NewLinks<'a> {
             return Ok(verdict);
         };
 
-        self.examine(variables, proof.is_some(), &mut verdict);
+        let examination = Examination {
+            options: self.options,
+            store: self.store,
+            present: self.file.links(),
+            lines: &self.lines,
+            depth: Depth::Probes,
+        };
+        examination.run(variables, proof.is_some(), &mut verdict);
         if !verdict.failing.is_empty() {
             return Err(refusal(verdict, proof.is_some()));
         }
-        if let Some(proof) = proof {
-            proof(variables)?;
+        if let Some(proof) = proof
+            && let Some(amended) = proof(variables)?
+        {
+            self.lines = NewLines::plan(&amended, &self.file.links())?;
         }
         Ok(verdict)
     }
+}
 
-    fn examine(&self, variables: &Resolved, is_setup: bool, verdict: &mut Verdict) {
-        let lines = &self.lines;
-        let kept = self
-            .file
-            .links()
-            .into_iter()
-            .filter(|link| !lines.replaced.contains(link));
-        let all = Links::new(lines.new.iter().cloned().chain(kept).collect());
+/// Returns what `env setup` would find with these variables, as far as settings and files show it. It changes nothing.
+pub fn foresee(options: &LinkOptions, store: &StoreAccess, variables: &Resolved) -> Result<Verdict, Error> {
+    let present = LinksFile::read()?.lines().to_vec();
+    let examination = Examination {
+        options,
+        store,
+        lines: &NewLines::plan(options, &present)?,
+        present,
+        depth: Depth::Settings,
+    };
+
+    let mut verdict = Verdict::default();
+    examination.run(variables, true, &mut verdict);
+    Ok(verdict)
+}
+
+/// The checks of new lines.
+struct Examination<'a> {
+    options: &'a LinkOptions,
+    store: &'a StoreAccess,
+    present: Vec<Link>,
+    lines: &'a NewLines,
+    depth: Depth,
+}
+
+impl Examination<'_> {
+    fn run(&self, variables: &Resolved, is_setup: bool, verdict: &mut Verdict) {
+        let lines = self.lines;
+        let kept = self.present.iter().filter(|link| !lines.replaced.contains(link));
+        let all = Links::new(lines.new.iter().chain(kept).cloned().collect());
         let site = SiteReader::of_link(&lines.new[0]);
         if lines.new.len() > 1 {
             verdict
@@ -147,7 +184,13 @@ impl<'a> NewLinks<'a> {
                 .extend(neighbours::examine_together(&site, lines, variables));
         }
 
-        let tried = try_as_programs(&lines.new, &all, &self.options.pools, self.store.timeout);
+        let tried = check_links(
+            &lines.new,
+            &all,
+            &self.options.pools,
+            self.depth,
+            self.store.timeout,
+        );
         for (link, mut own) in lines.new.iter().zip(tried) {
             application::examine(&site, link, variables, &mut own);
             if !is_setup {
@@ -221,9 +264,19 @@ fn refusal(verdict: Verdict, is_setup: bool) -> Refused {
     } else {
         "correct that; if it concerns other sites, name this one's pool with --pool, or add --force"
     };
+    let hint = hint.to_owned() + &wording_of_choices(&verdict.pool_choices);
     let message = cause!("nothing was linked, because the application could fail").hint(hint);
     Refused {
         failing: verdict.failing,
         ..Error::new(ErrorKind::InvalidArgument, message).into()
     }
+}
+
+/// Continues a hint that names `--pool`.
+fn wording_of_choices(choices: &[(String, String)]) -> String {
+    if choices.is_empty() {
+        return String::new();
+    }
+    let describe = |(pool, word): &(String, String)| format!("`--pool {}` for {pool}", shell_word(word));
+    format!(". Use {}", listed(choices.iter().map(describe)))
 }

@@ -17,6 +17,7 @@ use crate::access::SiteReader;
 use crate::application::own_values;
 
 const DATABASE_NAMES: [&str; 4] = ["DATABASE_URL", "DB_DATABASE", "DB_NAME", "DB_URL"];
+const DATE_DIGITS: usize = 8;
 
 /// What makes a folder a copy of the application.
 struct Likeness<'a> {
@@ -105,9 +106,42 @@ pub(super) fn examine(
     let is_missed = |folder: &Path| !covers(link, &alone, folder) && likeness.agrees(folder) == Some(true);
     if let Some(folders) = those(&is_missed) {
         verdict.failing.push(Finding::MissedCopies { folders, symlink });
-    } else if link.directory.starts_with(&symlink) && after_switch(&link.directory, &target).is_none() {
-        verdict.warnings.push(Finding::CoversOnlyTarget(symlink));
+    } else {
+        verdict.warnings.extend(covers_only_target(link, all));
     }
+}
+
+/// A deployment runs commands in its next copy before it switches the symbolic link, and those would have no link.
+pub(crate) fn covers_only_target(link: &Link, all: &Links) -> Option<Finding> {
+    let pointer = Pointer::of(&link.directory)?;
+    let target = real_path(&pointer.application()).ok()?;
+    if !link.directory.starts_with(&pointer.symlink) || after_switch(&link.directory, &target).is_some() {
+        return None;
+    }
+
+    let folder_of_copies = real_path(&pointer.symlink).ok()?.parent()?.to_owned();
+    let pattern = PathBuf::from_iter(folder_of_copies.join("*").iter().chain(&pointer.rest));
+    if all.lines().iter().any(|other| other.directory == pattern) {
+        return None;
+    }
+    Some(Finding::CoversOnlyTarget {
+        pattern: (!pointer.symlink.starts_with(&folder_of_copies)).then_some(pattern),
+        symlink: pointer.symlink,
+        environment: link.environment().into(),
+    })
+}
+
+/// Returns whether a folder is named by a date, and lies beside the target of one of the `own` links.
+fn is_dated_release(folder: &Path, own: &[&Link]) -> bool {
+    let name = folder.file_name().unwrap_or_default().to_string_lossy();
+    let mut numbers = name.split(|letter: char| !letter.is_ascii_digit() && letter != '-');
+    let has_date = numbers.any(|number| number.bytes().filter(u8::is_ascii_digit).count() >= DATE_DIGITS);
+
+    let is_beside_target = |link: &&Link| {
+        link.directory.is_symlink()
+            && real_path(&link.directory).is_ok_and(|target| target.parent() == folder.parent())
+    };
+    has_date && own.iter().any(is_beside_target)
 }
 
 /// `link .` in `current` names the present copy by its real path.
@@ -133,9 +167,10 @@ fn foreign_under_pattern(link: &Link, all: &Links, likeness: &Likeness<'_>) -> O
     if !is_pattern(&link.directory) || is_named_for_releases(&fixed_part(&link.directory)) {
         return None;
     }
+    let own = Vec::from_iter(all.lines().iter().filter(|other| other.has_environment_of(link)));
     let covered = copies(&link.directory)
         .into_iter()
-        .filter(|copy| covers(link, all, copy));
+        .filter(|copy| covers(link, all, copy) && !is_dated_release(copy, &own));
     any_of(covered.filter(|copy| likeness.agrees(copy) == Some(false))).map(Finding::PatternCoversForeign)
 }
 
@@ -161,7 +196,9 @@ pub(super) fn examine_together(site: &SiteReader, lines: &NewLines, variables: &
         variables,
         live: Vec::new(),
     };
-    let applications = Vec::from_iter(lines.new.iter().filter_map(|link| live(&link.directory)));
+    let own = Vec::from_iter(&lines.new);
+    let mut applications = Vec::from_iter(lines.new.iter().filter_map(|link| live(&link.directory)));
+    applications.retain(|folder| !is_dated_release(folder, &own));
     let model = applications.iter().max_by_key(|folder| likeness.agrees(folder));
     likeness
         .live

@@ -15,11 +15,13 @@ pub struct LinkOptions {
     pub removed_users: Vec<String>,
     pub tools: Vec<String>,
     pub removed_tools: Vec<String>,
-    /// The only pools to check.
+    /// The only pools to check. The link records them.
     pub pools: Vec<String>,
     pub cache_config: bool,
     pub no_cache_config: bool,
     pub keep_config_cache: bool,
+    /// Where the application has that cache, if a check has found out.
+    pub cache_file: Option<String>,
     pub no_restart: bool,
     pub no_children: bool,
     /// Whether to link without any check and without a store.

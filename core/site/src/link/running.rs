@@ -31,7 +31,8 @@ pub fn running(links: &Links) -> Vec<RunningCommand> {
 
 fn command_of(running: &access::Process, links: &Links) -> Option<RunningCommand> {
     let id = running.id;
-    let command = Command::of_process(id)?;
+    let command = Command::of_process(id)
+        .or_else(|| is_php_by_another_name(running).then(|| Command::of_php_process(id))?)?;
     let process = Process::with_id(id).unwrap_or_default();
     let decision = decide(&Facts {
         program: Program::Command(&command),
@@ -64,6 +65,15 @@ fn command_of(running: &access::Process, links: &Links) -> Option<RunningCommand
         user,
         role,
     })
+}
+
+/// A host with several versions of PHP has names such as `ea-php82`, as symbolic links or as copies.
+fn is_php_by_another_name(process: &access::Process) -> bool {
+    let is_command_line = |name: &String| {
+        let words = Vec::from_iter(name.split(|letter: char| !letter.is_ascii_alphabetic()));
+        words.iter().any(|word| word.ends_with("php")) && !words.contains(&"fpm")
+    };
+    process.program_names().iter().any(is_command_line)
 }
 
 /// Any user can give a process the command line of a site's worker. That of a neighbour has none of the site's values.

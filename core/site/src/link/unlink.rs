@@ -31,17 +31,12 @@ pub async fn unlink(store: &StoreAccess, directory: &Path, is_forced: bool) -> R
     let file = LinksFile::lock()?;
     let earlier = Links::new(file.links());
     let named = NamedDirectory::of(directory);
-    let record = Site::find_linked(directory, earlier.lines())?;
+    let (record, removed) = links_named(directory, &earlier)?;
+    let link = removed[0].clone();
 
-    let removed = links_meant(&named, record.as_ref(), earlier.lines());
-    let Some(link) = removed.first().cloned() else {
-        let message =
-            cause!("{} has no link", named.typed.display()).hint("name a directory from `cfgctl env links`");
-        return Err(Error::new(ErrorKind::InvalidArgument, message).into());
-    };
     let mut warnings = Vec::new();
     if !is_forced {
-        warnings = check_files(store, &removed, record.as_ref(), &earlier).await?;
+        warnings = check_files(store, &named.typed, &removed, record.as_ref(), &earlier).await?;
     }
 
     let admissions = Admissions::of(store, std::slice::from_ref(&link), true).await;
@@ -68,6 +63,20 @@ pub async fn unlink(store: &StoreAccess, directory: &Path, is_forced: bool) -> R
     })
 }
 
+/// Returns the record of the site in a directory if it has one, and its links, of which there is at least one.
+pub(crate) fn links_named(directory: &Path, all: &Links) -> Result<(Option<Site>, Vec<Link>), Error> {
+    let named = NamedDirectory::of(directory);
+    let record = Site::find_linked(directory, all.lines())?;
+
+    let links = links_meant(&named, record.as_ref(), all.lines());
+    if links.is_empty() {
+        let message =
+            cause!("{} has no link", named.typed.display()).hint("name a directory from `cfgctl env links`");
+        return Err(Error::new(ErrorKind::InvalidArgument, message));
+    }
+    Ok((record, links))
+}
+
 /// A site can point its `current` at a neighbour. So a link counts by where it leads only if none has the very name.
 fn links_meant(named: &NamedDirectory, record: Option<&Site>, all: &[Link]) -> Vec<Link> {
     let has_exact_link = record.is_some() || all.iter().any(|link| named.is_exactly(&link.directory));
@@ -84,6 +93,7 @@ fn links_meant(named: &NamedDirectory, record: Option<&Site>, all: &[Link]) -> V
 /// Returns warnings, or fails if the application would get other values.
 async fn check_files(
     store: &StoreAccess,
+    named: &Path,
     removed: &[Link],
     record: Option<&Site>,
     all: &Links,
@@ -104,6 +114,7 @@ async fn check_files(
     for link in removed {
         let departure = Departure {
             link,
+            named,
             record,
             site: SiteReader::of_link(link),
             stored: &variables.values,

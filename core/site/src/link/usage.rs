@@ -1,6 +1,5 @@
 //! Which values this host's processes have. The server reads the same records, but cannot find a process without one.
 
-use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -12,7 +11,7 @@ use cfgstore_links::deployment::children;
 use cfgstore_links::{Link, Process, Role, file};
 use cfgstore_local::Source;
 use cfgstore_os::data_dir::LINKED_PROCESSES;
-use cfgstore_os::{clock_ticks_per_sec, lineage, process_start};
+use cfgstore_os::lineage;
 use cfgstore_usage::earlier::{self, Earlier};
 use cfgstore_usage::wording::describe;
 use cfgstore_usage::{Cause, Fingerprint, Laggard, Survey, Tag, Values, goes_by_itself};
@@ -20,7 +19,7 @@ use cfgstore_usage::{Cause, Fingerprint, Laggard, Survey, Tag, Values, goes_by_i
 use super::running::RunningCommand;
 use crate::access::{self, target_of};
 use crate::host_server::with_source;
-use crate::php::{LoadedExtension, Obstacle, Php};
+use crate::php::LoadedExtension;
 
 /// PHP has loaded its extensions by then.
 const START_TIME: Duration = Duration::from_secs(1);
@@ -108,12 +107,6 @@ pub fn environment_of(link: &Link) -> Option<Name> {
     link.environment().parse().ok()
 }
 
-/// Says why those of the `programs` that may run a link's site ignore links.
-pub fn obstacles_of<'a>(programs: &'a [Php], link: &Link) -> BTreeSet<&'a Obstacle> {
-    let serving = programs.iter().filter(|php| php.may_run(link));
-    serving.filter_map(|php| php.obstacle.as_ref()).collect()
-}
-
 fn no_values_of(name: &Name) -> Values {
     Values {
         tag: Tag::of(name),
@@ -156,8 +149,7 @@ fn unrecorded(command: &RunningCommand, survey: &Survey, files_age: Duration) ->
         is_own && !is_recorded
     } else {
         // A command that has the extension and is younger than the files has decided for itself, as for another APP_ENV.
-        let started_ms = process_start(command.id)? * 1_000 / clock_ticks_per_sec();
-        let age = Duration::from_millis(cfgstore_mirror::boot_ms().saturating_sub(started_ms));
+        let age = Duration::from_millis(cfgstore_mirror::boot_ms().saturating_sub(process.started_ms()));
         age > files_age || (age > START_TIME && cannot_keep_records(&process))
     };
     if lacks_record {

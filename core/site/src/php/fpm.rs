@@ -11,7 +11,7 @@ use super::extension::{Extension, INVALID_ENDPOINTS, LoadedExtension};
 use super::finding::{PhpFinding, PoolObstacle};
 use super::pools::{self, Directives, PoolsError};
 use super::program::{Program, Setting};
-use super::server::{Pool, Server};
+use super::server::{Pool, Server, confinement_of};
 use super::service::{self, Restart};
 use crate::access::{Account, LaunchError, Launcher, Process, client_variables};
 
@@ -207,6 +207,7 @@ impl Master {
         let pool = |directives: Directives| Pool {
             account: self.account_of(&directives),
             has_root_master: self.account.uid == 0,
+            confinement: confinement_of(&directives),
             directives,
         };
         Ok(all
@@ -261,8 +262,7 @@ impl Master {
             return None;
         }
 
-        let is_off = |value: &String| ["", "0", "no", "off", "false"].contains(&value.as_str());
-        if pool.directives.get("clear_env").is_some_and(is_off) {
+        if pool.keeps_masters_variables() {
             findings.push(PhpFinding::KeepsMastersVariables { pool: title.clone() });
         }
 
@@ -284,6 +284,14 @@ impl Master {
             ..Program::default()
         })
     }
+}
+
+/// Returns a value from [`Master::information`], unless it is empty.
+pub(super) fn shown_in<'a>(information: &'a str, name: &str) -> Option<&'a str> {
+    let mut rows = information.lines();
+    let row = rows.find_map(|line| line.strip_prefix(name)?.strip_prefix(" => "))?;
+    let value = row.split(" => ").next()?;
+    (!["(none)", "no value"].contains(&value)).then_some(value)
 }
 
 fn loads_extension_itself(pool: &Pool) -> bool {

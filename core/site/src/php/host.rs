@@ -11,7 +11,7 @@ use super::extension::{Extension, LoadedExtension};
 use super::finding::PhpFinding;
 use super::fpm::Master;
 use super::program::Program;
-use super::server::{FRANKENPHP, Server};
+use super::server::{FRANKENPHP, Pool, Server};
 use super::service::Restart;
 use crate::access::{Launcher, Process, find_program};
 
@@ -60,13 +60,30 @@ impl HostPhp {
         pools.filter_map(Program::uid).collect()
     }
 
-    /// Returns whether the administrator means this server's pool by a name. A pool of root's master outranks one that
-    /// a user has given the same name.
-    pub fn is_meant(&self, name: &str, server: &Server) -> bool {
-        let has_root_master =
-            |server: &Server| server.pools.get(name).is_some_and(|pool| pool.has_root_master);
-        has_root_master(server)
-            || (server.pools.contains_key(name) && !self.servers.iter().any(has_root_master))
+    /// Returns whether the administrator means a pool by a name or an address. A pool of root's master outranks one to
+    /// which a user has given the same.
+    pub fn is_meant(&self, wanted: &str, name: &str, pool: &Pool) -> bool {
+        let is_roots = |(name, pool): (&String, &Pool)| pool.has_root_master && pool.is_called(name, wanted);
+        let is_outranked = || self.servers.iter().flat_map(|server| &server.pools).any(is_roots);
+        pool.is_called(name, wanted) && (pool.has_root_master || !is_outranked())
+    }
+
+    /// Returns whether any pool has this name or address.
+    pub fn has_pool(&self, wanted: &str) -> bool {
+        let mut pools = self.servers.iter().flat_map(|server| &server.pools);
+        pools.any(|(name, pool)| pool.is_called(name, wanted))
+    }
+
+    /// Returns what `--pool` takes for this pool alone: its name, or its address if another pool has that name too.
+    pub fn word_for(&self, name: &str, pool: &Pool) -> String {
+        let namesakes = self
+            .servers
+            .iter()
+            .filter(|server| server.pools.contains_key(name));
+        match pool.address() {
+            Some(address) if namesakes.count() > 1 => address.into(),
+            _ => name.into(),
+        }
     }
 
     /// Examines the first `php` in `$PATH`.

@@ -1,10 +1,13 @@
 //! The files with which this host starts cron jobs and workers.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use cfgstore_links::dotenv::ReadText;
+use cfgstore_links::dotenv::{self, ReadText};
+use cfgstore_links::frameworks;
 use cfgstore_os::User;
 
+use super::service::unit_files;
 use crate::access::{SiteReader, glob, target_of};
 
 /// Each line of these names its user.
@@ -14,6 +17,13 @@ const USER_CRONTABS: [&str; 3] = [
     "/var/spool/cron/crontabs/*",
     "/var/spool/cron/*",
     "/etc/crontabs/*",
+];
+/// Each of these is a script.
+const PERIODIC_SCRIPTS: [&str; 4] = [
+    "/etc/cron.hourly/*",
+    "/etc/cron.daily/*",
+    "/etc/cron.weekly/*",
+    "/etc/cron.monthly/*",
 ];
 const UNITS: [&str; 3] = [
     "/etc/systemd/system/*.service",
@@ -45,11 +55,7 @@ pub fn users_of_own_cron(is_meant: impl Fn(&str) -> bool) -> Vec<u32> {
 
 /// Returns the users of those of systemd's and Supervisor's sections that are meant.
 pub fn users_of_workers(is_meant: impl Fn(&str) -> bool) -> Vec<u32> {
-    let user_of = |section: &str| {
-        let mut settings = section.lines().filter_map(|line| line.split_once('='));
-        let (_, value) = settings.find(|(name, _)| name.trim().eq_ignore_ascii_case("user"))?;
-        User::id_of(value.split_whitespace().next()?)
-    };
+    let user_of = |section: &str| User::id_of(setting(section, "user")?.split_whitespace().next()?);
 
     let mut users = Vec::new();
     for (_, text) in read(&UNITS) {
@@ -62,25 +68,143 @@ pub fn users_of_workers(is_meant: impl Fn(&str) -> bool) -> Vec<u32> {
     users
 }
 
-/// Returns the files that name a file with this real path, as `. /var/www/shop/.env` and `EnvironmentFile=` do.
-pub fn naming(real: &Path) -> Vec<PathBuf> {
-    let all = read(&SYSTEM_CRONTABS)
-        .chain(read(&USER_CRONTABS))
-        .chain(read(&UNITS));
-    let names_file = |text: &str| paths_in(text).filter_map(target_of).any(|target| target == real);
-    all.filter(|(_, text)| names_file(text))
-        .map(|(file, _)| file)
-        .collect()
+/// The places that this module searches, for people.
+pub const SEARCHED: &str = "crontabs, the units in /etc/systemd/system, and Supervisor's files in /etc";
+
+/// Returns the files of the jobs that read a dotenv file with this real path themselves. They may name it, as
+/// `EnvironmentFile=` does, enter its folder for `. ./.env`, or start a shell script that does either.
+pub fn naming(real: &Path, site: &SiteReader) -> BTreeSet<PathBuf> {
+    let crontabs = read(&SYSTEM_CRONTABS).chain(read(&USER_CRONTABS));
+    let lines = crontabs
+        .flat_map(|(file, text)| Vec::from_iter(text.lines().map(|line| (file.clone(), line.to_owned()))));
+
+    let mut found = BTreeSet::new();
+    for (file, job) in lines.chain(read(&UNITS)).chain(read(&PERIODIC_SCRIPTS)) {
+        let folders = Vec::from_iter(paths_in(&job).filter(|path| path.is_dir()));
+        if names_file(&job, &folders, real) {
+            found.insert(file);
+        }
+
+        for script in files_in(&job, &folders) {
+            // A script often finds its own folder, and then the application above it.
+            let own_folders = script.ancestors().skip(1).take(2);
+            let is_shell_script = || {
+                let start = site.start_of(&script, 64);
+                let first_line = String::from_utf8_lossy(&start)
+                    .lines()
+                    .next()
+                    .unwrap_or_default()
+                    .to_owned();
+                script.extension().is_some_and(|extension| extension == "sh")
+                    || (first_line.starts_with("#!") && first_line.contains("sh"))
+            };
+            if script.is_file() && is_shell_script() {
+                let text = site.text_of(&script);
+                let entered = paths_in(&text).filter(|path| path.is_dir());
+                let folders = Vec::from_iter(folders.iter().copied().chain(own_folders).chain(entered));
+                if names_file(&text, &folders, real) {
+                    found.insert(script.clone());
+                }
+            }
+        }
+    }
+    found
+}
+
+/// A variable may hold the folder, as in `$APP/.env`. So the last part of a word counts in each of the `folders`.
+fn names_file(text: &str, folders: &[&Path], real: &Path) -> bool {
+    let mut named = words_in(text)
+        .map(Path::new)
+        .filter(|word| dotenv::is_dotenv(word) || word.file_name() == real.file_name());
+    let is_real = |path: &Path| target_of(path).is_some_and(|target| target == real);
+    named.any(|word| {
+        let name = word.file_name().unwrap_or_default();
+        let is_elsewhere = word.is_absolute() && word.exists();
+        is_real(word) && word.is_absolute()
+            || (!is_elsewhere && folders.iter().any(|folder| is_real(&folder.join(name))))
+    })
+}
+
+/// Returns the paths that the words of a job may stand for.
+fn files_in(job: &str, folders: &[&Path]) -> BTreeSet<PathBuf> {
+    let relative =
+        words_in(job).filter(|word| !word.starts_with('/') && (word.contains('/') || word.ends_with(".sh")));
+    let in_folders = relative.flat_map(|word| folders.iter().map(move |folder| folder.join(word)));
+    paths_in(job).map(PathBuf::from).chain(in_folders).collect()
+}
+
+/// A worker that stays down after it has exited for a change, with the code 0.
+pub struct UnrestartedWorker {
+    pub file: PathBuf,
+    pub is_of_systemd: bool,
+}
+
+/// Returns those of systemd's and Supervisor's queue workers that are meant, and that would not be started again.
+pub fn unrestarted_workers(is_meant: impl Fn(&str) -> bool) -> Vec<UnrestartedWorker> {
+    let is_worker =
+        |section: &&str| is_meant(section) && words_in(section).any(frameworks::restarts_after_change);
+
+    let mut found = Vec::new();
+    for (file, text) in read(&UNITS) {
+        let is_of_systemd = file.extension().is_some_and(|extension| extension == "service");
+        let stays_down = |section: &str| {
+            if is_of_systemd {
+                let unit = file.file_name().unwrap_or_default().to_string_lossy();
+                let files = unit_files(&unit).into_iter();
+                !systemd_restarts(&String::from_iter(
+                    files.map(|file| SiteReader::default().text_of(&file) + "\n"),
+                ))
+            } else {
+                !supervisor_restarts(section)
+            }
+        };
+        if text.split("\n[").filter(is_worker).any(stays_down) {
+            found.push(UnrestartedWorker { file, is_of_systemd });
+        }
+    }
+    found
+}
+
+/// A timer starts a unit of the type `oneshot` again.
+fn systemd_restarts(unit: &str) -> bool {
+    matches!(setting(unit, "Restart"), Some("always" | "on-success"))
+        || setting(unit, "Type") == Some("oneshot")
+}
+
+/// The default is `unexpected`, and the code 0 is expected by default.
+fn supervisor_restarts(section: &str) -> bool {
+    match setting(section, "autorestart")
+        .map(str::to_ascii_lowercase)
+        .as_deref()
+    {
+        Some("true" | "yes" | "on" | "1") => true,
+        None | Some("unexpected") => {
+            let expected = setting(section, "exitcodes");
+            expected.is_some_and(|codes| codes.split(',').all(|code| code.trim() != "0"))
+        }
+        Some(_) => false,
+    }
+}
+
+/// Returns the last value of a setting, without its comment.
+fn setting<'a>(section: &'a str, wanted: &str) -> Option<&'a str> {
+    let mut settings = section.lines().filter_map(|line| line.split_once('='));
+    let (_, value) = settings.rfind(|(name, _)| name.trim().eq_ignore_ascii_case(wanted))?;
+    value.split([';', '#']).next().map(str::trim)
+}
+
+/// Returns the words outside of comments.
+fn words_in(text: &str) -> impl Iterator<Item = &str> {
+    let is_separator = |character: char| character.is_whitespace() || "=;&'\"()<>|`".contains(character);
+    let lines = text.lines().filter(|line| !line.trim().starts_with(['#', ';']));
+    let words = lines.flat_map(move |line| line.split(is_separator));
+    words.map(|word| word.trim_start_matches('-'))
 }
 
 /// Returns the absolute paths outside of comments.
 pub fn paths_in(text: &str) -> impl Iterator<Item = &Path> {
-    let is_separator = |character: char| character.is_whitespace() || "=:;&'\"()".contains(character);
-    let lines = text.lines().filter(|line| !line.trim().starts_with(['#', ';']));
-    let words = lines.flat_map(move |line| line.split(is_separator));
-    words
-        .map(|word| Path::new(word.trim_start_matches('-')))
-        .filter(|path| path.is_absolute())
+    let words = words_in(text).flat_map(|word| word.split(':'));
+    words.map(Path::new).filter(|path| path.is_absolute())
 }
 
 /// Returns each matching file with its text.

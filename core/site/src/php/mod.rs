@@ -1,10 +1,12 @@
 //! Finds and probes this host's PHP: the command line, php-fpm's pools, Apache and FrankenPHP.
 
-pub mod jobs;
 pub mod nginx;
 pub mod pools;
 mod program;
 pub mod service;
+
+pub mod jobs;
+pub mod mentions;
 
 mod extension;
 mod finding;
@@ -18,6 +20,8 @@ mod host;
 
 mod runtime;
 
+pub mod opcache;
+pub mod other_servers;
 mod script;
 
 pub(crate) use extension::LoadedExtension;

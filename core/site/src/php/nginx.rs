@@ -64,7 +64,7 @@ impl Configuration {
 }
 
 /// nginx may include a site's own file. That one can name only further files that the site's user can read.
-fn included_by(file: &Path, pattern: PathBuf) -> Vec<PathBuf> {
+pub(super) fn included_by(file: &Path, pattern: PathBuf) -> Vec<PathBuf> {
     if is_safe_to_use(file) {
         return glob(&pattern).unwrap_or_default();
     }

@@ -23,6 +23,8 @@ pub struct Php {
     pub pool: Option<PoolOfServer>,
     /// The user of its workers.
     pub user: Option<u32>,
+    /// When a server began, in milliseconds since the boot. `None` for a command line.
+    pub started_ms: Option<u64>,
     /// Why it ignores links.
     pub obstacle: Option<Obstacle>,
     /// The version of its extension, if that is known.
@@ -41,6 +43,7 @@ pub struct Php {
 pub struct PoolOfServer {
     /// The process of its master.
     pub master: u32,
+    pub name: String,
     pub pool: Pool,
 }
 
@@ -52,7 +55,7 @@ impl Php {
         all
     }
 
-    /// Returns the running web servers and their pools, or only the pools with one name.
+    /// Returns the running web servers and their pools, or only the pools with one name or address.
     pub fn servers(wanted_pool: Option<&str>, timeout: Duration) -> Vec<Php> {
         let scope = Scope {
             command_line: false,
@@ -63,7 +66,7 @@ impl Php {
         let mut all = Vec::new();
         for server in &host.servers {
             let is_wanted =
-                |name: &str| wanted_pool.is_none_or(|wanted| wanted == name && host.is_meant(name, server));
+                |name: &str, pool: &Pool| wanted_pool.is_none_or(|wanted| host.is_meant(wanted, name, pool));
             all.extend(Php::pools_of(server, &host.programs, is_wanted));
         }
         if wanted_pool.is_none() {
@@ -130,7 +133,7 @@ impl Php {
 
     /// Another user may control a pool's settings, and must not make root send a file as a password. So a pool has no
     /// `store`.
-    fn pools_of(server: &Server, programs: &[Program], is_wanted: impl Fn(&str) -> bool) -> Vec<Php> {
+    fn pools_of(server: &Server, programs: &[Program], is_wanted: impl Fn(&str, &Pool) -> bool) -> Vec<Php> {
         let obstacle = server.obstacle();
         let lacks_new_options = server.lacks_new_options();
         let master = server.process.id;
@@ -142,9 +145,11 @@ impl Php {
                 name: server.title_of(name),
                 pool: Some(PoolOfServer {
                     master,
+                    name: name.clone(),
                     pool: pool.clone(),
                 }),
                 user: pool.user(),
+                started_ms: Some(server.process.started_ms()),
                 obstacle: obstacle.clone().or_else(|| server.obstacle_of(name, pool)),
                 lacks_new_options,
                 settings: programs
@@ -159,7 +164,7 @@ impl Php {
         server
             .pools
             .iter()
-            .filter(|(name, _)| is_wanted(name))
+            .filter(|(name, pool)| is_wanted(name, pool))
             .map(describe)
             .collect()
     }
@@ -168,6 +173,7 @@ impl Php {
         Php {
             name: server.process.name.clone(),
             user: server.user_of_workers(),
+            started_ms: Some(server.process.started_ms()),
             obstacle: server.obstacle(),
             lacks_new_options: server.lacks_new_options(),
             ..Php::default()
@@ -180,6 +186,13 @@ impl Php {
             Some(PoolOfServer { pool, .. }) => pool.account.clone(),
             None => self.user.map(Account::with_id),
         }
+    }
+
+    /// Returns whether it is the pool with this name or address.
+    pub fn is_pool(&self, wanted: &str) -> bool {
+        self.pool
+            .as_ref()
+            .is_some_and(|own| own.pool.is_called(&own.name, wanted))
     }
 
     /// Returns a setting, unless it is empty.

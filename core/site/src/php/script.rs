@@ -5,7 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::fpm::Master;
+use super::fpm::{Master, shown_in};
 use super::pools;
 use super::runtime::{Php, PoolOfServer};
 use crate::access::{Account, Launch, LaunchError, Launcher, Process, find_program};
@@ -127,13 +127,7 @@ fn like_pool(pool: &PoolOfServer, limit: Duration) -> Result<(Launch, Settings),
     let information = master
         .information(&Launcher::with_limit(limit))
         .map_err(ScriptError::Launch)?;
-    let shown = |name: &str| {
-        let mut rows = information.lines();
-        let row = rows.find_map(|line| line.strip_prefix(name)?.strip_prefix(" => "))?;
-        row.split(" => ")
-            .next()
-            .filter(|value| !["(none)", "no value"].contains(value))
-    };
+    let shown = |name: &str| shown_in(&information, name);
 
     let mut launch = launch_of(command_line_beside(&master.program()));
     let ini = shown("Loaded Configuration File").unwrap_or("/dev/null");

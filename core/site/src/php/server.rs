@@ -1,14 +1,16 @@
 //! A running web server with PHP.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 
+use cfgstore_links::deployment::is_same;
 use cfgstore_links::process::RUN_VARIABLES;
 
 use super::extension::LoadedExtension;
 use super::finding::Obstacle;
 use super::pools::{self, Directives};
 use super::service::Restart;
-use crate::access::{Account, Process};
+use crate::access::{Account, Process, target_of};
 
 pub(super) const FRANKENPHP: &str = "frankenphp";
 
@@ -26,18 +28,79 @@ pub struct Pool {
     pub account: Option<Account>,
     /// Without root, any user may have written the directives, and may have chosen the name of a neighbour's pool.
     pub has_root_master: bool,
+    /// The folders to which PHP confines its scripts, as written and as real paths. `None` if it does not.
+    pub(super) confinement: Option<Vec<PathBuf>>,
 }
 
 impl Pool {
+    /// Returns the socket or the address on which it listens.
+    pub fn address(&self) -> Option<&str> {
+        self.directives.get("listen").map(String::as_str)
+    }
+
+    /// Returns whether `--pool` means the pool of this `name`. An address is spelled as a web server has it.
+    pub fn is_called(&self, name: &str, wanted: &str) -> bool {
+        let address = wanted.trim_start_matches("unix:");
+        let is_own =
+            |own: &str| own == address || (own.starts_with('/') && is_same(own.as_ref(), address.as_ref()));
+        name == wanted || self.address().is_some_and(is_own)
+    }
+
+    /// Returns `false` if PHP would refuse every script in these folders.
+    pub fn can_reach(&self, folders: &[PathBuf]) -> bool {
+        let overlaps = |own: &PathBuf| {
+            folders
+                .iter()
+                .any(|folder| folder.starts_with(own) || own.starts_with(folder))
+        };
+        self.confinement
+            .as_ref()
+            .is_none_or(|own| own.iter().any(overlaps))
+    }
+
+    /// Returns whether its workers inherit the variables of its master, which php-fpm hides.
+    pub fn keeps_masters_variables(&self) -> bool {
+        let is_off = |value: &String| ["", "0", "no", "off", "false"].contains(&value.as_str());
+        self.directives.get("clear_env").is_some_and(is_off)
+    }
+
+    /// Returns the names in its `env[NAME]` whose values come from its master.
+    pub fn inherited_names(&self) -> Vec<String> {
+        let inherited = pools::entries(&self.directives, "env").filter(|(_, value)| is_inherited(value));
+        inherited.map(|(name, _)| name.to_owned()).collect()
+    }
+
     pub fn user(&self) -> Option<u32> {
         self.account.as_ref().map(|account| account.uid)
     }
 
     /// Returns what it sets with `env[NAME]`. php-fpm hides what `$NAME` takes from its master.
     pub fn variables(&self) -> BTreeMap<String, String> {
-        let known = pools::entries(&self.directives, "env").filter(|(_, value)| !value.starts_with('$'));
+        let known = pools::entries(&self.directives, "env").filter(|(_, value)| !is_inherited(value));
         known.map(|(name, value)| (name.to_owned(), value)).collect()
     }
+}
+
+fn is_inherited(value: &str) -> bool {
+    value.starts_with('$') || value.contains("${")
+}
+
+/// Returns [`Pool::confinement`]. A relative folder, or one with a variable, may be anywhere.
+pub(super) fn confinement_of(pool: &Directives) -> Option<Vec<PathBuf>> {
+    let list = match pool.get("chroot") {
+        Some(root) if !root.is_empty() => root,
+        _ => pool.get("php_admin_value[open_basedir]")?,
+    };
+    if list
+        .split(':')
+        .any(|folder| !folder.starts_with('/') || folder.contains('$'))
+    {
+        return None;
+    }
+
+    let written = Vec::from_iter(list.split(':').map(PathBuf::from));
+    let real = Vec::from_iter(written.iter().filter_map(|folder| target_of(folder)));
+    Some([written, real].concat())
 }
 
 impl Server {

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use crate::access::Process;
+use crate::access::{Process, glob};
 
 /// How an administrator restarts a server.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -33,6 +33,17 @@ pub fn service_of(process: &Process) -> Option<String> {
     let mut units = paths.flat_map(|line| line.rsplit('/'));
     let unit = units.find(|name| name.ends_with(".service") || name.ends_with(".scope"))?;
     unit.ends_with(".service").then(|| unit.to_owned())
+}
+
+/// Returns the file of a unit, and then those that amend it.
+pub(super) fn unit_files(unit: &str) -> Vec<PathBuf> {
+    let folders = ["/etc/systemd/system", "/lib/systemd/system"].map(PathBuf::from);
+    let own = folders
+        .iter()
+        .map(|folder| folder.join(unit))
+        .find(|file| file.exists());
+    let amendments = glob(&folders[0].join(format!("{unit}.d/*.conf"))).unwrap_or_default();
+    own.into_iter().chain(amendments).collect()
 }
 
 /// Returns the directories of which `PrivateTmp=` gives a process its own.

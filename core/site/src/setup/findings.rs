@@ -1,19 +1,24 @@
 //! What a move leaves for the administrator to know or to do.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use cfgstore_client::Options;
 use cfgstore_client::variables::php::is_reserved;
+use cfgstore_common::listed;
 use cfgstore_join::pb::UsageFinding;
 use cfgstore_links::dotenv::{self, ReadText};
 use cfgstore_links::file::readable_links;
 use cfgstore_links::frameworks::Framework;
-use cfgstore_links::{CACHE_CONFIG, Links, is_application};
+use cfgstore_links::{CACHE_CONFIG, KEEP_CONFIG_CACHE, Link, Links, document_roots, is_application};
 use cfgstore_local::environment::Resolved;
+use cfgstore_usage::Fingerprint;
 
 use super::options::SetupOptions;
 use super::plan::Plan;
 use crate::link::{HostUsage, any_of, running};
+use crate::php::mentions::{self, Mentions};
+use crate::php::{Obstacle, Php, other_servers};
 
 /// A warning about a move.
 pub enum Gap {
@@ -32,6 +37,22 @@ pub enum Gap {
     /// Bedrock's loader leaves `$_SERVER` alone, because plugins write that array to logs. A link fills it.
     SecretsInServerArray(Vec<String>),
     CacheIsOff(std::io::Error),
+    /// The settings of a server mention stored variables with other values, which a link would outrank.
+    ServerMaySet {
+        place: String,
+        names: Vec<String>,
+    },
+    UnreadSettings(Vec<PathBuf>),
+    /// php-fpm hides the variables that this pool keeps from its master.
+    HiddenVariables {
+        pool: String,
+    },
+    WorkerStaysDown {
+        file: PathBuf,
+        is_of_systemd: bool,
+    },
+    /// A server whose settings nobody reads, and that ignores links.
+    OtherServer(Obstacle),
 }
 
 pub enum NextStep {
@@ -42,6 +63,7 @@ pub enum NextStep {
     ImportDefaults,
     RepeatAfterDeployment,
     SaveRecoveryKey,
+    SaveBackup,
     Clean {
         directory: PathBuf,
         is_codeigniter: bool,
@@ -87,12 +109,85 @@ impl Plan {
         if self.site.framework == Framework::Bedrock {
             gaps.extend(any_of(stored.secrets.clone()).map(Gap::SecretsInServerArray));
         }
+
+        if self.present.is_none() {
+            gaps.extend(self.variables_of_servers(stored));
+        }
+        if !self.link.no_restart {
+            gaps.extend(self.unrestarted.iter().map(|worker| Gap::WorkerStaysDown {
+                file: worker.file.clone(),
+                is_of_systemd: worker.is_of_systemd,
+            }));
+        }
+        let is_of_site = |server: &Php| server.user.is_none_or(|user| self.users.contains_key(&user));
+        let other_servers = other_servers::find().into_iter().filter(is_of_site);
+        gaps.extend(
+            other_servers
+                .filter_map(|server| server.obstacle)
+                .map(Gap::OtherServer),
+        );
         gaps
     }
 
-    /// Asks for the cache of the live copy, if the link has that option.
-    pub fn turn_on_cache(&self) -> Option<Gap> {
-        if !self.link.cache_config {
+    /// Returns the folders and files in which [`Plan::gaps`] looks for the variables of a web server.
+    pub fn searched_settings(&self) -> Vec<PathBuf> {
+        mentions::places().into_iter().collect()
+    }
+
+    /// Finds the stored variables that the site may get from its web server or its pool today.
+    fn variables_of_servers(&self, stored: &Resolved) -> Vec<Gap> {
+        let mut gaps = Vec::new();
+        let mut places = mentions::places();
+        places.extend(document_roots(&self.application).map(|root| root.join(".htaccess")));
+
+        for server in &self.servers.own {
+            let Some(own) = &server.pool else { continue };
+            let inherited = own.pool.inherited_names().into_iter();
+            if let Some(names) = any_of(inherited.filter(|name| stored.values.contains_key(name))) {
+                let place = server.name.clone();
+                gaps.push(Gap::ServerMaySet { place, names });
+            }
+            if own.pool.keeps_masters_variables() {
+                places.extend(mentions::places_of_service(own.master));
+                let pool = server.name.clone();
+                gaps.push(Gap::HiddenVariables { pool });
+            }
+        }
+
+        // A host with many sites has such a file for each, so one warning names all that have the same variables.
+        let found = Mentions::find(places, &self.reader, &stored.values);
+        let mut files_by_names = BTreeMap::<_, Vec<_>>::new();
+        for (file, names) in found.names_by_file {
+            files_by_names
+                .entry(names)
+                .or_default()
+                .push(file.display().to_string());
+        }
+        for (names, files) in files_by_names {
+            gaps.push(Gap::ServerMaySet {
+                place: listed(files),
+                names: names.into_iter().collect(),
+            });
+        }
+        gaps.extend(any_of(found.unread).map(Gap::UnreadSettings));
+        gaps
+    }
+
+    /// Returns what an import of these `names` would store, for a dry run.
+    pub fn imported_values(&self, names: &BTreeSet<String>, secrets: BTreeSet<String>) -> Resolved {
+        let own = self.own_values().unwrap_or_default().into_iter();
+        let imported = own.filter(|(name, _)| names.contains(name));
+        Resolved {
+            values: imported.map(|(name, seen)| (name, seen.value())).collect(),
+            secrets,
+            left_out: Vec::new(),
+            fingerprint: Fingerprint::UNKNOWN,
+        }
+    }
+
+    /// Asks for the cache of the live copy, if the new `link` has that option.
+    pub fn turn_on_cache(&self, link: &Link) -> Option<Gap> {
+        if !link.caches_config() {
             return None;
         }
         self.site.stamp(&self.application).err().map(Gap::CacheIsOff)
@@ -121,8 +216,9 @@ impl Plan {
             if self.lacks_prefix() {
                 steps.push(NextStep::SetPrefix(name.prefix()));
             }
-            let has_chosen =
-                self.link.cache_config || self.link.keep_config_cache || site.declined.contains(CACHE_CONFIG);
+            let has_cache =
+                |link: &Link| site.has(link) && (link.has(CACHE_CONFIG) || link.has(KEEP_CONFIG_CACHE));
+            let has_chosen = all.lines().iter().any(has_cache) || site.declined.contains(CACHE_CONFIG);
             if !site.is_importing && !has_chosen {
                 steps.push(NextStep::CacheConfig);
             }
@@ -134,7 +230,7 @@ impl Plan {
             steps.push(NextStep::RepeatAfterDeployment);
         }
         if has_secrets {
-            steps.push(NextStep::SaveRecoveryKey);
+            steps.extend([NextStep::SaveRecoveryKey, NextStep::SaveBackup]);
         }
 
         if !site.files.is_empty() {

@@ -7,11 +7,17 @@ mod record;
 
 mod plan;
 
+mod runner;
+
+mod arrival;
+
 mod findings;
 mod proof;
 
+pub use arrival::Arrival;
 pub use findings::{Gap, NextStep};
 pub use options::{SetupOptions, StoreFacts};
 pub use plan::Plan;
-pub use proof::{Checked, LoadFailure, Proof};
+pub use proof::{Checked, Proof, Proven};
+pub use runner::LoadFailure;
 pub use users::Task;

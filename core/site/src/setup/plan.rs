@@ -19,7 +19,7 @@ use super::users::{Search, Servers, Users};
 use crate::access::SiteReader;
 use crate::application::{Layout, NoDotenv, Site, values_from};
 use crate::link::{LinkOptions, LinksFile, named_users};
-use crate::php::{Php, nginx};
+use crate::php::{Php, jobs, nginx};
 
 pub struct Plan {
     pub site: Site,
@@ -32,6 +32,7 @@ pub struct Plan {
     pub present: Option<Link>,
     pub servers: Servers,
     pub(super) nginx: Vec<nginx::Parameter>,
+    pub(super) unrestarted: Vec<jobs::UnrestartedWorker>,
     pub users: Users,
     pub link: LinkOptions,
 }
@@ -68,8 +69,10 @@ impl Plan {
         )?;
 
         let search = Search::new(&site, &application, &options.directory, &named);
-        let servers = find_servers(&search, &site, &options.link.pools, timeout)?;
-        let nginx = nginx::parameters(|text| search.is_mentioned_in(text));
+        let recorded_pools = Vec::from_iter(repeated.iter().flat_map(|link| link.pools()));
+        let servers = find_servers(&search, &site, &options.link.pools, &recorded_pools, timeout)?;
+        let nginx = nginx::parameters(|text| search.is_reached_from(text));
+        let unrestarted = jobs::unrestarted_workers(|text| search.is_reached_from(text));
         let mut users = search.users(&servers);
         users.retain(|user, _| *user != 0 && !is_declined(&site, *user));
 
@@ -104,6 +107,7 @@ impl Plan {
             present,
             servers,
             nginx,
+            unrestarted,
             users,
             link,
         })
@@ -235,6 +239,7 @@ fn find_servers(
     search: &Search<'_>,
     site: &Site,
     named_pools: &[String],
+    recorded_pools: &[&str],
     timeout: Duration,
 ) -> Result<Servers, Error> {
     if !named_pools.is_empty() {
@@ -246,7 +251,16 @@ fn find_servers(
 
     let mut all = Php::servers(None, timeout);
     all.retain(|server| !server.user.is_some_and(|user| is_declined(site, user)));
-    search.own_servers(all)
+
+    // The recorded ones may be gone, as after an upgrade of PHP.
+    let mut recorded = all.clone();
+    recorded.retain(|server| recorded_pools.iter().any(|wanted| server.is_pool(wanted)));
+    let servers = search.named_servers(recorded);
+    if servers.own.is_empty() {
+        search.own_servers(all)
+    } else {
+        Ok(servers)
+    }
 }
 
 /// Completes what the administrator has `asked` with what the site has, and with the options of a `repeated` link.

@@ -11,20 +11,18 @@ use cfgstore_import::{APP_ENV, Seen, Values};
 use cfgstore_links::KEEP_CONFIG_CACHE;
 use cfgstore_links::frameworks::{Framework, cakephp, laravel, symfony};
 use cfgstore_local::environment::Resolved;
-use cfgstore_os::{User, effective_user_id};
+use cfgstore_os::User;
 use serde::Deserialize;
 
+use super::arrival::Arrival;
 use super::options::SetupOptions;
 use super::plan::Plan;
-use super::users::Task;
-use crate::access::owner_of;
-use crate::php::{Php, Script, ScriptError};
+use super::runner::{Runner, answer_of, runners_of};
 
 const CODE: &str = include_str!("configuration.php");
 const LARAVEL: &str = include_str!("laravel.php");
 const SYMFONY: &str = include_str!("symfony.php");
 const CACHE: &str = "return require './bootstrap/cache/config.php';";
-const TIME_LIMIT: Duration = Duration::from_secs(60);
 
 /// A hash of each setting, by its key.
 type Settings = BTreeMap<String, String>;
@@ -32,10 +30,7 @@ type Settings = BTreeMap<String, String>;
 /// What `configuration.php` prints.
 #[derive(Deserialize)]
 struct Answer {
-    is_linked: bool,
-    #[serde(default)]
     settings: Settings,
-    error: Option<String>,
 }
 
 /// What a proof has shown.
@@ -55,25 +50,19 @@ pub enum Checked {
     Loads,
 }
 
-/// Why the application's configuration is unknown.
-pub enum LoadFailure {
-    Script(ScriptError),
-    EndsScript,
-    Throws(String),
-    NotLinked,
+#[derive(Default)]
+pub struct Proven {
+    pub checked: Checked,
+    pub arrival: Arrival,
 }
 
-/// One comparison that runs the application's code.
-#[derive(Clone, Copy)]
-struct Runner<'a> {
-    user: u32,
-    server: Option<&'a Php>,
-}
-
+#[derive(Clone)]
 pub struct Proof<'a> {
     plan: &'a Plan,
     allows_changes: bool,
     runners: Vec<Runner<'a>>,
+    /// Whether the site has Laravel's own cache with the link too.
+    keeps_cache: bool,
 }
 
 impl<'a> Proof<'a> {
@@ -82,6 +71,7 @@ impl<'a> Proof<'a> {
         Ok(Proof {
             plan,
             allows_changes: options.allow_changes,
+            keeps_cache: plan.link.keep_config_cache,
             runners: if can_load && !options.no_check {
                 runners_of(plan)?
             } else {
@@ -99,7 +89,27 @@ impl<'a> Proof<'a> {
     }
 
     /// Fails if the site must not be linked.
-    pub fn run(&self, stored: &Resolved) -> Result<Checked, Error> {
+    pub fn run(&self, stored: &Resolved) -> Result<Proven, Error> {
+        let arrival = match self.runners.first() {
+            Some(runner) => Arrival::find(self.plan, *runner, stored),
+            None => Arrival::NotTried,
+        };
+        let knowing_cache = Proof {
+            keeps_cache: self.keeps_cache || arrival.keeps_cache(),
+            ..self.clone()
+        };
+        Ok(Proven {
+            checked: knowing_cache.compare_all(stored, &self.runners)?,
+            arrival,
+        })
+    }
+
+    /// Returns why [`Proof::run`] would fail, as far as files show that.
+    pub fn foresee(&self, stored: &Resolved) -> Option<Error> {
+        self.compare_all(stored, &[]).err()
+    }
+
+    fn compare_all(&self, stored: &Resolved, runners: &[Runner<'_>]) -> Result<Checked, Error> {
         let plan = self.plan;
         let own = plan.own_values().unwrap_or_default();
         let is_first_link = plan.present.is_none();
@@ -123,7 +133,7 @@ impl<'a> Proof<'a> {
             changed.extend(own.iter().filter(differs).map(|(name, _)| name.clone()));
         }
         let mut settings = 0;
-        for runner in &self.runners {
+        for runner in runners {
             settings = self.compare(*runner, is_configured, &mut changed)?;
         }
 
@@ -188,7 +198,7 @@ impl<'a> Proof<'a> {
     fn runs_on_cache(&self) -> bool {
         let plan = self.plan;
         plan.application.join(laravel::CONFIG_CACHE).is_file()
-            && !plan.link.keep_config_cache
+            && !self.keeps_cache
             && plan
                 .present
                 .as_ref()
@@ -268,106 +278,28 @@ impl<'a> Proof<'a> {
 
     /// An empty `environment` loads the configuration without a link.
     fn load(&self, runner: Runner<'_>, loader: &str, environment: &str) -> Result<Settings, Error> {
-        let mut variables = BTreeMap::from([(
-            "CFGSTORE_LOADER".into(),
-            loader.trim_start_matches("<?php").into(),
-        )]);
-        variables.extend(self.plan.app_env.clone().map(|app_env| (APP_ENV.into(), app_env)));
-        let script = Script {
-            code: CODE.trim_start_matches("<?php"),
-            user: runner.user,
-            server: runner.server,
-            directory: &self.plan.application,
-            environment,
-            variables,
-            limit: TIME_LIMIT,
-        };
-
-        settings_of(&script).map_err(|failure| {
-            let who = match runner.server {
-                Some(server) => server.name.clone(),
-                None => format!("the user {}", User::name_of(runner.user)),
-            };
+        let script = runner.script(self.plan, (CODE, loader), environment, BTreeMap::new());
+        answer_of(&script).map(|answer: Answer| answer.settings).map_err(|failure| {
+            let who = runner.name();
             let how = if environment.is_empty() { "without" } else { "with" };
             let hint = if self.runs_on_cache() {
                 "with a link, the web server itself runs config/. Correct that, or add --keep-config-cache"
             } else {
                 "correct that, or add --no-check"
             };
+            let of_other_site = if self.runners.len() > 1 {
+                ". If that pool serves another site, name this one's with --pool"
+            } else {
+                ""
+            };
             invalid(
                 cause!(
                     "nothing was linked, because {who} cannot load the configuration {how} a link: {failure}"
                 )
-                .hint(hint),
+                .hint(format!("{hint}{of_other_site}")),
             )
         })
     }
-}
-
-fn runners_of(plan: &Plan) -> Result<Vec<Runner<'_>>, Error> {
-    let caller = effective_user_id();
-    let can_become = |user: &u32| *user != 0 && (caller == 0 || *user == caller);
-
-    if plan.servers.runners.is_empty() && !plan.servers.own.is_empty() {
-        let names = listed(plan.servers.own.iter().map(|server| server.name.clone()));
-        return Err(invalid(
-            cause!("only permissions that the site's owner can set speak for {names}, so the site's code is not run as that user")
-                .hint("if it serves this site, name it with --pool, or its user with --unix-user"),
-        ));
-    }
-
-    let mut runners = Vec::new();
-    // Laravel's own cache is built by the deployment, whatever the pool allows.
-    if !plan.link.keep_config_cache {
-        for server in &plan.servers.runners {
-            let user = server.user.filter(can_become);
-            runners.extend(user.map(|user| Runner {
-                user,
-                server: Some(server),
-            }));
-        }
-    }
-    if !runners.is_empty() {
-        return Ok(runners);
-    }
-
-    let owner = owner_of(&plan.application).filter(|owner| plan.users.contains_key(owner));
-    let runs_the_site = |user: &u32| {
-        let mut tasks = plan.users[user].iter();
-        tasks.any(|task| !matches!(task, Task::Server(_)))
-            || plan
-                .servers
-                .runners
-                .iter()
-                .any(|server| server.user == Some(*user))
-    };
-    let others = plan.users.keys().copied().filter(runs_the_site);
-    let mut users = owner.into_iter().chain(others).chain([caller]);
-    match users.find(can_become) {
-        Some(user) => Ok(vec![Runner { user, server: None }]),
-        None => Err(invalid(
-            cause!("found no user but root that runs this site, and root does not run its code")
-                .hint("name the site's user with --unix-user, or add --no-check"),
-        )),
-    }
-}
-
-fn settings_of(script: &Script<'_>) -> Result<Settings, LoadFailure> {
-    let output = script.run().map_err(LoadFailure::Script)?;
-    let parse = |line: &str| serde_json::from_str::<Answer>(line.strip_prefix("cfgstore: ")?).ok();
-    let answer = output
-        .lines()
-        .rev()
-        .find_map(parse)
-        .ok_or(LoadFailure::EndsScript)?;
-
-    if let Some(error) = answer.error {
-        return Err(LoadFailure::Throws(error));
-    }
-    if !answer.is_linked && !script.environment.is_empty() {
-        return Err(LoadFailure::NotLinked);
-    }
-    Ok(answer.settings)
 }
 
 /// CakePHP takes either all of its file or nothing.

@@ -8,6 +8,7 @@ use cfgstore_client::{Error, ErrorKind, cause};
 use cfgstore_common::listed;
 use cfgstore_links::deployment::children;
 use cfgstore_links::frameworks::{Framework, symfony};
+use cfgstore_links::resolve::real_path;
 
 use crate::access::{Account, owner_of, target_of};
 use crate::application::{Site, links_of};
@@ -68,6 +69,12 @@ impl<'a> Search<'a> {
         jobs::paths_in(text).any(|path| path.starts_with(&self.site.root) || path.starts_with(&self.typed))
     }
 
+    /// Like [`Search::is_mentioned_in`], also through a symbolic link. Any user may have made that, so it vouches for nobody.
+    pub fn is_reached_from(&self, text: &str) -> bool {
+        let leads_here = |path: &Path| real_path(path).is_ok_and(|real| real.starts_with(&self.site.root));
+        self.is_mentioned_in(text) || jobs::paths_in(text).any(leads_here)
+    }
+
     fn has_values(&self, server: &Php) -> bool {
         let account = server.account();
         account.is_some_and(|account| self.named.contains(&account.uid) || self.files.are_open_to(&account))
@@ -109,6 +116,29 @@ impl<'a> Search<'a> {
                 .hint("name its pool with --pool, or that pool's user with --unix-user");
             return Err(Error::new(ErrorKind::InvalidArgument, message));
         }
+
+        // One user may have a pool for each of its domains.
+        let folders = [
+            self.site.root.clone(),
+            self.typed.clone(),
+            self.files.application.clone(),
+        ];
+        let can_reach = |server: &Php| {
+            server
+                .pool
+                .as_ref()
+                .is_none_or(|pool| pool.pool.can_reach(&folders))
+        };
+        let users_within_reach = BTreeSet::from_iter(
+            servers
+                .own
+                .iter()
+                .filter(|server| can_reach(server))
+                .map(|server| server.user),
+        );
+        servers
+            .own
+            .retain(|server| can_reach(server) || !users_within_reach.contains(&server.user));
 
         servers.runners = self.runners_among(&servers.own, &users_of_host, &file_owners);
         Ok(servers)

@@ -2,9 +2,30 @@
 
 use std::fmt::{self, Display, Formatter};
 
-use super::list;
+use cfgstore_common::printable;
+use cfgstore_usage::wording::OWN_CACHE_ADVICE;
+
 use super::php::without_extension;
-use crate::clean::{CleanFinding, Kept, Spared};
+use super::{list, list_paths};
+use crate::clean::{CleanFinding, Cleaning, Kept, Spared};
+use crate::php::jobs;
+
+/// Says what the checks of `clean` have seen, and where they have looked.
+pub fn searched_by_clean(cleaning: &Cleaning<'_>) -> String {
+    let request = match cleaning.last_request() {
+        Some(request) => format!("Checked: {request}."),
+        None => "Not checked: which PHP serves the site, because no request was seen since the link or the host's start. To check that, request a page.".into(),
+    };
+    let containers = if cleaning.has_engine() {
+        ", and asked for this machine's containers"
+    } else {
+        ". No container engine has answered"
+    };
+    format!(
+        "{request}\nLooked for other readers in {}, and in the shell scripts that those start{containers}.",
+        jobs::SEARCHED
+    )
+}
 
 /// Continues "because".
 impl Display for Kept {
@@ -16,6 +37,7 @@ impl Display for Kept {
             Kept::AppEnv => "a program without the link must know where it runs",
             Kept::Referred => "a remaining line refers to them",
             Kept::ForBuild => "the front end's build reads them",
+            Kept::ForCompose => "a Compose project on this machine takes them from this file",
             Kept::Unstored => "the store does not give them",
             Kept::UnknownValue => "the store never had these values; it outranks them, so store or delete them yourself",
         })
@@ -32,6 +54,11 @@ impl Display for Spared {
             Spared::MayBeTracked => out.write_str("`git ls-files` cannot tell whether git tracks it"),
             Spared::NotOwn => out.write_str(
                 "it may belong to another site or program; if it does not, delete its lines yourself",
+            ),
+            Spared::ForContainer(name) => write!(
+                out,
+                "the container {} has it, which the link does not reach; give that its variables as in docs/compose.md, or delete the lines yourself if it needs none",
+                printable(name)
             ),
         }
     }
@@ -52,7 +79,30 @@ impl Display for CleanFinding {
             CleanFinding::WithoutExtension { directory, obstacle } => {
                 CleanFinding::Process(without_extension(directory, obstacle)).fmt(out)
             }
+            CleanFinding::OtherPhp(obstacle) => {
+                write!(
+                    out,
+                    "{}, and is not known to run this site; if it does, it loses these lines",
+                    obstacle.cause()
+                )
+            }
             CleanFinding::Link(finding) => finding.fmt(out),
+            CleanFinding::KeptCache(file) => write!(
+                out,
+                "{} stays, and holds the secrets, because the site runs on that cache",
+                file.display()
+            ),
+            CleanFinding::OwnCache(file) => write!(
+                out,
+                "{} stays, and holds the secrets, because the site's requests load it, and so follow no change; {OWN_CACHE_ADVICE}",
+                file.display()
+            ),
+            CleanFinding::ComposeReferences { files, names } => write!(
+                out,
+                "Compose fills in {} for {} from a file that loses them, and no engine has said whether that project runs here; if it does, put those lines back, or run Compose with `cfgctl env run`",
+                names.join(", "),
+                list_paths(files)
+            ),
             CleanFinding::EnvFile {
                 file,
                 is_read_by_compose,

@@ -5,12 +5,13 @@ use std::path::PathBuf;
 
 use cfgstore_client::shell_word;
 use cfgstore_import::DUMP;
+use cfgstore_join::pb::UsageFinding;
 use cfgstore_links::resolve::Exit;
+use cfgstore_usage::wording::{IGNORED_EDIT, edit_advice, warning};
 
 use super::php::{AS_ROOT, ENABLE};
 use super::{list, list_paths};
-use crate::application::name_of_reader;
-use crate::link::{Appending, CacheAdvice, Deletion, Finding, Leaving, Note, Writer};
+use crate::link::{CacheAdvice, Deletion, Edit, Finding, Note, SeenRequest};
 
 const LINK_EACH_COPY: &str =
     "link each copy by its real path, or deploy to releases/ beside a symlink named current";
@@ -82,7 +83,11 @@ fn sentence(finding: &Finding) -> String {
             format!("the copies in {} have no link; name those too, or link {} instead", list_paths(folders), symlink.display()),
         MissedCopies { folders, symlink } =>
             format!("commands in {} would lack this link until {} points there; {LINK_EACH_COPY}", list_paths(folders), symlink.display()),
-        CoversOnlyTarget(symlink) =>
+        CoversOnlyTarget { symlink, environment, pattern: Some(pattern) } => format!(
+            "the link covers only the target of {}; if deployments switch that to a new folder beside it, their commands there get no variables, so run `sudo cfgctl env setup {} {} --link {}`",
+            symlink.display(), shell_word(environment), shell_word(symlink), shell_word(pattern)
+        ),
+        CoversOnlyTarget { symlink, pattern: None, .. } =>
             format!("the link covers only the target of {}; if deployments switch that, {LINK_EACH_COPY}", symlink.display()),
         DifferentSites { other } => different_sites(other.as_ref()),
         InnerLinkLacksTools(directory) =>
@@ -153,9 +158,11 @@ fn sentence(finding: &Finding) -> String {
             format!("the application would get {environment} from the link of {}; remove that link first", directory.display()),
         ReleasesLackValues(copies) =>
             format!("the files in {} lack stored variables, so do not return to such a release", list_paths(copies)),
-        FilesLackValues { copy, environment, names, leaving: Some(leaving) } =>
-            format!("the files in {} have another value or none for {}; {}", copy.display(), list(names), way_back(leaving, environment)),
-        FilesLackValues { copy, environment, names, leaving: None } => format!(
+        FilesLackValues { copy, environment, names, directory: Some(directory) } => format!(
+            "the files in {} have another value or none for {}; to write those of {environment} into them, run `sudo cfgctl env unlink {} --restore-files`",
+            copy.display(), list(names), shell_word(directory)
+        ),
+        FilesLackValues { copy, environment, names, directory: None } => format!(
             "{} has no dotenv file, so nothing shows that it would still get {}; put the values of `cfgctl env export {environment} --host-copy` where the application had them, and add --force",
             copy.display(), list(names)
         ),
@@ -217,99 +224,6 @@ fn cache_holds_credentials(files: &[PathBuf], is_kept: bool, caches_config: bool
     )
 }
 
-fn way_back(leaving: &Leaving, environment: &str) -> String {
-    match leaving {
-        Leaving::Append(appending) => append(appending, environment),
-        Leaving::CreateAndAppend(appending) => {
-            format!(
-                "create .env for the site's users alone, and {}",
-                append(appending, environment)
-            )
-        }
-        Leaving::ReplaceLines(appending) => format!(
-            "delete any lines for those, because the first one wins in CodeIgniter, and {}",
-            append(appending, environment)
-        ),
-        Leaving::Symfony {
-            appending,
-            is_new,
-            dumps,
-        } => {
-            let mut text = String::new();
-            if *is_new {
-                let name = &appending.name;
-                text =
-                    format!("create {name} for the site's users alone, and let deployments keep it. Then ");
-            }
-            text += &append(appending, environment);
-            text += &remove(dumps);
-            text + ". APP_ENV must be in .env.local"
-        }
-    }
-}
-
-/// Returns the start of a command that has the rights of a writer.
-/// Without its `sudo`, the command also works in a shell of root.
-fn sudo(writer: &Writer) -> Option<String> {
-    match writer {
-        Writer::Root => Some("sudo".into()),
-        Writer::User(user) => Some(format!("sudo runuser -u {} --", shell_word(user))),
-        Writer::Nobody => None,
-    }
-}
-
-fn append(appending: &Appending, environment: &str) -> String {
-    let reader = appending
-        .reader
-        .map(|reader| format!(" --reader {}", name_of_reader(reader)));
-    let export = format!(
-        "sudo cfgctl env export {environment} --host-copy{}",
-        reader.unwrap_or_default()
-    );
-    let file = shell_word(&appending.file);
-
-    let (first_step, first_commands) = match (&appending.model, &appending.writer) {
-        (None, _) => Default::default(),
-        (Some(model), Writer::Root) => {
-            let both = format!("--reference={} {file}", shell_word(model));
-            (
-                String::new(),
-                format!("sudo chown {both} && sudo chmod {both} && "),
-            )
-        }
-        (Some(model), _) => (
-            format!(
-                "give {file} the owner, group and mode of {}, and then ",
-                shell_word(model)
-            ),
-            String::new(),
-        ),
-    };
-    match sudo(&appending.writer) {
-        Some(sudo) if appending.is_read_only && appending.writer != Writer::Root => {
-            let append = format!("(echo; {export}) | {sudo} tee -a {file} >/dev/null");
-            format!("{first_step}run `{sudo} chmod u+w {file} && {append} && {sudo} chmod u-w {file}`")
-        }
-        Some(sudo) => {
-            format!("{first_step}run `{first_commands}(echo; {export}) | {sudo} tee -a {file} >/dev/null`")
-        }
-        None => format!(
-            "{first_step}add the output of `{export}` to {file}, once you have checked where that path leads"
-        ),
-    }
-}
-
-fn remove(files: &[(PathBuf, Writer)]) -> String {
-    let groups = files.chunk_by(|(_, one), (_, other)| one == other);
-    String::from_iter(groups.map(|group| {
-        let paths = Vec::from_iter(group.iter().map(|(file, _)| shell_word(file))).join(" ");
-        match sudo(&group[0].1) {
-            Some(sudo) => format!(", and `{sudo} rm {paths}`"),
-            None => format!(", and delete {paths}"),
-        }
-    }))
-}
-
 impl Display for Note {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
         match self {
@@ -353,6 +267,42 @@ impl Display for CacheAdvice {
                 out,
                 "to turn the cache on, run `php artisan config:cache` in {}, and in each deployment, as the site's user",
                 application.display()
+            ),
+        }
+    }
+}
+
+impl Display for SeenRequest {
+    fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
+        let server = cfgstore_common::printable(&self.server);
+        write!(
+            out,
+            "{server} answered a linked request {}s ago",
+            self.age.as_secs()
+        )
+    }
+}
+
+impl Edit {
+    /// Returns the warning for `cfgctl env status`.
+    pub fn describe(&self, environment: &str) -> UsageFinding {
+        match self {
+            Edit::Ignored { file, names } => warning(
+                IGNORED_EDIT,
+                format!(
+                    "these lines of {} are ignored, because {environment} has other values: {}",
+                    file.display(),
+                    names.join(", ")
+                ),
+                &format!("delete an outdated line. Otherwise {}", edit_advice(environment)),
+            ),
+            Edit::NotCompared { file } => warning(
+                "not_compared",
+                format!(
+                    "{} was not compared with {environment}, because this user cannot read it",
+                    file.display()
+                ),
+                AS_ROOT,
             ),
         }
     }

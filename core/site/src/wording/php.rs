@@ -6,7 +6,7 @@ use std::path::Path;
 use cfgstore_client::shell_word;
 use cfgstore_join::pb::UsageFinding;
 use cfgstore_os::effective_user_id;
-use cfgstore_usage::wording::unknown;
+use cfgstore_usage::wording::{unknown, warning};
 
 use crate::access::LaunchError;
 use crate::php::pools::MAX_FILE_BYTES;
@@ -130,7 +130,7 @@ impl PhpFinding {
 }
 
 impl Obstacle {
-    fn cause(&self) -> String {
+    pub(super) fn cause(&self) -> String {
         match self {
             Obstacle::NotLoaded {
                 server,
@@ -184,9 +184,20 @@ pub fn without_extension(directory: &Path, obstacle: &Obstacle) -> UsageFinding 
     );
     let remedy = obstacle.remedy().unwrap_or_else(|| "correct that".into());
     let next_step = format!(
-        "{remedy}. A pool of another site does not count once the link names its users with --unix-user"
+        "{remedy}. A server that does not run this site counts no more once another has answered a request for one of its pages, or once `cfgctl env setup` has got the site's --pool or --unix-user"
     );
     unknown("no_extension", message, &next_step)
+}
+
+/// The same for a PHP that has no effect on the verdict.
+pub fn other_php(directory: &Path, obstacle: &Obstacle) -> UsageFinding {
+    let message = format!(
+        "{}, and is not known to run {}",
+        obstacle.cause(),
+        directory.display()
+    );
+    let remedy = obstacle.remedy().unwrap_or_else(|| "correct that".into());
+    warning("other_php", message, &format!("if it does, {remedy}"))
 }
 
 pub fn ignores_cache_config(program: &str) -> String {

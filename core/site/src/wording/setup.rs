@@ -1,11 +1,14 @@
 //! The plan and the result of a move.
 
 use std::fmt::{self, Display, Formatter};
+use std::path::Path;
 
 use cfgstore_client::shell_word;
+use cfgstore_common::printable;
+use cfgstore_links::KEEP_CONFIG_CACHE;
 
 use super::{list, list_paths};
-use crate::setup::{Checked, Gap, LoadFailure, NextStep, Task};
+use crate::setup::{Arrival, Checked, Gap, LoadFailure, NextStep, Task};
 
 impl Display for Task {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
@@ -40,13 +43,83 @@ impl Display for Checked {
     }
 }
 
+impl Arrival {
+    /// Returns a fixed word for programs.
+    pub fn key(&self) -> &'static str {
+        match self {
+            Arrival::Seen { .. } => "arrives",
+            Arrival::AfterCaching { .. } => "after_caching",
+            Arrival::Hidden { .. } => "hidden",
+            Arrival::NotTried | Arrival::Unused | Arrival::Unknown(_) => "not_checked",
+        }
+    }
+}
+
+impl Display for Arrival {
+    fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
+        const NOT_CHECKED: &str = "Not checked: whether a change arrives";
+        const TRY: &str = "Try one before you rely on `cfgctl env status`.";
+        // The site has chosen these texts.
+        let shown = |file: &Path| printable(&file.to_string_lossy()).into_owned();
+
+        match self {
+            Arrival::Seen { name } => write!(
+                out,
+                "Checked: a change of {} reaches the application.",
+                printable(name)
+            ),
+            Arrival::AfterCaching { file, is_forced } => {
+                if *is_forced {
+                    write!(
+                        out,
+                        "The application ignores APP_CONFIG_CACHE, so the link has {KEEP_CONFIG_CACHE}. "
+                    )?;
+                }
+                write!(
+                    out,
+                    "While {} exists, a change arrives only after `php artisan config:cache`, and `cfgctl env status` waits for that.",
+                    shown(file)
+                )
+            }
+            Arrival::Hidden { names, file } => {
+                let names = list(names);
+                match file {
+                    Some(file) => write!(
+                        out,
+                        "A change of {} does not arrive, because {} has the present value.",
+                        printable(&names),
+                        shown(file)
+                    )?,
+                    None => write!(
+                        out,
+                        "A change of {} does not arrive, because the application has its value from elsewhere.",
+                        printable(&names)
+                    )?,
+                }
+                out.write_str(
+                    " `cfgctl env status` cannot see that, so correct it before you rotate a password.",
+                )
+            }
+            Arrival::NotTried => write!(out, "{NOT_CHECKED}. {TRY}"),
+            Arrival::Unused => write!(
+                out,
+                "{NOT_CHECKED}, because no setting shows the variables that were tried. {TRY}"
+            ),
+            Arrival::Unknown(failure) => write!(
+                out,
+                "{NOT_CHECKED}, because with a changed value, {failure}. {TRY}"
+            ),
+        }
+    }
+}
+
 impl Display for LoadFailure {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
         match self {
             LoadFailure::Script(error) => error.fmt(out),
             LoadFailure::EndsScript => out.write_str("the application ends the script"),
             // The site has chosen this text, and must not add a line that looks like a hint.
-            LoadFailure::Throws(error) => out.write_str(&cfgstore_common::printable(error)),
+            LoadFailure::Throws(error) => out.write_str(&printable(error)),
             LoadFailure::NotLinked => {
                 out.write_str("that PHP gets no variables, so it may lack the extension")
             }
@@ -80,6 +153,33 @@ impl Display for Gap {
                 "unlike Bedrock, a link also puts the secrets into $_SERVER, which some plugins log; to keep them out, add this line to config/application.php: unset({});",
                 Vec::from_iter(names.iter().map(|name| format!("$_SERVER['{name}']"))).join(", ")
             ),
+            Gap::ServerMaySet { place, names } => write!(
+                out,
+                "{place} may also set {}, which the link outranks; if that concerns this site, store those values with `cfgctl env set`, and remove them there",
+                names.join(", ")
+            ),
+            Gap::UnreadSettings(files) => write!(
+                out,
+                "these settings of a web server could not be read, and the link outranks any variable that they set: {}",
+                list_paths(files)
+            ),
+            Gap::HiddenVariables { pool } => write!(
+                out,
+                "{pool} has clear_env=no, and php-fpm hides the variables of its master; the link outranks those, so compare them with the store"
+            ),
+            Gap::WorkerStaysDown { file, is_of_systemd } => write!(
+                out,
+                "a queue worker exits after each change, and {} would not start it again; set {} there, or repeat this command with --no-restart",
+                file.display(),
+                if *is_of_systemd {
+                    "Restart=always"
+                } else {
+                    "autorestart=true"
+                }
+            ),
+            Gap::OtherServer(obstacle) => {
+                write!(out, "if it serves this site, it stays on the files: {obstacle}")
+            }
             Gap::CacheIsOff(error) => write!(
                 out,
                 "the cache was not turned on: {error}; run `php artisan config:cache` as the site's user"
@@ -107,6 +207,9 @@ impl Display for NextStep {
             ),
             NextStep::SaveRecoveryKey => out.write_str(
                 "Unless you have done so, run `sudo cfgctl env recovery-key recovery.key`, and move that file to your password manager.",
+            ),
+            NextStep::SaveBackup => out.write_str(
+                "That key restores nothing without a backup. Copy the file that `sudo cfgctl backup create` names to another machine, or let a command do so, as in docs/backup.md.",
             ),
             NextStep::Clean { directory, is_codeigniter } => {
                 write!(out, "Remove the imported lines with `sudo cfgctl env clean {}`.", shell_word(directory))?;

@@ -19,7 +19,7 @@ pub enum LinksCommand {
     Link(NewLink),
     /// Let an application use its own .env files again
     ///
-    /// First put its variables back, with `cfgctl env export`.
+    /// It first checks that those files have the present values, which --restore-files writes into them.
     Unlink {
         /// The application's directory
         #[arg(value_name = "DIR")]
@@ -27,6 +27,9 @@ pub enum LinksCommand {
         /// Unlink even if that changes variables, or Laravel has an outdated cache
         #[arg(long)]
         force: bool,
+        /// First write the present values into the application's dotenv files, in place of any older lines
+        #[arg(long)]
+        restore_files: bool,
     },
     /// List this host's links, the running commands that do not follow changes, and the outdated ones
     Links,
@@ -58,7 +61,8 @@ pub struct NewLink {
     /// Remove a tool from the link. It may be repeated
     #[arg(long = "no-tool", value_name = "NAME")]
     pub removed_tools: Vec<String>,
-    /// Check only this pool of php-fpm, because the others serve other sites. It may be repeated
+    /// Check only this pool of php-fpm, because the others serve other sites. Give its name, or the socket or address on
+    /// which it listens. It may be repeated, and the link records it
     #[arg(long = "pool", value_name = "NAME")]
     pub pools: Vec<String>,
     /// Give Laravel the speed of config:cache, with live values. After each change, the web server runs that command

@@ -61,7 +61,8 @@ pub struct Setup {
     /// Link this directory instead, which may have a quoted *. It may be repeated
     #[arg(long = "link", value_name = "DIR", help_heading = PLAN)]
     pub directories: Vec<PathBuf>,
-    /// The pool of php-fpm that serves the site. It may be repeated
+    /// The pool of php-fpm that serves the site, by its name, or by the socket or address on which it listens. It may be
+    /// repeated
     #[arg(long = "pool", value_name = "NAME", help_heading = PLAN)]
     pub pools: Vec<String>,
     /// Add a unix user that runs the site. It may be repeated

@@ -15,6 +15,7 @@ use crate::arguments::Connection;
 use crate::clients::with_host_settings;
 use crate::failure::Failure;
 use crate::output::Output;
+use crate::steps::recoverable::{BACKUPS_STAY_HERE, advice_on_backups, backups_stay_here};
 use crate::time::seconds;
 use cfgstore_site::host_server::HostServer;
 use cfgstore_site::php::{HIDDEN_PASSWORD, Program};
@@ -129,6 +130,12 @@ pub async fn examine(
             }
             if is_running && program.is_cfgctl() {
                 report.local_server = HostServer::of(&options).await;
+                if cluster_id.is_some()
+                    && let Ok(client) = cfgstore_client::Client::new(options.clone())
+                    && backups_stay_here(&client).await
+                {
+                    report.unexamined(Check::Cluster, BACKUPS_STAY_HERE.into(), &advice_on_backups());
+                }
             }
             if is_running {
                 files::examine_sealed(&program, keyring, &options, &mut report).await;

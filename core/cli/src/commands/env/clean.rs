@@ -3,6 +3,7 @@
 use cfgstore_client::{Client, cause};
 use cfgstore_site::clean::{Cleaning, MovedSite};
 use cfgstore_site::host_server::HostServer;
+use cfgstore_site::wording::searched_by_clean;
 use serde_json::json;
 
 use crate::arguments::Connection;
@@ -11,7 +12,7 @@ use crate::failure::Failure;
 use crate::output::Output;
 use crate::print::env::clean as print;
 use crate::print::warnings;
-use crate::steps::recoverable::{self, Recoverable};
+use crate::steps::recoverable::{self, BACKUPS_STAY_HERE, Recoverable, advice_on_backups, backups_stay_here};
 use crate::time::seconds;
 use crate::{clients, question};
 
@@ -22,6 +23,9 @@ pub async fn run(connection: &Connection, arguments: &Clean, output: &mut Output
 
     print::plan(&cleaning, output)?;
     warnings(&cleaning.leftovers());
+    if backups_stay_here(&client).await {
+        output.warn(&format!("note: {BACKUPS_STAY_HERE}; {}", advice_on_backups()));
+    }
     if cleaning.is_done() {
         return output.print("Nothing is left to remove.".into(), json!({"cleaned": true}));
     }
@@ -33,16 +37,17 @@ pub async fn run(connection: &Connection, arguments: &Clean, output: &mut Output
             output.warn(&format!("warning: {exposure}"));
         }
     }
-    print::other_readers(output)?;
+    print::other_readers(&cleaning, output)?;
     if arguments.dry_run {
         return Ok(());
     }
 
     question::confirm_unless(arguments.yes, "Remove them?")?;
+    let checked = searched_by_clean(&cleaning);
     cleaning.apply()?;
     output.print(
         format!("Cleaned {}.", site.record.root.display()),
-        json!({"cleaned": true}),
+        json!({"cleaned": true, "checked": checked}),
     )
 }
 

@@ -7,10 +7,10 @@ use std::io::{self, IsTerminal};
 use std::path::Path;
 
 use cfgstore_check::is_secret_variable;
-use cfgstore_client::environment::{Part, Stored, Text, resolve};
+use cfgstore_client::environment::{Stored, Text, resolve};
 use cfgstore_client::{Client, Error, cause};
 use cfgstore_common::listed;
-use cfgstore_documents::{Dialect, IfEmpty, Piece, env_entries, env_line, is_symfony_name};
+use cfgstore_documents::{Dialect, env_entries, is_symfony_name};
 use cfgstore_import::{MAX_FILE_BYTES, Reader};
 use cfgstore_saved::ExportedCopy;
 use serde_json::json;
@@ -22,6 +22,7 @@ use crate::output::Output;
 use crate::steps::check;
 use crate::steps::local::failed;
 use cfgstore_site::application::Destination;
+use cfgstore_site::application::printing::{is_for_symfony, line_for, targets_first};
 
 pub async fn run(client: &Client, arguments: &ExportVariables, output: &mut Output) -> Result<(), Failure> {
     if arguments.outage_copy {
@@ -53,7 +54,7 @@ pub async fn run(client: &Client, arguments: &ExportVariables, output: &mut Outp
     let values = resolve(environment, &texts).map_err(Error::from)?;
     let (mut file, mut resolved) = (String::new(), Vec::new());
     for name in targets_first(&texts) {
-        let line = |text: &Text| env_line(name, &pieces(text, &values, dialect)?, dialect);
+        let line = |text: &Text| line_for(name, text, &values, dialect);
         let line = line(&texts[name]).or_else(|| {
             resolved.push(name.clone());
             line(&Text::literal(&values[name]))
@@ -125,10 +126,6 @@ fn write_copy(copy: &ExportedCopy, arguments: &ExportVariables, output: &mut Out
     }
 }
 
-fn is_for_symfony(dialect: Dialect) -> bool {
-    matches!(dialect, Dialect::Common | Dialect::Symfony)
-}
-
 fn unwritable(name: &str, dialect: Dialect) -> Failure {
     Failure::invalid(match dialect {
         Dialect::Common | Dialect::Phpdotenv | Dialect::Symfony => cause!(
@@ -182,35 +179,4 @@ fn save(destination: &Destination, content: &str, replaces: bool) -> io::Result<
         check::print(&[format!("{file} stays readable for all users of this machine")]);
     }
     destination.write(content)
-}
-
-/// Most readers know only the variables of earlier lines. The references have been resolved, so they have no cycle.
-fn targets_first(texts: &BTreeMap<String, Text>) -> Vec<&String> {
-    let (mut order, mut waiting) = (Vec::new(), Vec::from_iter(texts.keys()));
-    while !waiting.is_empty() {
-        let unwritten = waiting.clone();
-        order.extend(waiting.extract_if(.., |name| {
-            texts[*name]
-                .uses()
-                .all(|it| unwritten.iter().all(|other| *other != it))
-        }));
-    }
-    order
-}
-
-fn pieces(text: &Text, values: &BTreeMap<String, String>, dialect: Dialect) -> Option<Vec<Piece>> {
-    let pieces = text.parts().iter().map(|part| match part {
-        Part::Literal(text) => Some(Piece::Text(text.clone())),
-        Part::Reference { name, default } => {
-            let value = &values[name];
-            // Some versions of Symfony unescape what they have substituted, and they differ on when a default applies.
-            let suits_symfony = is_symfony_name(name) && !value.contains("\\\\") && !value.ends_with('\\');
-            let if_empty = match default.is_empty() {
-                true => IfEmpty::Nothing,
-                false => (!value.is_empty()).then(|| IfEmpty::Use(default.clone()))?,
-            };
-            (suits_symfony || !is_for_symfony(dialect)).then(|| Piece::Reference(name.clone(), if_empty))
-        }
-    });
-    pieces.collect()
 }

@@ -14,6 +14,8 @@ use super::{access, reveals};
 use crate::arguments::env::SecretsCommand;
 use crate::failure::Failure;
 use crate::output::Output;
+use crate::steps::recoverable::{BACKUPS_STAY_HERE, advice_on_backups, backups_stay_here};
+use crate::steps::way_back;
 
 pub async fn run(client: &Client, command: SecretsCommand, output: &mut Output) -> Result<(), Failure> {
     match command {
@@ -60,7 +62,9 @@ pub async fn run(client: &Client, command: SecretsCommand, output: &mut Output) 
         SecretsCommand::RecoveryKey { file } => {
             save(
                 &file,
-                &client.recovery_key(&pb::MasterKeysRequest {}).await?.content,
+                &way_back::watch(client, client.recovery_key(&pb::MasterKeysRequest {}))
+                    .await?
+                    .content,
             )?;
             // The status stops warning only when the members have seen what the file holds.
             unlock(client, &file).await?;
@@ -68,7 +72,11 @@ pub async fn run(client: &Client, command: SecretsCommand, output: &mut Output) 
                 "Saved the recovery key in {}. Move it off this machine, and keep it apart from the backups.",
                 file.display()
             );
-            output.print(text, json!({ "file": file.to_string_lossy() }))
+            output.print(text, json!({ "file": file.to_string_lossy() }))?;
+            if backups_stay_here(client).await {
+                output.warn(&format!("note: {BACKUPS_STAY_HERE}; {}", advice_on_backups()));
+            }
+            Ok(())
         }
         SecretsCommand::Unlock { file } => {
             let locked = unlock(client, &file).await?;

@@ -9,8 +9,10 @@ use cfgstore_links::deployment::is_pattern;
 use cfgstore_links::file::readable_links;
 use cfgstore_local::environment::Resolved;
 use cfgstore_site::application::Site;
-use cfgstore_site::link::{self, CacheAdvice, HostUsage, LinkOptions, LinksFile, Made, NewLinks, Proof};
-use cfgstore_site::php::Php;
+use cfgstore_site::clean::{MovedSite, Restoring};
+use cfgstore_site::link::{
+    self, CacheAdvice, HostServers, HostUsage, LinkOptions, LinksFile, Made, NewLinks, Proof,
+};
 use cfgstore_site::wording::without_extension;
 
 use crate::arguments::Connection;
@@ -20,11 +22,22 @@ use crate::failure::Failure;
 use crate::joined::Joined;
 use crate::output::Output;
 use crate::print::env::links::{self as print, ListedLink};
+use crate::steps::way_back;
+use crate::time::seconds;
 
 pub async fn run(connection: &Connection, command: LinksCommand, output: &mut Output) -> Result<(), Failure> {
     match command {
         LinksCommand::Link(arguments) => link(connection, arguments, output).await,
-        LinksCommand::Unlink { directory, force } => unlink(connection, &directory, force, output).await,
+        LinksCommand::Unlink {
+            directory,
+            force,
+            restore_files,
+        } => {
+            if restore_files {
+                restore(connection, &directory, force, output)?;
+            }
+            unlink(connection, &directory, force, output).await
+        }
         LinksCommand::Links => list(connection, output),
     }
 }
@@ -55,11 +68,18 @@ async fn link(connection: &Connection, arguments: NewLink, output: &mut Output) 
         cache_config: arguments.cache_config,
         no_cache_config: arguments.no_cache_config,
         keep_config_cache: arguments.keep_config_cache,
+        cache_file: None,
         no_restart: arguments.no_restart,
         no_children: arguments.no_children,
         force: arguments.force,
     };
-    let made = make(connection, &options, None, output).await?;
+    let making = make(connection, &options, None, output);
+    let adds_users = !options.users.is_empty() || !options.writers.is_empty();
+    let made = if adds_users && !options.force {
+        way_back::watch(&clients::connect(connection)?, making).await?
+    } else {
+        making.await?
+    };
 
     let covered = Vec::from_iter(made.lines.new.iter().map(|link| link::covered(link, &made.all)));
     print::linked(&made, &covered, names_copies, output)?;
@@ -130,6 +150,26 @@ async fn read_with_grant(
     Ok(link::read(options, name)?)
 }
 
+fn restore(
+    connection: &Connection,
+    directory: &Path,
+    is_forced: bool,
+    output: &mut Output,
+) -> Result<(), Failure> {
+    // Whoever cannot remove the link must not change the files.
+    LinksFile::lock()?;
+    let site = MovedSite::find_any(directory)?;
+    let mut restoring = Restoring::new(&site, &clients::options(connection, false)?)?;
+
+    let written = restoring.write();
+    print::restored(&restoring.restored, output)?;
+    written?;
+    if !is_forced {
+        restoring.wait_for_opcache(seconds(connection.timeout))?;
+    }
+    Ok(())
+}
+
 async fn unlink(
     connection: &Connection,
     directory: &Path,
@@ -154,14 +194,14 @@ fn list(connection: &Connection, output: &mut Output) -> Result<(), Failure> {
 
     let store = clients::store_access(connection);
     let commands = link::running(&all);
-    let programs = Php::all(store.timeout);
+    let servers = HostServers::find(store.options.as_ref(), store.timeout);
     let usage = store
         .options
         .and_then(|options| HostUsage::find(&options, &commands));
 
     let mut listed = Vec::new();
     for link in all.lines() {
-        let obstacles = link::obstacles_of(&programs, link).into_iter();
+        let obstacles = servers.serving(link).obstacles.into_iter();
         let mut findings =
             Vec::from_iter(obstacles.map(|obstacle| without_extension(&link.directory, obstacle)));
         if let Some((usage, name)) = usage.as_ref().zip(link::environment_of(link)) {

@@ -9,7 +9,7 @@ use cfgstore_common::listed;
 use cfgstore_local::environment::{self as local, Basis};
 
 use crate::failure::is_outage;
-use crate::steps::check;
+use crate::steps::{check, way_back};
 use cfgstore_site::host_server::{no_copy, with_source};
 
 pub struct Reading<'a> {
@@ -66,11 +66,16 @@ impl<'a> Reading<'a> {
                 .into_iter()
                 .map(|(name, it)| variables.open(&name, it).map(|text| (name, text)))
                 .collect(),
-            None => self
-                .client
-                .reveal(self.environment, wanted)
-                .await
-                .map_err(name_the_option),
+            None => {
+                let has_secrets = wanted.values().any(|stored| stored.is_secret());
+                let revealing = self.client.reveal(self.environment, wanted);
+                let revealed = if has_secrets {
+                    way_back::watch(self.client, revealing).await
+                } else {
+                    revealing.await
+                };
+                revealed.map_err(name_the_option)
+            }
         }
     }
 }

@@ -9,7 +9,7 @@ use cfgstore_import::APP_ENV;
 use cfgstore_local::environment::Resolved;
 use cfgstore_site::access::owner_of;
 use cfgstore_site::host_server::StoreAccess;
-use cfgstore_site::link::{LinkOptions, LinksFile, overrides_of};
+use cfgstore_site::link::{self, LinkOptions, LinksFile, overrides_of};
 use cfgstore_site::setup::{Plan, Proof, SetupOptions, StoreFacts};
 
 use super::access::warn_of_inheritance;
@@ -20,9 +20,9 @@ use crate::arguments::Connection;
 use crate::arguments::env::{ImportVariables, Setup, Writing};
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::print::env::setup::{self as print, Moved};
+use crate::print::env::setup::{self as print, Foreseen, Moved};
 use crate::print::warnings;
-use crate::steps::siblings;
+use crate::steps::{siblings, way_back};
 use crate::{clients, question};
 
 pub async fn run(connection: &Connection, arguments: &Setup, output: &mut Output) -> Result<(), Failure> {
@@ -53,33 +53,73 @@ pub async fn run(connection: &Connection, arguments: &Setup, output: &mut Output
         check_older_readers(client, name, false).await?;
     }
     if arguments.dry_run {
-        return Ok(());
+        return foresee(&plan, &proof, &imported, &store, output);
     }
     question::confirm_unless(arguments.yes, "Move the application?")?;
 
-    if let Some(import) = &import {
-        plan.record_import()?;
-        write(client, &plan, import, false).await?;
-        warn_of_inheritance(client, name).await;
-    }
-
-    let proven = RefCell::default();
+    let found = RefCell::default();
     let prove = |variables: &Resolved| {
-        proven.replace((proof.run(variables)?, plan.gaps(variables)));
-        plan.record_move()
+        let proven = proof.run(variables)?;
+        let amended = proven.arrival.amend(&plan.link);
+        found.replace((proven, plan.gaps(variables)));
+        plan.record_move().map(|()| amended)
     };
-    let made = links::make(connection, &plan.link, Some(&prove), output).await?;
-    let (checked, gaps) = proven.take();
+    let moving = async {
+        if let Some(import) = &import {
+            plan.record_import()?;
+            write(client, &plan, import, false).await?;
+            warn_of_inheritance(client, name).await;
+        }
+        links::make(connection, &plan.link, Some(&prove), output).await
+    };
+    let made = way_back::watch(client, moving).await?;
+    let (proven, gaps) = found.take();
 
     let has_secrets = imported.iter().any(|variable| variable.secret);
     let moved = Moved {
-        checked,
-        gaps: plan.turn_on_cache().into_iter().chain(gaps).collect(),
+        proven,
+        gaps: plan
+            .turn_on_cache(&made.lines.new[0])
+            .into_iter()
+            .chain(gaps)
+            .collect(),
         of_siblings: siblings::warnings(client, name).await,
         next_steps: plan.next_steps(&options, client.options(), &made.all, has_secrets),
         made,
     };
     print::moved(&plan, &moved, output)
+}
+
+/// Prints what the real run would find before it asks PHP or runs the application.
+fn foresee(
+    plan: &Plan,
+    proof: &Proof<'_>,
+    imported: &[VariableResult],
+    store: &StoreAccess,
+    output: &mut Output,
+) -> Result<(), Failure> {
+    let variables = if plan.site.is_importing {
+        let names = imported.iter().map(|variable| variable.name.clone());
+        let secrets = imported.iter().filter(|variable| variable.secret);
+        Some(plan.imported_values(
+            &names.collect(),
+            secrets.map(|variable| variable.name.clone()).collect(),
+        ))
+    } else {
+        // The real run first gets a grant for this host.
+        (store.options.clone()).and_then(|options| link::read(options, &plan.link.environment).ok())
+    };
+    let Some(variables) = variables else {
+        return print::foreseen(None, output);
+    };
+
+    let verdict = link::foresee(&plan.link, store, &variables)?;
+    let foreseen = Foreseen {
+        verdict,
+        refusal: proof.foresee(&variables),
+        gaps: plan.gaps(&variables),
+    };
+    print::foreseen(Some(&foreseen), output)
 }
 
 fn options_of(arguments: &Setup) -> SetupOptions {
@@ -95,6 +135,7 @@ fn options_of(arguments: &Setup) -> SetupOptions {
         cache_config: arguments.cache_config,
         no_cache_config: arguments.no_cache_config,
         keep_config_cache: arguments.keep_config_cache,
+        cache_file: None,
         no_restart: arguments.no_restart,
         no_children: false,
         force: false,

@@ -9,7 +9,7 @@ use cfgstore_common::listed;
 use cfgstore_join::pb::{EnvironmentOnHost, EnvironmentStatus, EnvironmentStatusRequest, UsageFinding};
 use cfgstore_links::Links;
 use cfgstore_links::file::readable_links;
-use cfgstore_usage::wording::{CURRENT, LOST, state_of_host};
+use cfgstore_usage::wording::{CURRENT, IGNORED_EDIT, LOST, state_of_host};
 use serde_json::json;
 
 use crate::arguments::Connection;
@@ -21,16 +21,18 @@ use crate::output::Output;
 use crate::print::env::usage_json;
 use crate::steps::hosts::cell;
 use crate::time::seconds;
-use cfgstore_site::link::{HostUsage, environment_of, obstacles_of, running};
-use cfgstore_site::php::Php;
-use cfgstore_site::wording::without_extension;
+use cfgstore_local::Source;
+use cfgstore_site::host_server::with_source;
+use cfgstore_site::link::{Edit, HostServers, HostUsage, edits_of, environment_of, running};
+use cfgstore_site::wording::{other_php, without_extension};
 
 const PAUSE: Duration = Duration::from_millis(500);
 /// A host reports on a change within this time.
 const ARRIVAL_TIME: Duration = Duration::from_secs(5);
 /// Somebody may have to act, so --wait says after this time what it waits for.
 const QUIET_TIME: Duration = Duration::from_secs(10);
-const UNSEEN: &str = "Not seen: exported copies, other programs that a script or a container has started, and PHP without the extension, unless you ask with sudo on its host.";
+const UNSEEN: &str = "Not seen: exported copies, other programs that a script or a container has started, and PHP without the extension or an edit of .env by hand, unless you ask with sudo on its host.";
+const UNSEEN_AFTER_RESTORE: &str = "This store comes from a backup. Not seen either: a host that has not reported since, unless it had joined with a token and the backup or the restored member knew it.";
 
 pub async fn run(connection: &Connection, arguments: &Status, output: &mut Output) -> Result<(), Failure> {
     let (name, client, began) = (
@@ -47,7 +49,7 @@ pub async fn run(connection: &Connection, arguments: &Status, output: &mut Outpu
     } else {
         ARRIVAL_TIME
     };
-    let (mut has_told, mut local) = (output.is_json(), Vec::new());
+    let (mut has_told, mut local) = (output.is_json(), OfOwnHost::default());
     let mut examined: Option<Instant> = None;
     loop {
         if examined.is_none_or(|it| it.elapsed() > ARRIVAL_TIME) {
@@ -116,31 +118,60 @@ fn explain(error: Error) -> Error {
     }
 }
 
-/// Returns what the server of this host cannot see.
-fn examine_host(connection: &Connection, name: &Name) -> Result<Vec<UsageFinding>, Failure> {
+/// What the server of this host cannot see.
+#[derive(Default)]
+struct OfOwnHost {
+    findings: Vec<UsageFinding>,
+    warnings: Vec<UsageFinding>,
+    /// Whether all dotenv files were compared, which makes the server's word on their edits needless.
+    has_compared_files: bool,
+}
+
+fn examine_host(connection: &Connection, name: &Name) -> Result<OfOwnHost, Failure> {
     let all = Links::new(readable_links());
     let own = Vec::from_iter(
         all.lines()
             .iter()
             .filter(|it| environment_of(it).as_ref() == Some(name)),
     );
+    let mut found = OfOwnHost::default();
     if own.is_empty() {
-        return Ok(Vec::new());
+        return Ok(found);
     }
-    let programs = Php::all(seconds(connection.timeout));
-    let mut findings = Vec::new();
+
+    let options = clients::options(connection, false)?;
+    let servers = HostServers::find(Some(&options), seconds(connection.timeout));
+    let read = |source: &mut Source| source.environment(name).ok()?.0.resolve(|_, _| None).ok();
+    let variables = with_source(options.clone(), read).flatten();
+    found.has_compared_files = variables.is_some();
+
     for link in own {
-        let obstacles = obstacles_of(&programs, link).into_iter();
-        findings.extend(obstacles.map(|obstacle| without_extension(&link.directory, obstacle)));
+        let serving = servers.serving(link);
+        let obstacles = serving.obstacles.iter();
+        found
+            .findings
+            .extend(obstacles.map(|obstacle| without_extension(&link.directory, obstacle)));
+        let others = serving.ruled_out.union(&serving.of_other_kinds);
+        found
+            .warnings
+            .extend(others.map(|obstacle| other_php(&link.directory, obstacle)));
+
+        for edit in variables.iter().flat_map(|variables| edits_of(link, variables)) {
+            found.has_compared_files &= !matches!(edit, Edit::NotCompared { .. });
+            let warning = edit.describe(name.as_str());
+            if !found.warnings.contains(&warning) {
+                found.warnings.push(warning);
+            }
+        }
     }
-    if let Some(usage) = HostUsage::find(&clients::options(connection, false)?, &running(&all)) {
-        findings.extend(usage.unreported(name));
+    if let Some(usage) = HostUsage::find(&options, &running(&all)) {
+        found.findings.extend(usage.unreported(name));
     }
-    Ok(findings)
+    Ok(found)
 }
 
-async fn add_to_own_host(client: &Client, status: &mut EnvironmentStatus, findings: &[UsageFinding]) {
-    if findings.is_empty() {
+async fn add_to_own_host(client: &Client, status: &mut EnvironmentStatus, own: &OfOwnHost) {
+    if own.findings.is_empty() && own.warnings.is_empty() && !own.has_compared_files {
         return;
     }
     let name = match Joined::of(client).await.and_then(|it| it.folder.node().ok()) {
@@ -150,15 +181,21 @@ async fn add_to_own_host(client: &Client, status: &mut EnvironmentStatus, findin
             .trim()
             .to_owned(),
     };
-    if status.hosts.iter().all(|it| it.name != name) {
+    if !own.findings.is_empty() && status.hosts.iter().all(|it| it.name != name) {
         status.hosts.push(EnvironmentOnHost {
             name: name.clone(),
             ..Default::default()
         });
     }
     for host in status.hosts.iter_mut().filter(|it| it.name == name) {
-        host.findings.extend_from_slice(findings);
-        host.state = state_of_host(&host.findings).into();
+        if !own.findings.is_empty() {
+            host.findings.extend_from_slice(&own.findings);
+            host.state = state_of_host(&host.findings).into();
+        }
+        if own.has_compared_files {
+            host.warnings.retain(|warning| warning.cause != IGNORED_EDIT);
+        }
+        host.warnings.extend_from_slice(&own.warnings);
     }
 }
 
@@ -198,8 +235,9 @@ fn print(
 ) -> Result<(), Failure> {
     if output.is_json() {
         let host = |it: &EnvironmentOnHost| {
-            let findings = Vec::from_iter(it.findings.iter().map(usage_json));
-            json!({"name": it.name, "container": it.container, "data_dir": it.data_dir, "state": it.state, "current_processes": it.current, "findings": findings})
+            let [findings, warnings, requests] = [&it.findings, &it.warnings, &it.requests]
+                .map(|list| Vec::from_iter(list.iter().map(usage_json)));
+            json!({"name": it.name, "container": it.container, "data_dir": it.data_dir, "state": it.state, "current_processes": it.current, "findings": findings, "warnings": warnings, "requests": requests})
         };
         let hosts = Vec::from_iter(status.hosts.iter().map(host));
         return Ok(output.json(&json!({"environment": name.as_str(), "current": is_current, "complete": status.incomplete.is_empty(), "hosts": hosts}))?);
@@ -218,6 +256,12 @@ fn print(
                 count => format!("requests, and {count} workers or commands"),
             });
         }
+        lines.extend(host.requests.iter().map(|request| request.message.clone()));
+        for warning in &host.warnings {
+            lines.push(format!("warning: {}", warning.message));
+            lines.push(format!("  next: {}", warning.next_step));
+        }
+
         let mut title = title(host);
         if status.hosts.iter().filter(|it| it.name == host.name).count() > 1 {
             title = format!("{title} ({})", cell(&host.data_dir));
@@ -239,6 +283,9 @@ fn print(
         output.line(&format!(
             "Every host{but} has the stored values of {name}.\n{UNSEEN}"
         ))?;
+        if status.is_restored {
+            output.line(UNSEEN_AFTER_RESTORE)?;
+        }
     }
     Ok(())
 }

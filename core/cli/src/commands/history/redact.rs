@@ -8,6 +8,7 @@ use serde_json::json;
 use crate::arguments::Redact;
 use crate::failure::Failure;
 use crate::output::Output;
+use crate::steps::way_back;
 use crate::value::to_line;
 
 pub async fn run(client: &Client, arguments: &Redact, output: &mut Output) -> Result<(), Failure> {
@@ -32,7 +33,7 @@ pub async fn run(client: &Client, arguments: &Redact, output: &mut Output) -> Re
     if *secrets && !dry_run {
         is_obeyed(&client.redact(&request(true), comment).await?)?;
     }
-    let done = client.redact(&request(*dry_run), comment).await?;
+    let done = way_back::watch(client, client.redact(&request(*dry_run), comment)).await?;
     is_obeyed(&done)?;
     let plural = |count: u64| if count == 1 { "" } else { "s" };
     let sets = |ids: &[i64]| {

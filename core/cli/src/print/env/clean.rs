@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use cfgstore_site::clean::{Cleaning, Dotenv, Kept};
+use cfgstore_site::wording::searched_by_clean;
 use serde_json::json;
 
 use crate::failure::Failure;
@@ -57,9 +58,10 @@ fn lines_of(file: &Dotenv) -> Vec<String> {
     lines
 }
 
-/// Reminds of the readers that no check can find.
-pub fn other_readers(output: &mut Output) -> Result<(), Failure> {
+/// Says where the checks have looked, and reminds of the readers that none can find.
+pub fn other_readers(cleaning: &Cleaning<'_>, output: &mut Output) -> Result<(), Failure> {
     if !output.is_json() {
+        output.line(&searched_by_clean(cleaning))?;
         output.line("Tests, tools that the link does not name, programs other than PHP, and unlinked applications or hosts that share these files lose these lines, so give tests their own values, such as Laravel's APP_KEY. The application's own backups keep the old files.")?;
     }
     Ok(())

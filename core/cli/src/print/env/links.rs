@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use cfgstore_common::listed;
 use cfgstore_join::pb::UsageFinding;
 use cfgstore_links::Link;
+use cfgstore_site::clean::Restored;
 use cfgstore_site::link::{Made, Refused, Unlinked};
 use cfgstore_site::wording::list_paths;
 use serde_json::json;
@@ -13,6 +14,8 @@ use serde_json::json;
 use super::{sentences, usage_json};
 use crate::failure::Failure;
 use crate::output::Output;
+
+const NAMES_PER_LINE: usize = 5;
 
 /// `covered` has the copies that each new link covers. The text names them only with `names_copies`.
 pub fn linked(
@@ -83,6 +86,27 @@ fn tools_and_users(link: &Link) -> Vec<String> {
         ));
     }
     lines
+}
+
+/// Names what `--restore-files` has written. With `--json`, the command's only line is that of [`unlinked`].
+pub fn restored(files: &Restored, output: &mut Output) -> Result<(), Failure> {
+    for (file, restored) in files {
+        if !output.is_json() {
+            output.line(&file.display().to_string())?;
+            for (verb, names) in [("replace", &restored.replaced), ("add    ", &restored.added)] {
+                for some in Vec::from_iter(names.iter().cloned()).chunks(NAMES_PER_LINE) {
+                    output.line(&format!("  {verb}  {}", some.join(" ")))?;
+                }
+            }
+        }
+        if restored.exposes_secrets {
+            output.warn(&format!(
+                "warning: {} has secrets again, and stays readable for all users of this machine",
+                file.display()
+            ));
+        }
+    }
+    Ok(())
 }
 
 pub fn unlinked(unlinked: &Unlinked, output: &mut Output) -> Result<(), Failure> {

@@ -3,12 +3,14 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
+use cfgstore_client::Error;
 use cfgstore_client::environments::VariableResult;
 use cfgstore_common::listed;
 use cfgstore_os::User;
-use cfgstore_site::link::Made;
-use cfgstore_site::setup::{Checked, Gap, NextStep, Plan};
-use cfgstore_site::wording::name_of_framework;
+use cfgstore_site::link::{Made, Verdict};
+use cfgstore_site::php::jobs;
+use cfgstore_site::setup::{Gap, NextStep, Plan, Proven};
+use cfgstore_site::wording::{list_paths, name_of_framework};
 use serde_json::json;
 
 use super::sentences;
@@ -55,6 +57,7 @@ pub fn plan(
             "tools": plan.link.tools,
             "options": plan.switches(),
             "check": check,
+            "searched": searched(plan),
         }))?);
     }
 
@@ -73,6 +76,7 @@ pub fn plan(
         ("left out", left_out(plan)),
         ("tools", plan.link.tools.clone()),
         ("options", wrapped(&plan.switches())),
+        ("searched", searched(plan)),
         ("check", vec![check]),
     ];
 
@@ -83,6 +87,16 @@ pub fn plan(
             .map(move |line| [std::mem::take(&mut title).to_owned(), line])
     });
     Ok(output.table("", rows)?)
+}
+
+fn searched(plan: &Plan) -> Vec<String> {
+    let places = plan.searched_settings();
+    let of_servers = if places.is_empty() {
+        "no web server's variables, because none has its settings in a usual place".into()
+    } else {
+        format!("for variables: the pools, and {}", list_paths(&places))
+    };
+    vec![format!("for jobs: {}", jobs::SEARCHED), of_servers]
 }
 
 /// Returns the name and the tasks of each user.
@@ -123,9 +137,45 @@ fn wrapped(words: &[&str]) -> Vec<String> {
     words.chunks(WORDS_PER_LINE).map(|line| line.join(" ")).collect()
 }
 
+/// What a dry run has found.
+pub struct Foreseen {
+    pub verdict: Verdict,
+    pub refusal: Option<Error>,
+    pub gaps: Vec<Gap>,
+}
+
+/// Without the environment's values, nothing was `foreseen`.
+pub fn foreseen(foreseen: Option<&Foreseen>, output: &mut Output) -> Result<(), Failure> {
+    let mut unchecked = "whether PHP gets the variables, and what the application makes of them";
+    if let Some(Foreseen {
+        verdict,
+        refusal,
+        gaps,
+    }) = foreseen
+    {
+        let mut obstacles = sentences(&verdict.failing);
+        let without_outcome = |error: &Error| error.message.replace("nothing was linked, because ", "");
+        obstacles.extend(refusal.as_ref().map(without_outcome));
+        warnings(&Vec::from_iter(
+            obstacles
+                .iter()
+                .map(|obstacle| format!("this would stop the move: {obstacle}")),
+        ));
+        warnings(&verdict.warnings);
+        warnings(gaps);
+    } else {
+        unchecked = "anything that needs the stored values, which this user cannot read here";
+    }
+
+    if !output.is_json() {
+        output.line(&format!("Not checked in a dry run: {unchecked}."))?;
+    }
+    Ok(())
+}
+
 pub struct Moved {
     pub made: Made,
-    pub checked: Checked,
+    pub proven: Proven,
     pub gaps: Vec<Gap>,
     /// The warnings about the application's other environments.
     pub of_siblings: Vec<String>,
@@ -147,9 +197,9 @@ pub fn moved(plan: &Plan, moved: &Moved, output: &mut Output) -> Result<(), Fail
     );
     steps.extend(sentences(&moved.next_steps));
 
-    let checked = moved.checked.to_string();
+    let (checked, arrival) = (moved.proven.checked.to_string(), &moved.proven.arrival);
     let mut text = format!(
-        "\nLinked {} to {}. {checked}",
+        "\nLinked {} to {}. {checked}\n{arrival}",
         plan.site.root.display(),
         plan.site.environment
     );
@@ -161,6 +211,6 @@ pub fn moved(plan: &Plan, moved: &Moved, output: &mut Output) -> Result<(), Fail
     }
     output.print(
         text,
-        json!({"linked": true, "checked": checked, "warnings": all_warnings, "next_steps": steps}),
+        json!({"linked": true, "checked": checked, "change": arrival.key(), "change_checked": arrival.to_string(), "warnings": all_warnings, "next_steps": steps}),
     )
 }

@@ -1,0 +1,33 @@
+//! Says when a command has ended the way back to an earlier version, by raising the store's feature level.
+
+use std::time::Duration;
+
+use cfgstore_client::Client;
+use cfgstore_store::FeatureLevel;
+
+use crate::stderr;
+
+/// The command must work as before if the store does not answer this.
+const PATIENCE: Duration = Duration::from_secs(2);
+
+/// Runs a step, and warns if it has made a later version necessary.
+pub async fn watch<T>(client: &Client, step: impl Future<Output = T>) -> T {
+    let before = oldest_version(client).await;
+    let result = step.await;
+
+    if let Some(before) = before
+        && before != FeatureLevel::SUPPORTED.first_version()
+        && let Some(now) = oldest_version(client).await
+        && now != before
+    {
+        stderr::say(&format!(
+            "warning: from now on, versions before {now} cannot open this store or its new backups; see docs/upgrade.md"
+        ));
+    }
+    result
+}
+
+async fn oldest_version(client: &Client) -> Option<String> {
+    let status = tokio::time::timeout(PATIENCE, client.status()).await;
+    status.ok()?.ok()?.oldest_version
+}

@@ -1,0 +1,123 @@
+//! Asks the container engine of this machine for its containers, running or stopped.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use serde::Deserialize;
+
+use crate::access::{Launcher, find_program, target_of};
+
+/// Both have the same commands.
+const ENGINES: [&str; 2] = ["docker", "podman"];
+/// The description of a container has about 10 KiB.
+const CONTAINERS_PER_CALL: usize = 100;
+const PROJECT_LABEL: &str = "com.docker.compose.project";
+
+pub struct Container {
+    pub name: String,
+    /// The real paths of what it mounts from this host.
+    pub mounts: Vec<PathBuf>,
+    /// Whether it gets its variables from the store itself.
+    pub has_environment: bool,
+    pub project: Option<Project>,
+}
+
+/// The Compose project that has created a container.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Project {
+    pub folder: PathBuf,
+    pub compose_files: Vec<PathBuf>,
+    /// The real paths of the files from which Compose fills in `${NAME}`.
+    pub dotenv: Vec<PathBuf>,
+}
+
+/// An item of `docker inspect`. Each of its members may be null.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Description {
+    name: Option<String>,
+    mounts: Option<Vec<Mount>>,
+    config: Option<Settings>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Mount {
+    source: Option<PathBuf>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Settings {
+    labels: Option<BTreeMap<String, String>>,
+    env: Option<Vec<String>>,
+}
+
+/// Returns `None` if no engine answers.
+pub fn containers(launcher: &Launcher) -> Option<Vec<Container>> {
+    let mut found = None;
+    for engine in ENGINES.into_iter().filter_map(find_program) {
+        // The second call fails if a container has gone since the first.
+        if let Some(descriptions) = ask(&engine, launcher).or_else(|| ask(&engine, launcher)) {
+            let all: &mut Vec<Container> = found.get_or_insert_default();
+            all.extend(descriptions.into_iter().map(Container::of));
+        }
+    }
+    found
+}
+
+fn ask(engine: &Path, launcher: &Launcher) -> Option<Vec<Description>> {
+    let listed = launcher.ask(engine, &["ps", "-a", "-q"]).ok()?;
+    let ids = Vec::from_iter(listed.split_whitespace());
+
+    let mut descriptions = Vec::new();
+    for some_ids in ids.chunks(CONTAINERS_PER_CALL) {
+        let json = launcher.ask(engine, &[&["inspect"], some_ids].concat()).ok()?;
+        descriptions.extend(serde_json::from_str::<Vec<Description>>(&json).ok()?);
+    }
+    Some(descriptions)
+}
+
+impl Container {
+    fn of(description: Description) -> Container {
+        let settings = description.config.unwrap_or_default();
+        let sources = description
+            .mounts
+            .into_iter()
+            .flatten()
+            .filter_map(|mount| mount.source);
+        let mut variables = settings.env.iter().flatten();
+
+        Container {
+            name: description
+                .name
+                .unwrap_or_default()
+                .trim_start_matches('/')
+                .into(),
+            mounts: sources.filter_map(|source| target_of(&source)).collect(),
+            has_environment: variables.any(|variable| variable.starts_with("CFGSTORE_ENVIRONMENT=")),
+            project: settings.labels.as_ref().and_then(Project::of),
+        }
+    }
+}
+
+impl Project {
+    fn of(labels: &BTreeMap<String, String>) -> Option<Project> {
+        let label = |name: &str| labels.get(&format!("{PROJECT_LABEL}.{name}"));
+        let folder = PathBuf::from(label("working_dir")?);
+        let paths_in = |name: &str| {
+            let list = label(name).into_iter().flat_map(|list| list.split(','));
+            Vec::from_iter(list.filter(|path| !path.is_empty()).map(|path| folder.join(path)))
+        };
+
+        let mut dotenv = paths_in("environment_file");
+        if dotenv.is_empty() {
+            dotenv.push(folder.join(".env"));
+        }
+        Some(Project {
+            compose_files: paths_in("config_files"),
+            dotenv: dotenv.iter().filter_map(|file| target_of(file)).collect(),
+            folder,
+        })
+    }
+}

@@ -1,0 +1,392 @@
+//! Undoes `env clean`: writes the present values into a site's files. Its link outranks those, so the site notices nothing.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use cfgstore_client::environment::{Name, Text};
+use cfgstore_client::{Error, ErrorKind, Options, cause};
+use cfgstore_common::listed;
+use cfgstore_documents::{Dialect, env_with};
+use cfgstore_import::{APP_ENV, DUMP, Seen};
+use cfgstore_links::Link;
+use cfgstore_links::frameworks::{Framework, symfony};
+use cfgstore_local::Source;
+use cfgstore_local::environment::Resolved;
+
+use super::files::{Dotenv, SiteFiles, dialect_of, dump_of, is_our_comment};
+use super::site::MovedSite;
+use crate::access::{Launcher, SiteReader, writer};
+use crate::application::printing::{line_for, targets_first};
+use crate::application::{Sources, values_from};
+use crate::host_server::{no_copy, with_source};
+use crate::link::{HostServers, named_users};
+use crate::php::opcache;
+
+/// A command does not wait longer than this for opcache.
+const MAX_REVALIDATION_TIME: Duration = Duration::from_secs(10);
+
+/// What has been written into one file.
+#[derive(Default)]
+pub struct RestoredFile {
+    /// The names whose lines had other values.
+    pub replaced: BTreeSet<String>,
+    pub added: BTreeSet<String>,
+    /// Whether it has got a secret, although every user can read it.
+    pub exposes_secrets: bool,
+}
+
+/// The changed files by their real paths.
+pub type Restored = BTreeMap<PathBuf, RestoredFile>;
+
+/// Each attempt writes the variables for which the files still give another value.
+#[derive(Clone, Copy, PartialEq)]
+enum Attempt {
+    /// With their references, as the site had them before the move.
+    AsStored,
+    /// A reference may come before its target.
+    Resolved,
+    /// One of Symfony's committed files may outrank `.env.local`.
+    InLastFile,
+}
+
+pub struct Restoring<'a> {
+    site: &'a MovedSite,
+    texts: BTreeMap<String, Text>,
+    variables: Resolved,
+    dialect: Dialect,
+    pub restored: Restored,
+}
+
+impl<'a> Restoring<'a> {
+    /// Reads what the site has now, with this host's overrides.
+    pub fn new(site: &'a MovedSite, store: &Options) -> Result<Restoring<'a>, Error> {
+        let name: &Name = &site.environment;
+        let read = |source: &mut Source| source.environment(name).map(|(variables, _basis)| variables);
+        let sealed = with_source(store.clone(), read).ok_or_else(|| no_copy(name))??;
+
+        let mut texts = BTreeMap::new();
+        for (variable, stored) in &sealed.stored {
+            texts.insert(variable.clone(), sealed.open(variable, stored.clone())?);
+        }
+        Ok(Restoring {
+            site,
+            texts,
+            variables: sealed.resolve(|_, _| None)?,
+            dialect: dialect_of(&site.record),
+            restored: Restored::new(),
+        })
+    }
+
+    /// Fails unless the live copy has all values afterwards. An earlier release gets as many as it can take.
+    pub fn write(&mut self) -> Result<(), Error> {
+        let copies = self.site.copies();
+        let mut with_application = copies.iter().filter(|copy| self.site.has_application_in(copy));
+        if let Some(live) = with_application.next() {
+            self.restore(live)?;
+        }
+        for earlier in with_application {
+            // `unlink` names the releases that lack values.
+            let _ = self.restore(earlier);
+        }
+
+        let reader = self.reader();
+        for cache in self
+            .site_files(&reader)
+            .unused_caches(&copies, self.link())
+            .keys()
+        {
+            writer::remove(cache).map_err(|error| unwritable(cache, &error))?;
+        }
+        Ok(())
+    }
+
+    /// Returns once no pool can still have the cleaned content of Symfony's dump.
+    pub fn wait_for_opcache(&self, timeout: Duration) -> Result<(), Error> {
+        if !self.restored.keys().any(|file| file.ends_with(DUMP)) {
+            return Ok(());
+        }
+
+        let (all, launcher) = (HostServers::find(None, timeout), Launcher::new(timeout));
+        let mut longest = None;
+        for server in all
+            .serving(self.link())
+            .programs
+            .into_iter()
+            .filter(|php| php.started_ms.is_some())
+        {
+            match opcache::revalidation_time(server, &launcher) {
+                Some(time) if time <= MAX_REVALIDATION_TIME => longest = longest.max(Some(time)),
+                _ => {
+                    let message = cause!(
+                        "nothing was unlinked, because opcache in {} may still have the cleaned {DUMP}",
+                        server.name
+                    );
+                    let hint = "the files have their values, so reload php-fpm, and repeat this command";
+                    return Err(Error::new(ErrorKind::InvalidArgument, message.hint(hint)));
+                }
+            }
+        }
+
+        // opcache counts whole seconds.
+        if let Some(time) = longest {
+            std::thread::sleep(time + Duration::from_secs(1));
+        }
+        Ok(())
+    }
+
+    fn link(&self) -> &'a Link {
+        &self.site.links[0]
+    }
+
+    /// A reader remembers what it has read, so each step needs a new one.
+    fn reader(&self) -> SiteReader {
+        SiteReader::of_link(self.link())
+    }
+
+    fn site_files<'b>(&'b self, reader: &'b SiteReader) -> SiteFiles<'b> {
+        SiteFiles {
+            site: &self.site.record,
+            reader,
+            users: named_users(self.link()),
+            links: &self.site.all,
+        }
+    }
+
+    fn restore(&mut self, copy: &Path) -> Result<(), Error> {
+        let names = self.file_names(copy);
+        let has_dump = self.site.record.framework == Framework::Symfony && copy.join(DUMP).is_file();
+        if has_dump {
+            self.restore_dump(copy)?;
+            if !names.iter().any(|name| copy.join(name).is_file()) {
+                return Ok(());
+            }
+        }
+
+        for attempt in [Attempt::AsStored, Attempt::Resolved, Attempt::InLastFile] {
+            let differing = self.differing(copy, &names);
+            if attempt != Attempt::AsStored && differing.is_empty() {
+                return Ok(());
+            }
+            self.write_lines(copy, &names, &differing, attempt)?;
+        }
+
+        let differing = self.differing(copy, &names);
+        if differing.is_empty() {
+            return Ok(());
+        }
+        let message = cause!(
+            "nothing was unlinked, because no file in {} that may be changed can give {}",
+            copy.display(),
+            listed(differing)
+        );
+        Err(Error::new(
+            ErrorKind::InvalidArgument,
+            message.hint(self.way_out()),
+        ))
+    }
+
+    fn way_out(&self) -> String {
+        let environment = &self.site.environment;
+        format!(
+            "put the values of `sudo cfgctl env export {environment} --host-copy` where the application had them, and unlink it with --force"
+        )
+    }
+
+    /// Returns the files that the application would load, whether or not they exist. A later one wins.
+    fn file_names(&self, copy: &Path) -> Vec<String> {
+        let record = &self.site.record;
+        if record.framework == Framework::Symfony && record.has_usual_files {
+            let base = symfony::base_dotenv(|name| copy.join(name).is_file());
+            let app_env = self.variables.values.get(APP_ENV).map_or("prod", String::as_str);
+            return [
+                vec![base.into(), symfony::LOCAL.into()],
+                symfony::own_dotenv(app_env),
+            ]
+            .concat();
+        }
+
+        let mut names = record.files.clone();
+        names.retain(|name| name != DUMP);
+        // In another application, a new file could end up on the web.
+        if names.is_empty() && record.framework == Framework::Laravel {
+            names.push(".env".into());
+        }
+        names
+    }
+
+    /// Returns the variables for which the files give another value or none.
+    fn differing(&self, copy: &Path, names: &[String]) -> BTreeSet<String> {
+        let sources = Sources {
+            reader: self.site.record.reader(),
+            files: names.to_vec(),
+        };
+        let own = values_from(&self.reader(), copy, None, &sources).unwrap_or_default();
+
+        let differs =
+            |(name, value): &(&String, &String)| own.get(*name).map(Seen::value).as_ref() != Some(value);
+        let variables = self.variables.values.iter();
+        variables.filter(differs).map(|(name, _)| name.clone()).collect()
+    }
+
+    fn write_lines(
+        &mut self,
+        copy: &Path,
+        names: &[String],
+        differing: &BTreeSet<String>,
+        attempt: Attempt,
+    ) -> Result<(), Error> {
+        let mut files = self.changeable_files(copy, names)?;
+        let is_symfony = self.site.record.framework == Framework::Symfony;
+        let wanted = match attempt {
+            Attempt::InLastFile if is_symfony => names.last(),
+            _ if !files.is_empty() => None,
+            _ => names.iter().rfind(|name| !is_symfony || *name == symfony::LOCAL),
+        };
+        if let Some(name) = wanted
+            && !differing.is_empty()
+            && copy.join(name).symlink_metadata().is_err()
+        {
+            self.create(copy, name)?;
+            files = self.changeable_files(copy, names)?;
+        }
+
+        for (position, file) in files.iter().enumerate() {
+            let belongs_here = |name: &String| {
+                let is_repeated = file.count_lines_of(name) > 1;
+                let is_target = || position == self.position_for(name, &files, attempt);
+                is_repeated || (differing.contains(name) && (file.count_lines_of(name) > 0 || is_target()))
+            };
+            let mut names = targets_first(&self.texts);
+            names.retain(|name| self.variables.values.contains_key(*name) && belongs_here(name));
+
+            let line_of = |name: &String| Ok((name.clone(), self.line_of(name, attempt)?));
+            let assignments = names
+                .into_iter()
+                .map(line_of)
+                .collect::<Result<Vec<_>, Error>>()?;
+            let content = env_with(&file.content.bytes, self.dialect, &assignments, is_our_comment)
+                .map_err(|error| unwritable(file.real(), &io::Error::other(error.to_string())))?;
+            self.replace(file, &content, assignments.into_iter().map(|(name, _)| name))?;
+        }
+        Ok(())
+    }
+
+    /// Returns the existing files that belong to this server, and not to git or to a neighbour.
+    fn changeable_files(&self, copy: &Path, names: &[String]) -> Result<Vec<Dotenv>, Error> {
+        let reader = self.reader();
+        let site_files = self.site_files(&reader);
+
+        let mut files = Vec::new();
+        for name in names {
+            if let Some(file) = site_files.open(copy, name) {
+                file.check_readable()
+                    .map_err(|error| unwritable(file.real(), &error))?;
+                if file.spared.is_none() {
+                    files.push(file);
+                }
+            }
+        }
+        Ok(files)
+    }
+
+    /// Chooses the file that must have a variable.
+    fn position_for(&self, name: &str, files: &[Dotenv], attempt: Attempt) -> usize {
+        let last = files.len() - 1;
+        // It chooses the later files.
+        if name == APP_ENV {
+            return 0;
+        }
+        if attempt != Attempt::AsStored {
+            return last;
+        }
+
+        let with_line = files.iter().rposition(|file| file.count_lines_of(name) > 0);
+        let private = files.iter().rposition(|file| !file.is_public());
+        let for_secret = private.filter(|_| self.variables.secrets.contains(name));
+        with_line.or(for_secret).unwrap_or(last)
+    }
+
+    fn line_of(&self, name: &str, attempt: Attempt) -> Result<String, Error> {
+        let values = &self.variables.values;
+        let stored = &self.texts[name];
+        let has_all_targets = stored.uses().all(|target| values.contains_key(target));
+
+        let mut line = None;
+        if attempt == Attempt::AsStored && has_all_targets {
+            line = line_for(name, stored, values, self.dialect);
+        }
+        let resolved = || line_for(name, &Text::literal(&values[name]), values, self.dialect);
+        line.or_else(resolved).ok_or_else(|| {
+            let message = cause!("nothing was unlinked, because the site's dotenv library would not read the value of {name} back");
+            Error::new(ErrorKind::InvalidArgument, message.hint("give it another value with `cfgctl env set`"))
+        })
+    }
+
+    /// The new file belongs to the owner of its folder, and only the link's users can read it too.
+    fn create(&self, copy: &Path, name: &str) -> Result<(), Error> {
+        let path = copy.join(name);
+        let create = || {
+            let folder = self.site.record.route_to(&path.with_file_name("."))?.real;
+            let real = folder.join(path.file_name().unwrap_or_default());
+            writer::create_for_readers(&real, &named_users(self.link()))
+        };
+        create().map_err(|error| unwritable(&path, &error))
+    }
+
+    fn restore_dump(&mut self, copy: &Path) -> Result<(), Error> {
+        let reader = self.reader();
+        let Some(file) = self.site_files(&reader).open(copy, DUMP) else {
+            return Ok(());
+        };
+        file.check_readable()
+            .map_err(|error| unwritable(file.real(), &error))?;
+        if file.spared.is_some() {
+            return Ok(());
+        }
+
+        let mut dumped = BTreeMap::from_iter(file.dumped().unwrap_or_default());
+        let mut changed = self.variables.values.clone();
+        changed.retain(|name, value| dumped.get(name) != Some(value));
+        if changed.is_empty() {
+            return Ok(());
+        }
+        dumped.extend(changed.clone());
+        self.replace(&file, dump_of(None, dumped).as_bytes(), changed.into_keys())
+    }
+
+    fn replace(
+        &mut self,
+        file: &Dotenv,
+        content: &[u8],
+        names: impl Iterator<Item = String>,
+    ) -> Result<(), Error> {
+        if content == file.content.bytes {
+            return Ok(());
+        }
+        writer::replace(&file.content, content).map_err(|error| unwritable(file.real(), &error))?;
+
+        let restored = self.restored.entry(file.real().into()).or_default();
+        for name in names {
+            restored.exposes_secrets |= file.is_public() && self.variables.secrets.contains(&name);
+            if file.count_lines_of(&name) == 0 {
+                restored.added.insert(name);
+            } else if !restored.added.contains(&name) {
+                restored.replaced.insert(name);
+            }
+        }
+        Ok(())
+    }
+}
+
+fn unwritable(file: &Path, error: &io::Error) -> Error {
+    let message = cause!(
+        "nothing was unlinked, because {} cannot be restored: {error}",
+        file.display()
+    );
+    Error::new(
+        ErrorKind::InvalidArgument,
+        message.hint("the site keeps its link; correct that, and repeat this command"),
+    )
+}

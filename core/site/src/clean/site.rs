@@ -1,0 +1,112 @@
+//! The linked site that a command names.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use cfgstore_client::environment::Name;
+use cfgstore_client::{Error, ErrorKind, cause, shell_word};
+use cfgstore_links::deployment::live_first;
+use cfgstore_links::file::readable_links;
+use cfgstore_links::{Link, Links, is_application};
+
+use crate::access::SiteReader;
+use crate::application::{Framework, Layout, Site, Sources, find_files, name_of_reader};
+use crate::link::{any_of, links_named};
+
+pub struct MovedSite {
+    pub record: Site,
+    pub environment: Name,
+    /// All links of this host.
+    pub all: Links,
+    /// There is at least one.
+    pub(super) links: Vec<Link>,
+}
+
+impl MovedSite {
+    /// Finds a site that `env setup` has linked.
+    pub fn find(directory: &Path) -> Result<MovedSite, Error> {
+        let all = Links::new(readable_links());
+        let record = Site::find(directory)?;
+        let is_own = |link: &&Link| {
+            record
+                .as_ref()
+                .is_some_and(|site| site.has(link) && link.environment() == site.environment)
+        };
+
+        let links = any_of(all.lines().iter().filter(is_own).cloned());
+        let Some((record, links)) = record.zip(links) else {
+            let hint = format!(
+                "run `sudo cfgctl env setup ENV {}`, which also takes over an existing link",
+                shell_word(directory)
+            );
+            let message = cause!("{} has no link from `env setup`", directory.display());
+            return Err(Error::new(ErrorKind::InvalidArgument, message.hint(hint)));
+        };
+        Ok(MovedSite {
+            environment: record.environment.parse()?,
+            record,
+            all,
+            links,
+        })
+    }
+
+    /// Finds the site that `env unlink` means. One from `env link` has no record, so its files are found anew.
+    pub fn find_any(directory: &Path) -> Result<MovedSite, Error> {
+        let all = Links::new(readable_links());
+        let (record, links) = links_named(directory, &all)?;
+        let record = match record {
+            Some(record) => record,
+            None => record_for(&links)?,
+        };
+        Ok(MovedSite {
+            environment: links[0].environment().parse()?,
+            record,
+            all,
+            links,
+        })
+    }
+
+    /// Returns the copies that get their variables from the site's links, the live one first.
+    pub(super) fn copies(&self) -> Vec<PathBuf> {
+        let is_covered = |copy: &PathBuf| {
+            let place = self.all.covering(&copy.join("index.php"));
+            place.is_some_and(|place| self.links.contains(&place.link))
+        };
+
+        // A pattern does not know which of its folders a link beside it points to.
+        let mut links = Vec::from_iter(&self.links);
+        links.sort_by_key(|link| !link.directory.is_symlink());
+        let mut seen = BTreeSet::new();
+        let all = links.into_iter().flat_map(|link| live_first(&link.directory));
+        all.filter(|copy| is_covered(copy) && seen.insert(copy.clone()))
+            .collect()
+    }
+
+    /// The folder around the releases counts as a copy too, and may have no application.
+    pub(super) fn has_application_in(&self, copy: &Path) -> bool {
+        let has_files = self.record.files.iter().any(|name| copy.join(name).is_file());
+        has_files || is_application(copy) || self.copies().len() == 1
+    }
+}
+
+fn record_for(links: &[Link]) -> Result<Site, Error> {
+    let link = &links[0];
+    let layout = Layout::of(&link.directory)?;
+    let framework = Framework::of(&layout.application);
+
+    let reader = SiteReader::of_link(link);
+    let sources = Sources::of(framework, &reader, &layout.application);
+    let found = find_files(&reader, &layout.application, None, &sources)?;
+    Ok(Site {
+        environment: link.environment().into(),
+        root: layout.root,
+        directories: links.iter().map(|link| link.directory.clone()).collect(),
+        framework,
+        reader: found.reader.map(name_of_reader),
+        has_usual_files: sources.files.is_empty(),
+        files: found.files,
+        real_files: Vec::new(),
+        declined: BTreeSet::new(),
+        is_importing: false,
+    })
+}

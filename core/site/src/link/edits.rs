@@ -1,0 +1,48 @@
+//! Compares a linked site's dotenv files with its variables, whoever has edited them.
+
+use std::path::PathBuf;
+
+use cfgstore_import::APP_ENV;
+use cfgstore_links::{Link, dotenv};
+use cfgstore_local::environment::Resolved;
+
+use super::folders::{directory_of, live};
+use crate::access::SiteReader;
+use crate::application::Site;
+
+pub enum Edit {
+    /// The link outranks these lines.
+    Ignored { file: PathBuf, names: Vec<String> },
+    /// This user may not read the file.
+    NotCompared { file: PathBuf },
+}
+
+/// Examines the files of the live copy.
+pub fn edits_of(link: &Link, variables: &Resolved) -> Vec<Edit> {
+    let Some(application) = live(directory_of(link)) else {
+        return Vec::new();
+    };
+    let reader = SiteReader::of_link(link);
+    let stored = &variables.values;
+
+    let record = Site::find(&link.directory).ok().flatten();
+    let files = match record {
+        Some(record) if !record.has_usual_files => {
+            let named = record.files.iter().map(|name| application.join(name));
+            named.filter(|file| file.is_file()).collect()
+        }
+        _ => dotenv::files(&reader, &application, stored.get(APP_ENV).map(String::as_str)),
+    };
+
+    let closed = files.iter().filter(|file| !reader.can_open(file));
+    let mut edits = Vec::from_iter(closed.map(|file| Edit::NotCompared { file: file.clone() }));
+    if dotenv::overwriting(&reader, &application, |name| stored.contains_key(name)).is_empty() {
+        let ignored = dotenv::ignored(&reader, &files, stored, &variables.secrets);
+        edits.extend(
+            ignored
+                .into_iter()
+                .map(|(file, names)| Edit::Ignored { file, names }),
+        );
+    }
+    edits
+}

@@ -1,0 +1,158 @@
+//! Decides which of this host's PHP programs count for a link, by the administrator's choice and by the requests that
+//! the extension has seen.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use cfgstore_client::Options;
+use cfgstore_links::Link;
+use cfgstore_mirror::Reader;
+use cfgstore_usage::notes::{Event, Note};
+
+use super::folders::real_folders;
+use super::users::named_users;
+use crate::host_server::with_source;
+use crate::php::{Obstacle, Php, other_servers};
+
+/// The web server may have been pointed at another PHP since an older request.
+const MAX_REQUEST_AGE: Duration = Duration::from_secs(600);
+
+/// This host's PHP, examined once for all links.
+pub struct HostServers {
+    programs: Vec<Php>,
+    of_other_kinds: Vec<Php>,
+    notes: Vec<Note>,
+}
+
+/// A request that has got a link's variables.
+#[derive(Clone)]
+pub struct SeenRequest {
+    /// The name of the pool or server that has answered it.
+    pub server: String,
+    pub age: Duration,
+    boot_ms: u64,
+}
+
+/// What runs the site of one link.
+#[derive(Default)]
+pub struct Serving<'a> {
+    /// The programs that may run it, of the kinds whose settings we read.
+    pub programs: Vec<&'a Php>,
+    /// Why some of these ignore links.
+    pub obstacles: BTreeSet<&'a Obstacle>,
+    /// The same for the other kinds.
+    pub of_other_kinds: BTreeSet<&'a Obstacle>,
+    /// The same for servers of the site's users that do not count, because another one was chosen or has been seen.
+    pub ruled_out: BTreeSet<&'a Obstacle>,
+    /// The same for servers of other users, while no request has been seen.
+    pub of_other_users: BTreeSet<&'a Obstacle>,
+    pub last_request: Option<SeenRequest>,
+    /// A cache that requests load, although the link does not keep one.
+    pub own_cache: Option<PathBuf>,
+}
+
+impl HostServers {
+    pub fn find(store: Option<&Options>, timeout: Duration) -> HostServers {
+        HostServers {
+            programs: Php::all(timeout),
+            of_other_kinds: other_servers::find(),
+            notes: store.map(notes_of_host).unwrap_or_default(),
+        }
+    }
+
+    pub fn serving(&self, link: &Link) -> Serving<'_> {
+        let mut serving = Serving {
+            last_request: self.last_request(link),
+            own_cache: self.own_cache(link),
+            ..Serving::default()
+        };
+        let users = named_users(link);
+        let has_user = |php: &Php| users.is_empty() || php.user.is_none_or(|user| users.contains(&user));
+
+        // Any user can give a pool of its own the chosen name.
+        let is_chosen = |php: &Php| has_user(php) && link.pools().any(|wanted| php.is_pool(wanted));
+        let has_choice = self.programs.iter().any(is_chosen);
+        let folders = real_folders(link);
+        let is_within_reach = |php: &Php| php.pool.as_ref().is_none_or(|pool| pool.pool.can_reach(&folders));
+        let has_pool_within_reach =
+            (self.programs.iter()).any(|php| php.pool.is_some() && has_user(php) && is_within_reach(php));
+
+        let known = self.programs.iter().map(|php| (php, true));
+        for (php, is_of_known_kind) in known.chain(self.of_other_kinds.iter().map(|php| (php, false))) {
+            let is_server = php.started_ms.is_some();
+            if !has_user(php) {
+                if serving.last_request.is_none() && !has_choice {
+                    serving.of_other_users.extend(&php.obstacle);
+                }
+            } else if has_pool_within_reach && !is_within_reach(php) {
+                // PHP itself would refuse the site's scripts.
+            } else if (is_server && has_choice && !is_chosen(php)) || serving.was_passed_over(php) {
+                serving.ruled_out.extend(&php.obstacle);
+            } else if is_of_known_kind {
+                serving.programs.push(php);
+                serving.obstacles.extend(&php.obstacle);
+            } else {
+                serving.of_other_kinds.extend(&php.obstacle);
+            }
+        }
+
+        // One master has the same obstacle in all its pools.
+        let counted = serving.obstacles.clone();
+        serving.ruled_out.retain(|obstacle| !counted.contains(obstacle));
+        serving
+            .of_other_users
+            .retain(|obstacle| !counted.contains(obstacle));
+        serving
+    }
+
+    fn last_request(&self, link: &Link) -> Option<SeenRequest> {
+        let seen = |note: &Note| match &note.event {
+            // Somebody may try a site with `artisan serve`, whatever serves its visitors.
+            Event::Served { server, is_built_in } if !is_built_in && note.is_of(link) => Some(SeenRequest {
+                server: server.clone(),
+                age: note.age(),
+                boot_ms: note.boot_ms,
+            }),
+            _ => None,
+        };
+        self.notes
+            .iter()
+            .filter_map(seen)
+            .max_by_key(|request| request.boot_ms)
+    }
+
+    fn own_cache(&self, link: &Link) -> Option<PathBuf> {
+        self.notes.iter().find_map(|note| match &note.event {
+            Event::OwnCache { file } if note.is_of(link) && file.exists() => Some(file.clone()),
+            _ => None,
+        })
+    }
+}
+
+impl Serving<'_> {
+    /// Returns whether a server that ignores links was running when another one recently answered a request.
+    fn was_passed_over(&self, php: &Php) -> bool {
+        let (Some(request), Some(obstacle), Some(started_ms)) =
+            (&self.last_request, &php.obstacle, php.started_ms)
+        else {
+            return false;
+        };
+        let is_another = matches!(obstacle, Obstacle::NotLoaded { .. }) || php.name != request.server;
+        is_another && request.age < MAX_REQUEST_AGE && started_ms < request.boot_ms
+    }
+}
+
+/// Reads the notes of all mirrors that this user may open.
+fn notes_of_host(store: &Options) -> Vec<Note> {
+    let Some(paths) = with_source(store.clone(), |source| source.host_paths()) else {
+        return Vec::new();
+    };
+    let notes_of = |link: PathBuf| {
+        let mut reader = Reader::open(&link).ok()?;
+        let snapshot = reader.snapshot().ok()?;
+        Note::read_all(reader.dir(), &snapshot).ok()
+    };
+    let mirrors = paths.filtered_links().into_iter().chain([paths.mirror_link()]);
+    mirrors.filter_map(notes_of).flatten().collect()
+}

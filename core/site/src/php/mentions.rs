@@ -1,0 +1,189 @@
+//! Searches the settings of the web servers for the names of variables. It understands no server's syntax, so it only
+//! shows where a variable may be set.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use super::nginx::included_by;
+use super::service::{service_of, unit_files};
+use crate::access::{Process, SiteReader, glob};
+
+/// Each program with the folder in which distributions keep its settings.
+const SERVERS: [(&str, &str); 8] = [
+    ("nginx", "/etc/nginx"),
+    ("openresty", "/etc/openresty"),
+    ("apache2", "/etc/apache2"),
+    ("httpd", "/etc/httpd"),
+    ("caddy", "/etc/caddy"),
+    ("frankenphp", "/etc/frankenphp"),
+    ("lighttpd", "/etc/lighttpd"),
+    ("litespeed", "/usr/local/lsws/conf"),
+];
+/// The words after which a server, or systemd, expects the path of further settings.
+const INCLUDES: [&str; 5] = [
+    "include",
+    "includeoptional",
+    "import",
+    "configfile",
+    "environmentfile",
+];
+const CONFIG_OPTIONS: [&str; 3] = ["-c", "-f", "--config"];
+const MAX_DEPTH: usize = 5;
+const MAX_FILES: usize = 20_000;
+const MAX_FILE_BYTES: usize = 4 << 20;
+
+#[derive(Default)]
+pub struct Mentions {
+    /// The names that each file mentions with another value.
+    pub names_by_file: BTreeMap<PathBuf, BTreeSet<String>>,
+    /// The files and patterns that could not be read.
+    pub unread: BTreeSet<PathBuf>,
+    seen: BTreeSet<PathBuf>,
+}
+
+/// Returns the existing folders and files with which a search begins.
+pub fn places() -> BTreeSet<PathBuf> {
+    let mut places = BTreeSet::from_iter(SERVERS.map(|(_, folder)| PathBuf::from(folder)));
+
+    // Any user can give a process such a name, and must not choose what root reads.
+    let servers = Process::all_named(|name| SERVERS.iter().any(|(program, _)| name == *program));
+    for server in servers
+        .iter()
+        .filter(|server| server.user() == Some(0) && !server.is_in_container())
+    {
+        let line = server.read("cmdline").unwrap_or_default();
+        let words = Vec::from_iter(line.split(['\0', ' ']));
+        let chosen = words.windows(2).filter(|pair| CONFIG_OPTIONS.contains(&pair[0]));
+        places.extend(chosen.map(|pair| PathBuf::from(pair[1])));
+
+        // A server that was built from source keeps them beside its folder of programs.
+        let program = server.entry("exe").read_link().unwrap_or_default();
+        places.extend(program.ancestors().nth(2).map(|prefix| prefix.join("conf")));
+    }
+    places.retain(|place| place.is_absolute() && place.exists());
+    places
+}
+
+/// Returns the files from which the service of a process gets its variables.
+pub fn places_of_service(process: u32) -> Vec<PathBuf> {
+    let service = Process::find(process).and_then(|process| service_of(&process));
+    service.map(|service| unit_files(&service)).unwrap_or_default()
+}
+
+impl Mentions {
+    /// Searches some folders and files, and what those include.
+    pub fn find(
+        places: impl IntoIterator<Item = PathBuf>,
+        site: &SiteReader,
+        stored: &BTreeMap<String, String>,
+    ) -> Mentions {
+        let mut found = Mentions::default();
+        for place in places {
+            let base = if place.is_dir() {
+                place.clone()
+            } else {
+                place.with_file_name("")
+            };
+            let search = Search {
+                site,
+                stored,
+                base: &base,
+            };
+            search.visit(&place, 0, &mut found);
+        }
+        found
+    }
+}
+
+struct Search<'a> {
+    site: &'a SiteReader,
+    stored: &'a BTreeMap<String, String>,
+    /// The folder of relative paths.
+    base: &'a Path,
+}
+
+impl Search<'_> {
+    fn visit(&self, path: &Path, depth: usize, found: &mut Mentions) {
+        if found.seen.len() >= MAX_FILES {
+            found.unread.insert(self.base.into());
+            return;
+        }
+        if !path.is_dir() {
+            if found.seen.insert(path.into()) {
+                self.read(path, depth, found);
+            }
+            return;
+        }
+
+        // Such a link leads to a server's modules or logs.
+        if depth >= MAX_DEPTH || (depth > 0 && path.is_symlink()) {
+            return;
+        }
+        if path.read_dir().is_err() {
+            found.unread.insert(path.into());
+        }
+        for entry in glob(&path.join("*")).unwrap_or_default() {
+            self.visit(&entry, depth + 1, found);
+        }
+    }
+
+    fn read(&self, file: &Path, depth: usize, found: &mut Mentions) {
+        let content = match self.site.read(file, MAX_FILE_BYTES) {
+            Ok(content) => content,
+            Err(error) => {
+                if matches!(
+                    error.kind(),
+                    ErrorKind::PermissionDenied | ErrorKind::FileTooLarge
+                ) {
+                    found.unread.insert(file.into());
+                }
+                return;
+            }
+        };
+        // An enabled site is often a link to an available one.
+        if content.real != file && !found.seen.insert(content.real) {
+            return;
+        }
+
+        let text = String::from_utf8_lossy(&content.bytes);
+        let statements = text.lines().filter(|line| !line.trim().starts_with('#'));
+        for statement in statements.flat_map(|line| line.split_inclusive(';')) {
+            for name in self.names_in(statement) {
+                found.names_by_file.entry(file.into()).or_default().insert(name);
+            }
+
+            let Some(pattern) = included_in(statement) else {
+                continue;
+            };
+            if pattern.contains('$') || depth >= 2 * MAX_DEPTH {
+                found.unread.insert(pattern.into());
+                continue;
+            }
+            for included in included_by(file, self.base.join(pattern)) {
+                self.visit(&included, depth + 1, found);
+            }
+        }
+    }
+
+    /// A statement that has the stored value changes nothing.
+    fn names_in(&self, statement: &str) -> Vec<String> {
+        let is_in_name = |letter: char| letter.is_ascii_alphanumeric() || letter == '_';
+        let has_value = |value: &String| words_in(statement).any(|word| word == value);
+
+        let names = statement.split(|letter| !is_in_name(letter));
+        let differing = names.filter(|name| self.stored.get(*name).is_some_and(|value| !has_value(value)));
+        differing.map(String::from).collect()
+    }
+}
+
+fn words_in(statement: &str) -> impl Iterator<Item = &str> {
+    let is_separator = |letter: char| letter.is_whitespace() || "=;\"'".contains(letter);
+    statement.split(is_separator).filter(|word| !word.is_empty())
+}
+
+fn included_in(statement: &str) -> Option<&str> {
+    let is_include = |word: &&str| INCLUDES.iter().any(|include| include.eq_ignore_ascii_case(word));
+    let path = words_in(statement).skip_while(|word| !is_include(word)).nth(1)?;
+    Some(path.trim_start_matches('-'))
+}

@@ -1,0 +1,35 @@
+//! How long a pool keeps running the old content of a PHP file.
+
+use std::time::Duration;
+
+use super::fpm::{Master, shown_in};
+use super::pools;
+use super::runtime::Php;
+use crate::access::{Launcher, Process};
+
+const DEFAULT_SECS: u64 = 2;
+
+/// Returns `None` if it does so until it is reloaded. A server whose settings are unknown counts as having the default.
+pub fn revalidation_time(server: &Php, launcher: &Launcher) -> Option<Duration> {
+    let Some(pool) = &server.pool else {
+        return Some(Duration::from_secs(DEFAULT_SECS));
+    };
+    let master = Process::find(pool.master).and_then(Master::of);
+    let information = master.and_then(|master| master.information(launcher).ok());
+
+    let setting = |wanted: &str| {
+        let own = pools::settings(&pool.pool.directives).filter(|(_, name, _)| *name == wanted);
+        let of_ini = || Some(shown_in(information.as_ref()?, wanted)?.to_owned());
+        own.last().map(|(_, _, value)| value).or_else(of_ini)
+    };
+    let is_off = |name: &str| setting(name).is_some_and(|value| ["", "0", "Off"].contains(&value.as_str()));
+
+    if is_off("opcache.enable") {
+        Some(Duration::ZERO)
+    } else if is_off("opcache.validate_timestamps") {
+        None
+    } else {
+        let secs = setting("opcache.revalidate_freq").and_then(|secs| secs.parse().ok());
+        Some(Duration::from_secs(secs.unwrap_or(DEFAULT_SECS)))
+    }
+}

@@ -1,0 +1,52 @@
+//! The PHP servers whose settings we do not read, such as php-cgi and LiteSpeed's. Their memory still shows whether
+//! they have the extension.
+
+use std::collections::BTreeMap;
+
+use cfgstore_links::Command;
+
+use super::host::is_for_host;
+use super::runtime::Php;
+use super::server::{FRANKENPHP, Server};
+use crate::access::Process;
+
+/// [`Php::servers`] has these.
+const KNOWN: [&str; 3] = ["apache2", "httpd", FRANKENPHP];
+
+/// Returns the oldest process of each program and user.
+pub fn find() -> Vec<Php> {
+    if !is_for_host() {
+        return Vec::new();
+    }
+    let mut processes = Process::all_named(|name| !KNOWN.contains(&name) && !name.contains("fpm"));
+    processes.retain(|process| is_server(process) && !process.is_in_container());
+    processes.sort_by_key(|process| process.start_ticks);
+
+    let mut oldest = BTreeMap::new();
+    for process in processes {
+        oldest
+            .entry((process.name.clone(), process.user()))
+            .or_insert(process);
+    }
+
+    let describe = |((name, user), process): ((String, Option<u32>), Process)| Php {
+        name,
+        // A process of root starts workers for any user.
+        user: user.filter(|user| *user != 0),
+        started_ms: Some(process.started_ms()),
+        obstacle: Server::without_pools(process).obstacle(),
+        ..Php::default()
+    };
+    oldest.into_iter().map(describe).collect()
+}
+
+/// It is either a program of PHP's for a gateway protocol, or a server that has loaded PHP as a library.
+fn is_server(process: &Process) -> bool {
+    let is_gateway = |name: &String| name.contains("lsphp") || (name.contains("php") && name.contains("cgi"));
+    let has_library = || {
+        let files = process.mapped_files().unwrap_or_default();
+        files.iter().any(|file| file.contains("/libphp"))
+    };
+    (process.program_names().iter().any(is_gateway) || has_library())
+        && Command::of_process(process.id).is_none()
+}

@@ -1,0 +1,132 @@
+//! Finds out whether a changed variable reaches an application. Only the process of the check gets the changed value.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use cfgstore_import::APP_ENV;
+use cfgstore_links::frameworks::{Framework, laravel};
+use cfgstore_links::{Link, UNKNOWN_FILE};
+use cfgstore_local::environment::Resolved;
+use serde::Deserialize;
+
+use super::plan::Plan;
+use super::runner::{LoadFailure, Runner, answer_of};
+use crate::link::LinkOptions;
+
+const CODE: &str = include_str!("change.php");
+const LARAVEL: &str = include_str!("change_in_laravel.php");
+const SYMFONY: &str = include_str!("change_in_symfony.php");
+/// The check adds some letters to a value, which would give one of these another type.
+const KEYWORDS: [&str; 5] = ["", "empty", "false", "null", "true"];
+
+/// What becomes of a change.
+#[derive(Default)]
+pub enum Arrival {
+    /// The application's code was not run.
+    #[default]
+    NotTried,
+    /// The changed value of this variable was among the settings.
+    Seen {
+        name: String,
+    },
+    /// Laravel has a cache of its own, which the link must keep.
+    AfterCaching {
+        /// Its path, below the application if it lies there.
+        file: PathBuf,
+        /// Whether the application has left no choice.
+        is_forced: bool,
+    },
+    /// The application has kept the old values of these variables.
+    Hidden {
+        names: Vec<String>,
+        file: Option<PathBuf>,
+    },
+    /// None of the changed variables is among the settings.
+    Unused,
+    Unknown(LoadFailure),
+}
+
+/// What `change.php` prints.
+#[derive(Deserialize)]
+struct Answer {
+    arrived: Vec<String>,
+    hidden: Vec<String>,
+    /// The file that has the old value of a hidden variable.
+    holder: Option<PathBuf>,
+    /// Where Laravel looks for its cache, whatever it is told.
+    own_cache: Option<PathBuf>,
+}
+
+impl Arrival {
+    pub(super) fn find(plan: &Plan, runner: Runner<'_>, stored: &Resolved) -> Arrival {
+        let loader = if plan.site.framework == Framework::Laravel {
+            LARAVEL
+        } else {
+            SYMFONY
+        };
+        let variables = BTreeMap::from([("CFGSTORE_CHANGED".into(), names_to_change(stored).join(" "))]);
+        let script = runner.script(plan, (CODE, loader), &plan.site.environment, variables);
+        let answer: Answer = match answer_of(&script) {
+            Ok(answer) => answer,
+            Err(failure) => return Arrival::Unknown(failure),
+        };
+
+        let in_application = |file: PathBuf| {
+            file.strip_prefix(&plan.application)
+                .map_or(file.clone(), Path::to_owned)
+        };
+        if let Some(file) = answer.own_cache {
+            Arrival::AfterCaching {
+                file: in_application(file),
+                is_forced: true,
+            }
+        } else if !answer.hidden.is_empty() {
+            Arrival::Hidden {
+                names: answer.hidden,
+                file: answer.holder.map(in_application),
+            }
+        } else if plan.link.keep_config_cache && plan.site.framework == Framework::Laravel {
+            Arrival::AfterCaching {
+                file: laravel::CONFIG_CACHE.into(),
+                is_forced: false,
+            }
+        } else {
+            let name = answer.arrived.into_iter().next();
+            name.map_or(Arrival::Unused, |name| Arrival::Seen { name })
+        }
+    }
+
+    /// Returns whether the site has Laravel's own cache with and without a link.
+    pub(super) fn keeps_cache(&self) -> bool {
+        matches!(self, Arrival::AfterCaching { .. })
+    }
+
+    /// Returns the options that the link needs instead of the `planned` ones, if there are any.
+    pub fn amend(&self, planned: &LinkOptions) -> Option<LinkOptions> {
+        let Arrival::AfterCaching { file, .. } = self else {
+            return None;
+        };
+        let word = file.to_str().filter(|word| Link::can_hold(word));
+        Some(LinkOptions {
+            keep_config_cache: true,
+            cache_config: false,
+            cache_file: Some(word.unwrap_or(UNKNOWN_FILE).to_owned()),
+            ..planned.clone()
+        })
+    }
+}
+
+/// Returns the secrets, for whose rotation a change matters most, or else the other texts.
+fn names_to_change(stored: &Resolved) -> Vec<&str> {
+    let is_text = |(name, value): &(&String, &String)| {
+        let word = value.trim_matches(['(', ')']).to_ascii_lowercase();
+        *name != APP_ENV && !KEYWORDS.contains(&word.as_str()) && value.parse::<f64>().is_err()
+    };
+    let texts = stored
+        .values
+        .iter()
+        .filter(is_text)
+        .map(|(name, _)| name.as_str());
+    let (secrets, others): (Vec<_>, Vec<_>) = texts.partition(|name| stored.secrets.contains(*name));
+    if secrets.is_empty() { others } else { secrets }
+}
