@@ -30,6 +30,17 @@ test("an editor sees a change arrive, and which host is overridden or stopped", 
   await sees(page.locator(".application-environment", { hasText: "prod" }), /Live on 0 of .*is not reporting/);
 });
 
+test("an editor learns that a site's own settings page has no effect", { only: "cluster", slow: true }, async (task) => {
+  const shop = await Shop.create(task);
+  const host = await shop.addHost("prod");
+  const page = await shop.invite("editor");
+  await host.saveSettings("MAIL_HOST=from-the-page.test\n");
+  await heading(page, "prod").getByText("Live on 1 of 1 host · 1 warning").click();
+  await sees(dialog(page), "its lines for MAIL_HOST are ignored");
+  await sees(dialog(page), "no request seen since the link");
+  await task.inspect(page, "arrival-warning");
+});
+
 test("an outage has one banner, and no verdict on the hosts", { only: "cluster", slow: true }, async (task) => {
   task.allow(OUTAGE);
   const page = await (await Shop.create(task)).invite("editor");

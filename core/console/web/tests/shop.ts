@@ -77,6 +77,11 @@ export class Shop {
     await until(() => cfgctl("env", "link", name, site));
     /** Returns what a PHP script in that directory gets for these variables. */
     const php = (...names: string[]) => run(installed("php"), `${site}/index.php`, ...names);
-    return { server, cfgctl, php };
+    /** Writes the directory's `.env` from a linked script, as a settings page does. */
+    const saveSettings = (lines: string) => {
+      writeFileSync(`${site}/settings.php`, "<?php file_put_contents(__DIR__ . '/.env', $argv[1]);");
+      return run(installed("php"), `${site}/settings.php`, lines);
+    };
+    return { server, cfgctl, php, saveSettings };
   }
 }

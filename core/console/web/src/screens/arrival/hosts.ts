@@ -36,7 +36,8 @@ function readerOf({ report, state }: KnownHost, revision = 0n): Host | undefined
   if (!report || state === "replaced" || (report.stopped && report.container)) return;
   const trouble = state === "updating" && report.revision < revision ? ARRIVING : TROUBLES[state];
   const findings = trouble ? [{ ...trouble, next_step: report.container ? CONTAINER_LOG : trouble.next_step, processes: 0 }] : [];
-  return { name: report.name, container: report.container_name, data_dir: report.data_dir, state: trouble?.state ?? "current", findings };
+  const { name, container_name: container, data_dir } = report;
+  return { name, container, data_dir, state: trouble?.state ?? "current", findings, warnings: [], requests: [] };
 }
 
 /** A container that has taken over an identity in its volume has the name of an earlier one. */

@@ -29,8 +29,10 @@ function summarise({ hosts, incomplete }: Hosts): { text: string; tone: Tone } {
   const parts = [`Live on ${hosts.length - others.length} of ${count(hosts.length, "host")}`];
   parts.push(...others.slice(0, HOSTS_NAMED).map((host) => `${nameOf(host)} is ${stateOf(host)}`));
   if (incomplete) parts.push("some may be missing");
+  const warnings = hosts.flatMap((host) => host.warnings);
+  if (warnings.length) parts.push(count(warnings.length, "warning"));
   const text = parts.join(" · ");
-  if (others.some((host) => stateOf(host) !== CAUSES.arriving)) return { text, tone: "warn" };
+  if (warnings.length || others.some((host) => stateOf(host) !== CAUSES.arriving)) return { text, tone: "warn" };
   return { text, tone: others.length || incomplete ? "neutral" : "good" };
 }
 
@@ -81,7 +83,12 @@ function HostList({ hosts, incomplete }: Hosts) {
             <strong title={host.data_dir}>{nameOf(host)}</strong>
             {isCurrent(host) ? <Badge tone="good">Live</Badge> : <Badge tone="warn">{capitalised(stateOf(host))}</Badge>}
           </p>
-          {host.findings.map(({ message, next_step }) => (
+          {host.requests.map(({ message }) => (
+            <p key={message} class="muted">
+              {message}
+            </p>
+          ))}
+          {[...host.findings, ...host.warnings].map(({ message, next_step }) => (
             <p key={message}>
               {withCode(message)}
               <br />
