@@ -295,6 +295,7 @@
    <file name="core/cli/src/steps/sealed.rs" role="src"/>
    <file name="core/cli/src/steps/siblings.rs" role="src"/>
    <file name="core/cli/src/steps/wait.rs" role="src"/>
+   <file name="core/cli/src/steps/way_back.rs" role="src"/>
    <file name="core/cli/src/steps/wrong_store.rs" role="src"/>
    <file name="core/cli/src/sys.rs" role="src"/>
    <file name="core/cli/src/sys/init.rs" role="src"/>
@@ -925,6 +926,7 @@
    <file name="core/documents/src/env_lines.rs" role="src"/>
    <file name="core/documents/src/env_print.rs" role="src"/>
    <file name="core/documents/src/env_value.rs" role="src"/>
+   <file name="core/documents/src/env_with.rs" role="src"/>
    <file name="core/documents/src/env_without.rs" role="src"/>
    <file name="core/documents/src/error.rs" role="src"/>
    <file name="core/documents/src/excerpt.rs" role="src"/>
@@ -1125,6 +1127,7 @@
    <file name="core/mirror/src/hold.rs" role="src"/>
    <file name="core/mirror/src/keys.rs" role="src"/>
    <file name="core/mirror/src/lib.rs" role="src"/>
+   <file name="core/mirror/src/notes.rs" role="src"/>
    <file name="core/mirror/src/options.rs" role="src"/>
    <file name="core/mirror/src/publisher.rs" role="src"/>
    <file name="core/mirror/src/publisher/quick.rs" role="src"/>
@@ -1547,6 +1550,7 @@
    <file name="core/server/src/features/join/rejoin.rs" role="src"/>
    <file name="core/server/src/features/join/split.rs" role="src"/>
    <file name="core/server/src/features/join/tokens.rs" role="src"/>
+   <file name="core/server/src/features/join/unheard.rs" role="src"/>
    <file name="core/server/src/features/keys/mod.rs" role="src"/>
    <file name="core/server/src/features/kill_switch.rs" role="src"/>
    <file name="core/server/src/features/mod.rs" role="src"/>
@@ -1773,20 +1777,25 @@
    <file name="core/site/src/access/trust.rs" role="src"/>
    <file name="core/site/src/access/writer.rs" role="src"/>
    <file name="core/site/src/application/compose.rs" role="src"/>
+   <file name="core/site/src/application/containers.rs" role="src"/>
    <file name="core/site/src/application/destination.rs" role="src"/>
    <file name="core/site/src/application/layout.rs" role="src"/>
    <file name="core/site/src/application/loading.rs" role="src"/>
    <file name="core/site/src/application/mod.rs" role="src"/>
    <file name="core/site/src/application/named.rs" role="src"/>
    <file name="core/site/src/application/outranking.rs" role="src"/>
+   <file name="core/site/src/application/printing.rs" role="src"/>
    <file name="core/site/src/application/record.rs" role="src"/>
    <file name="core/site/src/application/sources.rs" role="src"/>
    <file name="core/site/src/application/surprises.rs" role="src"/>
    <file name="core/site/src/clean/cleaning.rs" role="src"/>
+   <file name="core/site/src/clean/containers.rs" role="src"/>
    <file name="core/site/src/clean/files.rs" role="src"/>
    <file name="core/site/src/clean/git.rs" role="src"/>
    <file name="core/site/src/clean/known.rs" role="src"/>
    <file name="core/site/src/clean/mod.rs" role="src"/>
+   <file name="core/site/src/clean/restoring.rs" role="src"/>
+   <file name="core/site/src/clean/site.rs" role="src"/>
    <file name="core/site/src/explain/answer.rs" role="src"/>
    <file name="core/site/src/explain/command_line.rs" role="src"/>
    <file name="core/site/src/explain/mod.rs" role="src"/>
@@ -1803,6 +1812,7 @@
    <file name="core/site/src/link/check.rs" role="src"/>
    <file name="core/site/src/link/comparison.rs" role="src"/>
    <file name="core/site/src/link/config_cache.rs" role="src"/>
+   <file name="core/site/src/link/edits.rs" role="src"/>
    <file name="core/site/src/link/exposure.rs" role="src"/>
    <file name="core/site/src/link/file.rs" role="src"/>
    <file name="core/site/src/link/finding.rs" role="src"/>
@@ -1816,6 +1826,7 @@
    <file name="core/site/src/link/options.rs" role="src"/>
    <file name="core/site/src/link/running.rs" role="src"/>
    <file name="core/site/src/link/saved.rs" role="src"/>
+   <file name="core/site/src/link/serving.rs" role="src"/>
    <file name="core/site/src/link/stored.rs" role="src"/>
    <file name="core/site/src/link/trial.rs" role="src"/>
    <file name="core/site/src/link/unlink.rs" role="src"/>
@@ -1826,8 +1837,11 @@
    <file name="core/site/src/php/fpm.rs" role="src"/>
    <file name="core/site/src/php/host.rs" role="src"/>
    <file name="core/site/src/php/jobs.rs" role="src"/>
+   <file name="core/site/src/php/mentions.rs" role="src"/>
    <file name="core/site/src/php/mod.rs" role="src"/>
    <file name="core/site/src/php/nginx.rs" role="src"/>
+   <file name="core/site/src/php/opcache.rs" role="src"/>
+   <file name="core/site/src/php/other_servers.rs" role="src"/>
    <file name="core/site/src/php/pools.rs" role="src"/>
    <file name="core/site/src/php/probe.rs" role="src"/>
    <file name="core/site/src/php/program.rs" role="src"/>
@@ -1835,6 +1849,10 @@
    <file name="core/site/src/php/script.rs" role="src"/>
    <file name="core/site/src/php/server.rs" role="src"/>
    <file name="core/site/src/php/service.rs" role="src"/>
+   <file name="core/site/src/setup/arrival.rs" role="src"/>
+   <file name="core/site/src/setup/change.php" role="src"/>
+   <file name="core/site/src/setup/change_in_laravel.php" role="src"/>
+   <file name="core/site/src/setup/change_in_symfony.php" role="src"/>
    <file name="core/site/src/setup/configuration.php" role="src"/>
    <file name="core/site/src/setup/findings.rs" role="src"/>
    <file name="core/site/src/setup/laravel.php" role="src"/>
@@ -1843,6 +1861,7 @@
    <file name="core/site/src/setup/plan.rs" role="src"/>
    <file name="core/site/src/setup/proof.rs" role="src"/>
    <file name="core/site/src/setup/record.rs" role="src"/>
+   <file name="core/site/src/setup/runner.rs" role="src"/>
    <file name="core/site/src/setup/symfony.php" role="src"/>
    <file name="core/site/src/setup/users.rs" role="src"/>
    <file name="core/site/src/wording/application.rs" role="src"/>
@@ -1986,7 +2005,9 @@
    <file name="core/usage/src/earlier.rs" role="src"/>
    <file name="core/usage/src/kept_cache.rs" role="src"/>
    <file name="core/usage/src/lib.rs" role="src"/>
+   <file name="core/usage/src/notes.rs" role="src"/>
    <file name="core/usage/src/record.rs" role="src"/>
+   <file name="core/usage/src/remarks.rs" role="src"/>
    <file name="core/usage/src/survey.rs" role="src"/>
    <file name="core/usage/src/values.rs" role="src"/>
    <file name="core/usage/src/wording.rs" role="src"/>
@@ -2083,6 +2104,7 @@
    <file name="php-ext/src/env/config_cache/serialize.php" role="src"/>
    <file name="php-ext/src/env/config_cache/sys.rs" role="src"/>
    <file name="php-ext/src/env/declared.rs" role="src"/>
+   <file name="php-ext/src/env/edits.rs" role="src"/>
    <file name="php-ext/src/env/facts.rs" role="src"/>
    <file name="php-ext/src/env/hooks.rs" role="src"/>
    <file name="php-ext/src/env/host_files.rs" role="src"/>
@@ -2091,8 +2113,10 @@
    <file name="php-ext/src/env/linked.rs" role="src"/>
    <file name="php-ext/src/env/links.rs" role="src"/>
    <file name="php-ext/src/env/mod.rs" role="src"/>
+   <file name="php-ext/src/env/notes.rs" role="src"/>
    <file name="php-ext/src/env/opened.rs" role="src"/>
    <file name="php-ext/src/env/run.rs" role="src"/>
+   <file name="php-ext/src/env/succession.rs" role="src"/>
    <file name="php-ext/src/env/supervision.rs" role="src"/>
    <file name="php-ext/src/env/sys.rs" role="src"/>
    <file name="php-ext/src/env/usage.rs" role="src"/>
