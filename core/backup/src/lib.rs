@@ -7,9 +7,11 @@ mod archive;
 pub mod first_member;
 mod restore;
 
+use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use cfgstore_join::Unheard;
 use chrono::{DateTime, NaiveDateTime};
 use serde::{Deserialize, Serialize};
 
@@ -58,9 +60,9 @@ pub struct Overview {
     /// The names of its cluster's application hosts.
     #[serde(default)]
     pub hosts: Vec<String>,
-    /// The names of all members and hosts that it knows, or that it has not heard from since a restore.
+    /// The members and hosts for which a restored cluster would wait, by their names.
     #[serde(default)]
-    pub machines: Vec<String>,
+    pub machines: BTreeMap<String, Unheard>,
     /// Whether it runs no command that could copy a backup elsewhere.
     #[serde(default)]
     pub lacks_backup_command: bool,

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use cfgstore_common::text::Encoding;
 
 use crate::env::{env_entries, placed_entries};
-use crate::env_entry::{Dialect, Entry};
+use crate::env_entry::{Dialect, Entry, Piece};
 use crate::env_without::{LINE_ENDS, encoded, saved_lines, without_marks};
 use crate::error::ParseError;
 use crate::format::decoded;
@@ -14,6 +14,7 @@ const EXPORT: &str = "export ";
 
 /// Returns the file with these lines from [`env_line`](crate::env_line), each with its name. A line takes the place of
 /// the first assignment to its name, and the other ones go. Lines for new names follow at the end, in their order.
+/// But if another assignment refers to one before that, all lines that are still to come precede it.
 /// The comments that are `outdated` go too.
 ///
 /// Fails if the other assignments would then be read differently.
@@ -36,6 +37,12 @@ pub fn env_with(
         );
     }
 
+    let entry_by_first_line = BTreeMap::from_iter(
+        placed
+            .iter()
+            .map(|assignment| (*assignment.lines.start(), &assignment.entry)),
+    );
+
     let body = without_marks(bytes, encoding);
     let ends = LINE_ENDS.map(|end| encoded(end, encoding));
     let saved = saved_lines(body, &ends, encoding);
@@ -57,9 +64,25 @@ pub fn env_with(
     };
 
     let new_lines = BTreeMap::from_iter(assignments.iter().map(|(name, line)| (name, line)));
+    let are_all_exported = !placed.is_empty()
+        && placed
+            .iter()
+            .all(|assignment| is_exported(*assignment.lines.start()));
     let mut written = BTreeSet::new();
     let mut file = bytes[..bytes.len() - body.len()].to_vec();
     for ((line, saved), number) in lines.iter().zip(&saved).zip(1..) {
+        let is_missing = |target: &String| new_lines.contains_key(target) && !written.contains(target);
+        if let Some(entry) = entry_by_first_line.get(&number)
+            && !new_lines.contains_key(&entry.name)
+            && targets_of(entry).any(is_missing)
+        {
+            for (name, line) in assignments {
+                if written.insert(name) {
+                    file.extend(in_style(line, are_all_exported));
+                }
+            }
+        }
+
         match name_by_line.get(&number) {
             Some(name) if new_lines.contains_key(name) => {
                 if written.insert(*name) {
@@ -71,10 +94,6 @@ pub fn env_with(
         }
     }
 
-    let are_all_exported = !placed.is_empty()
-        && placed
-            .iter()
-            .all(|assignment| is_exported(*assignment.lines.start()));
     for (_, line) in assignments.iter().filter(|(name, _)| !written.contains(name)) {
         let has_open_line =
             file.len() > bytes.len() - body.len() && !ends.iter().any(|end| file.ends_with(end));
@@ -99,6 +118,13 @@ pub fn env_with(
     ))
 }
 
+fn targets_of(entry: &Entry) -> impl Iterator<Item = &String> {
+    entry.pieces.iter().flatten().filter_map(|piece| match piece {
+        Piece::Reference(name, _) => Some(name),
+        _ => None,
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -118,6 +144,15 @@ mod tests {
             with_new_a_and_z(before),
             "# stays\nA=new\nB=\"x\n# gone\n\"\nZ=26\n"
         );
+    }
+
+    #[test]
+    fn a_line_precedes_one_that_refers_to_it() {
+        assert_eq!(
+            with_new_a_and_z("B=1\nC=${A}\nA=old\n"),
+            "B=1\nZ=26\nA=new\nC=${A}\n"
+        );
+        assert_eq!(with_new_a_and_z("A=old\nC=${A}\n"), "A=new\nC=${A}\nZ=26\n");
     }
 
     #[test]

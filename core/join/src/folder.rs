@@ -7,6 +7,7 @@
 //! | `node.crt`, `ca.crt` | The certificate, and the CAs of the members. |
 //! | `keychain.json`, `clients.crt` | On a member: the [`Keychain`], and all of its CAs. |
 
+use std::collections::BTreeMap;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -18,7 +19,7 @@ use cfgstore_tls::{KeyFiles, PrivateKey};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::{Address, HOST_USER_PREFIX, Keychain, Kind, Token, internal, pb};
+use crate::{Address, HOST_USER_PREFIX, Keychain, Kind, Token, Unheard, internal, pb};
 
 /// A host's role in its cluster, or a login.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -43,9 +44,9 @@ pub struct Node {
     /// On a member that was restored: the members before that.
     #[serde(default)]
     pub former_members: Vec<Address>,
-    /// Until a restored member has registered itself: the names that the store before the restore knew.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub machines_before_restore: Vec<String>,
+    /// Until a restored member has registered itself: the machines that the store before the restore knew.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub machines_before_restore: BTreeMap<String, Unheard>,
     /// Whether a restore has stopped this member's cluster, which may have the only copy of some writes.
     #[serde(default)]
     pub is_superseded: bool,

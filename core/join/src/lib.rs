@@ -8,6 +8,7 @@ pub mod enroll;
 mod folder;
 mod keychain;
 pub mod local;
+mod unheard;
 
 use cfgstore_client::{Error, ErrorKind, Result};
 
@@ -16,6 +17,7 @@ pub use cfgstore_client::token::{Kind, Token};
 pub use cfgstore_proto::cfgstore::v1 as pb;
 pub use folder::{Folder, Node};
 pub use keychain::{Authorities, Keychain, MEMBER_HOST, is_half_over};
+pub use unheard::Unheard;
 
 /// Followed by a host's name, this is the user as which its programs act.
 pub const HOST_USER_PREFIX: &str = "host:";

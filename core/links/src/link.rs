@@ -114,6 +114,15 @@ impl Link {
         }
     }
 
+    /// Returns whether it keeps the cache that Laravel loads from this path, so that the status examines that file.
+    pub fn keeps_cache_at(&self, file: &Path) -> bool {
+        let is_kept_file = match self.cache_file() {
+            Some(UNKNOWN_FILE) => true,
+            own => file.ends_with(own.unwrap_or(laravel::CONFIG_CACHE)),
+        };
+        is_kept_file && self.has(KEEP_CONFIG_CACHE)
+    }
+
     /// Returns the names or addresses of the pools that the administrator has chosen for the site.
     pub fn pools(&self) -> impl Iterator<Item = &str> {
         self.options()

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::time::Duration;
 
-use cfgstore_links::{KEEP_CONFIG_CACHE, Link};
+use cfgstore_links::Link;
 
 use crate::notes::{Event, Note, version_of};
 use crate::{Cause, Laggard, Remark, RemarkKind, Survey, Tag, laggard};
@@ -32,15 +32,15 @@ impl Evidence<'_> {
         self.notes.iter().copied().filter(is_present)
     }
 
-    /// Returns the caches that requests have loaded, although their link does not keep one.
+    /// Returns the caches that requests have loaded, although their link does not keep those.
     pub fn own_caches(&self) -> Vec<Laggard> {
         let mut found = Vec::new();
         for note in self.present() {
-            let is_kept = |link: &&Link| note.is_of(link) && link.has(KEEP_CONFIG_CACHE);
-            if let Event::OwnCache { file } = &note.event
-                && !self.links.iter().any(is_kept)
-                && file.try_exists().unwrap_or(note.age() < MAX_AGE)
-            {
+            let Event::OwnCache { file } = &note.event else {
+                continue;
+            };
+            let is_kept = |link: &&Link| note.is_of(link) && link.keeps_cache_at(file);
+            if !self.links.iter().any(is_kept) && file.try_exists().unwrap_or(note.age() < MAX_AGE) {
                 found.push(laggard(Cause::OwnCache, &file.to_string_lossy()));
             }
         }

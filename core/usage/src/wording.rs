@@ -19,7 +19,7 @@ pub const LOST: &str = "lost";
 /// The cause of a warning about lines of a dotenv file that have no effect.
 pub const IGNORED_EDIT: &str = "ignored_edit";
 /// What to do about a cache that a link does not know.
-pub const OWN_CACHE_ADVICE: &str = "repeat `sudo cfgctl env setup` for the site, or link it with --keep-config-cache, and run `php artisan config:cache` after each change";
+pub const OWN_CACHE_ADVICE: &str = "repeat `sudo cfgctl env setup` for the site, which records that cache, and run `php artisan config:cache` after each change";
 
 /// Returns the state that a cause gives to its host.
 pub fn state_of(cause: Cause) -> &'static str {
@@ -124,9 +124,9 @@ pub fn describe_remark(environment: &Name, remark: &Remark) -> Option<UsageFindi
         }
         RemarkKind::BrokenFile => (
             format!(
-                "Laravel does not start with {name}, so requests keep their cache from before its last edit"
+                "Laravel does not start with {name}, so commands and new workers fail, and requests run on their last cache only until a variable changes"
             ),
-            "correct that file before you change a variable, which would take the site down",
+            "correct that file; any artisan command names a malformed line",
         ),
         RemarkKind::IgnoredEdit => (
             format!("the application wrote {name} {ago}, but its lines for {detail} are ignored"),
@@ -221,7 +221,7 @@ pub fn describe(environment: &Name, laggard: &Laggard) -> UsageFinding {
         ),
         Cause::OwnCache => (
             format!(
-                "Laravel ignores the link's APP_CONFIG_CACHE, and loads {}, which no change reaches",
+                "Laravel loads {}, which its link does not know, and which no change reaches",
                 or("a cache of its own")
             ),
             OWN_CACHE_ADVICE,

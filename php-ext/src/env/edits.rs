@@ -33,6 +33,8 @@ const WRITERS: [(&CStr, Handler); 3] = [
     (c"rename", write::<1, 1>),
     (c"copy", write::<2, 1>),
 ];
+/// The other functions may put a cache with older values in place.
+const PUT_CONTENTS: usize = 0;
 static ORIGINALS: [Original<Handler>; WRITERS.len()] = [const { Original::new() }; WRITERS.len()];
 static FOPEN: Original<Handler> = Original::new();
 
@@ -91,7 +93,8 @@ unsafe extern "C" fn write<const INDEX: usize, const POSITION: usize>(
 
         if is_dotenv {
             boundary(|| env.edits.finish());
-        } else if let Some(path) = text_argument(frame, POSITION)
+        } else if INDEX == PUT_CONTENTS
+            && let Some(path) = text_argument(frame, POSITION)
             && path.ends_with(b".php")
             && zval::type_of(&*result) != ext_php_rs::ffi::IS_FALSE
         {

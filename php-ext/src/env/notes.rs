@@ -9,7 +9,7 @@ use std::sync::LazyLock;
 
 use cfgstore_client::host::Process;
 use cfgstore_links::frameworks::laravel;
-use cfgstore_links::{KEEP_CONFIG_CACHE, Link, log_line};
+use cfgstore_links::{Link, log_line};
 use cfgstore_usage::notes::{Event, Note};
 use cfgstore_usage::wording::OWN_CACHE_ADVICE;
 use foldhash::fast::RandomState;
@@ -93,18 +93,18 @@ impl Notes {
         let Some(place) = globals().env.granted() else {
             return Ok(());
         };
-        if place.link.has(KEEP_CONFIG_CACHE) {
+        let file = Path::new(OsStr::from_bytes(script));
+        if place.link.keeps_cache_at(file) {
             return Ok(());
         }
 
         self.next_cache_ms.set(now_ms() + REPEAT_MS);
-        let file = PathBuf::from(OsStr::from_bytes(script));
         let cause = format!(
             "Laravel loads {}, which no change of {} reaches",
             file.display(),
             place.link.environment()
         );
-        save(&place.link, Event::OwnCache { file });
+        save(&place.link, Event::OwnCache { file: file.into() });
         left_out::log_hourly(&[log_line(&cause, OWN_CACHE_ADVICE)])
     }
 }

@@ -62,7 +62,7 @@ pub fn warn_of_unheard(restore: &cfgstore_backup::Restore, first: &Node, output:
     let of_backup = users.filter_map(|user| user.strip_prefix(HOST_USER_PREFIX));
 
     let mut names = BTreeSet::from_iter(of_backup.map(String::from));
-    names.extend(first.machines_before_restore.iter().cloned());
+    names.extend(first.machines_before_restore.keys().cloned());
     names.remove(&first.name);
     if !names.is_empty() && state.environments().next().is_some() {
         output.warn(&format!(

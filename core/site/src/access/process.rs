@@ -64,13 +64,10 @@ impl Process {
         Some(String::from_utf8_lossy(&bytes).into_owned())
     }
 
-    /// Returns the name by which it was started, and that of its program's file if this user may see that.
-    pub fn program_names(&self) -> Vec<String> {
-        let program = self.entry("exe").read_link().unwrap_or_default();
-        let of_file = program
-            .file_name()
-            .map(|name| name.to_string_lossy().into_owned());
-        of_file.into_iter().chain([self.name.clone()]).collect()
+    /// Returns the name of its program's file, if this user may see that. For a script, that is its interpreter.
+    pub fn program_name(&self) -> Option<String> {
+        let program = self.entry("exe").read_link().ok()?;
+        Some(program.file_name()?.to_string_lossy().into_owned())
     }
 
     /// Returns when it began, in milliseconds since the boot.

@@ -15,11 +15,16 @@ const PROJECT_LABEL: &str = "com.docker.compose.project";
 
 pub struct Container {
     pub name: String,
-    /// The real paths of what it mounts from this host.
-    pub mounts: Vec<PathBuf>,
+    pub mounts: Vec<HostMount>,
     /// Whether it gets its variables from the store itself.
     pub has_environment: bool,
     pub project: Option<Project>,
+}
+
+/// A file or folder of this host in a container.
+pub struct HostMount {
+    pub real: PathBuf,
+    pub is_writable: bool,
 }
 
 /// The Compose project that has created a container.
@@ -44,6 +49,8 @@ struct Description {
 #[serde(rename_all = "PascalCase")]
 struct Mount {
     source: Option<PathBuf>,
+    #[serde(rename = "RW")]
+    is_writable: Option<bool>,
 }
 
 #[derive(Default, Deserialize)]
@@ -81,11 +88,12 @@ fn ask(engine: &Path, launcher: &Launcher) -> Option<Vec<Description>> {
 impl Container {
     fn of(description: Description) -> Container {
         let settings = description.config.unwrap_or_default();
-        let sources = description
-            .mounts
-            .into_iter()
-            .flatten()
-            .filter_map(|mount| mount.source);
+        let on_host = |mount: Mount| {
+            Some(HostMount {
+                real: target_of(&mount.source?)?,
+                is_writable: mount.is_writable.unwrap_or(true),
+            })
+        };
         let mut variables = settings.env.iter().flatten();
 
         Container {
@@ -94,7 +102,12 @@ impl Container {
                 .unwrap_or_default()
                 .trim_start_matches('/')
                 .into(),
-            mounts: sources.filter_map(|source| target_of(&source)).collect(),
+            mounts: description
+                .mounts
+                .into_iter()
+                .flatten()
+                .filter_map(on_host)
+                .collect(),
             has_environment: variables.any(|variable| variable.starts_with("CFGSTORE_ENVIRONMENT=")),
             project: settings.labels.as_ref().and_then(Project::of),
         }

@@ -40,6 +40,9 @@ pub struct Site {
     pub declined: BTreeSet<String>,
     /// Whether this host has begun the import, and has not linked yet.
     pub is_importing: bool,
+    /// The variables whose changes did not reach the application in the last check.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub hidden: Vec<String>,
 }
 
 mod framework_as_key {

@@ -77,6 +77,8 @@ pub struct Cleaning<'a> {
     servers: HostServers,
     /// Whether a container engine has said what runs on this machine.
     has_engine: bool,
+    /// The real paths of the files from which those containers' projects are filled in.
+    dotenv_of_projects: Vec<PathBuf>,
     known: Known,
     copies: Vec<PathBuf>,
     pub files: Vec<Dotenv>,
@@ -130,6 +132,10 @@ impl<'a> Cleaning<'a> {
             reader,
             servers,
             has_engine: containers.is_some(),
+            dotenv_of_projects: (containers.into_iter().flatten())
+                .filter_map(|container| container.project)
+                .flat_map(|project| project.dotenv)
+                .collect(),
             known,
             copies,
             files,
@@ -143,6 +149,13 @@ impl<'a> Cleaning<'a> {
 
     pub fn is_done(&self) -> bool {
         self.contents.is_empty() && self.caches.is_empty()
+    }
+
+    /// Returns the files that stay whole because a container has them.
+    pub fn left_for_containers(&self) -> Vec<String> {
+        let files = self.files.iter();
+        let spared = files.filter(|file| matches!(file.spared, Some(Spared::ForContainer(_))));
+        spared.map(|file| file.real().display().to_string()).collect()
     }
 
     /// Finds the files that stay and have a present secret, such as an editor's backup.
@@ -178,15 +191,13 @@ impl<'a> Cleaning<'a> {
     }
 
     fn cache_in_use(&self) -> Option<CleanFinding> {
-        let link = &self.site.links[0];
-        if link.has(KEEP_CONFIG_CACHE) {
-            let cache = link.config_cache_in(self.copies.first()?)?;
-            return cache.is_file().then_some(CleanFinding::KeptCache(cache));
+        let links = &self.site.links;
+        if let Some(cache) = links.iter().find_map(|link| self.servers.serving(link).own_cache) {
+            return Some(CleanFinding::OwnCache(cache));
         }
-        let mut links = self.site.links.iter();
-        links
-            .find_map(|link| self.servers.serving(link).own_cache)
-            .map(CleanFinding::OwnCache)
+
+        let cache = links[0].config_cache_in(self.copies.first()?)?;
+        (links[0].has(KEEP_CONFIG_CACHE) && cache.is_file()).then_some(CleanFinding::KeptCache(cache))
     }
 
     /// Returns the last request that has got the site's variables.
@@ -296,7 +307,7 @@ impl<'a> Cleaning<'a> {
 
         for dotenv in self.contents.keys().map(|position| &self.files[*position]) {
             let file = dotenv.real();
-            if !self.has_engine {
+            if !self.dotenv_of_projects.iter().any(|used| used == file) {
                 found.warnings.extend(self.compose_references(dotenv));
             }
             if env_files.iter().any(|env_file| env_file.path == file) {
@@ -320,7 +331,7 @@ impl<'a> Cleaning<'a> {
         }
     }
 
-    /// Without an engine, nobody knows whether a Compose file in the site is in use here.
+    /// A project without containers may be down for a moment, or run in a user's own engine.
     fn compose_references(&self, dotenv: &Dotenv) -> Option<CleanFinding> {
         self.copies.iter().find_map(|copy| {
             let needs = Needs::guessed(dotenv.real(), copy, &self.reader);

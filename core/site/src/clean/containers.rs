@@ -1,12 +1,12 @@
 //! Finds what the containers of this machine take from a site's dotenv files. No link reaches them.
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use crate::access::{SiteReader, target_of};
 use crate::application::Site;
 use crate::application::compose::{self, Use};
-use crate::application::containers::{Container, Project};
+use crate::application::containers::{Container, HostMount, Project};
 
 /// What needs one dotenv file.
 #[derive(Default)]
@@ -22,9 +22,12 @@ impl Needs {
     pub fn of(file: &Path, containers: &[Container], site: &Site, reader: &SiteReader) -> Needs {
         let mut needs = Needs::default();
         for container in containers.iter().filter(|container| !container.has_environment) {
-            // A container that mounts more than the site, such as the whole disk, monitors it or backs it up.
-            let has_file =
-                |mount: &PathBuf| file.starts_with(mount) && (file == mount || site.contains(mount));
+            // One that mounts the whole disk, or more than the site just to read it, monitors it or backs it up.
+            let may_run_site = |mount: &HostMount| {
+                let is_around_site = file != mount.real && !site.contains(&mount.real);
+                !is_around_site || (mount.is_writable && mount.real.parent().is_some())
+            };
+            let has_file = |mount: &HostMount| file.starts_with(&mount.real) && may_run_site(mount);
             if container.mounts.iter().any(has_file) {
                 needs.reader = Some(container.name.clone());
             }
@@ -46,7 +49,7 @@ impl Needs {
         needs
     }
 
-    /// Guesses from the Compose files in a copy of the site, for a machine whose engine does not answer.
+    /// Guesses from the Compose files in a copy of the site, if no container belongs to them.
     pub fn guessed(file: &Path, copy: &Path, reader: &SiteReader) -> Needs {
         let mut needs = Needs::default();
         if target_of(&copy.join(".env")).is_some_and(|dotenv| dotenv == file) {

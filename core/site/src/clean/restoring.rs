@@ -35,6 +35,8 @@ pub struct RestoredFile {
     pub added: BTreeSet<String>,
     /// Whether it has got a secret, although every user can read it.
     pub exposes_secrets: bool,
+    /// If it is new: the users that can read it besides its owner.
+    pub created_for: Option<BTreeSet<u32>>,
 }
 
 /// The changed files by their real paths.
@@ -56,12 +58,14 @@ pub struct Restoring<'a> {
     texts: BTreeMap<String, Text>,
     variables: Resolved,
     dialect: Dialect,
+    servers: HostServers,
+    timeout: Duration,
     pub restored: Restored,
 }
 
 impl<'a> Restoring<'a> {
     /// Reads what the site has now, with this host's overrides.
-    pub fn new(site: &'a MovedSite, store: &Options) -> Result<Restoring<'a>, Error> {
+    pub fn new(site: &'a MovedSite, store: &Options, timeout: Duration) -> Result<Restoring<'a>, Error> {
         let name: &Name = &site.environment;
         let read = |source: &mut Source| source.environment(name).map(|(variables, _basis)| variables);
         let sealed = with_source(store.clone(), read).ok_or_else(|| no_copy(name))??;
@@ -75,6 +79,8 @@ impl<'a> Restoring<'a> {
             texts,
             variables: sealed.resolve(|_, _| None)?,
             dialect: dialect_of(&site.record),
+            servers: HostServers::find(None, timeout),
+            timeout,
             restored: Restored::new(),
         })
     }
@@ -103,14 +109,15 @@ impl<'a> Restoring<'a> {
     }
 
     /// Returns once no pool can still have the cleaned content of Symfony's dump.
-    pub fn wait_for_opcache(&self, timeout: Duration) -> Result<(), Error> {
+    pub fn wait_for_opcache(&self) -> Result<(), Error> {
         if !self.restored.keys().any(|file| file.ends_with(DUMP)) {
             return Ok(());
         }
 
-        let (all, launcher) = (HostServers::find(None, timeout), Launcher::new(timeout));
+        let launcher = Launcher::new(self.timeout);
         let mut longest = None;
-        for server in all
+        for server in self
+            .servers
             .serving(self.link())
             .programs
             .into_iter()
@@ -324,15 +331,23 @@ impl<'a> Restoring<'a> {
         })
     }
 
-    /// The new file belongs to the owner of its folder, and only the link's users can read it too.
-    fn create(&self, copy: &Path, name: &str) -> Result<(), Error> {
+    /// The new file belongs to the owner of its folder. Symfony fails for whoever else cannot read it, even with a link.
+    fn create(&mut self, copy: &Path, name: &str) -> Result<(), Error> {
+        let mut readers = named_users(self.link());
+        if readers.is_empty() {
+            let programs = self.servers.serving(self.link()).programs;
+            readers.extend(programs.iter().filter_map(|php| php.user));
+        }
+
         let path = copy.join(name);
         let create = || {
             let folder = self.site.record.route_to(&path.with_file_name("."))?.real;
             let real = folder.join(path.file_name().unwrap_or_default());
-            writer::create_for_readers(&real, &named_users(self.link()))
+            writer::create_for_readers(&real, &readers).map(|()| real)
         };
-        create().map_err(|error| unwritable(&path, &error))
+        let real = create().map_err(|error| unwritable(&path, &error))?;
+        self.restored.entry(real).or_default().created_for = Some(readers);
+        Ok(())
     }
 
     fn restore_dump(&mut self, copy: &Path) -> Result<(), Error> {

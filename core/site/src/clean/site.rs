@@ -108,5 +108,6 @@ fn record_for(links: &[Link]) -> Result<Site, Error> {
         real_files: Vec::new(),
         declined: BTreeSet::new(),
         is_importing: false,
+        hidden: Vec::new(),
     })
 }

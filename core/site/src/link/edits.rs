@@ -6,6 +6,7 @@ use cfgstore_import::APP_ENV;
 use cfgstore_links::{Link, dotenv};
 use cfgstore_local::environment::Resolved;
 
+use super::finding::any_of;
 use super::folders::{directory_of, live};
 use crate::access::SiteReader;
 use crate::application::Site;
@@ -15,6 +16,8 @@ pub enum Edit {
     Ignored { file: PathBuf, names: Vec<String> },
     /// This user may not read the file.
     NotCompared { file: PathBuf },
+    /// `env setup` has found that the application keeps these variables' values elsewhere.
+    Hidden { site: PathBuf, names: Vec<String> },
 }
 
 /// Examines the files of the live copy.
@@ -26,7 +29,7 @@ pub fn edits_of(link: &Link, variables: &Resolved) -> Vec<Edit> {
     let stored = &variables.values;
 
     let record = Site::find(&link.directory).ok().flatten();
-    let files = match record {
+    let files = match &record {
         Some(record) if !record.has_usual_files => {
             let named = record.files.iter().map(|name| application.join(name));
             named.filter(|file| file.is_file()).collect()
@@ -43,6 +46,15 @@ pub fn edits_of(link: &Link, variables: &Resolved) -> Vec<Edit> {
                 .into_iter()
                 .map(|(file, names)| Edit::Ignored { file, names }),
         );
+    }
+
+    if let Some(record) = record
+        && let Some(names) = any_of(record.hidden.into_iter().filter(|name| stored.contains_key(name)))
+    {
+        edits.push(Edit::Hidden {
+            site: record.root,
+            names,
+        });
     }
     edits
 }

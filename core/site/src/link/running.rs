@@ -69,11 +69,9 @@ fn command_of(running: &access::Process, links: &Links) -> Option<RunningCommand
 
 /// A host with several versions of PHP has names such as `ea-php82`, as symbolic links or as copies.
 fn is_php_by_another_name(process: &access::Process) -> bool {
-    let is_command_line = |name: &String| {
-        let words = Vec::from_iter(name.split(|letter: char| !letter.is_ascii_alphabetic()));
-        words.iter().any(|word| word.ends_with("php")) && !words.contains(&"fpm")
-    };
-    process.program_names().iter().any(is_command_line)
+    let name = process.program_name().unwrap_or_default();
+    let words = Vec::from_iter(name.split(|letter: char| !letter.is_ascii_alphabetic()));
+    words.contains(&"php") && !words.contains(&"fpm") && !words.contains(&"cgi")
 }
 
 /// Any user can give a process the command line of a site's worker. That of a neighbour has none of the site's values.

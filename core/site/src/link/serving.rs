@@ -16,7 +16,7 @@ use crate::host_server::with_source;
 use crate::php::{Obstacle, Php, other_servers};
 
 /// The web server may have been pointed at another PHP since an older request.
-const MAX_REQUEST_AGE: Duration = Duration::from_secs(600);
+const MAX_REQUEST_AGE: Duration = Duration::from_secs(60);
 
 /// This host's PHP, examined once for all links.
 pub struct HostServers {
@@ -48,7 +48,7 @@ pub struct Serving<'a> {
     /// The same for servers of other users, while no request has been seen.
     pub of_other_users: BTreeSet<&'a Obstacle>,
     pub last_request: Option<SeenRequest>,
-    /// A cache that requests load, although the link does not keep one.
+    /// A cache that requests load, although the link does not keep it.
     pub own_cache: Option<PathBuf>,
 }
 
@@ -87,7 +87,7 @@ impl HostServers {
                 }
             } else if has_pool_within_reach && !is_within_reach(php) {
                 // PHP itself would refuse the site's scripts.
-            } else if (is_server && has_choice && !is_chosen(php)) || serving.was_passed_over(php) {
+            } else if !is_chosen(php) && ((is_server && has_choice) || serving.was_passed_over(php)) {
                 serving.ruled_out.extend(&php.obstacle);
             } else if is_of_known_kind {
                 serving.programs.push(php);
@@ -124,7 +124,9 @@ impl HostServers {
 
     fn own_cache(&self, link: &Link) -> Option<PathBuf> {
         self.notes.iter().find_map(|note| match &note.event {
-            Event::OwnCache { file } if note.is_of(link) && file.exists() => Some(file.clone()),
+            Event::OwnCache { file } if note.is_of(link) && !link.keeps_cache_at(file) && file.exists() => {
+                Some(file.clone())
+            }
             _ => None,
         })
     }

@@ -42,11 +42,13 @@ pub fn find() -> Vec<Php> {
 
 /// It is either a program of PHP's for a gateway protocol, or a server that has loaded PHP as a library.
 fn is_server(process: &Process) -> bool {
+    // A shell script may have such a name too, and then runs another program.
+    let program = process.program_name().unwrap_or_else(|| process.name.clone());
     let is_gateway = |name: &String| name.contains("lsphp") || (name.contains("php") && name.contains("cgi"));
+    let is_named_so = is_gateway(&program) || (program.contains("php") && is_gateway(&process.name));
     let has_library = || {
         let files = process.mapped_files().unwrap_or_default();
         files.iter().any(|file| file.contains("/libphp"))
     };
-    (process.program_names().iter().any(is_gateway) || has_library())
-        && Command::of_process(process.id).is_none()
+    (is_named_so || has_library()) && Command::of_process(process.id).is_none()
 }

@@ -87,7 +87,7 @@ impl Arrival {
             }
         } else if plan.link.keep_config_cache && plan.site.framework == Framework::Laravel {
             Arrival::AfterCaching {
-                file: laravel::CONFIG_CACHE.into(),
+                file: in_application(chosen_cache(plan, stored)),
                 is_forced: false,
             }
         } else {
@@ -99,6 +99,15 @@ impl Arrival {
     /// Returns whether the site has Laravel's own cache with and without a link.
     pub(super) fn keeps_cache(&self) -> bool {
         matches!(self, Arrival::AfterCaching { .. })
+    }
+
+    /// Returns the variables whose changes do not arrive, unless nothing was found out.
+    pub fn hidden_names(&self) -> Option<Vec<String>> {
+        match self {
+            Arrival::Hidden { names, .. } => Some(names.clone()),
+            Arrival::NotTried | Arrival::Unknown(_) => None,
+            _ => Some(Vec::new()),
+        }
     }
 
     /// Returns the options that the link needs instead of the `planned` ones, if there are any.
@@ -114,6 +123,18 @@ impl Arrival {
             ..planned.clone()
         })
     }
+}
+
+/// Returns the cache of a Laravel that obeys its variable.
+fn chosen_cache(plan: &Plan, stored: &Resolved) -> PathBuf {
+    let mut pools = plan.servers.own.iter().filter_map(|server| server.pool.as_ref());
+    let of_pool = pools.find_map(|own| own.pool.variables().remove(laravel::CONFIG_CACHE_VARIABLE));
+    let chosen = stored
+        .values
+        .get(laravel::CONFIG_CACHE_VARIABLE)
+        .cloned()
+        .or(of_pool);
+    chosen.unwrap_or_else(|| laravel::CONFIG_CACHE.into()).into()
 }
 
 /// Returns the secrets, for whose rotation a change matters most, or else the other texts.

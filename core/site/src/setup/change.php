@@ -45,11 +45,14 @@ final class Change
 
     /**
      * @param array<mixed> $settings
-     * @return list<string> those whose old value is one of the settings instead
+     * @return list<string> those whose old value is in one of the settings instead
      */
     public function hiddenIn(array $settings): array
     {
-        $old = array_intersect($this->tellingValues(), self::textsIn($settings));
+        $all = implode("\n", self::textsIn($settings));
+        // A URL or a DSN may hold a password too.
+        $isThere = static fn(string $old): bool => preg_match('/(^|[:=])' . preg_quote($old, '/') . '($|[@;&])/m', $all) === 1;
+        $old = array_filter($this->tellingValues(), $isThere);
         return array_values(array_diff(array_keys($old), $this->arrivedIn($settings)));
     }
 

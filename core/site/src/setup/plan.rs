@@ -203,9 +203,10 @@ impl Plan {
     }
 
     /// Records the finished move. The caller has locked the links.
-    pub fn record_move(&self) -> Result<(), Error> {
+    pub fn record_move(&self, hidden: Option<Vec<String>>) -> Result<(), Error> {
         let site = Site {
             is_importing: false,
+            hidden: hidden.unwrap_or_else(|| self.site.hidden.clone()),
             ..self.site.clone()
         };
         site.save()

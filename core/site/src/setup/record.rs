@@ -40,6 +40,7 @@ pub(super) fn new_site(
         real_files: Vec::new(),
         declined: declined(options, earlier),
         is_importing: was_importing && present.is_none(),
+        hidden: earlier.map(|site| site.hidden.clone()).unwrap_or_default(),
     })
 }
 

@@ -95,13 +95,13 @@ impl Display for CleanFinding {
             CleanFinding::OwnCache(file) => write!(
                 out,
                 "{} stays, and holds the secrets, because the site's requests load it, and so follow no change; {OWN_CACHE_ADVICE}",
-                file.display()
+                printable(&file.to_string_lossy())
             ),
             CleanFinding::ComposeReferences { files, names } => write!(
                 out,
-                "Compose fills in {} for {} from a file that loses them, and no engine has said whether that project runs here; if it does, put those lines back, or run Compose with `cfgctl env run`",
+                "Compose fills in {} for {} from a file that loses them, and no container of that project was found; if it runs here, put those lines back, or run Compose with `cfgctl env run`",
                 names.join(", "),
-                list_paths(files)
+                printable(&list_paths(files))
             ),
             CleanFinding::EnvFile {
                 file,

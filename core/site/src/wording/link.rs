@@ -296,6 +296,15 @@ impl Edit {
                 ),
                 &format!("delete an outdated line. Otherwise {}", edit_advice(environment)),
             ),
+            Edit::Hidden { site, names } => warning(
+                "hidden_change",
+                format!(
+                    "a change of {} may not reach {}, which had that value from elsewhere when `env setup` tried one",
+                    cfgstore_common::printable(&names.join(", ")),
+                    site.display()
+                ),
+                "correct that, and repeat `sudo cfgctl env setup` for the site",
+            ),
             Edit::NotCompared { file } => warning(
                 "not_compared",
                 format!(

@@ -184,7 +184,7 @@ pub fn without_extension(directory: &Path, obstacle: &Obstacle) -> UsageFinding 
     );
     let remedy = obstacle.remedy().unwrap_or_else(|| "correct that".into());
     let next_step = format!(
-        "{remedy}. A server that does not run this site counts no more once another has answered a request for one of its pages, or once `cfgctl env setup` has got the site's --pool or --unix-user"
+        "{remedy}. A server that does not run this site counts no more for a minute after another has answered a request for one of its pages, or once `cfgctl env setup` has got the site's --pool or --unix-user"
     );
     unknown("no_extension", message, &next_step)
 }

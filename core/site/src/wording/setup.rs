@@ -97,7 +97,7 @@ impl Display for Arrival {
                     )?,
                 }
                 out.write_str(
-                    " `cfgctl env status` cannot see that, so correct it before you rotate a password.",
+                    " Correct that before you rotate a password, and repeat this command. Until then, `cfgctl env status` can only warn of it.",
                 )
             }
             Arrival::NotTried => write!(out, "{NOT_CHECKED}. {TRY}"),

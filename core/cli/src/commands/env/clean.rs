@@ -26,6 +26,16 @@ pub async fn run(connection: &Connection, arguments: &Clean, output: &mut Output
     if backups_stay_here(&client).await {
         output.warn(&format!("note: {BACKUPS_STAY_HERE}; {}", advice_on_backups()));
     }
+    let for_containers = cleaning.left_for_containers();
+    if cleaning.is_done() && !for_containers.is_empty() {
+        return output.print(
+            format!(
+                "Nothing was removed, because containers have {}.",
+                for_containers.join(", ")
+            ),
+            json!({"cleaned": false, "left_for_containers": for_containers}),
+        );
+    }
     if cleaning.is_done() {
         return output.print("Nothing is left to remove.".into(), json!({"cleaned": true}));
     }
@@ -47,7 +57,7 @@ pub async fn run(connection: &Connection, arguments: &Clean, output: &mut Output
     cleaning.apply()?;
     output.print(
         format!("Cleaned {}.", site.record.root.display()),
-        json!({"cleaned": true, "checked": checked}),
+        json!({"cleaned": true, "checked": checked, "left_for_containers": for_containers}),
     )
 }
 

@@ -159,13 +159,17 @@ fn restore(
     // Whoever cannot remove the link must not change the files.
     LinksFile::lock()?;
     let site = MovedSite::find_any(directory)?;
-    let mut restoring = Restoring::new(&site, &clients::options(connection, false)?)?;
+    let mut restoring = Restoring::new(
+        &site,
+        &clients::options(connection, false)?,
+        seconds(connection.timeout),
+    )?;
 
     let written = restoring.write();
     print::restored(&restoring.restored, output)?;
     written?;
     if !is_forced {
-        restoring.wait_for_opcache(seconds(connection.timeout))?;
+        restoring.wait_for_opcache()?;
     }
     Ok(())
 }

@@ -61,8 +61,9 @@ pub async fn run(connection: &Connection, arguments: &Setup, output: &mut Output
     let prove = |variables: &Resolved| {
         let proven = proof.run(variables)?;
         let amended = proven.arrival.amend(&plan.link);
+        plan.record_move(proven.arrival.hidden_names())?;
         found.replace((proven, plan.gaps(variables)));
-        plan.record_move().map(|()| amended)
+        Ok(amended)
     };
     let moving = async {
         if let Some(import) = &import {

@@ -32,7 +32,7 @@ const ARRIVAL_TIME: Duration = Duration::from_secs(5);
 /// Somebody may have to act, so --wait says after this time what it waits for.
 const QUIET_TIME: Duration = Duration::from_secs(10);
 const UNSEEN: &str = "Not seen: exported copies, other programs that a script or a container has started, and PHP without the extension or an edit of .env by hand, unless you ask with sudo on its host.";
-const UNSEEN_AFTER_RESTORE: &str = "This store comes from a backup. Not seen either: a host that has not reported since, unless it had joined with a token and the backup or the restored member knew it.";
+const UNSEEN_AFTER_RESTORE: &str = "This store comes from a backup. Not seen either: a host that has not reported since, unless it had joined with a token and the backup knew it, or a member that was running during the restore.";
 
 pub async fn run(connection: &Connection, arguments: &Status, output: &mut Output) -> Result<(), Failure> {
     let (name, client, began) = (

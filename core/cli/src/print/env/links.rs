@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use cfgstore_common::listed;
 use cfgstore_join::pb::UsageFinding;
 use cfgstore_links::Link;
+use cfgstore_os::User;
 use cfgstore_site::clean::Restored;
 use cfgstore_site::link::{Made, Refused, Unlinked};
 use cfgstore_site::wording::list_paths;
@@ -98,6 +99,14 @@ pub fn restored(files: &Restored, output: &mut Output) -> Result<(), Failure> {
                     output.line(&format!("  {verb}  {}", some.join(" ")))?;
                 }
             }
+        }
+        if let Some(readers) = &restored.created_for {
+            let others = readers.iter().map(|user| format!(", {}", User::name_of(*user)));
+            output.warn(&format!(
+                "warning: {} is new, and readable only for its owner{}; let the site's other users read it, and let deployments keep it",
+                file.display(),
+                String::from_iter(others)
+            ));
         }
         if restored.exposes_secrets {
             output.warn(&format!(

@@ -61,7 +61,7 @@ impl Join {
         let (folder, keychain, saved) = (self.folder.clone(), self.keychain()?, node.clone());
         let mut current = Node {
             is_founding: false,
-            machines_before_restore: Vec::new(),
+            machines_before_restore: Default::default(),
             is_superseded: self.ctx.stored_successor().is_some(),
             ..node.clone()
         };

@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use cfgstore_common::IgnorePoison;
 use cfgstore_common::namespace::JOIN_PREFIX;
+use cfgstore_join::Unheard;
 use cfgstore_join::{Address, Authorities, HOST_USER_PREFIX, Kind, now, pb};
 use cfgstore_store::{
     Caller, CheckLimits, Command, Compare, CompareResult, CompareTarget, DeleteRange, FeatureLevel, Outcome,
@@ -18,7 +19,6 @@ use tokio::sync::oneshot;
 use tonic::Status;
 
 use super::Join;
-use super::unheard::Unheard;
 
 const MAX_ATTEMPTS: u64 = 30;
 const MAX_BATCH: usize = 16;

@@ -142,7 +142,7 @@ impl Question<'_> {
             }
         }
         for (name, record) in &records.unheard {
-            if record.may_serve(&self.name)
+            if record.may_serve(self.name.as_str())
                 && processes.of_node(name).is_empty()
                 && members.iter().all(|member| member.name != *name)
             {

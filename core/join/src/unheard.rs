@@ -1,0 +1,22 @@
+//! A machine that may still serve the values from before a restore.
+
+use serde::{Deserialize, Serialize};
+
+use crate::now;
+
+/// The record `unheard/NAME`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Unheard {
+    /// The environments that it could serve. `None` stands for any.
+    pub environments: Option<Vec<String>>,
+    /// When it is given up, in Unix seconds.
+    pub until: u64,
+}
+
+impl Unheard {
+    /// Returns whether the machine may still serve an environment.
+    pub fn may_serve(&self, environment: &str) -> bool {
+        let has_it = |names: &Vec<String>| names.iter().any(|name| name == environment);
+        now() < self.until && self.environments.as_ref().is_none_or(has_it)
+    }
+}
