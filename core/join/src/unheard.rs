@@ -20,3 +20,25 @@ impl Unheard {
         now() < self.until && self.environments.as_ref().is_none_or(has_it)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_format_opens() {
+        let may_serve = |json: &str| {
+            let record: Unheard = serde_json::from_str(json).unwrap();
+            ["shop/prod", "blog/prod"].map(|environment| record.may_serve(environment))
+        };
+        assert_eq!(
+            may_serve(r#"{"environments":["shop/prod"],"until":9999999999}"#),
+            [true, false]
+        );
+        assert_eq!(
+            may_serve(r#"{"environments":null,"until":9999999999}"#),
+            [true, true]
+        );
+        assert_eq!(may_serve(r#"{"environments":null,"until":1}"#), [false, false]);
+    }
+}

@@ -6,6 +6,11 @@ from features.environments.keys import PROD
 from harness import PATIENCE_SECS, eventually
 
 DAEMON = "<?php echo 'ready'; sleep(3600);"
+# As `artisan queue:work`, it stops after a change.
+WORKER = """<?php namespace Illuminate\\Queue;
+class Worker { function run() { echo 'ready'; while (true) { usleep(20_000); } } }
+pcntl_async_signals(true); pcntl_signal(SIGTERM, fn () => exit);
+(new Worker())->run();"""
 
 
 def hosts(asker, *options):
@@ -17,17 +22,24 @@ def hosts(asker, *options):
     return {it["name"]: it for it in status["hosts"]}
 
 
-def until_found(asker, *causes):
+def until_found(asker, *causes, among="findings"):
     """Waits until the findings have exactly these causes, and returns their text."""
     found = []
 
     def has_causes():
-        found[:] = (it for host in hosts(asker).values() for it in host["findings"])
+        found[:] = (it for host in hosts(asker).values() for it in host[among])
         print(found)
         return sorted(it["cause"] for it in found) == sorted(causes)
 
-    eventually(has_causes, f"the findings {causes}", pause=0.2)
+    eventually(has_causes, f"the {among} {causes}", pause=0.2)
     return "\n".join(f"{it['message']}; {it['next_step']}" for it in found)
+
+
+def until_warned(asker, *causes):
+    """Does the same for the warnings, which must leave every host current."""
+    text = until_found(asker, *causes, among="warnings")
+    until_current(asker)
+    return text
 
 
 def until_current(asker, *options):

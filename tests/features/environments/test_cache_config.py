@@ -18,6 +18,7 @@ from features.environments.cached_site import (
 from features.environments.frameworks import FETCH
 from features.environments.keys import switch_off
 from features.environments.saved import change
+from features.environments.status import until_warned
 from harness import eventually, run
 from operations.join.joining import create
 
@@ -382,3 +383,17 @@ def test_a_container_with_a_read_only_image(site):
     site.set("TITLE=Sale", "--wait")
     assert site.cached_page(root=Path(APP), address=port)["slug"] == "sale"
     assert json.loads(web.exec("cfgctl", "env", "explain", APP, "--json"))["cache_config"][0]["state"] == "cached"
+
+
+@pytest.mark.parametrize("mistake", ["echo 'FROM_FILE=two words' >.env", "chmod 0 .env"])
+def test_a_broken_dotenv_leaves_the_last_cache_in_use(site, mistake):
+    site.serve(workers=2)
+    site.cached_page()
+    run("sh", "-c", f"{mistake}; touch .env", cwd=site.root)
+    assert [site.page()["from_file"] for _ in range(4)] == ["first"] * 4
+    assert "keeps its configuration from before the last edit" in site.logged()
+    assert ".env" in until_warned(site.host, "broken_file")
+
+    run("sh", "-c", "echo FROM_FILE=second >.env; chmod 644 .env", cwd=site.root)
+    assert site.cached_page()["from_file"] == "second"
+    until_warned(site.host)

@@ -364,3 +364,56 @@ def test_the_copy_outranks_a_mirror_that_is_older_or_lacks_its_keys(users, pair)
     eventually(lambda: page() == "mysql://db2")
     (web.dir / "last.keys").write_text("")
     assert users.password(web.start(), SHOP) == PASSWORD
+
+
+def test_an_override_stays_until_its_host_has_the_stored_values(users, pair):
+    member, web = pair
+    web.ctl("env", "override", PROD, "DB_HOST=db2")
+    web.stop()
+    member.ctl("env", "set", PROD, "DB_HOST=db2")
+    member.pause()
+    removal = "env", "override", PROD, "--remove"
+    kept = run(harness.BUILD / "cfgctl", "--timeout=1", *removal, "--when-current", env=web.start().env(), check=False)
+    assert kept.returncode and "is not current" in kept.stderr and php(users, web).stdout == "mysql://db2"
+    assert "this host is not current, and returns to the value" in web.try_ctl(*removal).stderr
+
+    web.ctl("env", "override", PROD, "DB_HOST=db2")
+    member.resume()
+    web.ctl(*removal, "--when-current")
+    assert php(users, web).stdout == "mysql://db2" and not (web.dir / "overrides/shop+prod").exists()
+
+
+def test_the_copy_serves_while_the_mirror_is_being_wiped(users, store):
+    store.stop()
+    for link in store.dir.glob("mirror*"):
+        (link / "keys").unlink()
+    assert users.password(store, SHOP) == PASSWORD
+
+
+def test_no_worker_returns_to_the_copy_once_another_has_had_newer_values(users, pair):
+    member, web = pair
+    pages = [serve(users, switch_off(web)) for _ in range(3)]
+    member.ctl("env", "set", PROD, "DB_HOST=db2")
+    assert [page() for page in pages] == ["mysql://db1"] * 3
+
+    web.start(wait=False)
+    eventually(lambda: any(page() == "mysql://db2" for page in pages), pause=0)
+    assert [page() for page in pages] == ["mysql://db2"] * 3
+
+
+def test_a_start_opens_the_folders_that_a_crash_has_left_closed(users, store):
+    switch_off(store)
+    for folder in store.dir / "saved", *store.dir.glob("saved/*"):
+        folder.chmod(0o700)
+    change(store.start(), store, "NAME=Later")
+    switch_off(store)
+    assert users.password(store, SHOP) == PASSWORD
+
+
+def test_a_host_names_the_lost_quorum(world, users):
+    members = three_members(world)
+    web = add_host(members[0], users.store())
+    for member in members[1:]:
+        member.kill()
+    command = harness.BUILD / "cfgctl", "--timeout=2", "put", "/fee", "1"
+    eventually(lambda: "has lost its quorum" in run(*command, env=web.env(), check=False).stderr)

@@ -1,12 +1,14 @@
 """Moves a Laravel and a Symfony site of different users as the README says, grows a cluster, and leaves again."""
 
 import re
+import shlex
+import shutil
 
 import pytest
 from features.environments.frameworks import FETCH, LARAVEL, SYMFONY
 from features.environments.machines import Database, Machines, Site
 from features.environments.test_journey import DOTENV, KEY, PASSWORDS, report
-from guides.hosts import HOSTS
+from guides.hosts import HOSTS, Host
 from guides.pages import blocks
 from guides.second_host import TOKEN
 from harness import eventually
@@ -45,9 +47,13 @@ def follow(host, printed):
         host.run(command)
 
 
+def steps_of_readme(site):
+    block = next(text for _, _, text in blocks("README.md") if " env setup " in text).replace("shop", site.name)
+    return re.sub(r" *#.*", "", block).replace("|\n", "|").replace("sudo ", "").splitlines()
+
+
 def move(site):
-    commands = next(text for _, _, text in blocks("README.md") if " env setup " in text).replace("shop", site.name)
-    setup, save_key, clean = (it.split("#")[0].removeprefix("sudo ") for it in commands.splitlines())
+    setup, save_key, _, clean = steps_of_readme(site)
     printed = site.host.run(f"{setup} --yes")
     assert "settings are the same" in printed and "Next:" in printed, printed
     assert re.search(rf"(?m)^users +{site.user} .*cron.*\n +Add any", printed), printed
@@ -61,10 +67,8 @@ def move(site):
 
 
 def leave(site):
-    advice = site.host.run(f"cfgctl env unlink {site.top} || true")
-    for command in re.findall(r"`((?:.echo; )?sudo [^`]*)`", advice):
-        site.host.run(command.replace("sudo ", ""))
-    assert "Unlinked" in site.host.run(f"cfgctl env unlink {site.top}")
+    (command,) = set(re.findall(r"`sudo ([^`]*)`", site.host.run(f"cfgctl env unlink {site.top} || true")))
+    assert "Unlinked" in site.host.run(command)
     site.check(site.expected)
 
 
@@ -113,3 +117,29 @@ def test_two_sites_move_in_and_out_under_traffic(world):
             leave(site)
             assert site.start_job()() == site.expected
     assert of_shop == [shop.expected] * len(of_shop) and of_blog == [blog.expected] * len(of_blog)
+
+
+def test_a_site_returns_from_what_the_readme_has_saved(world):
+    machines = Machines(world, ["a", "b", "web1"], LARAVEL)
+    Database(world).add_user("shop1", PASSWORDS["shop1"], "shop")
+    first, elsewhere = deploy(install(machines, "a"), "shop"), Host(machines, "web1")
+    setup, save_key, save_backup, clean = steps_of_readme(first)
+    first.host.run(f"{setup} --yes")
+    advice = "only from a backup of the store"
+    assert advice in first.host.run(save_key) and advice in first.host.run("cfgctl doctor")
+    recovery_key = first.host.run("cat recovery.key; rm recovery.key")
+    # The test's machines cannot log in to each other.
+    sender, receiver = re.fullmatch(r"(.*)\| *ssh other-host (.*)", save_backup).groups()
+    machines.run(f"ssh root@a {shlex.quote(sender)} | ssh root@web1 {receiver}")
+    assert advice in first.host.run(f"{clean} --yes")
+    cleaned = first.dotenv.read_text()
+    assert KEY not in cleaned
+    first.host.run("systemctl stop php8.2-fpm; systemctl stop cfgstored; rm -rf /var/*/cfgstore /var/www /dev/shm/*")
+
+    second = deploy(install(machines, "b"), "shop")
+    second.dotenv.write_text(cleaned)
+    second.console("config:clear")
+    second.host.path("/root/recovery.key").write_text(recovery_key)
+    shutil.copy(elsewhere.path("/root/backup.tar.gz"), second.host.path("/root"))
+    second.host.run(f"cfgctl backup restore backup.tar.gz --recovery-key recovery.key --yes; {setup} --yes")
+    second.check(second.expected)

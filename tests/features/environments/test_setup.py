@@ -30,10 +30,9 @@ def test_each_framework_moves_in_and_leaves_by_the_advice(move, framework):
     assert re.fullmatch(r"# .*cfgstore.*\n+(#.*\n+)?APP_ENV=prod\n", (move.dir / dotenv).read_text())
     assert '"ignored":[]' in move.host.ctl("env", "explain", move.dir, "--json")
     assert move.sh("php show.php") == f"0{PASSWORD}"
-    move.sh(f"truncate -s -1 {dotenv}; chmod 640 {plan['files'][0]}")
-    (command,) = re.findall(r"`((?:.echo; )?sudo .*?)`", refusal(move.host, "env", "unlink", move.dir))
+    move.sh(f"truncate -s -1 {dotenv}; chmod 640 {dotenv}")
+    (command,) = re.findall(r"`(sudo .*?)`", refusal(move.host, "env", "unlink", move.dir))
     move.sh(command.replace("sudo ", ""))
-    move.host.ctl("env", "unlink", move.dir)
     assert PASSWORD in (move.dir / dotenv).read_text() and move.links.read_text() == ""
     assert move.sh(f"stat -c %a {dotenv}") == "640\n"
 

@@ -5,6 +5,7 @@ import shutil
 
 import harness
 import pytest
+from features.environments import test_status_warnings
 from features.environments.keys import PROD
 from features.environments.moving import SKELETONS
 from features.environments.unix_users import BLOG, DEPLOY, SHOP
@@ -252,15 +253,13 @@ def test_a_folder_in_place_of_the_mirror_leaves_the_saved_copy_in_use(sites):
     assert "saved copy of blog/prod, of revision" in log.read_text() and "because the mirror at" in log.read_text()
 
 
-@pytest.mark.parametrize("mode", ["600", "400"])
-def test_the_advice_of_unlink_writes_as_the_owner_of_the_file(sites, mode):
-    sites.plan()
+@pytest.mark.parametrize("trick", ["ln -sf ../private/.env .env", "ln -sf ../blog/.env .env", "ln -sf ../new .env"])
+def test_restored_values_stay_in_the_site(sites, trick):
+    sites.write(SKELETONS["laravel"][0]).plan("--no-check")
     sites.clean()
-    sites.sh(f"chmod {mode} .env")
-    (command,) = re.findall(r"`((?:.echo; )?sudo .*?)`", sites.ctl("env", "unlink", sites.dir))
-    assert f"runuser -u {SHOP} -- tee -a" in command
-    sites.sh(command.replace("sudo ", ""))
-    assert "Unlinked" in sites.ctl("env", "unlink", sites.dir) and sites.sh("stat -c %a .env") == f"{mode}\n"
+    sites.as_user(SHOP, trick)
+    assert "nothing was unlinked" in sites.ctl("env", "unlink", sites.dir, "--restore-files")
+    assert sites.sh("cd ..; grep -ls secret-of-the-shop new blog/.env private/.env || true") == ""
 
 
 def test_a_new_link_names_an_old_override(sites):
@@ -300,6 +299,6 @@ def test_a_pipe_or_a_device_hangs_no_command(sites, trap):
         assert sites.ctl("env", *command)
 
 
-def test_the_table_of_security_md_names_tests_of_this_file():
+def test_the_table_of_security_md_names_existing_tests():
     rows = re.findall(r"^\|.* `(test_\w+)` \|$", (harness.ROOT / "SECURITY.md").read_text(), re.M)
-    assert rows and set(rows) <= globals().keys()
+    assert rows and set(rows) <= globals().keys() | vars(test_status_warnings).keys()
