@@ -1037,6 +1037,7 @@
    <file name="core/join/src/keychain.rs" role="src"/>
    <file name="core/join/src/lib.rs" role="src"/>
    <file name="core/join/src/local.rs" role="src"/>
+   <file name="core/join/src/unheard.rs" role="src"/>
    <file name="core/links/Cargo.toml" role="src"/>
    <file name="core/links/src/app_env.rs" role="src"/>
    <file name="core/links/src/command.rs" role="src"/>

@@ -12,12 +12,9 @@ from features.environments.unix_users import SHOP
 
 pytestmark = [pytest.mark.root, pytest.mark.fetches(*FETCH)]
 DOTENV = f"APP_ENV=prod\nDB_HOST=db1\nDB_PASSWORD={PASSWORD}\n"
-OWN_CACHE = """<?php
-class OwnApplication extends Illuminate\\Foundation\\Application
-{
+OWN_APPLICATION = """new class(dirname(__DIR__)) extends Foundation\\Application {
     public function getCachedConfigPath() { return $this->basePath('%s'); }
-}
-return OwnApplication::configure(dirname(__DIR__))->withExceptions()->create();"""
+};"""
 PAGE = """<?php require __DIR__ . '/../vendor/autoload.php';
 $app = require __DIR__ . '/../bootstrap/app.php';
 $app->make(Illuminate\\Contracts\\Console\\Kernel::class)->bootstrap();
@@ -41,6 +38,13 @@ def result_of(move, *options):
     done = move.setup("--json", *options)
     assert done.returncode == 0 and PASSWORD not in done.stdout + done.stderr, done.stderr
     return json.loads(done.stdout.splitlines()[1])
+
+
+def cache_always_in(move, cache):
+    """Makes Laravel ignore APP_CONFIG_CACHE, and builds its cache."""
+    code = (move.dir / "bootstrap/app.php").read_text()
+    code = code.replace("new Foundation\\Application(dirname(__DIR__));", OWN_APPLICATION % cache)
+    move.write({"bootstrap/app.php": code}).sh(f"php artisan config:cache; test -f {cache}")
 
 
 def files_of(move):
@@ -68,7 +72,7 @@ def test_a_change_reaches_laravel_and_the_check_leaves_no_trace(laravel):
 
 @pytest.mark.parametrize("cache", ["bootstrap/cache/config.php", "storage/framework/config.php"])
 def test_a_laravel_with_a_fixed_cache_keeps_it_and_the_status_waits_for_it(laravel, cache):
-    laravel.write({"bootstrap/app.php": OWN_CACHE % cache}).sh("php artisan config:cache")
+    cache_always_in(laravel, cache)
     assert result_of(laravel)["change"] == "after_caching" and "keep-config-cache" in laravel.links.read_text()
     laravel.clean()
     assert (laravel.dir / cache).exists()
@@ -82,7 +86,7 @@ def test_a_laravel_with_a_fixed_cache_keeps_it_and_the_status_waits_for_it(larav
 
 @pytest.mark.parametrize("options", [[], ["--keep-config-cache"]])
 def test_a_request_gives_away_a_cache_that_its_link_does_not_know(laravel, options):
-    laravel.write({"bootstrap/app.php": OWN_CACHE % "storage/framework/config.php"}).sh("php artisan config:cache")
+    cache_always_in(laravel, "storage/framework/config.php")
     assert result_of(laravel, "--no-check", *options)["change"] == "not_checked"
     laravel.host.ctl("env", "set", PROD, "DB_PASSWORD=second")
     page = serve(laravel)

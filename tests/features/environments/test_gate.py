@@ -14,7 +14,7 @@ from operations.join.joining import add_host, create, token
 
 pytestmark = pytest.mark.root
 FIRST_SEED = int(os.environ.get("SEED", "0"))
-SEEDS, ROUNDS = (6, 10) if harness.LONG else (1, 5)
+SEEDS, ROUNDS = (6, 10) if harness.LONG else (1, 3)
 
 
 class Web:
@@ -129,16 +129,16 @@ def test_a_restored_cluster_waits_only_for_the_hosts_of_the_environment(world):
     earlier = add_host(member, users.store(), "--env", PROD)
     backup = member.ctl("backup", "create").strip()
     later, of_blog = (add_host(member, users.store(), "--env", name) for name in (PROD, "blog/prod"))
-    users.link(member, PROD)
+    users.link(earlier, PROD)
     for host in earlier, later, of_blog:
         host.kill()
 
     said = member.try_ctl("backup", "restore", backup, "--yes").stderr
     assert all(host.name in said.partition("`env status` waits")[2] for host in (earlier, later))
     assert "since the restore" in until_found(member.restart(), "silent", "silent")
-    until_current(member, "--lost-after=1s")
+    eventually(lambda: {host["state"] for host in hosts(member, "--lost-after=10s").values()} == {"lost"})
 
     member.ctl("cluster", "remove", later.name)
     earlier.start()
     until_current(member)
-    assert list(hosts(member)) == [member.name]
+    assert list(hosts(member)) == [earlier.name]

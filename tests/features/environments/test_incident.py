@@ -375,7 +375,7 @@ def test_an_override_stays_until_its_host_has_the_stored_values(users, pair):
     removal = "env", "override", PROD, "--remove"
     kept = run(harness.BUILD / "cfgctl", "--timeout=1", *removal, "--when-current", env=web.start().env(), check=False)
     assert kept.returncode and "is not current" in kept.stderr and php(users, web).stdout == "mysql://db2"
-    assert "this host is not current, and returns to the value" in web.try_ctl(*removal).stderr
+    assert "this host is not known to be current, and returns to the value" in web.try_ctl(*removal).stderr
 
     web.ctl("env", "override", PROD, "DB_HOST=db2")
     member.resume()
@@ -415,5 +415,5 @@ def test_a_host_names_the_lost_quorum(world, users):
     web = add_host(members[0], users.store())
     for member in members[1:]:
         member.kill()
-    command = harness.BUILD / "cfgctl", "--timeout=2", "put", "/fee", "1"
-    eventually(lambda: "has lost its quorum" in run(*command, env=web.env(), check=False).stderr)
+    command = harness.BUILD / "cfgctl", "--timeout=2", "cluster", "status"
+    eventually(lambda: "has lost its quorum" in run(*command, env=web.env(), check=False).stdout)

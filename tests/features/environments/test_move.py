@@ -119,27 +119,29 @@ def test_two_sites_move_in_and_out_under_traffic(world):
     assert of_shop == [shop.expected] * len(of_shop) and of_blog == [blog.expected] * len(of_blog)
 
 
-def test_a_site_returns_from_what_the_readme_has_saved(world):
-    machines = Machines(world, ["a", "b", "web1"], LARAVEL)
-    Database(world).add_user("shop1", PASSWORDS["shop1"], "shop")
-    first, elsewhere = deploy(install(machines, "a"), "shop"), Host(machines, "web1")
-    setup, save_key, save_backup, clean = steps_of_readme(first)
-    first.host.run(f"{setup} --yes")
-    advice = "only from a backup of the store"
-    assert advice in first.host.run(save_key) and advice in first.host.run("cfgctl doctor")
-    recovery_key = first.host.run("cat recovery.key; rm recovery.key")
-    # The test's machines cannot log in to each other.
-    sender, receiver = re.fullmatch(r"(.*)\| *ssh other-host (.*)", save_backup).groups()
-    machines.run(f"ssh root@a {shlex.quote(sender)} | ssh root@web1 {receiver}")
-    assert advice in first.host.run(f"{clean} --yes")
-    cleaned = first.dotenv.read_text()
-    assert KEY not in cleaned
-    first.host.run("systemctl stop php8.2-fpm; systemctl stop cfgstored; rm -rf /var/*/cfgstore /var/www /dev/shm/*")
+# A class has its own namespaces.
+class TestLostDisk:
+    def test_a_site_returns_from_what_the_readme_has_saved(self, world):
+        machines = Machines(world, ["a", "b", "web1"], LARAVEL)
+        Database(world).add_user("shop1", PASSWORDS["shop1"], "shop")
+        first, elsewhere = deploy(install(machines, "a"), "shop"), Host(machines, "web1")
+        setup, save_key, save_backup, clean = steps_of_readme(first)
+        first.host.run(f"{setup} --yes")
+        advice = "only from a backup of the store"
+        assert advice in first.host.run(save_key) and advice in first.host.run("cfgctl doctor")
+        recovery_key = first.host.run("cat recovery.key; rm recovery.key")
+        # The test's machines cannot log in to each other.
+        sender, receiver = re.fullmatch(r"(.*)\| *ssh other-host (.*)", save_backup).groups()
+        machines.run(f"ssh root@a {shlex.quote(sender)} | ssh root@web1 {receiver}")
+        assert advice in first.host.run(f"{clean} --yes")
+        cleaned = first.dotenv.read_text()
+        assert KEY not in cleaned
+        first.host.run("systemctl stop php8.2-fpm; systemctl stop cfgstored; rm -rf /var/*/cfgstore /var/www /dev/shm/*")
 
-    second = deploy(install(machines, "b"), "shop")
-    second.dotenv.write_text(cleaned)
-    second.console("config:clear")
-    second.host.path("/root/recovery.key").write_text(recovery_key)
-    shutil.copy(elsewhere.path("/root/backup.tar.gz"), second.host.path("/root"))
-    second.host.run(f"cfgctl backup restore backup.tar.gz --recovery-key recovery.key --yes; {setup} --yes")
-    second.check(second.expected)
+        second = deploy(install(machines, "b"), "shop")
+        second.dotenv.write_text(cleaned)
+        second.console("config:clear")
+        second.host.path("/root/recovery.key").write_text(recovery_key)
+        shutil.copy(elsewhere.path("/root/backup.tar.gz"), second.host.path("/root"))
+        second.host.run(f"cfgctl backup restore backup.tar.gz --recovery-key recovery.key --yes; {setup} --yes")
+        second.check(second.expected)

@@ -78,7 +78,7 @@ def test_one_of_two_pools_with_one_name_is_chosen_by_its_socket_and_recorded(own
 
     own.plan("--pool", f"unix:{word}")
     own.plan()
-    assert "does not load the extension" in until_warned(own.host, "other_php")
+    assert "has not loaded the extension" in until_warned(own.host, "other_php")
     assert own.try_clean().returncode == 0 and pool.respond(own.dir / "index.php")[1] == PASSWORD
 
     pool.stop()
@@ -157,7 +157,7 @@ def test_a_pool_that_inherits_a_stored_variable_is_named(own):
 
 
 def test_a_dry_run_names_what_would_stop_the_move(own):
-    own.write({"/etc/nginx/nginx.conf": f"http {{ server {{ root {own.dir}; fastcgi_param DB_HOST db2; }} }}"})
+    own.write({"/etc/nginx/nginx.conf": f"http {{\nserver {{\nroot {own.dir};\nfastcgi_param DB_HOST db2;\n}}\n}}"})
     assert re.search("this would stop the move: .*DB_HOST of /etc/nginx/nginx.conf", own.warnings_of_plan())
     assert "DB_HOST of /etc/nginx/nginx.conf" in own.refusal()
 

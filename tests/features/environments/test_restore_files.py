@@ -9,7 +9,7 @@ from features.environments.saved import change
 from features.environments.unix_users import SHOP
 
 pytestmark = pytest.mark.root
-DOTENV = f"# The shop\nAPP_ENV=prod\nDB_HOST=db1\n# Its login\nDB_PASSWORD={PASSWORD}\nURL=mysql://${{DB_HOST}}\n"
+DOTENV = f'# The shop\nAPP_ENV=prod\nDB_HOST=db1\n# Its login\nDB_PASSWORD={PASSWORD}\nURL="mysql://${{DB_HOST}}"\n'
 ODD_VALUES = ["a b#c", "it's \"$HOME\"", "back\\slash\\", "two\nlines", "${NOT_A_NAME}", "é€", ""]
 READ_WITH_PHPDOTENV = f"""require '{LIBRARIES}/autoload.php'; require 'Dotenv/autoload.php';
     echo Dotenv\\Dotenv::createArrayBacked('.')->load()[$argv[1]];"""
@@ -38,7 +38,7 @@ def test_a_changed_value_takes_the_place_of_all_its_lines(move):
     move.sh(f"chown {SHOP}:daemon .env; chmod 440 .env")
     assert "--restore-files" in refusal(move.host, "env", "unlink", move.dir)
 
-    assert "replace  DB_HOST\n  add      NEW\n" in leave(move)
+    assert "replace  DB_HOST URL\n  add      NEW\n" in leave(move)
     assert (move.dir / ".env").read_text() == DOTENV.replace("db1", "db2") + "NEW=1\n"
     assert move.sh("stat -c '%U %G %a' .env") == f"{SHOP} daemon 440\n"
 
@@ -118,7 +118,7 @@ def test_symfony_gets_a_value_that_a_committed_file_would_outrank(move, has_dump
     move.install(SYMFONY).write({".env.local": DOTENV, ".env.prod": "DB_HOST=committed\n", "show.php": show})
     if has_dump:
         move.sh("php bin/console dotenv:dump prod")
-    move.plan("--no-check")
+    move.plan("--no-check", "--reader=symfony")
     move.host.ctl("env", "set", PROD, "DB_HOST=db2")
     move.clean()
     leave(move)

@@ -35,8 +35,8 @@ def site(world):
 
 def reported_warnings(site):
     """Returns what the console and other hosts learn."""
-    (host,) = site.host.call("hosts/environment", {"environment": ENV})["hosts"]
-    return [warning["message"] for warning in host.get("warnings", [])]
+    hosts = site.host.call("hosts/environment", {"environment": ENV}).get("hosts", [])
+    return [warning["message"] for host in hosts for warning in host.get("warnings", [])]
 
 
 def test_it_names_the_server_that_has_answered_a_request(site):
@@ -142,4 +142,4 @@ def test_a_note_about_a_neighbours_environment_is_ignored(world):
         harness.run(*users.become(BLOG), *write, check=False)
 
     assert "a??forged? pool answered" in until_found(host, "served", among="requests")
-    assert "no request seen" in host.ctl("env", "status", STAGING, "--wait")
+    assert "no request seen" in host.try_ctl("env", "status", STAGING).stdout

@@ -56,7 +56,8 @@ enum Attempt {
 pub struct Restoring<'a> {
     site: &'a MovedSite,
     texts: BTreeMap<String, Text>,
-    variables: Resolved,
+    /// What the files must give.
+    pub variables: Resolved,
     dialect: Dialect,
     servers: HostServers,
     timeout: Duration,

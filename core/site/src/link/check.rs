@@ -478,11 +478,7 @@ impl<'a> LinkCheck<'a> {
 
 /// Returns [`LinkCheck::first_equal`]. Otherwise the work would grow with the square of the sites of one user.
 fn first_equal_of(programs: &[Program]) -> Vec<usize> {
-    let usual_store = Program::in_this_shell("php").options(Selection::of_host()).ok();
-    let paths = usual_store
-        .as_ref()
-        .and_then(expected_place)
-        .map(|(paths, _socket)| paths);
+    let of_host = Selection::of_host();
 
     // Only an access rule can tell two pools of one user apart.
     let likeness = |program: &Program| {
@@ -491,10 +487,8 @@ fn first_equal_of(programs: &[Program]) -> Vec<usize> {
             name,
             uid: account.uid,
         };
-        let has_own_store = ["data_dir", "endpoints"]
-            .iter()
-            .any(|name| program.setting(name).is_some());
-        if has_own_store || paths.as_ref()?.rule_link(&subject).is_symlink() {
+        let (paths, _socket) = expected_place(&program.options(of_host.clone()).ok()?)?;
+        if paths.rule_link(&subject).is_symlink() {
             return None;
         }
         let settings = Vec::from_iter(

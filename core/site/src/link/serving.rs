@@ -78,6 +78,15 @@ impl HostServers {
         let has_pool_within_reach =
             (self.programs.iter()).any(|php| php.pool.is_some() && has_user(php) && is_within_reach(php));
 
+        // Once the server of the last request has gone, another one has taken over.
+        let may_have_answered =
+            |php: &Php| php.obstacle.is_none() && has_user(php) && serving.ran_at_last_request(php);
+        let is_still_served = self
+            .programs
+            .iter()
+            .chain(&self.of_other_kinds)
+            .any(may_have_answered);
+
         let known = self.programs.iter().map(|php| (php, true));
         for (php, is_of_known_kind) in known.chain(self.of_other_kinds.iter().map(|php| (php, false))) {
             let is_server = php.started_ms.is_some();
@@ -87,7 +96,9 @@ impl HostServers {
                 }
             } else if has_pool_within_reach && !is_within_reach(php) {
                 // PHP itself would refuse the site's scripts.
-            } else if !is_chosen(php) && ((is_server && has_choice) || serving.was_passed_over(php)) {
+            } else if !is_chosen(php)
+                && ((is_server && has_choice) || (is_still_served && serving.was_passed_over(php)))
+            {
                 serving.ruled_out.extend(&php.obstacle);
             } else if is_of_known_kind {
                 serving.programs.push(php);
@@ -133,15 +144,18 @@ impl HostServers {
 }
 
 impl Serving<'_> {
+    fn ran_at_last_request(&self, php: &Php) -> bool {
+        let times = self.last_request.as_ref().zip(php.started_ms);
+        times.is_some_and(|(request, started_ms)| started_ms < request.boot_ms)
+    }
+
     /// Returns whether a server that ignores links was running when another one recently answered a request.
     fn was_passed_over(&self, php: &Php) -> bool {
-        let (Some(request), Some(obstacle), Some(started_ms)) =
-            (&self.last_request, &php.obstacle, php.started_ms)
-        else {
+        let (Some(request), Some(obstacle)) = (&self.last_request, &php.obstacle) else {
             return false;
         };
         let is_another = matches!(obstacle, Obstacle::NotLoaded { .. }) || php.name != request.server;
-        is_another && request.age < MAX_REQUEST_AGE && started_ms < request.boot_ms
+        is_another && request.age < MAX_REQUEST_AGE && self.ran_at_last_request(php)
     }
 }
 

@@ -26,8 +26,14 @@ pub struct Unlinked {
     pub warnings: Vec<Finding>,
 }
 
-/// Unless it `is_forced`, it first checks that the application's files have the stored values.
-pub async fn unlink(store: &StoreAccess, directory: &Path, is_forced: bool) -> Result<Unlinked, Refused> {
+/// Unless it `is_forced`, it first checks that the application's files have the stored values. If those have just been
+/// `restored` from this host's copy, that needs no server.
+pub async fn unlink(
+    store: &StoreAccess,
+    directory: &Path,
+    is_forced: bool,
+    restored: Option<Resolved>,
+) -> Result<Unlinked, Refused> {
     let file = LinksFile::lock()?;
     let earlier = Links::new(file.links());
     let named = NamedDirectory::of(directory);
@@ -36,7 +42,20 @@ pub async fn unlink(store: &StoreAccess, directory: &Path, is_forced: bool) -> R
 
     let mut warnings = Vec::new();
     if !is_forced {
-        warnings = check_files(store, &named.typed, &removed, record.as_ref(), &earlier).await?;
+        let variables = match restored {
+            Some(variables) => Some(variables),
+            None => present_variables(store, &link).await?,
+        };
+        if let Some(variables) = &variables {
+            warnings = check_files(
+                store,
+                variables,
+                &named.typed,
+                &removed,
+                record.as_ref(),
+                &earlier,
+            )?;
+        }
     }
 
     let admissions = Admissions::of(store, std::slice::from_ref(&link), true).await;
@@ -91,16 +110,14 @@ fn links_meant(named: &NamedDirectory, record: Option<&Site>, all: &[Link]) -> V
 }
 
 /// Returns warnings, or fails if the application would get other values.
-async fn check_files(
+fn check_files(
     store: &StoreAccess,
+    variables: &Resolved,
     named: &Path,
     removed: &[Link],
     record: Option<&Site>,
     all: &Links,
 ) -> Result<Vec<Finding>, Refused> {
-    let Some(variables) = present_variables(store, &removed[0]).await? else {
-        return Ok(Vec::new());
-    };
     let others = Links::new(
         all.lines()
             .iter()
@@ -146,7 +163,7 @@ async fn present_variables(store: &StoreAccess, link: &Link) -> Result<Option<Re
     match variables {
         // The application outlasts an outage, on the host's copy.
         Err(error) if is_outage(&error) => {
-            Err(error.with_hint("--force unlinks without comparing the application's files"))
+            Err(error.with_hint("--force unlinks without comparing the application's files, and --restore-files takes this host's last values"))
         }
         variables => Ok(variables.ok()),
     }

@@ -33,10 +33,11 @@ pub async fn run(connection: &Connection, command: LinksCommand, output: &mut Ou
             force,
             restore_files,
         } => {
+            let mut restored = None;
             if restore_files {
-                restore(connection, &directory, force, output)?;
+                restored = Some(restore(connection, &directory, force, output)?);
             }
-            unlink(connection, &directory, force, output).await
+            unlink(connection, &directory, force, restored, output).await
         }
         LinksCommand::Links => list(connection, output),
     }
@@ -155,7 +156,7 @@ fn restore(
     directory: &Path,
     is_forced: bool,
     output: &mut Output,
-) -> Result<(), Failure> {
+) -> Result<Resolved, Failure> {
     // Whoever cannot remove the link must not change the files.
     LinksFile::lock()?;
     let site = MovedSite::find_any(directory)?;
@@ -171,20 +172,21 @@ fn restore(
     if !is_forced {
         restoring.wait_for_opcache()?;
     }
-    Ok(())
+    Ok(restoring.variables)
 }
 
 async fn unlink(
     connection: &Connection,
     directory: &Path,
     is_forced: bool,
+    restored: Option<Resolved>,
     output: &mut Output,
 ) -> Result<(), Failure> {
     // Only a forced command can do with invalid settings.
     if !is_forced {
         clients::options(connection, false)?;
     }
-    match link::unlink(&clients::store_access(connection), directory, is_forced).await {
+    match link::unlink(&clients::store_access(connection), directory, is_forced, restored).await {
         Ok(unlinked) => print::unlinked(&unlinked, output),
         Err(refused) => Err(print::refusal(refused, output)),
     }

@@ -12,7 +12,8 @@ use cfgstore_client::{Client, Error, ErrorKind, Options, cause};
 use cfgstore_common::listed;
 use cfgstore_links::Links;
 use cfgstore_links::file::{CHECK_EVERY_MS, readable_links};
-use cfgstore_local::environment::{Basis, Variables};
+use cfgstore_local::Source;
+use cfgstore_local::environment::Variables;
 use cfgstore_saved::{Folder, Overrides, SealedOverrides};
 use serde_json::json;
 
@@ -30,6 +31,8 @@ use cfgstore_site::php::Php;
 
 /// Running processes obey the file after this time. Their clock is coarse.
 const READ_TIME: Duration = Duration::from_millis(CHECK_EVERY_MS + 20);
+/// A warning waits no longer for the store.
+const PATIENCE: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(200);
 
 pub async fn run(connection: &Connection, arguments: &Override, output: &mut Output) -> Result<(), Failure> {
@@ -251,14 +254,19 @@ fn warn_of_return(options: &Options, paths: &HostPaths, environment: &Name, remo
         return;
     };
 
-    let is_current = with_source(options.clone(), |source| {
-        matches!(source.basis_of(environment), Ok(Basis::Mirror(_))) && source.is_confirmed()
-    });
-    check::print(&[if is_current == Some(true) {
+    let ask_store = |source: &mut Source| {
+        let client = source.client(PATIENCE).ok()?;
+        client
+            .run(async |client| client.variables(environment, 0).await)
+            .ok()
+    };
+    let in_store = with_source(options.clone(), ask_store).flatten();
+    let is_current = read(options, environment).is_ok_and(|own| Some(own.stored) == in_store);
+    check::print(&[if is_current {
         format!("the store has another value for {names}, to which this host returns")
     } else {
         format!(
-            "this host is not current, and returns to the value for {names} that it had last, whatever the store has now; \
+            "this host is not known to be current, and returns to the value for {names} that it had last, whatever the store has now; \
              if that is wrong, override it again, and later remove it with --when-current"
         )
     }]);
