@@ -2,7 +2,7 @@ import "./styles/index.css";
 import { render } from "preact";
 import { App } from "./shell/app";
 import { searchOnSlash } from "./lib/keyboard";
-import { hasUnsavedWork } from "./state/edits";
+import { hasUnsavedWork } from "./state/draft";
 import { startLiveUpdates } from "./state/live";
 import { askBeforeLeaving } from "./state/stored";
 

@@ -12,7 +12,7 @@ test("the suggested protection works with the suggested roles", SLOW, async (tas
   const flag = `${prefix}prod/flags/pay`;
   await world.cfgctl("flag", "init", flag, "--on");
   const admin = await open(shop.table);
-  await link(admin, "Application settings").click();
+  await link(admin, "Manage").click();
   await perform(admin, "Protect prod");
   defer(() => world.cfgctl("protect", "remove", `${prefix}prod/`));
 

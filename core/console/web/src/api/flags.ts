@@ -76,7 +76,7 @@ export const mayBeFlag = (key: Bytes, versions: Versions): boolean =>
 function reworded(state: string | null, other: string | null): string | null {
   const audience = /^off \(when on, (.*)\)$/s.exec(state ?? "")?.[1];
   if (!audience) return state;
-  return other === `on ${audience}` ? "off" : `off, but prepared ${audience}`;
+  return other === `on ${audience}` ? "off" : `off (when on: ${audience})`;
 }
 
 /** Returns null if neither version is a flag. */

@@ -6,8 +6,8 @@ import Application from "../screens/applications";
 import Changes from "../screens/changes";
 import Cluster from "../screens/cluster";
 import Compare from "../screens/compare";
+import { DraftBar } from "../screens/draft/bar";
 import { Receipt } from "../screens/draft/receipt";
-import Flags from "../screens/flags";
 import Key from "../screens/key";
 import Keys from "../screens/keys";
 import Overview from "../screens/overview";
@@ -29,7 +29,6 @@ const SCREENS = new Map<string, ComponentType>([
   ["application", Application],
   ["keys", Keys],
   ["key", Key],
-  ["flags", Flags],
   ["compare", Compare],
   ["changes", Changes],
   ["release", Release],
@@ -56,7 +55,7 @@ export function App() {
 function Shell() {
   const main = useRef<HTMLElement>(null);
   const { screen, query } = route.value;
-  const place = [screen, query.key, query.id, screen === "keys" && query.prefix, /^(services|flags)$/.test(screen) && query.name].join();
+  const place = [screen, query.key, query.id, screen === "keys" && query.prefix, screen === "services" && query.name].join();
   // The link that had the focus may be gone, so the keyboard starts again at the content.
   useLayoutEffect(() => {
     main.current?.focus();
@@ -72,6 +71,7 @@ function Shell() {
             The connection is lost, so this page may be out of date. It reconnects automatically, and keeps your edits.
           </Notice>
         )}
+        <DraftBar />
         <Screen key={screen} name={screen} />
         <Receipt />
         <Toasts />

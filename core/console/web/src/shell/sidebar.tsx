@@ -2,14 +2,13 @@ import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { person, roleLabel } from "../lib/format";
 import { ADVANCED_TABS } from "../screens/access";
 import { readableBelow, PREFIX as SERVICES } from "../screens/services/instances";
-import { draft } from "../state/draft";
-import { hasUnsavedWork } from "../state/edits";
+import { hasUnsavedWork } from "../state/draft";
 import { connection } from "../state/live";
 import { href, route } from "../state/router";
 import { identity, mayReadKeys, signedOn } from "../state/session";
 import { restart } from "../state/stored";
 import { switchTheme, theme } from "../state/theme";
-import { Badge, Button, Dialog, Icon, type IconName } from "../ui";
+import { Button, Dialog, Icon, type IconName } from "../ui";
 
 const isRoot = () => identity.value.root;
 
@@ -25,13 +24,13 @@ interface Link {
 const LINKS: Link[] = [
   { section: "overview", label: "Applications", icon: "overview", isOffered: () => true },
   { section: "changes", label: "Proposals", icon: "changes", isOffered: mayReadKeys },
-  { section: "draft", label: "Draft", icon: "edit", isOffered: () => draft.value.length > 0, address: href("changes", { view: "draft" }) },
   { section: "activity", label: "Activity", icon: "activity", isOffered: mayReadKeys },
   { section: "access", label: "People", icon: "access", isOffered: isRoot },
   { section: "cluster", label: "Cluster", icon: "cluster", isOffered: isRoot },
 ];
 const ADVANCED: Link[] = [
   { section: "keys", label: "Key-value store", icon: "folder", isOffered: mayReadKeys },
+  { section: "compare", label: "Compare", icon: "changes", isOffered: mayReadKeys },
   { section: "services", label: "Services", icon: "services", isOffered: () => readableBelow(SERVICES).length > 0 },
   { section: "rules", label: "Rules", icon: "rules", isOffered: isRoot },
   { section: "roles", label: "Roles", icon: "lock", isOffered: isRoot, address: href("access", { tab: "roles" }) },
@@ -39,8 +38,6 @@ const ADVANCED: Link[] = [
 /** The screens that have no link of their own. */
 const PARENTS = new Map([
   ["application", "overview"],
-  ["compare", "overview"],
-  ["flags", "overview"],
   ["start", "overview"],
   ["key", "keys"],
   ["release", "changes"],
@@ -49,7 +46,6 @@ const CONNECTION = { connecting: "Connecting", live: "Online", lost: "Offline" }
 
 function currentSection(): string {
   const { screen, query } = route.value;
-  if (draft.value.length && query.view === "draft") return "draft";
   if (screen === "access" && (query.role || ADVANCED_TABS.has(query.tab ?? ""))) return "roles";
   return PARENTS.get(screen) ?? screen;
 }
@@ -62,7 +58,7 @@ export function Sidebar({ onSkip }: { onSkip: () => void }) {
   const link = ({ section: own, label, icon, address = href(own) }: Link) => (
     <a key={own} href={address} aria-current={own === section ? "page" : undefined}>
       <Icon name={icon} />
-      {label} {own === "draft" && <Badge tone="warn">{draft.value.length}</Badge>}
+      {label}
     </a>
   );
   const menu = useRef<HTMLElement>(null);
@@ -125,7 +121,7 @@ function Account() {
           onSubmit={restart}
           onClose={() => setAsking(false)}
         >
-          <p>Your draft and your unsaved edits exist only in this tab, and will be lost.</p>
+          <p>Your draft exists only in this tab, and will be lost.</p>
         </Dialog>
       )}
     </div>

@@ -1,23 +1,47 @@
-// The draft collects edits in this tab until they are saved or proposed together.
-import { computed } from "@preact/signals";
-import { type Base, call } from "../api";
+// Every edit enters the draft as it is typed, whichever screen makes it. It stays in this tab until it is saved or proposed.
+import { computed, signal } from "@preact/signals";
+import type { Base } from "../api";
 import { exposeSecrets } from "../api/documents";
 import type { TypedValue } from "../api/variables";
 import type { Bytes } from "../lib/bytes";
 import { storedSignal, withhold } from "./stored";
 
-/** Values are as the store holds them, so a secret is sealed. A missing value means that the key does not exist. */
+const SECRET_CHECK_DELAY_MS = 200;
+
+/** How an editor's text becomes a value. "compact" is JSON that is edited with indentation and stored without. */
+export type Format = "compact" | "json" | "text" | "hex";
+
+/** A flag or a setting as its editor shows it. */
+export interface Edit {
+  text: string;
+  format: Format;
+  /** What was typed into the form's fields for numbers and is no number, by JSON Pointer. */
+  invalid?: Record<string, string>;
+}
+
+/** An entry with neither `value` nor `typed` deletes its key. */
 export interface DraftEntry {
   key: Bytes;
+  /** A variable has this only for a secret that is encrypted already, whose text the browser does not know. */
   value?: Bytes;
-  /** Takes the place of `value` for a variable, which the server encrypts when it is saved. */
+  /** The new value of a variable, which the server encrypts when it is saved. */
   typed?: TypedValue;
+  /** The text from which an editor has made `value`. */
+  edit?: Edit;
+  /** Why that text cannot be saved. */
+  problem?: string;
+  /** `value` is the plain text of a keyring's secret, and is sealed before it goes to the store. */
+  secret?: boolean;
+  /** The stored value at which the edit began. */
   base?: Bytes;
   /** 0 if the key did not exist. */
   baseRevision: bigint;
   /** Further keys that must be unchanged at the proposal, such as the lists that a promotion has honoured. */
   conditions?: Base[];
 }
+
+/** An editor's text belongs to the earlier value. */
+export const withValue = (entry: DraftEntry, value?: Bytes): DraftEntry => ({ ...entry, value, edit: undefined, problem: undefined });
 
 export const isDeletion = ({ value, typed }: DraftEntry): boolean => value === undefined && !typed;
 
@@ -26,14 +50,33 @@ export const draft = storedSignal<DraftEntry[]>("draft", []);
 export const draftByKey = computed(() => new Map(draft.value.map((entry) => [entry.key, entry])));
 export const draftReason = storedSignal<string>("draft-description", "");
 
+export const isReviewing = signal(false);
+export const hasUnsavedWork = (): boolean => draft.value.length > 0;
+
 // All of the draft is withheld, because a part that survived a reload could be proposed by mistake.
-draft.subscribe(async (entries) => {
-  // Any variable may be a secret, whatever it looks like.
-  if (entries.some(({ typed }) => typed)) return;
-  const all = entries.flatMap(({ key, value, base }) => [value, base].map((it) => [key, it ?? ""] as [Bytes, Bytes]));
-  const hasSecret = await exposeSecrets(all.filter(([, value]) => value)).catch(() => undefined);
+async function storeUnlessSecret(entries: DraftEntry[]): Promise<void> {
+  const all = entries.flatMap(({ key, value, base }) => [value, base].flatMap((each): [Bytes, Bytes][] => (each ? [[key, each]] : [])));
+  const hasSecret = await exposeSecrets(all).catch(() => undefined);
   if (hasSecret !== undefined && entries === draft.peek()) withhold("draft", hasSecret);
+}
+
+let secretCheck: number | undefined;
+draft.subscribe((entries) => {
+  clearTimeout(secretCheck);
+  if (!entries.length) isReviewing.value = false;
+  // Any variable may be a secret, whatever it looks like.
+  if (entries.some(({ typed, secret }) => typed || secret)) return;
+  secretCheck = setTimeout(storeUnlessSecret, entries.length ? SECRET_CHECK_DELAY_MS : 0, entries);
 });
+
+/** Ends once the edits that need the server's answer have entered the draft. */
+export let runningEdits: Promise<unknown> = Promise.resolve();
+
+/** Makes saving wait for such an edit. */
+export function whileEditing<T>(edit: Promise<T>): Promise<T> {
+  runningEdits = Promise.allSettled([runningEdits, edit]).then(() => {});
+  return edit;
+}
 
 /** New values reach the browser's storage only once the server has found no secret in them. */
 export function replaceDraft(entries: DraftEntry[]): void {
@@ -55,20 +98,4 @@ export function discardDraft(): void {
 export function addToDraft(...entries: DraftEntry[]): void {
   const byKey = new Map([...draft.value, ...entries].map((entry) => [entry.key, entry]));
   replaceDraft([...byKey.values()].sort((a, b) => (a.key < b.key ? -1 : 1)));
-}
-
-/** Returns the id of the new change set. It fails if a key has changed since its entry was made. */
-export async function propose(entries: DraftEntry[], description: string): Promise<bigint | undefined> {
-  const puts = entries.filter(({ value }) => value !== undefined);
-  const bases = entries.flatMap(({ key, baseRevision, conditions = [] }) => [
-    { key, mod_revision: baseRevision },
-    ...conditions,
-  ]);
-  const { change_set } = await call("changesets/propose", {
-    description,
-    apply: puts.length ? { entries: puts } : undefined,
-    deletions: entries.filter(({ value }) => value === undefined),
-    bases: [...new Map(bases.map((base) => [`${base.mod_revision} ${base.key}`, base])).values()],
-  });
-  return change_set?.id;
 }

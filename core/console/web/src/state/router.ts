@@ -1,6 +1,7 @@
 // A view's address is in the fragment: `#/screen?name=value`.
 import { signal } from "@preact/signals";
 import { type Bytes, showKey } from "../lib/bytes";
+import { folderOf } from "../lib/flag-folder";
 
 export type Query = Record<string, string | number | bigint | undefined>;
 
@@ -9,7 +10,8 @@ function parse(): { screen: string; query: Record<string, string | undefined> } 
   const query = Object.fromEntries(new URLSearchParams(search));
   // These addresses of earlier releases lead to the screens that have replaced theirs.
   if (screen === "flags" && !query.name) return { screen: /[^/]/.test(query.prefix ?? "") ? "application" : "overview", query };
-  return { screen: !screen || (screen === "compare" && !search) ? "overview" : screen, query };
+  if (screen === "flags") return { screen: "key", query: { key: folderOf(query.prefix ?? "") + query.name } };
+  return { screen: screen || "overview", query };
 }
 
 export const route = signal(parse());

@@ -2,7 +2,7 @@
 import { askDocuments } from "../../api/documents";
 import { type Bytes, EMPTY, toBytes, toText } from "../../lib/bytes";
 import { isSealed } from "../../lib/values";
-import { merge } from "../key/conflict";
+import { merge } from "../draft/merge";
 import { append, type Json, parseJson, remove, replace } from "../key/form/json";
 import type { Versions } from "./rows";
 

@@ -6,6 +6,9 @@ import { isForField } from "../../lib/keyboard";
 /** The key that is being edited in place. */
 export const opened = signal<Bytes | undefined>(undefined);
 
+/** The application whose table is on the screen. */
+export const shownApplication = signal<Bytes | undefined>(undefined);
+
 export function openEditor(key?: Bytes): void {
   opened.value = key;
 }

@@ -8,18 +8,17 @@ import { isSealed } from "../../lib/values";
 import { draft } from "../../state/draft";
 import { useLoad, useSettled } from "../../state/load";
 import { href, route, setQuery } from "../../state/router";
-import { identity, mayRead } from "../../state/session";
 import { Card, Checkbox, Empty, Form, LoadError, Loaded, Notice, PageHeader, Tabs, TextField } from "../../ui";
-import { DraftBar } from "../draft/bar";
-import { folderOf } from "../flags/folder";
+import { folderOf } from "../../lib/flag-folder";
 import { findDescribed } from "../keys/described";
 import { loadProtection, RULES_POLL_MS } from "../keys/protection";
 import { Settings, SettingsActions } from "../settings";
 import { Actions } from "./actions";
 import { type Contents, MAX_KEYS, useContents, usePending } from "./contents";
 import { applicationHref, lastName, parentOf, prefixOf, titleOf } from "./environments";
-import { focusCell, openEditor } from "./focus";
+import { focusCell, shownApplication } from "./focus";
 import { notesByKey } from "./notes";
+import { JobDialog } from "./row-jobs";
 import { KINDS, type Kind, type Row, readRows, STATES, type State } from "./rows";
 import { Matrix } from "./table";
 import "./applications.css";
@@ -44,7 +43,10 @@ function Page({ contents, rules }: { contents: Contents; rules: ProtectionRule[]
   const { query } = route.value;
   const { q = "", kind = "", show = "" } = query;
   const showsSettings = query.tab === "settings";
-  useLayoutEffect(() => openEditor, [showsSettings]);
+  useLayoutEffect(() => {
+    shownApplication.value = showsSettings ? undefined : prefix;
+    return () => (shownApplication.value = undefined);
+  }, [showsSettings]);
   // As text, the list stays the same while somebody types a value.
   const drafted = useComputed(() => JSON.stringify(draft.value.map(({ key }) => key).filter((key) => key.startsWith(prefix)))).value;
   const pending = usePending(prefix);
@@ -79,7 +81,7 @@ function Page({ contents, rules }: { contents: Contents; rules: ProtectionRule[]
   }));
   // Roles and rules need the name of an application, which the top level lacks.
   if (/^\/./.test(prefix)) {
-    tabs.push({ label: "Application settings", href: href("application", { ...query, tab: "settings" }), current: showsSettings });
+    tabs.push({ label: "Manage", href: href("application", { ...query, tab: "settings" }), current: showsSettings });
   }
   function toggle(column: Bytes, isShown: boolean) {
     setQuery({
@@ -92,14 +94,14 @@ function Page({ contents, rules }: { contents: Contents; rules: ProtectionRule[]
 
   const actions = showsSettings ? <SettingsActions prefix={prefix} /> : <Actions contents={contents} declared={declared} />;
   const back = (
-    <div>
+    <div class="application-back">
       <a href={href("overview")}>Applications</a>
     </div>
   );
   const head = (
     <>
       <PageHeader title={titleOf(prefix)} above={back} actions={actions}>
-        <Links prefix={prefix} columns={columns} />
+        <a href={href("activity", { prefix: showKey(prefix) })}>Recent changes</a>
       </PageHeader>
       <Tabs label="Views of the application" tabs={tabs} />
     </>
@@ -154,7 +156,7 @@ function Page({ contents, rules }: { contents: Contents; rules: ProtectionRule[]
           </fieldset>
         )}
       </Form>
-      <DraftBar application={prefix} declared={contents.declared} rules={rules} onLeave={openEditor} />
+      <JobDialog contents={contents} />
       {inState(show).length ? (
         <Matrix rows={inState(show)} view={{ contents, columns, declared, rules, schemas, notes, pending: sets }} />
       ) : (
@@ -174,16 +176,6 @@ function Page({ contents, rules }: { contents: Contents; rules: ProtectionRule[]
           ))}
         </p>
       )}
-    </div>
-  );
-}
-
-function Links({ prefix, columns }: { prefix: Bytes; columns: Bytes[] }) {
-  const [source, target] = columns.filter(mayRead).slice(-2).map(showKey);
-  return (
-    <div class="row application-links">
-      {(target || identity.value.root) && <a href={href("compare", { source, target })}>Compare and promote</a>}
-      <a href={href("activity", { prefix: showKey(prefix) })}>Recent changes</a>
     </div>
   );
 }

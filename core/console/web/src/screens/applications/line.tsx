@@ -4,10 +4,9 @@ import { useMemo, useRef, useState } from "preact/hooks";
 import type { ChangeSet, Environment, KeyValue, ProtectionRule } from "../../api";
 import type { BoundSchema } from "../../api/schemas";
 import { hasMasked } from "../../api/secrets";
-import { type Bytes, showKey } from "../../lib/bytes";
-import { visible } from "../../lib/values";
+import type { Bytes } from "../../lib/bytes";
+import { isSealed, visible } from "../../lib/values";
 import { type DraftEntry, draftByKey, isDeletion } from "../../state/draft";
-import { editOf } from "../../state/edits";
 import { href } from "../../state/router";
 import { mayRead, mayWrite } from "../../state/session";
 import { Badge, Button, Masked, showWithZone } from "../../ui";
@@ -20,8 +19,10 @@ import type { Contents, Entry } from "./contents";
 import { environmentOf, lastName } from "./environments";
 import { afterRendering, focusCell, openEditor, opened } from "./focus";
 import { RowEditor } from "./row-editor";
-import type { Row } from "./rows";
+import { job, selected, tick } from "./row-jobs";
+import { folderOf, type Row } from "./rows";
 import { SettingValue, useSettings } from "./setting";
+import { isHidden } from "./stage";
 import { VariableEditor } from "./variable-editor";
 import { Excerpt } from "./variable-value";
 
@@ -50,10 +51,13 @@ function useForKeys<T>(keys: Bytes[], read: (key: Bytes) => T): T[] {
   }, [keys]).value;
 }
 
-function DraftedValue({ entry }: { entry: DraftEntry }) {
-  const { typed } = entry;
-  if (!typed) return <em>{isDeletion(entry) ? "Deleted" : "New value"}</em>;
-  return <Excerpt variable={{ secret: typed.isHidden, empty: !typed.text, uses: [], text: typed.text }} />;
+/** `hasSecret` says that the table masks one of the row's stored values. */
+function DraftedValue({ entry, hasSecret }: { entry: DraftEntry; hasSecret: boolean }) {
+  const { typed, value, secret, problem } = entry;
+  if (typed) return <Excerpt variable={{ secret: typed.isHidden || hasSecret, empty: !typed.text, uses: [], text: typed.text }} />;
+  if (problem) return <Badge tone="bad">Invalid</Badge>;
+  if (secret || isSealed(value)) return <Masked />;
+  return <em>{isDeletion(entry) ? "Deleted" : "Open to see"}</em>;
 }
 
 function StoredVariable({ entry: { variable } }: { entry: Entry }) {
@@ -87,23 +91,23 @@ function Cells({ row, view, entries, note }: LineProps & { note?: string }) {
   const element = useRef<HTMLTableRowElement>(null);
   const [showsAbout, setShowsAbout] = useState(false);
   const drafted = useForKeys(keys, (key) => draftByKey.value.get(key));
-  const areOpen = useForKeys(keys, (key) => opened.value === key || !!editOf(key));
+  const areOpen = useForKeys(keys, (key) => opened.value === key);
+  const [isTicked] = useForKeys(keys, () => selected.value.has(row.id));
   const documents = useMemo(() => {
     // The draft has a setting whole, with the secrets that the table hides.
     const hasSecret = entries.some((entry) => hasMasked(entry?.stored?.value));
     return keys.map((key, at) => {
       if (entries[at]?.flag || environmentOf(key, declared)) return undefined;
       if (!drafted[at]) return entries[at]?.stored;
-      const { value } = drafted[at];
-      return value === undefined || hasSecret || kind === "flags" ? undefined : ({ key, value } as KeyValue);
+      const { value, secret, problem } = drafted[at];
+      return value === undefined || hasSecret || secret || problem || kind === "flags" ? undefined : ({ key, value } as KeyValue);
     });
   }, [drafted, ...entries]);
   const settings = useSettings(documents, view.schemas);
   const shape = settings.find((each) => each?.root)?.root?.shape;
   const title = kind === "settings" ? shape?.text("title") : undefined;
   const description = note ?? shape?.text("description") ?? entries.map((each) => each?.flag && descriptionOf(each.flag.definition ?? "")).find(Boolean);
-  const folderOf = (key: Bytes) => key.slice(0, -row.path.length) as Bytes;
-  const placeOf = (key: Bytes) => `${name} in ${lastName(folderOf(key))}`;
+  const placeOf = (key: Bytes) => `${name} in ${lastName(folderOf(row, key))}`;
   function close(at: number) {
     if (opened.peek() !== keys[at]) return;
     openEditor();
@@ -118,11 +122,11 @@ function Cells({ row, view, entries, note }: LineProps & { note?: string }) {
     if (environment && areOpen[at]) {
       return <VariableEditor contents={contents} environment={environment} name={name} all={declared} onClose={() => close(at)} />;
     }
-    if (entry?.stored && entry.flag && !(edit && isDeletion(edit))) {
+    if (kind === "flags" && (edit ? !isDeletion(edit) : entry?.flag)) {
       return (
         <div class="matrix-flag">
           <div class="grow">
-            <FlagSwitch name={name} flag={{ ...entry.flag, stored: entry.stored }} drafted={edit} />
+            <FlagSwitch name={name} flagKey={key} flag={entry?.stored && { ...entry.flag, stored: entry.stored }} drafted={edit} />
           </div>
           <Button small kind="quiet" icon={mayWrite(key) ? "edit" : "eye"} label={`Open ${placeOf(key)}`} onClick={() => openEditor(key)} />
         </div>
@@ -130,7 +134,7 @@ function Cells({ row, view, entries, note }: LineProps & { note?: string }) {
     }
     let value = mayRead(key) ? <Badge tone="warn">Missing</Badge> : <Badge>No access</Badge>;
     if (setting) value = <SettingValue setting={setting} all={settings} />;
-    else if (edit) value = <DraftedValue entry={edit} />;
+    else if (edit) value = <DraftedValue entry={edit} hasSecret={entries.some(isHidden)} />;
     else if (entry) value = <StoredVariable entry={entry} />;
     if (environment || setting || edit) {
       return (
@@ -143,10 +147,12 @@ function Cells({ row, view, entries, note }: LineProps & { note?: string }) {
     // The nearest earlier environment is the usual source of a promotion.
     const source = [...keys.slice(0, at).reverse(), ...keys.slice(at)].find((each) => contents.entries.has(each));
     if (!source || kind === "variables" || !mayWrite(key)) return value;
-    const promotion = { source: showKey(folderOf(source)), target: showKey(folderOf(key)), only: showKey(row.path) };
     return (
       <div class="row">
-        {value} <a href={href("compare", promotion)}>Copy from {lastName(folderOf(source))}</a>
+        {value}
+        <Button small kind="quiet" onClick={() => (job.value = { kind: "promote", rows: [row], source: folderOf(row, source), target: folderOf(row, key) })}>
+          Copy from {lastName(folderOf(row, source))}
+        </Button>
       </div>
     );
   }
@@ -161,7 +167,7 @@ function Cells({ row, view, entries, note }: LineProps & { note?: string }) {
         key={key}
         colSpan={isShared ? columns.length : undefined}
         class={`${isProtected ? "matrix-protected" : ""} ${edit ? "matrix-drafted" : ""}`}
-        data-place={lastName(folderOf(key))}
+        data-place={lastName(folderOf(row, key))}
       >
         <div class="grow">
           {content(key, at)}
@@ -180,7 +186,7 @@ function Cells({ row, view, entries, note }: LineProps & { note?: string }) {
     return (
       <tr key={key} class="row-editor">
         <td colSpan={columns.length + 1}>
-          <RowEditor name={key} title={placeOf(key)} flag={kind === "flags" ? (entries[at]?.flag?.place?.name ?? name) : undefined} onClose={() => close(at)} />
+          <RowEditor name={key} title={placeOf(key)} onDelete={() => (job.value = { kind: "delete", rows: [row], ticked: [folderOf(row, key)] })} onClose={() => close(at)} />
         </td>
       </tr>
     );
@@ -191,6 +197,7 @@ function Cells({ row, view, entries, note }: LineProps & { note?: string }) {
       <tr ref={element} data-row={row.path}>
         <th scope="row">
           <div class="badges">
+            {keys.some(mayWrite) && <input type="checkbox" aria-label={`Select ${name}`} checked={isTicked} onChange={() => tick([row], !isTicked)} />}
             <button type="button" class="matrix-name" aria-haspopup="dialog" onClick={() => setShowsAbout(true)}>
               <strong class={kind === "variables" ? "mono" : undefined}>{title ? visible(title) : name}</strong>
             </button>

@@ -7,7 +7,7 @@ import { href, route, setQuery } from "../../state/router";
 import { identity, mayReadKeys } from "../../state/session";
 import { Card, Empty, EnvironmentBadge, LoadError, Loaded, Paged, TextField } from "../../ui";
 import { ArrivalInEnvironment } from "../arrival";
-import { isUnderFlags } from "../flags/folder";
+import { isUnderFlags } from "../../lib/flag-folder";
 import { findDescribed } from "../keys/described";
 import { collect } from "../keys/pages";
 import { loadProtection, RULES_POLL_MS } from "../keys/protection";

@@ -1,61 +1,71 @@
+// Adds a new flag or setting to the draft of several environments.
 import { useState } from "preact/hooks";
-import { call } from "../../api";
 import { ask } from "../../api/flags";
-import { type Bytes, parseKey, showKey } from "../../lib/bytes";
-import { editOf, keepEdit } from "../../state/edits";
-import { href, keyHref, navigate } from "../../state/router";
+import { type Bytes, parseKey, toBytes } from "../../lib/bytes";
+import { compact, isJson } from "../../lib/values";
+import { addToDraft, draftByKey } from "../../state/draft";
 import { mayWrite } from "../../state/session";
-import { Dialog, Select, TextField } from "../../ui";
-import { textOf } from "../key/text";
+import { Dialog, TextField } from "../../ui";
+import { FirstValue } from "../key/form/first-value";
+import { EnvironmentChoices, requireChoice, useChoices } from "./choices";
+import type { Contents } from "./contents";
 import { lastName } from "./environments";
 
 interface NewKeyProps {
   kind: "flag" | "setting";
-  /** The environments in which the user may write, and the prefix to use without any. */
-  prefixes: Bytes[];
-  fallback: Bytes;
+  contents: Contents;
+  /** The prefixes of the environments in which the user may write. */
+  writable: Bytes[];
+  onAdded: (path: string) => void;
   onClose: () => void;
 }
 
-/** Asks for a name, and opens the editor. */
-export function NewKey({ kind, prefixes, fallback, onClose }: NewKeyProps) {
-  const [prefix, setPrefix] = useState(prefixes[0] ?? fallback);
-  const [typed, setTyped] = useState("");
-  const name = typed.trim();
-  async function edit() {
+const HINTS = {
+  flag: "Programs ask for the flag by this name. It starts off, and you turn it on in the table.",
+  setting: "Programs ask for the setting by this name. A password belongs in a variable, which can be encrypted.",
+};
+
+export function NewKey({ kind, contents, writable, onAdded, onClose }: NewKeyProps) {
+  // A flag that is off changes nothing, and one that an environment lacks is easily forgotten there.
+  const choices = useChoices(writable, kind === "flag" ? writable : []);
+  const [typedName, setName] = useState("");
+  const [text, setText] = useState("");
+
+  async function firstValue(name: string): Promise<Bytes> {
+    if (kind === "setting") {
+      if (!isJson(text)) throw new Error(text ? "The value is not valid JSON. Correct it." : "Enter a value.");
+      return toBytes(compact(text));
+    }
+    const { definition, problem } = await ask({ name, enabled: false });
+    if (!definition) throw new Error(problem ?? "Choose another name.");
+    return toBytes(definition);
+  }
+
+  async function add() {
+    const name = typedName.trim();
     if (!name) throw new Error("Enter a name.");
     const stray = /(?! )[\p{C}\p{Z}]/u.exec(name)?.[0];
-    if (stray)
-      throw new Error(
-        `The key contains the invisible character U+${stray.codePointAt(0)?.toString(16)}. Type it again.`,
-      );
-    const key = (prefix + (kind === "flag" ? "flags/" : "") + parseKey(name)) as Bytes;
-    if (!mayWrite(key)) throw new Error(`You may not create this ${kind}. Choose another environment or name.`);
-    if ((await call("kv/range", { key, count_only: true })).count)
-      throw new Error(`This ${kind} already exists. Choose another name.`);
-    if (kind === "setting") return navigate(keyHref(key));
-    const { definition } = await ask({ name });
-    if (!editOf(key)) keepEdit({ ...textOf(definition as Bytes), key, baseRevision: 0n, secret: false });
-    navigate(href("flags", { prefix: showKey(prefix), name }));
+    if (stray) throw new Error(`The name contains the invisible character U+${stray.codePointAt(0)?.toString(16)}. Type it again.`);
+
+    const path = (kind === "flag" ? "flags/" : "") + parseKey(name);
+    if (path.startsWith("env/")) throw new Error("This name is that of a variable. Add it as one.");
+    const chosen = requireChoice(choices);
+    for (const prefix of chosen) {
+      const key = (prefix + path) as Bytes;
+      if (!mayWrite(key)) throw new Error(`You may not create this ${kind} in ${lastName(prefix)}. Choose another environment or name.`);
+      if (contents.entries.has(key) || draftByKey.peek().has(key)) throw new Error(`${name} already exists in ${lastName(prefix)}. Change it in the table.`);
+    }
+
+    const value = await firstValue(name);
+    addToDraft(...chosen.map((prefix) => ({ key: (prefix + path) as Bytes, value, baseRevision: 0n })));
+    onAdded(path);
   }
+
   return (
-    <Dialog title={`New ${kind}`} action="Continue" onSubmit={edit} onClose={onClose}>
-      <TextField
-        required
-        mono
-        label="Name"
-        hint={`Programs ask for the ${kind} by this name.${kind === "setting" ? " A password belongs in a variable, which can be encrypted." : ""}`}
-        value={typed}
-        onChange={setTyped}
-      />
-      {prefixes.some((each) => each !== fallback) && (
-        <Select
-          label="Environment"
-          value={prefix}
-          options={prefixes.map((each) => [each, lastName(each)])}
-          onChange={setPrefix}
-        />
-      )}
+    <Dialog title={`New ${kind}`} action="Add to draft" onSubmit={add} onClose={onClose}>
+      <TextField required mono label="Name" hint={HINTS[kind]} value={typedName} onChange={setName} />
+      {kind === "setting" && <FirstValue text={text} problems={[]} onChange={setText} />}
+      {contents.environments.length > 0 && <EnvironmentChoices {...choices} />}
     </Dialog>
   );
 }

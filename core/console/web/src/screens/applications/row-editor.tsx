@@ -1,11 +1,10 @@
-// Edits a flag or a setting below its row, with the editor of its own page. The result goes to the draft.
+// Edits a flag or a setting below its row, with the editor of its own page.
 import { useLayoutEffect, useRef } from "preact/hooks";
 import type { Bytes } from "../../lib/bytes";
-import { editOf, keepOnlyInMemory } from "../../state/edits";
+import { draftByKey, removeFromDraft } from "../../state/draft";
 import { keyHref } from "../../state/router";
+import { mayWrite } from "../../state/session";
 import { Button, Loaded } from "../../ui";
-import { FlagEditor } from "../flags/editor";
-import { OnlyDraft } from "../key/edit-form";
 import { FrozenNotice } from "../key/frozen";
 import { LastChange } from "../key/last-change";
 import { useSubject } from "../key/subject";
@@ -14,36 +13,45 @@ import { ValueTab } from "../key/value";
 interface Props {
   name: Bytes;
   title: string;
-  /** The name of the flag, if the key is one. */
-  flag?: string;
+  onDelete: () => void;
   onClose: () => void;
 }
 
-export function RowEditor({ name, title, flag, onClose }: Props) {
+export function RowEditor({ name, title, onDelete, onClose }: Props) {
   const load = useSubject(name);
   const element = useRef<HTMLElement>(null);
+  // The keyboard goes on in a setting's first field, as it does in a variable's.
   useLayoutEffect(() => {
-    // An edit from the key's own page opens by itself, and must not pull the page down to it.
-    if (editOf(name)) return;
-    keepOnlyInMemory(name);
-    element.current?.focus();
-  }, []);
+    const field = element.current?.querySelector<HTMLInputElement>(".form-control :is(input[type=text], textarea)");
+    (field ?? element.current)?.focus();
+    field?.select();
+  }, [!load.data]);
+  function discard() {
+    removeFromDraft(name);
+    onClose();
+  }
   return (
     <section ref={element} class="stack" tabIndex={-1} aria-label={title}>
       <div class="row">
         <strong>{title}</strong>
         <div class="grow">{load.data?.stored && <LastChange stored={load.data.stored} lead="Changed by" />}</div>
-        <a href={keyHref(name, { tab: "history" })}>History</a>
-        <Button small disabled={!!editOf(name)} onClick={onClose}>
-          Close
+        <Button small onClick={onClose}>
+          Done
         </Button>
+        {draftByKey.value.has(name) && (
+          <Button small kind="quiet" onClick={discard}>
+            Discard
+          </Button>
+        )}
+        <a href={keyHref(name, { tab: "history" })}>History</a>
+        {load.data?.stored && mayWrite(name) && (
+          <Button small kind="quiet" onClick={onDelete}>
+            Delete
+          </Button>
+        )}
       </div>
       {load.data?.frozenBy !== undefined && <FrozenNotice id={load.data.frozenBy} />}
-      <OnlyDraft.Provider value={onClose}>
-        <Loaded load={load}>
-          {(subject) => <ValueTab subject={subject} form={flag ? (source) => <FlagEditor {...source} name={flag} /> : undefined} />}
-        </Loaded>
-      </OnlyDraft.Provider>
+      <Loaded load={load}>{(subject) => <ValueTab subject={subject} onDone={onClose} />}</Loaded>
     </section>
   );
 }

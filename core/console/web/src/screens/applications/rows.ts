@@ -3,11 +3,11 @@ import type { ChangeSet, Environment } from "../../api";
 import { type Bytes, showKey } from "../../lib/bytes";
 import { mayRead } from "../../state/session";
 import { isMet } from "../changes/summary";
-import { isUnderFlags } from "../flags/folder";
+import { isUnderFlags } from "../../lib/flag-folder";
 import type { Contents } from "./contents";
 import { environmentOf, variableKey } from "./environments";
 
-export const KINDS = { variables: "Variables", flags: "Flags", settings: "Settings" };
+export const KINDS = { flags: "Flags", settings: "Settings", variables: "Variables" };
 export const STATES = { missing: "Missing", differs: "Different", review: "Awaiting review", scheduled: "Scheduled" };
 
 export type Kind = keyof typeof KINDS;
@@ -23,6 +23,9 @@ export interface Row extends Record<State, boolean> {
   isShared: boolean;
   keys: Bytes[];
 }
+
+/** Returns the prefix of the environment of one of a row's keys. */
+export const folderOf = ({ path }: Row, key: Bytes): Bytes => key.slice(0, -path.length) as Bytes;
 
 const awaitsReview = (set: ChangeSet) => set.state === "OPEN" && !(set.schedule && set.requirements.every(isMet));
 

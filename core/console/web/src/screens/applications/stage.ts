@@ -8,7 +8,7 @@ import { variableName } from "./environments";
 
 export const isHidden = (entry?: Entry): boolean => isSealed(entry?.stored?.value) || !!entry?.variable?.isExposed;
 
-/** Without a value, the entry deletes the variable. A second edit keeps the base of the first, to overwrite nothing unseen. */
+/** Without a value, the entry deletes its key, which may then be of any kind. A second edit keeps the base of the first, to overwrite nothing unseen. */
 export function variableEntry({ entries, environments }: Contents, key: Bytes, typed?: TypedValue): DraftEntry {
   const baseRevision = draftByKey.peek().get(key)?.baseRevision ?? entries.get(key)?.mod_revision ?? 0n;
   if (!typed) return { key, baseRevision };

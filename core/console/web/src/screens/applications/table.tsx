@@ -1,7 +1,7 @@
 import { useEffect, useMemo, useState } from "preact/hooks";
 import type { Bytes } from "../../lib/bytes";
 import { formatNumber } from "../../lib/format";
-import { draft } from "../../state/draft";
+import { draft, draftByKey } from "../../state/draft";
 import { Button, Icon, LoadError } from "../../ui";
 import { ArrivalInEnvironment } from "../arrival";
 import { covering } from "../keys/protection";
@@ -9,6 +9,7 @@ import { hasOtherKeys, useDetails } from "./contents";
 import { lastName } from "./environments";
 import { moveOnArrow } from "./focus";
 import { Line, type View } from "./line";
+import { job, RowJobs } from "./row-jobs";
 import { KINDS, type Row } from "./rows";
 import { StaleFlags } from "./stale-flags";
 
@@ -26,7 +27,8 @@ export function Matrix({ rows, view }: { rows: Row[]; view: View }) {
   useEffect(() => setRendered(2 * rendered < rows.length ? 2 * rendered : Infinity), [rendered]);
   const groups = Object.entries(KINDS).flatMap(([kind, title]) => {
     const all = rows.filter((row) => row.kind === kind);
-    const shown = kind === "variables" ? all : all.slice(0, limits[kind] ?? FIRST_ROWS);
+    const isShown = ({ keys }: Row, at: number) => at < (limits[kind] ?? FIRST_ROWS) || keys.some((key) => draftByKey.peek().has(key));
+    const shown = kind === "variables" ? all : all.filter(isShown);
     return all.length ? { kind, title, shown, left: all.length - shown.length } : [];
   });
   const { entryOf, error } = useDetails(
@@ -40,7 +42,9 @@ export function Matrix({ rows, view }: { rows: Row[]; view: View }) {
       <table class="matrix" aria-label="Configuration" onKeyDown={moveOnArrow}>
         <thead>
           <tr>
-            <th scope="col">Name</th>
+            <th scope="col">
+              <RowJobs rows={rows} columns={view.columns} />
+            </th>
             {view.columns.map((prefix) => (
               <Heading key={prefix} prefix={prefix} view={view} />
             ))}
@@ -73,7 +77,7 @@ export function Matrix({ rows, view }: { rows: Row[]; view: View }) {
           </tbody>
         ))}
       </table>
-      {showsStale && <StaleFlags contents={view.contents} onClose={() => setShowsStale(false)} />}
+      {showsStale && !job.value && <StaleFlags contents={view.contents} onClose={() => setShowsStale(false)} />}
     </section>
   );
 }

@@ -2,18 +2,20 @@
 import { batch } from "@preact/signals";
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { call, type Environment } from "../../api";
-import type { TypedValue, Variable } from "../../api/variables";
+import type { TypedValue } from "../../api/variables";
 import { addToDraft, type DraftEntry, draftByKey, removeFromDraft } from "../../state/draft";
 import { useAction } from "../../state/load";
 import { mayRead, mayWrite } from "../../state/session";
 import { Button, ErrorNotice, Form, Notice } from "../../ui";
 import { TemporaryValues } from "../changes/scheduled";
+import { syntaxOf } from "../draft/typed";
 import { type Json, parseJson, retype, shownText } from "../key/form/json";
+import { EnvironmentChoices } from "./choices";
 import type { Contents } from "./contents";
-import { variableKey } from "./environments";
+import { prefixOf, variableKey } from "./environments";
 import { VariableHistory } from "./history";
 import { isHidden, isStored, variableEntry } from "./stage";
-import { EnvironmentChoices, ValueFields } from "./variable-fields";
+import { ValueFields } from "./variable-fields";
 import { reveal, VariableValue, type Version } from "./variable-value";
 
 interface EditorProps {
@@ -34,11 +36,6 @@ function versionOf({ contents, environment, name }: EditorProps): Version {
     return now.value;
   }
   return { environment, name, stored: entry?.stored?.value, variable: entry?.variable, revision: entry?.mod_revision, unmask };
-}
-
-function syntaxOf(variable?: Variable | null): TypedValue["syntax"] {
-  if (!variable?.text?.includes("${")) return "unknown";
-  return variable.uses.length ? "template" : "literal";
 }
 
 export function VariableEditor(props: EditorProps) {
@@ -99,14 +96,18 @@ function EditForm({ onHistory, ...props }: EditorProps & { onHistory?: () => voi
   // The edit is based on what the user saw when it began.
   const [{ contents, drafted, version }] = useState({ contents: props.contents, drafted: draftByKey.peek(), version: versionOf(props) });
   const { stored, variable } = version;
+  const own = drafted.get(key);
+  // The draft may have a secret from a proposal, or delete the variable. The field must not show the stored value then.
+  const known = own ? undefined : variable;
+  const hasDraftedSecret = own?.value !== undefined;
   const isMasked = isHidden(contents.entries.get(key));
-  const blank: TypedValue = { text: variable?.text ?? "", syntax: syntaxOf(variable), secrecy: "AUTOMATIC", isHidden: false };
-  const first = drafted.get(key)?.typed ?? (variableEntry(contents, key, blank).typed as TypedValue);
+  const blank: TypedValue = { text: known?.text ?? "", syntax: syntaxOf(known), secrecy: hasDraftedSecret ? "SECRET" : "AUTOMATIC", isHidden: false };
+  const first = variableEntry(contents, key, own?.typed ?? blank).typed as TypedValue;
   // A text area changes all line ends, so the unedited parts are taken from the original.
   const [original, setOriginal] = useState(() => parseJson(JSON.stringify(first.text)) as Json);
   const [input, setInput] = useState<Input>({
     value: { ...first, text: shownText(original) },
-    hasText: !!drafted.get(key)?.typed || variable?.text !== undefined,
+    hasText: !!own?.typed || known?.text !== undefined,
     isEdited: false,
     also: all.filter((other) => {
       const entry = drafted.get(variableKey(other, name));
@@ -157,14 +158,23 @@ function EditForm({ onHistory, ...props }: EditorProps & { onHistory?: () => voi
   const remove = () => finish([environment, ...also].map((each) => variableEntry(contents, variableKey(each, name))));
   return (
     <Form onSubmit={onClose} onEscape={() => finish([])}>
-      {isMasked && <VariableValue version={version} />}
+      {isMasked && !own && <VariableValue version={version} />}
+      {own && !hasText && <small>{hasDraftedSecret ? "Your draft has a new secret. A value here replaces it." : "Your draft deletes it."}</small>}
       <ValueFields
-        label={isMasked ? "New value" : "Value"}
+        label={isMasked || hasDraftedSecret ? "New value" : "Value"}
         value={value}
         isSecret={variable?.secret}
+        isStored={!!stored}
         onChange={(part) => update({ also, value: { ...value, ...part }, hasText: hasText || "text" in part, isEdited: true })}
       />
-      {others.length > 0 && <EnvironmentChoices legend="Also in" all={others} chosen={also} onChange={(also) => update({ ...input, also })} />}
+      {others.length > 0 && (
+        <EnvironmentChoices
+          legend="Also in"
+          all={others.map(prefixOf)}
+          chosen={also.map(prefixOf)}
+          onChange={(chosen) => update({ ...input, also: others.filter((each) => chosen.includes(prefixOf(each))) })}
+        />
+      )}
       {lacksText && <small>Nothing changes until you enter a value.</small>}
       {lacksText && isMasked && (environment.may_reveal || !variable?.secret) && (
         <Button small onClick={takeSecret.run}>
@@ -178,7 +188,7 @@ function EditForm({ onHistory, ...props }: EditorProps & { onHistory?: () => voi
         <Button small submit>
           Done
         </Button>
-        {drafted.has(key) && (
+        {own && (
           <Button small kind="quiet" onClick={keepStored}>
             Discard
           </Button>

@@ -1,9 +1,8 @@
 // The fields that the editor in a cell shares with the dialogs for new and pasted variables.
 import { useState } from "preact/hooks";
-import type { Environment, VariableWriteSecrecy } from "../../api";
+import type { VariableWriteSecrecy } from "../../api";
 import type { TypedValue } from "../../api/variables";
-import { Checkbox, Field, Select } from "../../ui";
-import { lastName, prefixOf } from "./environments";
+import { Button, Checkbox, Field, Select } from "../../ui";
 
 const MAX_ROWS = 10;
 
@@ -12,10 +11,12 @@ interface ValueFieldsProps {
   value: TypedValue;
   /** The stored value is encrypted. */
   isSecret?: boolean;
+  /** The variable exists. Few of those are ever encrypted later, so the choice is only a button. */
+  isStored?: boolean;
   onChange: (part: Partial<TypedValue>) => void;
 }
 
-export function ValueFields({ label, value: { text, syntax, secrecy, isHidden }, isSecret, onChange }: ValueFieldsProps) {
+export function ValueFields({ label, value: { text, syntax, secrecy, isHidden }, isSecret, isStored, onChange }: ValueFieldsProps) {
   const [isShown, setShown] = useState(false);
   const isMasked = secrecy === "SECRET" || (secrecy === "AUTOMATIC" && isHidden);
   const options: [VariableWriteSecrecy, string][] = isSecret ? [] : [["AUTOMATIC", "If it looks like a secret"]];
@@ -45,36 +46,20 @@ export function ValueFields({ label, value: { text, syntax, secrecy, isHidden },
           onChange={(isLiteral) => onChange({ syntax: isLiteral ? "literal" : "template" })}
         />
       )}
-      <Select
-        label="Encrypt"
-        value={isSecret && secrecy === "AUTOMATIC" ? "SECRET" : secrecy}
-        options={[...options, ["SECRET", "Yes"], ["PLAIN", "No"]]}
-        onChange={(secrecy) => onChange({ secrecy })}
-      />
-    </>
-  );
-}
-
-interface ChoicesProps {
-  legend: string;
-  all: Environment[];
-  chosen: Environment[];
-  onChange: (chosen: Environment[]) => void;
-}
-
-export function EnvironmentChoices({ legend, all, chosen, onChange }: ChoicesProps) {
-  const isChosen = ({ name }: Environment) => chosen.some((each) => each.name === name);
-  return (
-    <fieldset class="choices">
-      <legend>{legend}</legend>
-      {all.map((environment) => (
-        <Checkbox
-          key={environment.name}
-          label={lastName(prefixOf(environment))}
-          checked={isChosen(environment)}
-          onChange={(isOn) => onChange(all.filter((each) => (each === environment ? isOn : isChosen(each))))}
+      {isStored && secrecy === "AUTOMATIC" && !isMasked ? (
+        <div>
+          <Button small kind="quiet" icon="lock" onClick={() => onChange({ secrecy: "SECRET" })}>
+            Encrypt
+          </Button>
+        </div>
+      ) : (
+        <Select
+          label="Encrypt"
+          value={isSecret && secrecy === "AUTOMATIC" ? "SECRET" : secrecy}
+          options={[...options, ["SECRET", "Yes"], ["PLAIN", "No"]]}
+          onChange={(secrecy) => onChange({ secrecy })}
         />
-      ))}
-    </fieldset>
+      )}
+    </>
   );
 }

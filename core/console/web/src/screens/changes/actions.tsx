@@ -3,10 +3,12 @@ import type { ChangeSet } from "../../api";
 import { count } from "../../lib/format";
 import { draft, draftReason, replaceDraft } from "../../state/draft";
 import { storedForm } from "../../state/form";
-import { useLoad } from "../../state/load";
-import { href, navigate } from "../../state/router";
+import { useAction, useLoad } from "../../state/load";
+import { navigate } from "../../state/router";
 import { identity, mayWrite } from "../../state/session";
-import { Button, Dialog, Menu } from "../../ui";
+import { Button, Dialog, ErrorNotice, Menu } from "../../ui";
+import { applicationHref, listDeclared, placeOf } from "../applications/environments";
+import { asTyped } from "../draft/typed";
 import { covering, loadProtection } from "../keys/protection";
 import { NEW_PLAN, type PlanForm } from "../release/plan";
 import { StartDialog } from "../release/start-dialog";
@@ -39,6 +41,7 @@ export function Actions({ set }: { set: ChangeSet }) {
   const mayCopy = set.state !== "PUBLISHED" && set.state !== "RELEASING";
   const { root, user } = identity.value;
   const [isReplacing, setReplacing] = useState(false);
+  const copy = useAction(() => copyToDraft(set));
   // Where approvals are required, only root may cancel an end. A published change set does not list its rules.
   const rules = useLoad(loadProtection, [], { live: false }).data?.filter(({ approvals }) => approvals);
   const mayKeep = root || (rules && set.differences.every(({ key }) => !covering(rules, key).length));
@@ -49,7 +52,7 @@ export function Actions({ set }: { set: ChangeSet }) {
     <>
       <Menu
         items={[
-          mayCopy && mayWriteAll && { label: "Copy to a new draft", run: () => (draft.value.length ? setReplacing(true) : copyToDraft(set)) },
+          mayCopy && mayWriteAll && { label: "Copy to a new draft", run: () => (draft.value.length ? setReplacing(true) : copy.run()) },
           set.awaits_end && mayWriteAll && mayKeep && { label: "Make permanent", run: ask("keep") },
           root && sound && set.state === "OPEN" && (!approved || needsRelease || mustWait) && { label: "Publish in an emergency", run: ask("emergency") },
           root && isClosed && !set.awaits_end && { label: "Delete", run: ask("erase") },
@@ -84,6 +87,7 @@ export function Actions({ set }: { set: ChangeSet }) {
           {set.awaits_end ? "End now" : "Undo"}
         </Button>
       )}
+      <ErrorNotice error={copy.error} />
       {isReplacing && (
         <Dialog danger title="Replace your draft?" action="Replace" onSubmit={() => copyToDraft(set)} onClose={() => setReplacing(false)}>
           <p>Your draft has {count(draft.value.length, "change")}, which will be lost.</p>
@@ -98,9 +102,11 @@ export function Actions({ set }: { set: ChangeSet }) {
   );
 }
 
-function copyToDraft({ differences, description }: ChangeSet): void {
+async function copyToDraft({ differences, description }: ChangeSet): Promise<void> {
   // The old bases stay, so that the draft shows each conflict and overwrites nobody's change unseen.
-  replaceDraft(differences.map(({ key, proposed, base, base_revision }) => ({ key, value: proposed, base, baseRevision: base_revision })));
+  const entries = differences.map(({ key, proposed, base, base_revision }) => ({ key, value: proposed, base, baseRevision: base_revision }));
+  replaceDraft(await asTyped(entries));
   draftReason.value = description;
-  navigate(href("changes", { view: "draft" }));
+  // The table is the place to correct a value.
+  if (entries[0]) navigate(applicationHref(placeOf(entries[0].key, await listDeclared()).application));
 }

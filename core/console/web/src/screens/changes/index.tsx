@@ -1,6 +1,5 @@
 import { parseInteger, route } from "../../state/router";
 import { ChangeSetPage } from "./change-set";
-import { DraftPage } from "../draft/page";
 import { ListPage } from "./list";
 import "./changes.css";
 
@@ -8,5 +7,5 @@ export default function Changes() {
   const { query } = route.value;
   const id = parseInteger(query.id);
   if (id !== undefined) return <ChangeSetPage key={query.id} id={id} />;
-  return query.view === "draft" ? <DraftPage /> : <ListPage />;
+  return <ListPage />;
 }

@@ -6,7 +6,7 @@ import { type Bytes, showKey } from "../../lib/bytes";
 import { type Load, useLoad } from "../../state/load";
 import { EnvironmentBadge, KeyLink } from "../../ui";
 import { titleOf as applicationTitle, environmentOf, listDeclared, placeOf, variableKey } from "../applications/environments";
-import { isUnderFlags } from "../flags/folder";
+import { isUnderFlags } from "../../lib/flag-folder";
 import { titleOf } from "../key/form/fields";
 import { Shape } from "../key/form/shape";
 import { covering, loadProtection } from "../keys/protection";

@@ -3,15 +3,28 @@ import { call } from "../../api";
 import { postJson } from "../../api/http";
 import { type Bytes, prefixRange } from "../../lib/bytes";
 import { inOwnWords } from "../../lib/words";
-import type { DraftEntry } from "../../state/draft";
-import { mayRead } from "../../state/session";
+import { addToDraft, type DraftEntry, draftByKey, draftReason } from "../../state/draft";
+import { mayRead, mayWrite } from "../../state/session";
+import { titleOf } from "../applications/environments";
+import { temporarySets } from "../changes/scheduled";
+import { asTyped } from "../draft/typed";
 
 const PATH = "/console/differences";
 const CANDIDATES = "/_cfgstore/canary/";
 
 export type Comparison = Awaited<ReturnType<typeof compare>>;
 
-type Reason = "kept" | "leased" | "sealed" | "sealed_part" | "unnamed" | "variable" | "own_variable" | "undeclared" | "missing_secret";
+const SKIPPED = {
+  kept: "Excluded from promotion",
+  leased: "Expires (has a lease)",
+  sealed: "Encrypted: use cfgctl promote --secrets",
+  sealed_part: "Contains an encrypted secret",
+  unnamed: "Has an empty name in its path",
+  variable: "A changed variable: tick its row in the application's table",
+  own_variable: "A variable of the target only",
+  missing_secret: "A secret that the target lacks: set it in the table",
+  undeclared: "The target is no environment",
+};
 
 /** `key` and `before` are the target's, and `after` is the source's value. */
 export interface Difference {
@@ -20,7 +33,7 @@ export interface Difference {
   name: Bytes;
   before?: Bytes;
   after?: Bytes;
-  skipped: Reason | null;
+  skipped: keyof typeof SKIPPED | null;
   /** It changes with either key. */
   id: string;
 }
@@ -55,5 +68,23 @@ export async function compare(from: Bytes, to: Bytes, only: Bytes, reveals: bool
     });
   }
 
-  return { source, target, revision: BigInt(answer.revision), differences, frozen, merge, warnings: answer.warnings.map(inOwnWords).map(sentence) };
+  /** Says why a difference cannot be promoted. */
+  function obstacle({ skipped, key }: Difference): string | undefined {
+    if (skipped) return SKIPPED[skipped];
+    if (frozen.has(key)) return "Locked by a canary release";
+    if (draftByKey.value.has(key)) return "The target has a change in your draft";
+    if (draftByKey.value.has((source + key.slice(target.length)) as Bytes)) return "Save your draft's change of the source first";
+    return mayWrite(key) ? undefined : "You may not change it in the target";
+  }
+
+  return { source, target, revision: BigInt(answer.revision), differences, obstacle, merge, warnings: answer.warnings.map(inOwnWords).map(sentence) };
+}
+
+/** Puts the merged entries of a promotion into the draft, and says in its reason where they are from. */
+export async function draftPromotion({ source, revision }: Comparison, entries: DraftEntry[]): Promise<void> {
+  const temporary = await temporarySets(prefixRange(source), revision);
+  const sets = temporary.map(({ id }) => id).join(", ");
+  const caution = sets && `The source had temporary values (proposal ${sets}), and a copy of them has no end.`;
+  addToDraft(...(await asTyped(entries)));
+  draftReason.value = `${draftReason.value}\nPromoted from ${titleOf(source)}. ${caution}`.trim();
 }

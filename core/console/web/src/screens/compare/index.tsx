@@ -2,10 +2,10 @@ import { useLayoutEffect, useState } from "preact/hooks";
 import { hasMasked } from "../../api/secrets";
 import { type Bytes, parseKey, prefixRange, showKey } from "../../lib/bytes";
 import { count } from "../../lib/format";
-import { addToDraft, draft, draftReason } from "../../state/draft";
+import { isReviewing } from "../../state/draft";
 import { useAction, useLoad } from "../../state/load";
 import { href, keyHref, navigate, route } from "../../state/router";
-import { identity, mayWrite } from "../../state/session";
+import { identity } from "../../state/session";
 import {
   Badge,
   Button,
@@ -21,25 +21,13 @@ import {
   Table,
   Value,
 } from "../../ui";
-import { applicationHref, placeOf, titleOf } from "../applications/environments";
 import { EffectBadge } from "../changes/difference";
-import { Place, useNaming } from "../changes/key-title";
-import { TemporaryValues, temporarySets } from "../changes/scheduled";
-import { type Comparison, compare, type Difference } from "./comparison";
+import { TemporaryValues } from "../changes/scheduled";
+import { type Comparison, compare, type Difference, draftPromotion } from "./comparison";
 import { PrefixField } from "./prefix-field";
 import "./compare.css";
 
-const SKIPPED = {
-  kept: "Excluded from promotion",
-  leased: "Expires (has a lease)",
-  sealed: "Encrypted: use cfgctl promote --secrets",
-  sealed_part: "Contains an encrypted secret",
-  unnamed: "Has an empty name in its path",
-  variable: "A variable: use “Also in” in the application's table",
-  own_variable: "A variable of the target only",
-  missing_secret: "A secret that the target lacks: set it in the table",
-  undeclared: "The target is no environment",
-};
+const nameOf = ({ name }: Difference): string => showKey(name).replace(/^env\//, "");
 
 export default function Compare() {
   const { source = "", target = "" } = route.value.query;
@@ -49,18 +37,10 @@ export default function Compare() {
     value: typed[name],
     onChange: (value: string) => setTyped((other) => ({ ...other, [name]: value })),
   });
-  const naming = useNaming().data;
-  const { application } = placeOf(parseKey(`${source || target}/`), naming?.declared);
-  const back = (
-    <div class="row">
-      <a href={applicationHref(application)}>{titleOf(application)}</a>
-      <Place name={parseKey(`${target}/`)} naming={naming} />
-    </div>
-  );
   return (
     <>
-      <PageHeader title="Compare" above={back}>
-        See how two environments differ, and select the changes to promote.
+      <PageHeader title="Compare">
+        Compare any two prefixes, and promote single fields. Whole rows are promoted in an application's table.
       </PageHeader>
       <Form class="toolbar" onSubmit={() => navigate(href("compare", typed))}>
         <PrefixField label="Source" placeholder="For example, /shop/staging/" {...field("source")} />
@@ -82,38 +62,29 @@ function Result({ source, target }: Record<"source" | "target", Bytes>) {
   // The rows of an earlier load may not honour a list that has been damaged since.
   return (
     <Loaded load={load}>
-      {(data) => !load.error && <Differences {...data} selection={selection} onReveal={() => setReveals(true)} />}
+      {(data) => !load.error && <Differences comparison={data} selection={selection} onReveal={() => setReveals(true)} />}
     </Loaded>
   );
 }
 
-interface DifferencesProps extends Comparison {
+interface DifferencesProps {
+  comparison: Comparison;
   selection: [Set<string> | undefined, (ids: Set<string>) => void];
   onReveal: () => void;
 }
 
-function Differences({ source, target, revision, differences, frozen, merge, warnings, selection, onReveal }: DifferencesProps) {
+function Differences({ comparison, selection, onReveal }: DifferencesProps) {
+  const { source, target, revision, differences, obstacle, merge, warnings } = comparison;
   const [initial] = useState(new Set(route.value.query.only ? differences.map(({ id }) => id) : []));
   const [ids = initial, setIds] = selection;
-  const drafted = new Set(draft.value.map(({ key }) => key));
-  function obstacle({ skipped, key }: Difference): string | undefined {
-    if (skipped) return SKIPPED[skipped];
-    if (frozen.has(key)) return "Locked by a canary release";
-    if (drafted.has(key)) return "The key is in your draft";
-    return mayWrite(key) ? undefined : "You may not change this key";
-  }
   const open = differences.filter((row) => !obstacle(row));
   const selected = open.filter(({ id }) => ids.has(id));
   const withoutDeletions = open.filter(({ id, after }) => after !== undefined || ids.has(id));
   const select = (rows: Difference[]) => setIds(new Set(rows.map(({ id }) => id)));
 
   const promote = useAction(async () => {
-    const temporary = await temporarySets(prefixRange(source), revision);
-    const sets = temporary.map(({ id }) => id).join(", ");
-    const caution = sets && `The source had temporary values (proposal ${sets}), and a copy of them has no end.`;
-    addToDraft(...(await merge(selected)));
-    draftReason.value = `${draftReason.value}\nPromoted from ${showKey(source)} at revision ${revision}. ${caution}`.trim();
-    navigate(href("changes", { view: "draft" }));
+    await draftPromotion(comparison, await merge(selected));
+    isReviewing.value = true;
   });
 
   function name(row: Difference) {
@@ -122,7 +93,7 @@ function Differences({ source, target, revision, differences, frozen, merge, war
       <>
         <label class="checkbox mono">
           <input type="checkbox" checked={ids.has(row.id)} onChange={toggle} />
-          {showKey(row.name)}
+          {nameOf(row)}
         </label>
         <EffectBadge created={row.before === undefined} deleted={row.after === undefined} />
       </>
@@ -138,7 +109,7 @@ function Differences({ source, target, revision, differences, frozen, merge, war
   const others = differences.filter(obstacle);
   const explained = (row: Difference) => (
     <>
-      <p class="mono">{showKey(row.name)}</p>
+      <p class="mono">{nameOf(row)}</p>
       <Badge>{obstacle(row)}</Badge>
     </>
   );
@@ -148,7 +119,7 @@ function Differences({ source, target, revision, differences, frozen, merge, war
       {selected.length > 0 && <Button onClick={() => select([])}>Select none</Button>}
       <Button onClick={() => select(withoutDeletions)}>Select all but deletions</Button>
       <Button kind="primary" disabled={!selected.length || promote.busy} onClick={promote.run}>
-        Add {count(selected.length, "row")} to the draft
+        Add to draft
       </Button>
     </>
   );
@@ -179,8 +150,7 @@ function Differences({ source, target, revision, differences, frozen, merge, war
         </details>
       )}
       <p class="muted">
-        The key <a href={keyHref(target)}>{showKey(target)}</a> lists what is never promoted, as in{" "}
-        <code>{'{"not_promoted": ["database.host"]}'}</code>. Secret variables that both sides have are not compared.
+        <a href={keyHref(target)}>The target's own key</a> lists what is never promoted. Secret variables that both sides have are not compared.
       </p>
     </div>
   );

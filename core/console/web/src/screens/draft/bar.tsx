@@ -1,13 +1,14 @@
-// The bar below an application's table, which reviews the draft, and saves or proposes it.
-import { useLayoutEffect, useState } from "preact/hooks";
-import type { Environment, ProtectionRule } from "../../api";
-import { type Bytes, showKey } from "../../lib/bytes";
+// The bar at the bottom of every screen, which reviews the draft, and saves or proposes it.
+import { useLayoutEffect } from "preact/hooks";
+import { type Bytes, parseKey } from "../../lib/bytes";
 import { count } from "../../lib/format";
-import { discardDraft, draft } from "../../state/draft";
-import { editedKeys } from "../../state/edits";
+import { discardDraft, draft, isReviewing, runningEdits } from "../../state/draft";
 import { useAction } from "../../state/load";
-import { Button, Confirm, Dialog, EnvironmentBadge, ErrorNotice, Notice } from "../../ui";
+import { route } from "../../state/router";
+import { Button, Confirm, Dialog, EnvironmentBadge, ErrorNotice } from "../../ui";
 import { environmentPrefix, lastName, titleOf } from "../applications/environments";
+import { openEditor, shownApplication } from "../applications/focus";
+import { useNaming } from "../changes/key-title";
 import { covering } from "../keys/protection";
 import { type Group, isBlocked, planEdits } from "./plan";
 import { ProposeAll, ReviewFields } from "./review";
@@ -15,27 +16,7 @@ import { actionOf, draftEdits, forgetOutcomes, sendAll, useReview } from "./use-
 
 const PATIENCE_MS = 120_000;
 
-interface BarProps {
-  application: Bytes;
-  declared: Environment[];
-  rules: ProtectionRule[];
-  /** Ends the edit in the table. */
-  onLeave: () => void;
-}
-
-export const DraftBar = (props: BarProps) => (draft.value.length ? <Bar {...props} /> : null);
-
-export function DiscardDraft({ onDiscard }: { onDiscard?: () => void }) {
-  function discard() {
-    onDiscard?.();
-    discardDraft();
-  }
-  return (
-    <Confirm verb="Discard" object="the draft" done="The draft is discarded." onConfirm={discard}>
-      You lose {count(draft.value.length, "change")}. The stored values stay as they are.
-    </Confirm>
-  );
-}
+export const DraftBar = () => (draft.value.length ? <Bar /> : null);
 
 function deservesLook(group: Group): boolean {
   const decrypts = group.items.some(({ before, after }) => before?.secret && after && !after.secret);
@@ -44,23 +25,33 @@ function deservesLook(group: Group): boolean {
   return group.isProtected || isBlocked(group) || decrypts || empties || group.items.some(({ warnings }) => warnings.length);
 }
 
-function Bar({ application, declared, rules, onLeave }: BarProps) {
-  const [isReviewing, setReviewing] = useState(false);
+/** Whether the present screen shows the drafted value of a key. */
+function isOnScreen(key: Bytes): boolean {
+  const { screen, query } = route.value;
+  if (screen === "key") return !query.tab && key === parseKey(query.key ?? "");
+  return shownApplication.value !== undefined && key.startsWith(shownApplication.value);
+}
+
+function Bar() {
+  const { declared = [], rules = [] } = useNaming().data ?? {};
   const keys = draft.value.map(({ key }) => key);
   const prefixes = new Set(keys.flatMap((key) => environmentPrefix(key, declared) ?? []));
   const isProtected = keys.some((key) => covering(rules, key).length);
-  // The table does not show what the draft has for other applications.
-  const needsReview = isProtected || keys.some((key) => !key.startsWith(application));
-  const unfinished = editedKeys().filter((key) => key.startsWith(application));
+  const needsReview = isProtected || !keys.every(isOnScreen);
   function review() {
-    onLeave();
-    setReviewing(true);
+    openEditor();
+    isReviewing.value = true;
+  }
+  function discard() {
+    openEditor();
+    discardDraft();
   }
   const save = useAction(async () => {
-    onLeave();
+    await runningEdits;
+    openEditor();
     const edits = draftEdits();
     const groups = await planEdits(edits.entries, AbortSignal.timeout(PATIENCE_MS));
-    if (groups.some(deservesLook)) setReviewing(true);
+    if (groups.some(deservesLook)) review();
     else await sendAll(groups, edits);
   });
   useLayoutEffect(() => {
@@ -76,39 +67,35 @@ function Bar({ application, declared, rules, onLeave }: BarProps) {
   return (
     <section class="bottom-bar draft-bar" aria-label="Draft">
       <ErrorNotice error={save.error} />
-      <Unfinished keys={unfinished} />
       <div class="row bottom-bar-text" role="status">
         <strong>{count(keys.length, "unsaved change")}</strong>
         {[...prefixes].map((prefix) => (
           <EnvironmentBadge
             key={prefix}
-            name={prefix.startsWith(application) ? lastName(prefix) : titleOf(prefix)}
+            name={shownApplication.value !== undefined && isOnScreen(prefix) ? lastName(prefix) : titleOf(prefix)}
             isProtected={covering(rules, prefix).length > 0}
           />
         ))}
       </div>
       <div class="row">
-        <DiscardDraft onDiscard={onLeave} />
+        <Confirm verb="Discard" object="the draft" done="The draft is discarded." onConfirm={discard}>
+          You lose {count(keys.length, "change")}. The stored values stay as they are.
+        </Confirm>
         <Button kind={needsReview ? "primary" : undefined} disabled={save.busy} onClick={review}>
           {isProtected ? "Review and propose" : "Review"}
         </Button>
         {!needsReview && (
-          <Button kind="primary" disabled={unfinished.length > 0} waiting={save.busy} onClick={save.run}>
+          <Button kind="primary" waiting={save.busy} onClick={save.run}>
             Save
           </Button>
         )}
       </div>
-      {isReviewing && <ReviewDialog unfinished={unfinished} onClose={() => setReviewing(false)} />}
+      {isReviewing.value && <ReviewDialog />}
     </section>
   );
 }
 
-function Unfinished({ keys }: { keys: Bytes[] }) {
-  if (!keys.length) return null;
-  return <Notice tone="warn">Your edit of {keys.map(showKey).join(", ")} is not in the draft yet. Add it, or discard it.</Notice>;
-}
-
-function ReviewDialog({ unfinished, onClose }: { unfinished: Bytes[]; onClose: () => void }) {
+function ReviewDialog() {
   const review = useReview(draftEdits());
   return (
     <Dialog
@@ -118,9 +105,8 @@ function ReviewDialog({ unfinished, onClose }: { unfinished: Bytes[]; onClose: (
       disabled={!review.isReady}
       extra={<ProposeAll review={review} />}
       onSubmit={review.submit}
-      onClose={onClose}
+      onClose={() => (isReviewing.value = false)}
     >
-      <Unfinished keys={unfinished} />
       <ReviewFields review={review} />
     </Dialog>
   );

@@ -1,33 +1,35 @@
 // A flag or a setting in the review of a draft.
 import { call } from "../../api";
-import { toStored } from "../../api/keyring";
 import { showKey } from "../../lib/bytes";
 import { isSealed } from "../../lib/values";
+import { withValue } from "../../state/draft";
 import { useAction, useLoad } from "../../state/load";
 import { Badge, Button, ErrorNotice } from "../../ui";
 import { DifferenceCard } from "../changes/difference";
-import { merge, resolution } from "../key/conflict";
-import { type Item, sealEntry } from "./plan";
+import { merge, resolution } from "./merge";
+import { type Item, sealedValue } from "./plan";
 import type { Edits } from "./use-review";
 
 export function KeyCard({ item, edits }: { item: Item; edits: Edits }) {
-  const { entry, current, isAllowed, isOutdated } = item;
-  const { key, value, base, baseRevision } = entry;
+  const { entry, current, stored, problem, isAllowed, isOutdated } = item;
+  const { key, baseRevision } = entry;
+  const base = isOutdated ? entry.base : current?.value;
   // Such a value holds the target's own parts as they were at the comparison.
   const isPromoted = !!entry.conditions;
   const check = async (signal: AbortSignal) =>
-    isAllowed && value !== undefined ? call("schemas/check", { key, value }, { signal }) : undefined;
-  const verdict = useLoad(check, [value, isAllowed], { live: false });
+    isAllowed && !problem && stored !== undefined ? call("schemas/check", { key, value: stored }, { signal }) : undefined;
+  const verdict = useLoad(check, [stored, isAllowed, problem], { live: false });
   const actions = (
     <>
-      {isOutdated && (isPromoted ? <small>Leave it out, and compare again.</small> : <Resolve item={item} edits={edits} />)}
+      <ErrorNotice error={problem} />
+      {isOutdated && !problem && (isPromoted ? <small>Leave it out, and promote it again.</small> : <Resolve item={item} edits={edits} />)}
       {!isAllowed && <Badge tone="bad">You may not change this key</Badge>}
       <Button small kind="quiet" icon="close" label={`Leave out ${showKey(key)}`} onClick={() => edits.remove([entry])} />
     </>
   );
   return (
     <DifferenceCard
-      difference={{ key, base, base_revision: baseRevision, proposed: value, conflict: isOutdated, current: current?.value }}
+      difference={{ key, base, base_revision: baseRevision, proposed: stored, conflict: isOutdated, current: current?.value }}
       violations={verdict.data?.violations?.violations}
       warnings={item.warnings}
       actions={actions}
@@ -42,15 +44,15 @@ function Resolve({ item: { entry, current }, edits }: { item: Item; edits: Edits
   const attempt = async (signal: AbortSignal) => ({ merged: await merge(key, [base, value, current?.value], signal) });
   const { data, error } = useLoad(attempt, [entry, baseRevision], { live: false });
   const resolve = useAction(async () => {
-    const next = data?.merged ? await toStored(key, data.merged.value, isSealed(value)) : value;
-    edits.replace(await sealEntry({ ...entry, value: next, base: current?.value, baseRevision }));
+    const rebased = { ...withValue(entry, data?.merged?.value ?? value), base: current?.value, baseRevision };
+    edits.replace({ ...rebased, value: await sealedValue({ ...rebased, secret: entry.secret || isSealed(value) }), secret: undefined });
   });
   if (!data) return <ErrorNotice error={error} />;
   const { outcome, label } = resolution(data.merged);
   return (
     <>
       <ErrorNotice error={resolve.error} />
-      <small>{outcome}</small>
+      <small>{current ? outcome : "It was deleted or has expired. Your version would create it again, without a TTL."}</small>
       <Button small onClick={resolve.run}>
         {label}
       </Button>

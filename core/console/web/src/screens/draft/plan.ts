@@ -1,11 +1,12 @@
 // Works out what edits would do, without writing: one group for each environment, with its conflicts and warnings.
 import { call, type Environment, type Init, isOutage, type KeyValue, type VariableWrite } from "../../api";
 import { checkAll, type Warning } from "../../api/check";
+import { askAll, mayBeFlag, sentText } from "../../api/flags";
 import { toStored } from "../../api/keyring";
 import { isMasked } from "../../api/secrets";
 import { inspectVariables, type Variable } from "../../api/variables";
-import { type Bytes, EMPTY } from "../../lib/bytes";
-import { isSealed } from "../../lib/values";
+import { type Bytes, EMPTY, showKey } from "../../lib/bytes";
+import { isSealed, visible } from "../../lib/values";
 import type { DraftEntry } from "../../state/draft";
 import { mayRead, mayWrite } from "../../state/session";
 import { environmentOf, environmentPrefix, listDeclared, prefixOf, rankOf } from "../applications/environments";
@@ -25,6 +26,8 @@ export interface Item {
   isAllowed: boolean;
   isOutdated: boolean;
   isUnchanged: boolean;
+  /** Why the edit cannot be saved. */
+  problem?: string;
   warnings: Warning[];
   /** Set for a variable that is typed or deleted. */
   write?: Init<VariableWrite>;
@@ -43,14 +46,13 @@ export interface Group {
   refusal?: unknown;
 }
 
-export const needsDecision = ({ isAllowed, isOutdated }: Item): boolean => !isAllowed || isOutdated;
+export const needsDecision = ({ isAllowed, isOutdated, problem }: Item): boolean => !isAllowed || isOutdated || !!problem;
 export const isBlocked = ({ refusal, items }: Group): boolean => !!refusal || items.some(needsDecision);
 export const changesOf = ({ items }: Group): Item[] => items.filter(({ isUnchanged }) => !isUnchanged);
 
-/** A copied or rebased entry has not passed the editor, and its key may have become a secret. */
-export async function sealEntry(entry: DraftEntry): Promise<DraftEntry> {
-  const { key, value, base } = entry;
-  return value === undefined ? entry : { ...entry, value: await toStored(key, value, isSealed(base)) };
+/** Returns a flag's or a setting's value as the store may see it. Its key may have become a secret since the edit. */
+export async function sealedValue({ key, value, base, secret }: DraftEntry): Promise<Bytes | undefined> {
+  return value === undefined ? value : toStored(key, value, !!secret || isSealed(base));
 }
 
 /** Reads the keys that the user may read. Flags and settings come whole, because they may have to be merged. */
@@ -68,7 +70,7 @@ export async function readCurrent(all: Bytes[], declared: Environment[], signal:
 }
 
 async function addWarnings(group: Group, signal: AbortSignal): Promise<void> {
-  const items = changesOf(group).filter(({ isAllowed }) => isAllowed);
+  const items = changesOf(group).filter(({ isAllowed, problem }) => isAllowed && !problem);
   const writes = items.map(({ entry, stored }) => ({ key: entry.key, value: stored, expires: !group.isProtected }));
   // A failed check must not keep anybody from turning a flag off.
   const cause = "this change could not be checked for mistakes";
@@ -79,9 +81,21 @@ async function addWarnings(group: Group, signal: AbortSignal): Promise<void> {
   }
 }
 
+/** As in cfgctl, a mistake that another client has written must not stand in the way of turning a flag off. */
+async function problemOfFlag({ key, edit, base, value }: DraftEntry, signal: AbortSignal): Promise<string | undefined> {
+  if (!edit || value === undefined || !mayBeFlag(key, [undefined, value])) return;
+  const questions = [base ?? value, value].map((version) => ({ name: showKey(key), definition: sentText(version) }));
+  const [before, after] = await askAll(questions, signal);
+  const isOldMistake = after?.enabled === false && after.problem === before?.problem && base !== undefined;
+  if ((before?.is_flag || after?.is_flag) && after?.problem && !isOldMistake) return `This flag is invalid: ${visible(after.problem)}`;
+}
+
 async function complete(group: Group, entries: DraftEntry[], signal: AbortSignal): Promise<void> {
   try {
-    for (const item of group.items.filter(({ isVariable }) => !isVariable)) item.stored = (await sealEntry(item.entry)).value;
+    for (const item of group.items.filter(({ isVariable }) => !isVariable)) {
+      item.stored = await sealedValue(item.entry);
+      item.problem ??= await problemOfFlag(item.entry, signal);
+    }
     await tryVariables(group, entries, signal);
     await addWarnings(group, signal);
   } catch (error) {
@@ -109,15 +123,18 @@ export async function planEdits(entries: DraftEntry[], signal: AbortSignal): Pro
     groups.set(prefix, group);
     group.isProtected ||= covering(rules, key).length > 0;
     const current = stored.get(key);
+    const isUnchanged = !typed && !entry.problem && value === current?.value;
     group.items.push({
       entry,
       current,
-      stored: value,
+      stored: entry.secret ? EMPTY : value,
+      problem: entry.problem,
       isVariable: !!typed || !!environmentOf(key, declared),
       // A variable can be replaced without being read.
       isAllowed: mayWrite(key) && (mayRead(key) || !!typed),
-      isOutdated: mayRead(key) && baseRevision !== (current?.mod_revision ?? 0n),
-      isUnchanged: !typed && value === current?.value,
+      // A write whose response was lost is no conflict.
+      isOutdated: mayRead(key) && !isUnchanged && baseRevision !== (current?.mod_revision ?? 0n),
+      isUnchanged,
       warnings: [],
     });
   }

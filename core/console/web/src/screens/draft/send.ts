@@ -1,7 +1,7 @@
 // Writes the edits of one environment in one revision, or proposes them together.
 import { type Base, call, isOutage } from "../../api";
 import { type Bytes, showKey } from "../../lib/bytes";
-import { isDeletion, propose } from "../../state/draft";
+import { isDeletion } from "../../state/draft";
 import { mayRead } from "../../state/session";
 import { checkedComment } from "../../ui";
 import { titleOf, variableName } from "../applications/environments";
@@ -31,8 +31,13 @@ function titleFor(group: Group): string {
   return `${verb} ${new Intl.ListFormat("en-GB").format(names)}${group.prefix && ` in ${titleOf(group.prefix)}`}`;
 }
 
+/** A key that has its drafted value already must only keep it. */
+const baseRevisionOf = ({ entry, current, isUnchanged }: Item): bigint => (isUnchanged ? (current?.mod_revision ?? 0n) : entry.baseRevision);
+
+/** A typed variable carries its own base. */
 function basesOf(items: Item[]): Base[] {
-  const all = items.flatMap(({ entry }) => [{ key: entry.key, mod_revision: entry.baseRevision }, ...(entry.conditions ?? [])]);
+  const own = items.filter(({ write }) => !write).map((item) => ({ key: item.entry.key, mod_revision: baseRevisionOf(item) }));
+  const all = [...own, ...items.flatMap(({ entry }) => entry.conditions ?? [])];
   return [...new Map(all.map((base) => [`${base.mod_revision} ${base.key}`, base])).values()];
 }
 
@@ -40,7 +45,7 @@ async function writeWithVariables(group: Group, proposal: string, comment: strin
   const variables = group.items.flatMap(({ write, entry }) =>
     write ? { ...write, base_revision: mayRead(entry.key) ? entry.baseRevision : undefined } : [],
   );
-  const request = { ...variablesRequest(group), variables, bases: basesOf(group.items.filter(({ write }) => !write)), proposal };
+  const request = { ...variablesRequest(group), variables, bases: basesOf(group.items), proposal };
   const { header, change_set, has_other_keys } = await call("environments/write", request, { comment, masked: true });
   // During an upgrade, the dry run and the write can reach different members.
   if (request.other_keys?.length && !has_other_keys) {
@@ -59,12 +64,23 @@ async function writeKeys(group: Group, comment: string): Promise<Partial<Outcome
   return { revision: header?.revision };
 }
 
+async function proposeKeys(group: Group, description: string): Promise<Partial<Outcome>> {
+  const writes = changesOf(group).map(({ entry: { key }, stored }) => ({ key, value: stored }));
+  const puts = writes.filter(({ value }) => value !== undefined);
+  const { change_set } = await call("changesets/propose", {
+    description,
+    apply: puts.length ? { entries: puts } : undefined,
+    deletions: writes.filter(({ value }) => value === undefined),
+    bases: basesOf(group.items),
+  });
+  return { proposal: change_set?.id };
+}
+
 async function write(group: Group, proposes: boolean, reason: string): Promise<Partial<Outcome>> {
   const description = proposes ? reason || titleFor(group) : "";
   const comment = proposes ? "" : checkedComment(reason);
   if (group.items.some(({ write }) => write)) return writeWithVariables(group, description, comment);
-  if (!proposes) return writeKeys(group, comment);
-  return { proposal: await propose(group.items.map(({ entry, stored }) => ({ ...entry, value: stored })), description) };
+  return proposes ? proposeKeys(group, description) : writeKeys(group, comment);
 }
 
 export async function send(group: Group, proposes: boolean, reason: string): Promise<Outcome> {

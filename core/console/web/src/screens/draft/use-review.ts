@@ -36,6 +36,9 @@ export const draftEdits = (): Edits => ({
 /** What the last save has done, until the user goes elsewhere. */
 export const outcomes = signal<Outcome[]>([]);
 
+/** Counts this tab's writes. An editor reads its key again after each, so that the next edit has that write as its base. */
+export const saves = signal(0);
+
 export function forgetOutcomes(): void {
   outcomes.value = [];
 }
@@ -65,6 +68,7 @@ export async function sendAll(groups: Group[], edits: Edits, proposesAll = false
   } finally {
     if (finished.length) edits.remove(finished);
     if (done.length) {
+      saves.value++;
       outcomes.value = [...earlier, ...done];
       unfinished = new Set(edits.entries.filter((entry) => !finished.includes(entry)).map(({ key }) => key));
     }

@@ -1,7 +1,7 @@
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
-import { type Answer, ask, MAX_SENT_LENGTH } from "../../api/flags";
-import { toText } from "../../lib/bytes";
+import { type Answer, ask } from "../../api/flags";
 import { compact, pretty, visible } from "../../lib/values";
+import { whileEditing } from "../../state/draft";
 import { useLoad } from "../../state/load";
 import { mayWrite } from "../../state/session";
 import { Badge, Button, ErrorNotice, Field, Loading, Switch } from "../../ui";
@@ -12,59 +12,46 @@ import { Audience, type Fields, fieldsOf, formOf, Warnings } from "./fields";
 import { KillDialog } from "./kill-dialog";
 import { useKillSwitch } from "./kill-switch";
 import { Trial } from "./trial";
+import "./flags.css";
 
 /** What the user has entered in the form, and the definition to which that applies. */
-type Input = { definition?: string; enabled?: boolean; fields?: Fields; description?: string };
+type Input = { definition: string; enabled?: boolean; fields?: Fields; description?: string };
 
-/** The key's edit is the only thing that is saved. The form rewrites its text, and follows it otherwise. */
+/** What the form has made of an input. Without `text`, the server has not answered yet. */
+type Entered = { input: Input; text?: string; warnings?: string[] };
+
+/** The form rewrites the text in the draft, and follows it otherwise. */
 export function FlagEditor({ name, onHide, ...source }: EditFormProps & { name: string }) {
+  const { key } = source.subject;
   const editing = useEdit(source);
-  const { text, format, baseRevision, key } = editing.edit;
+  const { text, format } = editing.edit;
   const definition = format === "compact" ? compact(text) : text;
-  const before = source.start && toText(source.start)?.slice(0, MAX_SENT_LENGTH);
-  const review = async (signal: AbortSignal) => ({ ...(await ask({ name, definition }, signal)), text });
-  const check = useLoad(review, [text, format], { live: false });
+  const check = useLoad((signal) => ask({ name, definition }, signal), [definition], { live: false });
   // The last answer stays until the next one, so that the form does not jump at each key.
-  const last = useRef<Answer & { text?: string }>({});
+  const last = useRef<Answer>({});
   last.current = check.data ?? last.current;
   const shown = last.current;
 
-  // The input ends when something else changes the edit, such as the JSON editor or a save.
-  const [typed, setTyped] = useState<{ input: Input; text?: string; baseRevision: bigint }>();
-  const input = typed?.text === text && typed.baseRevision === baseRevision ? typed.input : undefined;
-  const enter = (part: Input) =>
-    setTyped({
-      input: { definition: shown.definition, ...input, ...part },
-      text: input ? text : shown.text,
-      baseRevision,
-    });
-  const apply = async (signal: AbortSignal) => {
-    const { fields, description, ...rest } = input ?? {};
-    if (rest.definition && description !== undefined) rest.definition = withDescription(rest.definition, description.trim());
-    return input && ask({ name, ...rest, form: fields && formOf(fields) }, signal);
-  };
-  const applied = useLoad(apply, [input], { live: false });
-  const result = applied.data?.definition;
-  useLayoutEffect(() => {
-    if (!input) return setTyped(undefined);
-    if (!result) return;
-    const next = format === "compact" ? pretty(result) : result;
-    editing.change({ text: next });
-    setTyped({ input, text: next, baseRevision });
-  }, [input, result]);
+  // The input ends when something else changes the text, such as the JSON editor or a discarded draft.
+  const [entered, setEntered] = useState<Entered>();
+  const { input, warnings } = entered && (entered.text === undefined || (entered.text === text && editing.drafted)) ? entered : ({} as Partial<Entered>);
+  const newest = useRef<Input | undefined>(undefined);
+  async function apply(next: Input) {
+    newest.current = next;
+    setEntered({ input: next, warnings });
+    const { fields, description, ...rest } = next;
+    if (description !== undefined) rest.definition = withDescription(rest.definition, description.trim());
+    const answer = await ask({ name, ...rest, form: fields && formOf(fields) }).catch((error): Answer => ({ problem: error.message }));
+    if (newest.current !== next) return;
 
-  function discard() {
-    setTyped(undefined);
-    editing.discard();
+    let result = text;
+    if (answer.definition) result = format === "compact" ? pretty(answer.definition) : answer.definition;
+    editing.change({ text: result }, answer.definition ? undefined : `Not applied: ${visible(answer.problem ?? "")}`);
+    setEntered({ input: next, text: result, warnings: answer.warnings });
   }
-  const unapplied = !!input && !result;
-  // As in cfgctl, a mistake that another client has written must not stand in the way of turning the flag off.
-  const onlyTurnsOff = input?.enabled === false && !input.fields && before && input.definition === before;
-  const refused = unapplied || !check.data || (!!check.data.problem && !onlyTurnsOff);
-  const problem = text && shown.problem && `This flag is invalid: ${visible(shown.problem)}`;
-  const refusal = unapplied && applied.data?.problem && `Not applied: ${visible(applied.data.problem)}`;
-  const error = applied.error || refusal || editing.error || check.error || problem;
-  const overrides = { discard, error, unsaved: editing.unsaved || unapplied };
+  const enter = (part: Partial<Input>) => whileEditing(apply({ definition, ...input, ...part }));
+
+  const error = editing.drafted?.problem || check.error || (text && shown.problem && `This flag is invalid: ${visible(shown.problem)}`);
   const fields = input?.fields ?? fieldsOf(shown.form);
 
   // Only the JSON editor can repair a value. It must not turn into the form as soon as the typed text is valid.
@@ -76,21 +63,21 @@ export function FlagEditor({ name, onHide, ...source }: EditFormProps & { name: 
       {asJson ? "Show the form" : "Show JSON"}
     </Button>
   );
-  const mayKill = useKillSwitch(key) && !overrides.unsaved && shown.enabled;
+  const mayKill = useKillSwitch(key) && !editing.drafted && shown.enabled;
   const [isKilling, setKilling] = useState(false);
   const render = () =>
     !shown.definition ? (
       <Loading />
     ) : (
-      <fieldset class="stack document-form" disabled={!mayWrite(key) || editing.finish.busy}>
+      <fieldset class="stack document-form" disabled={!mayWrite(key)}>
         <div>
           <Switch aria-label="Turned on" checked={input?.enabled ?? !!shown.enabled} onChange={(enabled) => enter({ enabled })} />
         </div>
-        <Field label="What it does">
+        <Field label="Description">
           <textarea
             rows={2}
             spellcheck={false}
-            placeholder="A description for your colleagues"
+            placeholder="What it does"
             value={input?.description ?? descriptionOf(shown.definition)}
             onInput={(event) => enter({ description: event.currentTarget.value })}
           />
@@ -107,8 +94,8 @@ export function FlagEditor({ name, onHide, ...source }: EditFormProps & { name: 
     <div class="flag">
       <p role="status">
         {shown.definition && <Badge tone={shown.enabled ? "good" : "neutral"}>{shown.enabled ? "On" : "Off"}</Badge>}{" "}
-        {shown.audience && <strong>{visible(shown.enabled ? shown.audience : `but prepared ${shown.audience}`)}</strong>}
-        {overrides.unsaved && <small> · Not in effect until you save it.</small>}
+        {shown.audience && <strong>{visible(shown.enabled ? shown.audience : `When on: ${shown.audience}`)}</strong>}
+        {editing.drafted && <small> · Not in effect until you save it.</small>}
       </p>
       <div class="stack">
         {mayKill && (
@@ -121,16 +108,9 @@ export function FlagEditor({ name, onHide, ...source }: EditFormProps & { name: 
         )}
         {isKilling && <KillDialog flagKey={key} name={name} onClose={() => setKilling(false)} />}
         <div class="stack flag-warnings">
-          <Warnings warnings={applied.data?.warnings} />
+          <Warnings warnings={warnings} />
         </div>
-        <EditView
-          subject={source.subject}
-          onHide={onHide}
-          editing={{ ...editing, ...overrides }}
-          refused={refused}
-          form={asJson ? undefined : { title: "Settings", render }}
-          viewSwitch={viewSwitch}
-        />
+        <EditView subject={source.subject} onHide={onHide} editing={editing} error={error} form={asJson ? undefined : render} viewSwitch={viewSwitch} />
       </div>
       <Trial name={name} definition={definition} />
     </div>

@@ -1,15 +1,13 @@
-import { useState } from "preact/hooks";
+import { useRef, useState } from "preact/hooks";
 import { call, type KeyValue } from "../../api";
 import { type Answer, ask, sentText } from "../../api/flags";
-import { toStored } from "../../api/keyring";
 import { hasMasked } from "../../api/secrets";
-import { type Bytes, showKey, toBytes } from "../../lib/bytes";
+import { type Bytes, EMPTY, showKey, toBytes } from "../../lib/bytes";
 import { isSealed, visible } from "../../lib/values";
-import { addToDraft, type DraftEntry, removeFromDraft } from "../../state/draft";
+import { addToDraft, type DraftEntry, removeFromDraft, whileEditing, withValue } from "../../state/draft";
 import { useAction, useLoad } from "../../state/load";
 import { mayWrite } from "../../state/session";
 import { Badge, Button, ErrorNotice, Switch } from "../../ui";
-import { loadRules } from "../key/subject";
 import { KillDialog } from "./kill-dialog";
 import { mayKill, useKillSwitch } from "./kill-switch";
 
@@ -26,40 +24,49 @@ async function wholeValue({ key, value }: KeyValue): Promise<Bytes> {
   return stored.value;
 }
 
+interface SwitchProps {
+  name: string;
+  flagKey: Bytes;
+  /** Undefined if only the draft has the flag. */
+  flag?: StoredFlag;
+  drafted?: DraftEntry;
+}
+
 /** Turns a flag on or off in the draft. Only a kill switch acts at once. */
-export function FlagSwitch({ name, flag, drafted }: { name: string; flag: StoredFlag; drafted?: DraftEntry }) {
-  const { stored } = flag;
-  const { key } = stored;
+export function FlagSwitch({ name, flagKey: key, flag, drafted }: SwitchProps) {
   const describe = async (signal: AbortSignal) => drafted?.value && ask({ name, definition: sentText(drafted.value) }, signal);
-  const shown = useLoad(describe, [drafted], { live: false }).data || flag;
+  // The last answer stays until the next one, so that the switch keeps its focus.
+  const last = useRef<Answer | undefined>(undefined);
+  const described = useLoad(describe, [drafted?.value], { live: false }).data;
+  last.current = drafted ? described || last.current : flag;
+  const shown = last.current ?? {};
   const { definition, enabled, problem } = shown;
   const [isAsking, setAsking] = useState(false);
   const killSwitch = useKillSwitch(key);
-  const isLive = enabled && flag.enabled;
+  const isLive = enabled && flag?.enabled;
 
-  const toggle = useAction(async (offersKill: boolean) => {
+  async function turn(offersKill: boolean) {
     // Whoever was offered the kill switch gets the server's reason if it has gone since.
     const kills = !!(offersKill && isLive && (killSwitch || (await mayKill(key))));
     setAsking(kills);
     if (kills) return;
-    const base = drafted ? drafted.base : await wholeValue(stored);
-    const [next, { secret }] = await Promise.all([
-      ask({ name, definition: sentText(drafted?.value ?? base ?? stored.value), enabled: !enabled }),
-      loadRules(key, AbortSignal.timeout(30_000)),
-    ]);
-    if (next.definition && toBytes(next.definition) === base) return removeFromDraft(key);
+
+    const entry = drafted ?? { key, base: flag && (await wholeValue(flag.stored)), baseRevision: flag?.stored.mod_revision ?? 0n };
+    const next = await ask({ name, definition: sentText(entry.value ?? entry.base ?? EMPTY), enabled: !enabled });
+    if (next.definition && toBytes(next.definition) === entry.base) return removeFromDraft(key);
     // As in cfgctl, a mistake must not stand in the way of turning the flag off.
     if (!next.definition || (next.enabled && next.problem)) throw new Error("Fix this flag before you turn it on.");
-    const value = await toStored(key, toBytes(next.definition), secret);
-    addToDraft({ key, base, baseRevision: stored.mod_revision, ...drafted, value });
-  });
+    addToDraft(withValue(entry, toBytes(next.definition)));
+  }
+  const toggle = useAction((offersKill: boolean) => whileEditing(turn(offersKill)));
 
-  if (isSealed(drafted?.value ?? stored.value)) return <Badge tone="info">Encrypted</Badge>;
+  if (drafted?.secret || isSealed(drafted?.value ?? flag?.stored.value)) return <Badge tone="info">Encrypted</Badge>;
+  if (!last.current) return <span class="muted">Loading…</span>;
   const isAllowed = mayWrite(key) || (isLive && killSwitch);
   const toDraft = isLive && mayWrite(key) && <Button onClick={() => toggle.run(false)}>Add to draft</Button>;
   return (
     <>
-      {definition ? (
+      {definition && !drafted?.problem ? (
         <Switch
           checked={!!enabled}
           aria-label={showKey(key)}
@@ -71,7 +78,7 @@ export function FlagSwitch({ name, flag, drafted }: { name: string; flag: Stored
         <Badge tone="bad">Invalid</Badge>
       )}{" "}
       {[audienceOf(shown), visible(problem ?? "")].filter(Boolean).join("; ")}
-      {!flag.enabled && killSwitch?.isInRelease && (
+      {!flag?.enabled && killSwitch?.isInRelease && (
         <p class="flag-canary">
           <Button small kind="danger" label={`Turn off in the canary: ${showKey(key)}`} onClick={() => setAsking(true)}>
             Turn off in the canary

@@ -4,17 +4,18 @@ import { readChanges } from "../../api/history";
 import type { Bytes } from "../../lib/bytes";
 import { authorName } from "../../lib/format";
 import { showComment } from "../../lib/words";
-import { useLoad } from "../../state/load";
+import { addToDraft, draftReason, isReviewing } from "../../state/draft";
+import { useAction, useLoad } from "../../state/load";
 import { href, keyHref, parseInteger, route, setQuery } from "../../state/router";
 import { mayWrite } from "../../state/session";
-import { Button, Card, Empty, FlagWords, Loaded, Notice, Select, Time, Value } from "../../ui";
+import { Button, Card, Empty, ErrorNotice, FlagWords, Loaded, Notice, Select, Time, Value } from "../../ui";
 import { showWithZone } from "../../ui/time";
 import { TemporaryValues } from "../changes/scheduled";
+import { asTyped } from "../draft/typed";
 import { Revisions } from "../keys/revisions";
 import { versionsOf } from "../keys/rollback-plan";
-import { ChangeDialog } from "./change-dialog";
 import { FieldChanges } from "./form/changes";
-import type { Subject } from "./subject";
+import { entryFor, type Subject } from "./subject";
 
 const PAGE_CHANGES = 100n;
 
@@ -22,7 +23,11 @@ export function History({ subject }: { subject: Subject }) {
   const { key } = subject;
   const { query } = route.value;
   const [limit, setLimit] = useState(PAGE_CHANGES);
-  const [restoring, setRestoring] = useState<Change>();
+  const restore = useAction(async ({ value, time_unix_ms }: Change) => {
+    addToDraft(...(await asTyped([{ ...entryFor(subject), value }])));
+    draftReason.value ||= `Return to the value of ${showWithZone(time_unix_ms)}`;
+    isReviewing.value = true;
+  });
   const request = { key, descending: true, keys_only: true, limit: limit + 1n };
   const load = useLoad((signal) => readChanges(request, signal), [limit], { live: (changed) => changed === key });
   const address = (revision: bigint) => keyHref(key, { tab: "history", revision, layers: query.layers });
@@ -48,14 +53,14 @@ export function History({ subject }: { subject: Subject }) {
         <Card flush title="Versions" actions={older}>
           <Revisions changes={changes} current={revision} href={address} />
         </Card>
-        <Comparison subject={subject} revision={revision} changes={changes} onRestore={setRestoring} />
+        <Comparison subject={subject} revision={revision} changes={changes} onRestore={restore.run} />
       </div>
     );
   }
   return (
     <>
+      <ErrorNotice error={restore.error} />
       <Loaded load={load}>{content}</Loaded>
-      {restoring && <ChangeDialog subject={subject} restore={restoring} onClose={() => setRestoring(undefined)} />}
     </>
   );
 }

@@ -1,6 +1,6 @@
-import { useState } from "preact/hooks";
 import { type Bytes, parseKey } from "../../lib/bytes";
 import { isSealed } from "../../lib/values";
+import { addToDraft } from "../../state/draft";
 import { useLoad } from "../../state/load";
 import { href, keyHref, route } from "../../state/router";
 import { mayRead, mayWrite } from "../../state/session";
@@ -10,14 +10,13 @@ import { ArrivalOfKeys } from "../arrival";
 import { Breadcrumbs } from "../keys/path";
 import { ProtectionBadges } from "../keys/protection";
 import { Blame } from "./blame";
-import { ChangeDialog } from "./change-dialog";
 import { titleOf } from "./form/fields";
 import { Shape } from "./form/shape";
 import { FrozenNotice } from "./frozen";
 import { History } from "./history";
 import { LastChange } from "./last-change";
 import { KeyLayers } from "./layers";
-import { type Subject, useSubject } from "./subject";
+import { entryFor, type Subject, useSubject } from "./subject";
 import { ValueTab } from "./value";
 import "./key.css";
 
@@ -68,16 +67,16 @@ function ReadableKey({ name }: { name: Bytes }) {
       </Empty>
     </Card>
   );
-  const [deleting, setDeleting] = useState(false);
   const chosen = TABS.find((each) => each.name === tab) ?? TABS[0];
   const tabs = TABS.filter((each) => layers || each.name !== "layers").map((each) => ({
     label: each.label,
     href: keyHref(name, { tab: each.name, layers }),
     current: each === chosen,
   }));
-  const actions = load.data?.stored && mayWrite(name) && !variable && (
-    <Button small kind="danger" disabled={!!load.data.frozenBy} onClick={() => setDeleting(true)}>
-      Delete…
+  const subject = load.data;
+  const actions = subject?.stored && mayWrite(name) && !variable && (
+    <Button small kind="danger" disabled={!!subject.frozenBy} onClick={() => addToDraft(entryFor(subject))}>
+      Delete
     </Button>
   );
   return (
@@ -98,12 +97,11 @@ function ReadableKey({ name }: { name: Bytes }) {
       <Loaded load={declared || error ? load : {}}>
         {(subject) => (!chosen.name && variable) || <chosen.View subject={subject} />}
       </Loaded>
-      {deleting && load.data && <ChangeDialog subject={load.data} onClose={() => setDeleting(false)} />}
     </>
   );
 }
 
-export function Facts({ subject: { key, stored, rules, schemas } }: { subject: Subject }) {
+function Facts({ subject: { key, stored, rules, schemas } }: { subject: Subject }) {
   return (
     <>
       {stored ? (

@@ -1,11 +1,6 @@
 import { useLayoutEffect, useMemo, useState } from "preact/hooks";
-import { locateFlag, mayBeFlag } from "../../api/flags";
-import { toBytes } from "../../lib/bytes";
-import { useLoad } from "../../state/load";
-import { href } from "../../state/router";
 import { mayWrite } from "../../state/session";
-import { Empty, Loading } from "../../ui";
-import { type EditFormProps, EditView, focusOn } from "./edit-form";
+import { type EditFormProps, EditView } from "./edit-form";
 import { DocumentForm } from "./form";
 import { isGroup, readFields } from "./form/fields";
 import { FirstValue } from "./form/first-value";
@@ -29,16 +24,13 @@ export function KeyEditor(props: EditFormProps) {
   // The editor must not turn into a form at the moment when the text that is being typed becomes valid.
   const [view, setView] = useState(preferredView.peek());
   const [hasFields, setHasFields] = useState(isGroup(root?.json));
-  const isFirst = json && props.start === undefined && shape.blank() === undefined && !hasFields;
+  const isFirst = json && !props.subject.stored && shape.blank() === undefined && !hasFields;
   const hasForm = !!root || isFirst;
   useLayoutEffect(() => {
     if (!edit.text && hasFields) setHasFields(false);
     else if (!hasForm) setView("json");
   }, [hasForm, hasFields]);
   const shown = hasForm ? view : "json";
-  // A flag has its own editor, which checks it. A text that is being typed is examined when the view changes.
-  const locate = (signal: AbortSignal) => locateFlag(key, [undefined, toBytes(edit.text)], signal);
-  const { data: flag, error } = useLoad(locate, [key, shown], { live: false });
   function choose(view: View) {
     setHasFields(isGroup(root?.json));
     preferredView.value = view;
@@ -46,41 +38,19 @@ export function KeyEditor(props: EditFormProps) {
   }
 
   function render(problems: FieldProblem[]) {
-    if (isFirst) {
-      const busy = editing.finish.busy;
-      return <FirstValue text={edit.text} problems={problems} busy={busy} onChange={(text) => editing.change({ text })} />;
-    }
-    if (flag === undefined && !error && mayBeFlag(key, [undefined, undefined])) return <Loading />;
-    if (flag) {
-      const link = (
-        <a class="button primary" href={href("flags", flag)}>
-          Open the flag editor
-        </a>
-      );
-      return (
-        <Empty icon="flag" title="This key is a feature flag" actions={link}>
-          The flag editor turns it on and off, shows who gets it, and checks its rules.
-        </Empty>
-      );
-    }
-    // During a conflict, the stored value also differs in fields that the user has not edited.
-    const state = { edit, original: editing.conflict ? undefined : original, problems, busy: editing.finish.busy };
-    const events = {
-      onChange: editing.change,
-      onJson: () => setView("json"),
-      onDone: () => focusOn(".save-bar :is(input, [type=submit])"),
-    };
-    return root && <DocumentForm root={root} writable={mayWrite(key)} {...state} {...events} />;
+    if (isFirst) return <FirstValue text={edit.text} problems={problems} onChange={(text) => editing.change({ text })} />;
+    const events = { onChange: editing.change, onJson: () => setView("json"), onDone: props.onDone };
+    return root && <DocumentForm root={root} writable={mayWrite(key)} edit={edit} original={original} problems={problems} {...events} />;
   }
   return (
     <>
       <EditView
         {...props}
         editing={editing}
-        form={shown === "form" ? { title: isFirst ? "New setting" : "Settings", render } : undefined}
+        form={shown === "form" ? render : undefined}
         viewSwitch={json && <ViewSwitch view={shown} hasForm={hasForm} onChange={choose} />}
       />
-      {original?.json && json && !flag && <InferSchema subject={props.subject} />}
+      {original?.json && json && <InferSchema subject={props.subject} />}
     </>
   );
 }

@@ -1,8 +1,8 @@
 import { findNodeAtLocation, type Node, type ParseError, parseTree, printParseErrorCode } from "jsonc-parser";
 import { call } from "../../api";
-import { toStored } from "../../api/keyring";
+import type { Bytes } from "../../lib/bytes";
 import { count } from "../../lib/format";
-import type { Edit } from "../../state/edits";
+import type { Edit } from "../../state/draft";
 import type { Problem } from "../../ui";
 import { capitalised } from "./form/fields";
 import { namesIn } from "./form/json";
@@ -69,13 +69,12 @@ export function typingProblems(edit: Edit): FieldProblem[] {
   });
 }
 
-/** Checks the syntax here, and lets the store check the schemas. */
-export async function findProblems(edit: Edit, askStore: boolean, signal: AbortSignal): Promise<FieldProblem[]> {
+/** Checks the syntax here, and lets the store check the schemas of what is no secret. */
+export async function findProblems(key: Bytes, edit: Edit, askStore: boolean, signal: AbortSignal): Promise<FieldProblem[]> {
   const plain = bytesOf(edit);
   if (plain === undefined) return [syntaxProblem(edit)];
   if (!askStore) return [];
-  const value = await toStored(edit.key, plain, edit.secret);
-  const found = (await call("schemas/check", { key: edit.key, value }, { signal })).violations;
+  const found = (await call("schemas/check", { key, value: plain }, { signal })).violations;
   if (!found?.count) return [];
   const root = parseTree(edit.text);
   const problems = found.violations.map(({ path, message }) =>

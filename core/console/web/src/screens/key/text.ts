@@ -2,7 +2,7 @@
 import { type Bytes, toBytes } from "../../lib/bytes";
 import { usualEnd } from "../../lib/line-ends";
 import { compact, hexLines, isJson, plainText, pretty } from "../../lib/values";
-import type { Edit, Format } from "../../state/edits";
+import type { Edit, Format } from "../../state/draft";
 
 type Text = Pick<Edit, "text" | "format">;
 

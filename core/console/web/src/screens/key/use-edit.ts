@@ -1,109 +1,64 @@
-import { useLayoutEffect, useMemo, useRef } from "preact/hooks";
-import { toStored } from "../../api/keyring";
-import type { Bytes } from "../../lib/bytes";
-import { addToDraft, draft, removeFromDraft } from "../../state/draft";
-import { dropEdit, type Edit, editOf, keepEdit } from "../../state/edits";
-import { useAction, useLoad, useSettled } from "../../state/load";
-import { storedSignal } from "../../state/stored";
-import { toast } from "../../ui";
+import { useMemo } from "preact/hooks";
+import { type Bytes, toBytes } from "../../lib/bytes";
+import { isSealed } from "../../lib/values";
+import { addToDraft, draftByKey, type Edit, removeFromDraft } from "../../state/draft";
+import { useLoad, useSettled } from "../../state/load";
 import { findProblems, hasInvalid } from "./problems";
-import type { Subject } from "./subject";
+import { entryFor, type Subject } from "./subject";
 import { bytesOf, formatAdvice, textOf } from "./text";
-import { useWarnings } from "./use-warnings";
 
 export interface EditSource {
   subject: Subject;
-  /** The plain value with which an edit begins. */
+  /** The plain text of the drafted value, or else of the stored one. */
   start: Bytes | undefined;
-  /** If that value is from the draft, the revision on which it is based. */
-  draftRevision: bigint | undefined;
+  /** The user has pressed Enter in a field. */
+  onDone: () => void;
 }
 
-/** The editor follows the store until the user types. From then on, the edit keeps its text and its base. */
-export function useEdit({ subject, start, draftRevision }: EditSource) {
+/** The editor follows the store until the user types. From then on, it shows the draft's entry. */
+export function useEdit({ subject, start }: EditSource) {
   const { key, stored, secret, schemas } = subject;
-  const revision = stored?.mod_revision ?? 0n;
-  const baseRevision = draftRevision ?? revision;
-  const base = draftRevision === undefined ? stored?.value : draft.value.find((entry) => entry.key === key)?.base;
-  const clean = useMemo<Edit>(
-    () => ({ ...textOf(start), key, baseRevision, base, secret }),
-    [start, key, baseRevision, base, secret],
-  );
-  const edit = editOf(key) ?? clean;
-  const pending = edit !== clean || draftRevision !== undefined;
-  const comment = storedSignal<string>(`comment ${key}`, "");
+  const drafted = draftByKey.value.get(key);
+  const edit = useMemo<Edit>(() => drafted?.edit ?? textOf(start), [drafted?.edit, start]);
+  // The text of a secret is known only once it has been revealed.
+  const base = drafted ? drafted.base : start;
+  const original = useMemo(() => textOf(isSealed(base) ? undefined : base), [base]);
 
-  function change(fields: Partial<Edit>) {
-    const next = { ...edit, ...fields, secret: secret || edit.secret };
-    const isClean = next.text === clean.text && next.format === clean.format && next.baseRevision === baseRevision;
-    if (isClean && !hasInvalid(next)) dropEdit(key);
-    else keepEdit(next);
+  /** `refusal` says why something that was typed is not in the text. */
+  function change(fields: Partial<Edit>, refusal?: string) {
+    const next = { ...edit, ...fields };
+    const value = bytesOf(next);
+    let problem = refusal;
+    if (value === undefined) problem = formatAdvice(next.format);
+    else if (hasInvalid(next)) problem = "A field has an invalid number. Correct it first.";
+
+    const entry = { ...entryFor(subject), value: value ?? toBytes(next.text), edit: next, problem, secret };
+    const isOriginal = next.text === original.text && next.format === original.format && !isSealed(entry.base);
+    if (isOriginal && !refusal && !hasInvalid(next)) removeFromDraft(key);
+    else addToDraft(entry);
   }
 
   /** Only a value that was compact, or is new, is stored without its layout. */
   function setPlain(plain: boolean) {
-    change({ format: plain ? "text" : clean.format === "compact" ? "compact" : "json" });
-  }
-
-  function discard() {
-    dropEdit(key);
-    comment.value = "";
+    change({ format: plain ? "text" : original.format === "compact" ? "compact" : "json" });
   }
 
   const settled = useSettled(edit, 250);
-  const warnings = useWarnings(subject, pending ? edit : undefined, settled === edit);
-  const attempted = useRef<Edit>(null);
-  const finish = useAction(async (target: "store" | "draft") => {
-    attempted.current = edit;
-    const drafted = draft.value.find((entry) => entry.key === key);
-    const plain = bytesOf(edit);
-    if (plain === undefined) throw new Error(formatAdvice(edit.format));
-    if (hasInvalid(edit)) throw new Error("A field has an invalid number. Correct it first.");
-    const value = await toStored(key, plain, secret || edit.secret);
-    const entry = { key, value, base: stored?.value, baseRevision: edit.baseRevision };
-    if (target === "draft") {
-      addToDraft(entry);
-      toast("Added to the draft");
-    } else {
-      await warnings.requireSeen();
-      await subject.submit(entry, comment.value);
-      if (drafted && draft.value.includes(drafted)) removeFromDraft(key);
-    }
-    // During a slow write, the user can leave, return and edit again.
-    if ((editOf(key) ?? edit) === edit) discard();
+  const askStore = schemas.length > 0 && !secret;
+  const isChecked = !!drafted && settled === edit;
+  const check = useLoad(async (signal) => (isChecked ? findProblems(key, settled, askStore, signal) : undefined), [settled, isChecked, askStore], {
+    live: false,
   });
-
-  // A write whose response was lost is no conflict.
-  const conflict = edit.baseRevision !== revision && !finish.busy;
-  useLayoutEffect(() => {
-    if (conflict && edit !== clean && stored && bytesOf(edit) === stored.value) discard();
-  });
-
-  const askStore = schemas.length > 0 && !secret && !settled.secret;
-  const checked = pending && settled === edit;
-  const check = useLoad(
-    async (signal) => (checked ? findProblems(settled, askStore, signal) : undefined),
-    [settled, checked, askStore],
-    { live: false },
-  );
 
   return {
     edit,
-    /** The text with which the edit began. */
-    originalText: clean.text,
-    comment,
+    drafted,
+    originalText: original.text,
     change,
     setPlain,
-    discard,
-    finish,
-    error: (attempted.current === edit && finish.error) || check.error,
-    conflict,
-    /** The text differs from the one with which the edit began. */
-    unsaved: edit !== clean,
-    /** There is something to write, which may also come from the draft. */
-    pending,
     check,
-    warnings,
+    /** Somebody else has changed the key during the edit. */
+    isOvertaken: !!drafted && drafted.baseRevision !== (stored?.mod_revision ?? 0n),
     fitsSchemas: askStore && check.data?.length === 0 && !hasInvalid(edit),
   };
 }

@@ -1,23 +1,32 @@
 import { useState } from "preact/hooks";
+import { locateFlag, mayBeFlag } from "../../api/flags";
 import { openSealed } from "../../api/keyring";
 import type { Bytes } from "../../lib/bytes";
 import { isManaged, isSealed } from "../../lib/values";
-import { draft, removeFromDraft } from "../../state/draft";
-import { editOf } from "../../state/edits";
-import { useAction } from "../../state/load";
-import { href } from "../../state/router";
+import { draftByKey, isDeletion, removeFromDraft } from "../../state/draft";
+import { useAction, useLoad } from "../../state/load";
 import { info, mayWrite } from "../../state/session";
-import { Button, Card, Empty, ErrorNotice, Notice } from "../../ui";
-import type { EditFormProps } from "./edit-form";
+import { Button, Card, Empty, ErrorNotice, Loading, Notice } from "../../ui";
+import { FlagEditor } from "../flags/editor";
+import { type EditFormProps, focusOn } from "./edit-form";
 import { KeyEditor } from "./key-editor";
 import type { Subject } from "./subject";
 
-const keyForm = (props: EditFormProps) => <KeyEditor {...props} />;
+const goToBar = () => focusOn(".draft-bar .primary");
+
+/** A value that is being typed keeps the editor with which it began. */
+function FlagOrSetting(props: EditFormProps) {
+  const { key, stored } = props.subject;
+  const locate = async (signal: AbortSignal) => ({ flag: await locateFlag(key, [undefined, props.start], signal) });
+  const { data, error } = useLoad(locate, [key, !!stored], { live: false });
+  if (data?.flag) return <FlagEditor {...props} name={data.flag.name} />;
+  return data || error || !mayBeFlag(key, [undefined, undefined]) ? <KeyEditor {...props} /> : <Loading />;
+}
 
 /** Decides which value the editor starts from, and keeps a sealed one closed until the user asks for it. */
-export function ValueTab({ subject, form = keyForm }: { subject: Subject; form?: typeof keyForm }) {
+export function ValueTab({ subject, onDone = goToBar }: { subject: Subject; onDone?: () => void }) {
   const { key, stored, secret } = subject;
-  const drafted = draft.value.find((entry) => entry.key === key);
+  const drafted = draftByKey.value.get(key);
   const source = drafted?.value ?? stored?.value;
   const [opened, setOpened] = useState<{ sealed: Bytes; plain: Bytes }>();
   const reveal = useAction(async (sealed: Bytes) => setOpened({ sealed, plain: await openSealed(key, sealed) }));
@@ -25,7 +34,14 @@ export function ValueTab({ subject, form = keyForm }: { subject: Subject; form?:
   const hasKeyring = info.value?.keyring;
 
   function content() {
-    const editing = editOf(key) !== undefined;
+    const editing = !!drafted?.edit;
+    if (drafted && isDeletion(drafted)) {
+      return (
+        <Card>
+          <Empty icon="key" title="Your draft deletes this key" actions={<Button onClick={() => removeFromDraft(key)}>Keep it</Button>} />
+        </Card>
+      );
+    }
     if (!editing && !stored && !mayWrite(key)) {
       return (
         <Card>
@@ -61,27 +77,12 @@ export function ValueTab({ subject, form = keyForm }: { subject: Subject; form?:
         </Card>
       );
     }
-    return form({
-      subject: { ...subject, secret: secret || isSealed(source) },
-      start: plain ?? source,
-      draftRevision: drafted?.value === undefined ? undefined : drafted.baseRevision,
-      onHide: plain === undefined ? undefined : () => setOpened(undefined),
-    });
+    const isSecret = secret || isSealed(source) || !!drafted?.secret;
+    const onHide = plain === undefined ? undefined : () => setOpened(undefined);
+    return <FlagOrSetting subject={{ ...subject, secret: isSecret }} start={plain ?? source} onDone={onDone} onHide={onHide} />;
   }
   return (
     <>
-      {drafted && (
-        <Notice
-          actions={
-            <Button small onClick={() => removeFromDraft(key)}>
-              Remove from draft
-            </Button>
-          }
-        >
-          {drafted.value === undefined ? "Your draft deletes this key. " : "This is the value in your draft. "}
-          <a href={href("changes", { view: "draft" })}>Review the draft</a>
-        </Notice>
-      )}
       {!!stored?.lease && <Notice>This key expires with its TTL or lease. Saving does not change when.</Notice>}
       {content()}
     </>

@@ -1,10 +1,9 @@
 import { useState } from "preact/hooks";
 import { type Bytes, parseKey, showKey } from "../../lib/bytes";
-import { editedKeys } from "../../state/edits";
 import { useLoad, useSettled } from "../../state/load";
 import { href, keyHref, navigate, prefixHref, route } from "../../state/router";
 import { identity, mayWrite } from "../../state/session";
-import { Button, Card, Dialog, Icon, KeyLink, Notice, PageHeader, TextField } from "../../ui";
+import { Button, Card, Dialog, Icon, PageHeader, TextField } from "../../ui";
 import { Browse } from "./browse";
 import { Layers } from "./layers";
 import { Breadcrumbs, lastName } from "./path";
@@ -51,16 +50,6 @@ function Folder({ prefix }: { prefix: Bytes }) {
       <PageHeader title={lastName(prefix) || "Key-value store"} above={prefix && <Breadcrumbs name={prefix} />} actions={actions}>
         {prefix ? own.length > 0 && <ProtectionBadges rules={own} /> : "Browse the configuration, or search it."}
       </PageHeader>
-      {editedKeys().length > 0 && (
-        <Notice>
-          <div class="row">
-            You have unsaved edits:
-            {editedKeys().map((key) => (
-              <KeyLink key={key} name={key} />
-            ))}
-          </div>
-        </Notice>
-      )}
       <SearchBar />
       <Card flush>
         {text && query.q ? (

@@ -22,7 +22,7 @@ export function forget(invalid: Invalid = {}, { pointer, name, parent }: Field, 
 export const isReadOnly = ({ shape, parent }: Field): boolean => shape.isReadOnly || (!!parent && isReadOnly(parent));
 
 /** The buttons that give a field a value, remove it, or extend a list. */
-export function actionsOf(field: Field, { edit: { text, invalid }, busy, writable, onChange }: FormState) {
+export function actionsOf(field: Field, { edit: { text, invalid }, writable, onChange }: FormState) {
   const { json, parent, shape, label, name, pointer, kind, kinds = [] } = field;
   const around = parent?.json;
   const isRequired = parent?.shape.required.has(name);
@@ -30,13 +30,13 @@ export function actionsOf(field: Field, { edit: { text, invalid }, busy, writabl
   function adders(verb: string, object: string, blank: string | undefined, add: (raw: string) => void) {
     const types = blank === undefined ? { " text": '""', " number": "0" } : { "": blank };
     return Object.entries(types).map(([kind, raw]) => (
-      <Button small key={kind} icon="plus" label={`${verb}${kind}: ${object}`} disabled={busy} onClick={() => add(raw)}>
+      <Button small key={kind} icon="plus" label={`${verb}${kind}: ${object}`} onClick={() => add(raw)}>
         {verb + kind}
       </Button>
     ));
   }
   const quiet = (verb: string, onClick: () => void, content = verb) => (
-    <Button small kind="quiet" label={`${verb}: ${label}`} disabled={busy} onClick={onClick}>
+    <Button small kind="quiet" label={`${verb}: ${label}`} onClick={onClick}>
       {content}
     </Button>
   );
@@ -59,7 +59,7 @@ export function actionsOf(field: Field, { edit: { text, invalid }, busy, writabl
   const choose = !isEmpty && kinds.length > 0 && (
     <select
       aria-label={`Type: ${label}`}
-      disabled={isLocked || busy}
+      disabled={isLocked}
       value={kind ? kinds.indexOf(kind) : -1}
       onChange={(event) => {
         const chosen = kinds[Number(event.currentTarget.value)];
@@ -96,7 +96,7 @@ export function actionsOf(field: Field, { edit: { text, invalid }, busy, writabl
       json?.type === "array"
         ? !shape.item(size).isForbidden &&
           adders("Add", label, shape.item(size).blank(partsOf(json).at(-1)), (raw) => add(String(size), raw))
-        : shape.isMap && !busy && <NewMember field={field} onAdd={add} />,
+        : shape.isMap && <NewMember field={field} onAdd={add} />,
   };
 }
 

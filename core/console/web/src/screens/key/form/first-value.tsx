@@ -13,10 +13,10 @@ function guess(typed: string): string {
   return [typed, withDecimalPoint(typed)].find(isJson) ?? JSON.stringify(typed);
 }
 
-type FirstValueProps = { text: string; problems: FieldProblem[]; busy: boolean; onChange: (text: string) => void };
+type FirstValueProps = { text: string; problems: FieldProblem[]; onChange: (text: string) => void };
 
 /** Takes the value of a new key whose type no schema gives. */
-export function FirstValue({ text, problems, busy, onChange }: FirstValueProps) {
+export function FirstValue({ text, problems, onChange }: FirstValueProps) {
   const json = parseJson(text);
   const [input, setInput] = useState({ typed: "", asText: false, text: "" });
   const given = { typed: json?.type === "string" ? json.text : text, asText: json?.type === "string" };
@@ -33,7 +33,6 @@ export function FirstValue({ text, problems, busy, onChange }: FirstValueProps) 
         <textarea
           rows={Math.min(16, typed.split("\n").length + 1)}
           spellcheck={false}
-          disabled={busy}
           aria-invalid={problems.length > 0}
           value={typed}
           onInput={(event) => enter(event.currentTarget.value, asText)}

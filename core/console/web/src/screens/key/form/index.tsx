@@ -11,7 +11,7 @@ import "./form.css";
 const FIRST_FIELDS = 100;
 const SEARCHED_FIELDS = 25;
 
-interface DocumentFormProps extends Pick<FormState, "edit" | "writable" | "busy" | "onJson"> {
+interface DocumentFormProps extends Pick<FormState, "edit" | "writable" | "onJson"> {
   root: Field;
   /** The fields of the value with which the edit began. */
   original: Field | undefined;

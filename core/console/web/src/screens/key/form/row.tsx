@@ -1,6 +1,6 @@
 import { useId } from "preact/hooks";
 import { visible } from "../../../lib/values";
-import type { Edit } from "../../../state/edits";
+import type { Edit } from "../../../state/draft";
 import { Button, Switch } from "../../../ui";
 import { actionsOf, forget, isReadOnly } from "./actions";
 import { Choices, Numeric, Text } from "./controls";
@@ -14,7 +14,6 @@ const MAX_COLUMNS = 4;
 export interface FormState {
   edit: Edit;
   writable: boolean;
-  busy: boolean;
   shown: Set<Field>;
   errors: Map<string, string[]>;
   /** The stored values of the edited fields. */
@@ -88,7 +87,7 @@ export function Row({ field, form }: { field: Field; form: FormState }) {
       json,
       attributes: {
         id,
-        disabled: !form.writable || form.busy || isReadOnly(field),
+        disabled: !form.writable || isReadOnly(field),
         "aria-invalid": !!errors,
         "aria-describedby": described,
       },

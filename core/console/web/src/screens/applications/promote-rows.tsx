@@ -1,0 +1,85 @@
+// Promotes rows of the table from one environment to another, by the rules of `cfgctl promote --only`.
+import { useState } from "preact/hooks";
+import type { Bytes } from "../../lib/bytes";
+import { count } from "../../lib/format";
+import { useLoad } from "../../state/load";
+import { Dialog, Loaded, Notice, Select } from "../../ui";
+import { type Comparison, compare, type Difference, draftPromotion } from "../compare/comparison";
+import type { Contents } from "./contents";
+import { lastName } from "./environments";
+import type { Row } from "./rows";
+import { isHidden } from "./stage";
+
+/** Each row is compared by itself. */
+const MAX_ROWS = 200;
+
+interface PromoteProps {
+  contents: Contents;
+  rows: Row[];
+  source: Bytes;
+  target: Bytes;
+  onPromoted: () => void;
+  onClose: () => void;
+}
+
+interface Verdict {
+  row: Row;
+  comparison: Comparison;
+  taken: Difference[];
+  /** Why the row, or a part of it, stays as it is. */
+  remark?: string;
+}
+
+async function examine({ entries }: Contents, row: Row, [source, target]: [Bytes, Bytes], signal: AbortSignal): Promise<Verdict> {
+  const comparison = await compare(source, target, row.path, false, signal);
+  const own = comparison.differences.filter(({ key }) => key === target + row.path);
+  // As in cfgctl, a promotion deletes nothing.
+  const taken = own.filter((difference) => !comparison.obstacle(difference) && difference.after !== undefined);
+  const original = entries.get((source + row.path) as Bytes);
+
+  let remark = own.map(comparison.obstacle).find(Boolean);
+  if (!original) remark = `${lastName(source)} lacks it`;
+  else if (row.kind === "variables" && !taken.length && [original, entries.get((target + row.path) as Bytes)].some(isHidden)) {
+    remark = "A secret: give each environment its own, or use “Also in” in its cell";
+  } else if (!own.length) remark = "It is the same already";
+  else if (taken.length < own.length) remark ??= `The fields that only ${lastName(target)} has stay`;
+  return { row, comparison, taken, remark };
+}
+
+export function PromoteRows({ contents, rows, onPromoted, onClose, ...first }: PromoteProps) {
+  const [source, setSource] = useState(first.source);
+  const [target, setTarget] = useState(first.target);
+  async function read(signal: AbortSignal) {
+    if (source === target) throw new Error("Choose two different environments.");
+    if (rows.length > MAX_ROWS) throw new Error(`Tick at most ${MAX_ROWS} rows, or use Compare under Advanced.`);
+    return Promise.all(rows.map((row) => examine(contents, row, [source, target], signal)));
+  }
+  const load = useLoad(read, [source, target], { live: (key) => key.startsWith(source) || key.startsWith(target) });
+  const promoted = load.error ? [] : (load.data?.filter(({ taken }) => taken.length) ?? []);
+  const warnings = new Set(promoted.flatMap(({ comparison }) => comparison.warnings));
+
+  async function promote() {
+    const entries = await Promise.all(promoted.map(({ comparison, taken }) => comparison.merge(taken)));
+    if (promoted[0]) await draftPromotion(promoted[0].comparison, entries.flat());
+    onPromoted();
+  }
+  const options = contents.environments.map((prefix): [Bytes, string] => [prefix, lastName(prefix)]);
+  return (
+    <Dialog title={`Promote ${rows.length === 1 ? rows[0]?.name : count(rows.length, "row")}`} action="Add to draft" disabled={!promoted.length} onSubmit={promote} onClose={onClose}>
+      <div class="toolbar">
+        <Select label="From" value={source} options={options} onChange={setSource} />
+        <Select label="To" value={target} options={options} onChange={setTarget} />
+      </div>
+      {warnings.size > 0 && <Notice tone="warn">{[...warnings].join(" ")}</Notice>}
+      <Loaded load={load}>
+        {(verdicts) =>
+          verdicts.map(({ row, taken, remark }) => (
+            <p key={row.id}>
+              <strong>{row.name}</strong> {taken.length ? "is promoted." : "stays."} {remark && <small>{remark}.</small>}
+            </p>
+          ))
+        }
+      </Loaded>
+    </Dialog>
+  );
+}
