@@ -223,7 +223,8 @@ pub fn ignored(
         } else {
             is_default && (name == APP_ENV || moved.contains(&*name))
         };
-        if !is_placeholder {
+        let is_dumped_default = file.ends_with(symfony::DUMP) && moved.contains(&*name);
+        if !is_placeholder && !is_dumped_default {
             ignored.entry(file).or_default().push(name);
         }
     }

@@ -16,6 +16,8 @@ pub const UNKNOWN: &str = "unknown";
 /// The caller has given a silent host up.
 pub const LOST: &str = "lost";
 
+/// A supervisor starts a worker again within this time.
+const RESTART_SECS: u32 = 10;
 /// The cause of a warning about lines of a dotenv file that have no effect.
 pub const IGNORED_EDIT: &str = "ignored_edit";
 /// What to do about a cache that a link does not know.
@@ -80,9 +82,11 @@ fn harmless(text: &str) -> String {
 }
 
 /// Says what to do about lines that an environment outranks.
-pub fn edit_advice(environment: &str) -> String {
+pub fn edit_advice(environment: &str, file: &str) -> String {
+    let is_plain_word = harmless(file) == file && !file.contains([' ', '*']);
+    let file = if is_plain_word { file } else { "FILE" };
     format!(
-        "take the edit with `cfgctl env import {environment} FILE --overwrite`, or leave a variable to the file with `cfgctl env unset {environment} NAME`"
+        "store the new value with `cfgctl env set {environment} NAME=VALUE`, or all of the file with `cfgctl env import {environment} {file} --overwrite`. Or leave a variable to the file with `cfgctl env unset {environment} NAME`"
     )
 }
 
@@ -117,10 +121,18 @@ pub fn describe_remark(environment: &Name, remark: &Remark) -> Option<UsageFindi
                 0 | 1 => String::new(),
                 count => format!(" (and {} more)", count - 1),
             };
-            (
-                format!("{name}{more} stopped for a change {ago}, and no successor is running"),
-                "if this lasts, start it, and let its supervisor do so after any exit: autorestart=true, or Restart=always",
-            )
+            let stopped = format!("{name}{more} stopped for a change {ago}");
+            if remark.age_secs < RESTART_SECS {
+                (
+                    format!("{stopped}, and its successor has not started yet"),
+                    "ask again in ten seconds, to see whether its supervisor has restarted it",
+                )
+            } else {
+                (
+                    format!("{stopped}, and no successor is running"),
+                    "start it, and let its supervisor do so after any exit: autorestart=true, or Restart=always",
+                )
+            }
         }
         RemarkKind::BrokenFile => (
             format!(
@@ -130,7 +142,7 @@ pub fn describe_remark(environment: &Name, remark: &Remark) -> Option<UsageFindi
         ),
         RemarkKind::IgnoredEdit => (
             format!("the application wrote {name} {ago}, but its lines for {detail} are ignored"),
-            &edit_advice(environment.as_str()),
+            &edit_advice(environment.as_str(), &name),
         ),
     };
     Some(UsageFinding {

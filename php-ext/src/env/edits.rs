@@ -182,6 +182,7 @@ fn report(place: &Place, variant: &Variant, written: &Path, before: &Lines) -> R
         file.display(),
         edited.join(", ")
     );
+    let advice = edit_advice(environment, &file.to_string_lossy());
     let event = Event::Edited {
         version: version_of(&file).unwrap_or_default(),
         revision: globals().registry.default_scope()?.store.revision(),
@@ -189,7 +190,7 @@ fn report(place: &Place, variant: &Variant, written: &Path, before: &Lines) -> R
         names,
     };
     notes::save(&place.link, event);
-    left_out::write(log_line(&cause, &edit_advice(environment)))
+    left_out::write(log_line(&cause, &advice))
 }
 
 /// Returns the dotenv files of the script's application, and the one among them that was written.

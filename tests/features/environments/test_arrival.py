@@ -77,7 +77,8 @@ def test_a_laravel_with_a_fixed_cache_keeps_it_and_the_status_waits_for_it(larav
     laravel.clean()
     assert (laravel.dir / cache).exists()
 
-    laravel.host.ctl("env", "set", PROD, "DB_PASSWORD=second")
+    changed = laravel.host.try_ctl("env", "set", PROD, "DB_PASSWORD=second")
+    assert "only after `php artisan config:cache`" in changed.stderr
     until_found(laravel.host, "old_cache")
     laravel.sh("php artisan config:cache")
     until_current(laravel.host)

@@ -393,6 +393,7 @@ def test_a_broken_dotenv_leaves_the_last_cache_in_use(site, mistake):
     assert [site.page()["from_file"] for _ in range(4)] == ["first"] * 4
     assert "keeps its configuration from before the last edit" in site.logged()
     assert ".env" in until_warned(site.host, "broken_file")
+    assert "requests fail from now on" in site.host.try_ctl("env", "set", ENV, "TITLE=Later").stderr
 
     run("sh", "-c", "echo FROM_FILE=second >.env; chmod 644 .env", cwd=site.root)
     assert site.cached_page()["from_file"] == "second"

@@ -82,6 +82,15 @@ def test_the_dump_of_symfony_keeps_what_is_not_stored(move):
     assert kept == {"APP_ENV": "prod", "HTTP_NAME": "it's \\"} and move.sh(f"grep -rl {PASSWORD} . || true") == ""
 
 
+def test_the_dump_of_symfony_returns_to_the_committed_default(move):
+    dump = "<?php return ['APP_ENV' => 'prod', 'DB_HOST' => 'db1'];"
+    files = {".env.local": "APP_ENV=prod\nDB_HOST=db1\n", ".env.local.php": dump}
+    move.write(SKELETONS["symfony"][0] | files).plan("--no-check")
+    move.clean()
+    assert move.sh("""php -r 'echo (require ".env.local.php")["DB_HOST"];'""") == "localhost"
+    assert '"ignored":[]' in move.host.ctl("env", "explain", move.dir, "--json") and "Nothing is left" in move.clean()
+
+
 def test_the_first_format_of_the_sites_opens(move):
     move.write({"secrets.env": "A=1\n"}).host.ctl("env", "import", PROD, move.dir / "secrets.env")
     move.links.write_text(f"{move.dir} = {PROD}\n")

@@ -377,8 +377,10 @@ def test_an_override_stays_until_its_host_has_the_stored_values(users, pair):
     assert kept.returncode and "is not current" in kept.stderr and php(users, web).stdout == "mysql://db2"
     assert "this host is not known to be current, and returns to the value" in web.try_ctl(*removal).stderr
 
-    web.ctl("env", "override", PROD, "DB_HOST=db2")
     member.resume()
+    web.ctl("env", "override", PROD, "DB_HOST=db3")
+    assert "the store has another value for DB_HOST" in refusal(web, *removal, "--when-current")
+    web.ctl("env", "override", PROD, "DB_HOST=db2")
     web.ctl(*removal, "--when-current")
     assert php(users, web).stdout == "mysql://db2" and not (web.dir / "overrides/shop+prod").exists()
 

@@ -64,7 +64,7 @@ def test_unlink_examines_the_current_release(site):
     (current := site.dir / "current").symlink_to("releases/1")
     site.links.write_text(f"{site.dir}/releases/* = {ENV}\n")
     said = refusal(site.host, "env", "unlink", current)
-    assert "releases/1 have" in said and ".env.prod.local" in said
+    assert "releases/1 have" in said and "--restore-files" in said
     values = f"'APP_ENV' => 'prod', 'HOST' => 'db1', 'DB_PASSWORD' => '{PASSWORD}', 'URL' => 'db1/{PASSWORD}'"
     site.write("current/.env.local.php", f"<?php return [{values}];")
     done = site.host.try_ctl("env", "unlink", current)

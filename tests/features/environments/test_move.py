@@ -136,7 +136,8 @@ class TestLostDisk:
         assert advice in first.host.run(f"{clean} --yes")
         cleaned = first.dotenv.read_text()
         assert KEY not in cleaned
-        first.host.run("systemctl stop php8.2-fpm; systemctl stop cfgstored; rm -rf /var/*/cfgstore /var/www /dev/shm/*")
+        first.host.run("systemctl stop php8.2-fpm; systemctl stop cfgstored")
+        first.host.run("rm -rf /var/*/cfgstore /var/www /dev/shm/*")
 
         second = deploy(install(machines, "b"), "shop")
         second.dotenv.write_text(cleaned)

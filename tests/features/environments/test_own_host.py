@@ -121,11 +121,8 @@ def test_php_counts_by_its_program_and_not_by_its_name(own):
 
 def test_doctor_grows_in_step_with_the_sites_of_one_user(own):
     sites = 12
-    pools = "".join(
-        f"[site{number}]\nlisten = {own.world.dir}/{number}.sock\npm = ondemand\npm.max_children = 1\n{own.pool_lines()}"
-        for number in range(sites)
-    )
-    own.serve(config=pools)
+    pool = "[site{0}]\nlisten = {1}/{0}.sock\npm = ondemand\npm.max_children = 1\n" + own.pool_lines()
+    own.serve(config="".join(pool.format(number, own.world.dir) for number in range(sites)))
     own.plan()
     for number in range(sites):
         own.write({f"../site{number}/index.php": ""})
@@ -181,7 +178,7 @@ def test_jobs_that_enter_the_site_for_its_file_are_named(own):
     own.write({f"/etc/cron.d/{name}": f"@daily root {job}\n" for name, job in crontabs.items()})
     own.write({"bin/dump": script}).plan()
     done = own.try_clean()
-    assert sorted(re.findall(r"warning: (\S+) reads", done.stderr)) == sorted(["/etc/cron.d/dump", f"{own.dir}/bin/dump"])
+    assert set(re.findall(r"warning: (\S+) reads", done.stderr)) == {"/etc/cron.d/dump", f"{own.dir}/bin/dump"}
     assert "Looked for other readers in crontabs" in done.stdout
 
 

@@ -22,10 +22,8 @@ def test_the_examples(world):
     def enter(line, check):
         line = line.replace("sudo ", "").replace("/var/www", str(world.dir))
         line = re.sub(" env (setup|clean)", r"\g<0> --yes", line)
-        if " unlink " in line and check:
-            enter(re.search("`(.*)`", enter(line, check=False))[1], check=True)
         done = run("sh", "-c", f"exec 2>&1; {line}", stdin="typed-password\n", env=env, cwd=world.dir, check=check)
-        return done.stdout
+        return done.stdout.replace(str(world.dir), "/var/www")
 
     for heading, language, text in blocks("docs/environments.md"):
         if language == "console":
@@ -34,6 +32,7 @@ def test_the_examples(world):
                 assert matches(re.sub(r"\S+T[\d:]+Z|uid=0", "…", output), printed), f"{line}\n{printed}"
         # test_journey.py has a cluster for that section.
         elif heading != "Add a host":
-            for line in text.splitlines():
+            # test_move.py has a second machine for the backup.
+            for line in re.sub(r"\|.*\n *ssh .*", ">backup.tar.gz", text).splitlines():
                 enter(line, check=True)
     assert "typed-password" in (world.dir / "shop/.env").read_text()

@@ -23,7 +23,8 @@ MESSENGER_WITHOUT_LISTENERS = """<?php
 use Symfony\\Component\\Messenger as M;
 require 'vendor/autoload.php';
 echo 'ready';
-(new M\\Worker(['jobs' => new M\\Transport\\InMemory\\InMemoryTransport()], new M\\MessageBus()))->run(['sleep' => 1e5]);"""
+$queue = new M\\Transport\\InMemory\\InMemoryTransport();
+(new M\\Worker(['jobs' => $queue], new M\\MessageBus()))->run(['sleep' => 1e5]);"""
 
 
 @pytest.fixture

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use cfgstore_documents::{Dialect, Format, Piece, Value, env_entries, env_without};
 use cfgstore_import::{APP_ENV, DUMP, MAX_FILE_BYTES, Reader, Seen};
 use cfgstore_links::deployment::fixed_part;
-use cfgstore_links::dotenv::MOVED;
+use cfgstore_links::dotenv::{self, MOVED};
 use cfgstore_links::frameworks::{Framework, codeigniter, laravel, symfony, wordpress};
 use cfgstore_links::resolve::Route;
 use cfgstore_links::{KEEP_CONFIG_CACHE, Link, Links};
@@ -32,6 +32,8 @@ pub enum Kept {
     Referred,
     ForBuild,
     ForCompose,
+    /// In Symfony's dump, it has the value of a committed file.
+    Default,
     Unstored,
     UnknownValue,
 }
@@ -68,6 +70,8 @@ pub struct Dotenv {
     /// `None` for Symfony's dump.
     dialect: Option<Dialect>,
     lines: Vec<(String, Vec<Piece>)>,
+    /// For the dump: the values of the committed files, which Symfony does not read beside it.
+    pub(super) defaults: BTreeMap<String, String>,
 }
 
 /// The files of one site.
@@ -136,7 +140,26 @@ impl SiteFiles<'_> {
         file.spared = self
             .read(&mut file, &path, is_default)
             .unwrap_or_else(|error| Some(Spared::Unreadable(error)));
+        if name == DUMP {
+            let dumped = BTreeMap::from_iter(file.dumped().unwrap_or_default());
+            file.defaults = self.committed_values(copy, dumped.get(APP_ENV));
+        }
         Some(file)
+    }
+
+    fn committed_values(&self, copy: &Path, app_env: Option<&String>) -> BTreeMap<String, String> {
+        let mut files = dotenv::files(self.reader, copy, app_env.map(String::as_str));
+        files.retain(|file| {
+            let name = file.file_name().unwrap_or_default().to_string_lossy();
+            symfony::is_committed(&name) && !file.is_symlink()
+        });
+        // A file that git leaves out is this server's own, and is cleaned itself.
+        files.retain(|file| !matches!(tracking(self.reader, file), Tracking::Untracked));
+
+        let lines = dotenv::lines(self.reader, &files, &BTreeMap::new()).into_iter();
+        lines
+            .filter_map(|(name, line)| Some((name, line.value?)))
+            .collect()
     }
 
     /// Returns Laravel's caches that a link leaves unused, by their real paths, each with its copy.
@@ -254,6 +277,7 @@ impl Dotenv {
             spared: None,
             names: BTreeMap::new(),
             dialect,
+            defaults: BTreeMap::new(),
             lines: Vec::new(),
         }
     }
@@ -337,6 +361,8 @@ impl Dotenv {
                 Some(Kept::AppEnv)
             } else if name == "DB_CONNECTION" {
                 Some(Kept::DatabaseDriver)
+            } else if self.is_default(name, pieces) {
+                Some(Kept::Default)
             } else if !known.has(name, pieces, resolved) {
                 Some(Kept::UnknownValue)
             } else {
@@ -347,6 +373,15 @@ impl Dotenv {
             let kept = self.names.entry(name.clone()).or_default();
             *kept = kept.or(reason);
         }
+    }
+
+    fn is_default(&self, name: &str, pieces: &[Piece]) -> bool {
+        let text = match pieces {
+            [] => "",
+            [Piece::Text(text)] => text,
+            _ => return false,
+        };
+        self.defaults.get(name).is_some_and(|default| default == text)
     }
 
     /// Returns the names to which its remaining lines refer.
@@ -384,7 +419,24 @@ impl Dotenv {
     }
 
     fn cleaned_dump(&self, comment: &str, is_removed: impl Fn(&str) -> bool) -> String {
-        let dumped = self.dumped().into_iter().flatten();
-        dump_of(Some(comment), dumped.filter(|(name, _)| !is_removed(name)))
+        let mut remaining = Vec::new();
+        for (name, value) in self.dumped().into_iter().flatten() {
+            if !is_removed(&name) {
+                remaining.push((name, value));
+            } else if let Some(default) = self.defaults.get(&name) {
+                remaining.push((name, default.clone()));
+            }
+        }
+
+        let has_default = |(name, value): &&(String, String)| self.defaults.get(name) == Some(value);
+        let defaulted = remaining
+            .iter()
+            .filter(has_default)
+            .map(|(name, _)| name.as_str());
+        let comment = match Vec::from_iter(defaulted).join(" ") {
+            names if names.is_empty() => comment.to_owned(),
+            names => format!("{comment}\n// {MOVED} {names}"),
+        };
+        dump_of(Some(&comment), remaining)
     }
 }

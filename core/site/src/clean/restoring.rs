@@ -365,6 +365,11 @@ impl<'a> Restoring<'a> {
         let mut dumped = BTreeMap::from_iter(file.dumped().unwrap_or_default());
         let mut changed = self.variables.values.clone();
         changed.retain(|name, value| dumped.get(name) != Some(value));
+        for (name, default) in &file.defaults {
+            if !dumped.contains_key(name) {
+                changed.entry(name.clone()).or_insert_with(|| default.clone());
+            }
+        }
         if changed.is_empty() {
             return Ok(());
         }

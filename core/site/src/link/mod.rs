@@ -40,7 +40,7 @@ pub use lines::{NewLines, covered};
 pub use make::{Made, NewLinks, Proof, foresee};
 pub use options::LinkOptions;
 pub use running::{RunningCommand, not_following, running};
-pub use serving::{HostServers, SeenRequest, Serving};
+pub use serving::{Hindrance, HostServers, SeenRequest, Serving, hindrances};
 pub use stored::{overrides_of, read};
 pub use trial::{ProbeRequest, Tried, variables_of};
 pub use unlink::{Unlinked, unlink};

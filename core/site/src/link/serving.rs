@@ -6,9 +6,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use cfgstore_client::Options;
-use cfgstore_links::Link;
+use cfgstore_client::environment::Name;
+use cfgstore_links::file::readable_links;
+use cfgstore_links::{KEEP_CONFIG_CACHE, Link};
 use cfgstore_mirror::Reader;
-use cfgstore_usage::notes::{Event, Note};
+use cfgstore_usage::notes::{Event, Note, version_of};
 
 use super::folders::real_folders;
 use super::users::named_users;
@@ -171,4 +173,33 @@ fn notes_of_host(store: &Options) -> Vec<Note> {
     };
     let mirrors = paths.filtered_links().into_iter().chain([paths.mirror_link()]);
     mirrors.filter_map(notes_of).flatten().collect()
+}
+
+/// What stands between a change and the sites of this host.
+pub enum Hindrance {
+    /// The link in this directory keeps Laravel's own cache.
+    KeptCache(PathBuf),
+    /// Laravel cannot load this file, and so can build no cache with the new values.
+    BrokenFile(PathBuf),
+}
+
+/// Finds them without starting any program.
+pub fn hindrances(store: &Options, environment: &Name) -> Vec<Hindrance> {
+    let mut links = readable_links();
+    links.retain(|link| link.environment().trim_matches('/') == environment.as_str());
+    if links.is_empty() {
+        return Vec::new();
+    }
+
+    let kept = links.iter().filter(|link| link.has(KEEP_CONFIG_CACHE));
+    let mut found = Vec::from_iter(kept.map(|link| Hindrance::KeptCache(link.directory.clone())));
+    for note in notes_of_host(store) {
+        if let Event::Broken { file, version } = &note.event
+            && links.iter().any(|link| note.is_of(link))
+            && version_of(file).is_ok_and(|present| present == *version)
+        {
+            found.push(Hindrance::BrokenFile(file.clone()));
+        }
+    }
+    found
 }

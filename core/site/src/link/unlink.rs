@@ -40,6 +40,7 @@ pub async fn unlink(
     let (record, removed) = links_named(directory, &earlier)?;
     let link = removed[0].clone();
 
+    let is_restored = restored.is_some();
     let mut warnings = Vec::new();
     if !is_forced {
         let variables = match restored {
@@ -68,6 +69,11 @@ pub async fn unlink(
         Ok(Some(admissions)) => warnings.extend(admissions.settle().await),
         Ok(None) => {}
         Err(error) => warnings.push(Finding::UsersKeepAccess(error.message)),
+    }
+
+    // The site's users have the secrets in its files again, so there is no reason to change those.
+    if is_restored {
+        warnings.retain(|warning| !matches!(warning, Finding::LostAccess { .. }));
     }
 
     config_cache::remove_unused(&earlier, &remaining);

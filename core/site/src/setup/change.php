@@ -51,7 +51,9 @@ final class Change
     {
         $all = implode("\n", self::textsIn($settings));
         // A URL or a DSN may hold a password too.
-        $isThere = static fn(string $old): bool => preg_match('/(^|[:=])' . preg_quote($old, '/') . '($|[@;&])/m', $all) === 1;
+        $isThere = static function (string $old) use ($all): bool {
+            return preg_match('/(^|[:=])' . preg_quote($old, '/') . '($|[@;&])/m', $all) === 1;
+        };
         $old = array_filter($this->tellingValues(), $isThere);
         return array_values(array_diff(array_keys($old), $this->arrivedIn($settings)));
     }

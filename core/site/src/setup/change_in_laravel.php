@@ -35,7 +35,9 @@ return static function (Change $change): void {
     $settings = $config->all();
     $result = ['arrived' => $change->arrivedIn($settings), 'hidden' => $change->hiddenIn($settings)];
 
-    $holdsOldValue = static fn(string $file): bool => array_intersect($change->writtenIn($file), $result['hidden']) !== [];
+    $holdsOldValue = static function (string $file) use ($change, $result): bool {
+        return array_intersect($change->writtenIn($file), $result['hidden']) !== [];
+    };
     $holders = $result['hidden'] === [] ? [] : array_filter(get_included_files(), $holdsOldValue);
     $holder = array_pop($holders);
 

@@ -31,7 +31,9 @@ abstract class Kernel
 }
 
 return static function (Change $change): void {
-    $createsKernel = static fn(string $file): bool => is_file($file) && str_contains((string) file_get_contents($file), 'Kernel');
+    $createsKernel = static function (string $file): bool {
+        return is_file($file) && str_contains((string) file_get_contents($file), 'Kernel');
+    };
     $scripts = array_filter(['public/index.php', 'bin/console'], $createsKernel);
     if ($scripts === []) {
         $change->finish(['error' => 'neither public/index.php nor bin/console creates a kernel']);

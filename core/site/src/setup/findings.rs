@@ -43,6 +43,8 @@ pub enum Gap {
         names: Vec<String>,
     },
     UnreadSettings(Vec<PathBuf>),
+    /// A Laravel lacks this file.
+    NoDotenv(PathBuf),
     /// php-fpm hides the variables that this pool keeps from its master.
     HiddenVariables {
         pool: String,
@@ -105,6 +107,12 @@ impl Plan {
 
             let is_empty = |name: &&String| stored.values.get(*name).is_some_and(String::is_empty);
             gaps.extend(any_of(stored.secrets.iter().filter(is_empty).cloned()).map(Gap::EmptySecrets));
+        }
+        if self.site.framework == Framework::Laravel
+            && self.site.files.is_empty()
+            && is_application(&self.application)
+        {
+            gaps.push(Gap::NoDotenv(self.application.join(".env")));
         }
         if self.site.framework == Framework::Bedrock {
             gaps.extend(any_of(stored.secrets.clone()).map(Gap::SecretsInServerArray));

@@ -38,6 +38,7 @@ impl Display for Kept {
             Kept::Referred => "a remaining line refers to them",
             Kept::ForBuild => "the front end's build reads them",
             Kept::ForCompose => "a Compose project on this machine takes them from this file",
+            Kept::Default => "they are the defaults of the committed files, which Symfony does not read beside this one",
             Kept::Unstored => "the store does not give them",
             Kept::UnknownValue => "the store never had these values; it outranks them, so store or delete them yourself",
         })

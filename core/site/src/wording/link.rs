@@ -11,7 +11,7 @@ use cfgstore_usage::wording::{IGNORED_EDIT, edit_advice, warning};
 
 use super::php::{AS_ROOT, ENABLE};
 use super::{list, list_paths};
-use crate::link::{CacheAdvice, Deletion, Edit, Finding, Note, SeenRequest};
+use crate::link::{CacheAdvice, Deletion, Edit, Finding, Hindrance, Note, SeenRequest};
 
 const LINK_EACH_COPY: &str =
     "link each copy by its real path, or deploy to releases/ beside a symlink named current";
@@ -250,7 +250,7 @@ impl Display for Note {
                 };
                 write!(
                     out,
-                    "this host overrides {names}, until you run `sudo cfgctl env override {environment} --remove`"
+                    "this host overrides {names}, until you run `sudo cfgctl env override {environment} --remove --when-current`"
                 )
             }
         }
@@ -267,6 +267,23 @@ impl Display for CacheAdvice {
                 out,
                 "to turn the cache on, run `php artisan config:cache` in {}, and in each deployment, as the site's user",
                 application.display()
+            ),
+        }
+    }
+}
+
+impl Display for Hindrance {
+    fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
+        match self {
+            Hindrance::KeptCache(directory) => write!(
+                out,
+                "if {} has a configuration cache, it gets this only after `php artisan config:cache` there, and a restart of its workers",
+                directory.display()
+            ),
+            Hindrance::BrokenFile(file) => write!(
+                out,
+                "Laravel cannot load {}, so its requests fail from now on; correct that file",
+                cfgstore_common::printable(&file.to_string_lossy())
             ),
         }
     }
@@ -294,7 +311,10 @@ impl Edit {
                     file.display(),
                     names.join(", ")
                 ),
-                &format!("delete an outdated line. Otherwise {}", edit_advice(environment)),
+                &format!(
+                    "delete an outdated line. Otherwise {}",
+                    edit_advice(environment, &file.to_string_lossy())
+                ),
             ),
             Edit::Hidden { site, names } => warning(
                 "hidden_change",

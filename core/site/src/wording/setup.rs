@@ -158,6 +158,11 @@ impl Display for Gap {
                 "{place} may also set {}, which the link outranks; if that concerns this site, store those values with `cfgctl env set`, and remove them there",
                 names.join(", ")
             ),
+            Gap::NoDotenv(file) => write!(
+                out,
+                "{} is missing, which settings pages and deployment tools expect; create it as the site's user, with a line such as APP_ENV=production",
+                file.display()
+            ),
             Gap::UnreadSettings(files) => write!(
                 out,
                 "these settings of a web server could not be read, and the link outranks any variable that they set: {}",

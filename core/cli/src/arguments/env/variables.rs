@@ -127,7 +127,7 @@ pub struct Override {
     /// Return to the stored values of these variables, or of all
     #[arg(long)]
     pub remove: bool,
-    /// Remove them only once this host has the values that the store has now. After --timeout, it fails and keeps them
+    /// Remove them only if the store has the same values, and once this host has got those. Otherwise it fails and keeps them
     #[arg(long, requires = "remove")]
     pub when_current: bool,
     /// Take the values as they are, and keep ${…} as text

@@ -46,6 +46,14 @@ pub async fn run(connection: &Connection, arguments: &Override, output: &mut Out
     }
     if arguments.when_current {
         wait_until_current(&options, environment).await?;
+        let names = changed_by_removal(&options, &paths, environment, &arguments.variables)?;
+        if !names.is_empty() {
+            return Err(Failure::unconfirmed(
+                cause!("the overrides stay, because the store has another value for {names}").hint(
+                    "store this host's values with `cfgctl env set`, or leave out --when-current to return to the stored ones",
+                ),
+            ));
+        }
     }
     // Nobody must wait for the lock while somebody types.
     let typed = assignments(if arguments.remove {
@@ -235,24 +243,29 @@ fn stored_form(
     })
 }
 
-/// Names those of the `removed` overrides, or of all, for which the store has another value.
+/// Lists those of the `removed` overrides, or of all, for which this host's copy has another value.
+fn changed_by_removal(
+    options: &Options,
+    paths: &HostPaths,
+    environment: &Name,
+    removed: &[String],
+) -> Result<String, Error> {
+    let before = read(options, environment)?.overridden_by(&SealedOverrides::read(paths, environment)?)?;
+    let mut names = before.overridden.clone();
+    let before = before.resolve(|_, _| None)?;
+    let after = read(options, environment)?.resolve(|_, _| None)?;
+
+    names.retain(|name| {
+        (removed.is_empty() || removed.contains(name)) && before.values.get(name) != after.values.get(name)
+    });
+    Ok(listed(names))
+}
+
 fn warn_of_return(options: &Options, paths: &HostPaths, environment: &Name, removed: &[String]) {
-    let differing = || {
-        let before =
-            read(options, environment)?.overridden_by(&SealedOverrides::read(paths, environment)?)?;
-        let mut names = before.overridden.clone();
-        let [before, after] = [
-            before.resolve(|_, _| None)?,
-            read(options, environment)?.resolve(|_, _| None)?,
-        ];
-        names.retain(|it| {
-            (removed.is_empty() || removed.contains(it)) && before.values.get(it) != after.values.get(it)
-        });
-        Ok::<_, Error>(listed(names))
-    };
-    let Some(names) = differing().ok().filter(|it| !it.is_empty()) else {
+    let names = changed_by_removal(options, paths, environment, removed).unwrap_or_default();
+    if names.is_empty() {
         return;
-    };
+    }
 
     let ask_store = |source: &mut Source| {
         let client = source.client(PATIENCE).ok()?;

@@ -11,6 +11,7 @@ use cfgstore_client::{Client, Error, ErrorKind, Range};
 use cfgstore_common::listed;
 use cfgstore_links::file;
 use cfgstore_os::{User, effective_user_id};
+use cfgstore_site::link::hindrances;
 use serde_json::json;
 
 use super::access::warn_of_inheritance;
@@ -102,9 +103,13 @@ pub async fn write(
     let printed = report(&done, *dry_run, sources, output);
     if !done.overriding_hosts.is_empty() {
         check::print(&[format!(
-            "an override outranks this on {}; run `sudo cfgctl env override {environment} --remove` there",
+            "an override outranks this on {}; run `sudo cfgctl env override {environment} --remove --when-current` there",
             listed(done.overriding_hosts.clone())
         )]);
+    }
+    if !dry_run && done.change_set == 0 && done.results.iter().any(is_written) {
+        let hindrances = hindrances(client.options(), environment);
+        check::print(&Vec::from_iter(hindrances.iter().map(ToString::to_string)));
     }
     if is_new {
         warn_of_inheritance(client, environment).await;
