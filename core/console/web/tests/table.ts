@@ -38,3 +38,10 @@ export async function saveDraft(page: Page): Promise<void> {
   await button(bar(page), "Save").click();
   await gone(bar(page));
 }
+
+/** Pastes into the focused element from the real clipboard. */
+export async function pasteHere(page: Page, text: string): Promise<void> {
+  await page.context().grantPermissions(["clipboard-read", "clipboard-write"]);
+  await page.evaluate((copied) => navigator.clipboard.writeText(copied), text);
+  await page.keyboard.press("Control+v");
+}

@@ -1,0 +1,145 @@
+// The daily jobs in an application's table: creating, deleting and promoting rows, and pasting lines.
+import assert from "node:assert/strict";
+import type { Page } from "playwright-core";
+import { answer, button, field, fill, gone, sees } from "./controls";
+import { go, test } from "./harness";
+import { Shop } from "./shop";
+import { bar, cell, cellEditor, dialog, pasteHere, saveDraft, tick } from "./table";
+
+const TEAM = { only: "cluster" } as const;
+const SLOW = { ...TEAM, slow: true };
+const ENVIRONMENTS = ["staging", "prod"];
+
+async function chooseRows(page: Page, job: string, ...names: string[]): Promise<void> {
+  for (const name of names) await field(page, `Select ${name}`).check();
+  await button(page.locator(".matrix thead"), job).click();
+}
+
+test("a flag is created in several environments, and deleted from the list to clean up", TEAM, async (task) => {
+  const { world, prefix } = task;
+  const shop = await Shop.create(task);
+  const page = await shop.invite("editor");
+  const stored = () => Promise.all(ENVIRONMENTS.map(async (each) => JSON.parse((await world.get(`${prefix}${each}/flags/cart`)) ?? "{}").state));
+
+  await go(page, `${shop.table}&kind=flags`);
+  await button(page, "New flag").click();
+  await fill(page, { Name: "cart" });
+  await answer(page);
+  await page.getByRole("switch", { name: `${prefix}staging/flags/cart` }).click();
+  await page.getByRole("switch", { checked: true }).waitFor();
+  await saveDraft(page);
+  assert.deepEqual(await stored(), ["ENABLED", "DISABLED"]);
+
+  await page.getByRole("switch", { checked: true }).click();
+  await saveDraft(page);
+  await button(page, "Flags to clean up").click();
+  await button(page, "Delete cart").click();
+  await task.inspect(page, "delete-rows");
+  await button(page, "Add to draft").click();
+  await sees(dialog(page), "In your draft");
+  await answer(page, "Close");
+  await saveDraft(page);
+  assert.deepEqual(await stored(), [undefined, undefined]);
+});
+
+test("ticked rows are promoted, but no secret, excluded field or other row", TEAM, async (task) => {
+  const { world, prefix } = task;
+  const shop = await Shop.create(task);
+  await shop.set("staging", { MAIL_HOST: "new.test", DB_USERNAME: "staging", PER_PAGE: "39" });
+  await world.cfgctl("flag", "init", `${prefix}staging/flags/cart`, "--on");
+  await world.put(`${prefix}staging/shipping`, '{"fee":5,"host":"staging"}');
+  await world.put(`${prefix}prod/shipping`, '{"fee":4,"host":"prod"}');
+  await world.put(`${prefix}prod/`, '{"not_promoted":["shipping.host"]}');
+  const page = await shop.invite("editor");
+
+  await chooseRows(page, "Promote", "cart", "shipping", "MAIL_HOST", "PER_PAGE", "DB_PASSWORD");
+  await sees(dialog(page), /DB_PASSWORD stays. A secret/);
+  await sees(dialog(page), /shipping is promoted. Excluded/);
+  await task.inspect(page, "promote-rows");
+  await answer(page);
+  await cell(page, "MAIL_HOST", "prod").click();
+  assert.equal(await field(cellEditor(page), "Value").inputValue(), "new.test");
+  await saveDraft(page);
+
+  const exported = await world.cfgctl("env", "export", `${shop.name}/prod`);
+  assert.deepEqual(exported.match(/^\w+=.*/gm), ["DB_PASSWORD=hunter-prod", "DB_USERNAME=shop1", "MAIL_HOST=new.test", "PER_PAGE=39"]);
+  assert.equal(await world.get(`${prefix}prod/shipping`), '{"fee":5,"host":"prod"}');
+  assert.equal(await shop.countRevisions("prod/flags/cart", "prod/shipping", "prod/env/MAIL_HOST"), 1);
+});
+
+test("ticked rows of every kind are deleted only in the ticked environments", SLOW, async (task) => {
+  const { world, prefix } = task;
+  const shop = await Shop.create(task);
+  for (const each of ENVIRONMENTS) await world.put(`${prefix}${each}/fee`, "5");
+  const page = await shop.invite("editor");
+  await chooseRows(page, "Delete", "fee", "MAIL_HOST");
+  await button(page, "Add to draft").click();
+  await sees(dialog(page), "Tick at least one environment");
+  await tick(dialog(page), "staging");
+  await answer(page);
+  await saveDraft(page);
+
+  const exists = async (path: string) => (await world.get(prefix + path)) !== undefined;
+  const found = await Promise.all(ENVIRONMENTS.flatMap((each) => [exists(`${each}/fee`), exists(`${each}/env/MAIL_HOST`)]));
+  assert.deepEqual(found, [false, false, true, true]);
+});
+
+test("lines that name variables are offered as such in every field, and a value may contain =", SLOW, async (task) => {
+  const shop = await Shop.create(task);
+  const page = await shop.invite("editor");
+  const stored = async (name: string) => (await task.world.cfgctl("env", "get", `${shop.name}/prod`, name)).trim();
+
+  await cell(page, "DB_PASSWORD", "prod").click();
+  await pasteHere(page, "# From the provider\r\nexport DB_PASSWORD='new one'\r\n");
+  await answer(page, "Add to draft");
+  await saveDraft(page);
+  assert.equal(await stored("DB_PASSWORD"), "new one");
+
+  for (const value of ["QUJDRA==", "host=db;port=1", "HOST=db;PORT=1"]) {
+    await cell(page, "MAIL_HOST", "prod").click();
+    await pasteHere(page, value);
+    if (value.startsWith("HOST")) await answer(page, "It is one value");
+    await saveDraft(page);
+    assert.equal(await stored("MAIL_HOST"), value);
+  }
+
+  await button(page, "New variable").click();
+  await field(page, "Name").focus();
+  await pasteHere(page, "PER_PAGE=39");
+  await tick(page.getByRole("dialog", { name: "Paste variables" }), "prod");
+  await button(page.getByRole("dialog", { name: "Paste variables" }), "Add to draft").click();
+  await gone(page.locator("dialog").first());
+  await saveDraft(page);
+  assert.equal(await stored("PER_PAGE"), "39");
+
+  await cell(page, "DB_PASSWORD", "prod").click();
+  await page.keyboard.insertText("DB_PASSWORD=typed");
+  await button(bar(page), "Save").click();
+  await sees(dialog(page), 'begins with "DB_PASSWORD="');
+});
+
+test("with 80 variables, flags come first, and a phone has a value on its first screen", SLOW, async (task) => {
+  const { world, prefix } = task;
+  const shop = await Shop.create(task);
+  const options = Object.fromEntries(Array.from({ length: 77 }, (_, at) => [`OPTION_${at}`, `value ${at}`]));
+  for (const each of ["dev", ...ENVIRONMENTS]) {
+    await shop.set(each, options);
+    await world.cfgctl("flag", "init", `${prefix}${each}/flags/cart`, "--on");
+    await world.put(`${prefix}${each}/fee`, "5");
+  }
+  await shop.protect();
+  const page = await shop.invite("editor");
+  await page.setViewportSize({ width: 390, height: 600 });
+  const box = await page.getByRole("switch").first().boundingBox();
+  assert.ok(box && box.y + box.height < 600, `the first value ends at ${box?.y}`);
+
+  await page.setViewportSize({ width: 1280, height: 800 });
+  await task.inspect(page, "jobs-table");
+  await cell(page, "fee", "staging").click();
+  await page.locator(".row-editor input:focus").fill("6");
+  await field(page, "Select cart").check();
+  await task.inspect(page, "jobs-setting");
+  await button(page, "Open cart in staging").click();
+  await sees(page, "Try a user");
+  await task.inspect(page, "jobs-flag");
+});
