@@ -331,6 +331,7 @@
    <file name="core/client/src/calls/change_sets/timelines.rs" role="src"/>
    <file name="core/client/src/calls/change_sets/types.rs" role="src"/>
    <file name="core/client/src/calls/cluster.rs" role="src"/>
+   <file name="core/client/src/calls/descriptions.rs" role="src"/>
    <file name="core/client/src/calls/difference.rs" role="src"/>
    <file name="core/client/src/calls/environments.rs" role="src"/>
    <file name="core/client/src/calls/expiring.rs" role="src"/>
@@ -572,6 +573,7 @@
    <file name="core/console/web/src/screens/applications/add-variables.tsx" role="src"/>
    <file name="core/console/web/src/screens/applications/applications.css" role="src"/>
    <file name="core/console/web/src/screens/applications/contents.ts" role="src"/>
+   <file name="core/console/web/src/screens/applications/descriptions.ts" role="src"/>
    <file name="core/console/web/src/screens/applications/environments.ts" role="src"/>
    <file name="core/console/web/src/screens/applications/focus.ts" role="src"/>
    <file name="core/console/web/src/screens/applications/history.tsx" role="src"/>
@@ -579,7 +581,6 @@
    <file name="core/console/web/src/screens/applications/line.tsx" role="src"/>
    <file name="core/console/web/src/screens/applications/list.tsx" role="src"/>
    <file name="core/console/web/src/screens/applications/new-key.tsx" role="src"/>
-   <file name="core/console/web/src/screens/applications/notes.ts" role="src"/>
    <file name="core/console/web/src/screens/applications/row-editor.tsx" role="src"/>
    <file name="core/console/web/src/screens/applications/rows.ts" role="src"/>
    <file name="core/console/web/src/screens/applications/setting.tsx" role="src"/>
@@ -1524,6 +1525,7 @@
    <file name="core/server/src/features/change_sets/timeline.rs" role="src"/>
    <file name="core/server/src/features/change_sets/turn.rs" role="src"/>
    <file name="core/server/src/features/change_sets/view.rs" role="src"/>
+   <file name="core/server/src/features/descriptions.rs" role="src"/>
    <file name="core/server/src/features/environments/declaration.rs" role="src"/>
    <file name="core/server/src/features/environments/import.rs" role="src"/>
    <file name="core/server/src/features/environments/mod.rs" role="src"/>

@@ -95,7 +95,7 @@ pub use calls::status::{AgentStatus, Status, Warning};
 pub use calls::transfer::{Transfer, Transferred, TransferredKey};
 pub use calls::users::{Access, AuthStatus, Permission};
 pub use calls::watch::{Change, ChangeBatch, ChangeKind, Watch, WatchOptions};
-pub use calls::{browse, environments, fleet, services, zookeeper};
+pub use calls::{browse, descriptions, environments, fleet, services, zookeeper};
 pub use cfgstore_common::namespace::RESERVED_PREFIX;
 pub use cfgstore_proto::ErrorCode;
 pub use client::Client;

@@ -155,6 +155,8 @@ pub static RPCS: &[Rpc] = &[
     rpc("/cfgstore.v1.Invitations/Accept", Nothing),
     rpc("/cfgstore.v1.Keys/List", User).retryable(),
     rpc("/cfgstore.v1.Keys/Search", User).retryable(),
+    rpc("/cfgstore.v1.Keys/Describe", Keys),
+    rpc("/cfgstore.v1.Keys/Descriptions", User).retryable(),
     rpc("/cfgstore.v1.Nodes/Remove", Root),
     rpc("/cfgstore.v1.Nodes/RotateCa", Root),
     rpc("/cfgstore.v1.Nodes/OwnStatus", User).retryable().on_learners(),

@@ -24,7 +24,7 @@
 //! 9. The first release, scheduled release or protection rule with `--compare-responses`.
 //! 10. The first `change schedule` with `--until` or `--merge`, and a notification rule that names `ended` or `conflict`.
 //! 11. The first `change amend` or `change extend`.
-//! 12. The first environment or redaction.
+//! 12. The first environment, description or redaction.
 //! 13. A write while the history is more than half full. The write succeeds even if the level cannot rise: while a
 //!     member is older or down, or while clients have keys that the rise would delete.
 //! 14. The first invitation or use of a ready role, and the first protection rule with a kill switch.

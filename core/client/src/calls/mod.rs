@@ -10,6 +10,7 @@ pub(crate) mod apply;
 pub mod browse;
 pub(crate) mod by_path;
 pub(crate) mod cluster;
+pub mod descriptions;
 pub(crate) mod expiring;
 pub(crate) mod join;
 pub(crate) mod json_call;

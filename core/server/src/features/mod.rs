@@ -4,6 +4,7 @@
 //! [`Context`], which knows no feature. The gate finds its methods in [`Features`].
 
 pub(crate) mod change_sets;
+mod descriptions;
 mod environments;
 mod fields;
 mod history;
@@ -34,6 +35,7 @@ use crate::tasks::Tasks;
 /// The services of the features.
 pub(crate) struct Features {
     pub change_sets: Arc<change_sets::ChangeSets>,
+    pub descriptions: descriptions::Descriptions,
     pub environments: environments::Environments,
     pub history: history::HistoryService,
     pub hosts: Arc<hosts::Hosts>,
@@ -72,6 +74,7 @@ pub(crate) fn start(ctx: &Arc<Context>, mirror: &Mirror, tasks: &mut Tasks) -> A
         join,
         hosts,
         keys: keys::start(ctx),
+        descriptions: descriptions::start(ctx),
         notifications: notifications::start(ctx, tasks),
         protection: protection::start(ctx),
         redaction: redaction::start(ctx),

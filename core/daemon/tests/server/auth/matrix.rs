@@ -189,6 +189,8 @@ const ROWS: &[(&str, &str, Refusals, &str)] = &[
     ("Invitations/Accept", "", OPEN, "PermissionDenied: cfgstore: this invitation is unknown; copy the whole link, or ask an administrator for a new one"),
     ("Keys/List", "", ANY_USER, OK),
     ("Keys/Search", "'text':'k'", ANY_USER, OK),
+    ("Keys/Describe", "'descriptions':[{'key':<a/k>,'text':'t'}]", OWNER, OK),
+    ("Keys/Descriptions", "", ANY_USER, OK),
     ("Nodes/OwnStatus", "", ANY_USER, OK),
     ("Nodes/Status", "", ROOT, OK),
     ("Notifications/Set", "'notification':{'name':'n','key':<a/n>,'webhook':{'url':'http://127.0.0.1:1/'}}", ROOT, OK),

@@ -7,7 +7,7 @@ use cfgstore_client::cause;
 use cfgstore_client::environment::{Declaration, Name};
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_store::{
-    Caller, Command, Compare, CompareResult, DECLARED_PREFIX, KeyRange, Publication, State, Txn,
+    Caller, Command, Compare, CompareResult, DECLARED_PREFIX, KeyRange, Publication, State, Txn, TxnOp,
     prefix_range_end,
 };
 use tonic::{Code, Status};
@@ -16,6 +16,7 @@ use super::{import, visible};
 use crate::context::variables::allowed_names;
 use crate::errors;
 use crate::features::change_sets::records::{unchanged, write};
+use crate::features::descriptions;
 
 const MAX_ENVIRONMENTS: usize = 1_000;
 const MAX_ALLOWED_NAMES: usize = 64;
@@ -69,10 +70,10 @@ pub fn declare(
     if present.is_some_and(|it| it.value() == declaration) {
         return Ok(None);
     }
-    let writes = [
-        (folder.into(), Some(declaration.into())),
-        (record_key(environment), Some("1".into())),
-    ];
+    // An older member deletes an environment without the descriptions of its variables.
+    let mut writes = Vec::from_iter(is_new.then(|| descriptions::delete_below(folder.as_bytes())));
+    writes.push(write(folder.into(), Some(declaration.into())));
+    writes.push(write(record_key(environment), Some("1".into())));
     command(state, environment, writes).map(Some)
 }
 
@@ -90,15 +91,13 @@ pub fn delete(state: &State, caller: &Caller, environment: &Name) -> Result<Comm
         record_key(environment),
         import::record_key(environment),
     ]);
-    command(state, environment, keys.into_iter().map(|key| (key, None)))
+    let mut writes = Vec::from_iter(keys.into_iter().map(|key| write(key, None)));
+    writes.push(descriptions::delete_below(environment.folder().as_bytes()));
+    command(state, environment, writes)
 }
 
 /// The command requires that no variable and no candidate was written since `state`.
-fn command(
-    state: &State,
-    environment: &Name,
-    writes: impl IntoIterator<Item = (Bytes, Option<Bytes>)>,
-) -> Result<Command, Status> {
+fn command(state: &State, environment: &Name, writes: Vec<TxnOp>) -> Result<Command, Status> {
     let folder = environment.folder().into_bytes();
     let unfrozen = state.check_not_frozen(KeyRange::new(&folder, &prefix_range_end(&folder)));
     unfrozen.map_err(|it| errors::of_command(it.into()))?;
@@ -109,7 +108,7 @@ fn command(
     });
     Ok(Command::Publish(Publication::of_environments(Txn {
         compare: compare.into(),
-        success: writes.into_iter().map(|(key, value)| write(key, value)).collect(),
+        success: writes,
         failure: Vec::new(),
     })))
 }

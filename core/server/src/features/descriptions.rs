@@ -1,0 +1,246 @@
+//! The descriptions of keys, which `cfgstore.v1.Keys` stores and lists with the permissions of those keys.
+//!
+//! `/_cfgstore/env/described/KEY` holds a `Description` without its key. Every member that knows environments keeps such a
+//! record unread, out of the mirror and the history, and safe from clients. So descriptions need no level of their own.
+//!
+//! A description outlives its key, so that it returns with an undo, and can precede a proposal's publication.
+
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use cfgstore_client::cause;
+use cfgstore_client::descriptions::MAX_DESCRIPTION_BYTES;
+use cfgstore_common::namespace::is_reserved;
+use cfgstore_proto::cfgstore::v1 as pb;
+use cfgstore_store::{
+    Caller, Command, DeleteRange, FeatureLevel, KeyRange, Publication, Put, Record, State, Txn, TxnOp,
+    prefix_range_end,
+};
+use prost::Message;
+use tokio::sync::Mutex;
+use tonic::{Code, Response, Status};
+
+use super::history::edit;
+use crate::context::{Context, PUT_COST_BYTES};
+use crate::grpc::unread::bounded;
+use crate::grpc::{Reply, Request};
+use crate::{auth, errors};
+
+const PREFIX: &[u8] = b"/_cfgstore/env/described/";
+const MAX_PER_CALL: usize = 1_000;
+const MAX_PER_STORE: usize = 20_000;
+
+pub(crate) struct Descriptions {
+    ctx: Arc<Context>,
+    /// A member's writes take turns, so that each counts the earlier ones and sees what a person has written.
+    writing: Mutex<()>,
+}
+
+pub(super) fn start(ctx: &Arc<Context>) -> Descriptions {
+    Descriptions {
+        ctx: ctx.clone(),
+        writing: Mutex::default(),
+    }
+}
+
+/// The gRPC methods.
+impl Descriptions {
+    pub async fn describe(
+        &self,
+        request: Request<pb::DescribeKeysRequest>,
+    ) -> Reply<pb::DescribeKeysResponse> {
+        let (caller, asked) = (request.caller(), request.get_ref().descriptions.clone());
+        request.describe(|_| format!("descriptions ({})", asked.len()));
+        check(&asked)?;
+
+        // Without a quorum, the callers fail here together, and not one after the other.
+        self.ctx.linearizable().await?;
+        let _turn = self.writing.lock().await;
+        let (state, planner) = (self.ctx.member.state(), caller.clone());
+        let planning = move || plan(&state, &planner, asked);
+        let Plan { puts, deletions } = self.ctx.short_work.run(planning).await??;
+
+        let changed = puts.len() as u32;
+        if changed > 0 {
+            let cost_bytes = puts
+                .iter()
+                .map(|put| PUT_COST_BYTES + put.key.len() + put.value.len());
+            self.ctx.check_quota(cost_bytes.sum()).await?;
+            let success = deletions
+                .into_iter()
+                .chain(puts.into_iter().map(TxnOp::Put))
+                .collect();
+            let command = command(&self.ctx.member.state(), success);
+            self.ctx
+                .propose_authorized(edit::LIMITS, &caller, &command)
+                .await?;
+        }
+        Ok(Response::new(pb::DescribeKeysResponse { changed }))
+    }
+
+    pub async fn list(
+        &self,
+        request: Request<pb::ListDescriptionsRequest>,
+    ) -> Reply<pb::ListDescriptionsResponse> {
+        self.ctx.linearizable().await?;
+        let (state, caller) = (self.ctx.member.state(), request.caller());
+        let list = move || {
+            let access = state.auth().access(&caller).map_err(errors::of_auth)?;
+            let mut records = records_below(&state, &request.get_ref().prefix);
+            records.sort_by_key(|record| record.mod_revision());
+
+            let descriptions = records
+                .into_iter()
+                .filter_map(|record| decode(&state, record))
+                .filter(|description| access.may_read(KeyRange::Single(&description.key)))
+                .collect();
+            bounded(pb::ListDescriptionsResponse { descriptions }, true)
+        };
+        self.ctx.short_work.run(list).await?
+    }
+}
+
+/// Returns the step that deletes the descriptions of all keys below a prefix.
+pub(super) fn delete_below(prefix: &[u8]) -> TxnOp {
+    let key = record_key(prefix);
+    TxnOp::DeleteRange(DeleteRange {
+        range_end: prefix_range_end(&key),
+        key,
+        prev_kv: false,
+    })
+}
+
+fn record_key(key: &[u8]) -> Bytes {
+    [PREFIX, key].concat().into()
+}
+
+fn records_below<'a>(state: &'a State, prefix: &[u8]) -> Vec<&'a Record> {
+    let (start, mut records) = (record_key(prefix), Vec::new());
+    state.each_key(KeyRange::new(&start, &prefix_range_end(&start)), |record| {
+        records.push(record);
+        ControlFlow::Continue(())
+    });
+    records
+}
+
+fn decode(state: &State, record: &Record) -> Option<pb::Description> {
+    if !state.is_server_key(record.key()) {
+        return None;
+    }
+    let key = record.key_bytes().slice(PREFIX.len()..);
+    Some(pb::Description {
+        key_exists: state.get(&key).is_some(),
+        key,
+        ..pb::Description::decode(record.value()).ok()?
+    })
+}
+
+/// No error quotes a text, because a comment may hold a password.
+fn check(descriptions: &[pb::Description]) -> Result<(), Status> {
+    let refuse = |message| Err(errors::refusal(Code::InvalidArgument, message));
+    if descriptions.len() > MAX_PER_CALL {
+        return refuse(cause!("a call has at most {MAX_PER_CALL} descriptions").hint("send them in parts"));
+    }
+
+    for pb::Description { key, text, .. } in descriptions {
+        if key.is_empty() || key.len() > MAX_DESCRIPTION_BYTES || is_reserved(key) {
+            return refuse(cause!("this key cannot have a description").hint(format!(
+                "name one of 1 to {MAX_DESCRIPTION_BYTES} bytes, outside /_cfgstore/"
+            )));
+        }
+        if text.len() > MAX_DESCRIPTION_BYTES {
+            return refuse(
+                cause!(
+                    "a description has at most {MAX_DESCRIPTION_BYTES} bytes, and this one has {}",
+                    text.len()
+                )
+                .hint("shorten it"),
+            );
+        }
+        if text.contains(char::is_control) {
+            return refuse(
+                cause!("a description is one line of text")
+                    .hint("remove its line breaks and control characters"),
+            );
+        }
+    }
+    Ok(())
+}
+
+struct Plan {
+    puts: Vec<Put>,
+    /// They make room for the puts.
+    deletions: Vec<TxnOp>,
+}
+
+fn plan(state: &State, caller: &Caller, asked: Vec<pb::Description>) -> Result<Plan, Status> {
+    let access = state.auth().access(caller).map_err(errors::of_auth)?;
+    let mut values = BTreeMap::<Bytes, Bytes>::new();
+    for new in asked {
+        let described = KeyRange::Single(&new.key);
+        auth::check(state, caller, |access| access.check_write(described))?;
+
+        let key = record_key(&new.key);
+        let old = state.get(&key).and_then(|record| decode(state, record));
+        // A comparison would let a caller who may only write test guesses.
+        let is_same = |old: &pb::Description| old.text == new.text && access.may_read(described);
+        if new.is_imported && old.is_some_and(|old| !old.is_imported || is_same(&old)) {
+            continue;
+        }
+        let stored = pb::Description {
+            text: new.text,
+            is_imported: new.is_imported,
+            ..Default::default()
+        };
+        values.insert(key, stored.encode_to_vec().into());
+    }
+
+    Ok(Plan {
+        deletions: make_room(state, &values)?,
+        puts: values
+            .into_iter()
+            .map(|(key, value)| Put::new(key, value))
+            .collect(),
+    })
+}
+
+/// A full store gives up the oldest descriptions that are empty, or whose keys do not exist.
+fn make_room(state: &State, values: &BTreeMap<Bytes, Bytes>) -> Result<Vec<TxnOp>, Status> {
+    let added = values.keys().filter(|key| state.get(key).is_none()).count();
+    let mut records = records_below(state, b"");
+    let excess = (records.len() + added).saturating_sub(MAX_PER_STORE).min(added);
+    if excess == 0 {
+        return Ok(Vec::new());
+    }
+
+    records.retain(|record| {
+        let is_in_use = decode(state, record).is_some_and(|old| old.key_exists && !old.text.is_empty());
+        !is_in_use && !values.contains_key(record.key())
+    });
+    if records.len() < excess {
+        let message = cause!("a store has at most {MAX_PER_STORE} descriptions")
+            .hint("empty some, or delete the keys that are no longer used");
+        return Err(errors::refusal(Code::FailedPrecondition, message));
+    }
+    records.sort_by_key(|record| record.mod_revision());
+    let delete = |record: &&Record| TxnOp::DeleteRange(DeleteRange::single(record.key_bytes()));
+    Ok(records[..excess].iter().map(delete).collect())
+}
+
+fn command(state: &State, success: Vec<TxnOp>) -> Command {
+    let txn = Txn {
+        success,
+        ..Txn::default()
+    };
+    if state.feature_level() >= FeatureLevel::Environments {
+        return Command::ServerTxn(txn);
+    }
+    // This raises the level, so that the namespace belongs to the server.
+    Command::Publish(Publication {
+        txn,
+        manages_environments: true,
+        ..Publication::default()
+    })
+}
