@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
-import { answer, button, card, fill, gone, perform, sees, setOffline } from "./controls";
-import { base64, go, OUTAGE, test, until } from "./harness";
+import { answer, button, card, gone, perform, sees, setOffline } from "./controls";
+import { go, OUTAGE, test, until } from "./harness";
 import { Shop } from "./shop";
 import { dialog, edit, heading, receipt, saveDraft } from "./table";
 
@@ -77,32 +77,22 @@ test("a kill switch says where the flag is off", { only: "cluster", slow: true }
   await sees(receipt(page), /Live on .* is not reporting/);
 });
 
-test("a variable's name leads to its note, its hosts and the variables that use it", { only: "cluster", slow: true }, async (task) => {
-  const { world, prefix, defer } = task;
+test("a variable's name leads to its description, its hosts and the variables that use it", { only: "cluster", slow: true }, async (task) => {
   const shop = await Shop.create(task);
   await shop.set("prod", { DB_URL: `mysql://shop:\${DB_PASSWORD}@db` });
   const host = await shop.addHost("prod");
   const admin = await task.open(shop.table);
-  await perform(admin, "DB_PASSWORD", { Note: "Rotated each quarter" });
+  await perform(admin, "DB_PASSWORD", { Description: "Rotated each quarter" });
   const page = await shop.invite("editor", `${shop.name}/prod`);
   await sees(page, "Rotated each quarter");
   await button(page, "DB_PASSWORD").click();
   await sees(dialog(page), "1 host gets it");
   await sees(dialog(page), "Used in DB_URL");
   await task.inspect(page, "about");
-  await answer(page, "Close");
+  await answer(page, "Cancel");
   await edit(page, "DB_PASSWORD", "prod", "hunter-new");
   await saveDraft(page);
   await until(async () => (await host.php("DB_PASSWORD")) === "hunter-new");
-  await perform(admin, "DB_PASSWORD", { Note: "" });
+  await perform(admin, "DB_PASSWORD", { Description: "" });
   await gone(admin.getByText("Rotated each quarter"));
-
-  const pattern = `${prefix}prod/env/MAIL_HOST`;
-  await world.call("schemas/bind", { schema: { pattern, schema: base64('{"minLength":3}') } });
-  defer(() => world.call("schemas/unbind", { pattern }));
-  await button(admin, "MAIL_HOST").click();
-  await fill(admin, { Note: "Our relay" });
-  await button(admin, "Save the note").click();
-  await sees(admin, "has a schema");
-  await assert.rejects(shop.set("prod", { MAIL_HOST: "a" }), /schema/);
 });

@@ -2,29 +2,29 @@
 import { useState } from "preact/hooks";
 import type { Bytes } from "../../lib/bytes";
 import { visible } from "../../lib/values";
-import { identity } from "../../state/session";
+import { mayWrite } from "../../state/session";
 import { Dialog, TextField } from "../../ui";
 import { Readers } from "../arrival";
 import { LastChange } from "../key/last-change";
 import type { Contents } from "./contents";
-import { environmentOf, titleOf, variableKey, variableName } from "./environments";
+import { describe } from "./descriptions";
+import { environmentOf, titleOf, variableName } from "./environments";
 import type { View } from "./line";
-import { writeNote } from "./notes";
 import type { Row } from "./rows";
 
 export function About({ row, view, note = "", onClose }: { row: Row; view: View; note?: string; onClose: () => void }) {
   const [text, setText] = useState<string>();
-  const isVariable = row.kind === "variables";
-  const mayEdit = isVariable && identity.value.root;
-  // A colleague may have access to only one environment, so each gets the note.
+  // A colleague may have access to only one environment, so each gets the description, also one that is not shown.
+  const everywhere = row.isShared ? [] : view.contents.environments.map((prefix) => (prefix + row.path) as Bytes);
+  const writable = [...new Set([...row.keys, ...everywhere])].filter(mayWrite);
+  const mayEdit = writable.length > 0;
   async function save() {
-    if (text !== undefined) await writeNote(view.declared.map((each) => variableKey(each, row.name)), text.trim());
+    if (text !== undefined) await describe(writable, text.replace(/\s+/g, " ").trim());
   }
   return (
-    <Dialog title={`About ${row.name}`} action={mayEdit ? "Save the note" : undefined} onSubmit={save} onClose={onClose}>
-      {mayEdit && <TextField label="Note" hint="What it means. Everybody who sees the variable can read this." value={text ?? note} onChange={setText} />}
-      {!mayEdit && note && <p>{visible(note)}</p>}
-      {!mayEdit && !note && isVariable && <p class="muted">It has no note. An administrator can add one here.</p>}
+    <Dialog title={`About ${row.name}`} action={mayEdit ? "Save the description" : undefined} onSubmit={save} onClose={onClose}>
+      {mayEdit && <TextField label="Description" hint="What it means. All its readers see this at once, without a review." value={text ?? note} onChange={setText} />}
+      {!mayEdit && <p class={note ? undefined : "muted"}>{visible(note) || "It has no description. Whoever may change it can add one."}</p>}
       {row.keys.map((key) => (
         <Use key={key} name={key} row={row} contents={view.contents} />
       ))}

@@ -17,9 +17,9 @@ import { loadProtection, RULES_POLL_MS } from "../keys/protection";
 import { Settings, SettingsActions } from "../settings";
 import { Actions } from "./actions";
 import { type Contents, MAX_KEYS, useContents, usePending } from "./contents";
+import { useDescriptions } from "./descriptions";
 import { applicationHref, lastName, parentOf, prefixOf, titleOf } from "./environments";
 import { focusCell, openEditor } from "./focus";
-import { notesByKey } from "./notes";
 import { KINDS, type Kind, type Row, readRows, STATES, type State } from "./rows";
 import { Matrix } from "./table";
 import "./applications.css";
@@ -49,7 +49,7 @@ function Page({ contents, rules }: { contents: Contents; rules: ProtectionRule[]
   const drafted = useComputed(() => JSON.stringify(draft.value.map(({ key }) => key).filter((key) => key.startsWith(prefix)))).value;
   const pending = usePending(prefix);
   const schemas = useLoad(listSchemas, [], POLLED).data;
-  const notes = useMemo(() => notesByKey(schemas), [schemas]);
+  const descriptions = useDescriptions(prefix);
   const settled = useSettled(q.trim(), 200);
   const described = useLoad(
     async (signal) => (settled ? findDescribed(prefix, settled, false, signal) : undefined),
@@ -156,7 +156,7 @@ function Page({ contents, rules }: { contents: Contents; rules: ProtectionRule[]
       </Form>
       <DraftBar application={prefix} declared={contents.declared} rules={rules} onLeave={openEditor} />
       {inState(show).length ? (
-        <Matrix rows={inState(show)} view={{ contents, columns, declared, rules, schemas, notes, pending: sets }} />
+        <Matrix rows={inState(show)} view={{ contents, columns, declared, rules, schemas, descriptions, pending: sets }} />
       ) : (
         <Card>
           <Empty icon="search" title={rows.length ? "Nothing matches the filter" : "Nothing here yet"}>

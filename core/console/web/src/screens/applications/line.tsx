@@ -17,6 +17,7 @@ import { FlagSwitch } from "../flags/switch";
 import { covering } from "../keys/protection";
 import { About } from "./about";
 import type { Contents, Entry } from "./contents";
+import { type Descriptions, descriptionOfRow } from "./descriptions";
 import { environmentOf, lastName } from "./environments";
 import { afterRendering, focusCell, openEditor, opened } from "./focus";
 import { RowEditor } from "./row-editor";
@@ -34,7 +35,7 @@ export interface View {
   declared: Environment[];
   rules: ProtectionRule[];
   schemas?: BoundSchema[];
-  notes: Map<Bytes, string | undefined>;
+  descriptions: Descriptions;
   pending: Map<Bytes, ChangeSet[]>;
 }
 
@@ -77,7 +78,7 @@ export function Line(props: LineProps) {
   const layout = JSON.stringify([view.columns, view.rules.map(({ prefix }) => prefix)]);
   const schemas = row.kind !== "variables" && view.schemas;
   const pending = row.keys.some((key) => view.pending.has(key)) && view.pending;
-  const note = row.keys.map((key) => view.notes.get(key)).find(Boolean);
+  const note = descriptionOfRow(view.descriptions, row.keys);
   return useMemo(() => <Cells {...props} note={note} />, [view.contents, layout, note, schemas, pending, ...entries]);
 }
 

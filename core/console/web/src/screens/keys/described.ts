@@ -1,8 +1,9 @@
-// Finds keys by the titles and descriptions in their schemas, as `cfgctl search --schemas` does.
+// Finds keys by their descriptions, and by the titles and descriptions in their schemas, as `cfgctl search --schemas` does.
 import { call } from "../../api";
 import { askDocuments } from "../../api/documents";
 import { listSchemas } from "../../api/schemas";
 import { type Bytes, contains, toText } from "../../lib/bytes";
+import { listDescriptions } from "../applications/descriptions";
 
 const MAX_SCHEMAS = 100;
 const MAX_KEYS_PER_SCHEMA = 1000;
@@ -25,7 +26,8 @@ export async function findDescribed(prefix: Bytes, text: string, case_sensitive:
       ? askDocuments({ search: { schemas, text, case_sensitive } }, signal)
       : [];
   }
-  const candidates = (await listSchemas())
+  const [schemas, descriptions] = await Promise.all([listSchemas(), listDescriptions(prefix, signal)]);
+  const candidates = schemas
     .filter((each) => each.key.startsWith(prefix) || contains(each, prefix))
     .filter(({ schema }) => /"(title|description)"/.test(schema));
   const labels = await labelsOf(candidates.map(({ schema }) => toText(schema) ?? ""));
@@ -40,5 +42,7 @@ export async function findDescribed(prefix: Bytes, text: string, case_sensitive:
     );
     return entries.filter(({ name }) => contains({ key, range_end }, name)).map(({ name }) => [name, label] as const);
   });
-  return new Map((await Promise.all(lists)).flat());
+  const fold = (words: string): string => (case_sensitive ? words : words.toLowerCase());
+  const own = descriptions.filter((each) => each.key_exists && fold(each.text).includes(fold(text)));
+  return new Map<Bytes, Label>([...(await Promise.all(lists)).flat(), ...own.map((each) => [each.key, { path: "", text: each.text }] as const)]);
 }
