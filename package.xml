@@ -922,6 +922,7 @@
    <file name="core/documents/src/env.rs" role="src"/>
    <file name="core/documents/src/env_cakephp.rs" role="src"/>
    <file name="core/documents/src/env_codeigniter.rs" role="src"/>
+   <file name="core/documents/src/env_comments.rs" role="src"/>
    <file name="core/documents/src/env_compose.rs" role="src"/>
    <file name="core/documents/src/env_entry.rs" role="src"/>
    <file name="core/documents/src/env_lines.rs" role="src"/>
@@ -1026,6 +1027,7 @@
    <file name="core/http/src/observe.rs" role="src"/>
    <file name="core/import/Cargo.toml" role="src"/>
    <file name="core/import/src/choices.rs" role="src"/>
+   <file name="core/import/src/comments.rs" role="src"/>
    <file name="core/import/src/file.rs" role="src"/>
    <file name="core/import/src/lib.rs" role="src"/>
    <file name="core/import/src/plan.rs" role="src"/>

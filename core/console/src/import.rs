@@ -5,15 +5,15 @@ use cfgstore_client::environment::{MAX_ENVIRONMENT_BYTES, Name, Stored, Text};
 use cfgstore_client::environments::{Environment, Variables};
 use cfgstore_client::fleet::Host;
 use cfgstore_gateway::response;
-use cfgstore_import::{Choices, Line, Plan, Reading};
+use cfgstore_import::{Choices, Comments, Line, Plan, Reading};
 use cfgstore_proto::ErrorCode;
 use cfgstore_proto::cfgstore::v1 as pb;
 use hyper::{Response, StatusCode};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
-use tonic::Status;
 use tonic::body::Body;
+use tonic::{Code, Status};
 
 use crate::calls::{from_base64, invalid, off_thread, read_question};
 use crate::store::{Revisions, UserStore};
@@ -68,7 +68,7 @@ pub(crate) async fn import(store: UserStore<'_>, body: &mut Body) -> Result<Resp
         (planned, question, environment, permit)
     })
     .await?;
-    let (plan, mut warnings) = planned?;
+    let (plan, comments, mut warnings) = planned?;
     let revealed = store.reveal(&environment, plan.to_reveal.clone()).await?;
     let (mut request, remarks) = plan.finish(&question.choices, revealed);
     warnings.extend(remarks);
@@ -99,6 +99,9 @@ pub(crate) async fn import(store: UserStore<'_>, body: &mut Body) -> Result<Resp
         let found = off_thread(move || cfgstore_check::check(&writes, &facts, None)).await?;
         warnings.extend(found.iter().map(ToString::to_string));
     }
+    if !question.dry_run {
+        store_descriptions(&store, comments.descriptions(&environment, &done.results)).await?;
+    }
     let variables = Value::from_iter(done.results.iter().map(|it| {
         // Whoever has just chosen not to encrypt a value must see what that exposes.
         let is_chosen = question.choices.plain.contains(&it.name);
@@ -108,7 +111,8 @@ pub(crate) async fn import(store: UserStore<'_>, body: &mut Body) -> Result<Resp
                 false => describe(stored),
             }
         });
-        json!({ "name": it.name, "kind": it.kind().as_str_name(), "secret": it.secret, "value": value })
+        let (kind, description) = (it.kind().as_str_name(), comments.text(it));
+        json!({ "name": it.name, "kind": kind, "secret": it.secret, "value": value, "description": description })
     }));
     let answer = json!({
         "environment": environment.as_str(),
@@ -126,7 +130,7 @@ fn plan(
     environment: &Name,
     declared: Environment,
     stored: &Variables,
-) -> Result<(Plan, Vec<String>), Status> {
+) -> Result<(Plan, Comments, Vec<String>), Status> {
     let (bytes, choices) = (from_base64(question.content.clone())?, &question.choices);
     let chosen = choices.secret.len() + choices.plain.len() + choices.except.len();
     if bytes.len() > MAX_ENVIRONMENT_BYTES || chosen > MAX_CHOSEN_NAMES {
@@ -150,7 +154,27 @@ fn plan(
     }
     let plan = Plan::new(&reading, declared).map_err(invalid)?;
     let warnings = reading.surprises(environment, &plan.values, false);
-    Ok((plan, warnings.map_err(invalid)?))
+    let mut warnings = warnings.map_err(invalid)?;
+    Ok((plan, Comments::of(&reading, &mut warnings), warnings))
+}
+
+async fn store_descriptions(store: &UserStore<'_>, descriptions: Vec<pb::Description>) -> Result<(), Status> {
+    if descriptions.is_empty() {
+        return Ok(());
+    }
+    let request = pb::DescribeKeysRequest { descriptions };
+    let stored = store.call("/cfgstore.v1.Keys/Describe", request).await;
+    stored.map_err(|status| {
+        let why = match status.code() {
+            Code::Unimplemented => {
+                "a member is too old for them; upgrade all members, and import the file again"
+            }
+            _ => status.message().trim_start_matches("cfgstore: "),
+        };
+        Status::failed_precondition(format!(
+            "only the descriptions are missing from this import: {why}"
+        ))
+    })
 }
 
 async fn write(

@@ -25,6 +25,8 @@ pub struct Choices {
     pub except: Vec<String>,
     /// Whether the files win where the store has changed too.
     pub overwrite: bool,
+    /// Whether the comment above a variable becomes its description.
+    pub descriptions: bool,
 }
 
 /// The program that imports.

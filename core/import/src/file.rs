@@ -1,7 +1,7 @@
 //! Reads the lines of one file, and ranks it among the others.
 
 use cfgstore_client::environment::{MAX_ENVIRONMENT_BYTES, MAX_VARIABLES, precedence};
-use cfgstore_documents::{Dialect, env_entries};
+use cfgstore_documents::{Dialect, env_comments, env_entries};
 
 use crate::{DUMP, Line, Reader, Reading};
 
@@ -36,6 +36,10 @@ impl Reading<'_> {
             return Err(format!(
                 "an environment has at most {MAX_VARIABLES} variables and {MAX_ENVIRONMENT_BYTES} bytes"
             ));
+        }
+        if self.choices.descriptions {
+            let comments = env_comments(bytes, dialect).map_err(|error| error.to_string())?;
+            self.comments.extend(comments);
         }
         let has_defaults = source == ".env" && dialect == Dialect::Symfony;
         let precedence = if has_defaults {

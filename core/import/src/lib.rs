@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 mod choices;
+mod comments;
 mod file;
 mod plan;
 mod surprises;
@@ -15,6 +16,7 @@ pub use cfgstore_client::environment::precedence::ABOVE_FILES;
 pub use cfgstore_links::app_env::APP_ENV;
 pub use cfgstore_links::frameworks::symfony::DUMP;
 pub use choices::{Choices, Reader, Tool};
+pub use comments::Comments;
 pub use file::{MAX_FILE_BYTES, precedence};
 pub use plan::Plan;
 pub use values::{Line, Reading, Seen, Values};

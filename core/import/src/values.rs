@@ -95,6 +95,8 @@ pub struct Reading<'a> {
     pub reader: Option<Reader>,
     /// The lines of all files, in the order in which the application loads them.
     pub lines: Vec<Line>,
+    /// The last comment above each name, if the choices ask for descriptions.
+    pub(crate) comments: BTreeMap<String, String>,
     /// The variables that exist before the files are read, and so outrank them.
     pub given: Values,
     /// What the environment has now.
@@ -112,6 +114,7 @@ impl<'a> Reading<'a> {
             choices,
             reader: choices.reader,
             lines: Vec::new(),
+            comments: BTreeMap::new(),
             given,
             stored,
         }

@@ -103,7 +103,7 @@ test("a later import explains its refusals, and is reviewed", { only: "cluster",
   await button(page, "Continue").click();
   await sees(page, /have both changed: VAT_RATE; remove/);
   await inspect(page, "start-conflict");
-  await page.getByRole("checkbox").check();
+  await page.getByLabel("Let the file replace").check();
   await button(page, "Continue").click();
   await sees(page, "VAT_RATE changes from a number to text with a comma");
   await sees(page, "This import does not change DB_PASSWORD");

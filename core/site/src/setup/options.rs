@@ -19,6 +19,7 @@ pub struct SetupOptions {
     pub app_env: Option<String>,
     /// Whether an option such as --secret says how to import.
     pub chooses_variables: bool,
+    pub takes_descriptions: bool,
     pub replace: bool,
     pub no_check: bool,
     pub allow_changes: bool,

@@ -154,6 +154,12 @@ impl Plan {
                         .hint("leave them out, and change a variable with `cfgctl env set`"),
                 ));
             }
+            if options.takes_descriptions {
+                return Err(invalid(
+                    cause!("{name} has its variables already, so --descriptions would have no effect")
+                        .hint("leave it out, and run `cfgctl env import --descriptions`"),
+                ));
+            }
             return Ok(false);
         }
 

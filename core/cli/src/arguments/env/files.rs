@@ -58,6 +58,10 @@ pub struct ImportVariables {
     /// Take the files' value where a variable has changed both there and in the store
     #[arg(long)]
     pub overwrite: bool,
+    /// Make the comment above each variable its description, which all its readers see in the console. Check the comments
+    /// for old passwords first: --dry-run prints them
+    #[arg(long)]
+    pub descriptions: bool,
     /// Convert these keys of PHP's cfgstore.env, which outrank the files; sealed ones need --keyring
     ///
     /// By default, the first import of a directory takes secret/env, secrets/env and env below the environment's prefix.

@@ -58,6 +58,10 @@ pub struct Setup {
     /// Leave these variables in the files
     #[arg(long, value_delimiter = ',', value_name = "NAME,…", help_heading = PLAN)]
     pub except: Vec<String>,
+    /// Make the comment above each variable its description, which all its readers see in the console. Check the comments
+    /// for old passwords first: --dry-run prints them
+    #[arg(long, help_heading = PLAN)]
+    pub descriptions: bool,
     /// Link this directory instead, which may have a quoted *. It may be repeated
     #[arg(long = "link", value_name = "DIR", help_heading = PLAN)]
     pub directories: Vec<PathBuf>,

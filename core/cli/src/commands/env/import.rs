@@ -6,10 +6,10 @@ use std::collections::HashMap;
 use std::path::Path;
 
 use cfgstore_client::environment::Name;
-use cfgstore_client::environments::WriteVariablesRequest;
+use cfgstore_client::environments::{VariableResult, WriteVariablesRequest};
 use cfgstore_client::{Client, ErrorKind, cause};
 use cfgstore_common::listed;
-use cfgstore_import::{Choices, Plan, Reader, Reading, Tool};
+use cfgstore_import::{Choices, Comments, Plan, Reader, Reading, Tool};
 use cfgstore_links::deployment::Directory;
 use cfgstore_links::file::readable_links;
 use cfgstore_links::{Link, Links};
@@ -36,6 +36,7 @@ use crate::{question, stderr};
 pub struct Prepared {
     pub request: WriteVariablesRequest,
     pub warnings: Vec<String>,
+    pub comments: Comments,
     /// The file of each variable.
     sources: HashMap<String, String>,
     files: Vec<String>,
@@ -67,6 +68,7 @@ pub async fn prepare(
         plain: arguments.plain.clone(),
         except: arguments.except.clone(),
         overwrite: arguments.overwrite,
+        descriptions: arguments.descriptions,
     };
     let (mut reading, mut converts) = (Reading::new(&choices, &stored), false);
     let may_convert =
@@ -134,9 +136,11 @@ pub async fn prepare(
     let revealed = client.reveal(environment, plan.to_reveal.clone()).await?;
     let (request, remarks) = plan.finish(&choices, revealed);
     warnings.extend(remarks);
+    let comments = Comments::of(&reading, &mut warnings);
     Ok(Prepared {
         request,
         warnings,
+        comments,
         sources,
         files,
         is_first: stored.is_empty(),
@@ -163,6 +167,7 @@ pub async fn run(
     let Prepared {
         request,
         warnings,
+        comments,
         sources,
         files,
         is_first,
@@ -206,6 +211,50 @@ pub async fn run(
                 "before you delete the secrets from the files, save the store's one recovery key with `cfgctl env recovery-key FILE`",
             );
         }
+    }
+    if arguments.writing.dry_run {
+        return print_descriptions(&comments, &results, output);
+    }
+    store_descriptions(client, environment, &comments, &results, output).await
+}
+
+/// Shows the comments before they are stored, because they may hold old passwords.
+pub fn print_descriptions(
+    comments: &Comments,
+    variables: &[VariableResult],
+    output: &mut Output,
+) -> Result<(), Failure> {
+    let row = |variable: &VariableResult| Some([variable.name.clone(), comments.text(variable)?.clone()]);
+    let rows = Vec::from_iter(variables.iter().filter_map(row));
+    if !rows.is_empty() && !output.is_json() {
+        output.line("descriptions:")?;
+        output.table("  ", rows)?;
+    }
+    Ok(())
+}
+
+pub async fn store_descriptions(
+    client: &Client,
+    environment: &Name,
+    comments: &Comments,
+    variables: &[VariableResult],
+    output: &mut Output,
+) -> Result<(), Failure> {
+    let descriptions = comments.descriptions(environment, variables);
+    if descriptions.is_empty() {
+        return Ok(());
+    }
+
+    let changed = client.describe_keys(descriptions).await.map_err(|error| {
+        let is_old = error.kind == ErrorKind::Unsupported;
+        let failure = Failure::from(error).explained("only the descriptions are missing from this import");
+        if is_old {
+            return failure.with_hint("upgrade all members, and repeat `cfgctl env import --descriptions`");
+        }
+        failure
+    })?;
+    if !output.is_json() {
+        output.line(&format!("descriptions added or changed: {changed}"))?;
     }
     Ok(())
 }

@@ -49,6 +49,7 @@ pub async fn run(connection: &Connection, arguments: &Setup, output: &mut Output
     warnings(plan.other_sites().as_slice());
     warnings(overrides_of(client.options(), name).as_slice());
     if let Some(import) = &import {
+        import::print_descriptions(&import.comments, &imported, output)?;
         warnings(&import.warnings);
         check_older_readers(client, name, false).await?;
     }
@@ -69,6 +70,10 @@ pub async fn run(connection: &Connection, arguments: &Setup, output: &mut Output
         if let Some(import) = &import {
             plan.record_import()?;
             write(client, &plan, import, false).await?;
+            // The move does not depend on them.
+            let described =
+                import::store_descriptions(client, name, &import.comments, &imported, output).await;
+            warnings(described.as_ref().err().map(Failure::message).as_slice());
             warn_of_inheritance(client, name).await;
         }
         links::make(connection, &plan.link, Some(&prove), output).await
@@ -151,6 +156,7 @@ fn options_of(arguments: &Setup) -> SetupOptions {
         reader: arguments.reader,
         app_env: arguments.app_env.clone(),
         chooses_variables: choices.iter().any(|names| !names.is_empty()),
+        takes_descriptions: arguments.descriptions,
         replace: arguments.replace,
         no_check: arguments.no_check,
         allow_changes: arguments.allow_changes,
@@ -195,6 +201,7 @@ async fn prepare_import(
         plain: arguments.plain.clone(),
         except: arguments.except.clone(),
         overwrite: false,
+        descriptions: arguments.descriptions,
         documents: Vec::new(),
         no_documents: true,
         writing: Writing::default(),

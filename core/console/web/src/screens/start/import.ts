@@ -13,6 +13,7 @@ export interface ImportForm {
   reader: string;
   appEnv: string;
   overwrite: boolean;
+  descriptions: boolean;
 }
 
 /** Whether to encrypt each variable about which the user has decided. */
@@ -21,6 +22,8 @@ export type Encryption = Map<string, boolean>;
 export interface Imported extends Omit<VariableResult, "stored"> {
   /** Only an added or changed variable has one, and a secret has no text. */
   value: { empty: boolean; literal: string | null; template: string | null } | null;
+  /** The comment above it, if the form asks for that. */
+  description: string | null;
 }
 
 export interface Outcome {
@@ -50,6 +53,7 @@ export async function runImport(form: ImportForm, encryption: Encryption, write?
       reader: form.reader || undefined,
       app_env: form.appEnv.trim() || undefined,
       overwrite: form.overwrite,
+      descriptions: form.descriptions,
       secret: chosen(true),
       plain: chosen(false),
     },

@@ -39,7 +39,7 @@ export default function Start() {
 
 function Import({ application, environment }: { application: string; environment: string }) {
   const names = { application, environment: environment || (application ? "" : "prod") };
-  const [form, setForm] = useState<ImportForm>({ ...names, pasted: "", reader: "", appEnv: "", overwrite: false });
+  const [form, setForm] = useState<ImportForm>({ ...names, pasted: "", reader: "", appEnv: "", overwrite: false, descriptions: false });
   const [review, setReview] = useState<{ form: ImportForm; first: Outcome }>();
   const [encryption, setEncryption] = useState<Encryption>(new Map());
   async function preview() {

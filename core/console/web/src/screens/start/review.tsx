@@ -48,6 +48,7 @@ export function ReviewStep({ form, first, encryption, onChoose, onBack }: Review
   variables.sort((a, b) => (ranks.get(a.name) ?? 0) - (ranks.get(b.name) ?? 0));
   const skipped = variables.filter(({ kind }) => kind === "KEPT_SECRET").map(({ name }) => name);
   const written = variables.filter(({ value }) => value);
+  const hasDescriptions = variables.some(({ description }) => description);
   const replaced = written.filter(({ kind }) => kind !== "ADDED").map(({ name }) => name);
   const exposed = first.variables.filter(({ name, secret }) => secret && encryption.get(name) === false);
   const rules = useLoad(loadProtection, [], { live: false });
@@ -59,10 +60,12 @@ export function ReviewStep({ form, first, encryption, onChoose, onBack }: Review
     });
     if (done.change_set) return navigate(href("changes", { id: done.change_set }));
     const imported = done.variables.filter(({ value }) => value).length;
-    toast(done.variables.length ? `Imported ${count(imported, "variable")}` : `Created ${environment}`);
+    toast(done.variables.length ? `Imported ${!imported && hasDescriptions ? "the descriptions" : count(imported, "variable")}` : `Created ${environment}`);
     navigate(is_new && imported ? href("start", { link: environment }) : href("application", { prefix: `/${environment}/` }));
   });
-  const action = `${proposes ? "Propose" : "Import"} ${count(written.length, "variable")}`;
+  let action = is_new ? "Create an empty environment" : "Nothing to change";
+  if (hasDescriptions) action = "Import the descriptions";
+  if (written.length) action = `${proposes ? "Propose" : "Import"} ${count(written.length, "variable")}`;
   return (
     <Form onSubmit={run}>
       {!is_new && <Notice>{environment} exists already. Its applications get these changes {proposes ? "after a review" : "at once"}.</Notice>}
@@ -76,6 +79,9 @@ export function ReviewStep({ form, first, encryption, onChoose, onBack }: Review
       )}
       {skipped.length > 0 && (
         <Notice tone="warn">This import does not change {skipped.join(", ")}. If the file has new secrets, go back and paste only their lines.</Notice>
+      )}
+      {hasDescriptions && (
+        <Notice tone="warn">Everybody who may read {environment} will see the descriptions below. Check them for old passwords. Those that were edited here stay.</Notice>
       )}
       <Card
         flush
@@ -102,24 +108,25 @@ export function ReviewStep({ form, first, encryption, onChoose, onBack }: Review
       <ErrorNotice error={error ?? preview.error ?? rules.error} />
       <div class="row end sticky-actions">
         <Button onClick={onBack}>Back</Button>
-        <Button submit kind="primary" waiting={busy} disabled={!preview.data || !rules.data || (!is_new && !written.length)}>
-          {written.length ? action : is_new ? "Create an empty environment" : "Nothing to change"}
+        <Button submit kind="primary" waiting={busy} disabled={!preview.data || !rules.data || (!is_new && !written.length && !hasDescriptions)}>
+          {action}
         </Button>
       </div>
     </Form>
   );
 }
 
-function Row({ name, kind, secret, value, showsKind, onChange }: Imported & { showsKind: boolean; onChange: (secret: boolean) => void }) {
+function Row({ name, kind, secret, value, description, showsKind, onChange }: Imported & { showsKind: boolean; onChange: (secret: boolean) => void }) {
   const text = secret ? undefined : (value?.literal ?? value?.template);
-  const note = value ? value.empty && "Empty" : (KEPT[kind] ?? "Unchanged");
+  const remark = value ? value.empty && "Empty" : (KEPT[kind] ?? "Unchanged");
   return (
     <li>
       <div>
         <strong class="mono">{name}</strong>{" "}
         {showsKind && value && <Badge tone={kind === "ADDED" ? "good" : "warn"}>{kind === "ADDED" ? "New" : "Changed"}</Badge>}
+        {description && <small>{visible(description)}</small>}
       </div>
-      <div>{note ? <span class="muted">{note}</span> : text ? <span class="mono">{visible(text)}</span> : <Masked />}</div>
+      <div>{remark ? <span class="muted">{remark}</span> : text ? <span class="mono">{visible(text)}</span> : <Masked />}</div>
       <Switch aria-label={`Encrypt ${name}`} checked={secret} disabled={kind in KEPT} onChange={onChange}>
         {secret ? "Encrypted" : "Plain"}
       </Switch>

@@ -39,6 +39,7 @@ export function SourceStep({ form, onChange, onContinue }: SourceProps & { onCon
           <Select label="Framework" hint="Frameworks read quotes and $ differently." options={READERS} {...field("reader")} />
           <TextField label="APP_ENV" hint="Only if the application runs with another one." placeholder="As in the file" {...field("appEnv")} />
         </div>
+        <Checkbox label="Use the comment above each variable as its description" checked={form.descriptions} onChange={(descriptions) => onChange({ descriptions })} />
         {(form.overwrite || hasCode(error, Code.Aborted)) && (
           <Checkbox label="Let the file replace values that have also changed here" checked={form.overwrite} onChange={(overwrite) => onChange({ overwrite })} />
         )}

@@ -1,0 +1,69 @@
+//! Finds the comment above each assignment of a `.env` file.
+
+use crate::env::{is_name_char, placed_entries};
+use crate::env_entry::{Dialect, Placed};
+use crate::error::ParseError;
+use crate::format::decoded;
+
+/// Returns the name of each assignment that has a comment directly above it, and that comment as one line.
+///
+/// Commented-out assignments, rulers and the markers of Symfony Flex are left out.
+pub fn env_comments(bytes: &[u8], dialect: Dialect) -> Result<Vec<(String, String)>, ParseError> {
+    let text = decoded(bytes)?;
+    let all = Vec::from_iter(text.lines());
+
+    let (mut comments, mut done) = (Vec::new(), 0);
+    for Placed { entry, lines } in placed_entries(bytes, dialect)? {
+        let comment = comment_in(all.get(done..lines.start() - 1).unwrap_or_default(), &entry.name);
+        done = *lines.end();
+        if !comment.is_empty() {
+            comments.push((entry.name, comment));
+        }
+    }
+    Ok(comments)
+}
+
+/// `lines` are those between the previous assignment and that of `name`.
+fn comment_in(lines: &[&str], name: &str) -> String {
+    let mut words: Vec<&str> = Vec::new();
+    let mut open_quote: Option<char> = None;
+    for line in lines.iter().map(|line| line.trim()) {
+        let text = line.trim_matches('#').trim();
+        if let Some(quote) = open_quote {
+            open_quote = open_quote.filter(|_| !has_closing(text, quote));
+        } else if !line.starts_with('#') || line.starts_with("###>") || line.starts_with("###<") {
+            words.clear();
+        } else if let Some((assigned, value)) = assignment(text) {
+            // The text above another variable describes that one.
+            if assigned != name {
+                words.clear();
+            }
+            let quote = value.chars().next().filter(|first| matches!(first, '"' | '\''));
+            open_quote = quote.filter(|quote| !has_closing(&value[1..], *quote));
+        } else if text.contains(char::is_alphanumeric) {
+            let is_gap = |character: char| character.is_whitespace() || character.is_control();
+            words.extend(text.split(is_gap).filter(|word| !word.is_empty()));
+        }
+    }
+    words.join(" ")
+}
+
+/// Splits `NAME=value`, which may have been commented out several times.
+fn assignment(text: &str) -> Option<(&str, &str)> {
+    let (before, value) = text.split_once('=')?;
+    let before = before.trim_start_matches(['#', ';', '/', ' ', '\t']);
+    let words = Vec::from_iter(before.split_whitespace());
+    let ([name] | ["export", name]) = words[..] else {
+        return None;
+    };
+
+    let name = name.trim_matches(['"', '\'']);
+    let is_allowed =
+        |character: char| is_name_char(character) || character.is_alphanumeric() || character == '-';
+    // "0 = no limit" explains a value.
+    (name.chars().all(is_allowed) && name.contains(char::is_alphabetic)).then_some((name, value.trim_start()))
+}
+
+fn has_closing(text: &str, quote: char) -> bool {
+    text.replace("\\\\", "").replace("\\\"", "").contains(quote)
+}

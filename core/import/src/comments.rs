@@ -1,0 +1,46 @@
+//! Turns the comments above variables into their descriptions.
+
+use std::collections::BTreeMap;
+
+use cfgstore_client::descriptions::{Description, MAX_DESCRIPTION_BYTES};
+use cfgstore_client::environment::Name;
+use cfgstore_client::environments::{ResultKind, VariableResult};
+
+use crate::Reading;
+
+/// The comments of an import's files. There are none unless its choices ask for descriptions.
+pub struct Comments(BTreeMap<String, String>);
+
+impl Comments {
+    /// Leaves out each comment that is too long, and adds a warning about it.
+    pub fn of(reading: &Reading<'_>, warnings: &mut Vec<String>) -> Comments {
+        let (fitting, too_long): (BTreeMap<String, String>, BTreeMap<String, String>) =
+            (reading.comments.clone().into_iter()).partition(|(_, text)| text.len() <= MAX_DESCRIPTION_BYTES);
+        if !too_long.is_empty() {
+            warnings.push(format!(
+                "a description has at most {MAX_DESCRIPTION_BYTES} bytes, so these variables get none: {}; shorten their comments",
+                Vec::from_iter(too_long.into_keys()).join(", ")
+            ));
+        }
+        Comments(fitting)
+    }
+
+    /// Returns the description of a variable, unless the import has left that out.
+    pub fn text(&self, variable: &VariableResult) -> Option<&String> {
+        let text = self.0.get(&variable.name);
+        text.filter(|_| variable.kind() != ResultKind::KeptOut)
+    }
+
+    /// Returns what to store once the variables are written or proposed.
+    pub fn descriptions(&self, environment: &Name, variables: &[VariableResult]) -> Vec<Description> {
+        let describe = |variable: &VariableResult| {
+            Some(Description {
+                key: environment.key(&variable.name).into(),
+                text: self.text(variable)?.clone(),
+                is_imported: true,
+                ..Description::default()
+            })
+        };
+        variables.iter().filter_map(describe).collect()
+    }
+}
