@@ -1529,6 +1529,7 @@
    <file name="core/server/src/features/change_sets/view.rs" role="src"/>
    <file name="core/server/src/features/descriptions.rs" role="src"/>
    <file name="core/server/src/features/environments/declaration.rs" role="src"/>
+   <file name="core/server/src/features/environments/examine.rs" role="src"/>
    <file name="core/server/src/features/environments/import.rs" role="src"/>
    <file name="core/server/src/features/environments/mod.rs" role="src"/>
    <file name="core/server/src/features/environments/other_keys.rs" role="src"/>

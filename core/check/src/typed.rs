@@ -1,4 +1,4 @@
-//! The mistakes in a variable that show only before the server encrypts it.
+//! The mistakes in a variable that show only in its plaintext, or beside the other variables.
 
 use cfgstore_client::environment::{Stored, Text};
 use cfgstore_client::environments::Variables;
@@ -22,6 +22,21 @@ impl Typed<'_> {
             self.stored.contains_key(target) || target.len() > 3 && !target.contains(char::is_lowercase)
         };
         Text::parse(self.text).is_ok_and(|it| it.uses().any(is_meant))
+    }
+
+    /// Returns every mistake that the value shows, for its author and for its reviewer.
+    pub fn warnings(&self) -> Vec<String> {
+        let url = self
+            .broken_url()
+            .map(|cause| cause.hint("choose another value, or percent-encode it"));
+        let warnings = [
+            self.misspelt_name(),
+            self.emptied_secret(),
+            self.stray_space(),
+            self.stray_quotes(),
+            url,
+        ];
+        warnings.iter().flatten().map(ToString::to_string).collect()
     }
 
     /// Reports that a secret loses its value.
@@ -48,7 +63,7 @@ impl Typed<'_> {
     }
 
     /// Reports quotes around the value. A `.env` file would drop them, but here they become a part of it.
-    pub fn stray_quotes(&self) -> Option<Message> {
+    fn stray_quotes(&self) -> Option<Message> {
         let text = self.text.trim();
         let is_enclosed =
             |(open, close): (char, char)| text.strip_prefix(open).is_some_and(|rest| rest.ends_with(close));
@@ -62,7 +77,7 @@ impl Typed<'_> {
     }
 
     /// Reports white space around one line, which pasting adds and a form does not show.
-    pub fn stray_space(&self) -> Option<Message> {
+    fn stray_space(&self) -> Option<Message> {
         let cause = cause!(
             "the value of {} begins or ends with a space or a line break",
             self.name

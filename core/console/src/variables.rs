@@ -93,18 +93,7 @@ fn examine(Edit { name, text, literal }: &Edit, stored: &Variables) -> Result<Va
     let is_template = !literal && typed.has_references();
     // The text may be a secret, so the answer only says what to replace in it.
     let escape = (!is_template).then(|| json!(["${", Text::literal("${").template()]));
-    let url = typed
-        .broken_url()
-        .map(|it| it.hint("choose another value, or percent-encode it"));
-    let warnings = [
-        typed.misspelt_name(),
-        typed.emptied_secret(),
-        typed.stray_space(),
-        typed.stray_quotes(),
-        url,
-    ];
-    let warnings = Vec::from_iter(warnings.iter().flatten().map(ToString::to_string));
-    Ok(json!({ "escape": escape, "warnings": warnings }))
+    Ok(json!({ "escape": escape, "warnings": typed.warnings() }))
 }
 
 fn read_line(Entry { name, pieces }: Entry) -> Result<Value, Status> {

@@ -138,6 +138,7 @@ pub static RPCS: &[Rpc] = &[
     rpc("/cfgstore.v1.Environments/List", User).retryable(),
     rpc("/cfgstore.v1.Environments/Write", Keys).waits_for_mirror(),
     rpc("/cfgstore.v1.Environments/Reveal", Keys).retryable(),
+    rpc("/cfgstore.v1.Environments/Examine", Keys).retryable(),
     rpc("/cfgstore.v1.History/Changes", Keys).retryable().long_running(),
     rpc("/cfgstore.v1.History/At", Keys).retryable(),
     rpc("/cfgstore.v1.History/Apply", Keys).waits_for_mirror(),

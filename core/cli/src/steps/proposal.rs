@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 
 use cfgstore_check::Kind;
+use cfgstore_client::environment::Name;
 use cfgstore_client::{ChangeSet, ChangeSetState, Client, Error, ErrorCode, ErrorKind, Txn};
 
 use crate::failure::Failure;
@@ -66,7 +67,21 @@ pub fn check<'a>(client: &'a Client, set: &ChangeSet, is_strict: bool) -> Check<
 pub async fn warnings(client: &Client, set: &ChangeSet) -> Vec<String> {
     let warnings = check(client, set, false).warnings(0).await.unwrap_or_default();
     let warnings = warnings.iter().filter(|it| it.kind != Kind::UnverifiedSecret);
-    warnings.map(ToString::to_string).collect()
+    let mut warnings = Vec::from_iter(warnings.map(ToString::to_string));
+
+    let has_variables =
+        (set.differences.iter()).any(|difference| Name::of_key(&difference.change.key).is_some());
+    // The preview of a revert is not stored, and has no id.
+    if has_variables && set.state == ChangeSetState::Open && set.id != 0 {
+        match client.examine_variables(set.id).await {
+            Ok(found) => warnings.extend(found),
+            Err(error) if error.kind == ErrorKind::Unsupported => {}
+            Err(error) => warnings.push(format!(
+                "the variables could not be checked for mistakes: {error}"
+            )),
+        }
+    }
+    warnings
 }
 
 /// Prints those warnings and the values over time, before a step.

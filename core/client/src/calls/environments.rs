@@ -111,6 +111,16 @@ impl Client {
         Ok(response)
     }
 
+    /// Returns the warnings about the variables of an open change set, including its secrets. None quotes a value.
+    pub async fn examine_variables(&self, change_set: i64) -> Result<Vec<String>> {
+        let call = Call::read("examining the proposed variables", b"");
+        let request = pb::ExamineRequest { change_set };
+        let examined = send!(self, call, EnvironmentsClient, examine, request).await?;
+        Ok(Vec::from_iter(
+            examined.warnings.into_iter().map(|warning| warning.text),
+        ))
+    }
+
     /// Reads an environment's variables as they were stored at a revision, or now for 0. Redacted ones are left out.
     pub async fn variables(&self, environment: &Name, revision: i64) -> Result<Variables> {
         let folder = environment.folder();

@@ -127,6 +127,7 @@ const ROWS: &[(&str, &str, Refusals, &str)] = &[
     ("ExpiringKeys/Increment", "'key':<a/none>", OWNER, OK),
     ("ChangeSets/Propose", "'description':'d','apply':{'entries':[{'key':<a/c>}]}", OWNER, OK),
     ("ChangeSets/Get", "'id':1", change_set(HIDDEN_1, None), OK),
+    ("Environments/Examine", "'change_set':1", change_set(HIDDEN_1, None), OK),
     ("ChangeSets/List", "", ANY_USER, OK),
     ("ChangeSets/Review", "'id':1,'verdict':'APPROVE'", change_set(HIDDEN_1, Some(OWN_CHANGE_SET)), OK),
     ("ChangeSets/Publish", "'id':1", change_set(HIDDEN_1, None), OK),

@@ -4,7 +4,7 @@
 //!
 //! The record is a JSON object with an [`Entry`] for each name. It contains secrets, so the environment's key seals it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -108,6 +108,15 @@ impl Entry {
 /// Returns `None` if the variable is absent, or cannot be decrypted.
 fn live_template(writer: &Writer<'_>, name: &str) -> Option<String> {
     Some(writer.open(name, writer.stored(name)?).ok()?.template())
+}
+
+/// Returns the variables that an import has left to the application, and that no later import has proposed.
+pub fn left_out(writer: &Writer<'_>) -> BTreeSet<String> {
+    let stored = Base::read(writer, &Default::default()).map(|base| base.stored);
+    (stored.into_iter().flatten())
+        .filter(|(_, entry)| entry.left_out.is_some() && entry.proposed.is_none())
+        .map(|(name, _)| name)
+        .collect()
 }
 
 /// Returns the write that takes the old values of some variables out of the record. They keep their precedence, and a

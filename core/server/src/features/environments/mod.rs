@@ -1,6 +1,7 @@
 //! The `cfgstore.v1.Environments` service. It encrypts and decrypts, and its writes then take the ordinary paths.
 
 mod declaration;
+mod examine;
 pub(super) mod import;
 mod other_keys;
 mod plan;
@@ -15,6 +16,7 @@ use cfgstore_store::{Caller, Command, KeyRange, State, prefix_range_end};
 use tonic::{Response, Status};
 
 use super::change_sets::ChangeSets;
+use super::change_sets::view::View;
 use super::history::edit;
 use super::hosts::Hosts;
 use super::reveals::Reveals;
@@ -221,6 +223,20 @@ impl Environments {
             self.reveals.record(&call.caller, revealed).await;
         }
         bounded(pb::RevealResponse { templates }, true)
+    }
+
+    pub async fn examine(&self, request: Request<pb::ExamineRequest>) -> Reply<pb::ExamineResponse> {
+        self.ctx.linearizable().await?;
+        let (ctx, hosts, state) = (self.ctx.clone(), self.hosts.clone(), self.ctx.member.state());
+        ctx.secrets.catch_up(&state).await;
+
+        let examine = move || {
+            let caller = request.caller();
+            let view = View::find(&state, &caller, request.get_ref().change_set)?;
+            let warnings = examine::warnings(&ctx, &hosts, &view);
+            bounded(pb::ExamineResponse { warnings }, true)
+        };
+        self.ctx.short_work.run(examine).await?
     }
 }
 
