@@ -9,7 +9,7 @@ import { ArrivalOfKeys } from "../arrival";
 import { readCurrent } from "../draft/plan";
 import { isReleased, ReleaseNotice } from "../release/status";
 import { Actions } from "./actions";
-import { Differences } from "./difference";
+import { Change, Differences } from "./difference";
 import { Checks, Steps } from "./progress";
 import { Warnings } from "./scheduled";
 import { Byline, POLLED, StateBadge, timesText, titleOf } from "./summary";
@@ -107,7 +107,9 @@ function Content({ set }: { set: ChangeSet }) {
               shown.map(({ key, base, proposed }) => (
                 <div key={key}>
                   <KeyLink name={key} />
-                  <Diff name={key} before={base} after={proposed} />
+                  <Change name={key} before={base} after={proposed}>
+                    <Diff name={key} before={base} after={proposed} />
+                  </Change>
                 </div>
               ))
             }
