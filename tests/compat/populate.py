@@ -5,7 +5,7 @@ import tarfile
 import time
 from pathlib import Path
 
-from compat import environments, invitations, kill_switches, locks, saved, sites
+from compat import descriptions, environments, invitations, kill_switches, locks, saved, sites
 from compat.discovery import Discovery
 from compat.stored import (
     FIXTURES,
@@ -423,6 +423,13 @@ def create(workspace, target):
         original = locks.create(workspace, root)
         for name, files in locks.FILES.items():
             pack(f"locks-{name}", root, files, {"kind": "locks"}, original)
+
+    if workspace.knows("\n  env ", "cfgctl") and workspace.knows("--descriptions", "cfgctl", "env", "import"):
+        root = workspace.directory / "descriptions"
+        root.mkdir(mode=0o700)
+        original = descriptions.create(workspace, root)
+        for name, files in descriptions.FILES.items():
+            pack(f"descriptions-{name}", root, files, {"kind": "descriptions"}, original)
 
     root = workspace.directory / "flags"
     root.mkdir(mode=0o700)

@@ -9,7 +9,7 @@ import json
 import re
 import tarfile
 
-from compat import environments, invitations, kill_switches, locks, saved, sites
+from compat import descriptions, environments, invitations, kill_switches, locks, saved, sites
 from compat.discovery import Discovery
 from compat.workspace import HERE, b64, new_url
 from compat.zookeeper import ZooKeeper
@@ -197,6 +197,8 @@ def open_fixture(workspace, root, about):
         content = {"mirror": read_mirror(agent, keyring)}
         agent.kill()
         return content
+    if kind == "descriptions":
+        return descriptions.read(workspace, root)
     if kind == "environments":
         return environments.read(workspace, root)
     if kind == "evicted":

@@ -21,7 +21,7 @@ from compat.system import Host, Member
 from compat.workspace import HERE, RELEASES, Workspace, b64
 from compat.writes import NUMBERS, Writes, change_members, require, wait_for_instances
 from compat.zookeeper import ZooKeeper
-from harness import FOREIGN, ROOT, eventually, fetch, run
+from harness import FOREIGN, ROOT, Cluster, eventually, fetch, free_port, run
 from harness.jobs import Job, leases, locks_held
 
 OLD = os.environ.get("CFGSTORE_OLD_COMMIT") or list(RELEASES)[-1]
@@ -291,3 +291,32 @@ def test_old_and_new_programs_share_their_locks(world, old_commit, old_build):
     if old_commit.startswith(WITHOUT_HANDOVER):
         pytest.skip("this release is too old for the test")
     MixedLocks(world, old_build, old_knows_holders=not old_commit.startswith(WITHOUT_HOLDERS)).run()
+
+
+@pytest.mark.long
+def test_an_old_member_keeps_descriptions(world, old_commit, old_build):
+    if old_commit.startswith(tuple(LACKS)):
+        pytest.skip("this release has no environments")
+    peers = {name: f"http://127.0.0.1:{free_port()}" for name in ("old", "new")}
+    common = "--initial-cluster=" + ",".join(map("=".join, peers.items())), "--listen-client-urls=http://127.0.0.1:0"
+    key = world.dir / "master.key"
+    key.touch(0o600)
+    key.write_text("A" * 43 + "=")
+    common += (f"--master-key-file={key}",)
+    old, new = (world.host(name, f"--name={name}", f"--listen-peer-urls={url}", *common) for name, url in peers.items())
+    old.build = old_build
+    Cluster([old, new]).start()
+    agent = world.host("agent", "--endpoints", new.url, build=old_build).start()
+
+    description = {"key": b64("/shop/fee"), "text": "In euros"}
+    command = f"--endpoints={agent.socket}", "--timeout=60", "env", "import", "shop/prod", "-", "--descriptions"
+    run(world.build / "cfgctl", *command, stdin="# Its name\nNAME=Shop\n")
+    new.call("keys/describe", {"descriptions": [description]})
+    stored = new.call("keys/descriptions")
+    assert [it["text"] for it in stored["descriptions"]] == ["Its name", "In euros"]
+    assert "In euros" not in old.ctl("get", "/", "--prefix") + old.ctl("log")
+
+    old.stop()
+    old.build = world.build
+    old.start()
+    eventually(lambda: old.call("keys/descriptions") == stored, "the descriptions at the upgraded member")
