@@ -331,6 +331,7 @@
    <file name="core/client/src/calls/change_sets/timelines.rs" role="src"/>
    <file name="core/client/src/calls/change_sets/types.rs" role="src"/>
    <file name="core/client/src/calls/cluster.rs" role="src"/>
+   <file name="core/client/src/calls/descriptions.rs" role="src"/>
    <file name="core/client/src/calls/difference.rs" role="src"/>
    <file name="core/client/src/calls/environments.rs" role="src"/>
    <file name="core/client/src/calls/expiring.rs" role="src"/>
@@ -572,6 +573,7 @@
    <file name="core/console/web/src/screens/applications/add-variables.tsx" role="src"/>
    <file name="core/console/web/src/screens/applications/applications.css" role="src"/>
    <file name="core/console/web/src/screens/applications/contents.ts" role="src"/>
+   <file name="core/console/web/src/screens/applications/descriptions.ts" role="src"/>
    <file name="core/console/web/src/screens/applications/environments.ts" role="src"/>
    <file name="core/console/web/src/screens/applications/focus.ts" role="src"/>
    <file name="core/console/web/src/screens/applications/history.tsx" role="src"/>
@@ -579,7 +581,6 @@
    <file name="core/console/web/src/screens/applications/line.tsx" role="src"/>
    <file name="core/console/web/src/screens/applications/list.tsx" role="src"/>
    <file name="core/console/web/src/screens/applications/new-key.tsx" role="src"/>
-   <file name="core/console/web/src/screens/applications/notes.ts" role="src"/>
    <file name="core/console/web/src/screens/applications/row-editor.tsx" role="src"/>
    <file name="core/console/web/src/screens/applications/rows.ts" role="src"/>
    <file name="core/console/web/src/screens/applications/setting.tsx" role="src"/>
@@ -921,6 +922,7 @@
    <file name="core/documents/src/env.rs" role="src"/>
    <file name="core/documents/src/env_cakephp.rs" role="src"/>
    <file name="core/documents/src/env_codeigniter.rs" role="src"/>
+   <file name="core/documents/src/env_comments.rs" role="src"/>
    <file name="core/documents/src/env_compose.rs" role="src"/>
    <file name="core/documents/src/env_entry.rs" role="src"/>
    <file name="core/documents/src/env_lines.rs" role="src"/>
@@ -1025,6 +1027,7 @@
    <file name="core/http/src/observe.rs" role="src"/>
    <file name="core/import/Cargo.toml" role="src"/>
    <file name="core/import/src/choices.rs" role="src"/>
+   <file name="core/import/src/comments.rs" role="src"/>
    <file name="core/import/src/file.rs" role="src"/>
    <file name="core/import/src/lib.rs" role="src"/>
    <file name="core/import/src/plan.rs" role="src"/>
@@ -1524,7 +1527,9 @@
    <file name="core/server/src/features/change_sets/timeline.rs" role="src"/>
    <file name="core/server/src/features/change_sets/turn.rs" role="src"/>
    <file name="core/server/src/features/change_sets/view.rs" role="src"/>
+   <file name="core/server/src/features/descriptions.rs" role="src"/>
    <file name="core/server/src/features/environments/declaration.rs" role="src"/>
+   <file name="core/server/src/features/environments/examine.rs" role="src"/>
    <file name="core/server/src/features/environments/import.rs" role="src"/>
    <file name="core/server/src/features/environments/mod.rs" role="src"/>
    <file name="core/server/src/features/environments/other_keys.rs" role="src"/>
