@@ -34,6 +34,8 @@ impl Typed<'_> {
             self.emptied_secret(),
             self.stray_space(),
             self.stray_quotes(),
+            self.stray_name(),
+            self.invisible_character(),
             url,
         ];
         warnings.iter().flatten().map(ToString::to_string).collect()
@@ -73,6 +75,26 @@ impl Typed<'_> {
         is_quoted.then(|| {
             cause!("the quotes around the value of {} become a part of it", self.name)
                 .hint("if that is not meant, remove them")
+        })
+    }
+
+    /// Reports a whole line of a `.env` file in place of its value.
+    fn stray_name(&self) -> Option<Message> {
+        let line = self.text.trim_start().trim_start_matches("export ");
+        let has_name = line.split_once('=')?.0.trim() == self.name;
+        has_name.then(|| {
+            cause!("the value of {0} begins with \"{0}=\"", self.name).hint("if that is not meant, remove it")
+        })
+    }
+
+    /// Reports the characters without a width that chats and web pages add to copied text.
+    fn invisible_character(&self) -> Option<Message> {
+        let has_one = self.text.contains([
+            '\u{ad}', '\u{200b}', '\u{200e}', '\u{200f}', '\u{2060}', '\u{feff}',
+        ]);
+        has_one.then(|| {
+            cause!("the value of {} has an invisible character", self.name)
+                .hint("if that is not meant, type it again")
         })
     }
 

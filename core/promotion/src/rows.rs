@@ -24,7 +24,8 @@ impl Reason {
     pub(crate) const KEPT: Reason = Reason("kept", "belongs to the target");
     pub(crate) const LEASED: Reason = Reason("leased", "has a lease");
     pub(crate) const SEALED: Reason = Reason("sealed", "is sealed; --secrets includes it");
-    pub(crate) const VARIABLE: Reason = Reason(
+    /// Naming the variable lifts this one.
+    pub const VARIABLE: Reason = Reason(
         "variable",
         "is a variable of the target; --only with its name includes it",
     );

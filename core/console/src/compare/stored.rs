@@ -12,7 +12,7 @@ use cfgstore_client::seal::is_managed;
 use cfgstore_common::namespace::RESERVED_PREFIX;
 use cfgstore_common::{prefix_range_end, quoted_key};
 use cfgstore_gateway::response;
-use cfgstore_promotion::{Entry, Error, Key, Plan, Row, find, outer_keys};
+use cfgstore_promotion::{Entry, Error, Key, Plan, Reason, Row, find, outer_keys};
 use cfgstore_proto::etcdserverpb::RangeRequest;
 use cfgstore_proto::mvccpb::KeyValue;
 use hyper::{Response, StatusCode};
@@ -32,7 +32,7 @@ const MAX_KEYS: i64 = 20_000;
 struct Question {
     source: Base64,
     target: Base64,
-    /// One key, without the prefix.
+    /// One key, without the prefix. As with `cfgctl promote --only`, it may be a variable that both sides have.
     only: Option<Base64>,
     /// Whether the rows keep their unencrypted secrets.
     #[serde(default)]
@@ -81,6 +81,11 @@ pub(crate) async fn differences(
     let (mut plan, only) = (planned.map_err(invalid)?, question.only);
     plan.keys
         .retain(|it| !it.rows.is_empty() && only.as_ref().is_none_or(|only| only.0 == sides.name(it)));
+    if only.is_some() {
+        for row in plan.keys.iter_mut().flat_map(|key| &mut key.rows) {
+            row.skipped.take_if(|reason| *reason == Reason::VARIABLE);
+        }
+    }
     let keys = BTreeSet::from_iter(plan.keys.iter().flat_map(|it| sides.keys(it)));
     let sealed = match question.reveals || question.selected.is_some() {
         true => None,

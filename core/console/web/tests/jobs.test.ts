@@ -4,7 +4,7 @@ import type { Page } from "playwright-core";
 import { answer, button, field, fill, gone, sees } from "./controls";
 import { go, test } from "./harness";
 import { Shop } from "./shop";
-import { bar, cell, cellEditor, dialog, pasteHere, saveDraft, tick } from "./table";
+import { bar, cell, cellEditor, dialog, edit, pasteHere, saveDraft, tick } from "./table";
 
 const TEAM = { only: "cluster" } as const;
 const SLOW = { ...TEAM, slow: true };
@@ -116,6 +116,10 @@ test("lines that name variables are offered as such in every field, and a value 
   await page.keyboard.insertText("DB_PASSWORD=typed");
   await button(bar(page), "Save").click();
   await sees(dialog(page), 'begins with "DB_PASSWORD="');
+  await answer(page, "Cancel");
+  await edit(page, "DB_PASSWORD", "prod", "zero\u200bwidth");
+  await button(bar(page), "Save").click();
+  await sees(dialog(page), "has an invisible character");
 });
 
 test("with 80 variables, flags come first, and a phone has a value on its first screen", SLOW, async (task) => {

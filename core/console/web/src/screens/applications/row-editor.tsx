@@ -22,7 +22,7 @@ export function RowEditor({ name, title, onDelete, onClose }: Props) {
   const element = useRef<HTMLElement>(null);
   // The keyboard goes on in a setting's first field, as it does in a variable's.
   useLayoutEffect(() => {
-    const field = element.current?.querySelector<HTMLInputElement>(".form-control :is(input[type=text], textarea)");
+    const field = element.current?.querySelector<HTMLInputElement>(".form-control :is(input:not([type=checkbox], [type=radio]), textarea)");
     (field ?? element.current)?.focus();
     field?.select();
   }, [!load.data]);

@@ -44,7 +44,6 @@ export async function tryVariables(group: Group, entries: DraftEntry[], signal: 
     const { template, warnings = [] } = examined.get(name) ?? {};
     const isProposedSecret = !item.current && typed?.secrecy === "AUTOMATIC" && secrets.includes(name);
     item.write = { name, template, delete: isDeletion(item.entry), secrecy: isProposedSecret ? "SECRET" : typed?.secrecy };
-    if (typed?.text.replace(/^\s*(export\s+)?/, "").startsWith(`${name}=`)) warnings.push(`the value of ${name} begins with "${name}="`);
     item.warnings = warnings.map((cause) => ({ kind: cause, key, cause, hint: null }));
   }
   const request = { ...variablesRequest(group), dry_run: true };
