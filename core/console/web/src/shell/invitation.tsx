@@ -53,7 +53,7 @@ export function AcceptInvitation({ secret }: { secret: string }) {
           You are invited as <strong>{invitation.role}</strong> of <strong>{invitation.scope}</strong>. Choose a password
           to create your account.
         </p>
-        {loggedIn.value && <Notice tone="warn">This ends your current session, and discards its unsaved edits.</Notice>}
+        {loggedIn.value && <Notice tone="warn">This tab then changes to the new account, and loses any unsaved edits.</Notice>}
         <Field label="User">
           <input readOnly autocomplete="username" value={invitation.user} />
         </Field>

@@ -4,9 +4,11 @@ import { token } from "../api/http";
 import { heartbeat, heartbeatError } from "../state/live";
 import { useAction } from "../state/load";
 import { setQuery } from "../state/router";
-import { info, loadInfo, loggedIn, logInWithCode, logInWithPassword, owner, wasLoggedIn } from "../state/session";
+import { info, loadInfo, loggedIn, logInWithCode, logInWithPassword, owner, shareLogin, wasLoggedIn } from "../state/session";
 import { finishSignOn, startSignOn } from "../state/sign-on";
 import { Button, Card, ErrorNotice, Form, Loading, Notice, TextField } from "../ui";
+
+shareLogin();
 
 /** Uses the code in the address, if there is one, and removes it from the browser's history. */
 async function enter(): Promise<void> {

@@ -6,8 +6,7 @@ import { draft } from "../state/draft";
 import { hasUnsavedWork } from "../state/edits";
 import { connection } from "../state/live";
 import { href, route } from "../state/router";
-import { identity, mayReadKeys, signedOn } from "../state/session";
-import { restart } from "../state/stored";
+import { identity, logOut, mayReadKeys, signedOn } from "../state/session";
 import { switchTheme, theme } from "../state/theme";
 import { Badge, Button, Dialog, Icon, type IconName } from "../ui";
 
@@ -102,7 +101,7 @@ export function Sidebar({ onSkip }: { onSkip: () => void }) {
 
 function Account() {
   const [asking, setAsking] = useState(false);
-  const logOut = () => (hasUnsavedWork() ? setAsking(true) : restart());
+  const leave = () => (hasUnsavedWork() ? setAsking(true) : logOut());
   const { user, roles, root, auth_enabled } = identity.value;
   const rights = roles.map(roleLabel).join(", ") || (root ? "Full access" : "No roles");
   const own = person(signedOn.value);
@@ -116,13 +115,13 @@ function Account() {
         <small class="ellipsis">{auth_enabled ? rights : "No authentication"}</small>
       </div>
       <Button small kind="quiet" icon="theme" label={`Use the ${otherTheme} theme`} onClick={switchTheme} />
-      <Button small kind="quiet" icon="exit" label="Log out" onClick={logOut} />
+      <Button small kind="quiet" icon="exit" label="Log out" onClick={leave} />
       {asking && (
         <Dialog
           danger
           title="Log out?"
           action="Discard and log out"
-          onSubmit={restart}
+          onSubmit={logOut}
           onClose={() => setAsking(false)}
         >
           <p>Your draft and your unsaved edits exist only in this tab, and will be lost.</p>

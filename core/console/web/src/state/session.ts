@@ -2,7 +2,7 @@ import { computed, signal } from "@preact/signals";
 import { call, type IdentityResponse } from "../api";
 import { disconnected, postJson, token } from "../api/http";
 import { type Bytes, contains, prefixRange } from "../lib/bytes";
-import { restart, storedSignal } from "./stored";
+import { hasLoggedOut, recordLogout, restart, storedSignal } from "./stored";
 
 interface Info {
   login: "code" | "password";
@@ -11,6 +11,14 @@ interface Info {
   version: string;
 }
 
+interface TabMessage {
+  user: string | null;
+  token?: string;
+  signedOn?: string;
+}
+
+/** If tabs have different users, a new tab takes the login of the one that was used last. */
+const LAST_USER = "user";
 const NOBODY: IdentityResponse = { auth_enabled: true, user: "", root: false, roles: [], readable: [], writable: [] };
 
 export const info = signal<Info | undefined>(undefined);
@@ -59,4 +67,54 @@ export async function logInWithPassword(name: string, password: string): Promise
 
 export async function logInWithCode(code: string): Promise<void> {
   token.value = (await postJson<{ token: string }>("/console/session", { code }, { anonymous: true })).token;
+}
+
+/** Ends the session of every tab. */
+export function logOut(): void {
+  localStorage.removeItem(LAST_USER);
+  recordLogout();
+  restart();
+}
+
+/** Tabs pass a login to each other in memory. A message without a token asks for the login of its user. */
+export function shareLogin(): void {
+  const tabs = new BroadcastChannel("login");
+  // Another tab may not have noticed yet that its token has expired.
+  const triedTokens = new Set<string>();
+
+  function offer(): void {
+    if (loggedIn.value) tabs.postMessage({ user: owner.value, token: token.value, signedOn: signedOn.value });
+  }
+
+  function take(login: Required<TabMessage>): void {
+    // The unsaved work of this tab waits for its own user.
+    if (token.value || triedTokens.has(login.token) || (owner.value && owner.value !== login.user)) return;
+    signedOn.value = login.signedOn;
+    token.value = login.token;
+  }
+
+  function noteUser(): void {
+    if (loggedIn.value && !hasLoggedOut()) localStorage.setItem(LAST_USER, owner.value);
+  }
+
+  function followLogout(): void {
+    if (hasLoggedOut()) restart();
+  }
+
+  tabs.onmessage = ({ data }: MessageEvent<TabMessage>) => {
+    if (hasLoggedOut()) return;
+    if (data.token) take(data as Required<TabMessage>);
+    else if (data.user === owner.value) offer();
+  };
+  token.subscribe((current) => {
+    if (current) triedTokens.add(current);
+    else tabs.postMessage({ user: owner.value || localStorage.getItem(LAST_USER) });
+  });
+  loggedIn.subscribe(() => {
+    noteUser();
+    if (!hasLoggedOut()) offer();
+  });
+  addEventListener("focus", noteUser);
+  addEventListener("storage", followLogout);
+  addEventListener("pageshow", followLogout);
 }

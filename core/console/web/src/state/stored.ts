@@ -11,6 +11,20 @@ const signals = new Map<string, Signal<unknown>>();
 const withheld = new Set<string>();
 let restarting = false;
 
+/** Names the time of the browser's last logout. A tab that was closed or suspended then finds it on its return. */
+const LOGOUT = "logout";
+const knownLogout = localStorage.getItem(LOGOUT);
+
+export const hasLoggedOut = (): boolean => localStorage.getItem(LOGOUT) !== knownLogout;
+export const recordLogout = (): void => localStorage.setItem(LOGOUT, String(Date.now()));
+
+function clear(): void {
+  sessionStorage.clear();
+  if (knownLogout) sessionStorage.setItem(LOGOUT, knownLogout);
+}
+
+if (sessionStorage.getItem(LOGOUT) !== knownLogout) clear();
+
 document.addEventListener("visibilitychange", flush);
 addEventListener("beforeunload", flush);
 addEventListener("pageshow", () => {
@@ -86,7 +100,7 @@ export function visit(address: string): void {
 /** Forgets everything but the named values. The reload also clears the page's memory. */
 export function restart(...kept: string[]): void {
   postponed.clear();
-  sessionStorage.clear();
+  clear();
   for (const name of kept) write(name, signals.get(name)?.peek());
   restarting = true;
   location.reload();
