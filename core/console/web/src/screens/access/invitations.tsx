@@ -7,6 +7,7 @@ import { identity } from "../../state/session";
 import { Badge, Button, Card, type Column, Confirm, Empty, ErrorNotice, Field, Loaded, Notice } from "../../ui";
 import { showWithZone, Table, type Tone, toast } from "../../ui";
 import { POLLED } from "../rules/rule-list";
+import { NoLogins } from "./authentication";
 import { InviteDialog } from "./invite-dialog";
 
 const TONES: Record<string, Tone> = { open: "info", accepted: "good" };
@@ -46,13 +47,7 @@ export function Invitations() {
   const [created, setCreated] = useState<CreatedInvitation>();
   const load = useLoad((signal) => call("invitations/list", {}, { signal }), [], POLLED);
   if (hasCode(load.error, Code.Unimplemented)) return <Notice>Invitations need a newer version of the server.</Notice>;
-  if (!identity.value.auth_enabled) {
-    return (
-      <Empty icon="access" title="Colleagues need a console with a login">
-        Set one up with <code>sudo cfgctl console enable</code>, and then invite them here.
-      </Empty>
-    );
-  }
+  if (!identity.value.auth_enabled) return <NoLogins />;
   const state = load.data?.invitations.find(({ user }) => user === created?.invitation?.user)?.state;
   return (
     <>

@@ -1,7 +1,8 @@
 import { useState } from "preact/hooks";
 import { type CreatedToken, call } from "../../api";
 import { useAction } from "../../state/load";
-import { Button, Card, ErrorNotice, Field, Select, showWithZone, TextField } from "../../ui";
+import { Button, Card, Checkbox, ErrorNotice, Field, Select, showWithZone, TextField } from "../../ui";
+import { prefixOf, useDeclared } from "../applications/environments";
 
 /** The token is a secret, so it is created only on a click, and never stored. */
 function Command({ start, create }: { start: string; create: () => Promise<CreatedToken> }) {
@@ -33,14 +34,28 @@ const KINDS: [string, string][] = [
 export function JoinCommand() {
   const [kind, setKind] = useState("host");
   const [prefix, setPrefix] = useState("");
-  const create = () => call("tokens/create", { kind, prefixes: kind === "host" && prefix ? [prefix] : [] });
+  const [ticked, setTicked] = useState<Record<string, boolean>>({});
+  const declared = useDeclared() ?? [];
+  const granted = declared.filter(({ name }) => ticked[name]);
+  const environments = granted.map(({ name }) => name);
+  // The server adds the keys of the environments only to a token without prefixes.
+  const prefixes = kind === "host" && prefix ? [prefix, ...granted.map(prefixOf)] : [];
   return (
     <Card title="Add a machine">
       <div class="cluster-filters">
         <Select label="Join as" value={kind} options={KINDS} onChange={setKind} />
-        {kind === "host" && <TextField mono label="Prefix" placeholder="All keys" value={prefix} onChange={setPrefix} />}
+        {kind === "host" && <TextField mono label="Prefix" placeholder={granted.length ? "No further keys" : "All keys"} value={prefix} onChange={setPrefix} />}
       </div>
-      <Command key={kind + prefix} start="sudo cfgctl join" create={create} />
+      {declared.length > 0 && (
+        <fieldset class="choices">
+          <legend>Environments that run on it</legend>
+          {declared.map(({ name }) => (
+            <Checkbox key={name} label={name} checked={!!ticked[name]} onChange={(isTicked) => setTicked({ ...ticked, [name]: isTicked })} />
+          ))}
+          <small>It can decrypt only their secrets, which linking an application needs.</small>
+        </fieldset>
+      )}
+      <Command key={[kind, prefix, environments].join()} start="sudo cfgctl join" create={() => call("tokens/create", { kind, prefixes, environments })} />
     </Card>
   );
 }

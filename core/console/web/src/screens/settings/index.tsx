@@ -4,6 +4,7 @@ import type { Bytes } from "../../lib/bytes";
 import { href } from "../../state/router";
 import { identity } from "../../state/session";
 import { Notice } from "../../ui";
+import { NoLogins } from "../access/authentication";
 import type { Contents } from "../applications/contents";
 import { prefixOf, titleOf } from "../applications/environments";
 import { Environments } from "./environments";
@@ -36,11 +37,7 @@ export function Settings(props: SettingsProps) {
           Only administrators see who has access, and change these settings. See <a href={href("access", { tab: "account" })}>your own permissions</a>.
         </Notice>
       )}
-      {root && !auth_enabled && (
-        <Notice>
-          This store has no logins yet. To give colleagues their own access, run <code>sudo cfgctl console enable</code>.
-        </Notice>
-      )}
+      {root && !auth_enabled && <NoLogins />}
       {root && auth_enabled && <People {...props} declared={declared} />}
       {root && declared.length > 0 && <Reveals environments={declared} />}
     </>
