@@ -10,6 +10,13 @@ export type Level = (typeof LEVELS)[number];
 
 export const readyRole = (level: Level, scope: string): string => `cfgstore:${level}:${scope}`;
 
+/** Whether a rule for a prefix can sensibly name a role. The server's other roles are for machines, secrets or other keys. */
+export function suitsRule(role: string, prefix: string, levels: readonly Level[]): boolean {
+  if (!/^(cfgstore|prefix):/.test(role)) return true;
+  const [, level, scope] = role.split(":");
+  return levels.includes(level as Level) && (prefix.startsWith(`/${scope}/`) || `/${scope}/`.startsWith(prefix));
+}
+
 /** An approver is also an editor, as after an invitation, so that a kill switch for the editors includes them. */
 export const withImplied = (role: string): string[] => [...new Set([role.replace(/^cfgstore:approver:/, "cfgstore:editor:"), role])];
 

@@ -7,7 +7,7 @@ interface RoleSelectProps {
   label: string;
   value: string;
   onChange: (role: string) => void;
-  except?: string[];
+  offers: (role: string) => boolean;
   /** Roles that the server adds on first use. */
   ready?: string[];
   hint?: string;
@@ -15,15 +15,14 @@ interface RoleSelectProps {
   none?: string;
 }
 
-export function RoleSelect({ except = [], ready = [], none = "Choose a role", ...select }: RoleSelectProps) {
+export function RoleSelect({ offers, ready = [], none = "Choose a role", ...select }: RoleSelectProps) {
   const { data, error } = useLoad((signal) => call("auth/role/list", {}, { signal }), [], { live: false });
   // The role root exists even if nobody has added it.
-  const roles = [...new Set([...ready, ...(data?.roles ?? []), "root", select.value])].filter(
-    (role) => role && !except.includes(role),
-  );
+  const offered = [...ready, ...(data?.roles ?? []), "root"].filter(offers);
+  const roles = [...new Set(["", ...offered, select.value])];
   return (
     <>
-      <Select options={["", ...roles].map((role) => [role, roleLabel(role) || none])} {...select} />
+      <Select options={roles.map((role) => [role, roleLabel(role) || none])} {...select} />
       <ErrorNotice error={error} />
     </>
   );

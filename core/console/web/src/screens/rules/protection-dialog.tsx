@@ -4,7 +4,7 @@ import { count } from "../../lib/format";
 import type { OpenForm } from "../../state/form";
 import { identity } from "../../state/session";
 import { Checkbox, Confirm, Dialog, Notice, Select, TextField, toast } from "../../ui";
-import { grantRole, mayTakeRole, readyRole } from "../access/ready-roles";
+import { grantRole, LEVELS, mayTakeRole, readyRole, suitsRule } from "../access/ready-roles";
 import { RoleSelect } from "../access/role-select";
 import { placeOf, titleOf, useDeclared } from "../applications/environments";
 import { checkCanCompare } from "../keys/protection";
@@ -115,6 +115,7 @@ export function ProtectionDialog({ form }: { form: OpenForm<ProtectionForm> }) {
           label="Role of the approvers"
           hint="Only this role counts. An approver of an application is also one of each of its environments."
           ready={approvers}
+          offers={(offered) => suitsRule(offered, prefix, ["editor", "approver"])}
           {...form.field("role")}
           value={role}
         />
@@ -136,6 +137,7 @@ export function ProtectionDialog({ form }: { form: OpenForm<ProtectionForm> }) {
         label="Kill switch"
         none="Nobody"
         ready={editors}
+        offers={(offered) => suitsRule(offered, prefix, LEVELS)}
         hint="Only this very role may turn flags off without a review, and nothing more. Each use is recorded and announced."
         {...form.field("killSwitch")}
         value={killSwitch}
