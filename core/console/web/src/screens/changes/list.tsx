@@ -1,39 +1,40 @@
 import { type ChangeSetState, call } from "../../api";
+import { capitalised } from "../../lib/format";
+import { inOwnWords } from "../../lib/words";
 import { useLoad } from "../../state/load";
 import { href, parseInteger, route } from "../../state/router";
-import { identity } from "../../state/session";
 import { Card, Empty, Loaded, PageHeader, Tabs } from "../../ui";
 import { Pager } from "../activity/pager";
 import { ChangeSetRows, POLLED } from "./summary";
 
 const PAGE_SIZE = 25;
-const TABS = ["Open", "Scheduled", "Releasing", "Published", "Withdrawn", "Rejected", "Discarded", "All"];
-const NONE: Record<string, string> = {
-  All: "No proposals",
-  Releasing: "Nothing is being released",
-  Withdrawn: "No release was undone",
-};
+const OFFERED = ["open", "scheduled", "closed"];
+/** A view that is not offered has a tab only while the address names it. */
+const VIEWS = new Map<string, ChangeSetState[]>([
+  ["open", ["OPEN", "RELEASING"]],
+  ["scheduled", ["OPEN"]],
+  ["closed", ["PUBLISHED", "WITHDRAWN", "REJECTED", "DISCARDED"]],
+  ["releasing", ["RELEASING"]],
+  ["published", ["PUBLISHED"]],
+  ["withdrawn", ["WITHDRAWN"]],
+  ["rejected", ["REJECTED"]],
+  ["discarded", ["DISCARDED"]],
+  ["all", []],
+]);
 
 export function ListPage() {
-  const { query } = route.value;
-  const tab = TABS.find((label) => label.toLowerCase() === query.state) ?? "Open";
-  const scheduled = tab === "Scheduled";
-  const states = tab === "All" ? [] : [(scheduled ? "OPEN" : tab.toUpperCase()) as ChangeSetState];
-  const request = { states, scheduled, before_id: parseInteger(query.before), limit: PAGE_SIZE };
-  const load = useLoad((signal) => call("changesets/list", request, { signal }), [tab, query.before], POLLED);
-  const draftLink = identity.value.writable.length > 0 && (
-    <a class="button" href={href("changes", { view: "draft" })}>
-      Open your draft
-    </a>
-  );
-  const tabs = TABS.map((label) => ({
-    label: label === "Withdrawn" ? "Undone releases" : label,
-    href: href("changes", { state: label.toLowerCase() }),
-    current: label === tab,
+  const { state = "", before } = route.value.query;
+  const view = VIEWS.has(state) ? state : "open";
+  const request = { states: VIEWS.get(view), scheduled: view === "scheduled", before_id: parseInteger(before), limit: PAGE_SIZE };
+  const load = useLoad((signal) => call("changesets/list", request, { signal }), [view, before], POLLED);
+  const tabs = [...new Set([...OFFERED, view])].map((name) => ({
+    label: capitalised(inOwnWords(name)),
+    href: href("changes", { state: name }),
+    current: name === view,
   }));
   return (
     <>
-      <PageHeader title="Proposals" actions={draftLink}>
+      <PageHeader title="Proposals">
         Changes that are reviewed, and then published as one revision, at once or after a release in steps.
       </PageHeader>
       <Tabs label="States" tabs={tabs} />
@@ -44,7 +45,7 @@ export function ListPage() {
               {change_sets.length ? (
                 <ChangeSetRows sets={change_sets} />
               ) : (
-                <Empty icon="changes" title={NONE[tab] ?? `No ${tab.toLowerCase()} proposals`}>
+                <Empty icon="changes" title={view === "all" ? "No proposals" : `No ${inOwnWords(view)} proposals`}>
                   A proposal comes from a draft in this console, or from <code>cfgctl apply --propose</code>. You see
                   those whose keys you may read.
                 </Empty>

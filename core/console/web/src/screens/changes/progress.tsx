@@ -1,4 +1,5 @@
 import type { ComponentChildren } from "preact";
+import { useLayoutEffect } from "preact/hooks";
 import type { ChangeSet, ChangeSetStep, ChangeSetStepKind, Requirement } from "../../api";
 import { checkAll } from "../../api/check";
 import { showKey } from "../../lib/bytes";
@@ -6,6 +7,7 @@ import { authorName, count, person, roleLabel } from "../../lib/format";
 import { inOwnWords } from "../../lib/words";
 import { useLoad } from "../../state/load";
 import { Card, Icon, type IconName, showWithZone, Time, type Tone } from "../../ui";
+import { noteAsSeen } from "./rejections";
 import { isMet, isUnseen } from "./summary";
 
 const STEPS: Record<ChangeSetStepKind, [verb: string, Tone, IconName]> = {
@@ -129,6 +131,7 @@ export function Checks({ set }: { set: ChangeSet }) {
 }
 
 export function Steps({ title, steps }: { title: string; steps: ChangeSetStep[] }) {
+  useLayoutEffect(() => noteAsSeen(steps), [steps]);
   return (
     <Card title={title}>
       <ol class="progress" aria-label={title}>

@@ -4,7 +4,7 @@ import { authorName, count } from "../../lib/format";
 import { showComment } from "../../lib/words";
 import { href } from "../../state/router";
 import { identity } from "../../state/session";
-import { Badge, showWithZone, Time } from "../../ui";
+import { Badge, Paged, showWithZone, Time } from "../../ui";
 import { mayTakeRole } from "../access/ready-roles";
 import { Place, useNaming } from "./key-title";
 
@@ -98,23 +98,25 @@ export function Byline({ set }: { set: ChangeSet }) {
   );
 }
 
-export function ChangeSetRows({ sets }: { sets: ChangeSet[] }) {
+function ChangeSetRow({ set }: { set: ChangeSet }) {
+  const rejection = set.steps.find(({ kind }) => kind === "REJECTED");
+  const remark = rejection ? `Rejected by ${authorName(rejection.author)}${rejection.comment && `: ${rejection.comment}`}` : timesText(set);
   return (
-    <ul class="entries">
-      {sets.map((set) => (
-        <li key={String(set.id)} class="row">
-          <div class="entry-text">
-            <a class="entry-title" href={href("changes", { id: set.id })}>
-              {titleOf(set)}
-            </a>
-            <small>
-              <Byline set={set} />
-            </small>
-            {timesText(set) && <small>{timesText(set)}</small>}
-          </div>
-          <StateBadge set={set} />
-        </li>
-      ))}
-    </ul>
+    <li class="row">
+      <div class="entry-text">
+        <a class="entry-title" href={href("changes", { id: set.id })}>
+          {titleOf(set)}
+        </a>
+        <small>
+          <Byline set={set} />
+        </small>
+        {remark && <small>{remark}</small>}
+      </div>
+      <StateBadge set={set} />
+    </li>
   );
+}
+
+export function ChangeSetRows({ sets }: { sets: ChangeSet[] }) {
+  return <Paged items={sets}>{(shown) => <ul class="entries">{shown.map((set) => <ChangeSetRow key={String(set.id)} set={set} />)}</ul>}</Paged>;
 }

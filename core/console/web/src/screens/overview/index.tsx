@@ -1,9 +1,7 @@
 import { EMPTY } from "../../lib/bytes";
-import { count } from "../../lib/format";
-import { draft } from "../../state/draft";
 import { href } from "../../state/router";
 import { identity, mayReadKeys } from "../../state/session";
-import { Card, Empty, Icon, Loaded, Notice, PageHeader } from "../../ui";
+import { Card, Empty, Icon, Loaded, PageHeader } from "../../ui";
 import { Feed } from "../activity/feed";
 import { useChangeSets } from "../activity/releases";
 import { useRevisions } from "../activity/revisions";
@@ -24,22 +22,10 @@ export default function Overview() {
       New application
     </a>
   );
-  const drafted = draft.value.length;
   return (
     <>
       <PageHeader title="Applications" actions={create} />
       <Alarms />
-      {drafted > 0 && (
-        <Notice
-          actions={
-            <a class="button small" href={href("changes", { view: "draft" })}>
-              Open your draft
-            </a>
-          }
-        >
-          Your draft has {count(drafted, "change")} that you have not saved or proposed yet.
-        </Notice>
-      )}
       <Applications />
       <Releases />
       {mayReadKeys() && (

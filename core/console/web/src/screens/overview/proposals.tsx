@@ -1,8 +1,9 @@
 import { type ChangeSet, call, type Init, type ListChangeSetsRequest } from "../../api";
-import { useLoad } from "../../state/load";
+import { useAction, useLoad } from "../../state/load";
 import { href } from "../../state/router";
 import { identity } from "../../state/session";
-import { Card, Loaded, Paged } from "../../ui";
+import { Button, Card, Loaded } from "../../ui";
+import { isUnseenRejection, noteAsSeen } from "../changes/rejections";
 import { ChangeSetRows, isMet, POLLED, roleToTake } from "../changes/summary";
 
 /** A store has at most 1,000 open change sets. Without a limit, the scheduled ones would not show their conflicts. */
@@ -18,9 +19,9 @@ export async function listAll(request: Init<ListChangeSetsRequest>, signal: Abor
 
 async function read(signal: AbortSignal) {
   const list = (scheduled: boolean) => listAll({ states: ["OPEN"], scheduled }, signal);
-  const [open, scheduled] = await Promise.all([list(false), list(true)]);
+  const [open, scheduled, rejected] = await Promise.all([list(false), list(true), listAll({ states: ["REJECTED"] }, signal)]);
   const timeOf = (set: ChangeSet) => Number((set.awaits_end ? set.period?.end_unix_ms : set.schedule?.at_unix_ms) ?? 0);
-  return { open, due: scheduled.filter(timeOf).sort((a, b) => timeOf(a) - timeOf(b)) };
+  return { open, rejected: rejected.filter(({ steps }) => isUnseenRejection(steps)), due: scheduled.filter(timeOf).sort((a, b) => timeOf(a) - timeOf(b)) };
 }
 
 /** A change set in conflict needs its author, and one with all its approvals needs no further review. */
@@ -33,8 +34,9 @@ export function Proposals() {
   const { user, auth_enabled, writable } = identity.value;
   return (
     <Loaded load={useLoad(read, [], POLLED)}>
-      {({ open, due }) => (
+      {({ open, rejected, due }) => (
         <>
+          {rejected.length > 0 && <Rejected sets={rejected} />}
           {due.length > 0 && <Group title="Scheduled" sets={due} />}
           {auth_enabled && user ? (
             <>
@@ -60,14 +62,21 @@ export function Proposals() {
   );
 }
 
+function Rejected({ sets }: { sets: ChangeSet[] }) {
+  const dismiss = useAction(() => {
+    for (const { steps } of sets) noteAsSeen(steps);
+  });
+  return (
+    <Card flush title="Your rejected proposals" actions={<Button small onClick={dismiss.run}>Dismiss</Button>}>
+      <ChangeSetRows sets={sets} />
+    </Card>
+  );
+}
+
 function Group({ title, sets, none }: { title: string; sets: ChangeSet[]; none?: string }) {
   return (
     <Card flush title={title} actions={<a href={href("changes")}>All proposals</a>}>
-      {sets.length ? (
-        <Paged items={sets}>{(shown) => <ChangeSetRows sets={shown} />}</Paged>
-      ) : (
-        <p class="card-body muted">{none}</p>
-      )}
+      {sets.length ? <ChangeSetRows sets={sets} /> : <p class="card-body muted">{none}</p>}
     </Card>
   );
 }

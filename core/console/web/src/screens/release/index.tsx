@@ -31,7 +31,7 @@ export default function Release() {
       <PageHeader title="Release" />
       <Card>
         <Empty icon="changes" title="No release selected">
-          Choose one from the <a href={href("changes", { state: "releasing" })}>proposals</a>.
+          Choose one from the <a href={href("changes")}>proposals</a>.
         </Empty>
       </Card>
     </>
