@@ -1,6 +1,6 @@
 import type { ComponentChildren } from "preact";
 import { useMemo, useRef } from "preact/hooks";
-import type { Change, ChangeSet } from "../../api";
+import type { Change } from "../../api";
 import { parseKey } from "../../lib/bytes";
 import { authorName, count } from "../../lib/format";
 import { showComment, inOwnWords } from "../../lib/words";
@@ -9,14 +9,15 @@ import { Badge, Loaded, Time } from "../../ui";
 import { useNaming } from "../changes/key-title";
 import { titleOf } from "../changes/summary";
 import { releaseHref } from "../release/status";
+import { Authors, creditsOf, useProposal } from "./authors";
 import { ChangeRows, KEYS_SHOWN, More, Reader, ReleaseRows, type Shared } from "./key-rows";
 import type { ReleaseEvent } from "./releases";
 import type { Revision } from "./revisions";
 
-export function Origin({ change: { author, time_unix_ms }, exact }: { change: Change; exact?: boolean }) {
+export function Origin({ change, exact }: { change: Change; exact?: boolean }) {
   return (
-    <span>
-      <span title={author?.address}>{authorName(author)}</span> · <Time unixMs={time_unix_ms} exact={exact} />
+    <span title={change.author?.address}>
+      <Authors change={change} /> · <Time unixMs={change.time_unix_ms} exact={exact} />
     </span>
   );
 }
@@ -24,8 +25,6 @@ export function Origin({ change: { author, time_unix_ms }, exact }: { change: Ch
 interface Options {
   prefix?: string;
   exact?: boolean;
-  /** They name the people behind a publication. Its comment cannot, because anybody may write the same. */
-  sets?: ChangeSet[];
 }
 
 export function Feed({ revisions, events = [], ...options }: Options & { revisions: Revision[]; events?: ReleaseEvent[] }) {
@@ -53,17 +52,18 @@ export function Feed({ revisions, events = [], ...options }: Options & { revisio
 }
 
 interface EntryProps {
+  name?: string;
   origin: Pick<Change, "author" | "time_unix_ms">;
   address: string;
   exact?: boolean;
   children: ComponentChildren;
 }
 
-function Entry({ origin: { author, time_unix_ms }, address, exact, children }: EntryProps) {
+function Entry({ origin: { author, time_unix_ms }, name = authorName(author), address, exact, children }: EntryProps) {
   return (
     <li class="feed-entry">
       <div class="feed-origin">
-        <strong title={author?.address}>{authorName(author)}</strong>
+        <strong title={name === authorName(author) ? author?.address : undefined}>{name}</strong>
         <a href={address}>
           <Time unixMs={time_unix_ms} exact={exact} />
         </a>
@@ -73,15 +73,14 @@ function Entry({ origin: { author, time_unix_ms }, address, exact, children }: E
   );
 }
 
-function RevisionEntry({ changes, cut, prefix, exact, sets, ...shared }: Revision & Options & Shared) {
+function RevisionEntry({ changes, cut, prefix, exact, ...shared }: Revision & Options & Shared) {
   const { revision, comment } = changes[0];
   const address = href("activity", { revision, prefix });
-  // A change set has the revision of its last step, which may also be its end.
-  const set = sets?.find((each) => each.revision === revision && /^(PUBLISHED|EMERGENCY)$/.test(each.steps.at(-1)?.kind ?? ""));
+  const set = useProposal(changes[0]);
   const emergency = set?.steps.find(({ kind }) => kind === "EMERGENCY");
-  const people = set?.steps.filter(({ kind, user }) => kind === "PROPOSED" || (kind === "APPROVED" && user));
+  const [author, ...others] = creditsOf(changes[0], set);
   return (
-    <Entry origin={changes[0]} address={address} exact={exact}>
+    <Entry name={author} origin={changes[0]} address={address} exact={exact}>
       {comment && (
         <div class="feed-reason">
           {emergency && <Badge tone="bad">{set?.is_kill_switch ? "Kill switch" : "Emergency"}</Badge>}
@@ -89,7 +88,7 @@ function RevisionEntry({ changes, cut, prefix, exact, sets, ...shared }: Revisio
           <a class="entry-title" href={set ? href("changes", { id: set.id }) : address}>
             {emergency?.comment || (set?.is_kill_switch ? "Turned off without a review" : set ? titleOf(set) : showComment(comment))}
           </a>
-          {set && !set.is_kill_switch && <small>{people?.map(({ kind, author }) => `${kind.toLowerCase()} by ${authorName(author)}`).join(", ")}</small>}
+          {others.length > 0 && <small>{others.join(", ")}</small>}
         </div>
       )}
       {changes.slice(0, KEYS_SHOWN).map((change) => (

@@ -1,3 +1,4 @@
+import type { Author } from "../../api";
 import { parseKey } from "../../lib/bytes";
 import { person } from "../../lib/format";
 import { href, parseInteger, route } from "../../state/router";
@@ -33,16 +34,19 @@ function ListPage() {
     to_time_unix_ms: timeBound(to, "last"),
     to_revision: end && end - 1n,
   };
-  const load = useRevisions(parseKey(prefix), filter, PAGE_SIZE + 1);
+  const isAuthor = (by?: Author): boolean => !author || [by?.user || by?.client, person(by?.user)?.user].includes(author);
   const sets = useChangeSets(parseKey(prefix));
+  // The history finds a proposal only by its publisher.
+  const proposed = sets.data?.filter(({ steps }) => {
+    const publication = steps.find(({ kind }) => kind === "PUBLISHED" || kind === "EMERGENCY");
+    return publication && isAuthor(steps[0]?.author) && !isAuthor(publication.author) && publication.time_unix_ms <= (filter.to_time_unix_ms ?? Infinity);
+  });
+  const load = useRevisions(parseKey(prefix), filter, PAGE_SIZE + 1, proposed?.map(({ revision }) => revision));
   // A page has the steps between its first revision and that of the next page.
   const timeOf = (at: number) => load.data?.[at]?.changes[0].time_unix_ms;
   const first = timeOf(PAGE_SIZE) ?? (filter.from_time_unix_ms ?? 0n) - 1n;
   const last = end ? (timeOf(0) ?? 0n) : (filter.to_time_unix_ms ?? Infinity);
-  const events = releaseEvents(sets.data ?? []).filter(({ step: { time_unix_ms, author: by } }) => {
-    const isAuthor = !author || [by?.user || by?.client, person(by?.user)?.user].includes(author);
-    return isAuthor && time_unix_ms > first && time_unix_ms <= last;
-  });
+  const events = releaseEvents(sets.data ?? []).filter(({ step }) => isAuthor(step.author) && step.time_unix_ms > first && step.time_unix_ms <= last);
   return (
     <>
       <PageHeader title="Activity">Who changed what, and when ({timeZone} time).</PageHeader>
@@ -54,7 +58,7 @@ function ListPage() {
           <>
             <Card flush>
               {revisions.length || events.length ? (
-                <Feed exact revisions={revisions.slice(0, PAGE_SIZE)} events={events.slice(0, MAX_EVENTS)} sets={sets.data} prefix={prefix} />
+                <Feed exact revisions={revisions.slice(0, PAGE_SIZE)} events={events.slice(0, MAX_EVENTS)} prefix={prefix} />
               ) : (
                 <Empty
                   icon="activity"

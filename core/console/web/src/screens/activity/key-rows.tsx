@@ -1,10 +1,11 @@
 import type { ComponentChildren } from "preact";
-import { useMemo, useState } from "preact/hooks";
+import { useState } from "preact/hooks";
 import { type Change, call } from "../../api";
 import { withValues } from "../../api/history";
 import { type Bytes, showKey } from "../../lib/bytes";
 import { count } from "../../lib/format";
-import { useLoad } from "../../state/load";
+import { createQueue } from "../../lib/queue";
+import type { Load } from "../../state/load";
 import { href, keyHref } from "../../state/router";
 import { mayWrite } from "../../state/session";
 import { Button, Masked, Transition } from "../../ui";
@@ -14,6 +15,7 @@ import type { ReleaseEvent } from "./releases";
 import { type Row, type Rows, rowsOf, type Versions } from "./rows";
 import { UndoDialog } from "./undo";
 import { knowsPast, versionsOf } from "./undo-plan";
+import { useFirst } from "./use-first";
 
 export const KEYS_SHOWN = 4;
 const LANES = 3;
@@ -22,15 +24,9 @@ const BUDGET_BYTES = 4 << 20;
 
 /** Reads the values of one list, a few at a time. The history does not tell their sizes beforehand. */
 export class Reader {
-  private readonly lanes: Promise<unknown>[] = Array(LANES).fill(Promise.resolve());
+  readonly inTurn = createQueue(LANES);
   private readonly large = new Set<string>();
   private spentBytes = 0;
-
-  queue<T>(task: () => Promise<T>): Promise<T> {
-    const result = (this.lanes.shift() as Promise<unknown>).then(task);
-    this.lanes.push(result.catch(() => {}));
-    return result;
-  }
 
   /** Keys that have proved large give way first, so that one busy document does not hide the others. */
   affords(source: string): boolean {
@@ -45,14 +41,9 @@ export class Reader {
   }
 }
 
-/** The past does not change, so a refresh reads again only after a failure. Null means that the budget is spent. */
-function useOnce<T>(reader: Reader, source: string, read: (signal: AbortSignal) => Promise<T>) {
-  const known = useMemo<{ data?: T | null }>(() => ({}), []);
-  async function load(signal: AbortSignal) {
-    if (known.data === undefined) known.data = await reader.queue(async () => (reader.affords(source) ? read(signal) : null));
-    return known.data;
-  }
-  return useLoad(load, [], { live: false });
+/** Null means that the budget is spent. */
+function useOnce<T>(reader: Reader, source: string, read: (signal: AbortSignal) => Promise<T>): Load<T | null> {
+  return useFirst((signal) => reader.inTurn(async () => (reader.affords(source) ? read(signal) : null)), []);
 }
 
 export interface Shared {

@@ -15,13 +15,13 @@ export interface Revision {
   cut: boolean;
 }
 
-type Filter = Pick<Init<ChangesRequest>, "author" | "from_time_unix_ms" | "to_time_unix_ms" | "to_revision">;
+type Filter = Pick<Init<ChangesRequest>, "author" | "from_time_unix_ms" | "to_time_unix_ms" | "from_revision" | "to_revision">;
 
 /** Returns the newest revisions of one range. The rest of a large revision is skipped, so that it hides no older one. */
 async function readRange(request: Filter & Range, wanted: number, signal: AbortSignal): Promise<Revision[]> {
   const found: Revision[] = [];
   let { to_revision } = request;
-  while (found.length < wanted && to_revision !== 0n) {
+  while (found.length < wanted && (to_revision ?? Infinity) >= (request.from_revision ?? 1n)) {
     const changes = await readChanges(
       { ...request, to_revision, descending: true, keys_only: true, limit: BigInt(CHANGES_PER_CALL) },
       signal,
@@ -53,13 +53,15 @@ function merge(parts: Revision[]): Revision[] {
   return merged;
 }
 
-/** Follows the newest revisions that changed a readable key below a prefix. */
-export function useRevisions(prefix: Bytes, filter: Filter, wanted: number): Load<Revision[]> {
+/** Follows the newest revisions that changed a readable key below a prefix. Those in `anyAuthor` need not have the filter's author. */
+export function useRevisions(prefix: Bytes, filter: Filter, wanted: number, anyAuthor: bigint[] = []): Load<Revision[]> {
   const ranges = rangesBelow(prefix, identity.value.readable);
   async function read(signal: AbortSignal) {
-    const parts = await Promise.all(ranges.map((range) => readRange({ ...filter, ...range }, wanted, signal)));
+    const newest = anyAuthor.filter((revision) => revision <= (filter.to_revision ?? revision)).sort((a, b) => Number(b - a)).slice(0, wanted);
+    const filters = [filter, ...newest.map((revision) => ({ ...filter, author: "", from_revision: revision, to_revision: revision }))];
+    const parts = await Promise.all(filters.flatMap((part) => ranges.map((range) => readRange({ ...part, ...range }, wanted, signal))));
     return merge(parts.flat()).slice(0, wanted);
   }
   const live = (key: Bytes) => !filter.to_revision && ranges.some((range) => contains(range, key));
-  return useLoad(read, [prefix, identity.value, ...Object.values(filter)], { live });
+  return useLoad(read, [prefix, identity.value, anyAuthor.join(), ...Object.values(filter)], { live });
 }

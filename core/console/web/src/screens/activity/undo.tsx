@@ -3,12 +3,12 @@ import { useMemo, useState } from "preact/hooks";
 import { call } from "../../api";
 import { showKey } from "../../lib/bytes";
 import type { DraftEntry } from "../../state/draft";
-import { useLoad } from "../../state/load";
 import { Checkbox, Dialog, Loaded, Notice } from "../../ui";
 import { RestoredTemporary } from "../changes/scheduled";
 import { ReviewFields } from "../draft/review";
 import { useReview } from "../draft/use-review";
 import { type Part, planUndo, type Reversal, readRevisions } from "./undo-plan";
+import { useFirst } from "./use-first";
 
 const KEYS_NAMED = 10;
 
@@ -19,16 +19,6 @@ interface UndoProps {
   /** What the user has clicked on, which can also be undone alone. */
   part?: Part & { name: string };
   onClose: () => void;
-}
-
-/** The base of an undo is what the user has seen, so a refresh keeps the first result. */
-function useFirst<T>(read: (signal: AbortSignal) => Promise<T>, dependencies: unknown[]) {
-  const known = useMemo<{ data?: T }>(() => ({}), dependencies);
-  async function load(signal: AbortSignal) {
-    known.data ??= await read(signal);
-    return known.data;
-  }
-  return useLoad(load, [known], { live: false });
 }
 
 /** Somebody may have published a proposal meanwhile. */
@@ -43,6 +33,7 @@ async function readParts(saved: bigint[], proposals: bigint[], signal: AbortSign
 export function UndoDialog({ revisions: saved, proposals = [], part, onClose }: UndoProps) {
   const [isPartial, setPartial] = useState(false);
   const [typedReason, setReason] = useState<string>();
+  // The base of an undo is what the user has seen.
   const parts = useFirst((signal) => readParts(saved, proposals, signal), []);
   const { revisions = saved, pending = [] } = parts.data ?? {};
   const changes = { error: parts.error, data: parts.data?.changes };

@@ -1,10 +1,10 @@
 // The changes of configuration that the charts mark.
 import type { Change } from "../../api";
 import { EMPTY, showKey } from "../../lib/bytes";
-import { authorName } from "../../lib/format";
 import type { Load } from "../../state/load";
 import { href, keyHref } from "../../state/router";
 import { Card, type Column, Empty, Table, Time } from "../../ui";
+import { Authors } from "../activity/authors";
 import { useRevisions } from "../activity/revisions";
 
 const MAX_MARKS = 100;
@@ -41,7 +41,7 @@ const COLUMNS: Column<Mark>[] = [
       </>
     ),
   },
-  { title: "Author", cell: ({ author }) => authorName(author) },
+  { title: "Author", cell: (mark) => <Authors change={mark} /> },
   { title: "Comment", cell: ({ comment }) => comment || null },
 ];
 

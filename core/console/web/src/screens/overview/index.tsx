@@ -3,7 +3,6 @@ import { href } from "../../state/router";
 import { identity, mayReadKeys } from "../../state/session";
 import { Card, Empty, Icon, Loaded, PageHeader } from "../../ui";
 import { Feed } from "../activity/feed";
-import { useChangeSets } from "../activity/releases";
 import { useRevisions } from "../activity/revisions";
 import { Applications } from "../applications/list";
 import { Alarms } from "../cluster/alarms";
@@ -42,13 +41,12 @@ export default function Overview() {
 }
 
 function RecentChanges() {
-  const sets = useChangeSets(EMPTY).data;
   return (
     <Card flush title="Recent changes" actions={<a href={href("activity")}>All activity</a>}>
       <Loaded load={useRevisions(EMPTY, {}, RECENT_REVISIONS)}>
         {(revisions) =>
           revisions.length ? (
-            <Feed revisions={revisions} sets={sets} />
+            <Feed revisions={revisions} />
           ) : (
             <Empty icon="activity" title="No changes yet">
               Each change appears here at once, with its author and comment.
