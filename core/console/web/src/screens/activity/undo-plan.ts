@@ -71,7 +71,7 @@ async function reverseKey(change: Change, current: KeyValue | undefined, path: s
 /** Leaves out what has its earlier value already. */
 export async function planUndo(all: Change[], only: Part | undefined, signal: AbortSignal): Promise<Reversal[]> {
   const changes = all.filter(({ key }) => !only || key === only.key);
-  if (changes.length > MAX_KEYS) throw new Error("This change has too many keys for the console. Use `cfgctl rollback`.");
+  if (changes.length > MAX_KEYS) throw new Error("This change has too many keys for the console. See `cfgctl rollback --help`.");
   if (all.some(({ key }) => key.endsWith("/env/"))) throw new Error("This change has created or deleted an environment, which cannot be undone here.");
   const lost = changes.find((change) => !knowsPast(change));
   if (lost) throw new Error(`The history no longer has the earlier value of ${showKey(lost.key)}.`);

@@ -46,7 +46,7 @@ export function ListPage() {
                 <ChangeSetRows sets={change_sets} />
               ) : (
                 <Empty icon="changes" title={view === "all" ? "No proposals" : `No ${inOwnWords(view)} proposals`}>
-                  A proposal comes from a draft in this console, or from <code>cfgctl apply --propose</code>. You see
+                  A proposal comes from a draft in this console, or from <code>cfgctl</code> with the option <code>--propose</code>. You see
                   those whose keys you may read.
                 </Empty>
               )}

@@ -16,7 +16,7 @@ export function Alarms() {
           {alarm === "NOSPACE"
             ? "Writes may fail. Free its disk, raise the quota, or delete keys and compact."
             : "Replace this member."}{" "}
-          Then run <code>cfgctl alarm disarm</code>.
+          Then run <code>sudo cfgctl alarm disarm</code>.
         </Notice>
       ))}
     </>

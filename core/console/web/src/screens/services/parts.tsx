@@ -34,7 +34,7 @@ export function Instances({ prefix, empty, children }: InstancesProps) {
         <>
           {isCut && (
             <Notice tone="warn">
-              This page shows only the first {formatNumber(MAX_KEYS)} keys. <code>cfgctl service</code> reads all.
+              This page shows only the first {formatNumber(MAX_KEYS)} keys. <code>cfgctl service list</code> reads all.
             </Notice>
           )}
           {instances.length > 0 && <Filter />}

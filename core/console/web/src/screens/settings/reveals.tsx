@@ -27,14 +27,14 @@ export function Reveals({ environments }: { environments: string[] }) {
           <>
             {gaps.length > 0 && (
               <Notice tone="warn">
-                The record has {count(gaps.length, "gap")}, which <code>cfgctl env access --reveals</code> explains.
+                The record has {count(gaps.length, "gap")}, which <code>sudo cfgctl env access --reveals</code> explains.
               </Notice>
             )}
             {reveals.length > 0 && <Paged items={reveals}>{(rows) => <Table label="Reveals" columns={COLUMNS} rows={rows} rowKey={(row) => rows.indexOf(row)} />}</Paged>}
             <p class="card-body muted">
               {!reveals.length && "No reveal is recorded. "}
-              {since_unix_ms ? `The record begins on ${showWithZone(since_unix_ms)}.` : "The record has not begun yet."} Programs on linked hosts read
-              secrets without a record; <code>cfgctl env access</code> lists their users.
+              {since_unix_ms ? `The record begins on ${showWithZone(since_unix_ms)}.` : "The record has not begun yet."} The Unix users of linked programs read
+              secrets without a record; <code>sudo cfgctl env access {environments[0]}</code> lists those of one environment.
             </p>
           </>
         )}
