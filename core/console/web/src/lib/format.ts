@@ -31,7 +31,8 @@ export function authorName(author: Author | undefined): string {
   // People can edit their names, so a name never stands alone.
   const found = person(author?.user);
   if (found) return `${found.name} (${found.user})`;
-  return author?.user || (author?.client && `${author.client} (unverified)`) || author?.address || "unknown";
+  // A client chooses its own name, so that must not pass for a user.
+  return author?.user || (author?.client && `somebody using ${author.client}`) || author?.address || "unknown";
 }
 
 export const capitalised = (text: string): string => text.charAt(0).toUpperCase() + text.slice(1);

@@ -10,7 +10,7 @@ import { href, keyHref } from "../../state/router";
 import { identity } from "../../state/session";
 import { Button, Card, Empty, FlagWords, Loaded, Notice, PageHeader, Value } from "../../ui";
 import { EffectBadge } from "../changes/difference";
-import { KeyTitle, useNaming } from "../changes/key-title";
+import { KeyTitle, labelOf, useNaming } from "../changes/key-title";
 import { FieldChanges } from "../key/form/changes";
 import { Origin } from "./feed";
 import { Undo } from "./key-rows";
@@ -33,6 +33,7 @@ export function RevisionPage({ revision, prefix }: { revision: bigint; prefix: s
     refresh();
   }
   const load = useLoad(read, [prefix, identity.value], { live: false });
+  const declared = useNaming().data?.declared;
   const first = load.data?.changes[0];
   return (
     <>
@@ -48,7 +49,7 @@ export function RevisionPage({ revision, prefix }: { revision: bigint; prefix: s
       </PageHeader>
       {prefix && (
         <Notice>
-          You see only the keys below <code>{prefix}</code>. <a href={href("activity", { revision })}>Show all keys</a>
+          You see only the changes of {labelOf(parseKey(prefix), declared)}. <a href={href("activity", { revision })}>Show all keys</a>
         </Notice>
       )}
       {first?.comment && (
@@ -98,7 +99,7 @@ function ChangeCard({ change }: { change: Change }) {
         <>
           <Notice tone="neutral">The history no longer has the previous value.</Notice>
           <FlagWords name={change.key} after={after}>
-            <Value value={after} />
+            <Value name={change.key} value={after} />
           </FlagWords>
         </>
       )}

@@ -1,11 +1,12 @@
 // Turns the change of a key into a few short rows, so that a list keeps no large value.
 import { describeChange, mayBeFlag } from "../../api/flags";
 import { hasMasked, isMasked } from "../../api/secrets";
-import type { Bytes } from "../../lib/bytes";
+import { readVariables } from "../../api/variables";
+import { type Bytes, EMPTY } from "../../lib/bytes";
 import { count, formatSize } from "../../lib/format";
 import { isSealed, plainText, visible } from "../../lib/values";
+import { environmentOf } from "../applications/environments";
 import type { Naming } from "../changes/key-title";
-import { describeVariables } from "../key/form/changes";
 import { capitalised, changesOf, describeField, type Field, readFields, trailOf } from "../key/form/fields";
 import { Shape } from "../key/form/shape";
 
@@ -46,12 +47,16 @@ function excerpts(texts: Row["texts"]): Row["texts"] {
   return texts.map((text) => text && excerpt(text, common > MAX_LENGTH - CONTEXT_LENGTH ? common - CONTEXT_LENGTH : 0));
 }
 
-async function describe(key: Bytes, versions: Versions, { schemas }: Naming, signal: AbortSignal): Promise<Rows> {
+async function describe(key: Bytes, versions: Versions, { declared, schemas }: Naming, signal: AbortSignal): Promise<Rows> {
   const one = (row: Row) => ({ rows: [row], more: 0 });
   const each = (word: (value: Bytes) => string) => versions.map((value) => (value === undefined ? value : word(value)));
   if (key.endsWith("/env/")) return one({ texts: [], note: !versions[1] ? "Deleted" : versions[0] ? "Changed" : "Created" });
   if (versions[0] === versions[1] && versions[0] !== undefined) return one(UNCHANGED);
   if (versions.some((value) => isSealed(value) || isMasked(value))) return one({ texts: each(() => "secret"), isSecret: true });
+  if (environmentOf(key, declared)) {
+    const variables = await readVariables(versions.map((value) => value ?? EMPTY));
+    return one({ texts: versions.map((value, at) => value && (visible(variables[at]?.text ?? value) || "Empty")) });
+  }
   const isEdit = !versions.includes(undefined);
   const flag = mayBeFlag(key, versions) && (await describeChange(key, versions, signal));
   if (flag) {
@@ -59,15 +64,14 @@ async function describe(key: Bytes, versions: Versions, { schemas }: Naming, sig
     const details = [...(flag.complete ? [] : ["this summary is incomplete"]), ...flag.details];
     return one({ texts: [flag.before, flag.after].map(sentence), note: isEdit ? sentence(details.join("; ")) : undefined });
   }
-  const variable = await describeVariables(key, versions);
   const shape = Shape.ofKey(schemas, key);
   const roots = versions.map((value) => (value ? readFields(key, plainText(value) ?? "", shape) : undefined));
-  const fits = !variable && roots.every((root, at) => versions[at] === undefined || root?.json);
+  const fits = roots.every((root, at) => versions[at] === undefined || root?.json);
   const changes = fits ? changesOf(roots[0], roots[1]) : undefined;
   if (changes?.length === 0) return one(versions[1] === undefined ? { texts: versions } : UNCHANGED);
   if (!changes) {
     // Any line of a file could hold a password.
-    const texts = variable ?? each((value) => {
+    const texts = each((value) => {
       const text = plainText(value);
       if (text === undefined) return `${formatSize(value.length)} of binary data`;
       return /[\n{]/.test(text) ? `Text of ${count(text.length, "character")}` : visible(text) || "Empty";

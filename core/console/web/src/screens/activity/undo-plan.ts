@@ -3,12 +3,13 @@ import type { Change, KeyValue } from "../../api";
 import { readChanges, withValues } from "../../api/history";
 import { isMasked } from "../../api/secrets";
 import { readVariables, type TypedValue } from "../../api/variables";
-import { type Bytes, EMPTY, showKey } from "../../lib/bytes";
+import { type Bytes, EMPTY } from "../../lib/bytes";
 import { rangesBelow } from "../../lib/ranges";
 import { isSealed } from "../../lib/values";
 import type { DraftEntry } from "../../state/draft";
 import { identity } from "../../state/session";
 import { environmentOf, listDeclared } from "../applications/environments";
+import { labelOf } from "../changes/key-title";
 import { readCurrent } from "../draft/plan";
 import type { Versions } from "./rows";
 import { withoutChange } from "./undo-fields";
@@ -55,7 +56,7 @@ async function reverseVariable(change: Change, current: KeyValue | undefined, si
   // An earlier secret is put back without being read.
   if (earlier === undefined || isSealed(earlier)) return { entry: { ...entry, value: earlier }, revision, replacesLater };
   const [variable] = await readVariables([isHidden ? (await withValues(change, signal)).previous_value : earlier]);
-  if (variable?.template === undefined) throw new Error(`The history no longer has the earlier value of ${showKey(key)}.`);
+  if (variable?.template === undefined) throw new Error(`The history no longer has the earlier value of ${labelOf(key)}.`);
   const typed: TypedValue = { text: variable.template, syntax: "template", secrecy: isSealed(current?.value) ? "SECRET" : "PLAIN", isHidden };
   return { entry: { ...entry, typed }, revision, replacesLater };
 }
@@ -74,7 +75,7 @@ export async function planUndo(all: Change[], only: Part | undefined, signal: Ab
   if (changes.length > MAX_KEYS) throw new Error("This change has too many keys for the console. See `cfgctl rollback --help`.");
   if (all.some(({ key }) => key.endsWith("/env/"))) throw new Error("This change has created or deleted an environment, which cannot be undone here.");
   const lost = changes.find((change) => !knowsPast(change));
-  if (lost) throw new Error(`The history no longer has the earlier value of ${showKey(lost.key)}.`);
+  if (lost) throw new Error(`The history no longer has the earlier value of ${labelOf(lost.key)}.`);
   const declared = await listDeclared();
   const stored = await readCurrent(changes.map(({ key }) => key), declared, signal);
   const reversals: Reversal[] = [];

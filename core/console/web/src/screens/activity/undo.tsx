@@ -1,9 +1,10 @@
 // Takes back a whole change. It ends in the same review as a draft, but leaves the draft alone.
 import { useMemo, useState } from "preact/hooks";
-import { call } from "../../api";
-import { showKey } from "../../lib/bytes";
+import { call, type Environment } from "../../api";
+import { count } from "../../lib/format";
 import type { DraftEntry } from "../../state/draft";
 import { Checkbox, Dialog, Loaded, Notice } from "../../ui";
+import { labelOf, nameOf, useNaming } from "../changes/key-title";
 import { RestoredTemporary } from "../changes/scheduled";
 import { ReviewFields } from "../draft/review";
 import { useReview } from "../draft/use-review";
@@ -21,13 +22,19 @@ interface UndoProps {
   onClose: () => void;
 }
 
+function listOf(names: string[]): string {
+  const distinct = [...new Set(names)];
+  const listed = distinct.slice(0, KEYS_NAMED).join(", ");
+  return distinct.length > KEYS_NAMED ? `${listed} and ${count(distinct.length - KEYS_NAMED, "other")}` : listed;
+}
+
 /** Somebody may have published a proposal meanwhile. */
 async function readParts(saved: bigint[], proposals: bigint[], signal: AbortSignal) {
   const answers = await Promise.all(proposals.map((id) => call("changesets/get", { id }, { signal, masked: true })));
   const sets = answers.flatMap(({ change_set }) => change_set ?? []);
   const revisions = [...saved, ...sets.filter(({ state }) => state === "PUBLISHED").map(({ revision }) => revision)];
   const pending = sets.filter(({ state }) => state === "OPEN" || state === "RELEASING").map(({ id }) => id);
-  return { revisions, pending, changes: await readRevisions(revisions, signal) };
+  return { pending, changes: await readRevisions(revisions, signal) };
 }
 
 export function UndoDialog({ revisions: saved, proposals = [], part, onClose }: UndoProps) {
@@ -35,17 +42,19 @@ export function UndoDialog({ revisions: saved, proposals = [], part, onClose }: 
   const [typedReason, setReason] = useState<string>();
   // The base of an undo is what the user has seen.
   const parts = useFirst((signal) => readParts(saved, proposals, signal), []);
-  const { revisions = saved, pending = [] } = parts.data ?? {};
+  const pending = parts.data?.pending ?? [];
+  const { data: naming, error } = useNaming();
   const changes = { error: parts.error, data: parts.data?.changes };
   const plan = useFirst(async (signal) => changes.data && planUndo(changes.data, isPartial ? part : undefined, signal), [changes.data, isPartial]);
   const planned = useMemo(() => plan.data?.map(({ entry }) => entry) ?? [], [plan.data]);
   const [edited, setEdited] = useState<{ planned: DraftEntry[]; entries: DraftEntry[] }>();
   const entries = edited?.planned === planned ? edited.entries : planned;
   const hasMore = !!part?.path || (changes.data?.length ?? 0) > 1;
-  const subject = part && (isPartial || !hasMore) ? `the change of ${part.name}` : `revision ${revisions.join(" and ")}`;
+  const titles = naming ? entries.map(({ key }) => nameOf(key, naming).title) : [];
+  const subject = part && (isPartial || !hasMore) ? part.name : listOf(titles);
   const review = useReview({
     entries,
-    reason: typedReason ?? `Undo ${subject}`,
+    reason: typedReason ?? (subject ? `Undo the change of ${subject}` : "Undo a change"),
     setReason,
     replace: (entry) => setEdited({ planned, entries: entries.map((each) => (each.key === entry.key ? entry : each)) }),
     remove: (removed) => setEdited({ planned, entries: entries.filter((each) => !removed.includes(each)) }),
@@ -66,12 +75,12 @@ export function UndoDialog({ revisions: saved, proposals = [], part, onClose }: 
       title="Undo this change?"
       action={review.proposed && !review.saved ? "Propose" : "Undo"}
       danger={reversals.some(({ replacesLater }) => replacesLater)}
-      disabled={!review.isReady}
+      disabled={!review.isReady || !(naming || error)}
       onSubmit={undo}
       onClose={onClose}
     >
       {pending.length > 0 && <Notice>This also discards proposal {pending.join(" and ")}.</Notice>}
-      <Cautions reversals={reversals} />
+      <Cautions reversals={reversals} declared={naming?.declared} />
       <Loaded load={changes.error ? { error: changes.error } : plan}>
         {() => (planned.length ? <ReviewFields review={review} /> : <Notice>There is nothing to undo: the earlier values are back already.</Notice>)}
       </Loaded>
@@ -80,14 +89,13 @@ export function UndoDialog({ revisions: saved, proposals = [], part, onClose }: 
   );
 }
 
-function Cautions({ reversals }: { reversals: Reversal[] }) {
-  const overtaken = reversals.filter(({ replacesLater }) => replacesLater).map(({ entry }) => showKey(entry.key));
+function Cautions({ reversals, declared }: { reversals: Reversal[]; declared?: Environment[] }) {
+  const overtaken = reversals.filter(({ replacesLater }) => replacesLater).map(({ entry }) => labelOf(entry.key, declared));
   return (
     <>
       {overtaken.length > 0 && (
         <Notice tone="warn">
-          Somebody has changed {overtaken.slice(0, KEYS_NAMED).join(", ")}
-          {overtaken.length > KEYS_NAMED && " and others"} again since then. Undoing also replaces that later change.
+          Somebody has changed {listOf(overtaken)} again since then. Undoing also replaces that later change.
         </Notice>
       )}
       {reversals.slice(0, KEYS_NAMED).map(({ entry, revision }) => (

@@ -5,7 +5,7 @@ import { type BoundSchema, listSchemas } from "../../api/schemas";
 import { type Bytes, showKey } from "../../lib/bytes";
 import { type Load, useLoad } from "../../state/load";
 import { EnvironmentBadge, KeyLink } from "../../ui";
-import { titleOf as applicationTitle, environmentOf, listDeclared, placeOf, variableKey } from "../applications/environments";
+import { titleOf as applicationTitle, environmentOf, environmentPrefix, listDeclared, placeOf, variableKey } from "../applications/environments";
 import { isUnderFlags } from "../flags/folder";
 import { titleOf } from "../key/form/fields";
 import { Shape } from "../key/form/shape";
@@ -42,20 +42,31 @@ export function nameOf(key: Bytes, { declared, schemas }: Naming): { title: stri
   return { title: [...name.split("/").slice(0, -1), titleOf(key, Shape.ofKey(schemas, key))].join(" › "), kind: "Setting" };
 }
 
+/** Names a key or a prefix in a sentence: "DB_HOST in shop/prod", or "shop/prod". Outside all environments, it stays as it is. */
+export function labelOf(key: Bytes, declared: Environment[] = []): string {
+  const prefix = environmentPrefix(key, declared);
+  if (!prefix) return showKey(key);
+  const name = showKey(key.slice(prefix.length) as Bytes).replace(/^(env|flags)\/(?=.)/, "");
+  return name ? `${name} in ${applicationTitle(prefix)}` : applicationTitle(prefix);
+}
+
 /** Shows the application and environment of a key or prefix, or the children if it is in no environment. */
 export function Place({ name, naming, children }: { name: Bytes; naming?: Naming; children?: ComponentChildren }) {
   const { application, environment } = placeOf(name, naming?.declared);
   if (!naming || !environment) return children;
-  const label = application === "/" ? environment : `${applicationTitle(application)} / ${environment}`;
+  const label = application === "/" ? environment : `${applicationTitle(application)}/${environment}`;
   return <EnvironmentBadge name={label} isProtected={covering(naming.rules, name).length > 0} />;
 }
 
-/** The key stays visible, because two keys may have the same title. */
+/** The key of a flag or a setting stays visible, because two of them may have the same title. */
 export function KeyTitle({ name, children }: { name: Bytes; children?: ComponentChildren }) {
   const naming = useNaming().data;
+  const { title, kind } = naming ? nameOf(name, naming) : { title: "", kind: undefined };
+  const { environment, name: rest } = placeOf(name, naming?.declared);
   return (
     <span class="row key-title">
-      {naming && nameOf(name, naming).title} <Place name={name} naming={naming} /> {children} <KeyLink name={name} />
+      {title} <Place name={name} naming={naming} /> {children}{" "}
+      {!(environment && kind === "Variable") && <KeyLink name={name} text={environment && showKey(rest)} />}
     </span>
   );
 }

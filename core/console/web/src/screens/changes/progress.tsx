@@ -1,12 +1,13 @@
 import type { ComponentChildren } from "preact";
 import { useLayoutEffect } from "preact/hooks";
-import type { ChangeSet, ChangeSetStep, ChangeSetStepKind, Requirement } from "../../api";
+import type { ChangeSet, ChangeSetStep, ChangeSetStepKind, Environment, Requirement } from "../../api";
 import { checkAll } from "../../api/check";
-import { showKey } from "../../lib/bytes";
 import { authorName, count, person, roleLabel } from "../../lib/format";
 import { inOwnWords } from "../../lib/words";
 import { useLoad } from "../../state/load";
 import { Card, Icon, type IconName, showWithZone, Time, type Tone } from "../../ui";
+import { useDeclared } from "../applications/environments";
+import { labelOf } from "./key-title";
 import { noteAsSeen } from "./rejections";
 import { isMet, isUnseen } from "./summary";
 
@@ -66,7 +67,7 @@ function approver(steps: ChangeSetStep[], user: string): string {
   return person(author?.user) ? authorName(author) : user;
 }
 
-function Approvals({ requirement, steps }: { requirement: Requirement; steps: ChangeSetStep[] }) {
+function Approvals({ requirement, steps, declared }: { requirement: Requirement; steps: ChangeSetStep[]; declared?: Environment[] }) {
   const { rule, approved_by } = requirement;
   if (!rule) return null;
   const met = isMet(requirement);
@@ -74,7 +75,7 @@ function Approvals({ requirement, steps }: { requirement: Requirement; steps: Ch
   const title = `${approved_by.length} of ${count(rule.approvals, "approval")} by the role ${roleLabel(rule.role)}`;
   return (
     <Item tone={met ? "good" : "warn"} icon={met ? "check" : "activity"} title={title}>
-      <code>{showKey(rule.prefix)}</code> is protected.{" "}
+      <code>{labelOf(rule.prefix, declared)}</code> is protected.{" "}
       {names.length ? `Approved by ${names.join(", ")}.` : "The author cannot approve."}
     </Item>
   );
@@ -86,13 +87,14 @@ export function Checks({ set }: { set: ChangeSet }) {
   const writes = differences.map(({ key, proposed }) => ({ key, value: proposed }));
   const checked = useLoad((signal) => checkAll(writes, signal, true), [id], { live: false });
   const warned = [...new Set(checked.data?.filter(({ kind }) => kind !== "unverified_secret").map(({ key }) => key))];
+  const declared = useDeclared();
   const demands = requirements.filter(({ rule }) => rule?.approvals);
   const gradual = requirements.find(({ rule }) => rule?.require_release)?.rule;
   return (
     <Card title="Checks">
       <ul class="progress" aria-label="Checks" aria-live="polite">
         {demands.map((each) => (
-          <Approvals key={each.rule?.prefix} requirement={each} steps={steps} />
+          <Approvals key={each.rule?.prefix} requirement={each} steps={steps} declared={declared} />
         ))}
         {isUnseen(set) && (
           <Item tone="bad" title="Reviewers have not seen its result">
@@ -102,7 +104,7 @@ export function Checks({ set }: { set: ChangeSet }) {
         {!demands.length && <Item tone="good" title="No approval is required" />}
         {gradual && (
           <Item tone="info" icon="play" title="A release in steps is required">
-            Keys below <code>{showKey(gradual.prefix)}</code> are tried on a part of the requests first.
+            Changes of <code>{labelOf(gradual.prefix, declared)}</code> are tried on a part of the requests first.
           </Item>
         )}
         {violations?.count ? (
@@ -115,7 +117,7 @@ export function Checks({ set }: { set: ChangeSet }) {
         {!!checked.error && <Item tone="warn" title="The values could not be checked" />}
         {warned.length > 0 && (
           <Item tone="warn" title={`${count(warned.length, "key has", "keys have")} a warning`}>
-            See {warned.slice(0, 10).map(showKey).join(", ")} above.
+            See {warned.slice(0, 10).map((key) => labelOf(key, declared)).join(", ")} above.
           </Item>
         )}
         {conflicts ? (

@@ -1,10 +1,11 @@
 // Warns whoever is about to get in the way of a scheduled change.
 import { Code, call, hasCode } from "../../api";
-import { showKey, type Bytes } from "../../lib/bytes";
+import type { Bytes } from "../../lib/bytes";
 import { inOwnWords } from "../../lib/words";
 import { useLoad } from "../../state/load";
 import { href } from "../../state/router";
 import { Notice } from "../../ui";
+import { labelOf } from "./key-title";
 import { titleOf } from "./summary";
 import { Timelines } from "./timelines";
 
@@ -53,7 +54,7 @@ export function TemporaryValues({ keys, revision, text = COPIED }: TemporaryProp
   const { data: sets, error } = useLoad((signal) => temporarySets(keys, revision, signal), [keys.key, revision], { live: false });
   return (
     <>
-      {!!error && <Notice tone="warn">The check for temporary values in {showKey(keys.key)} has failed.</Notice>}
+      {!!error && <Notice tone="warn">The check for temporary values in {labelOf(keys.key)} has failed.</Notice>}
       {sets?.map((set) => (
         <Notice key={String(set.id)} tone="warn">
           {text} See{" "}

@@ -6,7 +6,10 @@ import { isSealed, visible } from "../../lib/values";
 import { useLoad } from "../../state/load";
 import { href } from "../../state/router";
 import { Badge, KeyLink, Notice, Paged, showWithZone } from "../../ui";
+import { useVariableText } from "../../ui/value";
+import { useDeclared } from "../applications/environments";
 import { FieldChanges } from "../key/form/changes";
+import { labelOf } from "./key-title";
 
 const OUTCOMES: Record<TimelineStep["outcome"], string> = {
   APPLIES: "",
@@ -31,11 +34,13 @@ function Values({ timeline, proposed }: { timeline: Timeline; proposed?: Differe
   const describe = async (signal: AbortSignal) =>
     mayBeFlag(key, [undefined, now]) ? describeChange(key, [undefined, now], signal) : null;
   const audience = useLoad(describe, [key, now], { live: false }).data?.after;
-  const present = audience && !isSecret ? visible(audience) : <code>{isSecret ? "encrypted" : excerpt(now)}</code>;
+  const variable = useVariableText(key, now);
+  const declared = useDeclared();
+  const present = audience && !isSecret ? visible(audience) : <code>{isSecret ? "encrypted" : excerpt(now, variable)}</code>;
   return (
     <div class="stack">
       <p>
-        <KeyLink name={key} /> is now {present}. Each step is compared with that value.
+        <KeyLink name={key} text={labelOf(key, declared)} /> is now {present}. Each step is compared with that value.
       </p>
       {!!edits_temporary && (
         <Notice tone="warn">
@@ -71,7 +76,7 @@ function caption({ kind, change_set, at_unix_ms }: TimelineStep): string {
   return `Proposal ${change_set} ${kind === "END" ? "ends" : "starts"} on ${showWithZone(at_unix_ms)}`;
 }
 
-function excerpt(value: Bytes | undefined): string {
-  const text = value === undefined ? "absent" : visible(toText(value) ?? "binary");
+function excerpt(value: Bytes | undefined, variable?: string): string {
+  const text = value === undefined ? "absent" : visible(variable ?? toText(value) ?? "binary");
   return text.length > 200 ? `${text.slice(0, 200)}…` : text;
 }

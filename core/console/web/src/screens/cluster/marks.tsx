@@ -1,11 +1,12 @@
 // The changes of configuration that the charts mark.
 import type { Change } from "../../api";
-import { EMPTY, showKey } from "../../lib/bytes";
+import { EMPTY } from "../../lib/bytes";
 import type { Load } from "../../state/load";
 import { href, keyHref } from "../../state/router";
 import { Card, type Column, Empty, Table, Time } from "../../ui";
 import { Authors } from "../activity/authors";
 import { useRevisions } from "../activity/revisions";
+import { labelOf } from "../changes/key-title";
 
 const MAX_MARKS = 100;
 const MAX_ROWS = 10;
@@ -35,7 +36,7 @@ const COLUMNS: Column<Mark>[] = [
     cell: ({ key, hasMoreKeys }) => (
       <>
         <a class="mono" href={keyHref(key, { tab: "history" })}>
-          {showKey(key)}
+          {labelOf(key)}
         </a>
         {hasMoreKeys && <small> and more</small>}
       </>

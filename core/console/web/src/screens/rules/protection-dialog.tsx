@@ -56,12 +56,13 @@ export function RemoveProtection({ prefix, ...words }: { prefix: Bytes; verb: st
   );
 }
 
-export function ProtectionDialog({ form }: { form: OpenForm<ProtectionForm> }) {
+export function ProtectionDialog({ form, isForEnvironment }: { form: OpenForm<ProtectionForm>; isForEnvironment?: boolean }) {
   const { isNew, requireRelease, killSwitch = "" } = form.values;
   const [prefix, approvals] = [parseKey(form.values.prefix), Number(form.values.approvals)];
   const { auth_enabled } = identity.value;
   const { application, environment } = placeOf(prefix, useDeclared());
   const scope = /^\/.+\//.test(prefix) && titleOf(environment ? parseKey(showKey(application) + environment) : application);
+  const isScope = prefix === `/${scope}/`;
   const approvers = scope ? [readyRole("approver", scope)] : [];
   // Invitations suggest the whole application, and a kill switch counts only the very role that it names.
   const whole = application === "/" ? scope : titleOf(application);
@@ -82,24 +83,18 @@ export function ProtectionDialog({ form }: { form: OpenForm<ProtectionForm> }) {
     const rule = { prefix, approvals, role: approvals ? role : "", require_release: requireRelease, compare_responses };
     await call("protection/set", { rule: { ...rule, kill_switch_role: killSwitch } });
     if (takesRole) await grantRole(identity.value.user, role);
-    toast("The prefix is protected.");
+    toast(`${isForEnvironment ? scope : "The prefix"} is protected.`);
   }
   return (
     <Dialog
-      title={isNew ? `Protect ${prefix === `/${scope}/` ? scope : "a prefix"}` : "Edit the protection"}
+      title={isNew ? `Protect ${isScope ? scope : "a prefix"}` : `Edit the protection of ${isScope ? scope : "a prefix"}`}
       action="Save"
       disabled={approvals > 0 && !role}
       onSubmit={save}
       onClose={form.close}
     >
-      <TextField
-        mono
-        required
-        label="Prefix"
-        hint="Such as /shop/prod/. Programs that write these keys directly will be refused."
-        disabled={!isNew}
-        {...form.field("prefix")}
-      />
+      {!isForEnvironment && <TextField mono required label="Prefix" hint="Such as /shop/prod/." disabled={!isNew} {...form.field("prefix")} />}
+      <p class="muted">Programs that write these keys directly will be refused.</p>
       <Select
         label="Requires"
         hint={

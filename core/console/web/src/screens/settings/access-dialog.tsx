@@ -5,7 +5,7 @@ import { capitalised } from "../../lib/format";
 import { heartbeat } from "../../state/live";
 import { Checkbox, Dialog, Select, toast } from "../../ui";
 import { grantRole, LEVELS, type Level, readyRole, withImplied } from "../access/ready-roles";
-import { levelOf, type Person } from "./team";
+import { levelOf, ownName, type Person } from "./team";
 
 interface Props {
   candidates: Person[];
@@ -46,7 +46,7 @@ export function AccessDialog({ candidates, scopes, declared, onClose }: Props) {
       {scopes.map((scope, at) => (
         <Select
           key={scope}
-          label={at ? `Further role in ${scope}` : "Role in all environments"}
+          label={at ? `Further role in ${ownName(scope)}` : "Role in all environments"}
           hint={!at && "A viewer reads, an editor also changes or proposes, and an approver also approves."}
           value={levels.get(scope) ?? (person && levelOf(person, scope)) ?? ""}
           options={OPTIONS}
@@ -59,7 +59,7 @@ export function AccessDialog({ candidates, scopes, declared, onClose }: Props) {
           {declared.map((name) => (
             <Checkbox
               key={name}
-              label={name}
+              label={ownName(name)}
               checked={reveals.get(name) ?? !!person?.reveals.includes(name)}
               onChange={(isGranted) => setReveals(new Map(reveals).set(name, isGranted))}
             />

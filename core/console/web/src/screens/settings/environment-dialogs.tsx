@@ -27,7 +27,7 @@ export function CopyEnvironment({ application, source, onClose }: { application:
   return (
     <Dialog title={`Copy ${source.name}`} action="Copy" onSubmit={() => copy(source, `${application}/${name.trim()}`)} onClose={onClose}>
       <TextField required pattern="[^\/\s]+" label="Name of the new environment" hint="One word, such as staging" value={name} onChange={setName} />
-      <p>It gets the same variables, but the encrypted ones start empty. Flags and settings follow with “Compare and promote”.</p>
+      <p>It gets the same variables, but the encrypted ones start empty. Flags and settings follow when you promote them.</p>
       <Notice tone="warn">The copy names the same databases, caches and queues. Change those before you link it.</Notice>
     </Dialog>
   );

@@ -29,7 +29,7 @@ export function Environments({ contents, prefixes, rules }: SettingsProps) {
     return relevant.map((rule) => (
       <p key={rule.prefix}>
         {demandOf(rule)}
-        {rule.prefix !== prefix && ` below ${showKey(rule.prefix)}`}
+        {rule.prefix !== prefix && ` for ${showKey(rule.prefix).replace(/^\/(.+)\/$/, "$1")}`}
         <br />
         <small>{[rule.role && `Approved by: ${roleLabel(rule.role)}`, `Kill switch: ${roleLabel(rule.kill_switch_role ?? "nobody")}`].filter(Boolean).join(" · ")}</small>
       </p>
@@ -73,7 +73,7 @@ export function Environments({ contents, prefixes, rules }: SettingsProps) {
   return (
     <Card flush title="Environments" actions={add}>
       <Table label="Environments" columns={columns} rows={prefixes} rowKey={String} />
-      {root && form && <ProtectionDialog form={form} />}
+      {root && form && <ProtectionDialog isForEnvironment form={form} />}
       {copied && <CopyEnvironment application={application} source={copied} onClose={() => setCopied(undefined)} />}
       {deleted && <DeleteEnvironment environment={deleted} onClose={() => setDeleted(undefined)} />}
     </Card>

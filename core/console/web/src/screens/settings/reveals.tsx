@@ -5,10 +5,11 @@ import { visible } from "../../lib/values";
 import { useLoad } from "../../state/load";
 import { Card, type Column, Loaded, Notice, Paged, showWithZone, Table, Time } from "../../ui";
 import { RULES_POLL_MS } from "../keys/protection";
+import { ownName } from "./team";
 
 const COLUMNS: Column<RecordedReveal>[] = [
   { title: "Person", cell: ({ person, place }) => <span title={place}>{visible(person || place)}</span> },
-  { title: "Environment", cell: ({ environment }) => environment || "All" },
+  { title: "Environment", cell: ({ environment }) => ownName(environment) || "All" },
   { title: "Secrets", cell: ({ environment, names }) => (environment ? <code>{names.join(", ")}</code> : "The recovery key") },
   { title: "Last time", cell: ({ last_unix_ms }) => <Time unixMs={last_unix_ms} /> },
   { title: "Times", kind: "number", cell: ({ count }) => formatNumber(count) },

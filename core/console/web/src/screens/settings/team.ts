@@ -24,6 +24,9 @@ export interface Team {
   ranges: Map<string, Range[]>;
 }
 
+/** Inside its application, shop/prod is "prod". */
+export const ownName = (environment: string): string => environment.replace(/.*\//, "");
+
 export const levelOf = ({ roles }: Person, ...scopes: string[]): Level | undefined =>
   [...LEVELS].reverse().find((level) => scopes.some((scope) => roles.includes(readyRole(level, scope))));
 
