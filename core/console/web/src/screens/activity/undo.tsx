@@ -1,13 +1,14 @@
 // Takes back a whole change. It ends in the same review as a draft, but leaves the draft alone.
 import { useMemo, useState } from "preact/hooks";
 import { call, type Environment } from "../../api";
+import type { Bytes } from "../../lib/bytes";
 import { count } from "../../lib/format";
 import type { DraftEntry } from "../../state/draft";
 import { Checkbox, Dialog, Loaded, Notice } from "../../ui";
 import { labelOf, nameOf, useNaming } from "../changes/key-title";
 import { RestoredTemporary } from "../changes/scheduled";
 import { ReviewFields } from "../draft/review";
-import { useReview } from "../draft/use-review";
+import { type Edits, useReview } from "../draft/use-review";
 import { type Part, planUndo, type Reversal, readRevisions } from "./undo-plan";
 import { useFirst } from "./use-first";
 
@@ -81,11 +82,31 @@ export function UndoDialog({ revisions: saved, proposals = [], part, onClose }: 
     >
       {pending.length > 0 && <Notice>This also discards proposal {pending.join(" and ")}.</Notice>}
       <Cautions reversals={reversals} declared={naming?.declared} />
+      {planned.map((entry) => entry.typed?.secrecy === "SECRET" && <Encryption key={entry.key} name={entry.key} edits={review.edits} declared={naming?.declared} />)}
       <Loaded load={changes.error ? { error: changes.error } : plan}>
         {() => (planned.length ? <ReviewFields review={review} /> : <Notice>There is nothing to undo: the earlier values are back already.</Notice>)}
       </Loaded>
       {part && hasMore && <Checkbox label={`Undo only ${part.name}`} checked={isPartial} onChange={setPartial} />}
     </Dialog>
+  );
+}
+
+/** An earlier value that was not encrypted may be a secret all the same, so only the user can take the encryption back. */
+function Encryption({ name, edits, declared }: { name: Bytes; edits: Edits; declared?: Environment[] }) {
+  const entry = edits.entries.find(({ key }) => key === name);
+  if (!entry?.typed) return null;
+  const { typed } = entry;
+  const label = labelOf(name, declared);
+  return (
+    <Notice>
+      The earlier value of {label} was not encrypted. It returns encrypted, unless you choose otherwise. While it is, environments that do
+      not encrypt this variable mask it too, and say “Not encrypted”.
+      <Checkbox
+        label={`${label} is no secret: store it unencrypted again`}
+        checked={typed.secrecy === "PLAIN"}
+        onChange={(isPlain) => edits.replace({ ...entry, typed: { ...typed, secrecy: isPlain ? "PLAIN" : "SECRET" } })}
+      />
+    </Notice>
   );
 }
 

@@ -13,7 +13,7 @@ interface RevertDialogProps {
   form: OpenForm<{ comment: string; propose: boolean }>;
 }
 
-export function RevertDialog({ set: { id, awaits_end }, form }: RevertDialogProps) {
+export function RevertDialog({ set: { id, awaits_end, revision }, form }: RevertDialogProps) {
   const { values, field } = form;
   async function preview(signal: AbortSignal) {
     const set = (await call("changesets/revert", { id, dry_run: true }, { signal })).change_set;
@@ -43,8 +43,8 @@ export function RevertDialog({ set: { id, awaits_end }, form }: RevertDialogProp
       </p>
       {isUnsealing && (
         <Notice tone="bad">
-          This would replace an encrypted value with plain text. Undo the change in each key’s history instead. With a
-          keyring, the console encrypts the earlier value.
+          This would replace an encrypted value with plain text. <a href={href("activity", { revision })}>Undo it in Activity</a> instead,
+          where a variable stays encrypted. For another key, use its history in a console with a keyring.
         </Notice>
       )}
       <TextField label="Reason (optional)" {...field("comment")} />
