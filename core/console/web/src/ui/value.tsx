@@ -28,7 +28,7 @@ export function Value({ name, value }: { name?: Bytes; value: Bytes | undefined 
   const [whole, setWhole] = useState(false);
   const variable = useVariableText(name, value);
   const text = useMemo(() => (value ? visible(variable ?? readable(value)) : ""), [value, variable]);
-  if (!text) return <div class="value muted">{value === undefined ? "Does not exist" : "Empty value"}</div>;
+  if (!value || !text) return <div class="value muted">{value === undefined ? "Does not exist" : "Empty value"}</div>;
   const cut = !whole && text.length > PREVIEW_LENGTH;
   return (
     <div class="value">

@@ -119,7 +119,7 @@ function GrantDialog({ name, granted, onClose }: { name: string; granted?: strin
   }
   return (
     <Dialog title={`Grant a role to ${name}`} action="Grant" disabled={!role} onSubmit={grant} onClose={onClose}>
-      <RoleSelect label="Role" ready={ready} offers={(offered) => !granted.includes(offered)} value={role} onChange={setRole} />
+      <RoleSelect label="Role" ready={ready} offers={(offered) => !granted?.includes(offered)} value={role} onChange={setRole} />
     </Dialog>
   );
 }

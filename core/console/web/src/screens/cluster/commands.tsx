@@ -52,7 +52,7 @@ export function JoinCommand() {
           {declared.map(({ name }) => (
             <Checkbox key={name} label={name} checked={!!ticked[name]} onChange={(isTicked) => setTicked({ ...ticked, [name]: isTicked })} />
           ))}
-          <small>It can decrypt only their secrets, which linking an application needs.</small>
+          <small>Its programs get their secrets, which linking an application needs.</small>
         </fieldset>
       )}
       <Command key={[kind, prefix, environments].join()} start="sudo cfgctl join" create={() => call("tokens/create", { kind, prefixes, environments })} />
