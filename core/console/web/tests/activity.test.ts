@@ -25,7 +25,7 @@ test("an empty store helps to start, and its changes are found", { fresh: true, 
   await link(page.locator(".application-cards"), "blog").waitFor();
   // Without a user, the author is the name that the client gives itself.
   const origin = await field(page, "Revisions").getByRole("listitem").last().innerText();
-  assert.equal(origin.split("(unverified)").length - 1, world.name === "embedded" ? 1 : 0);
+  assert.equal(origin.split("somebody using").length - 1, world.name === "embedded" ? 1 : 0);
 
   await link(page, "All activity").click();
   await sees(page, "Who changed what");

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import type { Page } from "playwright-core";
 import { button, field, gone, row, sees, storage, table } from "./controls";
-import { freePort, go, passwordOf, test } from "./harness";
+import { freePort, go, passwordOf, test, Ui } from "./harness";
 import { built, Process } from "./harness/processes";
 import { post, Server } from "./harness/world";
 
@@ -24,12 +24,21 @@ test("the offered commands add machines, whose failure shows", { only: "embedded
   for (const name of ["root", "viewer"]) await call("auth/user/add", { name, password: passwordOf(name) });
   await cfgctl(a, "cluster", "create", "--keep-users", "--name=alpha", ...(await placement()));
 
+  for (const environment of ["blog/prod", "blog/dev"]) {
+    await call("environments/write", { environment, variables: [{ name: "DB_PASSWORD", template: "hunter2" }], create: true });
+  }
+
   const page = await task.open("/cluster", { address: `${address}/`, user: "root" });
   await sees(page, "It takes three members");
   assert.equal((await call("tokens/list")).tokens.length, 2, "only those of `cluster create`");
   await field(page, "Prefix").fill("/shop/");
+  await field(page, "blog/prod").check();
+  await task.inspect(page, "cluster-add-machine");
   await cfgctl(web, ...(await command(page)).slice(2), "--name=web1");
   await assert.rejects(cfgctl(web, "put", "/other", "1"), /denied/);
+  const printSecret = (environment: string) => cfgctl(web, "env", "run", environment, "--", "printenv", "DB_PASSWORD");
+  assert.match(await printSecret("blog/prod"), /hunter2/);
+  await assert.rejects(printSecret("blog/dev"), /blog\/dev/);
   await field(page, "Join as").selectOption("member");
   await cfgctl(b, ...(await command(page)).slice(2), "--name=beta", ...(await placement()));
   await b.kill();
@@ -44,4 +53,19 @@ test("the offered commands add machines, whose failure shows", { only: "embedded
   assert.match((await command(own)).join(" "), /^cfgctl login cfg1_\S+$/);
   assert.match(await cfgctl(a, "token", "list"), /viewer/);
   await task.inspect(own, "cluster-login");
+});
+
+test("the commands for a store without logins open a console with one", { only: "embedded", slow: true }, async (task) => {
+  const server = await new Server(["--bcrypt-cost=4"]).start();
+  const ui = new Ui([`--data-dir=${server.dataDir}`, "--no-start"]);
+  task.defer(() => Promise.all([ui.kill(), server.kill()]));
+  const page = await task.open("/access?tab=invitations", { address: await ui.address() });
+  await sees(page, "This store has no logins yet");
+  const [create = "", enable = ""] = await page.locator("code", { hasText: "sudo" }).allInnerTexts();
+  await page.close();
+
+  const port = String(await freePort());
+  await cfgctl(server, ...create.split(" ").slice(2), ...(await placement()).slice(1));
+  await cfgctl(server, ...enable.replace("2390", port).split(" ").slice(2));
+  assert.equal((await (await fetch(`http://127.0.0.1:${port}/console/info`)).json()).login, "password");
 });

@@ -82,7 +82,8 @@ test("a reviewer's phone shows the secret's name before Approve", { only: "clust
 
   await world.call("changesets/killflag", { key: base64("/shop/prod/flags/chat"), reason: "Broken" }, { user: "viewer" });
   await go(page, "/activity");
-  await sees(entry(page, "Rotate"), "proposed by author, approved by lead");
+  await sees(entry(page, "Rotate").locator(".feed-origin"), "author");
+  await sees(entry(page, "Rotate"), "approved by lead");
   await shows(page, "Rotate", ["••••••••", "••••••••"]);
   await sees(entry(page, "viewer").locator("ins"), /^Off/);
   assert.equal(await page.locator(".badge", { hasText: "Kill switch" }).count(), 1);

@@ -52,8 +52,8 @@ test("a colleague gets a second application and its secrets, and loses them agai
   await button(admin, "Add somebody who has a login").click();
   await field(admin, "Person").selectOption(user);
   await field(admin, "Role in all environments").selectOption("Viewer");
-  await field(admin, `Further role in ${shop.name}/staging`).selectOption("Approver");
-  await field(admin, `${shop.name}/staging`).check();
+  await field(admin, "Further role in staging").selectOption("Approver");
+  await field(admin, "staging").check();
   await task.inspect(admin, "settings-access");
   await answer(admin);
   const access = row(table(admin, "People"), user);
@@ -69,7 +69,7 @@ test("a colleague gets a second application and its secrets, and loses them agai
 
   await button(admin, `Change the access of ${user}`).click();
   for (const select of await dialog(admin).getByRole("combobox").all()) await select.selectOption("None");
-  await field(admin, `${shop.name}/staging`).uncheck();
+  await field(admin, "staging").uncheck();
   await answer(admin);
   await gone(access);
   assert.deepEqual((await task.world.call("auth/user/get", { name: user })).roles, ["cfgstore:editor:blog"]);

@@ -55,6 +55,11 @@ test("a person logs in, returns to the screen, and is named", OWN, async (task) 
   assert.equal(page.url(), address);
   assert.doesNotMatch(await storage(page), /verifier/);
 
+  const beside = await page.context().newPage();
+  await beside.goto(address);
+  await sees(beside.locator(".account"), "Alice Example");
+  await beside.close();
+
   // An edit outlasts the way to the provider, and the browser asks nothing.
   task.allow(/status of 401/);
   await write(page, "222");
