@@ -126,7 +126,7 @@ test("a conflict and a violation are resolved in a new draft", { slow: true }, a
   await perform(page, "Publish");
   assert.deepEqual(await Promise.all([host, port, old].map((key) => world.get(key))), ['"db2"', undefined, undefined]);
   await link(page, "All proposals").click();
-  await link(page, "Discarded").click();
+  await link(page, "Closed").click();
   await sees(page, `#${id} by`);
   await inspect(page, "change-sets");
 });
