@@ -5,8 +5,7 @@ import { readableBelow, PREFIX as SERVICES } from "../screens/services/instances
 import { hasUnsavedWork } from "../state/draft";
 import { connection } from "../state/live";
 import { href, route } from "../state/router";
-import { identity, mayReadKeys, signedOn } from "../state/session";
-import { restart } from "../state/stored";
+import { identity, logOut, mayReadKeys, signedOn } from "../state/session";
 import { switchTheme, theme } from "../state/theme";
 import { Button, Dialog, Icon, type IconName } from "../ui";
 
@@ -98,7 +97,7 @@ export function Sidebar({ onSkip }: { onSkip: () => void }) {
 
 function Account() {
   const [asking, setAsking] = useState(false);
-  const logOut = () => (hasUnsavedWork() ? setAsking(true) : restart());
+  const leave = () => (hasUnsavedWork() ? setAsking(true) : logOut());
   const { user, roles, root, auth_enabled } = identity.value;
   const rights = roles.map(roleLabel).join(", ") || (root ? "Full access" : "No roles");
   const own = person(signedOn.value);
@@ -112,13 +111,13 @@ function Account() {
         <small class="ellipsis">{auth_enabled ? rights : "No authentication"}</small>
       </div>
       <Button small kind="quiet" icon="theme" label={`Use the ${otherTheme} theme`} onClick={switchTheme} />
-      <Button small kind="quiet" icon="exit" label="Log out" onClick={logOut} />
+      <Button small kind="quiet" icon="exit" label="Log out" onClick={leave} />
       {asking && (
         <Dialog
           danger
           title="Log out?"
           action="Discard and log out"
-          onSubmit={restart}
+          onSubmit={logOut}
           onClose={() => setAsking(false)}
         >
           <p>Your draft exists only in this tab, and will be lost.</p>

@@ -1,11 +1,8 @@
 import { EMPTY } from "../../lib/bytes";
-import { count } from "../../lib/format";
-import { draft } from "../../state/draft";
 import { href } from "../../state/router";
 import { identity, mayReadKeys } from "../../state/session";
-import { Card, Empty, Icon, Loaded, Notice, PageHeader } from "../../ui";
+import { Card, Empty, Icon, Loaded, PageHeader } from "../../ui";
 import { Feed } from "../activity/feed";
-import { useChangeSets } from "../activity/releases";
 import { useRevisions } from "../activity/revisions";
 import { Applications } from "../applications/list";
 import { Alarms } from "../cluster/alarms";
@@ -24,22 +21,10 @@ export default function Overview() {
       New application
     </a>
   );
-  const drafted = draft.value.length;
   return (
     <>
       <PageHeader title="Applications" actions={create} />
       <Alarms />
-      {drafted > 0 && (
-        <Notice
-          actions={
-            <a class="button small" href={href("changes", { view: "draft" })}>
-              Open your draft
-            </a>
-          }
-        >
-          Your draft has {count(drafted, "change")} that you have not saved or proposed yet.
-        </Notice>
-      )}
       <Applications />
       <Releases />
       {mayReadKeys() && (
@@ -56,13 +41,12 @@ export default function Overview() {
 }
 
 function RecentChanges() {
-  const sets = useChangeSets(EMPTY).data;
   return (
     <Card flush title="Recent changes" actions={<a href={href("activity")}>All activity</a>}>
       <Loaded load={useRevisions(EMPTY, {}, RECENT_REVISIONS)}>
         {(revisions) =>
           revisions.length ? (
-            <Feed revisions={revisions} sets={sets} />
+            <Feed revisions={revisions} />
           ) : (
             <Empty icon="activity" title="No changes yet">
               Each change appears here at once, with its author and comment.

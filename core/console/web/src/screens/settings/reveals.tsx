@@ -5,10 +5,11 @@ import { visible } from "../../lib/values";
 import { useLoad } from "../../state/load";
 import { Card, type Column, Loaded, Notice, Paged, showWithZone, Table, Time } from "../../ui";
 import { RULES_POLL_MS } from "../keys/protection";
+import { ownName } from "./team";
 
 const COLUMNS: Column<RecordedReveal>[] = [
   { title: "Person", cell: ({ person, place }) => <span title={place}>{visible(person || place)}</span> },
-  { title: "Environment", cell: ({ environment }) => environment || "All" },
+  { title: "Environment", cell: ({ environment }) => ownName(environment) || "All" },
   { title: "Secrets", cell: ({ environment, names }) => (environment ? <code>{names.join(", ")}</code> : "The recovery key") },
   { title: "Last time", cell: ({ last_unix_ms }) => <Time unixMs={last_unix_ms} /> },
   { title: "Times", kind: "number", cell: ({ count }) => formatNumber(count) },
@@ -27,14 +28,14 @@ export function Reveals({ environments }: { environments: string[] }) {
           <>
             {gaps.length > 0 && (
               <Notice tone="warn">
-                The record has {count(gaps.length, "gap")}, which <code>cfgctl env access --reveals</code> explains.
+                The record has {count(gaps.length, "gap")}, which <code>sudo cfgctl env access --reveals</code> explains.
               </Notice>
             )}
             {reveals.length > 0 && <Paged items={reveals}>{(rows) => <Table label="Reveals" columns={COLUMNS} rows={rows} rowKey={(row) => rows.indexOf(row)} />}</Paged>}
             <p class="card-body muted">
               {!reveals.length && "No reveal is recorded. "}
-              {since_unix_ms ? `The record begins on ${showWithZone(since_unix_ms)}.` : "The record has not begun yet."} Programs on linked hosts read
-              secrets without a record; <code>cfgctl env access</code> lists their users.
+              {since_unix_ms ? `The record begins on ${showWithZone(since_unix_ms)}.` : "The record has not begun yet."} The Unix users of linked programs read
+              secrets without a record; <code>sudo cfgctl env access {environments[0]}</code> lists those of one environment.
             </p>
           </>
         )}
