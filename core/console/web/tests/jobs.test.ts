@@ -54,7 +54,7 @@ test("ticked rows are promoted, but no secret, excluded field or other row", TEA
 
   await chooseRows(page, "Promote", "cart", "shipping", "MAIL_HOST", "PER_PAGE", "DB_PASSWORD");
   await sees(dialog(page), /DB_PASSWORD stays. A secret/);
-  await sees(dialog(page), /shipping is promoted. Excluded/);
+  await sees(dialog(page), /shipping is promoted in part. Excluded/);
   await task.inspect(page, "promote-rows");
   await answer(page);
   await cell(page, "MAIL_HOST", "prod").click();

@@ -1,7 +1,7 @@
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import { type Change, call } from "../../api";
-import { withValues } from "../../api/history";
+import { type Versions, versionsOf, withValues } from "../../api/history";
 import { type Bytes, showKey } from "../../lib/bytes";
 import { count } from "../../lib/format";
 import { createQueue } from "../../lib/queue";
@@ -12,9 +12,9 @@ import { Button, Masked, Transition } from "../../ui";
 import { rowHref } from "../applications/environments";
 import { nameOf, Place, type Naming } from "../changes/key-title";
 import type { ReleaseEvent } from "./releases";
-import { type Row, type Rows, rowsOf, type Versions } from "./rows";
+import { type Row, type Rows, rowsOf } from "./rows";
 import { UndoDialog } from "./undo";
-import { knowsPast, versionsOf } from "./undo-plan";
+import { knowsPast } from "./undo-plan";
 import { useFirst } from "./use-first";
 
 export const KEYS_SHOWN = 4;

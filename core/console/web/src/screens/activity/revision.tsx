@@ -1,6 +1,6 @@
 import { useRef } from "preact/hooks";
 import type { Change } from "../../api";
-import { readChanges } from "../../api/history";
+import { readChanges, versionsOf } from "../../api/history";
 import { parseKey } from "../../lib/bytes";
 import { rangesBelow } from "../../lib/ranges";
 import { showComment } from "../../lib/words";
@@ -14,7 +14,7 @@ import { KeyTitle, labelOf, useNaming } from "../changes/key-title";
 import { FieldChanges } from "../key/form/changes";
 import { Origin } from "./feed";
 import { Undo } from "./key-rows";
-import { knowsPast, versionsOf } from "./undo-plan";
+import { knowsPast } from "./undo-plan";
 
 const FIRST_CHANGES = 25;
 

@@ -1,5 +1,6 @@
 // Turns the change of a key into a few short rows, so that a list keeps no large value.
 import { describeChange, mayBeFlag } from "../../api/flags";
+import type { Versions } from "../../api/history";
 import { hasMasked, isMasked } from "../../api/secrets";
 import { readVariables } from "../../api/variables";
 import { type Bytes, EMPTY } from "../../lib/bytes";
@@ -14,9 +15,6 @@ const MAX_ROWS = 5;
 const MAX_LENGTH = 120;
 /** How much of their common beginning two long values show. */
 const CONTEXT_LENGTH = 20;
-
-/** A missing value means that the key does not exist. */
-export type Versions = [before: Bytes | undefined, after: Bytes | undefined];
 
 export interface Row {
   /** Without both, the row is about the whole key. */

@@ -1,10 +1,10 @@
 // Computes the value of a flag or a setting without one change, and with the later changes of its other fields.
 import { askDocuments } from "../../api/documents";
+import type { Versions } from "../../api/history";
 import { type Bytes, EMPTY, toBytes, toText } from "../../lib/bytes";
 import { isSealed } from "../../lib/values";
 import { merge } from "../draft/merge";
 import { append, type Json, parseJson, remove, replace } from "../key/form/json";
-import type { Versions } from "./rows";
 
 const textOf = (value: Bytes | undefined): string => toText(value ?? EMPTY) ?? "";
 

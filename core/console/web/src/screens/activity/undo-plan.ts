@@ -1,6 +1,6 @@
 // Turns revisions into the edits that take them back.
 import type { Change, KeyValue } from "../../api";
-import { readChanges, withValues } from "../../api/history";
+import { readChanges, versionsOf, withValues } from "../../api/history";
 import { isMasked } from "../../api/secrets";
 import { readVariables, type TypedValue } from "../../api/variables";
 import { type Bytes, EMPTY } from "../../lib/bytes";
@@ -11,7 +11,6 @@ import { identity } from "../../state/session";
 import { environmentOf, listDeclared } from "../applications/environments";
 import { labelOf } from "../changes/key-title";
 import { readCurrent } from "../draft/plan";
-import type { Versions } from "./rows";
 import { withoutChange } from "./undo-fields";
 
 const MAX_KEYS = 1000;
@@ -29,11 +28,6 @@ export interface Reversal {
 }
 
 export const knowsPast = (change: Change): boolean => change.has_previous_value || change.version === 1n;
-
-export const versionsOf = (change: Change): Versions => [
-  change.has_previous_value ? change.previous_value : undefined,
-  change.kind === "DELETE" ? undefined : change.value,
-];
 
 /** Returns the changes that the user may read, with masked values. */
 export async function readRevisions(revisions: bigint[], signal: AbortSignal): Promise<Change[]> {

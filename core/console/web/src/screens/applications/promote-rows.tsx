@@ -75,7 +75,7 @@ export function PromoteRows({ contents, rows, onPromoted, onClose, ...first }: P
         {(verdicts) =>
           verdicts.map(({ row, taken, remark }) => (
             <p key={row.id}>
-              <strong>{row.name}</strong> {taken.length ? "is promoted." : "stays."} {remark && <small>{remark}.</small>}
+              <strong>{row.name}</strong> {taken.length ? `is promoted${remark ? " in part" : ""}.` : "stays."} {remark && <small>{remark}.</small>}
             </p>
           ))
         }

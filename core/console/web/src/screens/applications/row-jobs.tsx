@@ -37,7 +37,7 @@ export function RowJobs({ rows, columns }: { rows: Row[]; columns: Bytes[] }) {
   return (
     <div class="row matrix-jobs" data-has-rows={ticked.length > 0}>
       <input type="checkbox" aria-label="Select all" checked={hasAll} onChange={() => tick(writable, !hasAll)} />
-      {ticked.length ? `${ticked.length} ticked` : "Name"}
+      {ticked.length ? ticked.length : "Name"}
       {!ticked.length && <small>Tick rows to {target ? "promote or delete" : "delete"} them.</small>}
       {source && target && promotable.length > 0 && (
         <Button small onClick={() => (job.value = { kind: "promote", rows: promotable, source, target })}>

@@ -3,13 +3,14 @@ import { isSealed } from "../../lib/values";
 import { showComment } from "../../lib/words";
 import { useLoad } from "../../state/load";
 import { href } from "../../state/router";
-import { Card, Diff, KeyLink, Loaded, Notice, Paged, PageHeader } from "../../ui";
+import { Card, KeyLink, Loaded, Notice, Paged, PageHeader } from "../../ui";
 import { listDeclared } from "../applications/environments";
 import { ArrivalOfKeys } from "../arrival";
 import { readCurrent } from "../draft/plan";
+import { FieldChanges } from "../key/form/changes";
 import { isReleased, ReleaseNotice } from "../release/status";
 import { Actions } from "./actions";
-import { Change, Differences } from "./difference";
+import { Differences } from "./difference";
 import { Checks, Steps } from "./progress";
 import { Warnings } from "./scheduled";
 import { Byline, POLLED, StateBadge, timesText, titleOf } from "./summary";
@@ -107,9 +108,7 @@ function Content({ set }: { set: ChangeSet }) {
               shown.map(({ key, base, proposed }) => (
                 <div key={key}>
                   <KeyLink name={key} />
-                  <Change name={key} before={base} after={proposed}>
-                    <Diff name={key} before={base} after={proposed} />
-                  </Change>
+                  <FieldChanges name={key} before={base} after={proposed} />
                 </div>
               ))
             }

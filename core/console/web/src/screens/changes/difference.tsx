@@ -1,12 +1,9 @@
 import type { ComponentChildren } from "preact";
 import { type ChangeSet, Code, call, type Difference, hasCode, type Violation } from "../../api";
 import type { Warning } from "../../api/check";
-import { readVariables, type Variable } from "../../api/variables";
-import { type Bytes, EMPTY } from "../../lib/bytes";
-import { visible } from "../../lib/values";
+import type { Bytes } from "../../lib/bytes";
 import { useLoad } from "../../state/load";
-import { Badge, Card, Loading, Masked, Notice, Paged, Transition } from "../../ui";
-import { environmentOf, listDeclared } from "../applications/environments";
+import { Badge, Card, Loading, Notice, Paged } from "../../ui";
 import { FieldChanges } from "../key/form/changes";
 import { WarningList, WriteWarnings } from "../key/warnings";
 import { KeyTitle } from "./key-title";
@@ -22,9 +19,7 @@ async function examine({ id, state, differences }: ChangeSet, signal: AbortSigna
   const { warnings } = await call("environments/examine", { change_set: id }, { signal }).catch((error) =>
     hasCode(error, Code.Unimplemented) ? { warnings: [] } : Promise.reject(error),
   );
-  // The card of an empty value has its warnings already.
-  const values = await readVariables(warnings.map(({ key }) => differences.find((each) => each.key === key)?.proposed ?? EMPTY));
-  return warnings.filter((_, at) => !values[at]?.empty).map(({ key, text }) => ({ kind: text, key, cause: text, hint: null }));
+  return warnings.map(({ key, text }) => ({ kind: text, key, cause: text, hint: null }));
 }
 
 /** Shows the keys of a change set, beginning with those that keep it from being published. */
@@ -66,7 +61,7 @@ export function DifferenceCard({ difference, violations, together, warnings, sta
       <EffectBadge created={base === undefined} deleted={proposed === undefined} />
     </KeyTitle>
   );
-  const shown = conflict ? <Conflict difference={difference} /> : <Change name={key} before={base} after={proposed} />;
+  const shown = conflict ? <Conflict difference={difference} /> : <FieldChanges name={key} before={base} after={proposed} />;
   return (
     <Card flush title={title} actions={actions}>
       {!!violations?.length && (
@@ -95,44 +90,9 @@ function Conflict({ difference: { key, base, current, proposed } }: { difference
       {Object.entries({ "The proposed change": proposed, "Changed since then": current }).map(([title, after]) => (
         <figure key={title} class="conflict-side" aria-label={title}>
           <figcaption>{title}</figcaption>
-          <Change name={key} before={base} after={after} />
+          <FieldChanges name={key} before={base} after={after} />
         </figure>
       ))}
-    </div>
-  );
-}
-
-interface ChangeProps {
-  name: Bytes;
-  before: Bytes | undefined;
-  after: Bytes | undefined;
-  /** They take the place of the changed fields. */
-  children?: ComponentChildren;
-}
-
-/** Shows a variable as its plain text, and any other key field by field. */
-export function Change({ children, ...change }: ChangeProps) {
-  const { name, before, after } = change;
-  async function read(): Promise<(Variable | null)[]> {
-    const isVariable = name.includes("/env/") && environmentOf(name, await listDeclared());
-    return isVariable ? readVariables([before ?? EMPTY, after ?? EMPTY]) : [];
-  }
-  const { data, error } = useLoad(read, [name, before, after], { live: false });
-  if (!data && !error) return <Loading />;
-
-  const [old, next] = data ?? [];
-  const shown = after === undefined ? old : next;
-  if (!shown || shown.secret) return children ?? <FieldChanges {...change} />;
-  // Beside a reference, the same characters as text must look different.
-  const form = old?.uses.length || next?.uses.length ? "template" : "text";
-  function show(variable: Variable): ComponentChildren {
-    if (variable.empty) return <em>Empty</em>;
-    return variable.secret ? <Masked /> : visible(variable[form] ?? "");
-  }
-  return (
-    <div class="card-body stack">
-      <Transition before={old && show(old)} after={next && show(next)} />
-      {old?.secret && <Notice tone="warn">An encrypted value is replaced with plain text.</Notice>}
     </div>
   );
 }

@@ -1,5 +1,5 @@
 // Writes the edits of one environment in one revision, or proposes them together.
-import { type Base, call, isOutage } from "../../api";
+import { type Base, Code, call, hasCode, isOutage } from "../../api";
 import { type Bytes, showKey } from "../../lib/bytes";
 import { isDeletion } from "../../state/draft";
 import { mayRead } from "../../state/session";
@@ -9,6 +9,7 @@ import { changesOf, type Group, type Item } from "./plan";
 import { variablesRequest } from "./plan-variables";
 
 const NAMES_IN_TITLE = 3;
+const DEFAULT_MAX_TXN_OPS = 128;
 
 export interface Outcome {
   prefix: Bytes;
@@ -59,7 +60,10 @@ async function writeKeys(group: Group, comment: string): Promise<Partial<Outcome
   const success = changesOf(group).map(({ entry: { key }, stored, current }) =>
     stored === undefined ? { request_delete_range: { key } } : { request_put: { key, value: stored, ignore_lease: !!current?.lease } },
   );
-  const { header, succeeded } = await call("kv/txn", { compare, success }, { comment });
+  const { header, succeeded } = await call("kv/txn", { compare, success }, { comment }).catch((error) => {
+    if (compare.length <= DEFAULT_MAX_TXN_OPS || !hasCode(error, Code.InvalidArgument)) throw error;
+    throw new Error(`Nothing was written. To change more keys at once than --max-txn-ops allows, propose them.\n${error.message}`);
+  });
   if (!succeeded) throw new Error("A value has changed in the meantime, so nothing was written. Check it, and try again.");
   return { revision: header?.revision };
 }

@@ -2,7 +2,7 @@
 import { examineValues, readVariables, type TypedValue, type Variable } from "../../api/variables";
 import { EMPTY } from "../../lib/bytes";
 import { isManaged } from "../../lib/values";
-import type { DraftEntry } from "../../state/draft";
+import { addToDraft, type DraftEntry, draftReason, isReviewing } from "../../state/draft";
 import { environmentOf, listDeclared, variableName } from "../applications/environments";
 
 export function syntaxOf(variable?: Variable | null): TypedValue["syntax"] {
@@ -25,11 +25,15 @@ export async function asTyped(entries: DraftEntry[]): Promise<DraftEntry[]> {
     });
     const examined = await examineValues(environment.name, readable);
     for (const { entry, name, text, syntax } of readable) {
-      // Otherwise a variable that has been a secret would stay one.
-      const secrecy = isManaged(entry.base) ? "PLAIN" : "AUTOMATIC";
       const isHidden = isManaged(entry.base) || !!examined.get(name)?.looksSecret;
-      converted.set(entry, { ...entry, value: undefined, base: undefined, typed: { text, syntax, secrecy, isHidden } });
+      converted.set(entry, { ...entry, value: undefined, base: undefined, typed: { text, syntax, secrecy: "AUTOMATIC", isHidden } });
     }
   }
   return entries.map((entry) => converted.get(entry) ?? entry);
+}
+
+export async function draftAndReview(stored: DraftEntry[], reason: string): Promise<void> {
+  addToDraft(...(await asTyped(stored)));
+  draftReason.value ||= reason;
+  isReviewing.value = true;
 }

@@ -4,10 +4,9 @@ import { compact, pretty, visible } from "../../lib/values";
 import { whileEditing } from "../../state/draft";
 import { useLoad } from "../../state/load";
 import { mayWrite } from "../../state/session";
-import { Badge, Button, ErrorNotice, Field, Loading, Switch } from "../../ui";
+import { Badge, Button, ErrorNotice, Loading, Switch } from "../../ui";
 import { type EditFormProps, EditView } from "../key/edit-form";
 import { useEdit } from "../key/use-edit";
-import { descriptionOf, withDescription } from "./description";
 import { Audience, type Fields, fieldsOf, formOf, Warnings } from "./fields";
 import { KillDialog } from "./kill-dialog";
 import { useKillSwitch } from "./kill-switch";
@@ -15,7 +14,7 @@ import { Trial } from "./trial";
 import "./flags.css";
 
 /** What the user has entered in the form, and the definition to which that applies. */
-type Input = { definition: string; enabled?: boolean; fields?: Fields; description?: string };
+type Input = { definition: string; enabled?: boolean; fields?: Fields };
 
 /** What the form has made of an input. Without `text`, the server has not answered yet. */
 type Entered = { input: Input; text?: string; warnings?: string[] };
@@ -39,8 +38,7 @@ export function FlagEditor({ name, onHide, ...source }: EditFormProps & { name: 
   async function apply(next: Input) {
     newest.current = next;
     setEntered({ input: next, warnings });
-    const { fields, description, ...rest } = next;
-    if (description !== undefined) rest.definition = withDescription(rest.definition, description.trim());
+    const { fields, ...rest } = next;
     const answer = await ask({ name, ...rest, form: fields && formOf(fields) }).catch((error): Answer => ({ problem: error.message }));
     if (newest.current !== next) return;
 
@@ -73,15 +71,6 @@ export function FlagEditor({ name, onHide, ...source }: EditFormProps & { name: 
         <div>
           <Switch aria-label="Turned on" checked={input?.enabled ?? !!shown.enabled} onChange={(enabled) => enter({ enabled })} />
         </div>
-        <Field label="Description">
-          <textarea
-            rows={2}
-            spellcheck={false}
-            placeholder="What it does"
-            value={input?.description ?? descriptionOf(shown.definition)}
-            onInput={(event) => enter({ description: event.currentTarget.value })}
-          />
-        </Field>
         {fields ? (
           <Audience fields={fields} onChange={(fields) => enter({ fields })} />
         ) : (

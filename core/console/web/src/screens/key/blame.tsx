@@ -1,15 +1,16 @@
 import { useState } from "preact/hooks";
 import { type Change, type KeyValue, stream } from "../../api";
 import { askDocuments } from "../../api/documents";
+import { versionsOf } from "../../api/history";
 import { toText } from "../../lib/bytes";
-import { authorName, count } from "../../lib/format";
+import { count } from "../../lib/format";
 import { compareLines, linesOf } from "../../lib/lines";
 import { isSealed, plainText, visible } from "../../lib/values";
 import { showComment } from "../../lib/words";
 import { useLoad } from "../../state/load";
 import { keyHref } from "../../state/router";
 import { Button, Card, Empty, FlagWords, Loaded, Time } from "../../ui";
-import { versionsOf } from "../keys/rollback-plan";
+import { Authors } from "../activity/authors";
 import type { Subject } from "./subject";
 
 const PAGE_LINES = 500;
@@ -108,7 +109,7 @@ export function Blame({ subject: { stored } }: { subject: Subject }) {
               {(at === 0 || lines[at - 1]?.change !== change) && (
                 <div class="blame-cause">
                   <Origin change={change} />
-                  {change && firstLines.get(change) === number && <FlagWords name={change.key} {...versionsOf(change)} />}
+                  {change && firstLines.get(change) === number && <FlagWords name={change.key} before={versionsOf(change)[0]} after={versionsOf(change)[1]} />}
                 </div>
               )}
               <div class="diff-line">
@@ -132,14 +133,14 @@ export function Blame({ subject: { stored } }: { subject: Subject }) {
 
 function Origin({ change }: { change: Change | undefined }) {
   if (!change) return <small class="blame-origin">Not in the history</small>;
-  const { key, revision, comment, author, time_unix_ms } = change;
+  const { key, revision, comment, time_unix_ms } = change;
   return (
     <small class="blame-origin">
       <a class="ellipsis grow" title={showComment(comment)} href={keyHref(key, { tab: "history", revision })}>
         {showComment(comment) || "No comment"}
       </a>
-      <span class="ellipsis" title={authorName(author)}>
-        {authorName(author)}
+      <span class="ellipsis">
+        <Authors change={change} />
       </span>
       <Time unixMs={time_unix_ms} />
     </small>

@@ -2,12 +2,16 @@
 import type { ComponentChildren } from "preact";
 import { useMemo, useRef } from "preact/hooks";
 import { count } from "../../lib/format";
-import { isReviewing } from "../../state/draft";
+import { isReviewing, whileEditing } from "../../state/draft";
 import { mayWrite } from "../../state/session";
 import { Badge, Button, Card, Checkbox, Editor, ErrorNotice, Notice } from "../../ui";
 import { type FieldProblem, stillInvalid, typingProblems } from "./problems";
 import { indented, isJsonFormat } from "./text";
 import type { EditSource, useEdit } from "./use-edit";
+
+/** Making a value of a longer text would slow each keystroke, so that waits for a pause. */
+const LONG_TEXT = 50_000;
+const PAUSE_MS = 200;
 
 export type EditFormProps = EditSource & { onHide?: () => void };
 
@@ -32,7 +36,12 @@ export function EditView({ subject: { key, stored, secret }, onHide, editing, er
   }, [checked.current, edit.invalid]);
   const writable = mayWrite(key);
   const json = isJsonFormat(edit.format);
-  const type = (text: string) => change({ text, invalid: stillInvalid(edit, text) });
+  const newest = useRef("");
+  async function type(text: string) {
+    newest.current = text;
+    if (drafted && text.length > LONG_TEXT) await new Promise((done) => setTimeout(done, PAUSE_MS));
+    if (newest.current === text) change({ text, invalid: stillInvalid(edit, text) });
+  }
 
   const tools = (
     <>
@@ -74,7 +83,7 @@ export function EditView({ subject: { key, stored, secret }, onHide, editing, er
       )}
       <Card title={title} actions={tools}>
         {form?.(problems) ?? (
-          <Editor label="Value" value={edit.text} plain={!json} revision={drafted?.baseRevision ?? stored?.mod_revision ?? 0n} problems={problems} onChange={writable ? type : undefined} />
+          <Editor label="Value" value={edit.text} plain={!json} revision={drafted?.baseRevision ?? stored?.mod_revision ?? 0n} problems={problems} onChange={writable ? (text) => whileEditing(type(text)) : undefined} />
         )}
         <ErrorNotice error={error || check.error} />
       </Card>

@@ -1,19 +1,18 @@
 import { useState } from "preact/hooks";
 import type { Change } from "../../api";
-import { readChanges } from "../../api/history";
+import { readChanges, versionsOf } from "../../api/history";
 import type { Bytes } from "../../lib/bytes";
 import { authorName } from "../../lib/format";
 import { showComment } from "../../lib/words";
-import { addToDraft, draftReason, isReviewing } from "../../state/draft";
 import { useAction, useLoad } from "../../state/load";
 import { href, keyHref, parseInteger, route, setQuery } from "../../state/router";
 import { mayWrite } from "../../state/session";
 import { Button, Card, Empty, ErrorNotice, FlagWords, Loaded, Notice, Select, Time, Value } from "../../ui";
 import { showWithZone } from "../../ui/time";
+import { Authors } from "../activity/authors";
 import { TemporaryValues } from "../changes/scheduled";
-import { asTyped } from "../draft/typed";
+import { draftAndReview } from "../draft/typed";
 import { Revisions } from "../keys/revisions";
-import { versionsOf } from "../keys/rollback-plan";
 import { FieldChanges } from "./form/changes";
 import { entryFor, type Subject } from "./subject";
 
@@ -23,11 +22,9 @@ export function History({ subject }: { subject: Subject }) {
   const { key } = subject;
   const { query } = route.value;
   const [limit, setLimit] = useState(PAGE_CHANGES);
-  const restore = useAction(async ({ value, time_unix_ms }: Change) => {
-    addToDraft(...(await asTyped([{ ...entryFor(subject), value }])));
-    draftReason.value ||= `Return to the value of ${showWithZone(time_unix_ms)}`;
-    isReviewing.value = true;
-  });
+  const restore = useAction(({ value, time_unix_ms }: Change) =>
+    draftAndReview([{ ...entryFor(subject), value }], `Return to the value of ${showWithZone(time_unix_ms)}`),
+  );
   const request = { key, descending: true, keys_only: true, limit: limit + 1n };
   const load = useLoad((signal) => readChanges(request, signal), [limit], { live: (changed) => changed === key });
   const address = (revision: bigint) => keyHref(key, { tab: "history", revision, layers: query.layers });
@@ -96,7 +93,7 @@ function Comparison({ subject: { key, stored }, revision, changes, onRestore }: 
     `${showWithZone(each.time_unix_ms)} · ${showComment(each.comment).slice(0, 60) || authorName(each.author)}`,
   ]);
   return (
-    <Card title={shown ? `Change by ${authorName(shown.author)}` : "Change"} actions={restore}>
+    <Card title={shown ? <>Change by <Authors change={shown} /></> : "Change"} actions={restore}>
       {restore && <TemporaryValues keys={{ key }} revision={revision} />}
       <Select
         label="Compare with"
@@ -106,17 +103,17 @@ function Comparison({ subject: { key, stored }, revision, changes, onRestore }: 
       />
       <Loaded load={load}>
         {([change, other]) => {
-          const { before, after } = versionsOf(change);
+          const [before, after] = versionsOf(change);
           const pruned = !other && before === undefined && change.version !== 1n;
           return (
             <>
               {pruned && <Notice>The version before this one is no longer kept.</Notice>}
               {pruned ? (
                 <FlagWords name={key} after={after}>
-                  <Value value={after} />
+                  <Value name={key} value={after} />
                 </FlagWords>
               ) : (
-                <FieldChanges name={key} before={other ? versionsOf(other).after : before} after={after} />
+                <FieldChanges name={key} before={other ? versionsOf(other)[1] : before} after={after} />
               )}
               <small>
                 <Time exact unixMs={change.time_unix_ms} /> ·{" "}

@@ -1,12 +1,10 @@
 import type { ComponentChildren } from "preact";
 import { areRelated, checkWrites, MAX_WRITES, type Warning, type Write } from "../../api/check";
-import { examineValues, readVariables } from "../../api/variables";
 import type { Bytes } from "../../lib/bytes";
 import { visible } from "../../lib/values";
 import { inOwnWords } from "../../lib/words";
 import { type Load, useLoad } from "../../state/load";
 import { Loading, Notice } from "../../ui";
-import { environmentOf, listDeclared, variableName } from "../applications/environments";
 
 export function WarningList({ data = [], error }: Load<Warning[]>) {
   return (
@@ -19,16 +17,6 @@ export function WarningList({ data = [], error }: Load<Warning[]>) {
       {!!error && <Notice tone="warn">This change could not be checked for mistakes.</Notice>}
     </>
   );
-}
-
-/** The stored form of a secret shows whether it is empty, so a reviewer can get the warnings that its author got. */
-async function checkEmpty({ key, value }: Write): Promise<Warning[]> {
-  const [variable] = value && key.includes("/env/") ? await readVariables([value]) : [];
-  const environment = variable?.empty && environmentOf(key, await listDeclared());
-  if (!environment) return [];
-  const name = variableName(key);
-  const examined = await examineValues(environment.name, [{ name, text: "", syntax: "literal" }]);
-  return examined.get(name)?.warnings.map((cause) => ({ kind: cause, key, cause, hint: null })) ?? [];
 }
 
 interface WriteWarningsProps {
@@ -46,7 +34,6 @@ export function WriteWarnings({ write, together, purpose, children }: WriteWarni
   const others = [...(together ?? [])].filter(([key]) => key !== write.key && live(key)).slice(0, MAX_WRITES - 1);
   async function read() {
     const warnings = await checkWrites([write, ...others.map(([key, value]) => ({ key, value }))], !!purpose);
-    warnings.push(...(await checkEmpty(write)));
     // A reviewer need not have the keyring.
     return warnings.filter(({ key, kind }) => key === write.key && !(purpose === "review" && kind === "unverified_secret"));
   }

@@ -2,12 +2,13 @@ import type { ComponentChildren } from "preact";
 import { useMemo, useState } from "preact/hooks";
 import { locateFlag } from "../../../api/flags";
 import { listSchemas } from "../../../api/schemas";
-import { readVariables } from "../../../api/variables";
+import { readVariables, type Variable } from "../../../api/variables";
 import { type Bytes, EMPTY } from "../../../lib/bytes";
 import { escapeSegment } from "../../../lib/paths";
 import { isManaged, isSealed, plainText, visible } from "../../../lib/values";
 import { useLoad } from "../../../state/load";
-import { Button, Diff, Loading, Masked, Transition } from "../../../ui";
+import { Button, Diff, Loading, Masked, Notice, Transition } from "../../../ui";
+import { environmentOf, listDeclared } from "../../applications/environments";
 import { changesOf, describeField, type Field, readFields, trailOf } from "./fields";
 import { Shape } from "./shape";
 import { preferredView } from "./view";
@@ -24,26 +25,42 @@ interface FieldChangesProps {
   children?: ComponentChildren;
 }
 
-/** Shows a change of a document field by field, unless only its lines show all of it. */
+/** Shows a variable as its plain text, and a document field by field, unless only its lines show all of it. */
 export function FieldChanges({ children, ...change }: FieldChangesProps) {
+  const { name, before, after } = change;
+  async function read(): Promise<(Variable | null)[]> {
+    const isVariable = name.includes("/env/") && environmentOf(name, await listDeclared());
+    return isVariable ? readVariables([before ?? EMPTY, after ?? EMPTY]) : [];
+  }
+  const { data, error } = useLoad(read, [name, before, after], { live: false });
+  if (!data && !error) return <Loading />;
+
+  const [old, next] = data ?? [];
+  if (isManaged(after ?? before)) return <ChangedSecret {...change} uses={next?.uses} />;
+  if (after === undefined ? old : next) return <ChangedVariable old={old} next={next} />;
+
   const lines = children ?? <Diff {...change} />;
   // Plain text in place of a secret needs the warning of the lines.
-  if (isManaged(change.after ?? change.before)) return <ChangedSecret {...change} />;
-  const hasSecret = isSealed(change.before) || isSealed(change.after);
+  const hasSecret = isSealed(before) || isSealed(after);
   return preferredView.value === "json" || hasSecret ? lines : <ChangedFields {...change}>{lines}</ChangedFields>;
 }
 
-/** Returns the texts of a variable, or undefined if a version is something else. */
-export async function describeVariables(key: Bytes, versions: (Bytes | undefined)[]): Promise<(string | undefined)[] | undefined> {
-  // Without references, a variable is an ordinary string.
-  if (!key.includes("/env/") || !versions.some((value) => value?.startsWith("{"))) return;
-  const found = await readVariables(versions.map((value) => value ?? EMPTY));
-  const texts = found.map((each) => (typeof each?.template === "string" ? `“${visible(each.template)}”` : undefined));
-  return versions.every((value, at) => value === undefined || texts[at]) ? texts : undefined;
+function ChangedVariable({ old, next }: { old?: Variable | null; next?: Variable | null }) {
+  // Beside a reference, the same characters as text must look different.
+  const form = old?.uses.length || next?.uses.length ? "template" : "text";
+  function show(variable: Variable): ComponentChildren {
+    if (variable.empty) return <em>Empty</em>;
+    return variable.secret ? <Masked /> : visible(variable[form] ?? "");
+  }
+  return (
+    <div class="card-body stack">
+      <Transition before={old && show(old)} after={next && show(next)} />
+      {old?.secret && <Notice tone="warn">An encrypted value is replaced with plain text.</Notice>}
+    </div>
+  );
 }
 
-function ChangedSecret({ before, after }: FieldChangesProps) {
-  const [next] = useLoad(() => readVariables([after ?? EMPTY]), [after], { live: false }).data ?? [];
+function ChangedSecret({ before, after, uses = [] }: FieldChangesProps & { uses?: string[] }) {
   const replaced = !isManaged(before) ? "The variable becomes a secret" : before === after ? "The secret stays" : "The secret changes";
   const effect = !before ? "A secret is added" : !after ? "The secret is deleted" : replaced;
   return (
@@ -51,7 +68,7 @@ function ChangedSecret({ before, after }: FieldChangesProps) {
       <Transition before={before && <Masked />} after={after && <Masked />} />
       <small>
         {effect}
-        {!!next?.uses.length && `, and refers to ${next.uses.join(", ")}`}.
+        {uses.length > 0 && `, and refers to ${uses.join(", ")}`}.
       </small>
     </div>
   );
@@ -67,13 +84,12 @@ function ChangedFields({ name, before, after, children }: FieldChangesProps) {
     const fits = roots.every((root, at) => values[at] === undefined || root?.json);
     return fits ? changesOf(roots[0], roots[1]) : undefined;
   }, [name, before, after, shape]);
-  const variable = useLoad(() => describeVariables(name, [before, after]), [name, before, after], { live: false }).data;
   const flag = useLoad((signal) => locateFlag(name, [before, after], signal), [name, before, after], { live: false });
   if ((!shape && !error) || (flag.data === undefined && !flag.error)) return <Loading />;
   if (flag.data !== null) return children;
   // A single value needs no label beside the name of its key.
   const only = changes?.length === 1 ? [changes[0]?.before, changes[0]?.after] : undefined;
-  const texts = variable ?? (only?.every((field) => !field?.parent) && only.map((field) => field && describeField(field)));
+  const texts = only?.every((field) => !field?.parent) && only.map((field) => field && describeField(field));
   if (texts) {
     return (
       <div class="card-body">
