@@ -78,13 +78,15 @@ impl Typed<'_> {
         })
     }
 
-    /// Reports a whole line of a `.env` file in place of its value.
+    /// Reports a whole line of a `.env` file, a Compose file or a Dockerfile in place of its value.
     fn stray_name(&self) -> Option<Message> {
-        let line = self.text.trim_start().trim_start_matches("export ");
-        let has_name = line.split_once('=')?.0.trim() == self.name;
-        has_name.then(|| {
-            cause!("the value of {0} begins with \"{0}=\"", self.name).hint("if that is not meant, remove it")
-        })
+        let (before, _) = self.text.split_once('=')?;
+        let mut words = before.split(|letter: char| letter.is_whitespace() || "#\"'".contains(letter));
+        if words.rfind(|word| !word.is_empty()) != Some(self.name) {
+            return None;
+        }
+        let cause = cause!("the value of {0} begins with \"{0}=\"", self.name);
+        Some(cause.hint("if that is not meant, remove it"))
     }
 
     /// Reports the characters without a width that chats and web pages add to copied text.

@@ -15,7 +15,7 @@ use cfgstore_client::paths::prefix::is_open_ended;
 use cfgstore_client::seal::Keyring;
 use cfgstore_client::{LiveKeyring, MAX_KEY_BYTES};
 use cfgstore_gateway::response;
-use cfgstore_promotion::{Budget, Entry, Error, Plan, Request, Side, check_prefixes, outer_keys};
+use cfgstore_promotion::{Budget, Entry, Error, Plan, Reason, Request, Side, check_prefixes, outer_keys};
 use hyper::{Response, StatusCode};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use tokio::sync::Semaphore;
@@ -169,6 +169,7 @@ fn budget() -> impl Fn(usize) -> Result<(), Error> {
 fn plan(
     sides: [(Bytes, Vec<Entry>); 2],
     outer: &[(Bytes, Option<Entry>)],
+    named: &HashSet<Bytes>,
     keyring: Option<Arc<Keyring>>,
     budget: Budget,
 ) -> Result<Plan, Error> {
@@ -187,6 +188,16 @@ fn plan(
         secrets: false,
         budget,
     })?;
+
+    if !named.is_empty() {
+        plan.keys
+            .retain(|key| named.contains(&key.key[target.prefix.len()..]));
+        // As with `cfgctl promote --only`, a named variable is promoted even if the target has its own value.
+        for row in plan.keys.iter_mut().flat_map(|key| &mut key.rows) {
+            row.skipped.take_if(|reason| *reason == Reason::VARIABLE);
+        }
+    }
+
     // A warning must not use up the budget of the comparison.
     let carried = carried_data(&plan, source, target, &self::budget());
     plan.warnings.extend(carried);
@@ -211,7 +222,7 @@ fn answer(question: Question, keyring: Option<Arc<Keyring>>) -> Result<Answer, E
         .into_iter()
         .map(|(key, found)| (key.0, found.map(entry)));
     let budget = budget();
-    let mut plan = plan(sides, &Vec::from_iter(outer), keyring, &budget)?;
+    let mut plan = plan(sides, &Vec::from_iter(outer), &HashSet::new(), keyring, &budget)?;
     let Some(selected) = question.selected else {
         return Ok(rows(plan, &target));
     };

@@ -12,7 +12,7 @@ use cfgstore_client::seal::is_managed;
 use cfgstore_common::namespace::RESERVED_PREFIX;
 use cfgstore_common::{prefix_range_end, quoted_key};
 use cfgstore_gateway::response;
-use cfgstore_promotion::{Entry, Error, Key, Plan, Reason, Row, find, outer_keys};
+use cfgstore_promotion::{Entry, Error, Key, Plan, Row, find, outer_keys};
 use cfgstore_proto::etcdserverpb::RangeRequest;
 use cfgstore_proto::mvccpb::KeyValue;
 use hyper::{Response, StatusCode};
@@ -32,7 +32,10 @@ const MAX_KEYS: i64 = 20_000;
 struct Question {
     source: Base64,
     target: Base64,
-    /// One key, without the prefix. As with `cfgctl promote --only`, it may be a variable that both sides have.
+    /// The keys to compare, without the prefix. By default, all are compared.
+    #[serde(default)]
+    named: Vec<Base64>,
+    /// One more such key.
     only: Option<Base64>,
     /// Whether the rows keep their unencrypted secrets.
     #[serde(default)]
@@ -57,11 +60,14 @@ pub(crate) async fn differences(
     let [source, target] = prefixes(question.source, question.target).map_err(invalid)?;
     let ((from, revision), (to, _)) = (read(&store, &source).await?, read(&store, &target).await?);
     let outer = read_outer(&store, &target).await?;
+    let named = question.named.into_iter().chain(question.only);
+    let named: HashSet<Bytes> = named.map(|Base64(name)| name).collect();
     // The work goes on if the browser disconnects, so it holds the permit.
     let (planned, sides, permit) = off_thread(move || {
         let both = [(&source, &from), (&target, &to)]
             .map(|(prefix, all)| (prefix.clone(), all.iter().map(entry).collect()));
-        let planned = plan(both, &outer, keyring.and_then(|it| it.for_reading()), &budget());
+        let keyring = keyring.and_then(|keyring| keyring.for_reading());
+        let planned = plan(both, &outer, &named, keyring, &budget());
         let stored = from
             .into_iter()
             .chain(to)
@@ -78,14 +84,8 @@ pub(crate) async fn differences(
         )
     })
     .await?;
-    let (mut plan, only) = (planned.map_err(invalid)?, question.only);
-    plan.keys
-        .retain(|it| !it.rows.is_empty() && only.as_ref().is_none_or(|only| only.0 == sides.name(it)));
-    if only.is_some() {
-        for row in plan.keys.iter_mut().flat_map(|key| &mut key.rows) {
-            row.skipped.take_if(|reason| *reason == Reason::VARIABLE);
-        }
-    }
+    let mut plan = planned.map_err(invalid)?;
+    plan.keys.retain(|key| !key.rows.is_empty());
     let keys = BTreeSet::from_iter(plan.keys.iter().flat_map(|it| sides.keys(it)));
     let sealed = match question.reveals || question.selected.is_some() {
         true => None,

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import type { Page } from "playwright-core";
 import { answer, button, field, fill, gone, sees } from "./controls";
-import { go, test } from "./harness";
+import { base64, go, test } from "./harness";
 import { Shop } from "./shop";
 import { bar, cell, cellEditor, dialog, edit, pasteHere, saveDraft, tick } from "./table";
 
@@ -67,6 +67,60 @@ test("ticked rows are promoted, but no secret, excluded field or other row", TEA
   assert.equal(await shop.countRevisions("prod/flags/cart", "prod/shipping", "prod/env/MAIL_HOST"), 1);
 });
 
+test("promoting the name of a database is warned of, but only if its row is ticked", SLOW, async (task) => {
+  const shop = await Shop.create(task);
+  for (const each of ENVIRONMENTS) await shop.set(each, { DB_DATABASE: `shop_${each}`, PER_PAGE: each });
+  const page = await shop.invite("editor");
+
+  await chooseRows(page, "Promote", "PER_PAGE");
+  await sees(dialog(page), "PER_PAGE is promoted");
+  assert.doesNotMatch(await dialog(page).innerText(), /database/);
+  await answer(page, "Cancel");
+  await chooseRows(page, "Promote", "DB_DATABASE");
+  await sees(dialog(page), "changes the database");
+});
+
+test("a new setting is refused if its key takes only encrypted values", SLOW, async (task) => {
+  const shop = await Shop.create(task);
+  const pattern = `${task.prefix}prod/contract`;
+  await task.world.call("schemas/bind", { schema: { pattern, schema: base64("{}"), sealed: true } });
+  task.defer(() => task.world.call("schemas/unbind", { pattern }));
+  const page = await shop.invite("editor");
+
+  await go(page, `${shop.table}&kind=settings`);
+  await button(page, "New setting").click();
+  await fill(page, { Name: "contract", Value: "private" });
+  await tick(dialog(page), "prod");
+  await button(page, "Add to draft").click();
+  await sees(dialog(page), "takes only encrypted values");
+  assert.equal(await bar(page).count(), 0);
+});
+
+test("the undo of a prefix goes through the draft, and replaces no drafted edit", SLOW, async (task) => {
+  const { world, prefix } = task;
+  const shop = await Shop.create(task);
+  const revision = await world.put(`${prefix}prod/fee`, "5");
+  await world.put(`${prefix}prod/fee`, "50");
+  await world.put(`${prefix}prod/late`, "1");
+  await shop.set("prod", { MAIL_HOST: "wrong.test", DB_PASSWORD: "wrong" });
+  const page = await shop.invite("editor");
+
+  await edit(page, "MAIL_HOST", "prod", "typed.test");
+  await go(page, `/keys?prefix=${prefix}prod/&view=rollback&revision=${revision}`);
+  await sees(page, "changes 4 keys");
+  await task.inspect(page, "rollback");
+  await button(page, "Undo later changes…").click();
+  await sees(page, "Your draft has a change of");
+  await button(bar(page), "Discard").click();
+  await answer(page);
+
+  await button(page, "Undo later changes…").click();
+  await answer(page, "Save 4 changes");
+  await sees(page, "All keys are as they were");
+  assert.equal((await world.cfgctl("env", "get", `${shop.name}/prod`, "DB_PASSWORD")).trim(), "hunter-prod");
+  assert.equal(await shop.countRevisions("prod/fee", "prod/env/MAIL_HOST", "prod/env/DB_PASSWORD"), 1);
+});
+
 test("ticked rows of every kind are deleted only in the ticked environments", SLOW, async (task) => {
   const { world, prefix } = task;
   const shop = await Shop.create(task);
@@ -113,7 +167,7 @@ test("lines that name variables are offered as such in every field, and a value 
   assert.equal(await stored("PER_PAGE"), "39");
 
   await cell(page, "DB_PASSWORD", "prod").click();
-  await page.keyboard.insertText("DB_PASSWORD=typed");
+  await page.keyboard.insertText("- DB_PASSWORD=from-compose");
   await button(bar(page), "Save").click();
   await sees(dialog(page), 'begins with "DB_PASSWORD="');
   await answer(page, "Cancel");

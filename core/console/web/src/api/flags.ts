@@ -1,5 +1,6 @@
 // The console's server reads, edits and evaluates definitions with the readers' own code. It keeps nothing, and with a
 // keyring it is the process that has opened a sealed definition.
+import type { Versions } from "./history";
 import { postJson } from "./http";
 import { type Bytes, showKey, toBytes, toText } from "../lib/bytes";
 import { isSealed } from "../lib/values";
@@ -65,8 +66,6 @@ export const ask = async (question: Question, signal?: AbortSignal): Promise<Ans
   (await askAll([question], signal))[0] ?? {};
 
 export const sentText = (value: Bytes): string => toText(value.slice(0, MAX_SENT_LENGTH) as Bytes) ?? "\ufffd";
-
-type Versions = [before: Bytes | undefined, after: Bytes | undefined];
 
 /** Saves the request for most keys. The plain text opposite a seal needs the warning of an ordinary difference. */
 export const mayBeFlag = (key: Bytes, versions: Versions): boolean =>

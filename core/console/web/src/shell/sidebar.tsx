@@ -2,7 +2,7 @@ import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { person, roleLabel } from "../lib/format";
 import { ADVANCED_TABS } from "../screens/access";
 import { readableBelow, PREFIX as SERVICES } from "../screens/services/instances";
-import { hasUnsavedWork } from "../state/draft";
+import { marksOfDrafts } from "../state/draft";
 import { connection } from "../state/live";
 import { href, route } from "../state/router";
 import { identity, logOut, mayReadKeys, signedOn } from "../state/session";
@@ -97,7 +97,12 @@ export function Sidebar({ onSkip }: { onSkip: () => void }) {
 
 function Account() {
   const [asking, setAsking] = useState(false);
-  const leave = () => (hasUnsavedWork() ? setAsking(true) : logOut());
+  const leave = () => (marksOfDrafts().length ? setAsking(true) : logOut());
+  function discardAndLeave() {
+    // A tab that has crashed cannot remove its own mark.
+    for (const mark of marksOfDrafts()) localStorage.removeItem(mark);
+    logOut();
+  }
   const { user, roles, root, auth_enabled } = identity.value;
   const rights = roles.map(roleLabel).join(", ") || (root ? "Full access" : "No roles");
   const own = person(signedOn.value);
@@ -113,14 +118,8 @@ function Account() {
       <Button small kind="quiet" icon="theme" label={`Use the ${otherTheme} theme`} onClick={switchTheme} />
       <Button small kind="quiet" icon="exit" label="Log out" onClick={leave} />
       {asking && (
-        <Dialog
-          danger
-          title="Log out?"
-          action="Discard and log out"
-          onSubmit={logOut}
-          onClose={() => setAsking(false)}
-        >
-          <p>Your draft exists only in this tab, and will be lost.</p>
+        <Dialog danger title="Log out?" action="Discard and log out" onSubmit={discardAndLeave} onClose={() => setAsking(false)}>
+          <p>Logging out ends all your tabs, and the draft in one of them will be lost.</p>
         </Dialog>
       )}
     </div>

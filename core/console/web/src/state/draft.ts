@@ -53,6 +53,15 @@ export const draftReason = storedSignal<string>("draft-description", "");
 export const isReviewing = signal(false);
 export const hasUnsavedWork = (): boolean => draft.value.length > 0;
 
+// Logging out ends all tabs, so each leaves a mark while it has a draft.
+const MARK = "draft in tab ";
+const ownMark = MARK + Math.random();
+const mark = (hasDraft: boolean) => (hasDraft ? localStorage.setItem(ownMark, "") : localStorage.removeItem(ownMark));
+computed(hasUnsavedWork).subscribe(mark);
+addEventListener("pagehide", () => mark(false));
+addEventListener("pageshow", () => mark(hasUnsavedWork()));
+export const marksOfDrafts = (): string[] => Object.keys(localStorage).filter((name) => name.startsWith(MARK));
+
 // All of the draft is withheld, because a part that survived a reload could be proposed by mistake.
 async function storeUnlessSecret(entries: DraftEntry[]): Promise<void> {
   const all = entries.flatMap(({ key, value, base }) => [value, base].flatMap((each): [Bytes, Bytes][] => (each ? [[key, each]] : [])));

@@ -1,12 +1,14 @@
 // Adds a new flag or setting to the draft of several environments.
 import { useState } from "preact/hooks";
 import { ask } from "../../api/flags";
+import { toStored } from "../../api/keyring";
 import { type Bytes, parseKey, toBytes } from "../../lib/bytes";
 import { compact, isJson } from "../../lib/values";
-import { addToDraft, draftByKey } from "../../state/draft";
-import { mayWrite } from "../../state/session";
+import { addToDraft, type DraftEntry, draftByKey } from "../../state/draft";
+import { info, mayWrite } from "../../state/session";
 import { Dialog, TextField } from "../../ui";
 import { FirstValue } from "../key/form/first-value";
+import { loadRules } from "../key/subject";
 import { EnvironmentChoices, requireChoice, useChoices } from "./choices";
 import type { Contents } from "./contents";
 import { lastName } from "./environments";
@@ -24,6 +26,12 @@ const HINTS = {
   flag: "Programs ask for the flag by this name. It starts off, and you turn it on in the table.",
   setting: "Programs ask for the setting by this name. A password belongs in a variable, which can be encrypted.",
 };
+
+async function newEntry(key: Bytes, value: Bytes): Promise<DraftEntry> {
+  const { secret } = await loadRules(key);
+  if (secret && !info.value?.keyring) throw new Error("This key takes only encrypted values. Run cfgctl ui with a --keyring that covers it.");
+  return { key, value: await toStored(key, value, secret), baseRevision: 0n };
+}
 
 export function NewKey({ kind, contents, writable, onAdded, onClose }: NewKeyProps) {
   // A flag that is off changes nothing, and one that an environment lacks is easily forgotten there.
@@ -57,7 +65,7 @@ export function NewKey({ kind, contents, writable, onAdded, onClose }: NewKeyPro
     }
 
     const value = await firstValue(name);
-    addToDraft(...chosen.map((prefix) => ({ key: (prefix + path) as Bytes, value, baseRevision: 0n })));
+    addToDraft(...(await Promise.all(chosen.map((prefix) => newEntry((prefix + path) as Bytes, value)))));
     onAdded(path);
   }
 

@@ -10,9 +10,6 @@ import { lastName } from "./environments";
 import type { Row } from "./rows";
 import { isHidden } from "./stage";
 
-/** Each row is compared by itself. */
-const MAX_ROWS = 200;
-
 interface PromoteProps {
   contents: Contents;
   rows: Row[];
@@ -24,14 +21,13 @@ interface PromoteProps {
 
 interface Verdict {
   row: Row;
-  comparison: Comparison;
   taken: Difference[];
   /** Why the row, or a part of it, stays as it is. */
   remark?: string;
 }
 
-async function examine({ entries }: Contents, row: Row, [source, target]: [Bytes, Bytes], signal: AbortSignal): Promise<Verdict> {
-  const comparison = await compare(source, target, row.path, false, signal);
+function verdictOn(row: Row, comparison: Comparison, { entries }: Contents): Verdict {
+  const { source, target } = comparison;
   const own = comparison.differences.filter(({ key }) => key === target + row.path);
   // As in cfgctl, a promotion deletes nothing.
   const taken = own.filter((difference) => !comparison.obstacle(difference) && difference.after !== undefined);
@@ -43,7 +39,7 @@ async function examine({ entries }: Contents, row: Row, [source, target]: [Bytes
     remark = "A secret: give each environment its own, or use “Also in” in its cell";
   } else if (!own.length) remark = "It is the same already";
   else if (taken.length < own.length) remark ??= `The fields that only ${lastName(target)} has stay`;
-  return { row, comparison, taken, remark };
+  return { row, taken, remark };
 }
 
 export function PromoteRows({ contents, rows, onPromoted, onClose, ...first }: PromoteProps) {
@@ -51,16 +47,15 @@ export function PromoteRows({ contents, rows, onPromoted, onClose, ...first }: P
   const [target, setTarget] = useState(first.target);
   async function read(signal: AbortSignal) {
     if (source === target) throw new Error("Choose two different environments.");
-    if (rows.length > MAX_ROWS) throw new Error(`Tick at most ${MAX_ROWS} rows, or use Compare under Advanced.`);
-    return Promise.all(rows.map((row) => examine(contents, row, [source, target], signal)));
+    return compare(source, target, rows.map(({ path }) => path), false, signal);
   }
   const load = useLoad(read, [source, target], { live: (key) => key.startsWith(source) || key.startsWith(target) });
-  const promoted = load.error ? [] : (load.data?.filter(({ taken }) => taken.length) ?? []);
-  const warnings = new Set(promoted.flatMap(({ comparison }) => comparison.warnings));
+  const comparison = load.error ? undefined : load.data;
+  const verdicts = comparison ? rows.map((row) => verdictOn(row, comparison, contents)) : [];
+  const promoted = verdicts.flatMap(({ taken }) => taken);
 
   async function promote() {
-    const entries = await Promise.all(promoted.map(({ comparison, taken }) => comparison.merge(taken)));
-    if (promoted[0]) await draftPromotion(promoted[0].comparison, entries.flat());
+    if (comparison) await draftPromotion(comparison, await comparison.merge(promoted));
     onPromoted();
   }
   const options = contents.environments.map((prefix): [Bytes, string] => [prefix, lastName(prefix)]);
@@ -70,9 +65,9 @@ export function PromoteRows({ contents, rows, onPromoted, onClose, ...first }: P
         <Select label="From" value={source} options={options} onChange={setSource} />
         <Select label="To" value={target} options={options} onChange={setTarget} />
       </div>
-      {warnings.size > 0 && <Notice tone="warn">{[...warnings].join(" ")}</Notice>}
+      {!!comparison?.warnings.length && <Notice tone="warn">{comparison.warnings.join(" ")}</Notice>}
       <Loaded load={load}>
-        {(verdicts) =>
+        {() =>
           verdicts.map(({ row, taken, remark }) => (
             <p key={row.id}>
               <strong>{row.name}</strong> {taken.length ? `is promoted${remark ? " in part" : ""}.` : "stays."} {remark && <small>{remark}.</small>}

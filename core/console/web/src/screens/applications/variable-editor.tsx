@@ -176,7 +176,7 @@ function EditForm({ onHistory, ...props }: EditorProps & { onHistory?: () => voi
         />
       )}
       {lacksText && <small>Nothing changes until you enter a value.</small>}
-      {lacksText && isMasked && (environment.may_reveal || !variable?.secret) && (
+      {lacksText && isMasked && !own && (environment.may_reveal || !variable?.secret) && (
         <Button small onClick={takeSecret.run}>
           Use the stored secret
         </Button>

@@ -105,7 +105,7 @@ export function Actions({ set }: { set: ChangeSet }) {
 async function copyToDraft({ differences, description }: ChangeSet): Promise<void> {
   // The old bases stay, so that the draft shows each conflict and overwrites nobody's change unseen.
   const entries = differences.map(({ key, proposed, base, base_revision }) => ({ key, value: proposed, base, baseRevision: base_revision }));
-  replaceDraft(await asTyped(entries));
+  replaceDraft(await asTyped(entries, "PLAIN"));
   draftReason.value = description;
   // The table is the place to correct a value.
   if (entries[0]) navigate(applicationHref(placeOf(entries[0].key, await listDeclared()).application));

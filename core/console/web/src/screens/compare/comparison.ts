@@ -49,8 +49,8 @@ const optional = (text: string | null) => (text === null ? undefined : decoded(t
 const sentence = (text: string) => `${text.replace(/^(the|a|nothing) /, capitalised)}.`;
 const capitalised = (word: string) => word.charAt(0).toUpperCase() + word.slice(1);
 
-export async function compare(from: Bytes, to: Bytes, only: Bytes, reveals: boolean, signal: AbortSignal) {
-  const question = { source: btoa(from), target: btoa(to), only: btoa(only) || undefined, reveals };
+export async function compare(from: Bytes, to: Bytes, named: Bytes[], reveals: boolean, signal: AbortSignal) {
+  const question = { source: btoa(from), target: btoa(to), named: named.map(btoa), reveals };
   const answer = await postJson<Rows>(PATH, question, { signal });
   const [source, target] = [decoded(answer.source), decoded(answer.target)];
   const candidates = { ...prefixRange((CANDIDATES + target) as Bytes), keys_only: true };

@@ -56,7 +56,7 @@ function Result({ source, target }: Record<"source" | "target", Bytes>) {
   const live = (key: Bytes) => key.startsWith(source) || key.startsWith(target) || target.startsWith(key);
   const only = parseKey(route.value.query.only ?? "");
   const [reveals, setReveals] = useState(false);
-  const load = useLoad((signal) => compare(source, target, only, reveals, signal), [identity.value, only, reveals], { live });
+  const load = useLoad((signal) => compare(source, target, only ? [only] : [], reveals, signal), [identity.value, only, reveals], { live });
   // The selection stays while the revealed rows load.
   const selection = useState<Set<string>>();
   // The rows of an earlier load may not honour a list that has been damaged since.

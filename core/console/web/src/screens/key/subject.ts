@@ -30,7 +30,7 @@ export function entryFor({ key, stored }: Pick<Subject, "key" | "stored">): Draf
   return { key, base: stored?.value, baseRevision: stored?.mod_revision ?? 0n };
 }
 
-async function loadRules(key: Bytes, signal: AbortSignal) {
+export async function loadRules(key: Bytes, signal?: AbortSignal) {
   const [rules, all, covered] = await Promise.all([
     loadProtection(signal),
     listSchemas(),

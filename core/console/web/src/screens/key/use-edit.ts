@@ -3,6 +3,7 @@ import { type Bytes, toBytes } from "../../lib/bytes";
 import { isSealed } from "../../lib/values";
 import { addToDraft, draftByKey, type Edit, removeFromDraft } from "../../state/draft";
 import { useLoad, useSettled } from "../../state/load";
+import { route } from "../../state/router";
 import { findProblems, hasInvalid } from "./problems";
 import { entryFor, type Subject } from "./subject";
 import { bytesOf, formatAdvice, textOf } from "./text";
@@ -34,7 +35,9 @@ export function useEdit({ subject, start }: EditSource) {
 
     const entry = { ...entryFor(subject), value: value ?? toBytes(next.text), edit: next, problem, secret };
     const isOriginal = next.text === original.text && next.format === original.format && !isSealed(entry.base);
-    if (isOriginal && !refusal && !hasInvalid(next)) removeFromDraft(key);
+    // The table has the row of a new key only while the draft has that key.
+    const mayLeave = entry.base !== undefined || route.value.screen === "key";
+    if (isOriginal && mayLeave && !refusal && !hasInvalid(next)) removeFromDraft(key);
     else addToDraft(entry);
   }
 
