@@ -1,8 +1,8 @@
 // The daily jobs in an application's table: creating, deleting and promoting rows, and pasting lines.
 import assert from "node:assert/strict";
 import type { Page } from "playwright-core";
-import { answer, button, field, fill, gone, sees } from "./controls";
-import { base64, go, test } from "./harness";
+import { answer, button, field, fill, gone, perform, sees } from "./controls";
+import { go, test } from "./harness";
 import { Shop } from "./shop";
 import { bar, cell, cellEditor, dialog, edit, pasteHere, saveDraft, tick } from "./table";
 
@@ -69,7 +69,7 @@ test("ticked rows are promoted, but no secret, excluded field or other row", TEA
 
 test("promoting the name of a database is warned of, but only if its row is ticked", SLOW, async (task) => {
   const shop = await Shop.create(task);
-  for (const each of ENVIRONMENTS) await shop.set(each, { DB_DATABASE: `shop_${each}`, PER_PAGE: each });
+  for (const each of ENVIRONMENTS) await shop.set(each, { APP_KEY: "base64:c2hvcA==", DB_DATABASE: `shop_${each}`, PER_PAGE: each });
   const page = await shop.invite("editor");
 
   await chooseRows(page, "Promote", "PER_PAGE");
@@ -78,12 +78,15 @@ test("promoting the name of a database is warned of, but only if its row is tick
   await answer(page, "Cancel");
   await chooseRows(page, "Promote", "DB_DATABASE");
   await sees(dialog(page), "changes the database");
+  await answer(page);
+  await button(bar(page), "Review").click();
+  assert.match(await field(page, "Reason").inputValue(), /changes the database/);
 });
 
 test("a new setting is refused if its key takes only encrypted values", SLOW, async (task) => {
   const shop = await Shop.create(task);
   const pattern = `${task.prefix}prod/contract`;
-  await task.world.call("schemas/bind", { schema: { pattern, schema: base64("{}"), sealed: true } });
+  await task.world.call("schemas/bind", { schema: { pattern, sealed: true } });
   task.defer(() => task.world.call("schemas/unbind", { pattern }));
   const page = await shop.invite("editor");
 
@@ -111,8 +114,7 @@ test("the undo of a prefix goes through the draft, and replaces no drafted edit"
   await task.inspect(page, "rollback");
   await button(page, "Undo later changes…").click();
   await sees(page, "Your draft has a change of");
-  await button(bar(page), "Discard").click();
-  await answer(page);
+  await perform(page, "Discard the draft");
 
   await button(page, "Undo later changes…").click();
   await answer(page, "Save 4 changes");

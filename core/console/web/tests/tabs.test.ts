@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import type { Page } from "playwright-core";
-import { button, field, fill, sees } from "./controls";
+import { answer, button, editor, field, fill, perform, sees } from "./controls";
 import { logIn, passwordOf, test } from "./harness";
 
 const TEAM = { only: "cluster" } as const;
@@ -32,6 +32,19 @@ test("a new tab takes the login, and logging out ends every tab", async ({ open 
     await button(tab, "Log in").waitFor();
     assert.equal(await tokenOf(tab), undefined);
   }
+});
+
+test("logging out asks first if another tab has a draft", async ({ prefix, open }) => {
+  const first = await open(`/key?key=${prefix}fee`);
+  await editor(first).fill("5");
+  await sees(first, "1 unsaved change");
+  const second = await openBeside(first);
+  await button(second, "Log out").click();
+  await answer(second, "Cancel");
+  await perform(first, "Discard the draft");
+  await second.waitForFunction(() => !Object.keys(localStorage).some((name) => name.startsWith("draft")));
+  await button(second, "Log out").click();
+  await button(first, "Log in").waitFor();
 });
 
 test("a login in one tab continues the expired ones, but not those of another user", TEAM, async (task) => {

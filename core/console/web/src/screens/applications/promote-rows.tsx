@@ -55,7 +55,7 @@ export function PromoteRows({ contents, rows, onPromoted, onClose, ...first }: P
   const promoted = verdicts.flatMap(({ taken }) => taken);
 
   async function promote() {
-    if (comparison) await draftPromotion(comparison, await comparison.merge(promoted));
+    if (comparison) await draftPromotion(comparison, await comparison.merge(promoted), comparison.warnings);
     onPromoted();
   }
   const options = contents.environments.map((prefix): [Bytes, string] => [prefix, lastName(prefix)]);

@@ -80,11 +80,11 @@ export async function compare(from: Bytes, to: Bytes, named: Bytes[], reveals: b
   return { source, target, revision: BigInt(answer.revision), differences, obstacle, merge, warnings: answer.warnings.map(inOwnWords).map(sentence) };
 }
 
-/** Puts the merged entries of a promotion into the draft, and says in its reason where they are from. */
-export async function draftPromotion({ source, revision }: Comparison, entries: DraftEntry[]): Promise<void> {
+/** Puts the merged entries of a promotion into the draft, and says in its reason where they are from. A reviewer reads the warnings there. */
+export async function draftPromotion({ source, revision }: Comparison, entries: DraftEntry[], warnings: string[] = []): Promise<void> {
   const temporary = await temporarySets(prefixRange(source), revision);
   const sets = temporary.map(({ id }) => id).join(", ");
   const caution = sets && `The source had temporary values (proposal ${sets}), and a copy of them has no end.`;
   addToDraft(...(await asTyped(entries)));
-  draftReason.value = `${draftReason.value}\nPromoted from ${titleOf(source)}. ${caution}`.trim();
+  draftReason.value = `${draftReason.value}\nPromoted from ${titleOf(source)}. ${[...warnings, caution].join(" ")}`.trim();
 }

@@ -6,7 +6,7 @@ import { Badge } from "../../ui";
 /** Few users may watch the rules, so the screens ask for them. */
 export const RULES_POLL_MS = 10_000;
 
-export async function loadProtection(signal: AbortSignal): Promise<ProtectionRule[]> {
+export async function loadProtection(signal?: AbortSignal): Promise<ProtectionRule[]> {
   try {
     return (await call("protection/list", {}, { signal })).rules;
   } catch (error) {
