@@ -110,10 +110,12 @@ test("an unencrypted password is masked, warned of, and encrypted when it is cop
 
 test("the Tab key crosses the table row by row", { only: "embedded", slow: true }, async (task) => {
   const page = await task.open((await prepare(task)).address);
-  await button(page, "APP_NAME").focus();
+  await field(page, "Select APP_NAME").focus();
   for (const name of ["APP_NAME", "DB_PASSWORD", "SEARCH", "VAT"]) {
-    await button(page, name).and(page.locator(":focus")).waitFor();
-    await page.keyboard.press("Tab");
+    for (const control of [field(page, `Select ${name}`), button(page, name)]) {
+      await control.and(page.locator(":focus")).waitFor();
+      await page.keyboard.press("Tab");
+    }
     for (const environment of ["staging", "prod"]) {
       await sees(page.locator(":focus"), `${name} in ${environment}:`);
       await page.keyboard.press("Tab");
@@ -222,15 +224,15 @@ test("prefixes stand for environments, and the home page finds a flag", SLOW, as
   assert.deepEqual(await page.locator("mark").allInnerTexts(), ["5.90", "4.90"]);
   assert.doesNotMatch(await page.content(), /hunter/);
   await inspect(page, "application-prefixes");
-  await link(page, "Copy from staging").click();
-  await button(page, "Add 1 row to the draft").waitFor();
+  await button(page, "Copy from staging").click();
+  await sees(dialog(page), "gift-wrap is promoted");
 });
 
 test("the home page understands the usual layouts", { ...SLOW, only: "embedded", fresh: true }, async (task) => {
   const keys = `/test/prod/a /test/dev/a /teams/blog/staging/a /teams/blog/prod-eu/a /teams/blog/demo/a /cdn/eu/a /cdn/us/a
     /wiki/db/host /wiki/cache/host /wiki/live-chat/on /prod/mail/from /staging/mail/from`;
   for (const key of keys.split(/\s+/)) await task.world.put(key, "1");
-  const page = await task.open("/compare");
+  const page = await task.open("/overview");
   for (const [name, expected] of Object.entries({
     test: "dev prod",
     "teams/blog": "staging demo prod-eu",
@@ -253,11 +255,11 @@ test("a promotion waits until it knows of temporary values", { ...SLOW, only: "e
   allow(/status of 500/);
   const json = { error: "", code: 13, message: "The list has failed" };
   await page.route("**/changesets/list", (route) => route.fulfill({ status: 500, json }));
-  await button(page, "Add 1 row to the draft").click();
+  await button(page, "Add to draft").click();
   await sees(page, "The list has failed");
   await page.unrouteAll();
-  await button(page, "Add 1 row to the draft").click();
-  await page.waitForURL(/view=draft/);
+  await button(page, "Add to draft").click();
+  await button(dialog(page), "Save 1 change").waitFor();
 });
 
 test("a member without environments still has applications", SLOW, async ({ world, prefix, open, allow }) => {

@@ -1,5 +1,4 @@
 import assert from "node:assert/strict";
-import type { Page } from "playwright-core";
 import { propose } from "./change-sets";
 import {
   actions,
@@ -20,18 +19,11 @@ import {
   write,
 } from "./controls";
 import { base64, go, logIn, OUTAGE, passwordOf, type Task, test, until } from "./harness";
+import { bar, review, reviewed } from "./table";
 
 async function protect({ world, prefix, defer }: Task) {
   await world.call("protection/set", { rule: { prefix: base64(prefix), approvals: 1, role: "leads" } });
   defer(() => world.call("protection/remove", { prefix: base64(prefix) }));
-}
-
-async function draftValue(page: Page, key: string, value: string) {
-  await openKey(page, key);
-  await write(page, value);
-  await button(page, "Add to draft").click();
-  await link(page, "Review the draft").click();
-  await page.getByRole("heading", { name: "Your draft", level: 1 }).waitFor();
 }
 
 test("one user proposes, and another approves while the leader is killed", { only: "cluster" }, async (task) => {
@@ -40,12 +32,14 @@ test("one user proposes, and another approves while the leader is killed", { onl
   await world.put(key, '{"limit":1.10}');
   await protect(task);
   const lead = await open("/overview", { user: "lead" });
-  const author = await open("/changes?view=draft", { user: "author" });
-  await sees(author, "Your draft is empty");
-  await draftValue(author, key, '{"limit":12345678901234567890}');
+  const author = await open("/overview", { user: "author" });
+  await openKey(author, key);
+  await write(author, '{"limit":12345678901234567890}');
+  await review(author);
   await fill(author, { Reason: `${title}\nThe sale starts on Monday.` });
   await author.waitForFunction(() => sessionStorage.getItem("draft"));
   await author.reload();
+  await review(author);
   await sees(author.locator("del"), '"limit": 1.10');
   await inspect(author, "draft");
   await button(author, "Propose 1 change").click();
@@ -110,6 +104,7 @@ test("a conflict and a violation are resolved in a new draft", { slow: true }, a
   await sees(field(page, "Steps"), "Outdated");
 
   await more(page, "Copy to a new draft");
+  await review(page);
   await sees(page, "1 change below needs your decision");
   assert.ok(await button(page, "Propose 4 changes").isDisabled());
   await world.put(host, values[secret]);
@@ -120,7 +115,7 @@ test("a conflict and a violation are resolved in a new draft", { slow: true }, a
   await sees(page.getByRole("figure", { name: "Changed since then" }), "db3");
   await button(page, "Keep my version").press("Enter");
   await gone(button(page, "Keep my version"));
-  await sees(card(page, port), `schema of ${port}`);
+  await sees(reviewed(page, port), `schema of ${port}`);
   await button(page, `Leave out ${port}`).click();
   await button(page, "Propose 3 changes").click();
   await perform(page, "Publish");
@@ -205,7 +200,9 @@ test("long lists come in pages, and a draft is not lost unasked", { slow: true }
   await link(page, `${prefix}k174`).waitFor();
   await world.put(`${prefix}k239`, "2");
   await more(page, "Copy to a new draft");
-  await button(card(page, `${prefix}k239`), "Keep my version").waitFor();
+  await review(page);
+  await button(reviewed(page, `${prefix}k239`), "Keep my version").waitFor();
+  await answer(page, "Cancel");
   await go(page, `/changes?id=${id}`);
   await more(page, "Copy to a new draft");
   await answer(page);
@@ -214,5 +211,5 @@ test("long lists come in pages, and a draft is not lost unasked", { slow: true }
   await page.keyboard.press("Escape");
   await gone(page.locator("dialog"));
   await perform(page, "Discard the draft");
-  await sees(page, "Your draft is empty");
+  await gone(bar(page));
 });

@@ -1,13 +1,14 @@
 import assert from "node:assert/strict";
 import type { Page } from "playwright-core";
-import { button, field, fill, gone, link, MARKUP, row, sees, storage } from "./controls";
+import { answer, button, field, fill, gone, link, MARKUP, row, sees, storage } from "./controls";
 import { go, temporaryDirectory, test, type World } from "./harness";
+import { dialog } from "./table";
 
 const screen = (prefix: string) => `/compare?source=${prefix}staging&target=${prefix}prod`;
 const box = (page: Page, name: string) => page.getByRole("checkbox", { name, exact: true });
 const addToDraft = async (page: Page) => {
-  await page.getByRole("button", { name: "to the draft" }).click();
-  await page.waitForURL(/view=draft/);
+  await button(page, "Add to draft").click();
+  await dialog(page).waitFor();
 };
 const showOthers = (page: Page) => page.getByText("cannot be promoted here").click();
 const keeping = (...names: string[]) => JSON.stringify({ not_promoted: names });
@@ -28,7 +29,8 @@ test("the selected rows become a change set", { world: "cluster", slow: true }, 
   });
   await world.cfgctl("put", `${prefix}staging/worker`, "1", "--ttl=3600");
   const page = await open(`/application?prefix=${prefix}`, { user: "author" });
-  await link(page, "Compare and promote").click();
+  await button(page, "Advanced").click();
+  await link(page, "Compare").click();
   await fill(page, { Source: `${prefix}staging`, Target: `${prefix}prod/` });
   await page.locator(`datalist option[value="${prefix}staging/"]`).waitFor({ state: "attached" });
   await button(page, "Compare").click();
@@ -46,8 +48,9 @@ test("the selected rows become a change set", { world: "cluster", slow: true }, 
   // A value that changes loses its selection.
   await world.put(`${prefix}staging/banner`, "unseen");
   await sees(page, "unseen");
-  await button(page, "Add 2 rows to the draft").click();
-  assert.match(await field(page, "Reason").inputValue(), /^Promoted from .*staging\/ at revision \d+\.$/);
+  assert.ok(!(await box(page, "banner").isChecked()));
+  await addToDraft(page);
+  assert.equal(await field(page, "Reason").inputValue(), `Promoted from ${prefix.slice(1)}staging.`);
   assert.doesNotMatch(await storage(page), /hunter2/);
   await button(page, "Propose 1 change").click();
   await button(page, "Publish").waitFor();
@@ -66,17 +69,17 @@ test("a change of the target or of its list stops the draft", async ({ world, pr
   allow(/status of 4.*changesets\/propose/);
   await button(page, "Propose 1 change").click();
   await sees(page.getByRole("alert"), `${prefix}prod/`);
+  await answer(page, "Cancel");
 
-  await go(page, screen(prefix));
   await box(page, "b").check();
   await addToDraft(page);
   await world.put(`${prefix}prod/b`, "3");
   await sees(page, "1 change below needs your decision first");
-  await sees(page, "Leave it out, and compare again.");
+  await sees(page, "Leave it out, and promote it again.");
   await gone(button(page, "Keep my version"));
-  await go(page, screen(prefix));
+  await answer(page, "Cancel");
   await showOthers(page);
-  await sees(row(page, "3"), "The key is in your draft");
+  await sees(row(page, "3"), "The target has a change in your draft");
   allow(/status of 400.*differences/);
   await world.put(prefix, "hello");
   await sees(page, `${prefix} is no list`);
@@ -101,7 +104,7 @@ test("what cannot be promoted says why", { only: "cluster", slow: true }, async 
   const page = await open(screen(prefix), { user: "viewer" });
   await showOthers(page);
   await sees(page, "Locked by a canary release");
-  await sees(page, "You may not change this key");
+  await sees(page, "You may not change it in the target");
   allow(/status of 40.*differences/);
   for (const [source, message] of [
     [prefix, "overlap; name two prefixes"],
@@ -137,6 +140,6 @@ test("a promotion tells its reviewer of temporary values", { only: "embedded", s
   await world.call("changesets/setperiod", { id, period: { start_unix_ms, end_unix_ms: start_unix_ms + 1 } });
   await world.call("changesets/publish", { id });
   const page = await open(`/compare?source=${prefix}staging&target=${prefix}prod&only=price`);
-  await button(page, "Add 1 row to the draft").click();
+  await addToDraft(page);
   assert.ok((await field(page, "Reason").inputValue()).includes(`temporary values (proposal ${id})`));
 });

@@ -75,7 +75,6 @@ test("variables, a flag and a setting make one revision in each environment, and
   await cell(page, "shipping", "prod").click();
   await fill(page, { Fee: "5.90" });
   await task.inspect(page, "draft-setting");
-  await button(page, "Add to draft").click();
   await paste(page, `# New login\nDB_USERNAME=shop2\nexport DB_PASSWORD='hunter \${new}#'\nREADER="\${DB_USERNAME}_ro"`, "staging", "prod");
   await choose(page, "MAIL_HOST", "prod", "Delete");
   await page.getByRole("switch").click();
@@ -355,7 +354,7 @@ test("the end of a long table is in reach of a new variable and the keyboard", S
   assert.equal(await task.world.get(`${task.prefix}prod/env/OPTION_399`), '"2"');
 });
 
-test("Save waits for a setting that is being edited, whose button is in sight", SLOW, async (task) => {
+test("Save takes a setting that is still being edited, and is in sight", SLOW, async (task) => {
   const shop = await Shop.create(task);
   const limits = Object.fromEntries(Array.from({ length: 20 }, (_, at) => [`limit${at}`, at]));
   await task.world.put(`${task.prefix}prod/shipping`, JSON.stringify({ fee: 4.9, ...limits }));
@@ -363,22 +362,18 @@ test("Save waits for a setting that is being edited, whose button is in sight", 
   await edit(page, "MAIL_HOST", "prod", "new.test");
   await cell(page, "shipping", "prod").click();
   await fill(page, { Fee: "5.9" });
-  await sees(bar(page), "is not in the draft yet");
-  assert.ok(await button(bar(page), "Save").isDisabled());
+  await sees(bar(page), "2 unsaved changes");
   for (const width of [390, 1440]) {
     await page.setViewportSize({ width, height: 844 });
     await field(page, "Fee").evaluate((input) => input.scrollIntoView({ block: "center" }));
-    const isOnTop = await button(page, "Add to draft").evaluate((element) => {
+    const isOnTop = await button(bar(page), "Save").evaluate((element) => {
       const { x, y } = element.getBoundingClientRect();
       return element.contains(document.elementFromPoint(x + 10, y + 10));
     });
     assert.ok(isOnTop, `at ${width} pixels`);
   }
   await task.inspect(page, "draft-unfinished");
-  await button(bar(page), "Review").click();
-  await sees(dialog(page), "is not in the draft yet");
-  await answer(page, "Cancel");
-  await button(page, "Add to draft").click();
   await saveDraft(page);
+  assert.equal(await task.world.get(`${task.prefix}prod/shipping`), JSON.stringify({ fee: 5.9, ...limits }));
   assert.equal(await shop.countRevisions("prod/env/MAIL_HOST", "prod/shipping"), 1);
 });

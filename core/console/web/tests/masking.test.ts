@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import type { Page } from "playwright-core";
 import { propose } from "./change-sets";
-import { answer, button, field, fill, link, perform, row, sees, storage } from "./controls";
+import { answer, button, field, fill, perform, row, sees, storage } from "./controls";
 import { go, test, until } from "./harness";
 import { dialog } from "./table";
 
@@ -113,8 +113,9 @@ test("hidden values are compared, and stay hidden beside an encrypted one", asyn
   await sees(row(page, "carrier"), "Ulm");
   for (const name of ["database", "password"]) await sees(row(page, name), "Differs");
   assert.equal(await row(page, "database").locator("mark").count(), 2);
-  await link(page, "Copy from staging").click();
-  await button(page, "Add 1 row to the draft").waitFor();
+  await button(page, "Copy from staging").click();
+  await sees(dialog(page), "maps is promoted");
+  await answer(page, "Cancel");
   await go(page, `/compare?source=${prefix}staging&target=${prefix}prod`);
   await sees(row(page, "database.dsn"), "<hidden>");
   assert.deepEqual(await responsesWith(/hunter/), []);
@@ -124,7 +125,7 @@ test("hidden values are compared, and stay hidden beside an encrypted one", asyn
   await sees(page, "hunter@two");
   // Whatever enters the storage from now on stays there.
   await page.evaluate("Storage.prototype.removeItem = () => {}; 0");
-  await button(page, "Add 1 row to the draft").click();
+  await button(page, "Add to draft").click();
   await button(page, "Propose 1 change").waitFor();
   await sees(page, "hunter-maps");
   assert.doesNotMatch(await storage(page), /hunter/);

@@ -24,6 +24,7 @@ import {
 } from "./controls";
 import { base64, go, hold, test, until, type World } from "./harness";
 import { Php } from "./harness/php";
+import { bar, saveDraft } from "./table";
 
 type Counts = [requests: number, failed: number, slow: number];
 
@@ -83,7 +84,10 @@ test("a release starts, shows both groups, and is withdrawn by the judge", {
   await openKey(page, key);
   await link(page, `release ${id}`).waitFor();
   await write(page, '"db3"');
-  assert.ok(await button(page, "Save").isDisabled());
+  allow(/status of 4\d\d.*kv\/txn/);
+  await button(bar(page), "Save").click();
+  await sees(bar(page).getByRole("alert"), /release/);
+  assert.equal(await world.get(key), '"db1"');
   await inspect(page, "key-frozen");
   await go(page, "/overview");
   await sees(card(page, "Canary releases"), "step 1 of 4, for the hosts with ring=0");
@@ -113,8 +117,8 @@ test("a release starts, shows both groups, and is withdrawn by the judge", {
   await sees(page, "undone at step 2 of 4");
   await inspect(page, "change-set-withdrawn");
   await openKey(page, key);
-  await button(page, "Save").click();
-  await until(async () => (await world.get(key)) === '"db3"');
+  await saveDraft(page);
+  assert.equal(await world.get(key), '"db3"');
 });
 
 test("a rule demands a release, which is paused and advanced by hand", { world: "cluster", slow: true }, async (task) => {

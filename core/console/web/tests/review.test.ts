@@ -2,8 +2,9 @@ import assert from "node:assert/strict";
 import { headingsOfText, pathsOfJson } from "../src/lib/places";
 import { pretty } from "../src/lib/values";
 import { propose } from "./change-sets";
-import { button, card, gone, link, openKey, save, sees, write } from "./controls";
+import { answer, button, card, gone, openKey, perform, sees, write } from "./controls";
 import { go, test } from "./harness";
+import { bar, dialog, review, reviewed } from "./table";
 
 test("lines have places", { only: "embedded" }, async () => {
   const json = pretty('{"a.b":["x:{",{"\\u00e9\\":":[]},[2]],"":{"c":1}}').split("\n");
@@ -40,12 +41,12 @@ test("a key that hides a path is named before it is written", { slow: true }, as
   const [database, cache] = [`${prefix}database`, `${prefix}cache`];
   await world.put(database, '{"port":5432}');
   const page = await open(`/key?key=${database}.port`, { user: "author" });
-  await sees(page, `the key ${database} also has a value at port`);
   await write(page, '"high"');
+  await button(bar(page), "Save").click();
+  await sees(reviewed(page, `${database}.port`), `the key ${database} also has a value at port`);
   await inspect(page, "hidden-path");
-  await save(page, "Add to draft");
-  await link(page, "Review the draft").click();
-  await sees(card(page, `${database}.port`), "also has a value at port");
+  await answer(page, "Cancel");
+  await perform(page, "Discard the draft");
 
   const values = { [`${database}.port`]: "1", [`${database}.bak`]: "1", [cache]: '{"ttl":1}', [`${cache}.ttl`]: "2" };
   const id = await propose(world, "New port", values);
@@ -57,28 +58,25 @@ test("a key that hides a path is named before it is written", { slow: true }, as
 
   await world.call("changesets/publish", { id });
   await openKey(page, database);
-  await sees(page, `the key ${database}.port hides the value at port`);
+  await write(page, '{"port":5433}');
+  await button(bar(page), "Save").click();
+  await sees(dialog(page), `the key ${database}.port hides the value at port`);
+  await answer(page, "Cancel");
   await write(page, "{}");
+  await review(page);
+  await reviewed(page, database).waitFor();
   await gone(page.getByText("hides"));
 });
 
-test("the editor warns as cfgctl does, also somebody who saves at once", async ({ world, prefix, open, inspect }) => {
+test("Save warns as cfgctl does, before it writes", async ({ world, prefix, open, inspect }) => {
   const [key, before, after] = [`${prefix}env`, '{"A":"1"}', '{"A":"1","HTTP_TIMEOUT":"30"}'];
   await world.put(key, before);
   const page = await open(`/key?key=${key}`, { user: "author" });
-  let release = () => {};
-  const clicked = new Promise<void>((resolve) => {
-    release = resolve;
-  });
-  await page.route("**/console/check", (route) => clicked.then(() => route.continue()));
   await write(page, after);
-  await sees(page, "Unsaved");
-  await button(page, "Save").click({ force: true });
-  release();
-  await sees(page, "Nothing is saved yet");
-  await sees(page, `if cfgstore.env lists ${key}`);
+  await button(bar(page), "Save").click();
+  await sees(dialog(page), `if cfgstore.env lists ${key}`);
   assert.equal(await world.get(key), before);
   await inspect(page, "warning");
-  await save(page);
+  await answer(page);
   assert.equal(await world.get(key), after);
 });

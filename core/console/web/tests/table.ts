@@ -5,6 +5,7 @@ import { answer, button, field, fill, gone } from "./controls";
 export const cell = (page: Page, name: string, environment: string) => page.getByRole("button", { name: `${name} in ${environment}:` });
 export const cellEditor = (page: Page) => page.locator(".cell-editor");
 export const dialog = (page: Page) => page.getByRole("dialog");
+export const reviewed = (page: Page, key: string) => dialog(page).locator("section", { has: page.getByRole("heading", { name: key }) });
 export const bar = (page: Page) => page.getByRole("region", { name: "Draft" });
 export const receipt = (page: Page) => page.getByRole("region", { name: "Last change" });
 export const heading = (page: Page, hasText: string) => page.locator(".matrix thead th", { has: page.locator(".matrix-environment", { hasText }) });
@@ -31,6 +32,12 @@ export async function paste(page: Page, lines: string, ...environments: string[]
   await fill(page, { Lines: lines });
   await tick(dialog(page), ...environments);
   await answer(page);
+}
+
+/** Opens the review from the draft's bar. */
+export async function review(page: Page): Promise<void> {
+  await bar(page).getByRole("button", { name: /^Review/ }).click();
+  await dialog(page).waitFor();
 }
 
 /** Saves a draft that needs no review. */

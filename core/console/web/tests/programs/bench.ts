@@ -4,10 +4,12 @@
 
 import { parseArgs } from "node:util";
 import type { Page } from "playwright-core";
+import { button } from "../controls";
 import { enter, go, launch, newPage, preferJson } from "../harness/browser";
 import { Embedded } from "../harness/embedded";
 import { TIMEOUT_MS } from "../harness/wait";
 import { base64 } from "../harness/world";
+import { bar } from "../table";
 
 const { values } = parseArgs({ options: { keys: { type: "string" }, rounds: { type: "string" } } });
 const [KEYS, ROUNDS] = [Number(values.keys ?? 100_000), Number(values.rounds ?? 7)];
@@ -116,8 +118,8 @@ async function measure(page: Page, world: Embedded, variables: number): Promise<
   const strokes = [];
   for (const key of "1234567890,") strokes.push(await time(page, () => page.keyboard.press(key), ".cm-line"));
   times["document: keystroke"] = quantile(strokes, 0.5);
-  await page.getByRole("button", { name: "Save", exact: true, disabled: false }).focus();
-  times["document: save"] = await time(page, () => page.keyboard.press("Enter"), ".toast");
+  await button(bar(page), "Save").focus();
+  times["document: save"] = await time(page, () => page.keyboard.press("Enter"), ".receipt");
   if (!(await world.get(DOCUMENT))?.includes("1234567890,")) throw new Error("the edit was not stored");
   return times;
 }

@@ -3,7 +3,7 @@
 // With a directory, it instead puts the main screens there with 80 variables, at two widths and in both themes, and
 // prints what axe finds.
 
-import { answer, button, field, fill, link, sees } from "../controls";
+import { answer, button, field, fill, link, perform, sees } from "../controls";
 import { enter, go, launch, newPage } from "../harness/browser";
 import { Cluster } from "../harness/cluster";
 import { inspect } from "../harness/inspect";
@@ -90,10 +90,10 @@ async function look(name: string, focus?: string) {
 async function writePictures() {
   await page.setViewportSize({ width: 1440, height: 620 });
   await show("/key?key=/shop/prod/shipping", "Live on");
-  await fill(page, { "Shipping fee": "5.90", Reason: "The carrier has raised its rates" });
+  await fill(page, { "Shipping fee": "5.90" });
   await sees(page, "Fits the schema");
   await save(`${REPOSITORY}/docs/pictures/console-form.png`);
-  await button(page, "Discard").click();
+  await perform(page, "Discard the draft");
   await page.setViewportSize({ width: 1440, height: 900 });
   await changeLogin();
   await page.getByRole("heading", { name: "shop" }).click();
@@ -111,7 +111,8 @@ async function lookAround() {
   await cell(page, "shipping", "staging").click();
   await field(page, "Shipping fee").fill("6.90");
   await look("setting", ".row-editor");
-  await button(page, "Add to draft").click();
+  await button(page, "Done").click();
+  await go(page, shop.table);
   await button(page, "Paste variables").click();
   await look("paste");
   await answer(page, "Cancel");
