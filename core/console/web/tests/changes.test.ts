@@ -19,7 +19,7 @@ import {
   write,
 } from "./controls";
 import { base64, go, logIn, OUTAGE, passwordOf, type Task, test, until } from "./harness";
-import { bar, review, reviewed } from "./table";
+import { bar, receipt, review, reviewed } from "./table";
 
 async function protect({ world, prefix, defer }: Task) {
   await world.call("protection/set", { rule: { prefix: base64(prefix), approvals: 1, role: "leads" } });
@@ -117,7 +117,8 @@ test("a conflict and a violation are resolved in a new draft", { slow: true }, a
   await gone(button(page, "Keep my version"));
   await sees(reviewed(page, port), `schema of ${port}`);
   await button(page, `Leave out ${port}`).click();
-  await button(page, "Propose 3 changes").click();
+  await answer(page, "Propose 3 changes");
+  await receipt(page).getByRole("link", { name: "Open proposal" }).click();
   await perform(page, "Publish");
   assert.deepEqual(await Promise.all([host, port, old].map((key) => world.get(key))), ['"db2"', undefined, undefined]);
   await link(page, "All proposals").click();

@@ -64,6 +64,7 @@ test("a person logs in, returns to the screen, and is named", OWN, async (task) 
   // An edit outlasts the way to the provider, and the browser asks nothing.
   task.allow(/status of 401/);
   await write(page, "222");
+  await until(() => page.evaluate(() => sessionStorage.getItem("draft")?.includes("222")));
   page.on("dialog", () => assert.fail("the browser asked before it left"));
   await member.admin("auth/user/delete", { name: "oidc:a1" });
   await page.evaluate(() => dispatchEvent(new Event("online")));
