@@ -19,7 +19,7 @@ import {
   write,
 } from "./controls";
 import { base64, go, logIn, OUTAGE, passwordOf, type Task, test, until } from "./harness";
-import { bar, receipt, review, reviewed } from "./table";
+import { bar, dialog, receipt, review, reviewed } from "./table";
 
 async function protect({ world, prefix, defer }: Task) {
   await world.call("protection/set", { rule: { prefix: base64(prefix), approvals: 1, role: "leads" } });
@@ -104,6 +104,7 @@ test("a conflict and a violation are resolved in a new draft", { slow: true }, a
   await sees(field(page, "Steps"), "Outdated");
 
   await more(page, "Copy to a new draft");
+  await link(page, "Recent changes").waitFor();
   await review(page);
   await sees(page, "1 change below needs your decision");
   assert.ok(await button(page, "Propose 4 changes").isDisabled());
@@ -201,9 +202,11 @@ test("long lists come in pages, and a draft is not lost unasked", { slow: true }
   await link(page, `${prefix}k174`).waitFor();
   await world.put(`${prefix}k239`, "2");
   await more(page, "Copy to a new draft");
+  await link(page, "Recent changes").waitFor();
   await review(page);
   await button(reviewed(page, `${prefix}k239`), "Keep my version").waitFor();
-  await answer(page, "Cancel");
+  await link(dialog(page), `${prefix}k239`).click();
+  await gone(page.locator("dialog"));
   await go(page, `/changes?id=${id}`);
   await more(page, "Copy to a new draft");
   await answer(page);

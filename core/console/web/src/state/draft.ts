@@ -51,6 +51,7 @@ export const draftByKey = computed(() => new Map(draft.value.map((entry) => [ent
 export const draftReason = storedSignal<string>("draft-description", "");
 
 export const isReviewing = signal(false);
+addEventListener("hashchange", () => (isReviewing.value = false));
 export const hasUnsavedWork = (): boolean => draft.value.length > 0;
 
 // All of the draft is withheld, because a part that survived a reload could be proposed by mistake.
