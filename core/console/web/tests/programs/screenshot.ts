@@ -3,7 +3,7 @@
 // With a directory, it instead puts the main screens there with 80 variables, at two widths and in both themes, and
 // prints what axe finds.
 
-import { answer, button, field, fill, link, perform, sees } from "../controls";
+import { answer, button, field, fill, gone, link, sees } from "../controls";
 import { enter, go, launch, newPage } from "../harness/browser";
 import { Cluster } from "../harness/cluster";
 import { inspect } from "../harness/inspect";
@@ -11,7 +11,7 @@ import { REPOSITORY } from "../harness/processes";
 import { Task } from "../harness/task";
 import { base64 } from "../harness/world";
 import { Shop } from "../shop";
-import { cell, dialog, edit, heading, receipt } from "../table";
+import { bar, cell, dialog, edit, heading, receipt } from "../table";
 
 const SCHEMA = {
   title: "Shipping",
@@ -93,7 +93,9 @@ async function writePictures() {
   await fill(page, { "Shipping fee": "5.90" });
   await sees(page, "Fits the schema");
   await save(`${REPOSITORY}/docs/pictures/console-form.png`);
-  await perform(page, "Discard the draft");
+  // Discarding would leave its message in the next picture.
+  await fill(page, { "Shipping fee": "4.90" });
+  await gone(bar(page));
   await page.setViewportSize({ width: 1440, height: 900 });
   await changeLogin();
   await page.getByRole("heading", { name: "shop" }).click();
