@@ -5,11 +5,12 @@ import { readFileSync } from "node:fs";
 import { get } from "node:https";
 import { text } from "node:stream/consumers";
 import { setTimeout as pause } from "node:timers/promises";
-import { button, editor, gone, MARKUP, save, sees, storage, write } from "./controls";
+import { button, editor, gone, MARKUP, sees, storage, write } from "./controls";
 import { base64, go, logIn, passwordOf, preferJson, type Task, temporaryDirectory, test, until } from "./harness";
 import { built, freePort, Process } from "./harness/processes";
 import { DISCOVERY, type Login, newKey, Provider } from "./sso/provider";
 import { file, type Member, members, propose } from "./sso/site";
+import { saveDraft } from "./table";
 
 /** These tests start members of their own. */
 const OWN = { only: "embedded" } as const;
@@ -63,13 +64,14 @@ test("a person logs in, returns to the screen, and is named", OWN, async (task) 
   // An edit outlasts the way to the provider, and the browser asks nothing.
   task.allow(/status of 401/);
   await write(page, "222");
+  await until(() => page.evaluate(() => sessionStorage.getItem("draft")?.includes("222")));
   page.on("dialog", () => assert.fail("the browser asked before it left"));
   await member.admin("auth/user/delete", { name: "oidc:a1" });
   await page.evaluate(() => dispatchEvent(new Event("online")));
   await sees(page, "Your session has ended");
   await button(page, SIGN_ON).click();
   await sees(editor(page), "222");
-  await save(page);
+  await saveDraft(page);
   await go(page, "/activity");
   await sees(page, ALICE);
 

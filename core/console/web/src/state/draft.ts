@@ -51,6 +51,7 @@ export const draftByKey = computed(() => new Map(draft.value.map((entry) => [ent
 export const draftReason = storedSignal<string>("draft-description", "");
 
 export const isReviewing = signal(false);
+addEventListener("hashchange", () => (isReviewing.value = false));
 export const hasUnsavedWork = (): boolean => draft.value.length > 0;
 
 // Logging out ends all tabs, so each leaves a mark while it has a draft.
