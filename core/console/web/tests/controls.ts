@@ -1,6 +1,7 @@
 // Finds and uses controls as a user does: by their role and their name.
+import assert from "node:assert/strict";
 import type { Locator, Page } from "playwright-core";
-import { go } from "./harness";
+import { go, until } from "./harness";
 
 type Area = Page | Locator;
 
@@ -56,7 +57,8 @@ export async function perform(page: Page, name: string, values: Record<string, s
 
 export const openKey = (page: Page, key: string) => go(page, `/key?key=${encodeURIComponent(key)}`);
 
-const unsaved = (page: Page) => page.getByText("Unsaved", { exact: true });
+export const unsaved = (page: Page) => page.getByText("Not saved yet", { exact: true });
+const bar = (page: Page) => page.getByRole("region", { name: "Draft" });
 
 /** Presses keys in the editor, by default to select everything, and then enters the text. */
 export async function write(page: Page, text: string, keys = ["Control+a"]): Promise<void> {
@@ -66,11 +68,37 @@ export async function write(page: Page, text: string, keys = ["Control+a"]): Pro
   await unsaved(page).waitFor();
 }
 
-/** Ends the edit with a button, and waits until that has succeeded. */
-export async function save(page: Page, name = "Save"): Promise<void> {
-  await button(page, name).click();
-  await gone(unsaved(page));
+/** Saves a draft that needs no review. */
+export async function save(page: Page): Promise<void> {
+  await button(bar(page), "Save").click();
+  await gone(bar(page));
 }
+
+export const discard = (page: Page) => perform(page, "Discard the draft");
+
+/** Opens the review of the draft, and returns its dialog. */
+export async function review(page: Page): Promise<Locator> {
+  await bar(page).getByRole("button", { name: /^Review/ }).click();
+  return page.getByRole("dialog");
+}
+
+/** Tries to save, and checks that the review stands in the way. */
+export async function cannotSave(page: Page, cause: string | RegExp): Promise<void> {
+  await button(bar(page), "Save").click();
+  await sees(page.getByRole("dialog"), cause);
+  assert.ok(await page.locator("dialog [type=submit]").isDisabled());
+  await answer(page, "Cancel");
+}
+
+/** Follows an editor's notice of somebody else's change, decides with the named button, and saves. */
+export async function resolve(page: Page, name: string): Promise<void> {
+  await button(page, "Review both changes").click();
+  await button(page, name).click();
+  await answer(page);
+}
+
+/** The browser stores the draft only once the server has found no secret in it. */
+export const draftIsStored = (page: Page) => until(() => page.evaluate(() => "draft" in sessionStorage));
 
 /** Returns whether a chart has a pixel in a colour of the theme. */
 export function isDrawn(page: Page, name: string, colour: string): Promise<boolean> {

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import type { Page } from "playwright-core";
-import { button, editor, gone, openKey, save, write } from "./controls";
+import { button, discard, editor, gone, openKey, save, unsaved, write } from "./controls";
 import { go, test } from "./harness";
 
 test("an edit keeps the line ends and the layout", { slow: true }, async ({ world, prefix, open }) => {
@@ -10,7 +10,7 @@ test("an edit keeps the line ends and the layout", { slow: true }, async ({ worl
   };
   const toggled = (keys: string) => async () => {
     for (let times = 0; times < 2; times++) await page.getByLabel("Plain text").click();
-    await gone(page.getByText("Unsaved"));
+    await gone(unsaved(page));
     await press(keys)();
   };
   async function repair() {
@@ -47,11 +47,10 @@ test("the browser asks before it leaves unsaved work", async ({ prefix, open }) 
   assert.equal(await asks(page), false);
   await write(page, "1");
   assert.equal(await asks(page), true);
-  await save(page, "Add to draft");
   // After a refused `page.close`, Playwright could never close the tab.
   const session = await page.context().newCDPSession(page);
   const [question] = await Promise.all([page.waitForEvent("dialog"), session.send("Page.close")]);
   await question.dismiss();
-  await button(page, "Remove from draft").click();
+  await discard(page);
   assert.equal(await asks(page), false);
 });

@@ -4,7 +4,9 @@ import { propose } from "./change-sets";
 import {
   answer,
   button,
+  cannotSave,
   card,
+  discard,
   editor,
   field,
   fill,
@@ -12,10 +14,12 @@ import {
   link,
   MARKUP,
   perform,
+  review,
   row,
   save,
   sees,
   storage,
+  unsaved,
   write,
 } from "./controls";
 import { base64, go, hold, temporaryDirectory, test, until } from "./harness";
@@ -29,13 +33,15 @@ const result = (page: Page) => field(page, "Result");
 
 async function isRefused(page: Page, cause: string | RegExp): Promise<void> {
   await sees(page.getByRole("alert"), cause);
-  for (const name of ["Save", "Add to draft"]) assert.ok(await button(page, name).isDisabled());
+  await cannotSave(page, cause);
 }
 
 test("a flag is created, tried before it is saved, and listed", SLOW, async ({ world, prefix, open, inspect }) => {
   const page = await open(`/flags?prefix=${prefix}`, { user: "author" });
   await sees(page, "Nothing here yet");
+  await button(page, "More").click();
   await perform(page, "New flag", { Name: " checkout " });
+  await go(page, address(prefix, "checkout"));
   await sees(result(page), "turned off");
   await field(page, "Turned on").check();
   await fill(page, { Users: MARKUP, Percentage: "ten" });
@@ -57,7 +63,7 @@ test("a flag is created, tried before it is saved, and listed", SLOW, async ({ w
   );
 
   await world.put(`${prefix}flags/${MARKUP}`, "{}");
-  await link(page, prefix.slice(1, -1)).click();
+  await go(page, `/flags?prefix=${prefix}`);
   await sees(row(page, "checkout"), "73% of those");
   await sees(row(page, "Invalid"), MARKUP);
   await inspect(page, "flags");
@@ -95,14 +101,14 @@ test("environments stand side by side, and a switch loses no other change", asyn
   await world.cfgctl("flag", "set", key, "--percentage=20%");
   await send();
   await sees(page.getByRole("alert"), "nothing was written");
-  await perform(page, "Discard the draft");
+  await discard(page);
   await sees(page, "for 20% of all users");
   await page.setViewportSize(PHONE);
   await tabTo(page, switchOf(page, key), "Space");
   await saveDraft(page);
   assert.match(await world.cfgctl("flag", "list", `${prefix}prod`), /off +when on, for 20%/);
 
-  await link(page, "Compare and promote").click();
+  await go(page, `/compare?source=${prefix}staging/&target=${prefix}prod/`);
   await sees(row(page, "pay").getByRole("cell").nth(1), `Users added: ann, "${MARKUP}"`);
   await sees(row(page, "pay").getByRole("cell").last(), "Off, but prepared for 20% of all users");
   await sees(row(page, "search"), "On for everybody");
@@ -157,10 +163,10 @@ test("a switch warns of a scheduled change first", SLOW, async ({ world, prefix,
   assert.equal(await world.get(key), PLAIN);
   await answer(page);
   assert.match(String(await world.get(key)), /DISABLED/);
-  for (const editor of [address(prefix, "pay"), `/key?key=${key}`]) {
-    await go(page, editor);
-    await sees(page, `is scheduled to change ${key}`);
-  }
+  await go(page, address(prefix, "pay"));
+  await field(page, "Turned on").check();
+  await button(page, "Save").click();
+  await sees(page.getByRole("dialog"), `is scheduled to change ${key}`);
 });
 
 test("Save stays in sight, and each view of the past is in words", SLOW, async ({ world, prefix, open, inspect }) => {
@@ -170,7 +176,7 @@ test("Save stays in sight, and each view of the past is in words", SLOW, async (
   const page = await open(address(prefix, "pay"));
   await page.setViewportSize(PHONE);
   await tabTo(page, field(page, "Turned on"), "Space");
-  await sees(page, "Unsaved");
+  await unsaved(page).waitFor();
   for (const control of [field(page, "Turned on"), button(page, "Save")]) {
     const box = await control.boundingBox();
     assert.ok(box && box.y > 0 && box.y + box.height <= PHONE.height);
@@ -240,10 +246,10 @@ test("a rule of its own stays as written, and an invalid one is refused", SLOW, 
   await button(page, "Show the form").click();
   await sees(page, "The form cannot show");
 
-  await save(page, "Discard");
+  await discard(page);
   const mistaken = own.replace('"b", null', '"c", null');
   await world.put(key, mistaken);
-  await isRefused(page, /targeting\.if\.1/);
+  await sees(page.getByRole("alert"), /targeting\.if\.1/);
   await field(page, "Turned on").uncheck();
   await save(page);
   assert.equal(await world.get(key), mistaken.replace("ENABLED", "DISABLED"));
@@ -255,31 +261,31 @@ test("the form follows the edit, and keeps another person's change", SLOW, async
   const page = await open(address(prefix, "beta"));
   await button(page, "Add a condition").click();
   await isRefused(page, "Not applied");
-  await save(page, "Discard");
+  await discard(page);
   await gone(field(page, "Attribute"));
   await field(page, "Users").pressSequentially("ann\nbob");
   await sees(page, "for 2 listed users");
   await save(page);
   await fill(page, { Users: "" });
   await sees(page, "for nobody");
-  const send = await hold(page, "kv/txn", () => button(page, "Save").click());
+  const send = await hold(page, "kv/txn", () => button(page, "Save").click(), "request_put");
   await world.cfgctl("flag", "set", key, "--share=5%");
   await send();
-  await sees(page, "changed while you were editing");
-  await save(page, "Discard");
+  await sees(page, "changed this while you were editing");
+  await discard(page);
   await until(async () => (await field(page, "Percentage").inputValue()) === "5");
   assert.equal(await field(page, "Users").inputValue(), "ann\nbob");
 });
 
 test("a flag can be read only, frozen or protected", { ...SLOW, only: "cluster" }, async (task) => {
-  const { world, prefix, open, defer } = task;
+  const { world, prefix, open, allow, defer } = task;
   const key = `${prefix}flags/beta`;
   await world.put(key, PLAIN);
   const viewer = await open(address(prefix, "beta"), { user: "viewer" });
   await sees(result(viewer), "On for this user");
   assert.ok(await field(viewer, "Turned on").isDisabled());
   assert.equal(await button(viewer, "Save").count(), 0);
-  await link(viewer, prefix.slice(1, -1)).click();
+  await go(viewer, `/flags?prefix=${prefix}`);
   assert.ok(await switchOf(viewer, key).isDisabled());
 
   const id = await propose(world, "Turn it off", { [key]: PLAIN.replace("ENABLED", "DISABLED") });
@@ -292,13 +298,17 @@ test("a flag can be read only, frozen or protected", { ...SLOW, only: "cluster" 
   await link(page, `release ${id}`).waitFor();
   await fill(page, { Percentage: "0.5" });
   await sees(page, "for 0.5% of all users");
-  assert.ok(await button(page, "Save").isDisabled());
+  allow(/status of 400.*kv\/txn/);
+  await button(page, "Save").click();
+  await sees(page.getByRole("alert"), /release/);
   await world.call("releases/withdraw", { id, reason: "Enough" });
 
   await world.cfgctl("protect", "set", "--approvals=0", prefix);
   defer(() => world.call("protection/remove", { prefix: base64(prefix) }));
-  await fill(page, { Reason: "A few first" });
-  await button(page, "Propose").click();
+  await fill(await review(page), { Reason: "A few first" });
+  await sees(page, "this becomes one proposal");
+  await answer(page, "Propose 1 change");
+  await page.waitForURL(/changes/);
   await sees(page, "After: On for 0.5% of all users");
   assert.equal(await world.get(key), PLAIN);
 });

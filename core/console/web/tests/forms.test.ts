@@ -22,15 +22,18 @@ import { NEW_PLAN, planOf } from "../src/screens/release/plan";
 import {
   answer,
   button,
-  card,
+  cannotSave,
+  discard,
+  draftIsStored,
   editor,
   entry,
   field,
   fill,
-  gone,
   link,
   MARKUP,
   openKey,
+  resolve,
+  review,
   save,
   sees,
   storage,
@@ -250,6 +253,7 @@ test("a fee is found, changed and drafted with the keyboard, without JSON", { on
   await bind(task, `/private${key}`, SHIPPING);
   const page = await task.open("/keys", { ...FORMS, user: "author" });
   const { keyboard } = page;
+  const dialog = page.getByRole("dialog");
   async function tabTo(target: Locator) {
     await target.waitFor();
     for (let left = 40; !(await target.evaluate((element) => element === document.activeElement)); left--) {
@@ -269,7 +273,11 @@ test("a fee is found, changed and drafted with the keyboard, without JSON", { on
   await sees(row(page, "/fee"), "At least 0, at most 500.");
   await keyboard.type("1,000");
   await sees(row(page, "/fee"), "The comma is ambiguous");
-  assert.ok((await button(page, "Save").isDisabled()) && (await button(page, "Add to draft").isDisabled()));
+  await keyboard.press("Control+s");
+  await sees(dialog, "A field has an invalid number");
+  assert.ok(await dialog.locator("[type=submit]").isDisabled());
+  await keyboard.press("Escape");
+  await hasFocus(field(page, "Shipping fee"));
   await keyboard.press("Control+a");
   await keyboard.type("590");
   await sees(row(page, "/fee"), "Must be at most 500.");
@@ -279,8 +287,8 @@ test("a fee is found, changed and drafted with the keyboard, without JSON", { on
   await keyboard.type("5,90");
   await sees(page, "Fits the schema");
   await keyboard.press("Enter");
-  await hasFocus(field(page, "Reason"));
-  await keyboard.type("New rates\n");
+  await hasFocus(button(page, "Save"));
+  await keyboard.press("Enter");
   await sees(page, /^Saved/);
   assert.equal(await world.get(key), STORED.replace("4.90", "5.90"));
 
@@ -303,18 +311,16 @@ test("a fee is found, changed and drafted with the keyboard, without JSON", { on
   await keyboard.type("5,0");
   await sees(page, "Fits the schema");
   await inspect(page, "form");
-  await tabTo(button(page, "Add to draft"));
-  await keyboard.press("Enter");
-  await link(page, "Review the draft").press("Enter");
-  await sees(card(page, key).locator("li", { hasText: "Offer express delivery" }).locator("ins"), "On");
-  await sees(card(page, key).locator("ins"), `${MARKUP} (“courier”)`);
+  await keyboard.press("Control+s");
+  await sees(dialog.locator("li", { hasText: "Offer express delivery" }).locator("ins"), "On");
+  await sees(dialog.locator("ins"), `${MARKUP} (“courier”)`);
   assert.doesNotMatch(await page.getByRole("main").innerText(), /[{}]|":/);
   await inspect(page, "form-draft");
   await button(page, "Show as JSON").click();
   await sees(page.locator("ins"), '"free_from": 60');
-  await openKey(page, key);
-  await button(page, "Save").click();
-  await gone(button(page, "Remove from draft"));
+  await tabTo(button(page, "Save 1 change"));
+  await keyboard.press("Enter");
+  await sees(page, /^Saved/);
   const zones = '"zones":[{"country":"AT","days":3},{"country":"CH","days":5}]';
   assert.equal(
     await world.get(key),
@@ -333,6 +339,7 @@ test("both views share one edit, and an invalid number follows its field", SLOW,
   await field(page, "Name").fill("typed");
   await field(page, "Item 3").fill("many");
   await button(page, "Remove: Item 1").click();
+  await draftIsStored(page);
   await page.reload();
   await sees(row(page, "/sizes/1"), "Enter a number");
   await button(row(page, "/twice"), "Show as JSON").click();
@@ -340,7 +347,7 @@ test("both views share one edit, and an invalid number follows its field", SLOW,
   await write(page, '"first":1,', ["Control+Home", "ArrowRight"]);
   await sees(editor(page), "first");
   await sees(page, "sizes.1: the form has “many” here");
-  assert.ok(await button(page, "Save").isDisabled());
+  await cannotSave(page, "A field has an invalid number");
   await write(page, "{");
   assert.ok(await page.getByRole("radio", { name: "Form" }).isDisabled());
   await write(page, '{"name":"from JSON","sizes":[]}');
@@ -395,31 +402,34 @@ test("two editors keep each other's fields", { world: "cluster" }, async ({ worl
   const page = await open(`/key?key=${key}`, { ...FORMS, user: "author" });
   await field(page, "Shipping").fill("5,50");
   await world.put(key, text("4", "12.0"));
-  await sees(card(page, "The other change").locator("ins"), "12.0");
-  assert.ok(await button(page, "Save").isDisabled());
+  await button(page, "Save").click();
+  await sees(page.getByRole("figure", { name: "Changed since then" }).locator("ins"), "12.0");
+  assert.ok(await page.locator("dialog [type=submit]").isDisabled());
   await inspect(page, "form-merge");
   await button(page, "Merge both changes").click();
-  await save(page);
+  await answer(page);
   assert.equal(await world.get(key), text("5.50", "12.0"));
 
   await field(page, "Shipping").fill("6");
-  await save(page, "Add to draft");
   await world.put(key, text("7", "12.0", "CHF"));
-  await button(page, "Keep my version").click();
-  await save(page);
+  await resolve(page, "Keep my version");
   assert.equal(await world.get(key), text("6", "12.0", "CHF"));
 
   const revision = await world.put(key, '{"sizes":[1,2],"limit":3}');
   await field(page, "Item 2").fill("many");
   await field(page, "Limit").fill("few");
   await world.put(key, '{"sizes":[0,1,2],"limit":3}');
-  await button(page, "Merge both changes").click();
+  // A merge would move the items, so what is typed there must be corrected before.
+  await button(page, "Review both changes").click();
+  await sees(page.getByRole("dialog"), "A field has an invalid number");
+  assert.equal(await button(page, "Merge both changes").count(), 0);
+  await answer(page, "Cancel");
+  await field(page, "Item 2").fill("2");
   await button(page, "Fix 1 error first").waitFor();
-  assert.equal(await field(page, "Item 2").inputValue(), "1");
   await field(page, "Limit").fill("20,5");
   await sees(row(page, "/limit"), "becomes a decimal");
   await field(page, "Limit").fill("20,0");
-  await save(page);
+  await resolve(page, "Merge both changes");
   assert.equal(await world.get(key), '{"sizes":[0,1,2],"limit":20}');
 
   for (const past of [`/key?key=${key}&tab=history`, `/keys?prefix=${prefix}&view=rollback&revision=${revision}`]) {
@@ -430,11 +440,10 @@ test("two editors keep each other's fields", { world: "cluster" }, async ({ worl
   }
 });
 
-test("a flag goes to its editor, where a merge does not turn it on again", ONCE, async ({ world, prefix, open }) => {
+test("a flag opens in its editor, where a merge does not turn it on again", ONCE, async ({ world, prefix, open }) => {
   const key = `${prefix}flags/pay`;
   await world.cfgctl("flag", "init", key, "--share=10%");
   const page = await open(`/key?key=${key}`, FORMS);
-  await link(page, "Open the flag editor").click();
   const percentage = page.getByRole("textbox", { name: /share|percentage/i }).or(page.getByRole("spinbutton"));
   async function type(text: string) {
     await percentage.fill(text);
@@ -442,15 +451,13 @@ test("a flag goes to its editor, where a merge does not turn it on again", ONCE,
   }
   await type("20");
   await world.cfgctl("flag", "set", key, "--off");
-  await button(page, "Merge both changes").click();
-  await save(page);
+  await resolve(page, "Merge both changes");
   assert.match(compact((await world.get(key)) ?? ""), /"DISABLED".*20/);
 
   // A mix of two rules could reach users whom neither editor meant.
   await type("30");
   await world.cfgctl("flag", "set", key, "--add-user=u1");
-  await button(page, "Keep my version").click();
-  await save(page);
+  await resolve(page, "Keep my version");
   assert.match(compact((await world.get(key)) ?? ""), /^(?!.*u1).*"DISABLED".*30/);
 });
 
@@ -514,9 +521,10 @@ test("a secret is edited and merged in the form, and gives no schema", SLOW, asy
   await field(page, "Password").fill("hunter3");
   assert.equal(await button(page, "Create a schema…").count(), 0);
   await world.cfgctl(keyring, "put", key, '{"password":"hunter2","port":2}');
-  await button(page, "Merge both changes").click();
+  await button(await review(page), "Merge both changes").click();
+  await draftIsStored(page);
   assert.doesNotMatch(await storage(page), /hunter/);
-  await save(page);
+  await answer(page);
   assert.match((await world.get(key)) ?? "", /^\{"\$sealed"/);
   assert.equal(compact(await world.cfgctl(keyring, "get", key)), '{"password":"hunter3","port":2}');
 
@@ -525,15 +533,13 @@ test("a secret is edited and merged in the form, and gives no schema", SLOW, asy
   await world.put(late, '{"user":"a","password":""}');
   await openKey(page, late);
   await field(page, "User").fill("b");
-  await save(page, "Add to draft");
   const wider = `${temporaryDirectory()}/keys.json`;
   writeFileSync(wider, JSON.stringify({ ...JSON.parse(readFileSync(file, "utf8")), patterns: [late] }), { mode: 0o600 });
   await world.cfgctl(`--keyring=${wider}`, "put", late, '{"user":"a","password":"hunter4"}');
-  await button(page, "Merge both changes").click();
-  await until(async () => (await field(page, "Password").inputValue()) === "hunter4");
+  await button(await review(page), "Merge both changes").click();
+  await sees(page.getByRole("alert"), "would replace an encrypted value");
+  assert.ok(await page.locator("dialog [type=submit]").isDisabled());
   assert.doesNotMatch(await storage(page), /hunter/);
-  await button(page, "Save").click();
-  await sees(page, "would replace an encrypted value");
   assert.match((await world.get(late)) ?? "", /^\{"\$sealed"/);
 });
 
@@ -596,24 +602,19 @@ test("a first value needs no JSON", SLOW, async ({ world, prefix, open }) => {
   }
   await field(page, "Keep it as text").check();
   await sees(page, "saved as text");
-  await save(page, "Discard");
+  await discard(page);
   await editor(page).fill("My shop");
   await save(page);
   assert.equal(await world.get(`${prefix}name`), '"My shop"');
   assert.equal(await field(page, "Name").inputValue(), "My shop");
 });
 
-test("a flag has a description, and takes decimal commas", SLOW, async ({ world, prefix, open }) => {
+test("a flag takes decimal commas", SLOW, async ({ world, prefix, open }) => {
   const key = `${prefix}flags/pay`;
   await world.cfgctl("flag", "init", key, "--percentage=10%", "--when=total > 5");
   const page = await open(`/flags?prefix=${prefix}&name=pay`);
-  await fill(page, { "What it does": MARKUP, Percentage: "2,5", Value: "49,5" });
+  await fill(page, { Percentage: "2,5", Value: "49,5" });
   await sees(page, "2.5% of those with total > 49.5");
   await save(page);
-  assert.deepEqual(JSON.parse((await world.get(key)) ?? "").metadata, { description: MARKUP });
-  await page.reload();
-  assert.equal(await field(page, "What it does").inputValue(), MARKUP);
-  await fill(page, { "What it does": "" });
-  await save(page);
-  assert.doesNotMatch((await world.get(key)) ?? "", /metadata/);
+  assert.match(await world.cfgctl("flag", "list", prefix), /2\.5% of those with total > 49\.5/);
 });

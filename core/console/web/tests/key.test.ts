@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
-import { answer, button, editor, entry, gone, link, MARKUP, openKey, save, sees, write } from "./controls";
-import { base64, go, hold, test, until } from "./harness";
+import { answer, button, cannotSave, discard, draftIsStored, editor, entry, fill, gone, link, MARKUP, openKey, resolve, review, save, sees, write } from "./controls";
+import { base64, go, hold, test } from "./harness";
 
-test("create, check, compare, blame, delete and restore", async ({ world, prefix, open, inspect, defer }) => {
+test("create, check, compare, blame, delete and restore", async ({ world, prefix, open, inspect, allow, defer }) => {
   const key = `${prefix}database`;
   const schema = base64('{"properties":{"port":{"type":"integer"}}}');
   await world.call("schemas/bind", { schema: { pattern: key, schema } });
@@ -14,19 +14,23 @@ test("create, check, compare, blame, delete and restore", async ({ world, prefix
 
   await write(page, '{"port" 1}');
   await sees(page, "Line 1 is not JSON: colon expected");
+  await cannotSave(page, "The value is not JSON");
   await write(page, '{"host":"db1","port":"high"}');
   await button(page, "Indent").click();
   await sees(page.locator(".cm-lintRange-error"), /^"high"$/);
-  await until(() => button(page, "Save").isDisabled());
   await inspect(page, "key");
+  allow(/status of 400.*kv\/txn/);
+  await button(page, "Save").click();
+  await sees(page.getByRole("alert"), "schema of");
+  assert.equal(await world.get(key), undefined);
   const first = '{"2":12345678901234567890123,"1":1.10,"port":5432}';
   await write(page, first);
   await sees(page, "Fits the schema");
-  await page.getByLabel("Reason").fill("é".repeat(513));
-  await button(page, "Save").click();
+  await fill(await review(page), { Reason: "é".repeat(513) });
+  await button(page, "Save 1 change").click();
   await sees(page, "longer than 1024 bytes");
-  await page.getByLabel("Reason").fill(`${MARKUP} é`);
-  await save(page);
+  await fill(page, { Reason: `${MARKUP} é` });
+  await answer(page);
   assert.equal(await world.get(key), first);
 
   await world.put(key, first.replace("5432", "6000"), { comment: "Move the port" });
@@ -42,16 +46,16 @@ test("create, check, compare, blame, delete and restore", async ({ world, prefix
   await sees(page.locator("del"), "5432");
   await inspect(page, "key-history");
 
-  await button(page, "Delete…").click();
-  await sees(page.getByRole("dialog"), "tls");
+  await button(page, "Delete").click();
+  await sees(await review(page), "tls");
   await inspect(page, "key-delete");
-  await answer(page, "Delete");
+  await answer(page);
   assert.equal(await world.get(key), undefined);
   await entry(page, "Deleted").waitFor();
   await entry(page, MARKUP).click();
   await sees(page.locator("ins"), "5432");
   await button(page, "Undo later changes…").click();
-  await answer(page, "Undo");
+  await answer(page);
   assert.equal(await world.get(key), first);
 });
 
@@ -60,25 +64,24 @@ test("a save keeps concurrent changes, leases and odd bytes", async ({ world, pr
   await world.put(key, "1");
   const page = await open(`/key?key=${key}`, { user: "author" });
   await write(page, "2");
-  await save(page, "Discard");
+  await discard(page);
   await editor(page).press("Control+z");
   // The other write arrives after the click, so only the store can notice it.
-  const send = await hold(page, "kv/txn", () => button(page, "Save").click());
+  const send = await hold(page, "kv/txn", () => button(page, "Save").click(), "request_put");
   await world.put(key, "3");
   await send();
-  await sees(page, "changed while you were editing");
+  await sees(page, "nothing was written");
+  await sees(page, "changed this while you were editing");
   assert.equal(await world.get(key), "3");
   await inspect(page, "key-conflict");
-  await button(page, "Keep my version").click();
-  await save(page);
+  await resolve(page, "Keep my version");
   assert.equal(await world.get(key), "2");
 
-  await button(page, "Delete…").click();
-  await world.put(key, "\ufeffa=1\r\nb=2\r\n");
-  await sees(page, "b=2");
   await button(page, "Delete").click();
-  await sees(page.getByRole("dialog"), "nothing was written");
-  await answer(page, "Cancel");
+  await world.put(key, "\ufeffa=1\r\nb=2\r\n");
+  await cannotSave(page, "b=2");
+  await button(page, "Keep it").click();
+  await sees(editor(page), "b=2");
   await write(page, "c=é", ["Control+End"]);
   await save(page);
   assert.equal(await world.get(key), "\ufeffa=1\r\nb=2\r\nc=é");
@@ -95,7 +98,7 @@ test("a save keeps concurrent changes, leases and odd bytes", async ({ world, pr
   await world.call("lease/revoke", { ID });
 });
 
-test("protected keys lead to a proposal or to the draft", { slow: true }, async ({ world, prefix, open, defer }) => {
+test("edits of protected keys become one proposal", { slow: true }, async ({ world, prefix, open, defer }) => {
   const revision = await world.put(`${prefix}a`, "1");
   await world.put(`${prefix}b`, "1");
   await world.call("protection/set", { rule: { prefix: base64(prefix) } });
@@ -105,23 +108,21 @@ test("protected keys lead to a proposal or to the draft", { slow: true }, async 
     await page.waitForURL(/changes\?id=\d+$/);
     const id = page.url().split("=").pop();
     defer(() => world.call("changesets/discard", { id }));
-    const [{ key, proposed }] = (await world.call("changesets/get", { id })).change_set.differences;
-    return [atob(key), proposed && atob(proposed)];
+    const differences: { key: string; proposed?: string }[] = (await world.call("changesets/get", { id })).change_set.differences;
+    return differences.flatMap(({ key, proposed }) => [atob(key), proposed && atob(proposed)]);
   }
   await write(page, "22");
-  await save(page, "Add to draft");
   await openKey(page, `${prefix}b`);
-  await button(page, "Delete…").click();
-  await answer(page, "Add to draft");
-  await page.getByRole("link", { name: "Draft 2" }).waitFor();
+  await button(page, "Delete").click();
+  await sees(page, "2 unsaved changes");
 
   await openKey(page, `${prefix}a`);
   await sees(editor(page), "22");
-  await page.getByLabel("Reason").fill("Raise the limit");
-  await button(page, "Propose").click();
-  assert.deepEqual(await proposed(), [`${prefix}a`, "22"]);
-  assert.equal(await world.get(`${prefix}a`), "1");
-  await page.getByRole("link", { name: "Draft 1" }).waitFor();
+  await button(page, "Review and propose").click();
+  await fill(page, { Reason: "Raise the limit" });
+  await answer(page, "Propose 2 changes");
+  assert.deepEqual(await proposed(), [`${prefix}a`, "22", `${prefix}b`, undefined]);
+  assert.deepEqual([await world.get(`${prefix}a`), await world.get(`${prefix}b`)], ["1", "1"]);
 
   await go(page, `/keys?prefix=${prefix}&view=rollback&revision=${revision}`);
   await button(page, "Undo…").click();
@@ -133,21 +134,21 @@ test("a slow write loses neither a later edit nor its error", { slow: true }, as
   const key = `${prefix}limit`;
   const page = await open(`/key?key=${key}`);
   await write(page, "11");
-  const sendSave = await hold(page, "kv/txn", () => button(page, "Save").click());
+  const sendSave = await hold(page, "kv/txn", () => button(page, "Save").click(), "request_put");
   await link(page, "History").click();
   await sees(page, "No history");
   await link(page, "Value").click();
   await write(page, "22");
   await sees(editor(page), "22");
   await sendSave();
-  await sees(page, "changed while you were editing");
 
-  await button(page, "Delete…").click();
-  const sendDeletion = await hold(page, "kv/txn", () => button(page, "Delete").click());
+  await button(page, "Review both changes").click();
+  await button(page, "Keep my version").click();
+  const sendAgain = await hold(page, "kv/txn", () => button(page, "Save 1 change").click(), "request_put");
   await world.put(key, "33");
   await page.keyboard.press("Escape");
   await page.keyboard.press("Escape");
-  await sendDeletion();
+  await sendAgain();
   await sees(page.getByRole("dialog"), "nothing was written");
   await page.keyboard.press("Escape");
   await gone(page.locator("dialog"));
@@ -162,9 +163,10 @@ test("a document of 1 MB is edited, compared and blamed", { slow: true }, async 
   const page = await open(`/key?key=${key}`);
   await write(page, "1.", ["Control+Home", "ArrowRight"]);
   await page.keyboard.type("10,");
+  await draftIsStored(page);
   await page.reload();
-  await page.getByLabel("Reason").fill("Add a number");
-  await save(page);
+  await fill(await review(page), { Reason: "Add a number" });
+  await answer(page);
   assert.ok((await world.get(key)) === `[1.10,${value.slice(1)}`);
   await link(page, "History").click();
   await sees(page.locator("ins"), "1.10");

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { propose } from "./change-sets";
-import { answer, button, card, fill, gone, link, MARKUP, openKey, more, perform, sees } from "./controls";
+import { answer, button, card, discard, fill, gone, link, MARKUP, openKey, more, perform, review, sees, write } from "./controls";
 import { base64, go, test, type World } from "./harness";
 
 const PHONE = { width: 375, height: 700 };
@@ -51,7 +51,10 @@ test("a weekend sale is scheduled, approved once, and ended early", { only: "clu
 
   await world.call("changesets/publish", { id, emergency_reason: "The weekend is here" });
   await openKey(author, key);
-  await sees(author, "is scheduled to restore");
+  await write(author, '{"fee":1,"express":9}');
+  await sees(await review(author), "is scheduled to restore");
+  await answer(author, "Cancel");
+  await discard(author);
   await go(author, "/changes?state=scheduled");
   await link(author, `Free shipping ${MARKUP}`).press("Enter");
   await button(author, "End now").press("Enter");
@@ -93,11 +96,14 @@ test("a proposal from the time of a sale does not bring the sale back", { only: 
   await sees(page.getByRole("figure", { name: "The proposed change" }).locator("ins"), "CH");
   await sees(page.getByRole("figure", { name: "Changed since then" }), "Shipping fee");
   await more(page, "Copy to a new draft");
+  await page.waitForURL(/application/);
+  await review(page);
   await button(page, "Merge both changes").waitFor();
   await inspect(page, "draft-conflict");
   await button(page, "Merge both changes").press("Enter");
   await page.locator("section:focus").waitFor();
   await button(page, "Propose 1 change").press("Enter");
+  await page.getByRole("link", { name: "Open proposal" }).press("Enter");
   await perform(page, "Publish");
   await page.locator(".decisions:focus").waitFor();
   assert.equal(await world.get(key), '{"fee":5.90,"zone":"CH"}');
@@ -116,8 +122,12 @@ test("a revert keeps later edits, and warns of a scheduled change", { only: "clu
   defer(() => world.call("changesets/discard", { id: later }));
 
   const page = await open(`/key?key=${encodeURIComponent(key)}`, { user: "author" });
-  await sees(page, "any write of that key makes it fail");
+  await write(page, '{"fee":7,"express":11,"days":2}');
+  await button(page, "Save").click();
+  await sees(page.getByRole("dialog"), "any write of that key makes it fail");
   await inspect(page, "key-scheduled");
+  await answer(page, "Cancel");
+  await discard(page);
   await go(page, `/changes?id=${id}`);
   await button(page, "Undo").press("Enter");
   const dialog = page.getByRole("dialog");

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { answer, button, editor, entry, link, openKey, save, sees, storage, write } from "./controls";
+import { answer, button, discard, editor, entry, link, openKey, review, sees, storage, write } from "./controls";
 import { base64, go, temporaryDirectory, test } from "./harness";
 
 test("a secret stays between the page and the keyring", async ({ world, prefix, open, inspect, defer }) => {
@@ -19,7 +19,9 @@ test("a secret stays between the page and the keyring", async ({ world, prefix, 
   await entry(without, "Before sealing").click();
   await button(without, "Undo later changes…").click();
   await sees(without, "would replace an encrypted value with plain text");
-  assert.ok(await button(without, "Undo").isDisabled());
+  assert.ok(await without.locator("dialog [type=submit]").isDisabled());
+  await answer(without, "Cancel");
+  await discard(without);
   await go(without, `/keys?prefix=${prefix}&view=rollback&revision=${revision}`);
   await sees(without, `This would replace 1 encrypted value with plain text: ${key}.`);
   assert.ok(await button(without, "Undo…").isDisabled());
@@ -41,11 +43,9 @@ test("a secret stays between the page and the keyring", async ({ world, prefix, 
     await openKey(page, name);
     await write(page, '"hunter3"');
     assert.doesNotMatch(await storage(page), /hunter/);
-    await save(page, "Add to draft");
+    await sees(await review(page), "<sealed>");
     assert.doesNotMatch(await storage(page), /hunter/);
-    await button(page, "Reveal").click();
-    await button(page, "Save").click();
-    await button(page, "Remove from draft").waitFor({ state: "detached" });
+    await answer(page);
     assert.match(await world.cfgctl(keyring, "get", name), /hunter3/);
   }
   await go(page, `/keys?prefix=${prefix}&view=rollback&revision=${revision}`);
@@ -53,10 +53,8 @@ test("a secret stays between the page and the keyring", async ({ world, prefix, 
   assert.ok(await button(page, "Undo…").isDisabled());
   await go(page, `/key?key=${key}&tab=history&revision=${revision}`);
   await button(page, "Undo later changes…").click();
-  await answer(page, "Undo");
+  await answer(page);
   assert.match(await world.cfgctl(keyring, "get", key), /public/);
-  assert.deepEqual(
-    sent.map((value) => value.slice(0, 10)),
-    Array(3).fill('{"$sealed"'),
-  );
+  assert.ok(sent.length >= 3);
+  for (const value of sent) assert.match(value, /^\{"\$sealed"/);
 });

@@ -1,33 +1,38 @@
 import assert from "node:assert/strict";
-import { answer, button, connected, editor, entry, openKey, save, sees, setOffline, storage, write } from "./controls";
-import { base64, freePort, go, logIn, OUTAGE, passwordOf, test, until } from "./harness";
+import { answer, button, connected, draftIsStored, editor, entry, openKey, save, sees, setOffline, storage, write } from "./controls";
+import { base64, freePort, go, hold, logIn, OUTAGE, passwordOf, test, until } from "./harness";
 
 test("an edit survives a reload, a lost connection and a killed leader", async (task) => {
   const { world, prefix } = task;
   const key = `${prefix}banner`;
   const page = await task.open(`/key?key=${key}`, { user: "author" });
   await write(page, '"mine"');
+  await draftIsStored(page);
   await page.reload();
   await sees(editor(page), "mine");
 
   task.allow(OUTAGE);
+  const send = await hold(page, "kv/txn", () => button(page, "Save").click(), "request_put");
   await setOffline(page, true);
-  await button(page, "Save").click();
+  await send();
   await sees(page, "did not confirm the change, but may have made it");
   await task.inspect(page, "offline");
   await world.put(key, '"missed"');
   await setOffline(page, false);
-  await sees(page.locator("del"), "missed");
+  await button(page, "Review both changes").click();
+  const theirs = page.getByRole("figure", { name: "Changed since then" });
+  await sees(theirs, "missed");
 
   await task.killLeader();
   await world.put(key, '"after the election"');
-  await sees(page.locator("del"), "after the election");
+  await sees(theirs, "after the election");
   await connected(page);
   await button(page, "Keep my version").click();
-  await save(page);
+  await answer(page);
   assert.equal(await world.get(key), '"mine"');
 
   await write(page, '"forgotten"');
+  await draftIsStored(page);
   await button(page, "Log out").click();
   await answer(page, "Discard and log out");
   await button(page, "Log in").waitFor();
@@ -55,6 +60,7 @@ test("an edit survives a new login, but not another user", { only: "cluster" }, 
   }
 
   await write(page, '"mine"');
+  await draftIsStored(page);
   await endSession();
   await logIn(page, user, "wrong");
   await sees(page, "Authentication failed");
