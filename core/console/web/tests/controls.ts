@@ -74,6 +74,13 @@ export async function save(page: Page): Promise<void> {
   await gone(bar(page));
 }
 
+/** Saves a draft that has a warning, which "Save" must show first. */
+export async function saveDespite(page: Page, warning: string): Promise<void> {
+  await button(bar(page), "Save").click();
+  await sees(page.getByRole("dialog"), warning);
+  await answer(page);
+}
+
 export const discard = (page: Page) => perform(page, "Discard the draft");
 
 /** Opens the review of the draft, and returns its dialog. */

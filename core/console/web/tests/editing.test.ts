@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import type { Page } from "playwright-core";
-import { button, discard, editor, gone, openKey, save, unsaved, write } from "./controls";
+import { answer, button, discard, editor, gone, openKey, review, unsaved, write } from "./controls";
 import { go, test } from "./harness";
 
 test("an edit keeps the line ends and the layout", { slow: true }, async ({ world, prefix, open }) => {
@@ -31,7 +31,8 @@ test("an edit keeps the line ends and the layout", { slow: true }, async ({ worl
     await world.put(prefix + at, before);
     await openKey(page, prefix + at);
     await edit();
-    await save(page);
+    await review(page);
+    await answer(page);
     assert.equal(await world.get(prefix + at), after);
   }
 });

@@ -17,6 +17,7 @@ import {
   review,
   row,
   save,
+  saveDespite,
   sees,
   storage,
   unsaved,
@@ -110,7 +111,7 @@ test("environments stand side by side, and a switch loses no other change", asyn
 
   await go(page, `/compare?source=${prefix}staging/&target=${prefix}prod/`);
   await sees(row(page, "pay").getByRole("cell").nth(1), `Users added: ann, "${MARKUP}"`);
-  await sees(row(page, "pay").getByRole("cell").last(), "Off, but prepared for 20% of all users");
+  await sees(row(page, "pay").getByRole("cell").last(), "Off (when on: for 20% of all users)");
   await sees(row(page, "search"), "On for everybody");
   await showsNoJson(page);
   await inspect(page, "flag-compare");
@@ -204,11 +205,12 @@ test("Save stays in sight, and each view of the past is in words", SLOW, async (
   await sees(page.locator("ins"), '"after"');
 });
 
-test("the editor warns of a lost audience and of a list", SLOW, async ({ world, prefix, open }) => {
+test("the review warns of a lost audience, and the editor of a list", SLOW, async ({ world, prefix, open }) => {
   await world.put(`${prefix}flags/beta`, PLAIN);
   const page = await open(address(prefix, "beta"));
   await fill(page, { Users: "bob" });
-  await sees(page, "Before: on for everybody. After: on for the user bob.");
+  await sees(await review(page), "Before: on for everybody. After: on for the user bob.");
+  await answer(page, "Cancel");
   await button(page, "Add a condition").click();
   await fill(page, { Attribute: "roles", Value: "'staff'", Attributes: 'roles=["user","staff"]' });
   await sees(result(page), '"roles" is a list');
@@ -251,7 +253,7 @@ test("a rule of its own stays as written, and an invalid one is refused", SLOW, 
   await world.put(key, mistaken);
   await sees(page.getByRole("alert"), /targeting\.if\.1/);
   await field(page, "Turned on").uncheck();
-  await save(page);
+  await saveDespite(page, "is not a valid flag");
   assert.equal(await world.get(key), mistaken.replace("ENABLED", "DISABLED"));
 });
 
@@ -265,7 +267,7 @@ test("the form follows the edit, and keeps another person's change", SLOW, async
   await gone(field(page, "Attribute"));
   await field(page, "Users").pressSequentially("ann\nbob");
   await sees(page, "for 2 listed users");
-  await save(page);
+  await saveDespite(page, "takes the flag from everybody else");
   await fill(page, { Users: "" });
   await sees(page, "for nobody");
   const send = await hold(page, "kv/txn", () => button(page, "Save").click(), "request_put");
@@ -329,7 +331,7 @@ test("a sealed flag stays sealed", SLOW, async ({ world, prefix, open, defer }) 
   await fill(page, { Users: "hunter2" });
   await sees(page, "for the user hunter2");
   assert.doesNotMatch(await storage(page), /hunter/);
-  await save(page);
+  await saveDespite(page, "the sealed rule may not reach");
   assert.match((await world.get(key)) ?? "", /^\{"\$sealed"/);
   assert.match(await world.cfgctl(keyring, "get", key), /hunter2/);
 });

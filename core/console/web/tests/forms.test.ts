@@ -35,6 +35,7 @@ import {
   resolve,
   review,
   save,
+  saveDespite,
   sees,
   storage,
   write,
@@ -185,7 +186,8 @@ for (const [seed, rounds] of [
         await control.click();
         leaf.raw = String(leaf.raw === "false");
       }
-      await save(page);
+      await review(page);
+      await answer(page);
       assert.equal(await world.get(key), print(tree));
     }
   });
@@ -278,7 +280,7 @@ test("a fee is found, changed and drafted with the keyboard, without JSON", { on
   assert.ok(await dialog.locator("[type=submit]").isDisabled());
   await keyboard.press("Escape");
   await hasFocus(field(page, "Shipping fee"));
-  await keyboard.press("Control+a");
+  await keyboard.press("Shift+Home");
   await keyboard.type("590");
   await sees(row(page, "/fee"), "Must be at most 500.");
   await sees(row(page, "/free_from"), MARKUP);
@@ -334,15 +336,22 @@ test("a fee is found, changed and drafted with the keyboard, without JSON", { on
 
 test("both views share one edit, and an invalid number follows its field", SLOW, async ({ world, prefix, open }) => {
   const key = `${prefix}limits`;
-  await world.put(key, '{"sizes":[1,2,3],"name":"a","twice":{"x":1,"x":2}}');
-  const page = await open(`/key?key=${key}`, FORMS);
+  await world.put(key, '{"sizes":[1,2,3],"name":"a"}');
+  await world.put(`${prefix}odd`, '{"name":"a","twice":{"x":1,"x":2}}');
+  const page = await open(`/key?key=${prefix}odd`, FORMS);
+  await field(page, "Name").fill("typed");
+  await button(row(page, "/twice"), "Show as JSON").click();
+  await sees(editor(page), '"typed"');
+  await discard(page);
+
+  await openKey(page, key);
   await field(page, "Name").fill("typed");
   await field(page, "Item 3").fill("many");
   await button(page, "Remove: Item 1").click();
   await draftIsStored(page);
   await page.reload();
   await sees(row(page, "/sizes/1"), "Enter a number");
-  await button(row(page, "/twice"), "Show as JSON").click();
+  await view(page, "JSON");
   await sees(editor(page), '"typed"');
   await write(page, '"first":1,', ["Control+Home", "ArrowRight"]);
   await sees(editor(page), "first");
@@ -386,7 +395,7 @@ test(
     await button(page, "Show more (900 left)").click();
     await button(page, "Show more (700 left)").click();
     await field(page, "Article 899").fill("1");
-    await save(page);
+    await saveDespite(page, "from an integer to a float");
     assert.equal(
       await task.world.get(key),
       JSON.stringify({ ...prices, article_50: 0.5, article_899: 1, article_987: 19.99 }),
@@ -589,7 +598,7 @@ test("the form has alternatives, patterns, defaults and null, and keeps pasted l
   await field(page, "Rate (AT)").fill("20");
   await button(page, "Remove: Rate (DE)").click();
   await task.inspect(page, "form-alternatives");
-  await save(page);
+  await saveDespite(page, "from a number to null");
   const after = { ca: "BEGIN\nEND\n", limit: null, days: 14, discount: { kind: "fixed", fixed: 2.5, code: "X" } };
   assert.equal(await task.world.get(key), JSON.stringify({ ...after, rates: { AT: 20 }, ...rest }));
 });
