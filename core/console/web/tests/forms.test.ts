@@ -280,7 +280,9 @@ test("a fee is found, changed and drafted with the keyboard, without JSON", { on
   assert.ok(await dialog.locator("[type=submit]").isDisabled());
   await keyboard.press("Escape");
   await hasFocus(field(page, "Shipping fee"));
-  await keyboard.press("Shift+Home");
+  // Entering the field again selects its text.
+  await keyboard.press("Shift+Tab");
+  await keyboard.press("Tab");
   await keyboard.type("590");
   await sees(row(page, "/fee"), "Must be at most 500.");
   await sees(row(page, "/free_from"), MARKUP);
