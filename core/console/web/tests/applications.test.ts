@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import type { Page } from "playwright-core";
 import { propose } from "./change-sets";
-import { answer, button, card, field, fill, gone, link, MARKUP, perform, row, sees, storage } from "./controls";
+import { answer, button, card, field, fill, gone, link, MARKUP, perform, row, save, sees, storage } from "./controls";
 import { base64, go, passwordOf, type Task, test } from "./harness";
-import { cell, cellEditor, choose, columns, dialog, edit, saveDraft, tick } from "./table";
+import { cell, cellEditor, choose, columns, dialog, edit, tick } from "./table";
 
 const SLOW = { slow: true };
 const FLAG = '{"state":"ENABLED","variants":{"on":true,"off":false},"defaultVariant":"on"}';
@@ -47,11 +47,11 @@ test("a variable is added, copied, changed by two editors, deleted and brought b
     return Math.round(Number(document.querySelector(".matrix-unsaved")?.getBoundingClientRect().top) - ringBottom);
   });
   assert.ok(gap >= 0, `the focus ring covers ${-gap} pixels of the line below it`);
-  await saveDraft(page);
+  await save(page);
   await sees(cell(page, "BANNER", "staging"), "line one");
   await choose(page, "BANNER", "staging");
   await tick(cellEditor(page), "prod");
-  await saveDraft(page);
+  await save(page);
   assert.equal(await get("prod", "BANNER"), text);
 
   await edit(page, "VAT", "prod", "0.07");
@@ -66,7 +66,7 @@ test("a variable is added, copied, changed by two editors, deleted and brought b
   await sees(cell(page, "VAT", "prod"), "0.07");
 
   await choose(page, "VAT", "prod", "Delete");
-  await saveDraft(page);
+  await save(page);
   await sees(cell(page, "VAT", "prod"), "Missing");
   await choose(page, "VAT", "prod", "History", "Undo");
   await answer(page);
@@ -161,7 +161,7 @@ test("the draft knows of proposed secrets and temporary values", { ...SLOW, only
   await world.call("changesets/publish", { id });
   const page = await task.open(address);
   await edit(page, "SUPPLIER", "staging", "b");
-  await saveDraft(page);
+  await save(page);
   assert.match(String(await world.get(`${prefix}staging/env/SUPPLIER`)), /\$sealed/);
   await choose(page, "VAT", "prod");
   await tick(cellEditor(page), "staging");
@@ -294,7 +294,7 @@ test("500 variables in five environments are filtered and edited", {
   });
   await fill(page, { Value: "edited" });
   await task.inspect(page, "application-large");
-  await saveDraft(page);
+  await save(page);
   await sees(cell(page, "OPTION_495", "qa"), "edited");
   assert.equal(reads, 5);
 });

@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
-import { answer, button, card, gone, perform, sees, setOffline } from "./controls";
+import { answer, button, card, gone, perform, save, sees, setOffline } from "./controls";
 import { go, OUTAGE, test, until } from "./harness";
 import { Shop } from "./shop";
-import { dialog, edit, heading, receipt, saveDraft } from "./table";
+import { dialog, edit, heading, receipt } from "./table";
 
 test("an editor sees a change arrive, and which host is overridden or stopped", { only: "cluster", slow: true }, async (task) => {
   const { world, prefix } = task;
@@ -14,7 +14,7 @@ test("an editor sees a change arrive, and which host is overridden or stopped", 
 
   await first.cfgctl("env", "override", `${shop.name}/prod`, "MAIL_HOST=local.test");
   await edit(page, "MAIL_HOST", "prod", "new.test");
-  await saveDraft(page);
+  await save(page);
   await receipt(page).getByText(/Live on 1 of 2 hosts · \S+ is overridden/).click();
   await sees(dialog(page), "an override outranks the stored MAIL_HOST");
   await task.inspect(page, "arrival");
@@ -24,7 +24,7 @@ test("an editor sees a change arrive, and which host is overridden or stopped", 
   await world.cfgctl("flag", "init", `${prefix}prod/flags/pay`, "--on");
   await second.server.stop();
   await page.getByRole("switch").click();
-  await saveDraft(page);
+  await save(page);
   await sees(receipt(page), "is not reporting");
   await go(page, "/overview");
   await sees(page.locator(".application-environment", { hasText: "prod" }), /Live on 0 of .*is not reporting/);
@@ -91,7 +91,7 @@ test("a variable's name leads to its description, its hosts and the variables th
   await task.inspect(page, "about");
   await answer(page, "Cancel");
   await edit(page, "DB_PASSWORD", "prod", "hunter-new");
-  await saveDraft(page);
+  await save(page);
   await until(async () => (await host.php("DB_PASSWORD")) === "hunter-new");
   await perform(admin, "DB_PASSWORD", { Description: "" });
   await gone(admin.getByText("Rotated each quarter"));

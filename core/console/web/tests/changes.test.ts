@@ -1,25 +1,8 @@
 import assert from "node:assert/strict";
 import { propose } from "./change-sets";
-import {
-  actions,
-  answer,
-  button,
-  card,
-  connected,
-  field,
-  fill,
-  gone,
-  link,
-  MARKUP,
-  openKey,
-  more,
-  perform,
-  sees,
-  setOffline,
-  write,
-} from "./controls";
+import { actions, answer, bar, button, card, connected, field, fill, gone, link, MARKUP, more, openKey, perform, review, sees, setOffline, write } from "./controls";
 import { base64, go, logIn, OUTAGE, passwordOf, type Task, test, until } from "./harness";
-import { bar, dialog, receipt, review, reviewed } from "./table";
+import { dialog, receipt, reviewed } from "./table";
 
 async function protect({ world, prefix, defer }: Task) {
   await world.call("protection/set", { rule: { prefix: base64(prefix), approvals: 1, role: "leads" } });

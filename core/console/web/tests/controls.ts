@@ -58,7 +58,7 @@ export async function perform(page: Page, name: string, values: Record<string, s
 export const openKey = (page: Page, key: string) => go(page, `/key?key=${encodeURIComponent(key)}`);
 
 export const unsaved = (page: Page) => page.getByText("Not saved yet", { exact: true });
-const bar = (page: Page) => page.getByRole("region", { name: "Draft" });
+export const bar = (page: Page) => page.getByRole("region", { name: "Draft" });
 
 /** Presses keys in the editor, by default to select everything, and then enters the text. */
 export async function write(page: Page, text: string, keys = ["Control+a"]): Promise<void> {
@@ -86,6 +86,7 @@ export const discard = (page: Page) => perform(page, "Discard the draft");
 /** Opens the review of the draft, and returns its dialog. */
 export async function review(page: Page): Promise<Locator> {
   await bar(page).getByRole("button", { name: /^Review/ }).click();
+  await page.getByRole("dialog").waitFor();
   return page.getByRole("dialog");
 }
 

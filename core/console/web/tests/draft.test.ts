@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import type { Page } from "playwright-core";
-import { answer, button, field, fill, gone, perform, row, sees, storage } from "./controls";
+import { answer, bar, button, field, fill, gone, perform, row, save, sees, storage } from "./controls";
 import { base64, go, hold, passwordOf, temporaryDirectory, test, until } from "./harness";
 import { Shop } from "./shop";
-import { bar, cell, cellEditor, choose, dialog, edit, paste, receipt, saveDraft, tick } from "./table";
+import { cell, cellEditor, choose, dialog, edit, paste, receipt, tick } from "./table";
 
 const TEAM = { only: "cluster" } as const;
 const SLOW = { ...TEAM, slow: true };
@@ -142,7 +142,7 @@ test("pasted lines are edits, which the next deployment keeps", SLOW, async (tas
   await tick(dialog(page), "qa");
   await task.inspect(page, "draft-paste");
   await answer(page);
-  await saveDraft(page);
+  await save(page);
   const lines = `NODE=web1\nQUEUE=jobs-\${NODE}`;
   await paste(page, lines, "qa");
   await button(bar(page), "Save").click();
@@ -268,7 +268,7 @@ test("a corrected value reaches the environments that were ticked for it", SLOW,
   await field(cellEditor(page), "prod").uncheck();
   await sees(bar(page), "1 unsaved change");
   await page.keyboard.press("Escape");
-  await saveDraft(page);
+  await save(page);
   assert.equal(await task.world.get(`${task.prefix}prod/env/MAIL_HOST`), '"new.test"');
 });
 
@@ -350,7 +350,7 @@ test("the end of a long table is in reach of a new variable and the keyboard", S
   await until(() => cell(page, "ZONE", "prod").and(page.locator(":focus")).evaluate(isInSight));
   for (const key of ["ArrowUp", "Enter"]) await page.keyboard.press(key);
   await fill(page, { Value: "2" });
-  await saveDraft(page);
+  await save(page);
   assert.equal(await task.world.get(`${task.prefix}prod/env/OPTION_399`), '"2"');
 });
 
@@ -373,7 +373,7 @@ test("Save takes a setting that is still being edited, and is in sight", SLOW, a
     assert.ok(isOnTop, `at ${width} pixels`);
   }
   await task.inspect(page, "draft-unfinished");
-  await saveDraft(page);
+  await save(page);
   assert.equal(await task.world.get(`${task.prefix}prod/shipping`), JSON.stringify({ fee: 5.9, ...limits }));
   assert.equal(await shop.countRevisions("prod/env/MAIL_HOST", "prod/shipping"), 1);
 });

@@ -4,9 +4,8 @@ import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { gzipSync } from "node:zlib";
 import type { Page } from "playwright-core";
-import { editor, sees } from "./controls";
+import { editor, save, sees } from "./controls";
 import { base64, OUTAGE, test, Ui } from "./harness";
-import { saveDraft } from "./table";
 
 test("another origin can neither call nor frame the console", async ({ world, prefix, open, blank, allow, defer }) => {
   const own = await open("/cluster");
@@ -83,7 +82,7 @@ test("cfgctl ui outlives the leader, directly and through an agent", { only: "cl
     await sees(editor(page), "222");
     await editor(page).press("Control+a");
     await page.keyboard.type("333");
-    await saveDraft(page);
+    await save(page);
     assert.match(await world.cfgctl("get", key), /333/);
   }
 });

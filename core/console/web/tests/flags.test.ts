@@ -1,30 +1,9 @@
 import assert from "node:assert/strict";
 import type { Locator, Page } from "playwright-core";
 import { propose } from "./change-sets";
-import {
-  answer,
-  button,
-  cannotSave,
-  card,
-  discard,
-  editor,
-  field,
-  fill,
-  gone,
-  link,
-  MARKUP,
-  perform,
-  review,
-  row,
-  save,
-  saveDespite,
-  sees,
-  storage,
-  unsaved,
-  write,
-} from "./controls";
+import { answer, button, cannotSave, card, discard, editor, field, fill, gone, link, MARKUP, perform, review, row, save, saveDespite, sees, storage, unsaved, write } from "./controls";
 import { base64, go, hold, temporaryDirectory, test, until } from "./harness";
-import { columns, receipt, saveDraft } from "./table";
+import { columns, receipt } from "./table";
 
 const PLAIN = '{"state":"ENABLED","variants":{"on":true,"off":false},"defaultVariant":"on"}';
 const SLOW = { slow: true };
@@ -106,7 +85,7 @@ test("environments stand side by side, and a switch loses no other change", asyn
   await sees(page, "for 20% of all users");
   await page.setViewportSize(PHONE);
   await tabTo(page, switchOf(page, key), "Space");
-  await saveDraft(page);
+  await save(page);
   assert.match(await world.cfgctl("flag", "list", `${prefix}prod`), /off +when on, for 20%/);
 
   await go(page, `/compare?source=${prefix}staging/&target=${prefix}prod/`);

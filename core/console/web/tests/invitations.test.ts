@@ -1,7 +1,6 @@
 import assert from "node:assert/strict";
-import { answer, button, field, fill, gone, link, perform, row, sees, storage } from "./controls";
+import { answer, button, field, fill, gone, link, perform, row, save, sees, storage } from "./controls";
 import { go, passwordOf, test } from "./harness";
-import { saveDraft } from "./table";
 
 const twice = (password: string) => ({ "New password": password, "Repeat the password": password });
 
@@ -83,7 +82,7 @@ test("the roles of one environment suffice to edit, propose, approve and look ba
   }
   const editor = await enter("editor", `/application?prefix=${prefix}`);
   await editor.getByRole("switch").click();
-  await saveDraft(editor);
+  await save(editor);
   const admin = await open("/rules?tab=protection");
   await button(admin, "Protect a prefix").click();
   await fill(admin, { Prefix: scope });

@@ -1,10 +1,10 @@
 // The daily jobs in an application's table: creating, deleting and promoting rows, and pasting lines.
 import assert from "node:assert/strict";
 import type { Page } from "playwright-core";
-import { answer, button, field, fill, gone, perform, sees } from "./controls";
+import { answer, bar, button, field, fill, gone, perform, save, sees } from "./controls";
 import { go, test } from "./harness";
 import { Shop } from "./shop";
-import { bar, cell, cellEditor, dialog, edit, pasteHere, saveDraft, tick } from "./table";
+import { cell, cellEditor, dialog, edit, pasteHere, tick } from "./table";
 
 const TEAM = { only: "cluster" } as const;
 const SLOW = { ...TEAM, slow: true };
@@ -27,18 +27,18 @@ test("a flag is created in several environments, and deleted from the list to cl
   await answer(page);
   await page.getByRole("switch", { name: `${prefix}staging/flags/cart` }).click();
   await page.getByRole("switch", { checked: true }).waitFor();
-  await saveDraft(page);
+  await save(page);
   assert.deepEqual(await stored(), ["ENABLED", "DISABLED"]);
 
   await page.getByRole("switch", { checked: true }).click();
-  await saveDraft(page);
+  await save(page);
   await button(page, "Flags to clean up").click();
   await button(page, "Delete cart").click();
   await task.inspect(page, "delete-rows");
   await button(page, "Add to draft").click();
   await sees(dialog(page), "In your draft");
   await answer(page, "Close");
-  await saveDraft(page);
+  await save(page);
   assert.deepEqual(await stored(), [undefined, undefined]);
 });
 
@@ -59,7 +59,7 @@ test("ticked rows are promoted, but no secret, excluded field or other row", TEA
   await answer(page);
   await cell(page, "MAIL_HOST", "prod").click();
   assert.equal(await field(cellEditor(page), "Value").inputValue(), "new.test");
-  await saveDraft(page);
+  await save(page);
 
   const exported = await world.cfgctl("env", "export", `${shop.name}/prod`);
   assert.deepEqual(exported.match(/^\w+=.*/gm), ["DB_PASSWORD=hunter-prod", "DB_USERNAME=shop1", "MAIL_HOST=new.test", "PER_PAGE=39"]);
@@ -133,7 +133,7 @@ test("ticked rows of every kind are deleted only in the ticked environments", SL
   await sees(dialog(page), "Tick at least one environment");
   await tick(dialog(page), "staging");
   await answer(page);
-  await saveDraft(page);
+  await save(page);
 
   const exists = async (path: string) => (await world.get(prefix + path)) !== undefined;
   const found = await Promise.all(ENVIRONMENTS.flatMap((each) => [exists(`${each}/fee`), exists(`${each}/env/MAIL_HOST`)]));
@@ -148,14 +148,14 @@ test("lines that name variables are offered as such in every field, and a value 
   await cell(page, "DB_PASSWORD", "prod").click();
   await pasteHere(page, "# From the provider\r\nexport DB_PASSWORD='new one'\r\n");
   await answer(page, "Add to draft");
-  await saveDraft(page);
+  await save(page);
   assert.equal(await stored("DB_PASSWORD"), "new one");
 
   for (const value of ["QUJDRA==", "host=db;port=1", "HOST=db;PORT=1"]) {
     await cell(page, "MAIL_HOST", "prod").click();
     await pasteHere(page, value);
     if (value.startsWith("HOST")) await answer(page, "It is one value");
-    await saveDraft(page);
+    await save(page);
     assert.equal(await stored("MAIL_HOST"), value);
   }
 
@@ -165,7 +165,7 @@ test("lines that name variables are offered as such in every field, and a value 
   await tick(page.getByRole("dialog", { name: "Paste variables" }), "prod");
   await button(page.getByRole("dialog", { name: "Paste variables" }), "Add to draft").click();
   await gone(page.locator("dialog").first());
-  await saveDraft(page);
+  await save(page);
   assert.equal(await stored("PER_PAGE"), "39");
 
   await cell(page, "DB_PASSWORD", "prod").click();

@@ -125,8 +125,8 @@ test("edits of protected keys become one proposal", { slow: true }, async ({ wor
   assert.deepEqual([await world.get(`${prefix}a`), await world.get(`${prefix}b`)], ["1", "1"]);
 
   await go(page, `/keys?prefix=${prefix}&view=rollback&revision=${revision}`);
-  await button(page, "Undo…").click();
-  await answer(page, "Propose");
+  await button(page, "Undo later changes…").click();
+  await answer(page, "Propose 1 change");
   assert.deepEqual(await proposed(), [`${prefix}b`, undefined]);
 });
 

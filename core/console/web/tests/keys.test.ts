@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { answer, button, editor, entry, link, MARKUP, sees } from "./controls";
+import { answer, button, discard, editor, entry, link, MARKUP, sees } from "./controls";
 import { base64, go, test } from "./harness";
 
 test("browse, search, layers and a long list", async ({ world, prefix, open, inspect }) => {
@@ -61,21 +61,19 @@ test("a prefix is rolled back as its preview shows", async ({ world, prefix, ope
   await entry(page, "The good state").click();
   await sees(page.locator("del"), '"max": 800');
   await inspect(page, "rollback");
-  await button(page, "Undo…").click();
+  await button(page, "Undo later changes…").click();
+
+  // Somebody changes the key while the review is open.
+  await world.put(`${prefix}pool`, '{"min":1,"max":80}');
+  await sees(page.getByRole("dialog"), "has changed since the edit was made");
+  assert.ok(await page.locator("dialog [type=submit]").isDisabled());
+  await answer(page, "Cancel");
+  await discard(page);
 
   await world.put(`${prefix}late`, "1");
-  const { ID } = await world.call("lease/grant", { TTL: 3600 });
-  await world.call("kv/put", { key: base64(`${prefix}banner`), value: base64("2"), lease: ID });
-  await button(page, "Undo").click();
-  await sees(page, "changed since the preview");
-  assert.equal(await world.get(`${prefix}late`), "1");
-  await answer(page, "Cancel");
-  await sees(page, "changes 3 keys");
-  await button(page, "Undo…").click();
-  await sees(page.getByRole("dialog"), "makes keys with a lease permanent");
-  await page.getByLabel("Undo anyway").check();
-  await answer(page, "Undo");
+  await sees(page, "changes 2 keys");
+  await button(page, "Undo later changes…").click();
+  await answer(page, "Save 2 changes");
   assert.equal(await world.get(`${prefix}pool`), '{"min":1,"max":8}');
   assert.equal(await world.get(`${prefix}late`), undefined);
-  await world.call("lease/revoke", { ID });
 });

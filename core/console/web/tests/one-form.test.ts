@@ -1,11 +1,11 @@
 // Makes seeded edits through every way into the draft. The cell, its editor, the review and the store must agree.
 import assert from "node:assert/strict";
 import type { Page } from "playwright-core";
-import { answer, button, field, gone, more, openKey, sees } from "./controls";
+import { answer, bar, button, field, gone, more, openKey, sees } from "./controls";
 import { go, type Task, test, until } from "./harness";
 import type { Cluster } from "./harness/cluster";
 import { Shop } from "./shop";
-import { bar, cell, cellEditor, dialog, edit, paste, pasteHere, tick } from "./table";
+import { cell, cellEditor, dialog, edit, paste, pasteHere, tick } from "./table";
 
 const SEED = Number(process.env.SEED ?? 1);
 const VARIABLES = ["RATE", "LIMIT"];

@@ -4,27 +4,9 @@ import type { ReleaseStep } from "../src/api";
 import { NEW_PLAN, planOf, showDuration } from "../src/screens/release/plan";
 import { MAX_SAMPLES, ratesAt, type Sample, withSample } from "../src/screens/release/samples";
 import { propose } from "./change-sets";
-import {
-  actions,
-  answer,
-  button,
-  card,
-  field,
-  fill,
-  gone,
-  isDrawn,
-  link,
-  MARKUP,
-  openKey,
-  perform,
-  row,
-  sees,
-  table,
-  write,
-} from "./controls";
+import { actions, answer, bar, button, card, field, fill, gone, isDrawn, link, MARKUP, openKey, perform, row, save, sees, table, write } from "./controls";
 import { base64, go, hold, test, until, type World } from "./harness";
 import { Php } from "./harness/php";
-import { bar, saveDraft } from "./table";
 
 type Counts = [requests: number, failed: number, slow: number];
 
@@ -117,7 +99,7 @@ test("a release starts, shows both groups, and is withdrawn by the judge", {
   await sees(page, "undone at step 2 of 4");
   await inspect(page, "change-set-withdrawn");
   await openKey(page, key);
-  await saveDraft(page);
+  await save(page);
   assert.equal(await world.get(key), '"db3"');
 });
 

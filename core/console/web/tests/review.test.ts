@@ -2,9 +2,9 @@ import assert from "node:assert/strict";
 import { headingsOfText, pathsOfJson } from "../src/lib/places";
 import { pretty } from "../src/lib/values";
 import { propose } from "./change-sets";
-import { answer, button, card, gone, openKey, perform, sees, write } from "./controls";
+import { answer, bar, button, card, gone, openKey, perform, review, sees, write } from "./controls";
 import { go, test } from "./harness";
-import { bar, dialog, review, reviewed } from "./table";
+import { dialog, reviewed } from "./table";
 
 test("lines have places", { only: "embedded" }, async () => {
   const json = pretty('{"a.b":["x:{",{"\\u00e9\\":":[]},[2]],"":{"c":1}}').split("\n");
@@ -58,6 +58,7 @@ test("a key that hides a path is named before it is written", { slow: true }, as
 
   await world.call("changesets/publish", { id });
   await openKey(page, database);
+  await sees(page, `the key ${database}.port hides the value at port`);
   await write(page, '{"port":5433}');
   await button(bar(page), "Save").click();
   await sees(dialog(page), `the key ${database}.port hides the value at port`);
@@ -65,7 +66,7 @@ test("a key that hides a path is named before it is written", { slow: true }, as
   await write(page, "{}");
   await review(page);
   await reviewed(page, database).waitFor();
-  await gone(page.getByText("hides"));
+  await gone(dialog(page).getByText("hides"));
 });
 
 test("Save warns as cfgctl does, before it writes", async ({ world, prefix, open, inspect }) => {

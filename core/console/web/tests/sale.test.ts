@@ -51,6 +51,7 @@ test("a weekend sale is scheduled, approved once, and ended early", { only: "clu
 
   await world.call("changesets/publish", { id, emergency_reason: "The weekend is here" });
   await openKey(author, key);
+  await sees(author, "is scheduled to restore");
   await write(author, '{"fee":1,"express":9}');
   await sees(await review(author), "is scheduled to restore");
   await answer(author, "Cancel");

@@ -23,8 +23,9 @@ test("a secret stays between the page and the keyring", async ({ world, prefix, 
   await answer(without, "Cancel");
   await discard(without);
   await go(without, `/keys?prefix=${prefix}&view=rollback&revision=${revision}`);
-  await sees(without, `This would replace 1 encrypted value with plain text: ${key}.`);
-  assert.ok(await button(without, "Undo…").isDisabled());
+  await button(without, "Undo later changes…").click();
+  await sees(without.getByRole("dialog"), "would replace an encrypted value with plain text");
+  assert.ok(await without.locator("dialog [type=submit]").isDisabled());
   await without.close();
 
   const ui = world.ui([keyring]);
@@ -49,8 +50,10 @@ test("a secret stays between the page and the keyring", async ({ world, prefix, 
     assert.match(await world.cfgctl(keyring, "get", name), /hunter3/);
   }
   await go(page, `/keys?prefix=${prefix}&view=rollback&revision=${revision}`);
-  await sees(page, "This would replace 1 encrypted value with plain text");
-  assert.ok(await button(page, "Undo…").isDisabled());
+  await button(page, "Undo later changes…").click();
+  await sees(page.getByRole("dialog"), "<sealed>");
+  await answer(page, "Cancel");
+  await discard(page);
   await go(page, `/key?key=${key}&tab=history&revision=${revision}`);
   await button(page, "Undo later changes…").click();
   await answer(page);

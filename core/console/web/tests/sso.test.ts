@@ -5,12 +5,11 @@ import { readFileSync } from "node:fs";
 import { get } from "node:https";
 import { text } from "node:stream/consumers";
 import { setTimeout as pause } from "node:timers/promises";
-import { button, editor, gone, MARKUP, sees, storage, write } from "./controls";
+import { button, editor, gone, MARKUP, save, sees, storage, write } from "./controls";
 import { base64, go, logIn, passwordOf, preferJson, type Task, temporaryDirectory, test, until } from "./harness";
 import { built, freePort, Process } from "./harness/processes";
 import { DISCOVERY, type Login, newKey, Provider } from "./sso/provider";
 import { file, type Member, members, propose } from "./sso/site";
-import { saveDraft } from "./table";
 
 /** These tests start members of their own. */
 const OWN = { only: "embedded" } as const;
@@ -71,7 +70,7 @@ test("a person logs in, returns to the screen, and is named", OWN, async (task) 
   await sees(page, "Your session has ended");
   await button(page, SIGN_ON).click();
   await sees(editor(page), "222");
-  await saveDraft(page);
+  await save(page);
   await go(page, "/activity");
   await sees(page, ALICE);
 

@@ -1,12 +1,11 @@
 // Uses an application's table and the bar of its draft.
 import type { Locator, Page } from "playwright-core";
-import { answer, button, field, fill, gone } from "./controls";
+import { answer, button, field, fill } from "./controls";
 
 export const cell = (page: Page, name: string, environment: string) => page.getByRole("button", { name: `${name} in ${environment}:` });
 export const cellEditor = (page: Page) => page.locator(".cell-editor");
 export const dialog = (page: Page) => page.getByRole("dialog");
 export const reviewed = (page: Page, key: string) => dialog(page).locator("section", { has: page.getByRole("heading", { name: key }) });
-export const bar = (page: Page) => page.getByRole("region", { name: "Draft" });
 export const receipt = (page: Page) => page.getByRole("region", { name: "Last change" });
 export const heading = (page: Page, hasText: string) => page.locator(".matrix thead th", { has: page.locator(".matrix-environment", { hasText }) });
 export const columns = (page: Page) => page.locator(".matrix-environment").allInnerTexts();
@@ -32,18 +31,6 @@ export async function paste(page: Page, lines: string, ...environments: string[]
   await fill(page, { Lines: lines });
   await tick(dialog(page), ...environments);
   await answer(page);
-}
-
-/** Opens the review from the draft's bar. */
-export async function review(page: Page): Promise<void> {
-  await bar(page).getByRole("button", { name: /^Review/ }).click();
-  await dialog(page).waitFor();
-}
-
-/** Saves a draft that needs no review. */
-export async function saveDraft(page: Page): Promise<void> {
-  await button(bar(page), "Save").click();
-  await gone(bar(page));
 }
 
 /** Pastes into the focused element from the real clipboard. */

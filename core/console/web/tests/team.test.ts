@@ -1,12 +1,11 @@
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
-import { button, connected, editor, sees, write } from "./controls";
+import { button, connected, editor, save, sees, write } from "./controls";
 import { freePort, logIn, preferJson, type Task, temporaryDirectory, test, until } from "./harness";
 import { installed, Process } from "./harness/processes";
 import { Server } from "./harness/world";
 import { Provider } from "./sso/provider";
 import { CLIENT, Member } from "./sso/site";
-import { saveDraft } from "./table";
 
 const OWN = { only: "embedded" } as const;
 
@@ -50,7 +49,7 @@ for (const isProxied of [false, true]) {
     await member.cfgctl("put", "/fee", "222");
     await sees(editor(page), "222");
     await write(page, "333");
-    await saveDraft(page);
+    await save(page);
     assert.match(await member.cfgctl("history", "/fee"), /admin/);
   });
 }

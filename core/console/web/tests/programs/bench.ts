@@ -4,12 +4,11 @@
 
 import { parseArgs } from "node:util";
 import type { Page } from "playwright-core";
-import { button } from "../controls";
+import { bar, button } from "../controls";
 import { enter, go, launch, newPage, preferJson } from "../harness/browser";
 import { Embedded } from "../harness/embedded";
 import { TIMEOUT_MS } from "../harness/wait";
 import { base64 } from "../harness/world";
-import { bar } from "../table";
 
 const { values } = parseArgs({ options: { keys: { type: "string" }, rounds: { type: "string" } } });
 const [KEYS, ROUNDS] = [Number(values.keys ?? 100_000), Number(values.rounds ?? 7)];

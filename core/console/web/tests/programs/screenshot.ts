@@ -3,7 +3,7 @@
 // With a directory, it instead puts the main screens there with 80 variables, at two widths and in both themes, and
 // prints what axe finds.
 
-import { answer, button, field, fill, gone, link, sees } from "../controls";
+import { answer, bar, button, field, fill, gone, link, sees } from "../controls";
 import { enter, go, launch, newPage } from "../harness/browser";
 import { Cluster } from "../harness/cluster";
 import { inspect } from "../harness/inspect";
@@ -11,7 +11,7 @@ import { REPOSITORY } from "../harness/processes";
 import { Task } from "../harness/task";
 import { base64 } from "../harness/world";
 import { Shop } from "../shop";
-import { bar, cell, dialog, edit, heading, receipt } from "../table";
+import { cell, dialog, edit, heading, receipt } from "../table";
 
 const SCHEMA = {
   title: "Shipping",

@@ -60,8 +60,8 @@ export function useEdit({ subject, start }: EditSource) {
     change,
     setPlain,
     check,
-    /** Somebody else has changed the key during the edit. */
-    isOvertaken: !!drafted && drafted.baseRevision !== (stored?.mod_revision ?? 0n),
+    /** Somebody else has changed the key during the edit. A write whose response was lost is no conflict. */
+    isOvertaken: !!drafted && drafted.baseRevision !== (stored?.mod_revision ?? 0n) && drafted.value !== stored?.value,
     fitsSchemas: askStore && check.data?.length === 0 && !hasInvalid(edit),
   };
 }

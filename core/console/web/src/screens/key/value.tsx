@@ -11,6 +11,7 @@ import { FlagEditor } from "../flags/editor";
 import { type EditFormProps, focusOn } from "./edit-form";
 import { KeyEditor } from "./key-editor";
 import type { Subject } from "./subject";
+import { StandingWarnings } from "./warnings";
 
 const goToBar = () => focusOn(".draft-bar .primary");
 
@@ -84,6 +85,7 @@ export function ValueTab({ subject, onDone = goToBar }: { subject: Subject; onDo
   return (
     <>
       {!!stored?.lease && <Notice>This key expires with its TTL or lease. Saving does not change when.</Notice>}
+      <StandingWarnings name={key} value={stored?.value} />
       {content()}
     </>
   );

@@ -1,6 +1,6 @@
 import type { ComponentChildren } from "preact";
 import { areRelated, checkWrites, MAX_WRITES, type Warning, type Write } from "../../api/check";
-import type { Bytes } from "../../lib/bytes";
+import { type Bytes, EMPTY } from "../../lib/bytes";
 import { visible } from "../../lib/values";
 import { inOwnWords } from "../../lib/words";
 import { type Load, useLoad } from "../../state/load";
@@ -45,4 +45,10 @@ export function WriteWarnings({ write, together, purpose, children }: WriteWarni
       {children}
     </>
   );
+}
+
+/** Says what any edit of a key would meet, such as a scheduled change. */
+export function StandingWarnings({ name, value }: { name: Bytes; value?: Bytes }) {
+  const load = useLoad(() => checkWrites([{ key: name, value: value ?? EMPTY, expires: true }]), [name, value], { live: (key) => areRelated(key, name) });
+  return <WarningList data={load.data?.filter(({ kind }) => kind !== "plaintext_secret" && kind !== "values_over_time")} />;
 }
