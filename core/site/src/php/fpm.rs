@@ -56,6 +56,13 @@ impl Master {
         let (config, _) = title
             .strip_prefix("php-fpm: master process (")?
             .rsplit_once(')')?;
+
+        // A worker that has just been forked still has the title of its master.
+        let parent = process.parent().and_then(Process::find);
+        if parent.and_then(|parent| parent.read("cmdline")).as_ref() == Some(&title) {
+            return None;
+        }
+
         Some(Master {
             name: format!("{} (process {})", process.name, process.id),
             account: Account::with_id(process.user()?),
