@@ -7,7 +7,7 @@ use crate::format::decoded;
 
 /// Returns the name of each assignment that has a comment directly above it, and that comment as one line.
 ///
-/// Commented-out assignments, rulers and the markers of Symfony Flex are left out.
+/// Commented-out assignments, rulers, headings between rulers and the markers of Symfony Flex are left out.
 pub fn env_comments(bytes: &[u8], dialect: Dialect) -> Result<Vec<(String, String)>, ParseError> {
     let text = decoded(bytes)?;
     let all = Vec::from_iter(text.lines());
@@ -31,7 +31,7 @@ fn comment_in(lines: &[&str], name: &str) -> String {
         let text = line.trim_matches('#').trim();
         if let Some(quote) = open_quote {
             open_quote = open_quote.filter(|_| !has_closing(text, quote));
-        } else if !line.starts_with('#') || line.starts_with("###>") || line.starts_with("###<") {
+        } else if !line.starts_with('#') || line.starts_with("###>") || line.starts_with("###<") || is_heading(text) {
             words.clear();
         } else if let Some((assigned, value)) = assignment(text) {
             // The text above another variable describes that one.
@@ -46,6 +46,12 @@ fn comment_in(lines: &[&str], name: &str) -> String {
         }
     }
     words.join(" ")
+}
+
+/// Recognises a line such as `---- Database ----`.
+fn is_heading(text: &str) -> bool {
+    let has_rulers = |ruler: &&str| text.starts_with(*ruler) && text.ends_with(*ruler);
+    ["--", "==", "**"].iter().any(has_rulers) && text.contains(char::is_alphanumeric)
 }
 
 /// Splits `NAME=value`, which may have been commented out several times.

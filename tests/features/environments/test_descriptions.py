@@ -17,6 +17,7 @@ NAME=Shop
 
 # A heading
 
+# ---- Another ----
 PLAIN=1
 #---------
 ## Größe: 0 = no limit\x1b[31m

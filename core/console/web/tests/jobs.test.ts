@@ -83,6 +83,29 @@ test("promoting the name of a database is warned of, but only if its row is tick
   assert.match(await field(page, "Reason").inputValue(), /changes the database/);
 });
 
+test("a setting of plain text gets the keyboard, and Enter finishes it", TEAM, async (task) => {
+  const shop = await Shop.create(task);
+  const key = `${task.prefix}prod/banner`;
+  await task.world.put(key, "Hello");
+  const page = await shop.invite("editor");
+  await cell(page, "banner", "prod").click();
+  await page.locator(".cm-focused").waitFor();
+  await page.keyboard.press("Control+a");
+  await page.keyboard.insertText("Big sale");
+  await page.keyboard.press("Enter");
+  await gone(page.locator(".row-editor"));
+  await save(page);
+  assert.equal(await task.world.get(key), "Big sale");
+});
+
+test("a promotion sums up the equal rows, and takes no drafted value for an equal one", SLOW, async (task) => {
+  const page = await (await Shop.create(task)).invite("editor");
+  await edit(page, "MAIL_HOST", "staging", "new.test");
+  await chooseRows(page, "Promote", "MAIL_HOST", "DB_USERNAME");
+  await sees(dialog(page), "MAIL_HOST stays. Save your draft's change in staging first.");
+  await sees(dialog(page), "1 row is the same already.");
+});
+
 test("a new setting is refused if its key takes only encrypted values", SLOW, async (task) => {
   const shop = await Shop.create(task);
   const pattern = `${task.prefix}prod/contract`;

@@ -2,7 +2,7 @@ import { isolateHistory } from "@codemirror/commands";
 import { json } from "@codemirror/lang-json";
 import { setDiagnostics } from "@codemirror/lint";
 import { Annotation, Compartment, EditorState, Transaction } from "@codemirror/state";
-import { EditorView } from "@codemirror/view";
+import { EditorView, keymap } from "@codemirror/view";
 import { useLayoutEffect, useRef } from "preact/hooks";
 import { editorOffset, LineEnds } from "../lib/line-ends";
 import { setup } from "./editor-setup";
@@ -23,6 +23,8 @@ interface EditorProps {
   problems?: Problem[];
   /** Turns off the support for JSON. */
   plain?: boolean;
+  /** Enter calls it in a text of one line. Shift-Enter still begins another line. */
+  onDone?: () => void;
   /** A new value can be undone, unless it comes with a new revision: then somebody else may have made it. */
   revision?: bigint;
 }
@@ -31,15 +33,15 @@ const mode = new Compartment();
 /** Marks a change that the user did not make in the editor. */
 const given = Annotation.define<boolean>();
 
-export function Editor({ label, value, onChange, problems, plain, revision }: EditorProps) {
+export function Editor({ label, value, onChange, problems, plain, onDone, revision }: EditorProps) {
   const host = useRef<HTMLDivElement>(null);
   const view = useRef<EditorView>(null);
   const shown = useRef(value);
   const ends = useRef<LineEnds>(null);
   ends.current ??= new LineEnds(value);
   const shownRevision = useRef(revision);
-  const notify = useRef(onChange);
-  notify.current = onChange;
+  const notify = useRef({ onChange, onDone });
+  notify.current = { onChange, onDone };
   const readOnly = !onChange;
 
   useLayoutEffect(() => {
@@ -55,13 +57,18 @@ export function Editor({ label, value, onChange, problems, plain, revision }: Ed
       const text = ends.current?.join(state.doc.toJSON()) ?? "";
       if (text === shown.current) return;
       shown.current = text;
-      notify.current?.(text);
+      notify.current.onChange?.(text);
     });
+    function finishLine({ state }: EditorView): boolean {
+      if (!notify.current.onDone || state.doc.lines > 1) return false;
+      notify.current.onDone();
+      return true;
+    }
     view.current = new EditorView({
       root,
       parent: root,
       doc: shown.current,
-      extensions: [setup, listener, mode.of([])],
+      extensions: [keymap.of([{ key: "Enter", run: finishLine }]), setup, listener, mode.of([])],
     });
     return () => view.current?.destroy();
   }, []);

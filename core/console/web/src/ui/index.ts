@@ -1,4 +1,3 @@
-export * from "./comment";
 export * from "./confirm";
 export * from "./dialog";
 export * from "./diff";

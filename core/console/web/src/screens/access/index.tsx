@@ -39,7 +39,7 @@ export default function Access() {
   return (
     <>
       <PageHeader title="People" actions={action}>
-        An application’s settings show who may do what in each of its environments.
+        An application’s “Manage” tab shows who may do what in each of its environments.
       </PageHeader>
       {!identity.value.auth_enabled && <Authentication />}
       <Tabs label="Users and invitations" tabs={tabsOf(TABS, tab)} />

@@ -31,6 +31,7 @@ export function DeleteRows({ contents, rows, ticked, onDeleted, onClose }: Delet
   }
   return (
     <Dialog title={`Delete ${rows.length === 1 ? rows[0]?.name : count(rows.length, "row")}`} action="Add to draft" onSubmit={remove} onClose={onClose}>
+      {rows.length > 1 && <p class="mono">{rows.map(({ name }) => name).join(", ")}</p>}
       <p>Programs then use their own default, or for a variable their .env file.</p>
       <EnvironmentChoices {...choices} />
     </Dialog>

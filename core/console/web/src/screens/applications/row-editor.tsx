@@ -23,7 +23,8 @@ export function RowEditor({ name, title, onDelete, onClose }: Props) {
   // The keyboard goes on in a setting's first field, as it does in a variable's.
   useLayoutEffect(() => {
     const field = element.current?.querySelector<HTMLInputElement>(".form-control :is(input:not([type=checkbox], [type=radio]), textarea)");
-    (field ?? element.current)?.focus();
+    const text = element.current?.querySelector(".editor > div")?.shadowRoot?.querySelector<HTMLElement>(".cm-content");
+    (field ?? text ?? element.current)?.focus();
     field?.select();
   }, [!load.data]);
   function discard() {

@@ -46,7 +46,7 @@ type Writes = { writes: Write[]; lists: [key: string, revision: string][] };
 
 const decoded = (text: string) => atob(text) as Bytes;
 const optional = (text: string | null) => (text === null ? undefined : decoded(text));
-const sentence = (text: string) => `${text.replace(/^(the|a|nothing) /, capitalised)}.`;
+const sentence = (text: string) => `${text.replace(/^(the|a|nothing|promoting|after) /, capitalised)}.`;
 const capitalised = (word: string) => word.charAt(0).toUpperCase() + word.slice(1);
 
 export async function compare(from: Bytes, to: Bytes, named: Bytes[], reveals: boolean, signal: AbortSignal) {
@@ -86,5 +86,6 @@ export async function draftPromotion({ source, revision }: Comparison, entries: 
   const sets = temporary.map(({ id }) => id).join(", ");
   const caution = sets && `The source had temporary values (proposal ${sets}), and a copy of them has no end.`;
   addToDraft(...(await asTyped(entries)));
-  draftReason.value = `${draftReason.value}\nPromoted from ${titleOf(source)}. ${[...warnings, caution].join(" ")}`.trim();
+  const lines = [draftReason.value, `Promoted from ${titleOf(source)}. ${caution}`.trim(), ...warnings.map((warning) => `Warning: ${warning}`)];
+  draftReason.value = lines.join("\n").trim();
 }

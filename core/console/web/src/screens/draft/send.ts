@@ -1,9 +1,9 @@
 // Writes the edits of one environment in one revision, or proposes them together.
 import { type Base, Code, call, hasCode, isOutage } from "../../api";
 import { type Bytes, showKey } from "../../lib/bytes";
+import { checkedComment } from "../../lib/comment";
 import { isDeletion } from "../../state/draft";
 import { mayRead } from "../../state/session";
-import { checkedComment } from "../../ui";
 import { titleOf, variableName } from "../applications/environments";
 import { changesOf, type Group, type Item } from "./plan";
 import { variablesRequest } from "./plan-variables";

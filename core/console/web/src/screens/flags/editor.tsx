@@ -96,10 +96,8 @@ export function FlagEditor({ name, onHide, ...source }: EditFormProps & { name: 
           </div>
         )}
         {isKilling && <KillDialog flagKey={key} name={name} onClose={() => setKilling(false)} />}
-        <div class="stack flag-warnings">
-          <Warnings warnings={warnings} />
-        </div>
-        <EditView subject={source.subject} onHide={onHide} editing={editing} error={error} form={asJson ? undefined : render} viewSwitch={viewSwitch} />
+        <Warnings warnings={warnings} />
+        <EditView {...source} onHide={onHide} editing={editing} error={error} form={asJson ? undefined : render} viewSwitch={viewSwitch} />
       </div>
       <Trial name={name} definition={definition} />
     </div>

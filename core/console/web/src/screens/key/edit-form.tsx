@@ -15,7 +15,7 @@ const PAUSE_MS = 200;
 
 export type EditFormProps = EditSource & { onHide?: () => void };
 
-interface EditViewProps extends Pick<EditFormProps, "subject" | "onHide"> {
+interface EditViewProps extends Pick<EditFormProps, "subject" | "onHide" | "onDone"> {
   editing: ReturnType<typeof useEdit>;
   error?: unknown;
   /** Takes the place of the text editor. */
@@ -25,7 +25,7 @@ interface EditViewProps extends Pick<EditFormProps, "subject" | "onHide"> {
 
 export const focusOn = (selector: string) => document.querySelector<HTMLElement>(selector)?.focus();
 
-export function EditView({ subject: { key, stored, secret }, onHide, editing, error, form, viewSwitch }: EditViewProps) {
+export function EditView({ subject: { key, stored, secret }, onHide, onDone, editing, error, form, viewSwitch }: EditViewProps) {
   const { edit, drafted, change, setPlain, check, isOvertaken, fitsSchemas } = editing;
   // The last problems stay until the next check ends, so that the form does not jump at each key.
   const checked = useRef<FieldProblem[] | undefined>(undefined);
@@ -83,7 +83,7 @@ export function EditView({ subject: { key, stored, secret }, onHide, editing, er
       )}
       <Card title={title} actions={tools}>
         {form?.(problems) ?? (
-          <Editor label="Value" value={edit.text} plain={!json} revision={drafted?.baseRevision ?? stored?.mod_revision ?? 0n} problems={problems} onChange={writable ? (text) => whileEditing(type(text)) : undefined} />
+          <Editor label="Value" value={edit.text} plain={!json} onDone={edit.format === "text" ? onDone : undefined} revision={drafted?.baseRevision ?? stored?.mod_revision ?? 0n} problems={problems} onChange={writable ? (text) => whileEditing(type(text)) : undefined} />
         )}
         <ErrorNotice error={error || check.error} />
       </Card>

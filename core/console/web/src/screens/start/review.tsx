@@ -1,11 +1,12 @@
 import { useRef, useState } from "preact/hooks";
 import { toBytes } from "../../lib/bytes";
+import { checkedComment } from "../../lib/comment";
 import { count } from "../../lib/format";
 import { visible } from "../../lib/values";
 import { inOwnWords } from "../../lib/words";
 import { useAction, useLoad } from "../../state/load";
 import { href, navigate } from "../../state/router";
-import { Badge, Button, Card, CommentField, checkedComment, Empty, EnvironmentBadge, ErrorNotice, Form, Masked, Notice, Switch, toast, withCode } from "../../ui";
+import { Badge, Button, Card, Empty, EnvironmentBadge, ErrorNotice, Form, Masked, Notice, Switch, TextField, toast, withCode } from "../../ui";
 import { covering, loadProtection } from "../keys/protection";
 import { type Encryption, type Imported, type ImportForm, type Outcome, runImport } from "./import";
 
@@ -104,7 +105,7 @@ export function ReviewStep({ form, first, encryption, onChoose, onBack }: Review
           Everybody who may read {environment} will see {exposed.map(({ name }) => name).join(", ")}, also in the history.
         </Notice>
       )}
-      {(proposes || !is_new) && <CommentField proposal={proposes} value={comment} onChange={setComment} />}
+      {(proposes || !is_new) && <TextField label="Reason" required={proposes} placeholder="For reviewers and the history" value={comment} onChange={setComment} />}
       <ErrorNotice error={error ?? preview.error ?? rules.error} />
       <div class="row end sticky-actions">
         <Button onClick={onBack}>Back</Button>
