@@ -79,6 +79,9 @@ impl Janitor {
             ready: Notify::new(),
             prepared: AtomicU64::new(0),
         });
+        if shared.lock().spare.is_none() {
+            shared.foresee_shortage();
+        }
         let working = shared.clone();
         let worker = Worker::start("cfgstore-files", async move { working.run().await })?;
         Ok(Janitor { shared, worker })
@@ -101,6 +104,9 @@ impl Janitor {
                 && let Ok(spare) = prepare_spare(&shared.settings, shared.next_number(), size_bytes, false)
             {
                 return Ok(spare);
+            }
+            if !is_large && shared.lock().spare.is_some() {
+                shared.foresee_shortage();
             }
             {
                 let mut work = shared.lock();
@@ -215,6 +221,23 @@ impl Shared {
             self.stats.reserve.load(Relaxed)
         };
         self.settings.segment_size_bytes.saturating_add(reserve)
+    }
+
+    /// Reports at once that another segment will not fit. On a busy machine, the writer could otherwise fill its
+    /// segment before this thread runs, and use up the space for the commands that free space.
+    ///
+    /// No segment may be in preparation, because only the next preparation withdraws the report.
+    fn foresee_shortage(&self) {
+        let LogSettings {
+            disk,
+            dir,
+            segment_size_bytes,
+            ..
+        } = &self.settings;
+        let needed = segment_size_bytes.saturating_add(self.stats.reserve.load(Relaxed));
+        if self.lock().remove.is_empty() && disk.free_bytes(dir).is_some_and(|free| free < needed) {
+            self.report_no_space(&io::ErrorKind::StorageFull.into());
+        }
     }
 
     /// Prepares the next segment. The file contains no log data yet, so any failure can be retried.
