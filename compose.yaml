@@ -31,8 +31,9 @@ services:
 
   worker:
     <<: *application
-    command: [php, worker.php]
-    environment: {<<: *environment, CFGSTORE_RESTART_WORKERS: "1"}
+    # The worker exits after a change of its variables, and the loop starts it with the new ones. A failure ends the loop.
+    # For queue:work, messenger:consume or Horizon, drop the loop, and add CFGSTORE_RESTART_WORKERS: "1" to the environment.
+    command: [sh, -ec, "while :; do php worker.php; done"]
 
   store:
     <<: *image

@@ -152,6 +152,7 @@
    <file name="core/cli/src/commands/entrypoint/store.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint/tree.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint/volume.rs" role="src"/>
+   <file name="core/cli/src/commands/entrypoint/worker.rs" role="src"/>
    <file name="core/cli/src/commands/env.rs" role="src"/>
    <file name="core/cli/src/commands/env/access.rs" role="src"/>
    <file name="core/cli/src/commands/env/clean.rs" role="src"/>
@@ -529,12 +530,14 @@
    <file name="core/console/web/src/api/secrets.ts" role="src"/>
    <file name="core/console/web/src/api/variables.ts" role="src"/>
    <file name="core/console/web/src/lib/bytes.ts" role="src"/>
+   <file name="core/console/web/src/lib/flag-folder.ts" role="src"/>
    <file name="core/console/web/src/lib/format.ts" role="src"/>
    <file name="core/console/web/src/lib/keyboard.ts" role="src"/>
    <file name="core/console/web/src/lib/line-ends.ts" role="src"/>
    <file name="core/console/web/src/lib/lines.ts" role="src"/>
    <file name="core/console/web/src/lib/paths.ts" role="src"/>
    <file name="core/console/web/src/lib/places.ts" role="src"/>
+   <file name="core/console/web/src/lib/queue.ts" role="src"/>
    <file name="core/console/web/src/lib/ranges.ts" role="src"/>
    <file name="core/console/web/src/lib/values.ts" role="src"/>
    <file name="core/console/web/src/lib/words.ts" role="src"/>
@@ -556,6 +559,7 @@
    <file name="core/console/web/src/screens/access/user.tsx" role="src"/>
    <file name="core/console/web/src/screens/access/users.tsx" role="src"/>
    <file name="core/console/web/src/screens/activity/activity.css" role="src"/>
+   <file name="core/console/web/src/screens/activity/authors.tsx" role="src"/>
    <file name="core/console/web/src/screens/activity/feed.tsx" role="src"/>
    <file name="core/console/web/src/screens/activity/filters.tsx" role="src"/>
    <file name="core/console/web/src/screens/activity/index.tsx" role="src"/>
@@ -568,11 +572,14 @@
    <file name="core/console/web/src/screens/activity/undo-fields.ts" role="src"/>
    <file name="core/console/web/src/screens/activity/undo-plan.ts" role="src"/>
    <file name="core/console/web/src/screens/activity/undo.tsx" role="src"/>
+   <file name="core/console/web/src/screens/activity/use-first.ts" role="src"/>
    <file name="core/console/web/src/screens/applications/about.tsx" role="src"/>
    <file name="core/console/web/src/screens/applications/actions.tsx" role="src"/>
    <file name="core/console/web/src/screens/applications/add-variables.tsx" role="src"/>
    <file name="core/console/web/src/screens/applications/applications.css" role="src"/>
+   <file name="core/console/web/src/screens/applications/choices.tsx" role="src"/>
    <file name="core/console/web/src/screens/applications/contents.ts" role="src"/>
+   <file name="core/console/web/src/screens/applications/delete-rows.tsx" role="src"/>
    <file name="core/console/web/src/screens/applications/descriptions.ts" role="src"/>
    <file name="core/console/web/src/screens/applications/environments.ts" role="src"/>
    <file name="core/console/web/src/screens/applications/focus.ts" role="src"/>
@@ -581,7 +588,9 @@
    <file name="core/console/web/src/screens/applications/line.tsx" role="src"/>
    <file name="core/console/web/src/screens/applications/list.tsx" role="src"/>
    <file name="core/console/web/src/screens/applications/new-key.tsx" role="src"/>
+   <file name="core/console/web/src/screens/applications/promote-rows.tsx" role="src"/>
    <file name="core/console/web/src/screens/applications/row-editor.tsx" role="src"/>
+   <file name="core/console/web/src/screens/applications/row-jobs.tsx" role="src"/>
    <file name="core/console/web/src/screens/applications/rows.ts" role="src"/>
    <file name="core/console/web/src/screens/applications/setting.tsx" role="src"/>
    <file name="core/console/web/src/screens/applications/stage.ts" role="src"/>
@@ -602,6 +611,7 @@
    <file name="core/console/web/src/screens/changes/key-title.tsx" role="src"/>
    <file name="core/console/web/src/screens/changes/list.tsx" role="src"/>
    <file name="core/console/web/src/screens/changes/progress.tsx" role="src"/>
+   <file name="core/console/web/src/screens/changes/rejections.ts" role="src"/>
    <file name="core/console/web/src/screens/changes/revert-dialog.tsx" role="src"/>
    <file name="core/console/web/src/screens/changes/schedule-dialog.tsx" role="src"/>
    <file name="core/console/web/src/screens/changes/scheduled.tsx" role="src"/>
@@ -629,27 +639,24 @@
    <file name="core/console/web/src/screens/draft/bar.tsx" role="src"/>
    <file name="core/console/web/src/screens/draft/draft.css" role="src"/>
    <file name="core/console/web/src/screens/draft/key-card.tsx" role="src"/>
-   <file name="core/console/web/src/screens/draft/page.tsx" role="src"/>
+   <file name="core/console/web/src/screens/draft/merge.ts" role="src"/>
    <file name="core/console/web/src/screens/draft/plan-variables.ts" role="src"/>
    <file name="core/console/web/src/screens/draft/plan.ts" role="src"/>
    <file name="core/console/web/src/screens/draft/receipt.tsx" role="src"/>
    <file name="core/console/web/src/screens/draft/review.tsx" role="src"/>
    <file name="core/console/web/src/screens/draft/send.ts" role="src"/>
+   <file name="core/console/web/src/screens/draft/typed.ts" role="src"/>
    <file name="core/console/web/src/screens/draft/use-review.ts" role="src"/>
    <file name="core/console/web/src/screens/draft/variable-change.tsx" role="src"/>
    <file name="core/console/web/src/screens/flags/description.ts" role="src"/>
    <file name="core/console/web/src/screens/flags/editor.tsx" role="src"/>
    <file name="core/console/web/src/screens/flags/fields.tsx" role="src"/>
    <file name="core/console/web/src/screens/flags/flags.css" role="src"/>
-   <file name="core/console/web/src/screens/flags/folder.ts" role="src"/>
-   <file name="core/console/web/src/screens/flags/index.tsx" role="src"/>
    <file name="core/console/web/src/screens/flags/kill-dialog.tsx" role="src"/>
    <file name="core/console/web/src/screens/flags/kill-switch.ts" role="src"/>
    <file name="core/console/web/src/screens/flags/switch.tsx" role="src"/>
    <file name="core/console/web/src/screens/flags/trial.tsx" role="src"/>
    <file name="core/console/web/src/screens/key/blame.tsx" role="src"/>
-   <file name="core/console/web/src/screens/key/change-dialog.tsx" role="src"/>
-   <file name="core/console/web/src/screens/key/conflict.tsx" role="src"/>
    <file name="core/console/web/src/screens/key/edit-form.tsx" role="src"/>
    <file name="core/console/web/src/screens/key/form/actions.tsx" role="src"/>
    <file name="core/console/web/src/screens/key/form/changes.tsx" role="src"/>
@@ -678,7 +685,6 @@
    <file name="core/console/web/src/screens/key/summary.ts" role="src"/>
    <file name="core/console/web/src/screens/key/text.ts" role="src"/>
    <file name="core/console/web/src/screens/key/use-edit.ts" role="src"/>
-   <file name="core/console/web/src/screens/key/use-warnings.ts" role="src"/>
    <file name="core/console/web/src/screens/key/value.tsx" role="src"/>
    <file name="core/console/web/src/screens/key/warnings.tsx" role="src"/>
    <file name="core/console/web/src/screens/keys/browse.tsx" role="src"/>
@@ -748,7 +754,6 @@
    <file name="core/console/web/src/shell/shell.css" role="src"/>
    <file name="core/console/web/src/shell/sidebar.tsx" role="src"/>
    <file name="core/console/web/src/state/draft.ts" role="src"/>
-   <file name="core/console/web/src/state/edits.ts" role="src"/>
    <file name="core/console/web/src/state/form.ts" role="src"/>
    <file name="core/console/web/src/state/live.ts" role="src"/>
    <file name="core/console/web/src/state/load.ts" role="src"/>
@@ -2014,6 +2019,7 @@
    <file name="core/usage/src/notes.rs" role="src"/>
    <file name="core/usage/src/record.rs" role="src"/>
    <file name="core/usage/src/remarks.rs" role="src"/>
+   <file name="core/usage/src/seat.rs" role="src"/>
    <file name="core/usage/src/survey.rs" role="src"/>
    <file name="core/usage/src/values.rs" role="src"/>
    <file name="core/usage/src/wording.rs" role="src"/>

@@ -91,7 +91,7 @@ need_for() {
             apache) need "/usr/lib/apache2/modules/libphp$php.so:libapache2-mod-php$php" ;;
             # The console's tests prefer the headless shell, which takes less processor time.
             chromium) need chromium:chromium && { [ -z "$has_apt" ] || need chromium-headless-shell:chromium-headless-shell; } ;;
-            faketime | openssl | strace | valgrind) need "$name:$name" ;;
+            faketime | openssl | strace | tini | valgrind) need "$name:$name" ;;
             dig) need dig:bind9-dnsutils ;;
             etcd) need etcd:etcd-server etcdctl:etcd-client ;;
             gevent | yaml) need "$python/$name:python3-$name" ;;

@@ -249,3 +249,8 @@ bool cfg_handles_sigterm(void)
 	zval_ptr_dtor(&handler);
 	return is_callable;
 }
+
+int cfg_exit_status(void)
+{
+	return EG(exit_status);
+}

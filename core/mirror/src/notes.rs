@@ -13,7 +13,8 @@ use rustix::fs::{FlockOperation, flock};
 use crate::workers::{open_as_reader, open_page};
 use crate::{PublishError, PublisherOptions, boot_ms};
 
-pub(crate) const PAGE_NAME: &str = "notes.1";
+/// The name of the file.
+pub const PAGE_NAME: &str = "notes.1";
 const SLOTS: usize = 1_024;
 const SLOT_BYTES: usize = 1_024;
 const HEADER_BYTES: usize = 24;
@@ -26,6 +27,11 @@ pub const MAX_CONTENT_BYTES: usize = SLOT_BYTES - HEADER_BYTES;
 pub fn create(mirror_dir: &Path, options: &PublisherOptions) -> Result<(), PublishError> {
     let path = mirror_dir.join(PAGE_NAME);
     open_page(&path, SLOTS * SLOT_BYTES, options.reader, options.page_access()).map(drop)
+}
+
+/// Creates a page that every user may write, in a directory without a mirror.
+pub fn create_for_all(dir: &Path) -> Result<(), PublishError> {
+    open_page(&dir.join(PAGE_NAME), SLOTS * SLOT_BYTES, None, (0o666, None)).map(drop)
 }
 
 /// The open page.

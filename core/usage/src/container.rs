@@ -1,125 +1,108 @@
-//! What a container's entrypoint, its worker and its agent tell each other, in two files of the container's directory.
+//! What a container's entrypoint, its PHP and its agent tell each other, in the container's directory.
+//!
+//! That has a [notes](crate::notes) page of its own, because the container may start before it has a mirror, or share
+//! the mirror of its node.
 
-use std::fs::{self, File, Permissions};
-use std::io::{self, Read};
-use std::os::unix::fs::{FileExt, PermissionsExt};
+use std::fs::{self, Permissions};
+use std::io;
+use std::os::unix::fs::PermissionsExt;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use cfgstore_client::container;
+use cfgstore_client::environment::Name;
+use cfgstore_links::Link;
+use cfgstore_mirror::notes::{PAGE_NAME, Page, create_for_all};
 
+use crate::notes::{Event, Fact, Note, Stage, lock_patiently, notes_in};
 use crate::{Tag, Values};
 
-const MAIN_WORKER: &str = "main-worker";
-/// That file has the stage and the word of the values.
-const LENGTH: usize = 9;
 const OUTRANKED: &str = "outranked";
 /// A worker that blocks on its queue never says that it works.
-const MAX_START: Duration = Duration::from_secs(30);
+pub(crate) const MAX_START: Duration = Duration::from_secs(30);
+/// A supervisor starts a worker again within this time.
+pub(crate) const MAX_RESTART: Duration = Duration::from_secs(10);
+/// A worker that ends sooner has probably not got along with its values.
+pub const TRIAL: Duration = Duration::from_secs(60);
 
-/// How far the [`MainWorker`] has come.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Stage {
-    /// A value may still make it fail.
-    Starting = 1,
-    /// It has run its loop for some seconds.
-    Working,
-    /// It stops, because its variables have changed.
-    Leaving,
-    /// It has ended soon after its start, and the container with it.
-    Failed,
+/// Creates the page. A start script may run PHP as any user.
+pub fn prepare() -> io::Result<()> {
+    create_for_all(&container::dir()?).map_err(io::Error::other)
 }
 
-/// The queue worker that is the container's command, or that its start script waits for.
-#[derive(Clone, Copy)]
-pub struct MainWorker {
-    /// What it does.
-    pub stage: Stage,
-    /// What it has started with.
-    pub values: Values,
+/// Returns the directory of the page, if this process runs in a container with an entrypoint.
+pub fn notes_dir() -> Option<PathBuf> {
+    container::file(PAGE_NAME)?.parent().map(Into::into)
 }
 
-impl MainWorker {
-    /// Creates the file. A start script may run the worker as any user.
-    pub fn prepare() -> io::Result<()> {
-        File::create(container::dir()?.join(MAIN_WORKER))?.set_permissions(Permissions::from_mode(0o666))
+/// Writes a fact in place of an earlier one about the same subject. With a full `/dev/shm`, the agent reports that instead.
+pub fn announce(environment: Option<&Name>, fact: Fact) {
+    let link = Link::of_everything(environment.map_or("", Name::as_str));
+    if let Some(page) = notes_dir().and_then(|dir| lock_patiently(&dir).ok()) {
+        let _ = Note::new(&link, Event::Container(fact)).put_into(&page);
+    }
+}
+
+/// The notes of this container at one moment. There are none on a host.
+#[derive(Default)]
+pub struct Notes(pub Vec<Note>);
+
+impl Notes {
+    /// Reads them.
+    pub fn read() -> Notes {
+        let read = |dir: PathBuf| {
+            let page = lock_patiently(&dir).or_else(|_| Page::open(&dir)).ok()?;
+            notes_in(&page).ok()
+        };
+        Notes(notes_dir().and_then(read).unwrap_or_default())
     }
 
-    /// Returns whether this process runs in a container with that file.
-    pub fn is_expected() -> bool {
-        container::file(MAIN_WORKER).is_some()
+    fn facts(&self) -> impl Iterator<Item = (&Note, &Fact)> {
+        self.0.iter().filter_map(|note| match &note.event {
+            Event::Container(fact) => Some((note, fact)),
+            _ => None,
+        })
     }
 
-    /// After a failure, the container ends with its worker, as it does with any other command.
-    pub fn announce(self) {
-        let content = [&[self.stage as u8], &self.values.word().to_le_bytes()[..]].concat();
-        if let Some(path) = container::file(MAIN_WORKER) {
-            let _ = File::options()
-                .write(true)
-                .open(path)
-                .and_then(|it| it.write_all_at(&content, 0));
-        }
+    /// Returns the process of the entrypoint, once it has started its command.
+    pub fn entrypoint(&self) -> Option<u32> {
+        self.facts().find_map(|(_, fact)| match fact {
+            Fact::Launched { entrypoint, .. } => Some(*entrypoint),
+            _ => None,
+        })
     }
 
-    /// Keeps the last announcement from expiring. Horizon's master does so, because it outlives workers that all fail.
-    pub fn prolong() {
-        if let Some(path) = container::file(MAIN_WORKER) {
-            // Setting the length updates the time, even for a user who does not own the file.
-            let _ = File::options()
-                .write(true)
-                .open(path)
-                .and_then(|it| it.set_len(LENGTH as u64));
-        }
+    /// Returns the values with which the worker has failed, and the container with it.
+    pub fn failed_worker(&self) -> Option<Values> {
+        self.facts().find_map(|(_, fact)| match fact {
+            Fact::WorkerFailed { values } => Some(Values::of_word(*values)),
+            _ => None,
+        })
     }
 
-    /// Ends the start of a Horizon, on behalf of one of its workers.
-    pub fn confirm() {
-        if let Some((master, _)) = MainWorker::read()
-            && master.stage == Stage::Starting
-        {
-            MainWorker {
-                stage: Stage::Working,
-                ..master
+    /// Returns whether a worker has yet to show that it works with the values of an environment.
+    pub(crate) fn awaits_worker(&self, tag: Tag) -> bool {
+        let own = Vec::from_iter(self.0.iter().filter(|note| note.tag() == Some(tag)));
+        let has_worked_since = |boot_ms: u64| {
+            let later = own.iter().filter(|note| note.boot_ms >= boot_ms);
+            later
+                .filter_map(|note| note.worker())
+                .any(|worker| worker.stage == Stage::Working)
+        };
+
+        own.iter().any(|note| match &note.event {
+            Event::Container(Fact::Launched { expects_worker, .. }) => {
+                *expects_worker && note.age() < MAX_START && !has_worked_since(note.boot_ms)
             }
-            .announce();
-        }
-    }
-
-    /// Returns the last announcement and its age.
-    pub fn read() -> Option<(MainWorker, Duration)> {
-        let (mut file, mut content) = (File::open(container::file(MAIN_WORKER)?).ok()?, [0; LENGTH]);
-        file.read_exact(&mut content).ok()?;
-        let [stage, word @ ..] = content;
-        let stage = [Stage::Starting, Stage::Working, Stage::Leaving, Stage::Failed]
-            .into_iter()
-            .find(|it| *it as u8 == stage)?;
-        let age = file
-            .metadata()
-            .ok()?
-            .modified()
-            .ok()?
-            .elapsed()
-            .unwrap_or_default();
-        Some((
-            MainWorker {
-                stage,
-                values: Values::of_word(u64::from_le_bytes(word)),
+            Event::Worker(worker) if worker.command.is_some() => match worker.stage {
+                Stage::Working => false,
+                // That is a routine, as after `--max-jobs`.
+                Stage::Starting if worker.predecessor == Some(Stage::Working) => false,
+                Stage::Starting | Stage::Failed => note.age() < MAX_START,
+                Stage::Left => note.age() < MAX_RESTART,
             },
-            age,
-        ))
-    }
-
-    /// Returns the values with which it has failed.
-    pub fn failed() -> Option<Values> {
-        MainWorker::read()
-            .filter(|it| it.0.stage == Stage::Failed)
-            .map(|it| it.0.values)
-    }
-
-    /// Returns its environment until it has shown that it works.
-    pub(crate) fn unproven() -> Option<Tag> {
-        MainWorker::read()
-            .filter(|(it, age)| it.stage != Stage::Working && *age < MAX_START)
-            .map(|it| it.0.values.tag)
+            _ => false,
+        })
     }
 }
 

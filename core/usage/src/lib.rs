@@ -14,6 +14,7 @@ pub mod container;
 pub mod earlier;
 pub mod kept_cache;
 mod record;
+mod seat;
 
 mod survey;
 
@@ -25,5 +26,6 @@ pub use cfgstore_proto::cfgstore::v1::remark::Kind as RemarkKind;
 pub use cfgstore_proto::cfgstore::v1::{Laggard, Remark};
 pub use record::{Activity, Holder, Record, Records};
 pub use remarks::Evidence;
+pub use seat::Seat;
 pub use survey::{Survey, goes_by_itself, laggard};
 pub use values::{Fingerprint, Tag, Values};

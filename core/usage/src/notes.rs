@@ -1,7 +1,7 @@
 //! What a linked process has seen or done, for those who ask after it has ended.
 //!
 //! A process writes into the notes page of its mirror. A note counts only if that mirror has its environment, so a site
-//! cannot speak for a neighbour.
+//! cannot speak for a neighbour. A [container](crate::container) has one more page, which needs no mirror.
 
 use std::io;
 use std::os::unix::fs::MetadataExt;
@@ -13,12 +13,13 @@ use cfgstore_common::fnv1a;
 use cfgstore_links::Link;
 use cfgstore_mirror::notes::{MAX_CONTENT_BYTES, Page};
 use cfgstore_mirror::{Snapshot, boot_ms};
-use rustix::io::Errno;
-use rustix::process::{Pid, test_kill_process};
 use serde::{Deserialize, Serialize};
+
+use crate::Tag;
 
 /// How long a writer waits for another one, unless it would delay an ordinary request.
 const PATIENCE: Duration = Duration::from_millis(200);
+const LONG_PATIENCE: Duration = Duration::from_secs(2);
 
 /// One event under one link.
 #[derive(Clone, Serialize, Deserialize)]
@@ -44,8 +45,10 @@ pub enum Event {
         /// Whether it is PHP's own server for development.
         is_built_in: bool,
     },
-    /// A worker has stopped because its variables have changed.
-    Left(Departure),
+    /// A queue worker has reached a stage.
+    Worker(Worker),
+    /// Something that concerns a whole container.
+    Container(Fact),
     /// A process has written lines that the link outranks into a dotenv file.
     Edited {
         /// The file.
@@ -71,17 +74,66 @@ pub enum Event {
     },
 }
 
-/// A worker that has left for a change.
+/// What a queue worker says about itself.
 #[derive(Clone, Serialize, Deserialize)]
-pub struct Departure {
+pub struct Worker {
     /// Its name for people, such as `artisan queue:work`.
     pub name: String,
     /// A hash of its arguments, by which a successor recognises it.
     pub arguments: u64,
+    /// Identifies the note, which passes from each worker to its successor.
+    pub seat: u64,
     /// Its process.
     pub process: u32,
-    /// The last process that has started in its place.
-    pub successor: Option<u32>,
+    /// How far it has come.
+    pub stage: Stage,
+    /// The last stage of the worker whose seat it has taken.
+    pub predecessor: Option<Stage>,
+    /// The child of a container's entrypoint that it is, or that it descends from.
+    pub command: Option<u32>,
+    /// Whether a script has started it with `&`, and so may go on without it.
+    pub is_in_background: bool,
+}
+
+/// How far a [`Worker`] has come.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Stage {
+    /// A value may still make it fail.
+    Starting,
+    /// It has run its loop for some seconds, or has ended in good order.
+    Working,
+    /// It has stopped, because its variables have changed.
+    Left,
+    /// It has given up soon after its start.
+    Failed,
+}
+
+/// What the entrypoint, PHP and the agent of a container tell each other.
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Fact {
+    /// The entrypoint starts its command.
+    Launched {
+        /// Its process.
+        entrypoint: u32,
+        /// Whether the command is a script that will start a worker.
+        expects_worker: bool,
+    },
+    /// The container ends, because its worker has failed to start.
+    WorkerFailed {
+        /// The [word](crate::Values::word) of the stored values at that start.
+        values: u64,
+    },
+}
+
+impl Fact {
+    fn subject(&self) -> String {
+        match self {
+            Fact::Launched { .. } => "launched".into(),
+            Fact::WorkerFailed { .. } => "ended".into(),
+        }
+    }
 }
 
 impl Note {
@@ -122,6 +174,19 @@ impl Note {
         self.directory == link.directory && self.environment == link.environment().trim_matches('/')
     }
 
+    /// Returns the tag of its environment, if it has one.
+    pub(crate) fn tag(&self) -> Option<Tag> {
+        self.environment.parse().ok().as_ref().map(Tag::of)
+    }
+
+    /// Returns what it says, if it is a worker's.
+    pub fn worker(&self) -> Option<&Worker> {
+        match &self.event {
+            Event::Worker(worker) => Some(worker),
+            _ => None,
+        }
+    }
+
     /// Returns the time since the event.
     pub fn age(&self) -> Duration {
         Duration::from_millis(boot_ms().saturating_sub(self.boot_ms))
@@ -129,34 +194,12 @@ impl Note {
 
     /// Writes it in place of an earlier one about the same subject.
     pub fn save(self, mirror_dir: &Path) -> io::Result<()> {
-        let is_routine = !matches!(self.event, Event::Left(_) | Event::Edited { .. });
+        let is_routine = !matches!(self.event, Event::Edited { .. });
         let patience = if is_routine { Duration::ZERO } else { PATIENCE };
         self.put_into(&Page::lock(mirror_dir, patience)?)
     }
 
-    /// Removes the note about the same subject.
-    pub fn remove(&self, mirror_dir: &Path) -> io::Result<()> {
-        Page::lock(mirror_dir, PATIENCE)?.remove(self.key())
-    }
-
-    /// Makes this process the successor of a worker that has left with the same arguments. Returns that worker's note,
-    /// which the caller removes once it has shown that it works.
-    pub fn succeed(mirror_dir: &Path, link: &Link, arguments: u64) -> io::Result<Option<Note>> {
-        let page = Page::lock(mirror_dir, PATIENCE)?;
-        for mut note in notes_in(&page)?.into_iter().filter(|note| note.is_of(link)) {
-            if let Event::Left(departure) = &mut note.event
-                && departure.arguments == arguments
-                && !departure.successor.is_some_and(is_running)
-            {
-                departure.successor = Some(std::process::id());
-                note.clone().put_into(&page)?;
-                return Ok(Some(note));
-            }
-        }
-        Ok(None)
-    }
-
-    fn put_into(mut self, page: &Page) -> io::Result<()> {
+    pub(crate) fn put_into(mut self, page: &Page) -> io::Result<()> {
         loop {
             let content = serde_json::to_vec(&self)?;
             match &mut self.event {
@@ -168,10 +211,11 @@ impl Note {
         }
     }
 
-    fn key(&self) -> u64 {
+    pub(crate) fn key(&self) -> u64 {
         let subject = match &self.event {
             Event::Served { server, .. } => format!("served {server}"),
-            Event::Left(departure) => format!("left {}", departure.process),
+            Event::Worker(worker) => format!("worker {}", worker.seat),
+            Event::Container(fact) => fact.subject(),
             Event::Edited { file, .. } => format!("edited {}", file.display()),
             Event::Broken { file, .. } => format!("broken {}", file.display()),
             Event::OwnCache { .. } => "own_cache".into(),
@@ -180,18 +224,18 @@ impl Note {
     }
 }
 
+/// Opens a page for a note that must not get lost on a busy machine, or to read without missing one.
+pub(crate) fn lock_patiently(dir: &Path) -> io::Result<Page> {
+    Page::lock(dir, LONG_PATIENCE)
+}
+
 /// A note of a later version is skipped.
-fn notes_in(page: &Page) -> io::Result<Vec<Note>> {
+pub(crate) fn notes_in(page: &Page) -> io::Result<Vec<Note>> {
     let contents = page.notes()?;
     Ok(contents
         .iter()
         .flat_map(|content| serde_json::from_slice(content))
         .collect())
-}
-
-fn is_running(process: u32) -> bool {
-    let id = i32::try_from(process).ok().and_then(Pid::from_raw);
-    id.is_some_and(|id| test_kill_process(id) != Err(Errno::SRCH))
 }
 
 /// Returns a text that changes whenever a file is written.

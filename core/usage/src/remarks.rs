@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use cfgstore_links::Link;
 
-use crate::notes::{Event, Note, version_of};
+use crate::notes::{Event, Note, Stage, version_of};
 use crate::{Cause, Laggard, Remark, RemarkKind, Survey, Tag, laggard};
 
 /// A worker that has not returned is listed for this long. So is an edit of a file that the server cannot see.
@@ -51,16 +51,18 @@ impl Evidence<'_> {
     pub fn missing_workers(&self, survey: &Survey, tag: Tag) -> Vec<Remark> {
         let mut by_name = BTreeMap::<&str, Remark>::new();
         for note in self.present().filter(|note| note.age() < MAX_AGE) {
-            let Event::Left(departure) = &note.event else {
+            let Some(worker) = note.worker() else {
                 continue;
             };
-            let mut processes = departure.successor.into_iter().chain([departure.process]);
-            if processes.any(|process| survey.has_record(process, tag)) {
+            // One that has started since the survey is not among its records.
+            let is_running = survey.has_record(worker.process, tag)
+                || worker.stage == Stage::Starting && note.boot_ms >= survey.boot_ms;
+            if is_running || worker.stage == Stage::Working {
                 continue;
             }
 
-            let first = remark(RemarkKind::WorkerLeft, &departure.name, "", note.age());
-            by_name.entry(&departure.name).or_insert(first).count += 1;
+            let first = remark(RemarkKind::WorkerLeft, &worker.name, "", note.age());
+            by_name.entry(&worker.name).or_insert(first).count += 1;
         }
         by_name.into_values().collect()
     }

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use cfgstore_links::{Command, Link, Role, frameworks};
 
-use crate::container::{MainWorker, outranked};
+use crate::container::{self, outranked};
 use crate::earlier::{self, Earlier};
 use crate::{Activity, Cause, Fingerprint, Laggard, Records, Tag, Values, kept_cache};
 
@@ -37,8 +37,10 @@ pub struct Survey {
     pub workers: Vec<(String, Option<u64>)>,
     /// Whether some of these could not be read.
     pub is_incomplete: bool,
-    /// The environment of a container's worker that is starting.
-    pub starting: Option<Tag>,
+    /// When the records were read, in milliseconds since the boot.
+    pub boot_ms: u64,
+    /// The notes of the container, if this host is one.
+    pub container: container::Notes,
     /// The names to which a container gives its own values.
     pub outranked: Option<(Tag, String)>,
 }
@@ -46,14 +48,16 @@ pub struct Survey {
 impl Survey {
     /// Reads the files beside a server's socket.
     pub fn of(folder: &Path) -> Survey {
+        let boot_ms = cfgstore_mirror::boot_ms();
         let (records, earlier) = (Records::read(folder), earlier::read(folder));
         Survey {
             is_incomplete: records.is_err() || earlier.is_err(),
             records: records.unwrap_or_default(),
             earlier: earlier.unwrap_or_default(),
             workers: Vec::new(),
+            boot_ms,
             // A worker says that it leaves before its record ends, so this must be read last.
-            starting: MainWorker::unproven(),
+            container: container::Notes::read(),
             outranked: outranked(),
         }
     }
@@ -167,8 +171,8 @@ impl Survey {
             .outranked
             .iter()
             .filter(|it| it.0 == wanted.tag && has_commands);
-        let starting =
-            (self.starting == Some(wanted.tag) && groups.is_empty()).then(|| laggard(Cause::Starting, ""));
+        let starting = (self.container.awaits_worker(wanted.tag) && groups.is_empty())
+            .then(|| laggard(Cause::Starting, ""));
         let unseen = self.is_incomplete.then(|| laggard(Cause::UnseenProcesses, ""));
         links
             .into_iter()

@@ -5,6 +5,7 @@ use cfgstore_links::Role;
 use cfgstore_links::frameworks::codeigniter;
 use cfgstore_proto::cfgstore::v1::UsageFinding;
 
+use crate::container::MAX_RESTART;
 use crate::{Cause, Laggard, Remark, RemarkKind};
 
 /// Everything that can be seen has the stored values.
@@ -16,8 +17,6 @@ pub const UNKNOWN: &str = "unknown";
 /// The caller has given a silent host up.
 pub const LOST: &str = "lost";
 
-/// A supervisor starts a worker again within this time.
-const RESTART_SECS: u32 = 10;
 /// The cause of a warning about lines of a dotenv file that have no effect.
 pub const IGNORED_EDIT: &str = "ignored_edit";
 /// What to do about a cache that a link does not know.
@@ -122,7 +121,7 @@ pub fn describe_remark(environment: &Name, remark: &Remark) -> Option<UsageFindi
                 count => format!(" (and {} more)", count - 1),
             };
             let stopped = format!("{name}{more} stopped for a change {ago}");
-            if remark.age_secs < RESTART_SECS {
+            if u64::from(remark.age_secs) < MAX_RESTART.as_secs() {
                 (
                     format!("{stopped}, and its successor has not started yet"),
                     "ask again in ten seconds, to see whether its supervisor has restarted it",

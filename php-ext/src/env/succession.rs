@@ -1,19 +1,34 @@
-//! A worker that stops for a change leaves a note, and the one that takes its place removes it.
-//!
-//! A note that remains shows that nothing has restarted the worker.
+//! Keeps a queue worker's [`Seat`] current, from its start to its end.
+
+use std::path::PathBuf;
+use std::time::Duration;
 
 use cfgstore_common::fnv1a;
 use cfgstore_links::frameworks::{self, laravel};
 use cfgstore_links::{Command, Link, Place, Role};
-use cfgstore_usage::notes::{Departure, Event, Note};
+use cfgstore_mirror::boot_ms;
+use cfgstore_usage::Seat;
+use cfgstore_usage::container::{self, TRIAL};
+use cfgstore_usage::notes::{Stage, Worker};
 
-use super::notes;
+use super::{notes, supervision, sys};
 use crate::module::globals;
 
+/// A worker that cannot reach its queue gives up within this time.
+pub const PROOF_MS: u64 = 3_000;
+/// Horizon's master repeats this often that it is still starting.
+const REPEAT_MS: u64 = 5_000;
+/// The exit codes after an exception and a fatal error. Laravel has another one for its limit on memory.
+const CRASHES: [i32; 2] = [1, 255];
+
 pub struct Succession {
-    own: Departure,
-    /// The note of the worker that this one replaces, until this one has shown that it works.
-    predecessor: Option<Note>,
+    seat: Seat,
+    /// Horizon's master needs no database, so only one of its workers can show that the values work.
+    needs_witness: bool,
+    started_ms: u64,
+    announced_ms: u64,
+    /// Whether it is in its loop, and does not give up.
+    is_well: bool,
 }
 
 impl Succession {
@@ -25,35 +40,109 @@ impl Succession {
             return None;
         }
 
-        let own = Departure {
+        let position = supervision::examine(role);
+        let process = std::process::id();
+        let worker = Worker {
             name: frameworks::public_name(command, command.name()),
             // Another argument could be a password, which a whole hash would help to guess.
             arguments: fnv1a(command.arguments.join("\0").as_bytes()) % (1 << 16),
-            process: std::process::id(),
-            successor: None,
+            seat: fnv1a(format!("{process} {}", boot_ms()).as_bytes()),
+            process,
+            stage: Stage::Starting,
+            predecessor: None,
+            command: position.command,
+            is_in_background: position.is_in_background,
         };
-        let predecessor =
-            notes::mirror_dir().and_then(|dir| Note::succeed(&dir, link, own.arguments).ok()?);
-        Some(Succession { own, predecessor })
+        let mut seat = Seat {
+            link: link.clone(),
+            worker,
+        };
+
+        if let Some(dir) = notes_dir() {
+            // Without a note, the status only says less. So a failure is no error.
+            let _ = seat.take(&dir);
+        }
+        Some(Succession {
+            needs_witness: matches!(role, Role::Horizon | Role::StayingHorizon) && position.command.is_some(),
+            seat,
+            started_ms: boot_ms(),
+            announced_ms: boot_ms(),
+            is_well: false,
+        })
     }
 
-    /// Ends the wait for a successor.
-    pub fn confirm(&mut self) {
-        if let Some(note) = self.predecessor.take()
-            && let Some(dir) = notes::mirror_dir()
-        {
-            // The note has no effect while this process runs.
-            let _ = note.remove(&dir);
+    /// Takes a sign of life.
+    pub fn observe(&mut self, is_in_loop: bool, is_quitting: bool) {
+        if is_in_loop {
+            self.is_well = !is_quitting;
+        }
+        if is_quitting || self.seat.worker.stage != Stage::Starting {
+            return;
+        }
+
+        if self.needs_witness {
+            if boot_ms() >= self.announced_ms + REPEAT_MS {
+                self.announce(Stage::Starting);
+            }
+        } else if boot_ms() >= self.started_ms + PROOF_MS {
+            self.announce(Stage::Working);
         }
     }
 
     /// Begins the wait for a successor, unless that would have no link and so could not answer.
-    pub fn leave(mut self, place: &Place) {
-        self.confirm();
-        let links = globals().env.links.known.borrow();
-        if links.covering(&place.path).is_some() || place.link.is_of_everything() {
-            drop(links);
-            notes::save(&place.link, Event::Left(self.own));
+    pub fn leave(&mut self, place: &Place) {
+        if self.seat.worker.command.is_none() {
+            // Its note may be under an earlier link.
+            self.announce(Stage::Working);
+            let is_linked = globals().env.links.known.borrow().covering(&place.path).is_some();
+            if !is_linked && !place.link.is_of_everything() {
+                return;
+            }
+            self.seat.link = place.link.clone();
         }
+
+        self.announce(Stage::Left);
+    }
+
+    /// Says how the worker has ended.
+    pub fn end(mut self) {
+        let status = sys::cfg_exit_status();
+        let is_early = Duration::from_millis(boot_ms() - self.started_ms) < TRIAL;
+        let has_finished = status == 0 && self.is_well;
+
+        let stage = match self.seat.worker.stage {
+            // A successor may have removed the note already.
+            Stage::Left if self.seat.worker.command.is_none() => return,
+            // The entrypoint compares this time with the end of its command.
+            Stage::Left => Stage::Left,
+            Stage::Starting if is_early && !has_finished => Stage::Failed,
+            _ if is_early && CRASHES.contains(&status) => Stage::Failed,
+            _ => Stage::Working,
+        };
+        self.announce(stage);
+    }
+
+    fn announce(&mut self, stage: Stage) {
+        // A job may have forked.
+        if self.seat.worker.process != std::process::id() {
+            return;
+        }
+
+        self.announced_ms = boot_ms();
+        self.seat.worker.stage = stage;
+        if let Some(dir) = notes_dir() {
+            let _ = self.seat.announce(&dir);
+        }
+    }
+}
+
+fn notes_dir() -> Option<PathBuf> {
+    container::notes_dir().or_else(notes::mirror_dir)
+}
+
+/// Ends the start of a container's Horizon, on behalf of one of its workers.
+pub fn confirm_master() {
+    if let Some(dir) = container::notes_dir() {
+        let _ = Seat::confirm_ancestors(&dir);
     }
 }

@@ -1,4 +1,4 @@
-//! Finds out what restarts a queue worker in a container, and tells the entrypoint how its own worker fares.
+//! Finds out how a process in a container relates to the entrypoint, and warns a queue worker that nothing restarts.
 
 use std::fs::File;
 use std::io::Write;
@@ -6,11 +6,10 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::sync::LazyLock;
 
-use cfgstore_links::frameworks::laravel::ENDING_OPTIONS;
-use cfgstore_links::{Command, Role, log_line};
-use cfgstore_os::{has_signal, parent_process};
-use cfgstore_usage::Values;
-use cfgstore_usage::container::{MainWorker, Stage};
+use cfgstore_links::{Role, log_line};
+use cfgstore_os::{has_signal, lineage, parent_process};
+use cfgstore_usage::container::Notes;
+use libc::SIGQUIT;
 
 use super::left_out;
 
@@ -19,7 +18,7 @@ static IGNORED_QUIT: LazyLock<bool> = LazyLock::new(|| {
     // SAFETY: zeros are a valid action, and without a new one the call only reads.
     unsafe {
         let mut action: libc::sigaction = std::mem::zeroed();
-        libc::sigaction(libc::SIGQUIT, std::ptr::null(), &raw mut action);
+        libc::sigaction(SIGQUIT, std::ptr::null(), &raw mut action);
         action.sa_sigaction == libc::SIG_IGN
     }
 });
@@ -28,19 +27,24 @@ pub fn startup() {
     LazyLock::force(&IGNORED_QUIT);
 }
 
-/// Returns the announcement of the container's main worker, and warns any other that nothing restarts.
-pub fn begin(command: &Command, role: Role, values: Values) -> Option<MainWorker> {
-    // Horizon supervises its own children.
-    if !role.is_queue_worker() || command.subcommand().starts_with("horizon:") || !MainWorker::is_expected() {
-        return None;
-    }
-    if command
-        .arguments
-        .iter()
-        .any(|it| ENDING_OPTIONS.contains(&it.as_str()))
-    {
-        return None;
-    }
+/// Where a worker is among the processes of a container.
+#[derive(Clone, Copy, Default)]
+pub struct Position {
+    /// `None` on a host, and under `docker exec`.
+    pub command: Option<u32>,
+    pub is_in_background: bool,
+}
+
+/// Returns the child of the entrypoint that this process is, or descends from.
+pub fn own_command(entrypoint: u32) -> Option<u32> {
+    lineage(std::process::id()).find(|process| parent_process(*process) == Some(entrypoint))
+}
+
+/// Returns the position of a worker, and warns it if it will not follow a change.
+pub fn examine(role: Role) -> Position {
+    let Some(entrypoint) = Notes::read().entrypoint() else {
+        return Position::default();
+    };
     let warn = |cause: &str, remedy| tell_container(&log_line(&format!("warning: {cause}"), remedy));
     if role == Role::WithoutPcntl {
         warn(
@@ -48,28 +52,21 @@ pub fn begin(command: &Command, role: Role, values: Values) -> Option<MainWorker
             "add `RUN docker-php-ext-install pcntl` to the image",
         );
     }
+
     // If the parent ignores the signal too, it is a loop in the background.
     let parent = std::os::unix::process::parent_id();
-    if parent == 0 || *IGNORED_QUIT && !has_signal(parent, "SigIgn:", libc::SIGQUIT) {
-        if role.follows_changes() {
-            warn(
-                "this worker exits after a change of its variables, but was started with & or `docker exec`",
-                "unless your script restarts it, give it its own container with CFGSTORE_RESTART_WORKERS=1, or add no-restart to CFGSTORE_ENVIRONMENT",
-            );
-        }
-        return None;
+    let is_left_alone = parent == 0 || *IGNORED_QUIT && !has_signal(parent, "SigIgn:", SIGQUIT);
+    if is_left_alone && role.follows_changes() {
+        warn(
+            "this worker exits after a change of its variables, but was started with & or `docker exec`",
+            "unless your script restarts it or ends with it, give it its own container with CFGSTORE_RESTART_WORKERS=1, or add no-restart to CFGSTORE_ENVIRONMENT",
+        );
     }
-    // The entrypoint gives its command a process group, and a supervisor gives each child another.
-    // SAFETY: the call has no arguments.
-    let starter = parent_process(unsafe { libc::getpgrp() }.cast_unsigned())?;
-    let is_main = std::fs::read(format!("/proc/{starter}/comm")).is_ok_and(|it| it == b"cfgctl\n")
-        && *IGNORED_QUIT == has_signal(starter, "SigIgn:", libc::SIGQUIT);
-    is_main
-        .then_some(MainWorker {
-            stage: Stage::Starting,
-            values,
-        })
-        .inspect(|it| it.announce())
+
+    Position {
+        command: own_command(entrypoint),
+        is_in_background: *IGNORED_QUIT && !has_signal(entrypoint, "SigIgn:", SIGQUIT),
+    }
 }
 
 /// A start script may discard a worker's output, as in `nohup … >/dev/null 2>&1 &`. The line then goes to the container's log.

@@ -44,6 +44,7 @@ unsafe extern "C" {
     pub fn cfg_caller_is(frame: *mut ExecuteData, name: *const c_char) -> bool;
     pub fn cfg_phpinfo_without_variables(frame: *mut ExecuteData, result: *mut Zval);
     pub safe fn cfg_handles_sigterm() -> bool;
+    pub safe fn cfg_exit_status() -> c_int;
 
     pub static mut environ: *mut *const c_char;
     pub static mut zend_compile_file: CompileFile;

@@ -141,6 +141,7 @@ impl Usage {
     #[cold]
     fn end_command(&self) {
         IS_COMMAND.set(false);
+        globals().env.worker.end_command();
         if let Some(caching) = self.caching.take()
             && let Ok(Some(version)) = kept_cache::version(&caching.cache)
             && caching.former_version.as_ref() != Some(&version)

@@ -3,7 +3,7 @@
 //! The agent may not signal another user's process, and a signal from outside would cut a job's `sleep()` short. So
 //! the process checks the mirror itself, in the functions that the frameworks' loops call, and raises SIGTERM there.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::ffi::CStr;
 use std::hash::{BuildHasher, RandomState};
 use std::ops::RangeInclusive;
@@ -19,7 +19,6 @@ use cfgstore_links::frameworks::{self, laravel, symfony};
 use cfgstore_links::{Command, NO_RESTART, Place, Role, log_line};
 use cfgstore_local::Source;
 use cfgstore_mirror::boot_ms;
-use cfgstore_usage::container::{MainWorker, Stage};
 use cfgstore_usage::{Activity, Records};
 use ext_php_rs::types::Zval;
 use ext_php_rs::zend::ExecuteData;
@@ -27,9 +26,9 @@ use ext_php_rs::zend::ExecuteData;
 use super::declared::Variant;
 use super::facts::AT_START;
 use super::hooks::Original;
-use super::succession::Succession;
+use super::left_out;
+use super::succession::{self, PROOF_MS, Succession};
 use super::sys::{self, Handler};
-use super::{left_out, supervision};
 use crate::engine::sys::cfg_has_exception;
 use crate::engine::{protect, zval};
 use crate::failure::{Result, boundary};
@@ -42,8 +41,6 @@ const STAGGER_MS: u64 = 3_000;
 const LONG_JOB_SECS: RangeInclusive<u32> = 2..=30;
 /// A busy Horizon may always have such a job.
 const MAX_QUIET_WAIT_MS: u64 = 600_000;
-/// A worker that cannot reach its queue gives up within this time.
-const TRIAL_MS: u64 = 3_000;
 const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The classes that call [`FUNCTIONS`] only outside of a job, and stop in good order on SIGTERM.
@@ -57,9 +54,13 @@ const FUNCTIONS: [(&CStr, Handler); 4] = [
 ];
 static ORIGINALS: [Original<Handler>; FUNCTIONS.len()] = [const { Original::new() }; FUNCTIONS.len()];
 
-/// It is empty outside of commands, and once the change was handled.
 #[derive(Default)]
-pub struct Worker(Cell<Option<Box<Watch>>>);
+pub struct Worker {
+    /// `None` outside of commands, and once the change was handled.
+    watch: Cell<Option<Box<Watch>>>,
+    /// `None` if nobody expects a successor.
+    succession: RefCell<Option<Succession>>,
+}
 
 struct Watch {
     place: Rc<Place>,
@@ -79,10 +80,6 @@ struct Watch {
     lacks_pcntl: bool,
     /// Whether it should stop by itself, but its record does not say so yet.
     is_unproven: bool,
-    /// `None` if nobody expects a successor.
-    succession: Option<Succession>,
-    /// Its last announcement, if it is a container's command.
-    main: Option<MainWorker>,
 }
 
 /// The code that has called one of [`FUNCTIONS`].
@@ -99,7 +96,7 @@ impl Worker {
             call_timeout: TIMEOUT,
             ..store.source().options().clone()
         };
-        self.0.set(Some(Box::new(Watch {
+        self.watch.set(Some(Box::new(Watch {
             place: place.clone(),
             source: Source::with_options(options, Mode::NoThread)?,
             digest: variant.digest,
@@ -112,9 +109,10 @@ impl Worker {
             due_since_ms: None,
             lacks_pcntl: role == Role::WithoutPcntl,
             is_unproven: role == Role::Worker && Role::of(command, &AT_START) == Role::StayingMessenger,
-            succession: Succession::begin(&place.link, command, role),
-            main: supervision::begin(command, role, variant.recorded),
         })));
+        self.succession
+            .replace(Succession::begin(&place.link, command, role));
+
         static WRAP: Once = Once::new();
         WRAP.call_once(|| {
             for (original, (name, wrapper)) in ORIGINALS.iter().zip(FUNCTIONS) {
@@ -125,6 +123,14 @@ impl Worker {
         Ok(())
     }
 
+    /// Must precede the end of the process's record.
+    #[cold]
+    pub fn end_command(&self) {
+        if let Some(succession) = self.succession.take() {
+            succession.end();
+        }
+    }
+
     fn check(&self, caller: &Caller<'_>) -> Result {
         let is_in_loop = LOOPS.iter().any(|it| it.contains(&caller.class));
         if laravel::PAUSES.iter().any(|it| it.0 == caller.class) {
@@ -133,12 +139,14 @@ impl Worker {
                 .usage
                 .with_record(|it| it.set_activity(caller.activity));
         }
-        let Some(mut watch) = self.0.take() else {
+        if let Some(succession) = self.succession.borrow_mut().as_mut() {
+            succession.observe(is_in_loop, caller.is_quitting);
+        }
+
+        let Some(mut watch) = self.watch.take() else {
             return Ok(());
         };
-        if now_ms() >= watch.started_ms + TRIAL_MS && !caller.is_quitting {
-            watch.report_survival(caller);
-        }
+        watch.vouch_for_horizon(caller);
         if watch.is_unproven && is_in_loop && protect(|| sys::cfg_handles_sigterm())? {
             watch.is_unproven = false;
             globals()
@@ -148,7 +156,7 @@ impl Worker {
         }
         watch.is_recognised |= is_in_loop;
         if watch.is_recognised != is_in_loop || !watch.is_due() {
-            self.0.set(Some(watch));
+            self.watch.set(Some(watch));
             return Ok(());
         }
         let waited_ms = now_ms() - *watch.due_since_ms.get_or_insert_with(now_ms);
@@ -162,7 +170,7 @@ impl Worker {
             {
                 watch.ask_for_restart();
             }
-            self.0.set(Some(watch));
+            self.watch.set(Some(watch));
             return Ok(());
         }
         let stops =
@@ -180,8 +188,7 @@ impl Worker {
             "",
         ))?;
         if stops {
-            watch.announce(Stage::Leaving);
-            if let Some(succession) = watch.succession.take() {
+            if let Some(succession) = self.succession.borrow_mut().as_mut() {
                 succession.leave(&watch.place);
             }
             // SAFETY: pcntl's handler only queues the signal.
@@ -194,26 +201,11 @@ impl Worker {
 }
 
 impl Watch {
-    /// Horizon's master needs no database, so only one of its workers can show that the values work.
-    fn report_survival(&mut self, caller: &Caller<'_>) {
-        if let Some(succession) = &mut self.succession {
-            succession.confirm();
-        }
-
-        if self.role != Role::StayingHorizon {
-            self.announce(Stage::Working);
-        } else if self.main.is_some() {
-            MainWorker::prolong();
-        } else if caller.class == laravel::QUEUE_LOOP {
+    fn vouch_for_horizon(&self, caller: &Caller<'_>) {
+        let is_its_worker = self.role == Role::StayingHorizon && caller.class == laravel::QUEUE_LOOP;
+        if is_its_worker && !caller.is_quitting && now_ms() >= self.started_ms + PROOF_MS {
             static CONFIRMED: Once = Once::new();
-            CONFIRMED.call_once(MainWorker::confirm);
-        }
-    }
-
-    fn announce(&mut self, stage: Stage) {
-        if let Some(main) = self.main.as_mut().filter(|it| it.stage != stage) {
-            main.stage = stage;
-            main.announce();
+            CONFIRMED.call_once(succession::confirm_master);
         }
     }
 

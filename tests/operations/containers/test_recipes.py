@@ -87,7 +87,7 @@ def test_the_demos_file_runs_laravel_with_its_own_key_and_health_check(world, en
     (shop.code / ".env.example").write_text(DOTENV.replace("swordfish", ""))
     text = re.sub(r".*ctl apply.*\n", "", (ROOT / "compose.yaml").read_text())
     text = text.replace("./examples/shop:/app", f"{shop.code}:{CODE}").replace("/store", "/var/store")
-    project = Compose(engine, text.replace("worker.php", "artisan, queue:work"), {"-php": shop})
+    project = Compose(engine, text.replace("worker.php", "artisan queue:work"), {"-php": shop})
     project.shell.run("docker compose up -d --wait; docker compose exec -T shop php artisan migrate --force")
     assert run_job(shop, project["shop"]) == "First swordfish"
     project["store"].ctl("env", "set", "shop/dev", "DB_PASSWORD=", "--secret")

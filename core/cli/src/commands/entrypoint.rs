@@ -4,6 +4,7 @@ mod directory;
 mod environment;
 mod tree;
 mod volume;
+mod worker;
 
 mod reader;
 mod server;
@@ -22,7 +23,7 @@ use std::process::ExitCode;
 
 use cfgstore_client::Error;
 use cfgstore_client::environment::Name;
-use cfgstore_usage::container::MainWorker;
+use cfgstore_usage::container;
 
 use crate::arguments::{Connection, Entrypoint};
 use crate::failure::Failure;
@@ -36,6 +37,7 @@ use processes::Processes;
 use reader::Reader;
 use server::Server;
 use store::Store;
+use worker::Worker;
 
 /// It must run on the process's only thread, and outside a runtime.
 pub fn run(connection: Connection, arguments: &Entrypoint, output: &Output) -> Result<ExitCode, Failure> {
@@ -45,7 +47,7 @@ pub fn run(connection: Connection, arguments: &Entrypoint, output: &Output) -> R
     let link = environment::link(arguments.environment.as_deref(), store.is_standalone)?;
     // An opt-out depends on the stored APP_ENV. Until that is known, `docker exec` must not run PHP on its defaults.
     directory.write_links(link.as_ref())?;
-    MainWorker::prepare().map_err(failed(&directory.path))?;
+    container::prepare().map_err(failed(&directory.path))?;
 
     let name: Option<Name> = link
         .as_ref()
@@ -54,6 +56,7 @@ pub fn run(connection: Connection, arguments: &Entrypoint, output: &Output) -> R
         .map_err(Error::from)?;
     let file = arguments.outage_copy.as_ref().filter(|it| !it.is_empty());
     let copy = file.and_then(|it| open_copy(Path::new(it), name.as_ref(), &mut servers));
+    let worker = Worker::new(name.clone(), arguments.restart_workers);
     let reader = Reader::new(store.socket.clone(), name)?;
     let mut processes = Processes::new(servers);
     let mut application = Application {
@@ -63,6 +66,7 @@ pub fn run(connection: Connection, arguments: &Entrypoint, output: &Output) -> R
         link,
         reader,
         copy,
+        worker,
         outranked: Vec::new(),
     };
     application.run(&mut processes, output)

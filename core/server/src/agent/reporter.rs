@@ -9,8 +9,7 @@ use std::time::Duration;
 use cfgstore_client::fleet::{REPORT_INTERVAL, ReportStream};
 use cfgstore_client::{Client, ErrorKind};
 use cfgstore_proto::cfgstore::v1::HostReport;
-use cfgstore_usage::Values;
-use cfgstore_usage::container::MainWorker;
+use cfgstore_usage::{Values, container};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::task::JoinHandle;
@@ -70,9 +69,10 @@ impl Reporter {
             _ = stopped => {}
         }
         self.mirror.counted().await;
+        let notes = container::Notes::read();
         let last = || HostReport {
             stopped: true,
-            failed_worker: MainWorker::failed().map_or(0, Values::word),
+            failed_worker: notes.failed_worker().map_or(0, Values::word),
             pools: Vec::new(),
             ..self.report()
         };

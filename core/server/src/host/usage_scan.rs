@@ -116,7 +116,8 @@ impl Scanner {
                         .laggards
                         .extend(survey.laggards(wanted, own_links.iter().copied()));
 
-                    let own_notes = notes.iter().filter(|note| note.environment == name.as_str());
+                    let all_notes = notes.iter().chain(&survey.container.0);
+                    let own_notes = all_notes.filter(|note| note.environment == name.as_str());
                     let evidence = Evidence {
                         notes: own_notes.collect(),
                         links: &own_links,

@@ -1,27 +1,24 @@
 //! Runs the container's command, and runs it again if it is a worker that has left for a change.
 
-use std::path::Path;
-use std::process::{Command, ExitCode, ExitStatus};
-use std::time::{Duration, Instant};
+use std::process::{Command, ExitCode};
+use std::time::Instant;
 
 use cfgstore_links::Link;
-use cfgstore_usage::container::{MainWorker, Stage, note_outranked};
-use cfgstore_usage::{Fingerprint, Tag, Values};
+use cfgstore_usage::Tag;
+use cfgstore_usage::container::note_outranked;
 
 use super::directory::Directory;
 use super::outage_copy::OutageCopy;
 use super::processes::Processes;
 use super::reader::Reader;
 use super::store::Store;
+use super::worker::{Exit, Worker};
 use super::{environment, start};
 use crate::arguments::Entrypoint;
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::steps::program::report_start;
 use crate::{stderr, sys, time};
-
-/// A worker that ends sooner has probably not got along with its values.
-const TRIAL: Duration = Duration::from_secs(60);
 
 pub struct Application<'a> {
     pub arguments: &'a Entrypoint,
@@ -31,6 +28,7 @@ pub struct Application<'a> {
     pub reader: Reader,
     /// `None` once the container has better values.
     pub copy: Option<OutageCopy>,
+    pub worker: Worker,
     /// The last list of [`note_outranked`].
     pub outranked: Vec<String>,
 }
@@ -47,7 +45,7 @@ impl Application<'_> {
             let mut overlaps = found.variables.keys().any(|it| std::env::var_os(it).is_some());
             let variables = match &self.link {
                 Some(link) => environment::for_application(link, found.variables, line)
-                    .inspect_err(|_| self.announce(Stage::Failed, found.stored))?,
+                    .inspect_err(|_| self.worker.announce_failure(found.stored))?,
                 None => Some(found.variables),
             };
             // Web requests and cron do not see the container's variables, and would still follow the link.
@@ -57,19 +55,12 @@ impl Application<'_> {
             } else {
                 self.report_outranked(found.outranked);
             }
+            self.worker.announce_launch(line);
             self.directory.finish_start();
             let variables = variables.unwrap_or_default();
             let linked = self.link.as_ref().filter(|_| !variables.is_empty());
             let _record = linked
                 .and_then(|it| environment::record(it, found.recorded, self.store.place.data_dir(), line));
-            // PHP announces a worker at once, but a start script may first spend seconds on a value, and then fail.
-            if !line.iter().any(|it| {
-                Path::new(it)
-                    .file_name()
-                    .is_some_and(|name| name.as_encoded_bytes().starts_with(b"php"))
-            }) {
-                self.announce(Stage::Starting, Fingerprint::NONE);
-            }
             let began = Instant::now();
             let command = match sys::init::spawn(Command::new(&line[0]).args(&line[1..]).envs(variables)) {
                 Ok(command) => command,
@@ -78,7 +69,12 @@ impl Application<'_> {
             let result = processes.wait_for(command, || self.follow(overlaps));
             if let Ok(status) = result
                 && !processes.is_stopping()
-                && self.judge_exit(status, began.elapsed(), found.stored)
+                && self.worker.judge(&Exit {
+                    command,
+                    status,
+                    lifetime: began.elapsed(),
+                    stored: found.stored,
+                })
             {
                 sys::init::reclaim_terminal(command);
                 processes.end_leftovers();
@@ -119,40 +115,5 @@ impl Application<'_> {
         // With a full /dev/shm, the agent reports that instead.
         let _ = note_outranked(Tag::of(environment), &list);
         self.outranked = names;
-    }
-
-    /// Speaks for the command, if it is known to be a worker.
-    fn announce(&self, stage: Stage, fingerprint: Fingerprint) {
-        let is_worker = self.arguments.restart_workers || MainWorker::read().is_some();
-        if let Some(name) = self.reader.name.as_ref().filter(|_| is_worker) {
-            MainWorker {
-                stage,
-                values: Values {
-                    tag: Tag::of(name),
-                    fingerprint,
-                },
-            }
-            .announce();
-        }
-    }
-
-    /// Returns whether to start the command again. Otherwise the agent's last report says whether it was a worker that failed.
-    fn judge_exit(&self, status: ExitStatus, lifetime: Duration, stored: Fingerprint) -> bool {
-        let of_worker = MainWorker::read().filter(|it| it.0.values.fingerprint != Fingerprint::NONE);
-        let (stage, restarts) = (of_worker.map(|it| it.0.stage), self.arguments.restart_workers);
-        if stage == Some(Stage::Leaving) && status.success() {
-            if !restarts {
-                stderr::say(
-                    "warning: the container ends, because its worker has left for a change; set CFGSTORE_RESTART_WORKERS=1, since `--restart on-failure` would not start it again, and Kubernetes only after growing delays",
-                );
-            }
-            self.announce(Stage::Starting, Fingerprint::NONE);
-            return restarts;
-        }
-        // Laravel's worker exits with 0 if its database refuses the login.
-        if lifetime < TRIAL && (!status.success() || restarts && stage == Some(Stage::Starting)) {
-            self.announce(Stage::Failed, stored);
-        }
-        false
     }
 }
