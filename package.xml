@@ -151,6 +151,7 @@
    <file name="core/cli/src/commands/entrypoint/start.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint/store.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint/tree.rs" role="src"/>
+   <file name="core/cli/src/commands/entrypoint/unguarded.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint/volume.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint/worker.rs" role="src"/>
    <file name="core/cli/src/commands/env.rs" role="src"/>

@@ -109,11 +109,12 @@ def test_signals_orphans_and_exit_codes(world, member):
     eventually(lambda: "zombie" not in container.exec("sh", "-c", "cat /proc/[0-9]*/status"))
     assert "already has an entrypoint" in container.exec(*ENTRYPOINT, "true", check=False)
     assert container.stop(signal.SIGWINCH) == 42
-    worker = start(world, "sh", "-c", script.replace("WINCH", "TERM"), env=member.settings).until("started")
+    apaches = member.settings | {"APACHE_CONFDIR": "/etc/apache2"}
+    worker = start(world, "sh", "-c", script.replace("WINCH", "TERM"), env=apaches).until("started")
     assert worker.stop(signal.SIGWINCH) == 42
     for handled in "WINCH", "TERM":
         watch = "cfgctl", "env", "run", "shop/prod", "--watch", "--", "sh", "-c", script.replace("WINCH", handled)
-        assert start(world, *watch, env=member.settings).until("started").stop(signal.SIGWINCH) == 42
+        assert start(world, *watch, env=apaches).until("started").stop(signal.SIGWINCH) == 42
     job(world, "sh", "-c", "kill -KILL $$", env=member.settings, code=137)
     assert "cannot run missing" in job(world, "missing", env=member.settings, code=127)
     assert job(world, "echo", "--json", "--env", "-h", "--", env=member.settings).endswith("--json --env -h --\n")

@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import shlex
 import shutil
 import signal
 import socket
@@ -20,16 +21,29 @@ pytestmark = [pytest.mark.isolated, pytest.mark.fetches(*FETCH)]
 SERVICES = yaml.safe_load((ROOT / "deploy/application/compose.yaml").read_text())["services"]
 SIGNALS = "TERM", "QUIT", "INT", "WINCH"
 MIGRATE = ["php", "artisan", "migrate", "--force"]
+WORKER = SERVICES["worker"]["command"]
+LISTEN = ["php", "artisan", "queue:listen", "--sleep=1"]
+TINI = ["tini", "--"]
+# Without these options, `su` would drop the image's variables, and find no shell for that user.
+SU = ["su", "--preserve-environment", "--shell=/bin/sh", "www-data", "-c"]
+STOPS = ["TERM", "QUIT", "INT"]
 # The work, its command, the signals that cut it short anyway, and those for which "Stop a container" names the case.
 TABLE = {
     "request": ("request", SERVICES["php-fpm"]["command"], ["TERM", "INT"], []),
-    "job": ("job", SERVICES["worker"]["command"], [], ["INT"]),
+    "job": ("job", WORKER, [], ["INT"]),
+    "job of a listener": ("job", LISTEN, [], []),
+    "job behind tini": ("job", [*TINI, *WORKER], ["INT"], []),
+    "job behind su": ("job", [*SU, f"exec {shlex.join(WORKER)}"], STOPS, []),
+    "task behind tini": ("task", [*TINI, *SERVICES["scheduler"]["command"]], [], []),
+    "job of a listener behind su": ("job", [*SU, f"exec {shlex.join(LISTEN)}"], [], []),
     "task": ("task", SERVICES["scheduler"]["command"], [], []),
     "background task": ("task", ["env", "IN_BACKGROUND=1", *SERVICES["scheduler"]["command"]], [], []),
     "task of a CronJob": ("task", ["php", "artisan", "schedule:run"], [], []),
     "migration": ("migration", SERVICES["migration"]["command"], [], []),
-    "migration without the trap": ("migration", MIGRATE, [], ["TERM", "QUIT", "INT"]),
+    "migration without the trap": ("migration", MIGRATE, [], STOPS),
 }
+# In these rows, only the entrypoint lets the work finish.
+LOST_WITHOUT_US = {"task behind tini", "job of a listener behind su"}
 # CI tries each kind of work in the recipe's way, and `make test-containers` the other ways too.
 WORK = {row[0] for row in TABLE.values()}
 
@@ -55,6 +69,8 @@ def database_with_a_job(engine):
 
 def begin(engine, name, work, command, env, database):
     shop, options = Shop(engine.world), as_www_data(engine)
+    if command[0] == "su":
+        options["user"] = 0
     if database:
         shutil.copyfile(database, shop.shared / "database")
     (shop.shared / f"{work}.hold").touch()
@@ -69,7 +85,7 @@ def test_no_work_is_lost_that_a_plain_container_finishes(engine, row):
     (work, command, always_lost, named), ours = TABLE[row], settings(engine)
     database = database_with_a_job(engine) if work == "job" else None
     # A plain container has nothing of cfgstore, so it checks only the table.
-    plain = [(None, always_lost)] if LONG else []
+    plain = [(None, STOPS if row in LOST_WITHOUT_US else always_lost)] if LONG else []
     for env, lost in *plain, (ours, always_lost + named):
         instances = {it: begin(engine, f"{it.lower()}{bool(env):d}", work, command, env, database) for it in SIGNALS}
         for instance in instances.values():

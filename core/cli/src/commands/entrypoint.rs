@@ -8,6 +8,8 @@ mod worker;
 
 mod reader;
 mod server;
+mod unguarded;
+
 mod signals;
 
 mod outage_copy;

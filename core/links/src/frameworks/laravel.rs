@@ -58,7 +58,12 @@ pub const HORIZON_ENDING: &CStr = c"terminate";
 pub const HORIZON_COOLDOWN_MS: u64 = 60_000;
 /// This method of [`QUEUE_LOOP`] gets the next job or null, and calls `pcntl_alarm()`.
 pub const BEFORE_JOB: &CStr = c"registerTimeoutHandler";
-pub(crate) const QUEUE_WORKER: &str = "queue:work";
+/// The command that takes jobs from a queue.
+pub const QUEUE_WORKER: &str = "queue:work";
+/// With this option, it takes one job, and handles no signal.
+pub const ONE_JOB: &str = "--once";
+/// This command starts such a worker for each job, and handles no signal either.
+pub const QUEUE_LISTENER: &str = "queue:listen";
 pub(crate) const HORIZON: &[&str] = &["horizon", "horizon:supervisor", "horizon:work"];
 /// These commands do their work in children, which read the variables themselves.
 pub(crate) const LAUNCHERS: &[&str] = &[
@@ -66,12 +71,12 @@ pub(crate) const LAUNCHERS: &[&str] = &[
     "octane:roadrunner",
     "octane:start",
     "octane:swoole",
-    "queue:listen",
+    QUEUE_LISTENER,
     SCHEDULE_LOOP,
     "serve",
 ];
 /// With one of these, a worker is meant to end soon.
-pub const ENDING_OPTIONS: [&str; 2] = ["--once", "--stop-when-empty"];
+pub const ENDING_OPTIONS: [&str; 2] = [ONE_JOB, "--stop-when-empty"];
 /// This command ends with its tasks.
 pub const SCHEDULER: &str = "schedule:run";
 /// This one starts that every minute.

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use cfgstore_os::lineage;
+use cfgstore_os::{lineage, parent_process};
 
 fn all() -> impl Iterator<Item = u32> {
     let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
@@ -27,4 +27,29 @@ pub fn remaining(servers: &[u32]) -> Vec<u32> {
 
 pub fn command_line(process: u32) -> String {
     String::from_utf8_lossy(&fs::read(format!("/proc/{process}/cmdline")).unwrap_or_default()).into_owned()
+}
+
+/// Returns a process, its only child, the only child of that, and so on.
+pub fn only_children(process: u32) -> Vec<u32> {
+    let below = descendants(process);
+    let only_child = |parent: &u32| {
+        let mut children = below.iter().filter(|id| parent_process(**id) == Some(*parent));
+        let first = children.next().copied();
+        if children.next().is_none() { first } else { None }
+    };
+    std::iter::successors(Some(process), only_child).collect()
+}
+
+/// Returns the file name of a process's program, which for a script is its interpreter.
+pub fn program_name(process: u32) -> String {
+    let line = command_line(process);
+    let program = line.split(['\0', ' ']).next().unwrap_or_default();
+    program.rsplit('/').next().unwrap_or_default().into()
+}
+
+/// Returns whether a process has been suspended, or has ended.
+pub fn is_still(process: u32) -> bool {
+    let stat = fs::read_to_string(format!("/proc/{process}/stat")).unwrap_or_default();
+    stat.rsplit_once(") ")
+        .is_none_or(|(_, fields)| fields.starts_with(['T', 't', 'Z']))
 }
