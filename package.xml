@@ -141,6 +141,7 @@
    <file name="core/cli/src/commands/documents/source.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint/application.rs" role="src"/>
+   <file name="core/cli/src/commands/entrypoint/core_files.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint/directory.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint/environment.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint/outage_copy.rs" role="src"/>

@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import resource
 import shlex
 import signal
 import subprocess
@@ -41,6 +42,13 @@ def php_fpm(world, workers=2, pool="clear_env = no"):
         f"listen = 127.0.0.1:{port}\npm = static\npm.max_children = {workers}\n{pool}\n"
     )
     return port, (fpm.program(), *PHP[1:], "-F", "-y", app_file(world, f"{port}.conf", settings))
+
+
+def allowing_cores():
+    """Returns the start of a command that dumps core into its directory, if this machine allows that."""
+    if not Path("/proc/sys/kernel/core_pattern").read_text().startswith("core"):
+        return None
+    return ("prlimit", "--core=unlimited") if resource.getrlimit(resource.RLIMIT_CORE)[1] == -1 else None
 
 
 def as_user(user, env):

@@ -13,7 +13,7 @@ import yaml
 from features.environments.frameworks import FETCH
 from harness import LONG, ROOT, eventually
 
-from operations.containers.containers import WWW_DATA, folder
+from operations.containers.containers import WWW_DATA, allowing_cores, folder
 from operations.containers.engine import Instance
 from operations.containers.images import DOTENV, VARIABLES, Server, Shop
 
@@ -74,7 +74,9 @@ def begin(engine, name, work, command, env, database):
     if database:
         shutil.copyfile(database, shop.shared / "database")
     (shop.shared / f"{work}.hold").touch()
-    instance = Instance(engine, name, shop, (shop.entrypoint if env else []) + command, env or VARIABLES, **options)
+    if env:
+        command = [*(allowing_cores() or ()), *shop.entrypoint, *command]
+    instance = Instance(engine, name, shop, command, env or VARIABLES, **options)
     if work == "request":
         engine.world.enter_context(eventually(instance.send_request)).shutdown(socket.SHUT_WR)
     return instance
@@ -106,3 +108,5 @@ def test_no_work_is_lost_that_a_plain_container_finishes(engine, row):
                 instance.container.wait()
                 mutexes = (instance.image.code / "storage/framework/cache").rglob("*")
                 assert not any(it.is_file() for it in mutexes)
+        for instance in instances.values():
+            assert not list(instance.image.code.glob("core*"))

@@ -6,7 +6,7 @@ import signal
 import pytest
 from harness import eventually
 
-from operations.containers.containers import PHP, app_file
+from operations.containers.containers import ENTRYPOINT, PHP, Container, allowing_cores, app_file, folder
 from operations.containers.test_entrypoint import shop, start
 
 pytestmark = pytest.mark.root
@@ -70,3 +70,28 @@ def test_the_stop_signal_of_apaches_image_reaches_a_command_behind_tini(world, m
     script = "trap 'exit 42' TERM; echo started; while :; do sleep 0.1; done"
     env = member.settings | {"APACHE_CONFDIR": "/etc/apache2"}
     assert start(world, "tini", "--", "sh", "-c", script, env=env).until("started").stop(signal.SIGWINCH) == 42
+
+
+@pytest.mark.skipif(not allowing_cores(), reason="this machine puts no core file into a process's directory")
+def test_only_a_crash_leaves_a_core_file(world, member):
+    def begin(*line):
+        # Docker withholds the right to change the limits of other users' processes.
+        engine = *allowing_cores(), "setpriv", "--bounding-set=-sys_resource", "env", "-C", "/mnt"
+        volume = folder(world, 0o777)
+        options = {"env": member.settings, "prepare": [f"mount -n --bind {volume} /mnt"]}
+        return Container(world, *engine, *ENTRYPOINT, *line, **options), volume
+
+    php = *PHP, app_file(world, "idle.php", "<?php echo 'started'; sleep(3600);")
+    lines = [
+        php,
+        ["tini", "--", *php],
+        ["setsid", "-w", *php],
+        ["setpriv", "--reuid=33", "--regid=33", "--clear-groups", *php],
+        ["sh", "-c", f"{' '.join(php)}; exit"],
+    ]
+    for container, volume in [begin(*line) for line in lines]:
+        assert container.until("started").stop(signal.SIGQUIT) == 131
+        assert not list(volume.iterdir())
+
+    crashing, volume = begin("sh", "-c", "kill -SEGV $$")
+    assert crashing.wait() == 139 and list(volume.glob("core*"))

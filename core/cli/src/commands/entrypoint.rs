@@ -6,6 +6,7 @@ mod tree;
 mod volume;
 mod worker;
 
+mod core_files;
 mod reader;
 mod server;
 mod unguarded;

@@ -8,6 +8,7 @@ use cfgstore_links::{Command, Process, Role};
 use cfgstore_os::{has_signal, parent_process};
 use libc::{SIGINT, SIGQUIT, SIGTERM, SIGWINCH};
 
+use super::core_files;
 use super::tree::{descendants, program_name};
 use super::unguarded::Unguarded;
 use crate::stderr;
@@ -87,6 +88,10 @@ impl Forwarder {
         }
         if !STOPS.contains(&signal) {
             return send_signal(process, signal);
+        }
+
+        if signal == SIGQUIT {
+            core_files::forbid();
         }
 
         let earlier = self.held.extract_if(.., |held| held.process == process).next();

@@ -1,0 +1,66 @@
+//! Keeps a stop from writing the secrets to a core file.
+//!
+//! The image of php-fpm stops with SIGQUIT, of which a process without a handler dumps its memory. PHP and bash catch
+//! the signal only to raise it again, so no process is known to be safe.
+
+use std::collections::BTreeSet;
+use std::fs;
+
+use rustix::io::Errno;
+use rustix::process::{Gid, Pid, Resource, Rlimit, Uid, getgid, getuid, prlimit};
+use rustix::thread::{set_thread_res_gid, set_thread_res_uid};
+
+use super::tree::descendants;
+
+/// No file is that small. Unlike 0, this limit also keeps the kernel from piping the memory to a program.
+const NO_CORE: Rlimit = Rlimit {
+    current: Some(1),
+    maximum: Some(1),
+};
+const MAX_ROUNDS: usize = 4;
+
+/// Forbids core files to the application's processes, and so to their later children. This process must have one thread.
+pub fn forbid() {
+    let mut done = BTreeSet::new();
+    // A process may fork before its turn.
+    for _ in 0..MAX_ROUNDS {
+        let mut found = descendants(std::process::id());
+        found.retain(|process| done.insert(*process));
+        if found.is_empty() {
+            return;
+        }
+
+        for process in found {
+            forbid_to(process);
+        }
+    }
+}
+
+fn forbid_to(process: u32) {
+    let limit = || prlimit(Pid::from_raw(process.cast_signed()), Resource::Core, NO_CORE);
+    if limit() != Err(Errno::PERM) {
+        return;
+    }
+
+    // A container's root lacks CAP_SYS_RESOURCE, so it needs the real ids of a process that `gosu` has started.
+    let Some((user, group)) = real_id(process, "Uid:").zip(real_id(process, "Gid:")) else {
+        return;
+    };
+    let own_user = getuid();
+    let own_group = getgid();
+    let take = |user: Uid, group: Gid| {
+        set_thread_res_gid(group, None, None).and(set_thread_res_uid(user, None, None))
+    };
+
+    if take(Uid::from_raw(user), Gid::from_raw(group)).is_ok() {
+        let _ = limit();
+    }
+    // The effective ids have stayed, so this succeeds if the change has.
+    let _ = take(own_user, own_group);
+}
+
+fn real_id(process: u32, field: &str) -> Option<u32> {
+    let status = fs::read_to_string(format!("/proc/{process}/status")).ok()?;
+    let ids = status.lines().find_map(|line| line.strip_prefix(field))?;
+    ids.split_whitespace().next()?.parse().ok()
+}
