@@ -2117,6 +2117,7 @@
    <file name="php-ext/src/env/config_cache/pool.rs" role="src"/>
    <file name="php-ext/src/env/config_cache/serialize.php" role="src"/>
    <file name="php-ext/src/env/config_cache/sys.rs" role="src"/>
+   <file name="php-ext/src/env/container.rs" role="src"/>
    <file name="php-ext/src/env/declared.rs" role="src"/>
    <file name="php-ext/src/env/edits.rs" role="src"/>
    <file name="php-ext/src/env/facts.rs" role="src"/>

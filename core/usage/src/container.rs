@@ -80,6 +80,23 @@ impl Notes {
         })
     }
 
+    /// Returns the values of the worker that has left for a change, and so ended the container.
+    pub fn left_worker(&self) -> Option<Values> {
+        self.facts().find_map(|(_, fact)| match fact {
+            Fact::WorkerLeft { values } => Some(Values::of_word(*values)),
+            _ => None,
+        })
+    }
+
+    /// Returns whether the container runs PHP commands, other than those with which a script prepares a web server.
+    pub(crate) fn runs_commands(&self) -> bool {
+        let starts = self.facts().filter_map(|(note, fact)| match fact {
+            Fact::PhpStarted { is_server } => Some((note.boot_ms, *is_server)),
+            _ => None,
+        });
+        starts.max().is_some_and(|(_, is_server)| !is_server)
+    }
+
     /// Returns whether a worker has yet to show that it works with the values of an environment.
     pub(crate) fn awaits_worker(&self, tag: Tag) -> bool {
         let own = Vec::from_iter(self.0.iter().filter(|note| note.tag() == Some(tag)));

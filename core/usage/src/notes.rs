@@ -125,13 +125,24 @@ pub enum Fact {
         /// The [word](crate::Values::word) of the stored values at that start.
         values: u64,
     },
+    /// The container ends, because its worker has left for a change.
+    WorkerLeft {
+        /// The word of the stored values at its start.
+        values: u64,
+    },
+    /// PHP has started below the entrypoint, and so with the container's own variables.
+    PhpStarted {
+        /// Whether it is a web server, whose requests get the stored ones anyway.
+        is_server: bool,
+    },
 }
 
 impl Fact {
     fn subject(&self) -> String {
         match self {
             Fact::Launched { .. } => "launched".into(),
-            Fact::WorkerFailed { .. } => "ended".into(),
+            Fact::WorkerFailed { .. } | Fact::WorkerLeft { .. } => "ended".into(),
+            Fact::PhpStarted { is_server } => format!("php_started {is_server}"),
         }
     }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use cfgstore_links::Link;
 
+use crate::container::MAX_START;
 use crate::notes::{Event, Note, Stage, version_of};
 use crate::{Cause, Laggard, Remark, RemarkKind, Survey, Tag, laggard};
 
@@ -47,9 +48,9 @@ impl Evidence<'_> {
         found
     }
 
-    /// Returns the workers that have left for a change, and in whose place no process runs.
+    /// Returns the workers that have left for a change or failed to start, and in whose place none works.
     pub fn missing_workers(&self, survey: &Survey, tag: Tag) -> Vec<Remark> {
-        let mut by_name = BTreeMap::<&str, Remark>::new();
+        let mut by_name = BTreeMap::<(&str, bool), Remark>::new();
         for note in self.present().filter(|note| note.age() < MAX_AGE) {
             let Some(worker) = note.worker() else {
                 continue;
@@ -57,12 +58,19 @@ impl Evidence<'_> {
             // One that has started since the survey is not among its records.
             let is_running = survey.has_record(worker.process, tag)
                 || worker.stage == Stage::Starting && note.boot_ms >= survey.boot_ms;
-            if is_running || worker.stage == Stage::Working {
+            let is_another_try = worker.stage == Stage::Starting
+                && matches!(worker.predecessor, Some(Stage::Starting | Stage::Failed))
+                && note.age() < MAX_START;
+            if is_running && !is_another_try || worker.stage == Stage::Working {
                 continue;
             }
 
-            let first = remark(RemarkKind::WorkerLeft, &worker.name, "", note.age());
-            by_name.entry(&worker.name).or_insert(first).count += 1;
+            let has_failed = worker.stage != Stage::Left;
+            let first = Remark {
+                has_failed,
+                ..remark(RemarkKind::WorkerLeft, &worker.name, "", note.age())
+            };
+            by_name.entry((&worker.name, has_failed)).or_insert(first).count += 1;
         }
         by_name.into_values().collect()
     }
@@ -126,7 +134,7 @@ fn remark(kind: RemarkKind, name: &str, detail: &str, age: Duration) -> Remark {
         kind: kind.into(),
         name: name.chars().take(MAX_TEXT_CHARS).collect(),
         detail: detail.chars().take(MAX_TEXT_CHARS).collect(),
-        count: 0,
         age_secs: age.as_secs() as u32,
+        ..Remark::default()
     }
 }

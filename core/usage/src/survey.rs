@@ -7,7 +7,9 @@ use cfgstore_links::{Command, Link, Role, frameworks};
 
 use crate::container::{self, outranked};
 use crate::earlier::{self, Earlier};
-use crate::{Activity, Cause, Fingerprint, Laggard, Records, Tag, Values, kept_cache};
+use crate::{
+    Activity, Cause, Fingerprint, Holder, Laggard, Records, Remark, RemarkKind, Tag, Values, kept_cache,
+};
 
 const MAX_NAME_CHARS: usize = 60;
 
@@ -99,6 +101,27 @@ impl Survey {
             .count() as u32
     }
 
+    fn own_variables(&self, tag: Tag) -> Option<&str> {
+        let (of_container, names) = self.outranked.as_ref()?;
+        (*of_container == tag).then_some(names)
+    }
+
+    /// A scheduler's loop has no process between two tasks.
+    fn has_commands(&self, tag: Tag) -> bool {
+        let is_command = |holder: &Holder| holder.values.tag == tag && holder.role != Role::Request;
+        self.records.holders.iter().any(is_command) || self.container.runs_commands()
+    }
+
+    /// Names a container's own variables if they make nothing outdated, because requests get the stored values anyway.
+    pub fn unused_own_variables(&self, tag: Tag) -> Option<Remark> {
+        let names = self.own_variables(tag)?;
+        (!self.has_commands(tag)).then(|| Remark {
+            kind: RemarkKind::OwnVariables.into(),
+            name: names.chars().take(MAX_NAME_CHARS).collect(),
+            ..Remark::default()
+        })
+    }
+
     /// Octane's server may have a PHP without the extension, which keeps the variables that it has inherited.
     fn has_unseen_workers(&self, launcher: u32) -> bool {
         let is_its = |id: u32| cfgstore_os::lineage(id).skip(1).any(|it| it == launcher);
@@ -161,16 +184,9 @@ impl Survey {
                 &link.directory.to_string_lossy(),
             ))
         };
-        // Requests get the stored values anyway.
-        let has_commands = self
-            .records
-            .holders
-            .iter()
-            .any(|it| it.values.tag == wanted.tag && it.role != Role::Request);
         let outranked = self
-            .outranked
-            .iter()
-            .filter(|it| it.0 == wanted.tag && has_commands);
+            .own_variables(wanted.tag)
+            .filter(|_| self.has_commands(wanted.tag));
         let starting = (self.container.awaits_worker(wanted.tag) && groups.is_empty())
             .then(|| laggard(Cause::Starting, ""));
         let unseen = self.is_incomplete.then(|| laggard(Cause::UnseenProcesses, ""));
@@ -178,7 +194,7 @@ impl Survey {
             .into_iter()
             .filter_map(cache)
             .chain(unseen)
-            .chain(outranked.map(|it| laggard(Cause::OwnVariables, &it.1)))
+            .chain(outranked.map(|names| laggard(Cause::OwnVariables, names)))
             .chain(starting)
             .chain(groups.into_values())
             .collect()

@@ -1,5 +1,7 @@
 //! Says what each laggard is, and what to do about it.
 
+use std::time::Duration;
+
 use cfgstore_client::environment::Name;
 use cfgstore_links::Role;
 use cfgstore_links::frameworks::codeigniter;
@@ -21,6 +23,9 @@ pub const LOST: &str = "lost";
 pub const IGNORED_EDIT: &str = "ignored_edit";
 /// What to do about a cache that a link does not know.
 pub const OWN_CACHE_ADVICE: &str = "repeat `sudo cfgctl env setup` for the site, which records that cache, and run `php artisan config:cache` after each change";
+
+const OWN_VARIABLES_ADVICE: &str =
+    "remove its env_file, envFrom or those variables, and create the container again";
 
 /// Returns the state that a cause gives to its host.
 pub fn state_of(cause: Cause) -> &'static str {
@@ -121,7 +126,12 @@ pub fn describe_remark(environment: &Name, remark: &Remark) -> Option<UsageFindi
                 count => format!(" (and {} more)", count - 1),
             };
             let stopped = format!("{name}{more} stopped for a change {ago}");
-            if u64::from(remark.age_secs) < MAX_RESTART.as_secs() {
+            if remark.has_failed {
+                (
+                    format!("{name}{more} ended soon after its start {ago}, and no successor works"),
+                    "read its log, and correct the value. Then start it, if its supervisor has given up",
+                )
+            } else if u64::from(remark.age_secs) < MAX_RESTART.as_secs() {
                 (
                     format!("{stopped}, and its successor has not started yet"),
                     "ask again in ten seconds, to see whether its supervisor has restarted it",
@@ -133,6 +143,10 @@ pub fn describe_remark(environment: &Name, remark: &Remark) -> Option<UsageFindi
                 )
             }
         }
+        RemarkKind::OwnVariables => (
+            format!("a command in the container would get its own {name} instead of the stored value"),
+            OWN_VARIABLES_ADVICE,
+        ),
         RemarkKind::BrokenFile => (
             format!(
                 "Laravel does not start with {name}, so commands and new workers fail, and requests run on their last cache only until a variable changes"
@@ -148,6 +162,32 @@ pub fn describe_remark(environment: &Name, remark: &Remark) -> Option<UsageFindi
         processes: remark.count,
         ..warning(&remark.kind().as_str_name().to_lowercase(), message, next_step)
     })
+}
+
+/// Returns the warning about a container that has ended with its worker, and has been silent since.
+pub fn ended_with_worker(has_failed: bool, silence: Duration) -> UsageFinding {
+    let secs = silence.as_secs();
+    let (event, next_step) = if has_failed {
+        (
+            "failed to start with earlier values",
+            "restart or replace the container, or wait out its restart delay of up to five minutes",
+        )
+    } else {
+        (
+            "stopped for a change",
+            "start the container again, with CFGSTORE_RESTART_WORKERS=1",
+        )
+    };
+
+    let message = format!("its worker {event} {secs}s ago, and no successor is running there");
+    UsageFinding {
+        processes: 1,
+        ..warning(
+            &RemarkKind::WorkerLeft.as_str_name().to_lowercase(),
+            message,
+            next_step,
+        )
+    }
 }
 
 /// Puts a laggard into words.
@@ -174,7 +214,7 @@ pub fn describe(environment: &Name, laggard: &Laggard) -> UsageFinding {
         ),
         Cause::OwnVariables => (
             format!("the container's commands have its own {name} instead of the stored value"),
-            "remove its env_file, envFrom or those variables, and create the container again",
+            OWN_VARIABLES_ADVICE,
         ),
         Cause::Starting => (
             "its worker is starting".into(),

@@ -81,6 +81,7 @@ pub fn startup() {
     globals().env.config_cache.startup();
     super::left_out::startup();
     inherited::startup();
+    super::container::startup();
     globals().env.links.read();
     *IS_COMPILER_WRAPPED.lock().ignore_poison() = false;
     let is_early = !sys::php_get_module_initialized();

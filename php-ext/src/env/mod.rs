@@ -9,6 +9,7 @@
 mod cache;
 mod children;
 mod config_cache;
+mod container;
 mod declared;
 mod edits;
 mod facts;

@@ -73,6 +73,7 @@ impl Reporter {
         let last = || HostReport {
             stopped: true,
             failed_worker: notes.failed_worker().map_or(0, Values::word),
+            left_worker: notes.left_worker().map_or(0, Values::word),
             pools: Vec::new(),
             ..self.report()
         };

@@ -115,6 +115,7 @@ impl HostIdentity {
             mirror_age_ms: boot_ms().saturating_sub(mirror.metrics().confirmed_boot_ms.load(Relaxed)),
             stopped: false,
             failed_worker: 0,
+            left_worker: 0,
             container_name: if self.container == 0 {
                 String::new()
             } else {

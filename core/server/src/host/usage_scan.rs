@@ -124,6 +124,7 @@ impl Scanner {
                     };
                     usage.laggards.extend(evidence.own_caches());
                     usage.remarks = evidence.missing_workers(&survey, tag);
+                    usage.remarks.extend(survey.unused_own_variables(tag));
                     usage.remarks.extend(evidence.ignored_edits());
                     usage.remarks.extend(evidence.requests());
                 }

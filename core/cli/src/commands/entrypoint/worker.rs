@@ -66,6 +66,7 @@ impl Worker {
                 stderr::say(
                     "warning: the container ends, because its worker has left for a change; set CFGSTORE_RESTART_WORKERS=1, since `--restart on-failure` would not start it again, and Kubernetes only after growing delays",
                 );
+                self.announce_end(exit.stored, |values| Fact::WorkerLeft { values });
             }
             return self.restarts;
         }

@@ -239,11 +239,11 @@ fn print(
                 .map(|list| Vec::from_iter(list.iter().map(usage_json)));
             json!({"name": it.name, "container": it.container, "data_dir": it.data_dir, "state": it.state, "current_processes": it.current, "findings": findings, "warnings": warnings, "requests": requests})
         };
-        let hosts = Vec::from_iter(status.hosts.iter().map(host));
+        let hosts = Vec::from_iter(status.hosts.iter().chain(&status.ended).map(host));
         return Ok(output.json(&json!({"environment": name.as_str(), "current": is_current, "complete": status.incomplete.is_empty(), "hosts": hosts}))?);
     }
     let mut rows = Vec::new();
-    for host in &status.hosts {
+    for host in status.hosts.iter().chain(&status.ended) {
         let mut lines = Vec::from_iter(
             host.findings
                 .iter()
@@ -251,6 +251,7 @@ fn print(
         );
         if lines.is_empty() {
             lines.push(match host.current {
+                0 if status.ended.contains(host) => "nothing runs there".into(),
                 0 => "requests".into(),
                 1 => "requests, and 1 worker or command".into(),
                 count => format!("requests, and {count} workers or commands"),

@@ -183,6 +183,26 @@ impl Question<'_> {
         if is_lost { LOST } else { state_of_host(findings) }.into()
     }
 
+    /// The engine keeps its restart delay after the values are corrected, and may not restart the container at all.
+    fn ended_with_worker(&self, name: &str, entry: &Entry) -> Option<pb::EnvironmentOnHost> {
+        let report = &entry.report;
+        let silence = entry.received.elapsed();
+        let is_own = |word| Values::of_word(word).tag == self.tag;
+        let has_failed = is_own(report.failed_worker);
+        if silence >= MAX_RESTART_DELAY || !has_failed && !is_own(report.left_worker) {
+            return None;
+        }
+
+        Some(pb::EnvironmentOnHost {
+            name: name.into(),
+            data_dir: report.data_dir.clone(),
+            container: report.container_name.clone(),
+            state: state_of_host(&[]).into(),
+            warnings: vec![cfgstore_usage::wording::ended_with_worker(has_failed, silence)],
+            ..Default::default()
+        })
+    }
+
     fn add_host(&self, name: &str, entry: &Entry, status: &mut pb::EnvironmentStatus) {
         let (report, silence) = (&entry.report, entry.received.elapsed());
         let usage = report.usage.as_ref();
@@ -192,10 +212,12 @@ impl Question<'_> {
             fingerprint: self.stored,
         };
         let has_failed = report.failed_worker == wanted.word() && silence < MAX_RESTART_DELAY;
+        if own.is_none() && !self.may_read(entry.user.clone()) {
+            return;
+        }
         // A container's programs end before its agent.
-        if report.stopped && report.container != 0 && !has_failed
-            || own.is_none() && !self.may_read(entry.user.clone())
-        {
+        if report.stopped && report.container != 0 && !has_failed {
+            status.ended.extend(self.ended_with_worker(name, entry));
             return;
         }
         let scan_age = Duration::from_millis(usage.map_or(0, |it| it.age_ms)).min(OVERDUE);

@@ -1,0 +1,83 @@
+"""What `env status` says about a container whose processes come and go."""
+
+import json
+
+import pytest
+from harness import eventually
+
+from operations.containers.containers import PHP, app_file, php_fpm
+from operations.containers.test_commands import ARTISAN, RESTART, WORKER
+from operations.containers.test_entrypoint import shop, start
+
+pytestmark = pytest.mark.root
+STATUS = "env", "status", "shop/prod"
+TASK = " ".join([*PHP, "-r", "'echo \"ran\";'"])
+
+
+@pytest.fixture
+def member(world):
+    app_file(world, "artisan", ARTISAN.replace("class Worker", "getenv('TITLE') === 'Bad' && exit(1); class Worker"))
+    return shop(world)
+
+
+def verdicts(member):
+    """Returns each container's state, and the causes of its findings and of its warnings."""
+    hosts = json.loads(member.try_ctl(*STATUS, "--json").stdout)["hosts"]
+    return {
+        host["container"]: (host["state"], *([item["cause"] for item in host[key]] for key in ("findings", "warnings")))
+        for host in hosts
+    }
+
+
+def until(member, **expected):
+    def check():
+        found = verdicts(member)
+        assert found == expected
+        return True
+
+    eventually(check, pause=0.3)
+
+
+def test_an_own_variable_is_named_while_no_command_runs(world, member):
+    env = member.settings | {"DB_PASSWORD": "swordfish"}
+    start(world, "sh", "-c", f"{TASK}; sleep 3600", env=env, name="scheduler").until("ran")
+    web = start(world, "sh", "-c", f'{TASK}; exec "$@"', "-", *php_fpm(world)[1], env=env, name="web")
+    eventually(lambda: "ready" in web.until("ran").exec("cat", "/dev/shm/fpm.log"))
+    web.exec(*PHP, "-r", ";")
+
+    member.ctl("env", "set", "shop/prod", "DB_PASSWORD=rotated")
+    until(member, scheduler=("outdated", ["own_variables"], []), web=("current", [], ["own_variables"]))
+    assert member.try_ctl(*STATUS).stdout.count("own DB_PASSWORD instead") == 2
+
+
+def test_a_supervised_worker_that_keeps_failing_is_named(world, member):
+    supervisor = "sh", "-c", f"while :; do setsid -w {WORKER}; sleep 0.5; done"
+    start(world, *supervisor, env=member.settings, name="old").until("working with Shop")
+    member.ctl("env", "set", "shop/prod", "TITLE=Bad")
+    start(world, *supervisor, env=member.settings, name="new")
+    failing = "unknown", ["starting"], ["worker_left"]
+    until(member, old=failing, new=failing)
+
+    member.ctl("env", "set", "shop/prod", "TITLE=Good")
+    until(member, old=("current", [], []), new=("current", [], []))
+
+
+def test_a_worker_that_ends_after_each_job_is_not_missed(world, member):
+    app_file(world, "artisan", ARTISAN.replace("while (!$quits) usleep(20_000);", "usleep(500_000);", 1))
+    start(world, "sh", "-c", f"while :; do {WORKER} --max-jobs=1; done", env=member.settings, name="busy")
+    until(member, busy=("current", [], []))
+
+
+def test_a_container_that_has_ended_with_its_worker_is_named_but_counts_as_no_host(world, member):
+    ended = start(world, *WORKER.split(), env=member.settings, name="ended").until("working with Shop")
+    failed = start(world, *WORKER.split(), env=member.settings | RESTART, name="failed").until("working with Shop")
+    member.ctl("env", "set", "shop/prod", "TITLE=Bad")
+    assert (ended.wait(), failed.wait()) == (0, 1)
+    missed = "current", [], ["worker_left"]
+    until(member, ended=missed, failed=("unknown", ["failed_worker"], []))
+
+    member.ctl("env", "set", "shop/prod", "TITLE=Good")
+    until(member, ended=missed, failed=missed)
+    eventually(lambda: "no running host links it" in member.try_ctl(*STATUS).stderr)
+    start(world, "sleep", "3600", env=member.settings)
+    assert "restart delay" in member.ctl(*STATUS, "--wait")
