@@ -148,6 +148,7 @@
    <file name="core/cli/src/commands/entrypoint/processes.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint/reader.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint/server.rs" role="src"/>
+   <file name="core/cli/src/commands/entrypoint/settings.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint/signals.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint/start.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint/store.rs" role="src"/>
@@ -2120,6 +2121,7 @@
    <file name="php-ext/src/env/container.rs" role="src"/>
    <file name="php-ext/src/env/declared.rs" role="src"/>
    <file name="php-ext/src/env/edits.rs" role="src"/>
+   <file name="php-ext/src/env/expanded.rs" role="src"/>
    <file name="php-ext/src/env/facts.rs" role="src"/>
    <file name="php-ext/src/env/hooks.rs" role="src"/>
    <file name="php-ext/src/env/host_files.rs" role="src"/>

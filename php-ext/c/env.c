@@ -254,3 +254,31 @@ int cfg_exit_status(void)
 {
 	return EG(exit_status);
 }
+
+/* PHP exports these for its own SAPIs, but the headers of older versions lack them. */
+extern PHPAPI char *php_ini_opened_path;
+extern PHPAPI char *php_ini_scanned_files;
+
+/* This and the following functions return NULL if there is no such text. */
+const char *cfg_main_ini_file(void)
+{
+	return php_ini_opened_path;
+}
+
+/* A comma and a line break separate them. */
+const char *cfg_further_ini_files(void)
+{
+	return php_ini_scanned_files;
+}
+
+/* The settings of -d, as the lines of an ini file. */
+const char *cfg_ini_arguments(void)
+{
+	return sapi_module.ini_entries;
+}
+
+const char *cfg_string_constant(const char *name)
+{
+	const zval *value = zend_get_constant_str(name, strlen(name));
+	return value && Z_TYPE_P(value) == IS_STRING ? Z_STRVAL_P(value) : NULL;
+}

@@ -88,6 +88,24 @@ impl Notes {
         })
     }
 
+    /// Returns the variables that PHP's configuration names.
+    pub fn expanded(&self) -> impl Iterator<Item = &str> {
+        self.facts().filter_map(|(_, fact)| match fact {
+            Fact::Expanded { name } => Some(name.as_str()),
+            _ => None,
+        })
+    }
+
+    /// Returns those of them that have changed in an environment.
+    pub(crate) fn old_settings(&self, tag: Tag) -> Option<&str> {
+        self.facts().find_map(|(note, fact)| match fact {
+            Fact::OldSettings { names } if !names.is_empty() && note.tag() == Some(tag) => {
+                Some(names.as_str())
+            }
+            _ => None,
+        })
+    }
+
     /// Returns whether the container runs PHP commands, other than those with which a script prepares a web server.
     pub(crate) fn runs_commands(&self) -> bool {
         let starts = self.facts().filter_map(|(note, fact)| match fact {

@@ -135,6 +135,16 @@ pub enum Fact {
         /// Whether it is a web server, whose requests get the stored ones anyway.
         is_server: bool,
     },
+    /// The configuration of such a PHP names a variable, as in `${NAME}`.
+    Expanded {
+        /// The variable.
+        name: String,
+    },
+    /// The stored values of some of those variables differ from the ones that the entrypoint has passed on.
+    OldSettings {
+        /// The variables, separated by commas. It is empty if there are none.
+        names: String,
+    },
 }
 
 impl Fact {
@@ -143,6 +153,8 @@ impl Fact {
             Fact::Launched { .. } => "launched".into(),
             Fact::WorkerFailed { .. } | Fact::WorkerLeft { .. } => "ended".into(),
             Fact::PhpStarted { is_server } => format!("php_started {is_server}"),
+            Fact::Expanded { name } => format!("expanded {name}"),
+            Fact::OldSettings { .. } => "old_settings".into(),
         }
     }
 }

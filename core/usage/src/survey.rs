@@ -187,6 +187,7 @@ impl Survey {
         let outranked = self
             .own_variables(wanted.tag)
             .filter(|_| self.has_commands(wanted.tag));
+        let old_settings = self.container.old_settings(wanted.tag);
         let starting = (self.container.awaits_worker(wanted.tag) && groups.is_empty())
             .then(|| laggard(Cause::Starting, ""));
         let unseen = self.is_incomplete.then(|| laggard(Cause::UnseenProcesses, ""));
@@ -195,6 +196,7 @@ impl Survey {
             .filter_map(cache)
             .chain(unseen)
             .chain(outranked.map(|names| laggard(Cause::OwnVariables, names)))
+            .chain(old_settings.map(|names| laggard(Cause::OldSettings, names)))
             .chain(starting)
             .chain(groups.into_values())
             .collect()

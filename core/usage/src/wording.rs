@@ -37,6 +37,7 @@ pub fn state_of(cause: Cause) -> &'static str {
         | Cause::Override
         | Cause::Unsaved
         | Cause::OldCache
+        | Cause::OldSettings
         | Cause::Release => OUTDATED,
         Cause::Other
         | Cause::Unrecorded
@@ -215,6 +216,10 @@ pub fn describe(environment: &Name, laggard: &Laggard) -> UsageFinding {
         Cause::OwnVariables => (
             format!("the container's commands have its own {name} instead of the stored value"),
             OWN_VARIABLES_ADVICE,
+        ),
+        Cause::OldSettings => (
+            format!("PHP's ini files or pools have {name} from the container's start"),
+            "restart the container",
         ),
         Cause::Starting => (
             "its worker is starting".into(),

@@ -12,6 +12,7 @@ mod config_cache;
 mod container;
 mod declared;
 mod edits;
+mod expanded;
 mod facts;
 mod hooks;
 mod host_files;

@@ -45,6 +45,10 @@ unsafe extern "C" {
     pub fn cfg_phpinfo_without_variables(frame: *mut ExecuteData, result: *mut Zval);
     pub safe fn cfg_handles_sigterm() -> bool;
     pub safe fn cfg_exit_status() -> c_int;
+    pub safe fn cfg_main_ini_file() -> *const c_char;
+    pub safe fn cfg_further_ini_files() -> *const c_char;
+    pub safe fn cfg_ini_arguments() -> *const c_char;
+    pub fn cfg_string_constant(name: *const c_char) -> *const c_char;
 
     pub static mut environ: *mut *const c_char;
     pub static mut zend_compile_file: CompileFile;

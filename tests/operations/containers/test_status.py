@@ -5,7 +5,7 @@ import json
 import pytest
 from harness import eventually
 
-from operations.containers.containers import PHP, app_file, php_fpm
+from operations.containers.containers import APP, PHP, app_file, php_fpm
 from operations.containers.test_commands import ARTISAN, RESTART, WORKER
 from operations.containers.test_entrypoint import shop, start
 
@@ -81,3 +81,37 @@ def test_a_container_that_has_ended_with_its_worker_is_named_but_counts_as_no_ho
     eventually(lambda: "no running host links it" in member.try_ctl(*STATUS).stderr)
     start(world, "sleep", "3600", env=member.settings)
     assert "restart delay" in member.ctl(*STATUS, "--wait")
+
+
+def test_a_variable_in_the_configuration_of_php_is_outdated_until_a_restart(world, member):
+    member.ctl("env", "set", "shop/prod", *(f"{name}=1" for name in "ABCDEFG"))
+    app_file(world, "php.ini", 'user_agent = "a;b ${A}" ; ${F}\nfrom = \'${F}\'\n')
+    app_file(world, "pool.inc", "php_admin_value[from] = ${B}\nenv[COPY] = $C\nenv[F] = $F\nenv[G] = ${G}\n")
+    app_file(world, "later.ini", "docref_root = ${D}\n")
+    fpm, _, *options = php_fpm(world, pool=f"include = {APP}/*.inc")[1]
+    server = fpm, "-c", APP, "-d", "docref_ext=${E}", *options
+    env = member.settings | {"PHP_INI_SCAN_DIR": APP}
+    web = start(world, *server, env=env, name="web")
+    start(world, "cfgctl", "env", "run", "shop/prod", "--watch", "--", *server[:-1], php_fpm(world)[1][-1], env=env)
+    eventually(lambda: "ready" in web.exec("cat", "/dev/shm/fpm.log"))
+
+    member.ctl("env", "set", "shop/prod", "F=2", "G=2")
+    member.ctl(*STATUS, "--wait")
+    member.ctl("env", "set", "shop/prod", "A=2", "B=2", "C=2", "D=2")
+    member.ctl("env", "unset", "shop/prod", "E")
+    web.until("have A, B, C, D, E from")
+    eventually(lambda: verdicts(member)["web"] == ("outdated", ["old_settings"], []))
+
+    web.stop()
+    start(world, *server, env=env)
+    member.ctl(*STATUS, "--wait")
+
+
+def test_a_restarted_worker_has_new_settings(world, member):
+    worker = *PHP, "-d", "user_agent=${TITLE}", "artisan", "queue:work"
+    container = start(world, *worker, env=member.settings | RESTART).until("working with Shop")
+    app_file(world, "hold", "")
+    member.ctl("env", "set", "shop/prod", "TITLE=New")
+    container.until("holding").until("have TITLE from").exec("sh", "-c", "kill $(pidof php)")
+    container.until("working with New")
+    member.ctl(*STATUS, "--wait")

@@ -9,6 +9,7 @@ mod worker;
 mod core_files;
 mod reader;
 mod server;
+mod settings;
 mod unguarded;
 
 mod signals;
@@ -39,6 +40,7 @@ use outage_copy::OutageCopy;
 use processes::Processes;
 use reader::Reader;
 use server::Server;
+use settings::Settings;
 use store::Store;
 use worker::Worker;
 
@@ -70,6 +72,8 @@ pub fn run(connection: Connection, arguments: &Entrypoint, output: &Output) -> R
         reader,
         copy,
         worker,
+        settings: Settings::default(),
+        has_unread_change: false,
         outranked: Vec::new(),
     };
     application.run(&mut processes, output)

@@ -11,6 +11,7 @@ use super::directory::Directory;
 use super::outage_copy::OutageCopy;
 use super::processes::Processes;
 use super::reader::Reader;
+use super::settings::Settings;
 use super::store::Store;
 use super::worker::{Exit, Worker};
 use super::{environment, start};
@@ -29,6 +30,9 @@ pub struct Application<'a> {
     /// `None` once the container has better values.
     pub copy: Option<OutageCopy>,
     pub worker: Worker,
+    pub settings: Settings,
+    /// Whether the variables may have changed since they were last read.
+    pub has_unread_change: bool,
     /// The last list of [`note_outranked`].
     pub outranked: Vec<String>,
 }
@@ -42,6 +46,8 @@ impl Application<'_> {
         loop {
             let found = start::wait(processes, &self.store, &self.reader, self.copy.as_mut(), timeout)?;
             start::warn_of_unused_grant(&self.store);
+            self.settings.begin(&found.variables);
+            self.has_unread_change = true;
             let mut overlaps = found.variables.keys().any(|it| std::env::var_os(it).is_some());
             let variables = match &self.link {
                 Some(link) => environment::for_application(link, found.variables, line)
@@ -93,11 +99,22 @@ impl Application<'_> {
             if !copy.follow(&self.reader)? {
                 self.copy = None;
             }
-        } else if overlaps
-            && self.reader.has_changed()
+            return Ok(());
+        }
+        if self.link.is_none() || !self.settings.look_for_names() && !overlaps {
+            return Ok(());
+        }
+
+        self.has_unread_change |= self.reader.has_changed();
+        if self.has_unread_change
             && let Ok(found) = self.reader.read(true)
         {
+            self.has_unread_change = false;
+            self.settings.compare(&found.variables);
             self.report_outranked(found.outranked);
+        }
+        if let Some(environment) = &self.reader.name {
+            self.settings.report(environment, &self.outranked);
         }
         Ok(())
     }

@@ -1,0 +1,191 @@
+//! Finds the variables that the configuration of this PHP names, and that it therefore expands once, at its start.
+
+use std::collections::BTreeSet;
+use std::ffi::{CStr, CString, OsStr, c_char};
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+use std::{env, fs};
+
+use super::sys;
+use crate::engine::sapi_name;
+
+/// php-fpm has the same limit.
+const MAX_INCLUDE_DEPTH: u32 = 5;
+const APACHE_FILES: [&str; 2] = ["apache2.conf", "*-enabled/*.conf"];
+
+/// Must run during PHP's startup, before php-fpm has replaced its command line.
+pub fn names() -> BTreeSet<String> {
+    // SAFETY: each result is null or a C string.
+    let [main_file, further_files, arguments] = [
+        sys::cfg_main_ini_file(),
+        sys::cfg_further_ini_files(),
+        sys::cfg_ini_arguments(),
+    ]
+    .map(|pointer| unsafe { text_at(pointer) });
+    let files = further_files.split(",\n").chain([main_file.as_str()]);
+
+    let mut texts = Vec::from_iter(files.map(|file| read(Path::new(file.trim_end()))));
+    texts.push(arguments);
+    if sapi_name() == "fpm-fcgi" {
+        texts.extend(pool_texts());
+    }
+
+    let mut found = BTreeSet::from_iter(texts.iter().flat_map(|text| text.lines()).flat_map(in_ini_line));
+    if sapi_name() == "apache2handler" {
+        let folder = PathBuf::from(env::var_os("APACHE_CONFDIR").unwrap_or("/etc/apache2".into()));
+        for file in APACHE_FILES
+            .iter()
+            .flat_map(|pattern| glob(&folder.join(pattern)))
+        {
+            found.extend(read(&file).lines().flat_map(in_apache_line));
+        }
+    }
+    found
+}
+
+fn in_ini_line(line: &str) -> Vec<String> {
+    let line = without_literals(line);
+    let (key, value) = line.split_once('=').unwrap_or_default();
+    match key
+        .trim()
+        .strip_prefix("env[")
+        .and_then(|rest| rest.strip_suffix(']'))
+    {
+        Some(name) => in_variable(name, value.trim()),
+        None => references(&line),
+    }
+}
+
+fn in_apache_line(line: &str) -> Vec<String> {
+    let words = Vec::from_iter(line.split_whitespace().map(|word| word.trim_matches('"')));
+    match words[..] {
+        [directive, name, value] if directive.eq_ignore_ascii_case("SetEnv") => in_variable(name, value),
+        [directive, ..] if directive.eq_ignore_ascii_case("SetEnv") || directive.starts_with("php_") => {
+            references(line)
+        }
+        _ => Vec::new(),
+    }
+}
+
+/// A request gets the stored value in place of a variable with the same name, so only one under another name stays old.
+fn in_variable(name: &str, value: &str) -> Vec<String> {
+    let mut found = match value.strip_prefix('$') {
+        Some(other) if !other.starts_with('{') => vec![other.to_owned()],
+        _ => references(value),
+    };
+    found.retain(|other| other != name);
+    found
+}
+
+/// Drops a comment, the text in single quotes, and the double quotes.
+fn without_literals(line: &str) -> String {
+    let mut kept = String::new();
+    let mut quote = None;
+    let mut letters = line.trim_start().chars();
+    while let Some(letter) = letters.next() {
+        match (quote, letter) {
+            (None, ';') => break,
+            (None, '#') if kept.is_empty() => break,
+            (None, '"' | '\'') => quote = Some(letter),
+            (Some(open), _) if open == letter => quote = None,
+            (Some('"'), '\\') => _ = letters.next(),
+            (Some('\''), _) => {}
+            _ => kept.push(letter),
+        }
+    }
+    kept
+}
+
+/// Returns the names in `${NAME}` and `${NAME:-default}`.
+fn references(text: &str) -> Vec<String> {
+    let names = text
+        .split("${")
+        .skip(1)
+        .filter_map(|rest| rest.split(['}', ':']).next());
+    names.map(|name| name.trim().into()).collect()
+}
+
+/// Returns php-fpm's own file, and all that it includes.
+fn pool_texts() -> Vec<String> {
+    let line = read(Path::new("/proc/self/cmdline"));
+    let words = Vec::from_iter(line.split('\0'));
+    let own_prefix = option(&words, 'p', "--prefix");
+
+    let mut files = match (option(&words, 'y', "--fpm-config"), &own_prefix) {
+        (Some(file), _) => vec![file],
+        (None, Some(prefix)) => vec![prefix.join("etc/php-fpm.conf")],
+        // Debian has it beside php.ini.
+        (None, None) => Vec::from(
+            [c"PHP_SYSCONFDIR", c"PHP_CONFIG_FILE_PATH"].map(|name| folder_in(name).join("php-fpm.conf")),
+        ),
+    };
+    let prefix = own_prefix.unwrap_or_else(|| folder_in(c"PHP_PREFIX"));
+
+    let mut texts = Vec::new();
+    for _ in 0..=MAX_INCLUDE_DEPTH {
+        let level = Vec::from_iter(files.iter().map(|file| read(file)));
+        let patterns = level.iter().flat_map(|text| text.lines()).filter_map(included);
+        files = patterns.flat_map(|pattern| glob(&prefix.join(pattern))).collect();
+        texts.extend(level);
+    }
+    texts
+}
+
+fn included(line: &str) -> Option<&str> {
+    let (key, value) = line.split(';').next()?.split_once('=')?;
+    (key.trim() == "include").then(|| value.trim().trim_matches(['"', '\'']))
+}
+
+/// Returns the value of an option, as in `--prefix DIR`, `--prefix=DIR`, `-pDIR` and `-Fp DIR`.
+fn option(words: &[&str], short: char, long: &str) -> Option<PathBuf> {
+    words.iter().enumerate().find_map(|(position, word)| {
+        let after_flags = word
+            .strip_prefix('-')?
+            .trim_start_matches(['D', 'F', 'O', 'R', 'e', 'n']);
+        let value = match word.strip_prefix(long).or(after_flags.strip_prefix(short))? {
+            "" => words.get(position + 1)?,
+            attached => attached.trim_start_matches('='),
+        };
+        Some(value.into())
+    })
+}
+
+fn folder_in(constant: &CStr) -> PathBuf {
+    // SAFETY: the name is a C string, and the result is null or another.
+    unsafe { text_at(sys::cfg_string_constant(constant.as_ptr())) }.into()
+}
+
+/// # Safety
+/// `pointer` must be null or a C string.
+unsafe fn text_at(pointer: *const c_char) -> String {
+    if pointer.is_null() {
+        return String::new();
+    }
+    // SAFETY: the caller guarantees it.
+    unsafe { CStr::from_ptr(pointer) }.to_string_lossy().into()
+}
+
+/// A pipe is left to its real reader.
+fn read(file: &Path) -> String {
+    if !file.is_file() {
+        return String::new();
+    }
+    String::from_utf8_lossy(&fs::read(file).unwrap_or_default()).into()
+}
+
+fn glob(pattern: &Path) -> Vec<PathBuf> {
+    let Ok(pattern) = CString::new(pattern.as_os_str().as_bytes()) else {
+        return Vec::new();
+    };
+    // SAFETY: zeros are an empty result, which then has `gl_pathc` C strings until it is freed.
+    unsafe {
+        let mut found: libc::glob_t = std::mem::zeroed();
+        libc::glob(pattern.as_ptr(), 0, None, &raw mut found);
+        let paths = (0..found.gl_pathc).map(|position| CStr::from_ptr(*found.gl_pathv.add(position)));
+        let paths = paths
+            .map(|path| OsStr::from_bytes(path.to_bytes()).into())
+            .collect();
+        libc::globfree(&raw mut found);
+        paths
+    }
+}
