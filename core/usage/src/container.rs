@@ -88,6 +88,16 @@ impl Notes {
         })
     }
 
+    /// Returns the time that the agent has left to sign off, if the container is ending.
+    pub fn time_to_sign_off(&self) -> Option<Duration> {
+        self.facts().find_map(|(note, fact)| match fact {
+            Fact::Stopping { sign_off_ms } => {
+                Some(Duration::from_millis(*sign_off_ms).saturating_sub(note.age()))
+            }
+            _ => None,
+        })
+    }
+
     /// Returns the variables that PHP's configuration names.
     pub fn expanded(&self) -> impl Iterator<Item = &str> {
         self.facts().filter_map(|(_, fact)| match fact {

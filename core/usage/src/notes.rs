@@ -130,6 +130,11 @@ pub enum Fact {
         /// The word of the stored values at its start.
         values: u64,
     },
+    /// The entrypoint stops the agent.
+    Stopping {
+        /// How long that may try to sign off.
+        sign_off_ms: u64,
+    },
     /// PHP has started below the entrypoint, and so with the container's own variables.
     PhpStarted {
         /// Whether it is a web server, whose requests get the stored ones anyway.
@@ -152,6 +157,7 @@ impl Fact {
         match self {
             Fact::Launched { .. } => "launched".into(),
             Fact::WorkerFailed { .. } | Fact::WorkerLeft { .. } => "ended".into(),
+            Fact::Stopping { .. } => "stopping".into(),
             Fact::PhpStarted { is_server } => format!("php_started {is_server}"),
             Fact::Expanded { name } => format!("expanded {name}"),
             Fact::OldSettings { .. } => "old_settings".into(),

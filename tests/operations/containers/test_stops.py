@@ -1,13 +1,15 @@
 """What a stop of a container, or a resized window, does to the programs in it."""
 
+import json
 import os
 import signal
+import subprocess
 
 import pytest
 from harness import eventually
 
 from operations.containers.containers import ENTRYPOINT, PHP, Container, allowing_cores, app_file, folder
-from operations.containers.test_entrypoint import shop, start
+from operations.containers.test_entrypoint import IDLE, shop, start
 
 pytestmark = pytest.mark.root
 # Like the real ones, the listener reads its job's output from a pipe, and neither handles a signal.
@@ -95,3 +97,27 @@ def test_only_a_crash_leaves_a_core_file(world, member):
 
     crashing, volume = begin("sh", "-c", "kill -SEGV $$")
     assert crashing.wait() == 139 and list(volume.glob("core*"))
+
+
+def test_a_container_signs_off_at_a_member_that_returns_during_its_stop(world):
+    member = shop(world)
+    stopped = start(world, *IDLE, env=member.settings).until("started")
+    ending = start(world, "sh", "-c", "until [ -e go ]; do sleep 0.1; done", env=member.settings)
+    eventually(lambda: len(json.loads(member.ctl("env", "status", "shop/prod", "--json"))["hosts"]) == 2)
+
+    member.stop()
+    app_file(world, "go", "")
+    os.kill(stopped.pid, signal.SIGTERM)
+    # The outage outlasts a single try.
+    with pytest.raises(subprocess.TimeoutExpired):
+        stopped.process.wait(1.5)
+    member.start()
+    assert (stopped.wait(), ending.wait()) == (143, 0)
+    eventually(lambda: "no running host links it" in member.try_ctl("env", "status", "shop/prod").stderr)
+
+
+def test_a_container_ends_although_no_member_returns(world):
+    member = shop(world)
+    container = start(world, *IDLE, env=member.settings).until("started")
+    member.stop()
+    assert container.stop() == 143

@@ -21,7 +21,7 @@ use crate::host::mirror::Mirror;
 use crate::host::report::HostIdentity;
 
 const RETRY_DELAY: Duration = Duration::from_millis(500);
-/// How long the first report may delay the start, and the last one the shutdown.
+/// How long the first report may delay the start, and the last one the shutdown of a host.
 const MAX_DELAY: Duration = Duration::from_secs(1);
 
 /// A running [`Reporter`].
@@ -40,8 +40,17 @@ impl Reporting {
     /// Announces the shutdown, so that clients do not wait for this host.
     pub async fn finish(self) {
         drop(self.stop);
-        let _ = timeout(MAX_DELAY, self.task).await;
+        let of_container = container::Notes::read().time_to_sign_off();
+        let _ = timeout(MAX_DELAY.max(of_container.unwrap_or_default()), self.task).await;
     }
+}
+
+/// How far the members know this process.
+#[derive(Default)]
+struct Contact {
+    stream: Option<ReportStream>,
+    /// Whether one of them may have recorded a report.
+    may_be_listed: bool,
 }
 
 pub(super) struct Reporter {
@@ -63,12 +72,17 @@ impl Reporter {
     }
 
     async fn run(self, attempted: Arc<Notify>, stopped: oneshot::Receiver<()>) {
-        let mut stream = None;
+        let mut contact = Contact::default();
         tokio::select! {
-            () = self.stay_connected(&mut stream, &attempted) => {}
+            () = self.stay_connected(&mut contact, &attempted) => {}
             _ = stopped => {}
         }
         self.mirror.counted().await;
+        self.sign_off(contact).await;
+    }
+
+    /// A container does not return, so without its last report it would look crashed until the cluster forgets it.
+    async fn sign_off(&self, contact: Contact) {
         let notes = container::Notes::read();
         let last = || HostReport {
             stopped: true,
@@ -77,17 +91,28 @@ impl Reporter {
             pools: Vec::new(),
             ..self.report()
         };
-        if let Some(mut stream) = stream {
-            stream.send(last()).await;
-            // The member ends the stream once it has recorded the report.
-            while stream.prompt().await.is_some() {}
-        } else if matches!(*self.shared.standing.borrow(), Standing::Admitted(_)) {
-            // Its member has just restarted, or the host has just begun.
-            let _ = ReportStream::open(&self.client, last).await;
+        if let Some(stream) = contact.stream
+            && timeout(MAX_DELAY, stream.finish(last())).await == Ok(true)
+        {
+            return;
+        }
+
+        // Its member is restarting or overloaded, or the host has just begun.
+        let outlasts_outage = contact.may_be_listed && notes.time_to_sign_off().is_some();
+        let may_succeed = || match *self.shared.standing.borrow() {
+            Standing::Admitted(_) => true,
+            Standing::Unknown | Standing::Unreachable(..) => outlasts_outage,
+            Standing::Refused(_) => false,
+        };
+        while may_succeed() {
+            match ReportStream::open(&self.client, last).await {
+                Err(error) if outlasts_outage && !is_refusal(error.kind) => sleep(RETRY_DELAY).await,
+                _ => return,
+            }
         }
     }
 
-    async fn stay_connected(&self, stream: &mut Option<ReportStream>, attempted: &Notify) {
+    async fn stay_connected(&self, contact: &mut Contact, attempted: &Notify) {
         let (mut standing, mut news) = (self.shared.standing.subscribe(), self.mirror.news());
         // Without this condition, a refused agent would cause further logins.
         while standing
@@ -95,16 +120,23 @@ impl Reporter {
             .await
             .is_ok()
         {
+            contact.may_be_listed = true;
             let opened = ReportStream::open(&self.client, || self.report()).await;
             attempted.notify_one();
             let mut delay = RETRY_DELAY;
             match opened {
-                Ok(opened) => self.keep_reporting(stream.insert(opened), &mut news).await,
+                Ok(opened) => {
+                    self.keep_reporting(contact.stream.insert(opened), &mut news)
+                        .await
+                }
                 // The member may be upgraded later.
-                Err(error) if error.kind == ErrorKind::Unsupported => delay = REPORT_INTERVAL,
+                Err(error) if error.kind == ErrorKind::Unsupported => {
+                    contact.may_be_listed = false;
+                    delay = REPORT_INTERVAL;
+                }
                 Err(error) => tracing::debug!(%error, "the host's revision was not reported"),
             }
-            *stream = None;
+            contact.stream = None;
             sleep(delay).await;
         }
     }
@@ -140,4 +172,11 @@ impl Reporter {
     fn report(&self) -> HostReport {
         self.identity.report(&self.mirror)
     }
+}
+
+fn is_refusal(kind: ErrorKind) -> bool {
+    matches!(
+        kind,
+        ErrorKind::Denied | ErrorKind::Unauthenticated | ErrorKind::Unsupported
+    )
 }

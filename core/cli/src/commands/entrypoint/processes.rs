@@ -7,6 +7,8 @@ use std::process::ExitStatus;
 use std::time::{Duration, Instant};
 
 use cfgstore_os::{has_signal, lineage, parent_process as parent};
+use cfgstore_usage::container::announce;
+use cfgstore_usage::notes::Fact;
 use libc::{SIGCHLD, SIGHUP, SIGKILL, SIGPIPE, SIGTERM};
 
 use super::server::Server;
@@ -21,11 +23,18 @@ const TASK_POLL: Duration = Duration::from_millis(50);
 const IDLE_POLL: Duration = Duration::from_millis(500);
 /// The remaining processes get this long to exit, and then the agent. Docker kills a container after ten seconds.
 const GRACE: Duration = Duration::from_secs(4);
+const DOCKERS_GRACE: Duration = Duration::from_secs(10);
+/// An agent that finds no member tries to sign off until this time after the stop signal.
+const SIGN_OFF: Duration = Duration::from_secs(8);
+/// It then saves its copy.
+const AFTER_SIGN_OFF: Duration = Duration::from_millis(1_500);
 
 /// Dropping it stops the servers.
 pub struct Processes {
     servers: Vec<Server>,
     forwarder: Forwarder,
+    /// When the container was first asked to stop.
+    stop_began: Option<Instant>,
 }
 
 impl Processes {
@@ -33,6 +42,7 @@ impl Processes {
         Processes {
             servers,
             forwarder: Forwarder::default(),
+            stop_began: None,
         }
     }
 
@@ -55,7 +65,12 @@ impl Processes {
     }
 
     fn next_signal(&mut self, timeout: Duration) -> Option<c_int> {
-        init::next_signal(timeout).inspect(|it| self.forwarder.is_stopping |= is_stop(*it))
+        let signal = init::next_signal(timeout)?;
+        if is_stop(signal) {
+            self.forwarder.is_stopping = true;
+            self.stop_began.get_or_insert_with(Instant::now);
+        }
+        Some(signal)
     }
 
     fn note_exit(&mut self, process: u32) -> Option<&Server> {
@@ -70,7 +85,7 @@ impl Processes {
 
     /// Ends what the command has left, which its next run would start again. The commands of `docker exec` go on.
     pub fn end_leftovers(&mut self) {
-        self.end(|all| {
+        self.end(GRACE, |all| {
             let mut own = all.others();
             own.retain(|id| lineage(*id).any(|it| it == std::process::id()));
             own
@@ -79,7 +94,7 @@ impl Processes {
 
     /// Returns when everything that could hold a lock has ended.
     pub fn finish(&mut self, signs_off: bool) {
-        self.end(Processes::others);
+        self.end(GRACE, Processes::others);
         // The application may have ended because its agent crashed.
         let deadline = Instant::now() + GRACE / 2;
         while signs_off && self.servers.first().is_some_and(Server::is_down) && Instant::now() < deadline {
@@ -159,9 +174,29 @@ impl Processes {
         remaining(&Vec::from_iter(self.servers.iter().filter_map(|it| it.process)))
     }
 
+    /// Tells the agent how long it may try to sign off, and returns the time that it gets to exit.
+    fn allow_sign_off(&self) -> Duration {
+        // A standalone store may have ended together with this container.
+        if !matches!(&self.servers[..], [only] if only.agent.is_some()) {
+            return GRACE;
+        }
+
+        let spent = self.stop_began.map_or(Duration::ZERO, |began| began.elapsed());
+        // A container that has outlived Docker's default has a longer grace period.
+        let time = if spent < DOCKERS_GRACE {
+            SIGN_OFF.saturating_sub(spent)
+        } else {
+            SIGN_OFF
+        };
+
+        let sign_off_ms = time.as_millis() as u64;
+        announce(None, Fact::Stopping { sign_off_ms });
+        GRACE.max(time + AFTER_SIGN_OFF)
+    }
+
     /// Sends SIGTERM to the listed processes, and SIGKILL to those that are listed after the grace period.
-    fn end(&mut self, list: impl Fn(&Processes) -> Vec<u32>) {
-        for (signal, limit) in [(SIGTERM, GRACE), (SIGKILL, GRACE / 4)] {
+    fn end(&mut self, grace: Duration, list: impl Fn(&Processes) -> Vec<u32>) {
+        for (signal, limit) in [(SIGTERM, grace), (SIGKILL, GRACE / 4)] {
             let deadline = Instant::now() + limit;
             list(self).into_iter().for_each(|it| send_signal(it, signal));
             while !list(self).is_empty() && Instant::now() < deadline {
@@ -174,8 +209,9 @@ impl Processes {
 
 impl Drop for Processes {
     fn drop(&mut self) {
+        let grace = self.allow_sign_off();
         for at in 0..self.servers.len() {
-            self.end(|all| Vec::from_iter(all.servers[at].process));
+            self.end(grace, |all| Vec::from_iter(all.servers[at].process));
         }
     }
 }

@@ -43,6 +43,18 @@ impl ReportStream {
         let _ = self.reports.send(report).await;
     }
 
+    /// Sends the last report, and returns whether the member has recorded it.
+    pub async fn finish(mut self, last: HostReport) -> bool {
+        self.send(last).await;
+        // The member ends the stream without an error only after that report.
+        loop {
+            match self.prompts.message().await {
+                Ok(Some(_)) => {}
+                end => return end.is_ok(),
+            }
+        }
+    }
+
     /// Returns the next revision that a client waits for, or `None` if the stream has ended. Cancel-safe.
     pub async fn prompt(&mut self) -> Option<i64> {
         Some(self.prompts.message().await.ok()??.revision)
