@@ -12,21 +12,39 @@ use super::supervision::own_command;
 
 /// Each takes a note, of which the page has 1,024.
 const MAX_NAMES: usize = 256;
+/// The starts of their processes' names.
+const WEB_SERVERS: [&str; 6] = ["apache2", "frankenphp", "httpd", "lsphp", "php-cgi", "php-fpm"];
 
 pub fn startup() {
-    // Cron passes no variables on, and `docker exec` does not go through the entrypoint.
+    // Cron passes no variables on.
     if AT_START.inherited.is_empty() {
         return;
     }
     let notes = Notes::read();
-    let Some(command) = notes.entrypoint().and_then(own_command) else {
+    let Some(entrypoint) = notes.entrypoint() else {
         return;
     };
+    if own_command(entrypoint).is_none() {
+        return;
+    }
 
+    let ancestors = lineage(std::process::id()).skip(1);
+    let ancestors = Vec::from_iter(
+        ancestors
+            .take_while(|process| *process != entrypoint)
+            .map(name_of),
+    );
+    let is_below = |program: &str| ancestors.iter().any(|name| name.starts_with(program));
+
+    // A request passes the stored values on.
     let is_server = !has_shell();
+    if !is_server && WEB_SERVERS.into_iter().any(is_below) {
+        return;
+    }
     announce(None, Fact::PhpStarted { is_server });
 
-    if !is_below_env_run(command) {
+    // `cfgctl env run --watch` starts its program again with new values.
+    if !is_below("cfgctl") {
         let names = expanded::names().into_iter().take(MAX_NAMES);
         for name in names.filter(|name| !notes.expanded().any(|known| known == name)) {
             announce(None, Fact::Expanded { name });
@@ -34,10 +52,6 @@ pub fn startup() {
     }
 }
 
-/// With `--watch`, that stays the parent of its program, and starts it again with new values.
-fn is_below_env_run(command: u32) -> bool {
-    let is_cfgctl =
-        |process: u32| fs::read(format!("/proc/{process}/comm")).is_ok_and(|name| name == b"cfgctl\n");
-    let mut ancestors = lineage(std::process::id()).take_while(|process| *process != command);
-    is_cfgctl(command) || ancestors.any(is_cfgctl)
+fn name_of(process: u32) -> String {
+    fs::read_to_string(format!("/proc/{process}/comm")).unwrap_or_default()
 }

@@ -3,7 +3,7 @@
 import json
 
 import pytest
-from harness import eventually
+from harness import eventually, fpm
 
 from operations.containers.containers import APP, PHP, app_file, php_fpm
 from operations.containers.test_commands import ARTISAN, RESTART, WORKER
@@ -41,8 +41,10 @@ def until(member, **expected):
 def test_an_own_variable_is_named_while_no_command_runs(world, member):
     env = member.settings | {"DB_PASSWORD": "swordfish"}
     start(world, "sh", "-c", f"{TASK}; sleep 3600", env=env, name="scheduler").until("ran")
-    web = start(world, "sh", "-c", f'{TASK}; exec "$@"', "-", *php_fpm(world)[1], env=env, name="web")
-    eventually(lambda: "ready" in web.until("ran").exec("cat", "/dev/shm/fpm.log"))
+    port, server = php_fpm(world)
+    web = start(world, "sh", "-c", f'{TASK}; exec "$@"', "-", *server, env=env, name="web")
+    page = app_file(world, "index.php", f"<?php passthru({json.dumps(TASK)});")
+    assert eventually(lambda: fpm.receive(fpm.send(port, page))[1]) == "ran"
     web.exec(*PHP, "-r", ";")
 
     member.ctl("env", "set", "shop/prod", "DB_PASSWORD=rotated")
@@ -88,8 +90,8 @@ def test_a_variable_in_the_configuration_of_php_is_outdated_until_a_restart(worl
     app_file(world, "php.ini", 'user_agent = "a;b ${A}" ; ${F}\nfrom = \'${F}\'\n')
     app_file(world, "pool.inc", "php_admin_value[from] = ${B}\nenv[COPY] = $C\nenv[F] = $F\nenv[G] = ${G}\n")
     app_file(world, "later.ini", "docref_root = ${D}\n")
-    fpm, _, *options = php_fpm(world, pool=f"include = {APP}/*.inc")[1]
-    server = fpm, "-c", APP, "-d", "docref_ext=${E}", *options
+    program, _, *options = php_fpm(world, pool=f"include = {APP}/*.inc")[1]
+    server = program, "-c", APP, "-d", "docref_ext=${E}", *options
     env = member.settings | {"PHP_INI_SCAN_DIR": APP}
     web = start(world, *server, env=env, name="web")
     start(world, "cfgctl", "env", "run", "shop/prod", "--watch", "--", *server[:-1], php_fpm(world)[1][-1], env=env)
