@@ -1,11 +1,12 @@
 """What `env status` says about a container whose processes come and go."""
 
 import json
+from pathlib import Path
 
 import pytest
-from harness import eventually, fpm
+from harness import eventually, fpm, free_port
 
-from operations.containers.containers import APP, PHP, app_file, php_fpm
+from operations.containers.containers import APP, BIN, PHP, app_file, php_fpm
 from operations.containers.test_commands import ARTISAN, RESTART, WORKER
 from operations.containers.test_entrypoint import shop, start
 
@@ -107,6 +108,25 @@ def test_a_variable_in_the_configuration_of_php_is_outdated_until_a_restart(worl
     web.stop()
     start(world, *server, env=env)
     member.ctl(*STATUS, "--wait")
+
+
+def test_a_variable_in_the_settings_of_apache_is_named(world, member):
+    member.ctl("env", "set", "shop/prod", "A=1", "B=1", "C=1")
+    modules = Path("/usr/lib/apache2/modules")
+    lines = [
+        f"LoadModule mpm_prefork_module {modules}/mod_mpm_prefork.so",
+        f"LoadModule env_module {modules}/mod_env.so",
+        f"LoadModule php_module {max(modules.glob('libphp*.so'))}",
+        f"ServerName shop\nListen 127.0.0.1:{free_port()}\nUser www-data\nPidFile /dev/shm/pid\nErrorLog /dev/stderr",
+        'php_admin_value from "a ${A}"\nSetEnv COPY ${B}\nSetEnv C ${C}\n',
+    ]
+    settings = app_file(world, "apache2.conf", "\n".join(lines))
+    app_file(world, "cfgstore.ini", f"extension = {BIN}/cfgstore.so")
+    env = member.settings | {"APACHE_CONFDIR": APP, "PHP_INI_SCAN_DIR": APP}
+    web = start(world, "apache2", "-DFOREGROUND", "-f", settings, env=env).until("resuming normal operations")
+
+    member.ctl("env", "set", "shop/prod", "A=2", "B=2", "C=2")
+    web.until("have A, B from")
 
 
 def test_a_restarted_worker_has_new_settings(world, member):
