@@ -5,9 +5,11 @@ use std::path::Path;
 
 use cfgstore_links::{Command, Link, Role, frameworks};
 
-use crate::container::{MainWorker, outranked};
+use crate::container::{self, outranked};
 use crate::earlier::{self, Earlier};
-use crate::{Activity, Cause, Fingerprint, Laggard, Records, Tag, Values, kept_cache};
+use crate::{
+    Activity, Cause, Fingerprint, Holder, Laggard, Records, Remark, RemarkKind, Tag, Values, kept_cache,
+};
 
 const MAX_NAME_CHARS: usize = 60;
 
@@ -37,8 +39,10 @@ pub struct Survey {
     pub workers: Vec<(String, Option<u64>)>,
     /// Whether some of these could not be read.
     pub is_incomplete: bool,
-    /// The environment of a container's worker that is starting.
-    pub starting: Option<Tag>,
+    /// When the records were read, in milliseconds since the boot.
+    pub boot_ms: u64,
+    /// The notes of the container, if this host is one.
+    pub container: container::Notes,
     /// The names to which a container gives its own values.
     pub outranked: Option<(Tag, String)>,
 }
@@ -46,14 +50,16 @@ pub struct Survey {
 impl Survey {
     /// Reads the files beside a server's socket.
     pub fn of(folder: &Path) -> Survey {
+        let boot_ms = cfgstore_mirror::boot_ms();
         let (records, earlier) = (Records::read(folder), earlier::read(folder));
         Survey {
             is_incomplete: records.is_err() || earlier.is_err(),
             records: records.unwrap_or_default(),
             earlier: earlier.unwrap_or_default(),
             workers: Vec::new(),
+            boot_ms,
             // A worker says that it leaves before its record ends, so this must be read last.
-            starting: MainWorker::unproven(),
+            container: container::Notes::read(),
             outranked: outranked(),
         }
     }
@@ -93,6 +99,27 @@ impl Survey {
         holders
             .filter(|it| it.values == wanted && !matches!(it.role, Role::Request | Role::Launcher))
             .count() as u32
+    }
+
+    fn own_variables(&self, tag: Tag) -> Option<&str> {
+        let (of_container, names) = self.outranked.as_ref()?;
+        (*of_container == tag).then_some(names)
+    }
+
+    /// A scheduler's loop has no process between two tasks.
+    fn has_commands(&self, tag: Tag) -> bool {
+        let is_command = |holder: &Holder| holder.values.tag == tag && holder.role != Role::Request;
+        self.records.holders.iter().any(is_command) || self.container.runs_commands()
+    }
+
+    /// Names a container's own variables if they make nothing outdated, because requests get the stored values anyway.
+    pub fn unused_own_variables(&self, tag: Tag) -> Option<Remark> {
+        let names = self.own_variables(tag)?;
+        (!self.has_commands(tag)).then(|| Remark {
+            kind: RemarkKind::OwnVariables.into(),
+            name: names.chars().take(MAX_NAME_CHARS).collect(),
+            ..Remark::default()
+        })
     }
 
     /// Octane's server may have a PHP without the extension, which keeps the variables that it has inherited.
@@ -157,24 +184,19 @@ impl Survey {
                 &link.directory.to_string_lossy(),
             ))
         };
-        // Requests get the stored values anyway.
-        let has_commands = self
-            .records
-            .holders
-            .iter()
-            .any(|it| it.values.tag == wanted.tag && it.role != Role::Request);
         let outranked = self
-            .outranked
-            .iter()
-            .filter(|it| it.0 == wanted.tag && has_commands);
-        let starting =
-            (self.starting == Some(wanted.tag) && groups.is_empty()).then(|| laggard(Cause::Starting, ""));
+            .own_variables(wanted.tag)
+            .filter(|_| self.has_commands(wanted.tag));
+        let old_settings = self.container.old_settings(wanted.tag);
+        let starting = (self.container.awaits_worker(wanted.tag) && groups.is_empty())
+            .then(|| laggard(Cause::Starting, ""));
         let unseen = self.is_incomplete.then(|| laggard(Cause::UnseenProcesses, ""));
         links
             .into_iter()
             .filter_map(cache)
             .chain(unseen)
-            .chain(outranked.map(|it| laggard(Cause::OwnVariables, &it.1)))
+            .chain(outranked.map(|names| laggard(Cause::OwnVariables, names)))
+            .chain(old_settings.map(|names| laggard(Cause::OldSettings, names)))
             .chain(starting)
             .chain(groups.into_values())
             .collect()

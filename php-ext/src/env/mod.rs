@@ -9,8 +9,10 @@
 mod cache;
 mod children;
 mod config_cache;
+mod container;
 mod declared;
 mod edits;
+mod expanded;
 mod facts;
 mod hooks;
 mod host_files;

@@ -116,13 +116,15 @@ impl Scanner {
                         .laggards
                         .extend(survey.laggards(wanted, own_links.iter().copied()));
 
-                    let own_notes = notes.iter().filter(|note| note.environment == name.as_str());
+                    let all_notes = notes.iter().chain(&survey.container.0);
+                    let own_notes = all_notes.filter(|note| note.environment == name.as_str());
                     let evidence = Evidence {
                         notes: own_notes.collect(),
                         links: &own_links,
                     };
                     usage.laggards.extend(evidence.own_caches());
                     usage.remarks = evidence.missing_workers(&survey, tag);
+                    usage.remarks.extend(survey.unused_own_variables(tag));
                     usage.remarks.extend(evidence.ignored_edits());
                     usage.remarks.extend(evidence.requests());
                 }

@@ -1,0 +1,139 @@
+"""What `env status` says about a container whose processes come and go."""
+
+import json
+from pathlib import Path
+
+import pytest
+from harness import eventually, fpm, free_port
+
+from operations.containers.containers import APP, BIN, PHP, app_file, php_fpm
+from operations.containers.test_commands import ARTISAN, RESTART, WORKER
+from operations.containers.test_entrypoint import shop, start
+
+pytestmark = pytest.mark.root
+STATUS = "env", "status", "shop/prod"
+TASK = " ".join([*PHP, "-r", "'echo \"ran\";'"])
+
+
+@pytest.fixture
+def member(world):
+    app_file(world, "artisan", ARTISAN.replace("class Worker", "getenv('TITLE') === 'Bad' && exit(1); class Worker"))
+    return shop(world)
+
+
+def verdicts(member):
+    """Returns each container's state, and the causes of its findings and of its warnings."""
+    hosts = json.loads(member.try_ctl(*STATUS, "--json").stdout)["hosts"]
+    return {
+        host["container"]: (host["state"], *([item["cause"] for item in host[key]] for key in ("findings", "warnings")))
+        for host in hosts
+    }
+
+
+def until(member, **expected):
+    def check():
+        found = verdicts(member)
+        assert found == expected
+        return True
+
+    eventually(check, pause=0.3)
+
+
+def test_an_own_variable_is_named_while_no_command_runs(world, member):
+    env = member.settings | {"DB_PASSWORD": "swordfish"}
+    start(world, "sh", "-c", f"{TASK}; sleep 3600", env=env, name="scheduler").until("ran")
+    port, server = php_fpm(world)
+    web = start(world, "sh", "-c", f'{TASK}; exec "$@"', "-", *server, env=env, name="web")
+    page = app_file(world, "index.php", f"<?php passthru({json.dumps(TASK)});")
+    assert eventually(lambda: fpm.receive(fpm.send(port, page))[1]) == "ran"
+    web.exec(*PHP, "-r", ";")
+
+    member.ctl("env", "set", "shop/prod", "DB_PASSWORD=rotated")
+    until(member, scheduler=("outdated", ["own_variables"], []), web=("current", [], ["own_variables"]))
+    assert member.try_ctl(*STATUS).stdout.count("own DB_PASSWORD instead") == 2
+
+
+def test_a_supervised_worker_that_keeps_failing_is_named(world, member):
+    supervisor = "sh", "-c", f"while :; do setsid -w {WORKER}; sleep 0.5; done"
+    start(world, *supervisor, env=member.settings, name="old").until("working with Shop")
+    member.ctl("env", "set", "shop/prod", "TITLE=Bad")
+    start(world, *supervisor, env=member.settings, name="new")
+    failing = "unknown", ["starting"], ["worker_left"]
+    until(member, old=failing, new=failing)
+
+    member.ctl("env", "set", "shop/prod", "TITLE=Good")
+    until(member, old=("current", [], []), new=("current", [], []))
+
+
+def test_a_worker_that_ends_after_each_job_is_not_missed(world, member):
+    app_file(world, "artisan", ARTISAN.replace("while (!$quits) usleep(20_000);", "usleep(500_000);", 1))
+    start(world, "sh", "-c", f"while :; do {WORKER} --max-jobs=1; done", env=member.settings, name="busy")
+    until(member, busy=("current", [], []))
+
+
+def test_a_container_that_has_ended_with_its_worker_is_named_but_counts_as_no_host(world, member):
+    ended = start(world, *WORKER.split(), env=member.settings, name="ended").until("working with Shop")
+    failed = start(world, *WORKER.split(), env=member.settings | RESTART, name="failed").until("working with Shop")
+    member.ctl("env", "set", "shop/prod", "TITLE=Bad")
+    assert (ended.wait(), failed.wait()) == (0, 1)
+    missed = "current", [], ["worker_left"]
+    until(member, ended=missed, failed=("unknown", ["failed_worker"], []))
+
+    member.ctl("env", "set", "shop/prod", "TITLE=Good")
+    until(member, ended=missed, failed=missed)
+    eventually(lambda: "no running host links it" in member.try_ctl(*STATUS).stderr)
+    start(world, "sleep", "3600", env=member.settings)
+    assert "restart delay" in member.ctl(*STATUS, "--wait")
+
+
+def test_a_variable_in_the_configuration_of_php_is_outdated_until_a_restart(world, member):
+    member.ctl("env", "set", "shop/prod", *(f"{name}=1" for name in "ABCDEFG"))
+    app_file(world, "php.ini", 'user_agent = "a;b ${A}" ; ${F}\nfrom = \'${F}\'\n')
+    app_file(world, "pool.inc", "php_admin_value[from] = ${B}\nenv[COPY] = $C\nenv[F] = $F\nenv[G] = ${G}\n")
+    app_file(world, "later.ini", "docref_root = ${D}\n")
+    program, _, *options = php_fpm(world, pool=f"include = {APP}/*.inc")[1]
+    server = program, "-c", APP, "-d", "docref_ext=${E}", *options
+    env = member.settings | {"PHP_INI_SCAN_DIR": APP}
+    web = start(world, *server, env=env, name="web")
+    start(world, "cfgctl", "env", "run", "shop/prod", "--watch", "--", *server[:-1], php_fpm(world)[1][-1], env=env)
+    eventually(lambda: "ready" in web.exec("cat", "/dev/shm/fpm.log"))
+
+    member.ctl("env", "set", "shop/prod", "F=2", "G=2")
+    member.ctl(*STATUS, "--wait")
+    member.ctl("env", "set", "shop/prod", "A=2", "B=2", "C=2", "D=2")
+    member.ctl("env", "unset", "shop/prod", "E")
+    web.until("have A, B, C, D, E from")
+    eventually(lambda: verdicts(member)["web"] == ("outdated", ["old_settings"], []))
+
+    web.stop()
+    start(world, *server, env=env)
+    member.ctl(*STATUS, "--wait")
+
+
+def test_a_variable_in_the_settings_of_apache_is_named(world, member):
+    member.ctl("env", "set", "shop/prod", "A=1", "B=1", "C=1")
+    modules = Path("/usr/lib/apache2/modules")
+    lines = [
+        f"LoadModule mpm_prefork_module {modules}/mod_mpm_prefork.so",
+        f"LoadModule env_module {modules}/mod_env.so",
+        f"LoadModule php_module {max(modules.glob('libphp*.so'))}",
+        f"ServerName shop\nListen 127.0.0.1:{free_port()}\nUser www-data\nPidFile /dev/shm/pid\nErrorLog /dev/stderr",
+        'php_admin_value from "a ${A}"\nSetEnv COPY ${B}\nSetEnv C ${C}\n',
+    ]
+    settings = app_file(world, "apache2.conf", "\n".join(lines))
+    app_file(world, "cfgstore.ini", f"extension = {BIN}/cfgstore.so")
+    env = member.settings | {"APACHE_CONFDIR": APP, "PHP_INI_SCAN_DIR": APP}
+    web = start(world, "apache2", "-DFOREGROUND", "-f", settings, env=env).until("resuming normal operations")
+
+    member.ctl("env", "set", "shop/prod", "A=2", "B=2", "C=2")
+    web.until("have A, B from")
+
+
+def test_a_restarted_worker_has_new_settings(world, member):
+    worker = *PHP, "-d", "user_agent=${TITLE}", "artisan", "queue:work"
+    container = start(world, *worker, env=member.settings | RESTART).until("working with Shop")
+    app_file(world, "hold", "")
+    member.ctl("env", "set", "shop/prod", "TITLE=New")
+    container.until("holding").until("have TITLE from").exec("sh", "-c", "kill $(pidof php)")
+    container.until("working with New")
+    member.ctl(*STATUS, "--wait")
