@@ -5,7 +5,7 @@ import { readFileSync } from "node:fs";
 import { get } from "node:https";
 import { text } from "node:stream/consumers";
 import { setTimeout as pause } from "node:timers/promises";
-import { button, editor, gone, MARKUP, save, sees, storage, write } from "./controls";
+import { button, draftIsStored, editor, gone, MARKUP, save, sees, storage, write } from "./controls";
 import { base64, go, logIn, passwordOf, preferJson, type Task, temporaryDirectory, test, until } from "./harness";
 import { built, freePort, Process } from "./harness/processes";
 import { DISCOVERY, type Login, newKey, Provider } from "./sso/provider";
@@ -63,7 +63,7 @@ test("a person logs in, returns to the screen, and is named", OWN, async (task) 
   // An edit outlasts the way to the provider, and the browser asks nothing.
   task.allow(/status of 401/);
   await write(page, "222");
-  await until(() => page.evaluate(() => sessionStorage.getItem("draft")?.includes("222")));
+  await draftIsStored(page);
   page.on("dialog", () => assert.fail("the browser asked before it left"));
   await member.admin("auth/user/delete", { name: "oidc:a1" });
   await page.evaluate(() => dispatchEvent(new Event("online")));
