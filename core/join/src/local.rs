@@ -70,7 +70,7 @@ pub fn commit_leave(dir: &Path) -> cfgstore_client::Result<()> {
     for copy in [data_dir::LAST_COPY, data_dir::LAST_KEYS] {
         let _ = std::fs::remove_file(dir.join(copy));
     }
-    for folder in [data_dir::SAVED, data_dir::OVERRIDES] {
+    for folder in [data_dir::SAVED, data_dir::PRIVATE_COPIES, data_dir::OVERRIDES] {
         let _ = std::fs::remove_dir_all(dir.join(folder));
     }
     Ok(())

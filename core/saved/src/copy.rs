@@ -29,6 +29,9 @@ pub struct SavedCopy {
     pub keys: String,
     /// The declaration and the variables, as the store has them.
     pub(crate) entries: BTreeMap<String, String>,
+    /// When each entry was written. A file does not have this.
+    #[serde(skip)]
+    pub(crate) mod_revisions: BTreeMap<String, i64>,
 }
 
 /// What a running store lacks, although nobody has taken it from this host.
@@ -59,16 +62,17 @@ impl SavedCopy {
             return Ok(None);
         }
         let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
-        let entries = snapshot
-            .iter_prefix(&folder)
-            .map(|entry| entry.map(|it| (text(it.key), text(it.value))));
+        let found: Vec<_> = snapshot.iter_prefix(&folder).collect::<Result<_, _>>()?;
+        let entries = found.iter().map(|entry| (text(entry.key), text(entry.value)));
+        let mod_revisions = found.iter().map(|entry| (text(entry.key), entry.mod_revision));
         Ok(Some(SavedCopy {
             cluster_id: snapshot.cluster_id(),
             revision: snapshot.revision(),
             digest: digest(snapshot, &folder)?,
             stands_in: None,
             keys,
-            entries: entries.collect::<Result<_, _>>()?,
+            entries: entries.collect(),
+            mod_revisions: mod_revisions.collect(),
         }))
     }
 
@@ -112,10 +116,16 @@ impl SavedCopy {
 
     pub(crate) fn decode(bytes: &[u8], environment: &Name) -> Result<SavedCopy, &'static str> {
         let copy: SavedCopy = file::checked(HEADING, bytes)?;
+        copy.check_environment(environment)?;
+        Ok(copy)
+    }
+
+    pub(crate) fn check_environment(&self, environment: &Name) -> Result<(), &'static str> {
         let folder = environment.folder();
-        match copy.entries.keys().all(|it| it.starts_with(&folder)) {
-            true => Ok(copy),
-            false => Err("it has another environment"),
+        if self.entries.keys().all(|key| key.starts_with(&folder)) {
+            Ok(())
+        } else {
+            Err("it has another environment")
         }
     }
 }

@@ -76,6 +76,7 @@ impl ExportedCopy {
             stands_in: Some(Lack::Environment),
             keys: keyring.to_line().to_string(),
             entries,
+            mod_revisions: BTreeMap::new(),
         })
     }
 }

@@ -43,6 +43,15 @@ pub fn environment_of(name: &OsStr) -> Option<Name> {
     name.to_str()?.replace('+', "/").parse().ok()
 }
 
+/// No environment has this sign either, so an older server removes such a file instead of leaving it for good.
+pub const DISPLACED_SUFFIX: &str = "@before-restore";
+
+/// Returns the environment of a saved copy or of its displaced values.
+pub fn owner_of(name: &OsStr) -> Option<Name> {
+    let name = name.to_str()?;
+    environment_of(name.strip_suffix(DISPLACED_SUFFIX).unwrap_or(name).as_ref())
+}
+
 pub fn environments_in(folder: &Path) -> Vec<Name> {
     let entries = folder.read_dir().into_iter().flatten().flatten();
     let mut names = Vec::from_iter(entries.filter_map(|it| environment_of(&it.file_name())));

@@ -10,9 +10,10 @@ use cfgstore_client::environment::Name;
 use cfgstore_client::host::{HostPaths, Process};
 use cfgstore_client::{Error, ErrorKind, Result, cause};
 use cfgstore_mirror::acl::{self, Grantee};
-use cfgstore_os::data_dir::SAVED;
+use cfgstore_os::StagedFile;
+use cfgstore_os::data_dir::{MIRROR, PRIVATE_COPIES, SAVED};
 
-use crate::{Lack, SavedCopy, file};
+use crate::{Displaced, Lack, SavedCopy, file};
 
 /// An environment can grow by this much while the disk is full.
 const SPARE_BYTES: usize = 4 << 10;
@@ -41,6 +42,11 @@ impl Folder {
         )
     }
 
+    /// Returns the folder of a container's server. No program reads it, and it only shows what a restore displaces.
+    pub fn private(paths: &HostPaths) -> Folder {
+        Folder(paths.data_dir().join(PRIVATE_COPIES).join(MIRROR))
+    }
+
     /// Returns the folder for the mirror that this process would read.
     pub fn own(paths: &HostPaths) -> Folder {
         let process = Process::current();
@@ -54,11 +60,10 @@ impl Folder {
 
     /// Lists the existing folders, for root and the server's user.
     pub fn all(paths: &HostPaths) -> Vec<Folder> {
-        let entries = paths
-            .data_dir()
-            .join(SAVED)
-            .read_dir()
-            .into_iter()
+        let parents = [SAVED, PRIVATE_COPIES].map(|name| paths.data_dir().join(name));
+        let entries = parents
+            .iter()
+            .flat_map(|parent| parent.read_dir())
             .flatten()
             .flatten();
         entries
@@ -72,6 +77,16 @@ impl Folder {
         Folder::all(paths).iter().flat_map(Folder::environments).collect()
     }
 
+    /// Lists those that have a copy or displaced values in any folder.
+    pub fn all_owners(paths: &HostPaths) -> BTreeSet<Name> {
+        let files = Folder::all(paths)
+            .into_iter()
+            .flat_map(|folder| folder.0.read_dir().into_iter().flatten().flatten());
+        files
+            .filter_map(|entry| file::owner_of(&entry.file_name()))
+            .collect()
+    }
+
     /// Lists those that have a copy.
     pub fn environments(&self) -> Vec<Name> {
         file::environments_in(&self.0)
@@ -79,6 +94,32 @@ impl Folder {
 
     fn path_of(&self, environment: &Name) -> PathBuf {
         self.0.join(file::name_of(environment))
+    }
+
+    fn path_of_displaced(&self, environment: &Name) -> PathBuf {
+        self.0.join(file::name_of(environment) + file::DISPLACED_SUFFIX)
+    }
+
+    /// Reads what a restore has displaced. A damaged file fails with [`io::ErrorKind::InvalidData`].
+    pub fn read_displaced(&self, environment: &Name) -> io::Result<Option<Displaced>> {
+        let Some(bytes) = file::read(&self.path_of_displaced(environment))? else {
+            return Ok(None);
+        };
+        Displaced::decode(&bytes, environment)
+            .map(Some)
+            .map_err(|reason| io::Error::new(io::ErrorKind::InvalidData, reason))
+    }
+
+    /// Only the server's user can read the file, so it does not matter whom the folder admits later.
+    pub fn write_displaced(&self, environment: &Name, displaced: &Displaced) -> io::Result<()> {
+        let mut staged = StagedFile::with_suffix(&self.path_of_displaced(environment), "~", 0o600)?;
+        staged.file.write_all(&displaced.encode())?;
+        staged.commit()
+    }
+
+    /// Removes what a restore has displaced.
+    pub fn remove_displaced(&self, environment: &Name) -> io::Result<()> {
+        file::remove(&self.path_of_displaced(environment))
     }
 
     /// Returns `None` if there is no copy, or none for this process.
@@ -149,16 +190,22 @@ impl Folder {
         File::open(&self.0)?.sync_all()
     }
 
-    /// Removes one copy.
+    /// Removes all that it has of one environment.
     pub fn remove(&self, environment: &Name) -> io::Result<()> {
+        self.remove_displaced(environment)
+            .and(self.remove_copy(environment))
+    }
+
+    /// Removes one copy, but not what a restore has displaced.
+    pub fn remove_copy(&self, environment: &Name) -> io::Result<()> {
         file::remove(&self.path_of(environment))
     }
 
-    /// Removes the other copies, and what an interrupted write has left.
+    /// Removes the files of other environments, and what an interrupted write has left.
     pub fn retain(&self, keeps: impl Fn(&Name) -> bool) -> io::Result<()> {
         let entries = self.0.read_dir().into_iter().flatten().flatten();
         entries
-            .filter(|it| !file::environment_of(&it.file_name()).is_some_and(|name| keeps(&name)))
+            .filter(|it| !file::owner_of(&it.file_name()).is_some_and(|name| keeps(&name)))
             .try_for_each(|it| file::remove(&it.path()))
     }
 

@@ -3,18 +3,23 @@
 //! ```text
 //! saved/mirror/shop+prod               for the readers of the main mirror
 //! saved/mirror-of-user-33/shop+prod    for those of the mirror with this link
+//! private-copies/mirror/shop+prod      in a container, only for its server
+//! */*/shop+prod@before-restore         beside each of these, only for the server's user
 //! overrides/shop+prod                  for whoever has the environment's keys
 //! ```
 //!
-//! The server writes each [`SavedCopy`], and `cfgctl` the [`Overrides`]. `cfgstore-local` decides when a program reads them.
+//! The server writes each [`SavedCopy`] and what a restore has [`Displaced`], and `cfgctl` the [`Overrides`].
+//! `cfgstore-local` decides when a program reads them.
 
 mod copy;
+mod displaced;
 mod exported;
 mod file;
 mod folder;
 mod overrides;
 
 pub use copy::{Lack, SavedCopy, digest};
+pub use displaced::Displaced;
 pub use exported::ExportedCopy;
 pub use folder::{Folder, Readers};
 pub use overrides::{Overrides, SealedOverrides};

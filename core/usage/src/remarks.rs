@@ -126,5 +126,6 @@ fn remark(kind: RemarkKind, name: &str, detail: &str, age: Duration) -> Remark {
         detail: detail.chars().take(MAX_TEXT_CHARS).collect(),
         count: 0,
         age_secs: age.as_secs() as u32,
+        remaining_secs: 0,
     }
 }

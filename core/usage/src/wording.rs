@@ -90,6 +90,21 @@ pub fn edit_advice(environment: &str, file: &str) -> String {
     )
 }
 
+/// Says how the values return that a restore has displaced.
+pub fn displaced_advice(environment: &str) -> String {
+    format!(
+        "to bring them back, run `sudo cfgctl env export {environment} --before-restore --reader laravel | sudo cfgctl env import {environment} - --reader laravel --overwrite`, with the export on that host, and the import wherever you may change the environment. If one remains, give it the exported value with `cfgctl env set`"
+    )
+}
+
+fn rounded_up(secs: u32) -> String {
+    match secs.div_ceil(3_600) {
+        ..=1 => "hour at most".to_owned(),
+        hours @ ..=48 => format!("{hours} hours"),
+        hours => format!("{} days", hours.div_ceil(24)),
+    }
+}
+
 /// Returns whether a remark asks somebody to act.
 pub fn is_warning(remark: &Remark) -> bool {
     !matches!(remark.kind(), RemarkKind::Served | RemarkKind::Unserved)
@@ -134,6 +149,13 @@ pub fn describe_remark(environment: &Name, remark: &Remark) -> Option<UsageFindi
                 )
             }
         }
+        RemarkKind::Displaced => (
+            format!(
+                "a restore has displaced the values of {name}; this host keeps those of revision {detail} for another {}",
+                rounded_up(remark.remaining_secs)
+            ),
+            &displaced_advice(environment.as_str()),
+        ),
         RemarkKind::BrokenFile => (
             format!(
                 "Laravel does not start with {name}, so commands and new workers fail, and requests run on their last cache only until a variable changes"

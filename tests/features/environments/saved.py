@@ -6,9 +6,29 @@ import stat
 from features.environments.keys import PROD
 from harness import eventually
 
+BEFORE_RESTORE = "env", "export", PROD, "--before-restore"
+
 
 def copies(host):
     return sorted(host.dir.glob(f"saved/*/{PROD.replace('/', '+')}"))
+
+
+def displaced(host):
+    return sorted(host.dir.glob("saved/*/*@before-restore"))
+
+
+def until_followed(store, host):
+    """Waits until all saved copies of a host are from the present store."""
+    cluster_id = int(store.call("maintenance/status", {})["header"]["cluster_id"])
+
+    def stores():
+        return {json.loads(copy.read_text().splitlines()[2])["cluster_id"] for copy in copies(host)}
+
+    eventually(lambda: stores() == {cluster_id}, "the copies of the restored store")
+
+
+def bring_back(host, writer):
+    writer.ctl("env", "import", PROD, "-", "--reader=laravel", "--overwrite", stdin=host.ctl(*BEFORE_RESTORE))
 
 
 def change(writer, host, *assignments, readers=2):

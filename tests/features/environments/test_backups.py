@@ -87,6 +87,7 @@ def test_a_new_machine_says_how_to_keep_the_newer_values_of_the_hosts(world):
     lost.kill()
     done = world.store().try_ctl("backup", "restore", backup, "--name=new", *placement(world.host("new")))
     assert done.returncode == 0 and f"the sites of {PROD} return to the backup's values" in done.stderr, done.stderr
+    assert "--before-restore" in done.stderr
 
 
 def test_a_new_machine_without_links_says_how_to_link_its_sites(world):

@@ -11,7 +11,8 @@ import harness
 import pytest
 from features.environments.disk import Disk
 from features.environments.keys import PROD, declare, envelope, switch_off
-from features.environments.saved import change, copies
+from features.environments.saved import BEFORE_RESTORE, change, copies, displaced, until_followed
+from features.environments.status import until_found
 from features.environments.unix_users import BLOG, SHOP, Users
 from harness import eventually, run
 from harness.fpm import Fpm
@@ -202,6 +203,19 @@ class TestApplicationHost(Role):
             site.leader.ctl("env", "revoke", PROD, "--host=web")
             eventually(lambda: all('"keys":""' in it.read_text() for it in copies(site.host)))
             assert site.users.password(switch_off(site.host), SHOP) is None
+
+    def test_a_full_disk_loses_no_value_to_a_restore(self, world):
+        site = Site(world, self.role)
+        site.change_password()
+        of_backup, backup = site.password, site.leader.ctl("backup", "create").strip()
+        site.change_password()
+        with site.filled(0):
+            site.leader.ctl("backup", "restore", backup, "--yes")
+            eventually(lambda: site.users.password(site.host, SHOP) == of_backup, "the backup's password")
+            until_found(site.leader, "displaced", among="warnings")
+            assert site.password in site.host.ctl(*BEFORE_RESTORE) and not displaced(site.host)
+        until_followed(site.leader, site.host)
+        assert site.password in site.host.ctl(*BEFORE_RESTORE) and displaced(site.host)
 
     def test_a_redaction_and_a_deletion_reach_a_full_disk(self, world):
         def holders(text):

@@ -19,6 +19,9 @@ pub enum BackupCommand {
     ///
     /// Without --prefix, the backup replaces this host's store. The name, address and ports default to those of the
     /// member in the backup that has this machine's address.
+    ///
+    /// Linked sites get the backup's variables within seconds. To save newer ones, first run `env export --host-copy` on
+    /// one of their hosts. Afterwards, `env export --before-restore` prints them there for 7 days.
     Restore(BackupRestore),
     /// Restore a backup into a temporary directory, and decrypt its secrets; exit with 0 if that works
     Verify(BackupVerify),

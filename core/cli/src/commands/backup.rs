@@ -27,7 +27,7 @@ use crate::arguments::{BackupCommand, BackupRestore, Connection};
 use crate::failure::{Failure, is_outage};
 use crate::output::Output;
 use crate::print::restore::{
-    warn_of_keys, warn_of_lost_links, warn_of_unheard, warn_of_unseen_hosts, warn_of_users,
+    warn_of_keys, warn_of_lost_links, warn_of_unheard, warn_of_unseen_hosts, warn_of_users, way_back,
 };
 use crate::question;
 use crate::steps::local::{LocalServer, become_owner, failed, host_paths, lock, lock_stopped};
@@ -136,10 +136,13 @@ fn warn_of_missing(present: &Overview, backup: &State, output: &mut Output) {
         (differs && backup.has_environment(&environment))
             .then(|| format!("{} of {environment}", name.escape_ascii()))
     });
+    let reverted = Vec::from_iter(reverted);
+    let loses_values = !reverted.is_empty() || !environments.is_empty();
+
     for (what, names) in [
         (
             "variables' present values, so export them first (with --host-copy if the store is down), and set them again afterwards",
-            reverted.collect(),
+            reverted,
         ),
         (
             "environments, whose linked applications fail without them",
@@ -153,6 +156,12 @@ fn warn_of_missing(present: &Overview, backup: &State, output: &mut Output) {
                 listed(names)
             ));
         }
+    }
+    if loses_values {
+        output.warn(&format!(
+            "warning: the sites get the backup's variables within seconds. {}",
+            way_back()
+        ));
     }
 }
 

@@ -6,6 +6,7 @@ use cfgstore_common::listed;
 use cfgstore_join::{HOST_USER_PREFIX, Node};
 use cfgstore_links::file;
 use cfgstore_os::Machine;
+use cfgstore_saved::Displaced;
 
 use crate::output::Output;
 
@@ -50,9 +51,19 @@ pub fn warn_of_unseen_hosts(restore: &cfgstore_backup::Restore, output: &mut Out
     if !names.is_empty() {
         output.warn(&format!(
             "warning: the sites of {names} return to the backup's values once their hosts reach this machine; if a variable has changed \
-             since, run `sudo cfgctl env export ENV --host-copy -o last.env` on such a host before that, and import that file here with --overwrite"
+             since, run `sudo cfgctl env export ENV --host-copy -o last.env` on such a host before that, and import that file here with --overwrite. {}",
+            way_back()
         ));
     }
+}
+
+/// A restore may ask nothing, so its warnings must also help whoever reads them afterwards.
+pub fn way_back() -> String {
+    Machine::this().fit(&format!(
+        "Afterwards, a host that links them has its newer values for {} days: `sudo cfgctl env export ENV --before-restore` \
+         prints them there, and `cfgctl env status ENV` says how they return",
+        Displaced::KEPT_DAYS
+    ))
 }
 
 /// Names the machines for which `env status` will wait. `first` is the restored member.

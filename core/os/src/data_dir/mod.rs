@@ -53,7 +53,8 @@ files! {
     Host RULES "local-access" "The access rules.";
     Host SITE_MIRROR "mirror-of-user-" "The link to the mirror of a site's unix user.";
     Host SITE_USERS "site-users" "The unix users of linked sites.";
-    Host SAVED "saved" "The last values and the keys of the linked environments, for a start without the server.";
+    Host SAVED "saved" "The last values and the keys of the linked environments, for a start without the server, and those that a restore has displaced.";
+    Host PRIVATE_COPIES "private-copies" "The same for the server of a container. No program reads them.";
     Host OVERRIDES "overrides" "The values of `cfgctl env override`.";
     Host LINKED_PROCESSES "linked-processes" "Beside the socket. The locks on it say which variables each process has.";
     Host EARLIER_PROCESSES "earlier-processes" "Beside the socket. The commands that `cfgctl env link` has found running.";

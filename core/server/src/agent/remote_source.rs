@@ -411,6 +411,10 @@ impl RemoteSource {
                 Ok(())
             }
             Event::Keys(keys) => {
+                // A saved copy may lose its keys here, and must know whether a restore has taken them.
+                if let Standing::Admitted(rights) = &*self.standing.borrow() {
+                    mirrors.saved.restore.clone_from(&rights.restore);
+                }
                 self.keys.set(keys, mirrors);
                 // The rights of the same report must apply first, and the next heartbeat publishes what is left.
                 if self.backlog.is_empty() || self.standing.has_changed().unwrap_or(true) {
@@ -516,6 +520,7 @@ impl RemoteSource {
         } else {
             Authority::Members
         };
+        mirrors.saved.restore.clone_from(&rights.restore);
         mirrors.set_rights(&rights, true);
         if rights.readable.is_empty() && mirrors.main.current().is_none() {
             // Readers should be refused instead of waiting for a first copy.

@@ -27,7 +27,7 @@ const MAX_BACKOFF: Duration = Duration::from_millis(500);
 const REFUSED_BACKOFF: Duration = Duration::from_secs(2);
 
 /// What the members currently say about the agent.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub(super) enum Standing {
     /// The first request is in progress.
     Unknown,
@@ -102,6 +102,7 @@ fn from_wire(response: WatchAccessResponse) -> Rights {
         auth_enabled: response.auth_enabled,
         has_releases: response.has_releases,
         redacted_before: response.redacted_before,
+        restore: response.restore,
     }
 }
 
@@ -122,6 +123,7 @@ fn to_wire(rights: &Rights) -> WatchAccessResponse {
         has_releases: rights.has_releases,
         keys: None,
         redacted_before: rights.redacted_before,
+        restore: rights.restore.clone(),
     }
 }
 

@@ -21,7 +21,7 @@ use super::mirror::{MirrorThread, Source};
 use super::mirror_writer::MirrorWriter;
 use super::mirrors::{Mirrors, Rights};
 use super::rules::Rules;
-use super::saved::Authority;
+use super::saved::{Authority, last_restore};
 use super::shortcut::{SettledRights, Shortcut};
 use crate::config::{Config, MirrorUse};
 use crate::secrets::grants::{group_may_read, member_decrypts};
@@ -139,6 +139,9 @@ impl Source for MemberSource {
     }
 
     fn after_heartbeat(&mut self, was_removed: bool, mirrors: &mut Mirrors) {
+        // A redaction changes no rights.
+        mirrors.saved.restore = last_restore(&self.member.state(), self.member.cluster_id());
+
         let is_behind = mirrors.main.is_failing() || self.awaits_master_since.is_some();
         if was_removed || (is_behind && mirrors.main.may_try()) {
             self.publish(mirrors, was_removed);
@@ -240,7 +243,9 @@ impl MemberSource {
             auth_enabled: auth.is_enabled(),
             has_releases: auth.has_releases(),
             redacted_before: 0,
+            restore: None,
         };
+        mirrors.saved.restore = last_restore(state, self.member.cluster_id());
         // The group must not see the owner's keys, neither when it is admitted nor when it is excluded.
         if is_open {
             mirrors.offer_keys(&self.keys(state, is_open));

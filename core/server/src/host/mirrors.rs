@@ -20,7 +20,7 @@ use std::time::Instant;
 use cfgstore_common::IgnorePoison;
 use cfgstore_mirror::releases::HostSteps;
 use cfgstore_mirror::{Change, Entry, KeyRanges, Origin, PublishError, Publisher, boot_ms};
-use cfgstore_proto::cfgstore::v1::{EnvironmentKeys, HostKeys, ReadableRange};
+use cfgstore_proto::cfgstore::v1::{EnvironmentKeys, HostKeys, ReadableRange, Restore};
 use cfgstore_saved::Folder;
 
 use super::layout::Layout;
@@ -31,7 +31,7 @@ use super::saved::SavedCopies;
 use super::usage_scan::{self, Scanner};
 
 /// What the readers of a host may read. By default, that is nothing.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Debug, Default, PartialEq)]
 pub(crate) struct Rights {
     /// Whether the members report neither roles nor whether authentication is enabled.
     pub is_etcd: bool,
@@ -45,6 +45,8 @@ pub(crate) struct Rights {
     pub has_releases: bool,
     /// An agent's copy from before this revision may hold a redacted value. 0 if the members do not tell.
     pub redacted_before: i64,
+    /// What the members tell an agent about their last restore.
+    pub restore: Option<Restore>,
 }
 
 impl Rights {
@@ -418,6 +420,12 @@ impl Mirrors {
     /// Makes the saved copies follow the mirrors, in the background.
     pub fn save(&mut self, is_current: bool) {
         self.has_unsaved_rights = false;
+        // A container's mirror relies on a closed folder around it, which its volume lacks.
+        if self.layout.group.admits_all_users {
+            let private = (Folder::private(&self.layout.paths), Some(&self.main));
+            return self.saved.follow([private].into_iter(), is_current);
+        }
+
         let of_rules = self.layout.rules.with_sites().into_iter().map(|rule| {
             let open = self.rules.iter().find(|it| it.rule == rule);
             (

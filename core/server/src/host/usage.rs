@@ -1,14 +1,15 @@
 //! Which values the processes of this host have, for its reports and its metrics.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use cfgstore_client::environment::Name;
-use cfgstore_common::IgnorePoison;
+use cfgstore_common::{IgnorePoison, listed};
 use cfgstore_proto::cfgstore::v1::{EnvironmentUsage, HostUsage};
+use cfgstore_saved::Displaced;
 use cfgstore_usage::wording::{CURRENT, OUTDATED, UNKNOWN, is_warning, state_of};
-use cfgstore_usage::{Cause, Laggard, Remark, laggard};
+use cfgstore_usage::{Cause, Laggard, Remark, RemarkKind, laggard};
 use prost::Message;
 
 use crate::metrics::{Samples, catalog};
@@ -25,6 +26,8 @@ pub(crate) struct Usage {
     pub of_settings: Mutex<BTreeSet<Name>>,
     /// The digests of each environment's saved copies.
     pub saved: Mutex<BTreeMap<Name, BTreeSet<u64>>>,
+    /// The values from before a restore, of which the store lacks some.
+    pub displaced: Mutex<BTreeMap<Name, Arc<Displaced>>>,
 }
 
 struct Found {
@@ -41,6 +44,19 @@ impl Usage {
         last.as_ref().map(|it| HostUsage {
             age_ms: it.began.elapsed().as_millis() as u64,
             ..it.report.clone()
+        })
+    }
+
+    /// Says which values of an environment the store lacks since a restore.
+    pub fn remark_on_restore(&self, name: &Name) -> Option<Remark> {
+        let displaced = self.displaced.lock().ignore_poison().get(name)?.clone();
+        let remaining_ms = displaced.until_unix_ms.saturating_sub(cfgstore_os::now_unix_ms());
+        Some(Remark {
+            kind: RemarkKind::Displaced.into(),
+            name: listed(displaced.missing.iter().cloned()),
+            detail: displaced.copy.revision.to_string(),
+            remaining_secs: (remaining_ms / 1_000).try_into().unwrap_or(u32::MAX),
+            ..Remark::default()
         })
     }
 

@@ -128,6 +128,14 @@ impl Scanner {
                 }
                 None => usage.laggards.push(laggard(Cause::Unreadable, "")),
             }
+
+            // It comes first, because a report has room for only some warnings.
+            if let Some(remark) = name
+                .as_ref()
+                .and_then(|name| layout.usage.remark_on_restore(name))
+            {
+                usage.remarks.insert(0, remark);
+            }
             (name, usage)
         };
         (

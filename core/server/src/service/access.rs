@@ -12,6 +12,7 @@ use crate::audit::Event;
 use crate::auth::{self, Call};
 use crate::context::Context;
 use crate::grpc::{Reply, Request, Streaming};
+use crate::host::saved::last_restore;
 use crate::secrets::Secrets;
 use crate::secrets::grants::{Grant, is_local};
 use crate::{admission, errors};
@@ -113,10 +114,16 @@ impl Reports {
             self.with_keys.then(|| self.ctx.secrets.clone()),
         );
         let (call, roles) = (self.call.clone(), self.roles.clone());
+        let restore = if self.with_keys {
+            last_restore(&state, self.ctx.cluster_id())
+        } else {
+            None
+        };
         let report = move || {
             let mut response = report(state.auth(), &call.caller, &roles)?;
             let roles = Vec::from_iter(response.roles.iter().map(|it| it.role.clone()));
             response.redacted_before = state.last_redaction().unwrap_or(1);
+            response.restore = restore;
             response.keys = secrets.map(|it| keys(&it, &state, &call.caller, &roles));
             Ok(response)
         };
@@ -174,6 +181,7 @@ fn report(auth: &Auth, caller: &Caller, roles: &[String]) -> Result<pb::WatchAcc
         has_releases: auth.has_releases(),
         keys: None,
         redacted_before: 0,
+        restore: None,
         readable: readable(auth, caller)?,
         roles: roles.iter().filter(is_in_scope).filter_map(of_role).collect(),
     })

@@ -90,6 +90,9 @@ pub struct ExportVariables {
     /// Read what this host's sites have, with their overrides. This needs no server
     #[arg(long)]
     pub host_copy: bool,
+    /// Read the values that this host had before a restore. It keeps them for 7 days, and this needs no server
+    #[arg(long, conflicts_with_all = ["host_copy", "outage_copy"])]
+    pub before_restore: bool,
     /// Write the copy from which `cfgctl entrypoint` starts a new container during an outage. It has the secrets
     #[arg(long, conflicts_with_all = ["without_secrets", "host_copy", "reader"])]
     pub outage_copy: bool,

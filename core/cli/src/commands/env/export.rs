@@ -1,5 +1,6 @@
 //! `cfgctl env export`.
 
+mod before_restore;
 mod outage_copy;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,7 +34,12 @@ pub async fn run(client: &Client, arguments: &ExportVariables, output: &mut Outp
         );
     }
     let (environment, dialect) = (&arguments.environment, Reader::dialect(arguments.reader));
-    let reading = Reading::new(client, environment, 0, arguments.host_copy).await?;
+    let reading = if arguments.before_restore {
+        let displaced = before_restore::read(client.options(), environment).await?;
+        Reading::of(client, environment, displaced)
+    } else {
+        Reading::new(client, environment, 0, arguments.host_copy).await?
+    };
     let (mut stored, mut omitted) = (reading.stored.clone(), Vec::new());
     for (name, value) in stored
         .iter_mut()

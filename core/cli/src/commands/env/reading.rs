@@ -59,6 +59,16 @@ impl<'a> Reading<'a> {
         })
     }
 
+    /// Takes variables that bring their own keys.
+    pub fn of(client: &'a Client, environment: &'a Name, variables: local::Variables) -> Reading<'a> {
+        Reading {
+            stored: variables.stored.clone(),
+            client,
+            environment,
+            on_host: Some(variables),
+        }
+    }
+
     /// Decrypts some of the variables.
     pub async fn reveal(&self, wanted: Variables) -> Result<BTreeMap<String, Text>> {
         match &self.on_host {

@@ -48,8 +48,15 @@ pub(super) async fn status(
         .read(&call.caller, |it| it.check_write(KeyRange::new(&keys.0, &keys.1)))
         .await?;
     if !state.environments().any(|it| *it == name) {
+        let after_restore = if state.ancestors().is_empty() {
+            String::new()
+        } else {
+            format!(
+                ". If a restore has removed it, try `sudo cfgctl env export {name} --before-restore` on a host that had it"
+            )
+        };
         return Err(Status::not_found(format!(
-            "cfgstore: the environment {name} does not exist; see `cfgctl env list`"
+            "cfgstore: the environment {name} does not exist; see `cfgctl env list`{after_restore}"
         )));
     }
     let absent = absent_members(ctx, &hosts.entries(Instant::now())).await;
@@ -263,7 +270,11 @@ impl Question<'_> {
                 .iter()
                 .filter(|remark| is_warning(remark) == wants_warnings);
             let described = wanted.filter_map(|remark| describe_remark(&self.name, remark));
-            described.take(MAX_FINDINGS_OF_HOST).collect()
+            let fitted = described.map(|finding| pb::UsageFinding {
+                next_step: machine.fit(&finding.next_step),
+                ..finding
+            });
+            fitted.take(MAX_FINDINGS_OF_HOST).collect()
         };
         status.hosts.push(pb::EnvironmentOnHost {
             warnings: in_words(true),

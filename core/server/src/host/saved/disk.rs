@@ -9,16 +9,16 @@ use std::thread::JoinHandle;
 use cfgstore_client::environment::Name;
 use cfgstore_client::host::HostPaths;
 use cfgstore_common::IgnorePoison;
-use cfgstore_saved::{Folder, Lack, Readers, SavedCopy, SealedOverrides};
+use cfgstore_saved::{Displaced, Folder, Lack, Readers, SavedCopy, SealedOverrides};
 use tokio::runtime::Builder;
 use tokio::sync::watch;
 
-use super::{Authority, Content, Picture, Shown};
+use super::displaced::Replacement;
+use super::{Authority, Content, PRIVATE, Picture, Shown};
 use crate::host::layout::Layout;
 
 /// The files are read again after this many pictures, so that a damaged or deleted one is replaced.
 const PICTURES_BETWEEN_READS: u32 = 10;
-const PRIVATE: Readers = Readers::Mode(0o700);
 
 pub(super) struct Saver {
     layout: Arc<Layout>,
@@ -60,7 +60,11 @@ impl Saver {
                     break;
                 }
                 note(&layout, disk.follow(&layout, &picture));
-                *layout.usage.saved.lock().ignore_poison() = disk.digests();
+                *layout.usage.displaced.lock().ignore_poison() = disk.displaced();
+                // A container starts from its agent's copy of the whole mirror.
+                if !layout.group.admits_all_users {
+                    *layout.usage.saved.lock().ignore_poison() = disk.digests();
+                }
             }
         };
         self.running = Some((
@@ -98,6 +102,7 @@ struct Disk {
 struct Known {
     readers: Option<Readers>,
     copies: BTreeMap<Name, Option<Arc<SavedCopy>>>,
+    displaced: BTreeMap<Name, Arc<Displaced>>,
 }
 
 impl Disk {
@@ -109,6 +114,12 @@ impl Disk {
                 .extend(copy.as_ref().map(|it| it.digest));
         }
         all
+    }
+
+    fn displaced(&self) -> BTreeMap<Name, Arc<Displaced>> {
+        let all = self.folders.values().flat_map(|known| known.displaced.clone());
+        all.filter(|(_, displaced)| !displaced.missing.is_empty())
+            .collect()
     }
 
     /// One failure keeps no other copy from being written or removed.
@@ -155,15 +166,35 @@ impl Known {
         });
         let mut result = folder.retain(|it| shown.environments.contains_key(it));
         let mut has_older_copy = false;
+        self.displaced.clear();
         for (name, content) in &shown.environments {
             let read = || folder.read(name).ok().flatten().map(Arc::new);
             let old = self.copies.remove(name).unwrap_or_else(read);
             let kept = old.as_ref().and_then(|it| kept(it, content, shown, picture));
             has_older_copy |= kept.is_some();
-            let wanted = match content {
+            let mut wanted = match content {
                 Content::Present(new) => kept.or_else(|| Some(new.clone())),
                 _ => kept,
             };
+
+            let replacement = Replacement {
+                folder,
+                name,
+                old: old.as_deref(),
+                wanted: wanted.as_deref(),
+                content,
+                picture,
+            };
+            let outcome = replacement.follow();
+            result = result.and(outcome.error.map_or(Ok(()), Err));
+            if let Some(displaced) = outcome.displaced {
+                self.displaced.insert(name.clone(), displaced.into());
+            }
+            if outcome.needs_old_copy {
+                wanted = old.as_deref().map(behind_the_mirror);
+                has_older_copy = true;
+            }
+
             let changed = match (old, wanted) {
                 (Some(old), Some(new)) if old.is_like(&new) => Ok(Some(old)),
                 (Some(old), Some(new)) => {
@@ -181,7 +212,7 @@ impl Known {
                     folder.write(name, &new).map(|()| Some(new))
                 }
                 _ if present.contains(name) && !matches!(content, Content::Unknown) => {
-                    folder.remove(name).map(|()| None)
+                    folder.remove_copy(name).map(|()| None)
                 }
                 _ => Ok(None),
             };
@@ -201,6 +232,13 @@ impl Known {
         }
         Ok(())
     }
+}
+
+/// Returns a copy that serves no program beside a current mirror.
+fn behind_the_mirror(copy: &SavedCopy) -> Arc<SavedCopy> {
+    let mut unmarked = copy.clone();
+    unmarked.stands_in = None;
+    Arc::new(unmarked)
 }
 
 /// Returns a copy as it must remain, if it is better than what its mirror has.

@@ -1,9 +1,10 @@
 //! Keeps a [saved copy](cfgstore_saved) of each linked environment for the readers of each mirror.
 //!
 //! The mirror thread describes the mirrors once a second, and after each change of the rights. Another thread makes the
-//! [`disk`] agree, so that no publish waits for a sync.
+//! [`disk`] agree, so that no publish waits for a sync. It also keeps what a restore has [`displaced`].
 
 mod disk;
+mod displaced;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,12 +13,15 @@ use cfgstore_client::environment::Name;
 use cfgstore_client::seal::Keyring;
 use cfgstore_common::IgnorePoison;
 use cfgstore_links::file;
-use cfgstore_proto::cfgstore::v1::HostOverride;
+use cfgstore_proto::cfgstore::v1::{HostOverride, Restore};
 use cfgstore_saved::{Folder, Readers, SavedCopy, SealedOverrides, digest};
 
 use super::layout::Layout;
 use super::mirror_writer::MirrorWriter;
 use disk::Saver;
+pub(crate) use displaced::last_restore;
+
+const PRIVATE: Readers = Readers::Mode(0o700);
 
 /// These bound a host's report.
 const MAX_REPORTED_OVERRIDES: usize = 8;
@@ -31,6 +35,7 @@ struct Picture {
     /// Whether the data is known to be up to date.
     is_current: bool,
     authority: Authority,
+    restore: Option<Restore>,
 }
 
 impl Picture {
@@ -41,6 +46,18 @@ impl Picture {
             .flatten()
             .flat_map(|it| it.environments.get(name));
         self.is_current && contents.any(|it| matches!(it, Content::Present(copy) if copy.is_usable()))
+    }
+
+    /// Returns whether a file has values from before the restore. They reach their own file before they leave the copy.
+    fn may_have_displaced(&self, name: &Name) -> bool {
+        let Some(restore) = &self.restore else {
+            return false;
+        };
+        self.mirrors.keys().any(|folder| {
+            let copy = folder.read(name).ok().flatten();
+            copy.is_some_and(|copy| copy.cluster_id != restore.cluster_id)
+                || matches!(folder.read_displaced(name), Ok(Some(_)))
+        })
     }
 }
 
@@ -80,6 +97,8 @@ pub(crate) enum Authority {
 pub(crate) struct SavedCopies {
     layout: Arc<Layout>,
     pub authority: Authority,
+    /// That of the store from which the rights and keys come. The mirrors may still show an earlier one.
+    pub restore: Option<Restore>,
     linked: BTreeSet<Name>,
     /// The copies from before this start that no link names. A pool may have one from `cfgstore.environment`, which
     /// shows only with a request. So each stays until the store could replace it.
@@ -90,13 +109,14 @@ pub(crate) struct SavedCopies {
 
 impl SavedCopies {
     pub fn new(layout: &Arc<Layout>) -> SavedCopies {
-        let found = Folder::all_environments(&layout.paths);
+        let found = Folder::all_owners(&layout.paths);
         SavedCopies {
             linked: found.clone(),
             unclaimed: found,
             saver: Saver::new(layout),
             layout: layout.clone(),
             authority: Authority::Files,
+            restore: None,
             last: None,
         }
     }
@@ -125,8 +145,7 @@ impl SavedCopies {
                 .iter()
                 .cloned(),
         );
-        // A container's mirror relies on a closed folder around it, which its volume lacks.
-        if self.layout.group.admits_all_users || !had_links && self.linked.is_empty() && self.last.is_none() {
+        if !had_links && self.linked.is_empty() && self.last.is_none() {
             return;
         }
         let show = |(folder, writer): (Folder, Option<&MirrorWriter>)| {
@@ -137,8 +156,10 @@ impl SavedCopies {
             mirrors: mirrors.map(show).collect(),
             is_current,
             authority: self.authority,
+            restore: self.restore.clone(),
         };
-        self.unclaimed.retain(|it| !picture.can_replace(it));
+        self.unclaimed
+            .retain(|name| !picture.can_replace(name) || picture.may_have_displaced(name));
         self.saver.send(self.last.insert(picture).clone());
     }
 
@@ -151,8 +172,13 @@ impl SavedCopies {
                 self.content(writer, name, known).unwrap_or(Content::Unknown),
             )
         };
+        let readers = if self.layout.group.admits_all_users {
+            PRIVATE
+        } else {
+            writer.readers()
+        };
         Shown {
-            readers: writer.readers(),
+            readers,
             cluster_id: writer.current().map_or(0, |it| it.cluster_id()),
             revision: writer.current().map_or(0, |it| it.revision()),
             environments: self.linked.iter().map(content).collect(),

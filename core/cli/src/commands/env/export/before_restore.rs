@@ -1,0 +1,66 @@
+//! Finds what `cfgctl env export --before-restore` prints.
+
+use cfgstore_client::environment::Name;
+use cfgstore_client::host::HostPaths;
+use cfgstore_client::{Error, ErrorKind, Options, Result, cause};
+use cfgstore_local::environment::Variables;
+use cfgstore_os::Machine;
+use cfgstore_saved::{Displaced, Folder};
+use cfgstore_site::host_server::{HostServer, with_source};
+
+pub async fn read(options: &Options, environment: &Name) -> Result<Variables> {
+    let (paths, followed_store) = find_host(options).await;
+
+    let mut found = Vec::new();
+    for folder in paths.iter().flat_map(Folder::all) {
+        found.extend(in_folder(&folder, environment, followed_store)?);
+    }
+
+    let newest = found.into_iter().max_by_key(|displaced| displaced.until_unix_ms);
+    let displaced = newest.ok_or_else(|| nothing_kept(environment))?;
+    Variables::of_saved(environment, &displaced.copy)
+}
+
+/// Returns the data directory, which in a container is not beside the socket, and the store in the server's mirror.
+async fn find_host(options: &Options) -> (Option<HostPaths>, Option<u64>) {
+    match HostServer::of(options).await {
+        Some(HostServer {
+            paths,
+            status: Some(_),
+        }) => {
+            let newest = with_source(options.clone(), |source| source.newest().ok()).flatten();
+            let confirmed = newest.filter(|snapshot| !snapshot.is_restored());
+            (Some(paths), confirmed.map(|snapshot| snapshot.cluster_id()))
+        }
+        _ => (with_source(options.clone(), |source| source.host_paths()), None),
+    }
+}
+
+fn in_folder(folder: &Folder, environment: &Name, followed_store: Option<u64>) -> Result<Option<Displaced>> {
+    let kept = folder.read_displaced(environment).map_err(|error| {
+        let message = cause!("cannot read the values of {environment} from before the restore")
+            .because(error.to_string())
+            .hint(Machine::this().fit("use sudo, or ask another host"));
+        Error::new(ErrorKind::Internal, message)
+    })?;
+
+    // On a full disk, the server leaves the values in the saved copy.
+    if let Ok(Some(saved)) = folder.read(environment)
+        && followed_store.is_some_and(|cluster_id| cluster_id != saved.cluster_id)
+        && saved.is_usable()
+    {
+        return Displaced::of(environment, &saved, kept.as_ref()).map(Some);
+    }
+    Ok(kept)
+}
+
+fn nothing_kept(environment: &Name) -> Error {
+    let message =
+        cause!("this host keeps no values of {environment} from before a restore that this user may read");
+    let hint = format!(
+        "use sudo, on a host that `cfgctl env status {environment}` names. A host keeps them for {} days, and only if the \
+         restore has changed one. Until it follows the restored store, --host-copy shows them",
+        Displaced::KEPT_DAYS
+    );
+    Error::new(ErrorKind::NotFound, message.hint(Machine::this().fit(&hint)))
+}

@@ -1,0 +1,128 @@
+//! The values that a host had before a restore.
+//!
+//! The file has the three lines of a saved copy, under the heading `cfgstore displaced values 1`. Its secrets have a key
+//! of their own, because they may come from several stores, and a data key would also open their later values.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cfgstore_client::environment::{Name, Stored, Text};
+use cfgstore_client::seal::{Keyring, managed_id};
+use cfgstore_client::{Error, ErrorKind, Result};
+use serde::{Deserialize, Serialize};
+
+use crate::{SavedCopy, file};
+
+const HEADING: &str = "cfgstore displaced values 1";
+const DAY_MS: u64 = 24 * 3_600_000;
+
+/// All variables of an environment, as they were before a restore.
+#[derive(Serialize, Deserialize)]
+pub struct Displaced {
+    /// When the server removes them.
+    pub until_unix_ms: u64,
+    /// The variables for which the store has neither this value, nor one that was written since the restore.
+    pub missing: BTreeSet<String>,
+    /// The values.
+    pub copy: SavedCopy,
+}
+
+impl Displaced {
+    /// How long a host keeps them.
+    pub const KEPT_DAYS: u64 = 7;
+
+    /// Takes the values of a copy. Those that are still missing since an `earlier` restore outrank them, because the
+    /// copy has only that backup's.
+    pub fn of(environment: &Name, last: &SavedCopy, earlier: Option<&Displaced>) -> Result<Displaced> {
+        let mut variables = open_all(environment, last)?;
+        if let Some(earlier) = earlier {
+            let kept = open_all(environment, &earlier.copy)?.into_iter();
+            variables.extend(kept.filter(|(name, _)| earlier.missing.contains(name)));
+        }
+
+        let keyring = Keyring::generate(&managed_id(0), Vec::new())
+            .map_err(|reason| Error::new(ErrorKind::Internal, reason))?;
+        let mut copy = SavedCopy {
+            keys: keyring.to_line().to_string(),
+            stands_in: None,
+            ..last.clone()
+        };
+        let missing = variables.keys().cloned().collect();
+        for (name, Variable { text, is_secret }) in variables {
+            let key = environment.key(&name);
+            let stored = if is_secret {
+                Stored::seal(key.as_bytes(), text, &keyring)?
+            } else {
+                Stored::Plain(text)
+            };
+            let encoded = String::from_utf8_lossy(&stored.encode()).into_owned();
+            copy.entries.insert(key, encoded);
+        }
+
+        Ok(Displaced {
+            until_unix_ms: cfgstore_os::now_unix_ms() + Displaced::KEPT_DAYS * DAY_MS,
+            missing,
+            copy,
+        })
+    }
+
+    /// Stops missing the values that the `present` copy has too.
+    pub fn note_equal(&mut self, environment: &Name, present: &SavedCopy) {
+        let text_in = |copy, name: &str| Some(open(environment, copy, name).ok()??.text);
+        self.missing
+            .retain(|name| text_in(&self.copy, name) != text_in(present, name));
+    }
+
+    /// Stops missing the variables that were written after the backup's revision. `present` must come from a mirror.
+    pub fn note_rewritten(&mut self, environment: &Name, present: &SavedCopy, backup_revision: i64) {
+        self.missing.retain(|name| {
+            let written = present.mod_revisions.get(&environment.key(name));
+            written.is_none_or(|revision| *revision <= backup_revision)
+        });
+    }
+
+    /// Returns whether only the readers of secrets may have these values.
+    pub fn has_secrets(&self) -> bool {
+        let mut values = self.copy.entries().map(|(_, value)| Stored::parse(value));
+        values.any(|parsed| parsed.is_ok_and(|stored| stored.is_secret()))
+    }
+
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        file::with_checksum(HEADING, self).into()
+    }
+
+    pub(crate) fn decode(bytes: &[u8], environment: &Name) -> std::result::Result<Displaced, &'static str> {
+        let displaced: Displaced = file::checked(HEADING, bytes)?;
+        displaced.copy.check_environment(environment)?;
+        Ok(displaced)
+    }
+}
+
+struct Variable {
+    text: Text,
+    is_secret: bool,
+}
+
+fn open(environment: &Name, copy: &SavedCopy, name: &str) -> Result<Option<Variable>> {
+    let key = environment.key(name);
+    let Some(value) = copy.entries.get(&key) else {
+        return Ok(None);
+    };
+
+    let stored = Stored::parse(value.as_bytes()).map_err(|problem| problem.of(name))?;
+    let is_secret = stored.is_secret();
+    let opened = stored.open(key.as_bytes(), copy.keyring().as_ref());
+    let text = opened.map_err(|problem| problem.of(name))?;
+    Ok(Some(Variable { text, is_secret }))
+}
+
+fn open_all(environment: &Name, copy: &SavedCopy) -> Result<BTreeMap<String, Variable>> {
+    let folder = environment.folder();
+    let names = copy.entries.keys().filter_map(|key| key.strip_prefix(&folder));
+
+    let mut variables = BTreeMap::new();
+    for name in names.filter(|name| !name.is_empty()) {
+        let opened = open(environment, copy, name)?;
+        variables.extend(opened.map(|variable| (name.to_owned(), variable)));
+    }
+    Ok(variables)
+}

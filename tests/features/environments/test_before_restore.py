@@ -1,0 +1,204 @@
+"""A host follows a restored backup, and keeps the values that this displaces."""
+
+import json
+import re
+import shutil
+
+import pytest
+from harness import eventually, run
+from operations.join.joining import add_host, create, placement, shifted_clock
+
+from features.environments.keys import PASSWORD, PROD, STAGING, declare, refusal, reveal, switch_off
+from features.environments.saved import BEFORE_RESTORE, bring_back, change, displaced, until_followed
+from features.environments.status import until_current, until_found
+from features.environments.unix_users import BLOG, SHOP, Users
+
+pytestmark = pytest.mark.root
+
+
+class Site:
+    """A linked site with its own unix user, whose password has changed since the backup."""
+
+    def __init__(self, world, role="application host"):
+        self.world, self.users = world, Users(world)
+        self.store = self.host = declare(self.users.store(), PROD, STAGING)
+        if role == "application host":
+            self.host = add_host(create(self.store), self.users.store(), "--env", PROD)
+        self.users.link(self.host, PROD, "--unix-user", SHOP)
+        self.backup = self.take_backup()
+        self.change("DB_PASSWORD=rotated")
+
+    def take_backup(self):
+        copy = self.world.dir / f"backup{next(self.world.numbers)}.tar.gz"
+        return shutil.copy(self.store.ctl("backup", "create").strip(), copy)
+
+    def change(self, *assignments):
+        change(self.store, self.host, *assignments)
+
+    def restore(self, backup=None):
+        """Returns the warnings."""
+        done = self.store.try_ctl("backup", "restore", backup or self.backup, "--yes")
+        assert done.returncode == 0, done.stderr
+        until_followed(self.store, self.host)
+        return done.stderr
+
+    def kept(self):
+        return json.loads(self.host.ctl(*BEFORE_RESTORE, "--json"))["variables"]
+
+
+@pytest.mark.parametrize("role", ["single host", "application host"])
+def test_the_command_of_the_status_brings_the_values_back(world, role):
+    site = Site(world, role)
+    site.change("API_TOKEN=it's $a \"new\"\n\\one", "URL=db:${DB_PASSWORD}")
+    before = site.host.ctl("env", "export", PROD, "--host-copy", "--reader=laravel")
+    assert "--host-copy" in refusal(site.host, *BEFORE_RESTORE)
+
+    assert "--before-restore" in site.restore()
+    assert site.users.password(site.host, SHOP) == PASSWORD
+    assert switch_off(site.host).ctl(*BEFORE_RESTORE, "--reader=laravel") == before
+    site.host.start()
+    warning = until_found(site.store, "displaced", among="warnings")
+    assert "of API_TOKEN, DB_PASSWORD, URL;" in warning and "7 days" in warning and "rotated" not in warning
+
+    if role == "application host":
+        until_current(site.store)
+
+    export, import_ = re.search(r"`sudo cfgctl (.*?) \| sudo cfgctl (.*?)`", warning).groups()
+    site.store.ctl(*import_.split(), stdin=site.host.ctl(*export.split()))
+    until_found(site.store, among="warnings")
+    assert site.users.password(site.host, SHOP) == "rotated"
+    assert site.store.ctl("env", "export", PROD, "--reader=laravel") == before
+
+
+def test_only_the_servers_user_reads_them(world):
+    site = Site(world)
+    site.restore()
+    for file in displaced(site.host):
+        assert "rotated" not in file.read_text()
+        for user in SHOP, BLOG:
+            assert run(*site.users.become(user), "cat", file, check=False).returncode
+    assert len(displaced(site.host)) == 2
+
+    done = site.users.ctl(site.host, SHOP, *BEFORE_RESTORE)
+    assert done.returncode and "sudo" in done.stderr and not done.stdout
+
+
+def test_a_second_restore_loses_nothing_of_the_first(world):
+    site = Site(world, "single host")
+    site.change("COLOUR=red")
+    site.restore()
+    site.change("NAME=Between", "COLOUR=blue")
+    assert "of DB_PASSWORD;" in until_found(site.store, "displaced", among="warnings")
+
+    for _ in range(2):
+        site.restore()
+        assert site.kept() == {"DB_PASSWORD": "rotated", "NAME": "Between", "COLOUR": "blue"}
+
+
+def test_a_host_that_was_down_keeps_only_values_that_are_newer_than_the_backup(world):
+    site = Site(world)
+    behind = add_host(site.store, site.users.store(), "--env", PROD)
+    site.users.link(behind, PROD, "--unix-user", SHOP)
+    change(site.store, behind, "DB_PASSWORD=oldest")
+    switch_off(behind)
+    site.change("DB_PASSWORD=of-backup")
+    backup = site.take_backup()
+    site.change("DB_PASSWORD=newest")
+    switch_off(site.host)
+
+    key = world.dir / "recovery.key"
+    site.store.ctl("env", "recovery-key", key)
+    site.store.stop()
+    shutil.rmtree(site.store.dir)
+    names = f"--name={site.store.name}", *placement(site.store)
+    site.store.start().ctl("backup", "restore", backup, "--recovery-key", key, *names)
+    for host in site.host, behind:
+        until_followed(site.store, host.start())
+    assert site.kept()["DB_PASSWORD"] == "newest" and not displaced(behind)
+
+
+def test_a_restore_without_the_recovery_key_displaces_them_only_with_the_unlock(world):
+    site, key = Site(world, "single host"), world.dir / "recovery.key"
+    site.store.ctl("env", "recovery-key", key)
+    site.store.stop()
+    shutil.rmtree(site.store.dir / "master-keys")
+    site.store.start().ctl("backup", "restore", site.backup, "--yes")
+    assert site.users.password(site.host, SHOP) == "rotated"
+
+    site.store.ctl("env", "unlock", key)
+    until_followed(site.store, site.host)
+    assert site.users.password(site.host, SHOP) == PASSWORD and site.kept()["DB_PASSWORD"] == "rotated"
+
+
+def test_a_restore_that_changes_no_variable_keeps_nothing(world):
+    site = Site(world, "single host")
+    backup = site.take_backup()
+    site.store.ctl("env", "rotate", PROD)
+    site.change("NAME=Other")
+    site.change("NAME=Shop")
+    site.restore(backup)
+    assert not displaced(site.host)
+
+
+@pytest.mark.parametrize("role", ["single host", "application host"])
+def test_they_outlast_a_backup_without_the_environment(world, role):
+    users = Users(world)
+    store = host = users.store()
+    store.ctl("put", "/shop/limit", "1")
+    if role == "application host":
+        host = add_host(create(store), users.store())
+    backup = shutil.copy(store.ctl("backup", "create").strip(), world.dir)
+    declare(store)
+    if host is not store:
+        store.ctl("env", "grant", PROD, f"--host={host.name}")
+    users.link(host, PROD)
+    change(store, host, "DB_PASSWORD=rotated", readers=1)
+
+    store.ctl("backup", "restore", backup, "--yes")
+    eventually(lambda: not (host.dir / "saved/mirror/shop+prod").exists(), "the removal of the copy")
+    host.restart()
+    assert "--before-restore" in refusal(store, "env", "status", PROD)
+    bring_back(host, store)
+    assert reveal(store) == "rotated"
+
+
+REMOVALS = {
+    "revoke": lambda site: site.store.ctl("env", "revoke", PROD, f"--host={site.host.name}"),
+    "remove": lambda site: site.store.ctl("cluster", "remove", site.host.name),
+    "delete": lambda site: site.store.ctl("env", "delete", PROD, "--yes"),
+    "redact": lambda site: (
+        site.store.ctl("env", "set", PROD, "NAME=Harmless"),
+        site.store.ctl("redact", f"/{PROD}/env/NAME"),
+    ),
+    "leave": lambda site: site.host.ctl("leave", "--force"),
+    "unlink": lambda site: switch_off(site.host).ctl("env", "unlink", site.users.directory(PROD), "--force"),
+}
+
+
+@pytest.mark.parametrize("removal", REMOVALS)
+def test_what_removes_the_saved_copy_removes_them(world, removal):
+    site = Site(world)
+    site.restore()
+    assert displaced(site.host)
+    REMOVALS[removal](site)
+    eventually(lambda: not displaced(site.host), "their removal")
+    assert "keeps no values" in refusal(site.host, *BEFORE_RESTORE)
+
+
+def test_a_revocation_reaches_a_host_that_has_missed_the_restore_too(world):
+    site = Site(world)
+    switch_off(site.host)
+    site.store.ctl("backup", "restore", site.backup, "--yes")
+    REMOVALS["revoke"](site)
+    until_followed(site.store, site.host.start())
+    assert not displaced(site.host)
+
+
+def test_they_end_after_seven_days(world):
+    site = Site(world, "single host")
+    site.restore()
+    for days, stay in (6, True), (8, False):
+        site.host.variables |= shifted_clock(f"+{days}d")
+        site.host.restart()
+        site.change(f"NAME=Day {days}")
+        assert bool(displaced(site.host)) == stay

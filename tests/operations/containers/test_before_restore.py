@@ -1,0 +1,49 @@
+"""A container keeps the values that a restore displaces in its volume."""
+
+import json
+import shutil
+
+import pytest
+from features.environments.saved import BEFORE_RESTORE
+from features.environments.status import until_found
+from harness import eventually
+from operations.join.joining import placement
+
+from operations.containers.containers import WWW_DATA, folder
+from operations.containers.test_copies import password, wipe
+from operations.containers.test_entrypoint import IDLE, TOKEN, shop, start
+
+pytestmark = pytest.mark.root
+FILES = "*/private-copies/mirror/*"
+
+
+@pytest.mark.parametrize(("user", "is_running"), [(0, True), (1234, False)])
+def test_a_container_that_joined_after_the_backup_keeps_the_rotated_password(world, user, is_running):
+    member, volume, key = shop(world), folder(world), world.dir / "recovery.key"
+    member.ctl("env", "recovery-key", key)
+    backup = shutil.copy(member.ctl("backup", "create").strip(), world.dir)
+    member.ctl("env", "set", "shop/prod", "DB_PASSWORD=rotated")
+    options = {"env": member.settings, "volume": volume, "user": user}
+    container = start(world, *IDLE, **options)
+    assert password(container) == "rotated"
+    if not is_running:
+        container.stop()
+
+    wipe(member).ctl("backup", "restore", backup, "--recovery-key", key, f"--name={member.name}", *placement(member))
+    if not is_running:
+        container = start(world, *IDLE, **options)
+    eventually(lambda: password(container) == "swordfish", "the backup's password", pause=0.2)
+    warning = until_found(member, "displaced", among="warnings")
+    assert "`cfgctl env export shop/prod --before-restore" in warning
+    assert "rotated" not in container.exec("cfgctl", *BEFORE_RESTORE, user=WWW_DATA, check=False)
+    files = [f"/var/lib/cfgstore/{file.relative_to(volume)}" for file in volume.glob(FILES)]
+    assert container.exec("cat", *files, user=WWW_DATA, check=False).count("Permission denied") == 2
+
+    kept = container.exec("cfgctl", *BEFORE_RESTORE)
+    member.ctl("env", "import", "shop/prod", "-", "--reader=laravel", "--overwrite", stdin=kept)
+    eventually(lambda: password(container) == "rotated", "the rotated password", pause=0.2)
+    until_found(member, among="warnings")
+
+    member.ctl("token", "revoke", member.settings[TOKEN])
+    member.ctl("cluster", "remove", json.loads(next(volume.glob("*/cluster/node.json")).read_text())["name"])
+    eventually(lambda: not list(volume.glob(FILES)), "the removal of the values")
