@@ -132,6 +132,7 @@ impl UserStore<'_> {
             let request = pb::RevealRequest {
                 environment,
                 variables,
+                exported_revision: 0,
             };
             let found: pb::RevealResponse = self.call("/cfgstore.v1.Environments/Reveal", request).await?;
             texts.extend(Text::parse(&found.templates.concat()).map(|text| (name, text)));

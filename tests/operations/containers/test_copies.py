@@ -89,6 +89,39 @@ def test_only_whoever_may_reveal_exports_a_copy(world):
     assert (theirs["authorities"], theirs["variables"]) == (ours["authorities"], ours["variables"])
 
 
+def test_the_status_names_the_secrets_that_have_changed_since_the_last_export(world):
+    member, file = shop(world), world.dir / "shop.copy"
+    start(world, *IDLE, env=member.settings).until("started\n")
+
+    def warnings():
+        status = json.loads(member.try_ctl("env", "status", "shop/prod", "--json").stdout)
+        return "".join(f"{it['cause']}: {it['message']}" for it in status["warnings"])
+
+    member.ctl("env", "set", "shop/prod", "DB_PASSWORD=exported", "OLD_TOKEN=made-up")
+    assert not warnings()
+    member.ctl(*EXPORT, "-o", file)
+    member.ctl("env", "set", "shop/prod", "TITLE=Other")
+    assert not warnings()
+
+    member.ctl("env", "set", "shop/prod", "DB_PASSWORD=rotated", "NEW_TOKEN=made-up")
+    member.ctl("env", "unset", "shop/prod", "OLD_TOKEN")
+    member.ctl("env", "export", "shop/prod")
+    assert member.try_ctl(*EXPORT, "-o", file).returncode
+    member.restart()
+    assert warnings().startswith("outdated_copy") and "DB_PASSWORD, NEW_TOKEN, OLD_TOKEN," in warnings()
+    said = member.ctl("env", "status", "shop/prod", "--wait")
+    assert "Every host has" in said and "--outage-copy" in said
+
+    member.ctl(*EXPORT)
+    assert not warnings()
+    first, second = (json.loads(member.ctl(*EXPORT, "-o", file, "--force", "--json"))["revision"] for _ in range(2))
+    assert first == second
+
+    member.ctl("env", "delete", "shop/prod", "--yes")
+    member.ctl("env", "create", "shop/prod")
+    assert not warnings()
+
+
 def test_a_later_refusal_stops_the_container(world):
     member = shop(world)
     env = with_copy(world, member)

@@ -182,6 +182,7 @@ impl Client {
             let request = pb::RevealRequest {
                 environment: environment.to_string(),
                 variables: part.to_vec(),
+                exported_revision: 0,
             };
             let call = Call::read("revealing secrets", b"");
             let revealed = send!(self, call, EnvironmentsClient, reveal, request).await?;
@@ -193,5 +194,18 @@ impl Client {
             }
         }
         Ok(texts)
+    }
+
+    /// Tells the store that an exported copy of this revision was written. This needs the permission to reveal, and an
+    /// older server ignores it.
+    pub async fn note_exported_copy(&self, environment: &Name, revision: i64) -> Result<()> {
+        let request = pb::RevealRequest {
+            environment: environment.to_string(),
+            variables: Vec::new(),
+            exported_revision: revision,
+        };
+        let call = Call::read("noting an exported copy", b"");
+        send!(self, call, EnvironmentsClient, reveal, request).await?;
+        Ok(())
     }
 }

@@ -27,11 +27,10 @@ use cfgstore_site::application::printing::{is_for_symfony, line_for, targets_fir
 
 pub async fn run(client: &Client, arguments: &ExportVariables, output: &mut Output) -> Result<(), Failure> {
     if arguments.outage_copy {
-        return write_copy(
-            &outage_copy::read(client, &arguments.environment).await?,
-            arguments,
-            output,
-        );
+        let copy = outage_copy::read(client, &arguments.environment).await?;
+        write_copy(&copy, arguments, output)?;
+        outage_copy::note(client, &arguments.environment, &copy).await;
+        return Ok(());
     }
     let (environment, dialect) = (&arguments.environment, Reader::dialect(arguments.reader));
     let reading = if arguments.before_restore {

@@ -240,7 +240,8 @@ fn print(
             json!({"name": it.name, "container": it.container, "data_dir": it.data_dir, "state": it.state, "current_processes": it.current, "findings": findings, "warnings": warnings, "requests": requests})
         };
         let hosts = Vec::from_iter(status.hosts.iter().map(host));
-        return Ok(output.json(&json!({"environment": name.as_str(), "current": is_current, "complete": status.incomplete.is_empty(), "hosts": hosts}))?);
+        let warnings = Vec::from_iter(status.warnings.iter().map(usage_json));
+        return Ok(output.json(&json!({"environment": name.as_str(), "current": is_current, "complete": status.incomplete.is_empty(), "hosts": hosts, "warnings": warnings}))?);
     }
     let mut rows = Vec::new();
     for host in &status.hosts {
@@ -274,6 +275,12 @@ fn print(
         );
     }
     output.table("", rows)?;
+    for warning in &status.warnings {
+        output.line(&format!(
+            "warning: {}\n  next: {}",
+            warning.message, warning.next_step
+        ))?;
+    }
     if is_current {
         let but = if status.hosts.iter().any(|it| it.state == LOST) {
             " but the lost ones"

@@ -90,6 +90,7 @@ pub fn delete(state: &State, caller: &Caller, environment: &Name) -> Result<Comm
         environment.folder().into(),
         record_key(environment),
         import::record_key(environment),
+        super::exported::record_key(environment),
     ]);
     let mut writes = Vec::from_iter(keys.into_iter().map(|key| write(key, None)));
     writes.push(descriptions::delete_below(environment.folder().as_bytes()));

@@ -2,6 +2,7 @@
 
 mod declaration;
 mod examine;
+pub(super) mod exported;
 pub(super) mod import;
 mod other_keys;
 mod plan;
@@ -210,6 +211,12 @@ impl Environments {
         if !ctx.secrets.may_reveal(&state, &caller, &environment) {
             return Err(may_not_reveal("reading a secret", &environment));
         }
+        if asked.exported_revision > 0
+            && let Some(command) = exported::note(&state, &environment, asked.exported_revision)
+        {
+            ctx.propose(Caller::internal(), command).await?;
+        }
+
         ctx.secrets.catch_up(&state).await;
         let call = request.call();
         let open = move || {

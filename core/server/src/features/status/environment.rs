@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cfgstore_client::environment::Name;
-use cfgstore_common::prefix_range_end;
+use cfgstore_common::{listed, prefix_range_end};
 use cfgstore_join::{HOST_USER_PREFIX, now, pb};
 use cfgstore_os::Machine;
 use cfgstore_store::{KeyRange, State};
-use cfgstore_usage::wording::{LOST, describe, describe_remark, is_warning, state_of_host, unknown};
+use cfgstore_usage::wording::{LOST, describe, describe_remark, is_warning, state_of_host, unknown, warning};
 use cfgstore_usage::{Cause, Fingerprint, Tag, Values, laggard};
 use futures_util::future::join_all;
 use tonic::Status;
@@ -19,6 +19,7 @@ use tonic::Status;
 use super::probe;
 use super::processes::{OVERDUE, Processes, is_reporting};
 use crate::context::Context;
+use crate::features::environments::exported;
 use crate::features::hosts::{Entry, Hosts, may_read_any, why_incomplete};
 use crate::features::join::records::Records;
 use crate::grpc::unread::bounded;
@@ -129,6 +130,7 @@ impl Question<'_> {
         let mut status = pb::EnvironmentStatus {
             incomplete: why_incomplete(has_overflowed, hosts.is_settled(began)).into(),
             is_restored: !self.state.ancestors().is_empty(),
+            warnings: self.outdated_copy().into_iter().collect(),
             ..Default::default()
         };
         for ((name, _), machines) in &processes.by_host {
@@ -183,6 +185,22 @@ impl Question<'_> {
         }
         status.hosts.sort_by(|one, other| one.name.cmp(&other.name));
         status
+    }
+
+    fn outdated_copy(&self) -> Option<pb::UsageFinding> {
+        let secrets = listed(exported::outdated_secrets(self.state, &self.name));
+        if secrets.is_empty() {
+            return None;
+        }
+
+        let message = format!(
+            "the last exported copy is from before the change of {secrets}, so a container that starts from it gets old secrets"
+        );
+        let next_step = format!(
+            "run `cfgctl env export {} --outage-copy` again, and replace the file or Secret in CFGSTORE_OUTAGE_COPY, before you drop an old password",
+            self.name
+        );
+        Some(warning("outdated_copy", message, &next_step))
     }
 
     fn state_of(&self, findings: &[pb::UsageFinding], silence: Duration) -> String {

@@ -2,13 +2,14 @@
 
 use cfgstore_client::environment::{Name, Stored};
 use cfgstore_client::environments::Variables;
-use cfgstore_client::{Client, Error, cause};
+use cfgstore_client::{Client, Error, ErrorKind, cause};
 use cfgstore_common::prefix_range_end;
 use cfgstore_join::{Folder, pb};
 use cfgstore_proto::etcdserverpb::RangeRequest;
 use cfgstore_saved::ExportedCopy;
 
 use crate::failure::{Failure, is_outage};
+use crate::steps::check;
 
 pub async fn read(client: &Client, environment: &Name) -> Result<ExportedCopy, Failure> {
     client.environment(environment).await?;
@@ -52,6 +53,17 @@ pub async fn read(client: &Client, environment: &Name) -> Result<ExportedCopy, F
             .collect(),
         secrets,
     })
+}
+
+/// Lets `env status` compare the secrets with those of a copy that has been written. The copy is good without that.
+pub async fn note(client: &Client, environment: &Name, copy: &ExportedCopy) {
+    match client.note_exported_copy(environment, copy.revision).await {
+        // A copy without secrets needs no permission to reveal.
+        Err(error) if error.kind != ErrorKind::Denied => check::print(&[format!(
+            "the store has not noted this copy, so `cfgctl env status` cannot say when it is outdated: {error}"
+        )]),
+        _ => {}
+    }
 }
 
 /// An agent does not pass this call on, but has the certificates itself.

@@ -1,0 +1,86 @@
+//! Remembers the last `cfgctl env export --outage-copy` of each environment, so that the status can say when it is outdated.
+//!
+//! `/_cfgstore/env/exported/NAME` holds an [`Export`] as JSON. Like a description, it needs no feature level of its own.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use cfgstore_client::environment::Name;
+use cfgstore_client::seal::is_managed;
+use cfgstore_store::{Command, Put, State, Txn, TxnOp};
+use serde::{Deserialize, Serialize};
+
+#[derive(Serialize, Deserialize)]
+struct Export {
+    /// The revision at which the copy was current.
+    revision: i64,
+    /// The names of its secrets.
+    secrets: BTreeSet<String>,
+}
+
+pub fn record_key(environment: &Name) -> Bytes {
+    format!("/_cfgstore/env/exported/{environment}").into()
+}
+
+/// Returns the write that notes a copy. One with the same secrets as the last needs none, and so makes no revision.
+pub fn note(state: &State, environment: &Name, revision: i64) -> Option<Command> {
+    let is_known = last_export(state, environment)
+        .is_some_and(|last| last.changed_secrets(state, environment).is_empty());
+    if is_known || !state.has_environment(environment) {
+        return None;
+    }
+
+    let export = Export {
+        revision: revision.min(state.revision()),
+        secrets: secrets(state, environment).map(|(name, _)| name).collect(),
+    };
+    let json = serde_json::to_vec(&export).expect("strings and a number are JSON");
+    Some(Command::ServerTxn(Txn {
+        success: vec![TxnOp::Put(Put::new(record_key(environment), Bytes::from(json)))],
+        ..Txn::default()
+    }))
+}
+
+/// Returns the secrets that were added, written or removed since the last copy. Without a copy, there are none.
+pub fn outdated_secrets(state: &State, environment: &Name) -> BTreeSet<String> {
+    last_export(state, environment)
+        .map(|last| last.changed_secrets(state, environment))
+        .unwrap_or_default()
+}
+
+fn last_export(state: &State, environment: &Name) -> Option<Export> {
+    let record = state.get(&record_key(environment))?;
+    let declaration = state.get(environment.folder().as_bytes())?;
+
+    // An older member deletes an environment without this record.
+    if record.mod_revision() < declaration.create_revision() {
+        return None;
+    }
+    serde_json::from_slice(record.value()).ok()
+}
+
+impl Export {
+    fn changed_secrets(&self, state: &State, environment: &Name) -> BTreeSet<String> {
+        let mut changed = self.secrets.clone();
+        for (name, written) in secrets(state, environment) {
+            if written > self.revision {
+                changed.insert(name);
+            } else {
+                changed.remove(&name);
+            }
+        }
+        changed
+    }
+}
+
+/// Returns the name of each secret, and the revision that wrote it.
+fn secrets(state: &State, environment: &Name) -> impl Iterator<Item = (String, i64)> {
+    let start = environment.folder().len();
+    let variables = state.variables(environment).into_iter();
+    variables
+        .filter(|record| is_managed(record.value()))
+        .map(move |record| {
+            let name = String::from_utf8_lossy(&record.key()[start..]).into_owned();
+            (name, record.mod_revision())
+        })
+}
