@@ -143,6 +143,8 @@ pub struct Cluster {
     pub own_ip: IpAddr,
     /// Each restore changes it. An older member sends 0.
     pub id: u64,
+    /// Whether the member that answered has a leader, which a join needs.
+    pub is_writable: bool,
 }
 
 /// Fetches the CA that a token names. It sends nothing of the token.
@@ -176,6 +178,7 @@ pub fn discover(token: &Token) -> BoxFuture<'_, Result<Cluster>> {
             authority,
             own_ip,
             id: found.cluster_id,
+            is_writable: found.is_writable,
         })
     };
     // A frozen member accepts connections, and would delay each new container by a whole timeout.

@@ -8,7 +8,7 @@ import pytest
 from harness import eventually, run
 from operations.join.joining import add_host, create, placement
 
-from operations.containers.containers import WWW_DATA, Container, app_file, folder
+from operations.containers.containers import APP, BIN, WWW_DATA, Container, app_file, folder
 from operations.containers.test_entrypoint import IDLE, NAME, PHP, TIMEOUT, TOKEN, job, new_token, shop, start
 
 pytestmark = pytest.mark.root
@@ -47,6 +47,32 @@ def test_a_new_container_starts_from_the_copy_and_joins_later(world):
     member.start()
     for container in of_root, private:
         assert password(container.until("no longer used")) == "rotated"
+
+
+def test_a_slow_agent_gets_more_time_while_a_member_answers(world):
+    member = shop(world)
+    env = with_copy(world, member)
+    member.ctl("env", "set", "shop/prod", "DB_PASSWORD=rotated")
+    gate = world.dir / "app/gate"
+    slow = f'#!/bin/sh\nuntil [ -e {APP}/gate ]; do sleep 0.1; done\nexec {BIN}/cfgstored "$@"\n'
+    env["CFGSTORE_CFGSTORED"] = app_file(world, "slow-cfgstored", slow)
+    (world.dir / "app/slow-cfgstored").chmod(0o755)
+
+    container = start(world, "printenv", "DB_PASSWORD", env=env).until("a member answers")
+    gate.touch()
+    assert container.wait() == 0 and container.log().endswith("rotated\n"), container.log()
+
+
+def test_the_copy_in_the_volume_waits_too_but_serves_if_the_cluster_never_admits_the_container(world):
+    member, volume = shop(world), folder(world)
+    backup = shutil.copy(member.ctl("backup", "create").strip(), world.dir)
+    env = member.settings | {TOKEN: new_token(member, "--env=shop/prod")}
+    job(world, "true", env=env, volume=volume)
+    member.ctl("backup", "restore", backup, "--yes")
+    member.ctl("put", "/shop/n", "8")
+
+    container = start(world, *IDLE, env=env, volume=volume).until("a member answers")
+    assert password(container.until("starting with a stored copy")) == "swordfish"
 
 
 def test_the_newer_of_the_volume_and_the_copy_serves(world):

@@ -6,6 +6,7 @@ mod tree;
 mod volume;
 
 mod reader;
+mod respite;
 mod server;
 mod signals;
 

@@ -36,6 +36,10 @@ impl Processes {
         }
     }
 
+    pub fn token(&self) -> Option<&cfgstore_join::Token> {
+        self.servers.first()?.token()
+    }
+
     /// Waits for a moment before the application starts. Fails if the container must stop.
     pub fn poll(&mut self, waited: Duration) -> Result<(), Failure> {
         self.servers.iter_mut().try_for_each(Server::start_if_due)?;

@@ -8,11 +8,12 @@ use cfgstore_client::{Error, ErrorKind, Message, cause, join_token};
 use super::outage_copy::OutageCopy;
 use super::processes::Processes;
 use super::reader::{Found, PATIENCE, Reader};
+use super::respite::Respite;
 use super::store::Store;
 use crate::failure::Failure;
 use crate::stderr;
 
-/// A join with a working cluster takes less, even during an election.
+/// A join with a working cluster takes less, even during an election, unless a machine is overloaded.
 const COPY_DELAY: Duration = Duration::from_secs(4);
 
 /// Returns the variables of the linked environment.
@@ -28,12 +29,18 @@ pub fn wait(
         .as_ref()
         .map(|it| it.saved.revision)
         .filter(|it| *it > store.revision_in_volume);
+    let mut respite = Respite::new(processes.token().cloned());
     loop {
         processes.poll(began.elapsed())?;
         let (is_late, status) = (began.elapsed() >= timeout, reader.status());
         let is_final = is_late
             || status.is_some() && serving_since.get_or_insert_with(Instant::now).elapsed() >= PATIENCE;
         let mut needs_copy = exported.is_some() && (is_late || began.elapsed() >= COPY_DELAY);
+        let has_answer = status
+            .as_ref()
+            .is_some_and(|status| status.mirror_generation > 0 && status.last_error.is_empty());
+        let mut may_use_copy = || is_late || has_answer || !respite.is_granted(began.elapsed());
+
         let failure = match status {
             Some(status) if status.publish_failed => {
                 return Err(Failure::unreachable(status.last_error)
@@ -44,7 +51,7 @@ pub fn wait(
                 match reader.read(is_current) {
                     Ok(found) if is_current => return Ok(found),
                     Ok(_) if exported > Some(status.mirror_revision) => no_answer(store, timeout),
-                    Ok(found) if is_final => {
+                    Ok(found) if is_final && may_use_copy() => {
                         stderr::say(&format!(
                             "warning: starting with a stored copy of revision {}",
                             status.mirror_revision
@@ -83,7 +90,7 @@ pub fn wait(
             _ => no_answer(store, timeout),
         };
         match copy.as_mut() {
-            Some(copy) if needs_copy => return copy.serve(&store.place),
+            Some(copy) if needs_copy && may_use_copy() => return copy.serve(&store.place),
             _ if is_late => return Err(failure),
             _ => {}
         }
