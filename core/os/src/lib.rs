@@ -14,6 +14,7 @@ mod listen;
 mod machine;
 mod poll;
 mod process;
+pub mod service_links;
 
 pub use accounts::{User, effective_user_id, group_id, group_members, group_name};
 pub use durable::{StagedFile, create_dirs, replace_file, write_files};

@@ -3,6 +3,7 @@
 use cfgstore_client::environment::Name;
 use cfgstore_links::Role;
 use cfgstore_links::frameworks::codeigniter;
+use cfgstore_os::service_links;
 use cfgstore_proto::cfgstore::v1::UsageFinding;
 
 use crate::{Cause, Laggard, Remark, RemarkKind};
@@ -194,6 +195,13 @@ pub fn describe(environment: &Name, laggard: &Laggard) -> UsageFinding {
         Cause::OwnSecret => (
             format!("{who} was started with a variable that outranks a stored secret"),
             "restart its parent if that began before the link. Otherwise remove the variable from its unit, shell or container, and restart it",
+        ),
+        Cause::OwnVariables if laggard.has_service_link => (
+            format!("the container's commands have its own {name} instead of the stored value"),
+            &format!(
+                "Kubernetes sets variables for each Service, so {}. If the manifest sets one of them too, remove it there",
+                service_links::ADVICE
+            ),
         ),
         Cause::OwnVariables => (
             format!("the container's commands have its own {name} instead of the stored value"),

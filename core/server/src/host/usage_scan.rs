@@ -11,6 +11,7 @@ use cfgstore_client::seal::is_managed;
 use cfgstore_common::IgnorePoison;
 use cfgstore_links::file::{self, CHECK_EVERY_MS};
 use cfgstore_mirror::Snapshot;
+use cfgstore_os::service_links::is_set_by_service;
 use cfgstore_proto::cfgstore::v1::EnvironmentUsage;
 use cfgstore_releases::canary_key;
 use cfgstore_saved::{SealedOverrides, digest};
@@ -37,6 +38,8 @@ struct Known {
     overrides: u64,
     has_release: bool,
     has_secrets: bool,
+    /// A container's server has the same variables as its command.
+    has_service_link: bool,
     stored: Fingerprint,
     since: Instant,
 }
@@ -115,6 +118,10 @@ impl Scanner {
                     usage
                         .laggards
                         .extend(survey.laggards(wanted, own_links.iter().copied()));
+                    for found in &mut usage.laggards {
+                        found.has_service_link =
+                            known.has_service_link && found.cause() == Cause::OwnVariables;
+                    }
 
                     let own_notes = notes.iter().filter(|note| note.environment == name.as_str());
                     let evidence = Evidence {
@@ -225,6 +232,9 @@ impl Known {
             overrides,
             has_release,
             has_secrets: entries.iter().any(|it| is_managed(it.value)),
+            has_service_link: entries
+                .iter()
+                .any(|entry| is_set_by_service(&String::from_utf8_lossy(&entry.key[folder.len()..]))),
             stored: Fingerprint::of_entries(name, entries.iter().map(|it| (it.key, it.value))),
             since: Instant::now(),
         })

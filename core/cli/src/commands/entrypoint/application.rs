@@ -5,6 +5,7 @@ use std::process::{Command, ExitCode, ExitStatus};
 use std::time::{Duration, Instant};
 
 use cfgstore_links::Link;
+use cfgstore_os::service_links;
 use cfgstore_usage::container::{MainWorker, Stage, note_outranked};
 use cfgstore_usage::{Fingerprint, Tag, Values};
 
@@ -111,9 +112,21 @@ impl Application<'_> {
             return;
         };
         let list = names.join(", ");
-        if !names.is_empty() {
+        let (of_services, own): (Vec<_>, Vec<_>) = names
+            .iter()
+            .cloned()
+            .partition(|name| service_links::is_set_by_service(name));
+        if !own.is_empty() {
             stderr::say(&format!(
-                "warning: the container's own {list} differs from {environment}, and its commands and workers keep that; remove its env_file, envFrom or those variables"
+                "warning: the container's own {} differs from {environment}, and its commands and workers keep that; remove its env_file, envFrom or those variables",
+                own.join(", ")
+            ));
+        }
+        if !of_services.is_empty() {
+            stderr::say(&format!(
+                "warning: Kubernetes sets {} for a Service, and the container's commands and workers get that instead of the value in {environment}; {}",
+                of_services.join(", "),
+                service_links::ADVICE
             ));
         }
         // With a full /dev/shm, the agent reports that instead.

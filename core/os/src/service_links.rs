@@ -1,0 +1,65 @@
+//! The variables that Kubernetes gives a pod for each Service of its namespace, such as `REDIS_PORT=tcp://10.0.0.7:6379`.
+
+/// What to do if one of them outranks a stored variable.
+pub const ADVICE: &str = "set `enableServiceLinks: false` in the pod's spec";
+
+/// Returns whether this process has the variable from a Service.
+pub fn is_set_by_service(name: &str) -> bool {
+    is_among(name, |name| std::env::var(name).ok())
+}
+
+fn is_among(name: &str, variable: impl Fn(&str) -> Option<String>) -> bool {
+    let Some(value) = variable(name) else {
+        return false;
+    };
+    if variable("KUBERNETES_SERVICE_HOST").is_none() {
+        return false;
+    }
+
+    name.match_indices('_').any(|(position, _)| {
+        let (service, suffix) = name.split_at(position);
+        let has_form = match suffix {
+            // The manifest's own variable outranks that of the Service, and is a plain number.
+            "_PORT" => value.contains("://"),
+            "_SERVICE_HOST" | "_SERVICE_PORT" => true,
+            _ => suffix.starts_with("_SERVICE_PORT_") || is_of_one_port(suffix),
+        };
+        // No setting removes the variables of the API server.
+        has_form && service != "KUBERNETES" && variable(&format!("{service}_SERVICE_HOST")).is_some()
+    })
+}
+
+/// Recognises `_PORT_6379_TCP`, and the same with `_PROTO`, `_PORT` or `_ADDR`.
+fn is_of_one_port(suffix: &str) -> bool {
+    let words = Vec::from_iter(suffix.split('_'));
+    matches!(words[..], ["", "PORT", number, "TCP" | "UDP" | "SCTP", ..] if number.parse::<u16>().is_ok())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+
+    #[test]
+    fn only_the_variables_of_a_service_count() {
+        let cases = [
+            ("MY_REDIS_PORT", "tcp://192.0.2.7:6379", true),
+            ("MY_REDIS_SERVICE_HOST", "192.0.2.7", true),
+            ("MY_REDIS_SERVICE_PORT_MAIN", "6379", true),
+            ("MY_REDIS_PORT_6379_TCP_ADDR", "192.0.2.7", true),
+            ("MY_REDIS_PASSWORD", "own", false),
+            ("DB_SERVICE_HOST", "192.0.2.8", true),
+            ("DB_PORT", "3306", false),
+            ("MAIL_PORT", "tcp://192.0.2.9:25", false),
+            ("KUBERNETES_SERVICE_HOST", "192.0.2.1", false),
+        ];
+        let mut all = BTreeMap::from(cases.map(|(name, value, _)| (name, value.to_owned())));
+        for (name, _, expected) in cases {
+            assert_eq!(is_among(name, |name| all.get(name).cloned()), expected, "{name}");
+        }
+
+        all.remove("KUBERNETES_SERVICE_HOST");
+        assert!(!is_among("DB_SERVICE_HOST", |name| all.get(name).cloned()));
+    }
+}
