@@ -181,7 +181,22 @@ impl Context {
         let remedy = "run `cfgctl join` here, or `cfgctl cluster create` for a new cluster; if it has lost its data, \
                       first run `cfgctl cluster remove NAME` on another member";
         let is_outside = self.config.require_membership && self.config.peer_urls.is_empty();
-        is_outside.then(|| Topic::Member.problem(message.to_owned(), remedy))
+        is_outside.then(|| Topic::Member.problem(message.to_owned(), self.unless_data_is_lost(remedy)))
+    }
+
+    /// Replaces the advice to create a cluster if this store has started empty beside the backups of an earlier one.
+    pub fn unless_data_is_lost<'a>(&self, advice: &'a str) -> &'a str {
+        if self
+            .config
+            .data_dir
+            .join(cfgstore_os::data_dir::STARTED_EMPTY)
+            .exists()
+        {
+            "this host has backups of an earlier store, so run `cfgctl backup restore` if no member is left; otherwise \
+             run `cfgctl cluster remove NAME` on another member, and `cfgctl join TOKEN` here"
+        } else {
+            advice
+        }
     }
 
     /// Returns whether this member refuses most calls, as etcd's learners do. One that has joined serves its host's PHP.

@@ -2,7 +2,8 @@
 
 import shutil
 
-from harness import eventually, run
+import pytest
+from harness import eventually, free_port, run
 
 from operations.join.joining import add_host, create
 
@@ -47,3 +48,26 @@ def test_a_cluster_from_flags_counts(world):
     (member,) = world.cluster(1, FLAG)
     member.ctl("put", "/a", "1")
     assert is_ready(member)
+
+
+@pytest.mark.parametrize("flags", [[FLAG], []])
+def test_a_store_without_its_data_names_the_restore_beside_its_backups(world, flags):
+    store = world.store(f"--backup-dir={world.dir}/backups", *flags)
+
+    def said(*command):
+        done = store.try_ctl(*command)
+        return done.stdout + done.stderr
+
+    assert "cluster create" in said(*STATUS) and "backup restore" not in said(*STATUS)
+    create(store).ctl("put", "/a", "1")
+    store.ctl("backup", "create")
+    store.stop()
+    shutil.rmtree(store.dir)
+    store.start()
+    eventually((store.dir / "started-empty").exists)
+
+    console = "console", "enable", f"https://127.0.0.1:{free_port()}"
+    for command in STATUS, ("env", "get", "shop/prod", "A"), ("token", "create", "host"), console:
+        assert "backup restore" in said(*command) and "cluster create" not in said(*command), command
+    store.ctl("backup", "restore", "--yes")
+    eventually(lambda: said("get", "/a") == "1\n")

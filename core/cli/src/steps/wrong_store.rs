@@ -61,10 +61,15 @@ pub fn describe(connection: Connection, command: &str) -> Option<String> {
     } else if ABOUT_THE_SERVER.contains(&command) {
         None
     } else if dir.join(AWAITS_CLUSTER).exists() {
+        let otherwise = if dir.join(STARTED_EMPTY).exists() {
+            "If no member is left, run `cfgctl backup restore`, because it has backups of an earlier store"
+        } else {
+            "`cfgctl cluster create` begins a new cluster"
+        };
         Some(format!(
-            "this server belongs to no cluster, and has none of its data; {REJOIN}. `cfgctl cluster create` begins a new cluster"
+            "this server belongs to no cluster, and has none of its data; {REJOIN}. {otherwise}"
         ))
     } else {
-        dir.join(STARTED_EMPTY).exists().then(|| format!("this store started empty beside the backups of an earlier one, so its data may be lost; {REJOIN}. Otherwise see `cfgctl status`"))
+        dir.join(STARTED_EMPTY).exists().then(|| format!("this store started empty beside the backups of an earlier one, so its data may be lost; {REJOIN}. Otherwise see `cfgctl status`, and run `cfgctl backup restore`"))
     }
 }

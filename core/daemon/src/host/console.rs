@@ -105,9 +105,9 @@ fn member(running: &Running) -> Result<(&cfgstore_server::Host, &Context)> {
         _ if matches!(ctx.config.auth.tokens, TokenKind::Disabled) => "remove the empty --auth-token",
         _ if member.is_auth_enabled() => return Ok((member, ctx)),
         // Unlike `auth enable`, this does not lock out the host's programs.
-        true => {
-            "run `sudo cfgctl cluster create --address 127.0.0.1`, with this host's own address if others will join"
-        }
+        true => ctx.unless_data_is_lost(
+            "run `sudo cfgctl cluster create --address 127.0.0.1`, with this host's own address if others will join",
+        ),
         false => "run `sudo cfgctl auth init`",
     };
     Err(cause!("nobody can log in, because authentication is off").hint(hint))

@@ -81,9 +81,9 @@ fn kind_of(ctx: &Context, holder: &cfgstore_tls::Holder) -> Option<cfgstore_join
 impl Join {
     fn node(&self) -> Result<&Node, Status> {
         self.ctx.config.node.as_ref().ok_or_else(|| {
-            Status::failed_precondition(
-                "this store has no join tokens; `cfgctl cluster create` turns a single host into a cluster that has them",
-            )
+            let advice = "`cfgctl cluster create` turns a single host into a cluster that has them";
+            let advice = self.ctx.unless_data_is_lost(advice);
+            Status::failed_precondition(format!("this store has no join tokens; {advice}"))
         })
     }
 

@@ -47,7 +47,7 @@ fn judge_majority(ctx: &Context, members: &Reports, status: &mut pb::ClusterStat
             ),
             (false, true) => (
                 "this host is in no cluster, and has a store of its own",
-                "run `cfgctl join TOKEN`, or begin a cluster with `cfgctl cluster create --address ADDRESS`",
+                ctx.unless_data_is_lost("run `cfgctl join TOKEN`, or begin a cluster with `cfgctl cluster create --address ADDRESS`"),
             ),
             (false, false) => (too_few, "see docs/manual-cluster.md"),
         };
