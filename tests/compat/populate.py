@@ -5,7 +5,7 @@ import tarfile
 import time
 from pathlib import Path
 
-from compat import descriptions, environments, invitations, kill_switches, locks, saved, sites
+from compat import descriptions, displaced, environments, invitations, kill_switches, locks, saved, sites
 from compat.discovery import Discovery
 from compat.stored import (
     FIXTURES,
@@ -292,6 +292,11 @@ def create(workspace, target):
             print(f"{name}: after reopening, {fault}")
         (target / f"{name}.json").write_text(json.dumps({**about, "content": content}, indent=1) + "\n")
         print(f"{archive.name}: {archive.stat().st_size} bytes", flush=True)
+
+    if workspace.knows("\n  env ", "cfgctl") and workspace.knows("--before-restore", "cfgctl", "env", "export"):
+        root = workspace.directory / "displaced"
+        root.mkdir(mode=0o700)
+        pack("displaced", root, displaced.FILES, {"kind": "displaced"}, displaced.create(workspace, root))
 
     if workspace.knows("\n  env ", "cfgctl") and workspace.knows("\n  override ", "cfgctl", "env"):
         root = workspace.directory / "saved"

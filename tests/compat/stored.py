@@ -9,7 +9,7 @@ import json
 import re
 import tarfile
 
-from compat import descriptions, environments, invitations, kill_switches, locks, saved, sites
+from compat import descriptions, displaced, environments, invitations, kill_switches, locks, saved, sites
 from compat.discovery import Discovery
 from compat.workspace import HERE, b64, new_url
 from compat.zookeeper import ZooKeeper
@@ -199,6 +199,8 @@ def open_fixture(workspace, root, about):
         return content
     if kind == "descriptions":
         return descriptions.read(workspace, root)
+    if kind == "displaced":
+        return displaced.read(workspace, root)
     if kind == "environments":
         return environments.read(workspace, root)
     if kind == "evicted":
