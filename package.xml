@@ -146,6 +146,7 @@
    <file name="core/cli/src/commands/entrypoint/outage_copy.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint/processes.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint/reader.rs" role="src"/>
+   <file name="core/cli/src/commands/entrypoint/respite.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint/server.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint/signals.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint/start.rs" role="src"/>
@@ -157,6 +158,7 @@
    <file name="core/cli/src/commands/env/clean.rs" role="src"/>
    <file name="core/cli/src/commands/env/explain.rs" role="src"/>
    <file name="core/cli/src/commands/env/export.rs" role="src"/>
+   <file name="core/cli/src/commands/env/export/before_restore.rs" role="src"/>
    <file name="core/cli/src/commands/env/export/outage_copy.rs" role="src"/>
    <file name="core/cli/src/commands/env/import.rs" role="src"/>
    <file name="core/cli/src/commands/env/import/documents.rs" role="src"/>
@@ -529,12 +531,14 @@
    <file name="core/console/web/src/api/secrets.ts" role="src"/>
    <file name="core/console/web/src/api/variables.ts" role="src"/>
    <file name="core/console/web/src/lib/bytes.ts" role="src"/>
+   <file name="core/console/web/src/lib/flag-folder.ts" role="src"/>
    <file name="core/console/web/src/lib/format.ts" role="src"/>
    <file name="core/console/web/src/lib/keyboard.ts" role="src"/>
    <file name="core/console/web/src/lib/line-ends.ts" role="src"/>
    <file name="core/console/web/src/lib/lines.ts" role="src"/>
    <file name="core/console/web/src/lib/paths.ts" role="src"/>
    <file name="core/console/web/src/lib/places.ts" role="src"/>
+   <file name="core/console/web/src/lib/queue.ts" role="src"/>
    <file name="core/console/web/src/lib/ranges.ts" role="src"/>
    <file name="core/console/web/src/lib/values.ts" role="src"/>
    <file name="core/console/web/src/lib/words.ts" role="src"/>
@@ -556,6 +560,7 @@
    <file name="core/console/web/src/screens/access/user.tsx" role="src"/>
    <file name="core/console/web/src/screens/access/users.tsx" role="src"/>
    <file name="core/console/web/src/screens/activity/activity.css" role="src"/>
+   <file name="core/console/web/src/screens/activity/authors.tsx" role="src"/>
    <file name="core/console/web/src/screens/activity/feed.tsx" role="src"/>
    <file name="core/console/web/src/screens/activity/filters.tsx" role="src"/>
    <file name="core/console/web/src/screens/activity/index.tsx" role="src"/>
@@ -568,11 +573,14 @@
    <file name="core/console/web/src/screens/activity/undo-fields.ts" role="src"/>
    <file name="core/console/web/src/screens/activity/undo-plan.ts" role="src"/>
    <file name="core/console/web/src/screens/activity/undo.tsx" role="src"/>
+   <file name="core/console/web/src/screens/activity/use-first.ts" role="src"/>
    <file name="core/console/web/src/screens/applications/about.tsx" role="src"/>
    <file name="core/console/web/src/screens/applications/actions.tsx" role="src"/>
    <file name="core/console/web/src/screens/applications/add-variables.tsx" role="src"/>
    <file name="core/console/web/src/screens/applications/applications.css" role="src"/>
+   <file name="core/console/web/src/screens/applications/choices.tsx" role="src"/>
    <file name="core/console/web/src/screens/applications/contents.ts" role="src"/>
+   <file name="core/console/web/src/screens/applications/delete-rows.tsx" role="src"/>
    <file name="core/console/web/src/screens/applications/descriptions.ts" role="src"/>
    <file name="core/console/web/src/screens/applications/environments.ts" role="src"/>
    <file name="core/console/web/src/screens/applications/focus.ts" role="src"/>
@@ -581,7 +589,9 @@
    <file name="core/console/web/src/screens/applications/line.tsx" role="src"/>
    <file name="core/console/web/src/screens/applications/list.tsx" role="src"/>
    <file name="core/console/web/src/screens/applications/new-key.tsx" role="src"/>
+   <file name="core/console/web/src/screens/applications/promote-rows.tsx" role="src"/>
    <file name="core/console/web/src/screens/applications/row-editor.tsx" role="src"/>
+   <file name="core/console/web/src/screens/applications/row-jobs.tsx" role="src"/>
    <file name="core/console/web/src/screens/applications/rows.ts" role="src"/>
    <file name="core/console/web/src/screens/applications/setting.tsx" role="src"/>
    <file name="core/console/web/src/screens/applications/stage.ts" role="src"/>
@@ -602,6 +612,7 @@
    <file name="core/console/web/src/screens/changes/key-title.tsx" role="src"/>
    <file name="core/console/web/src/screens/changes/list.tsx" role="src"/>
    <file name="core/console/web/src/screens/changes/progress.tsx" role="src"/>
+   <file name="core/console/web/src/screens/changes/rejections.ts" role="src"/>
    <file name="core/console/web/src/screens/changes/revert-dialog.tsx" role="src"/>
    <file name="core/console/web/src/screens/changes/schedule-dialog.tsx" role="src"/>
    <file name="core/console/web/src/screens/changes/scheduled.tsx" role="src"/>
@@ -629,27 +640,24 @@
    <file name="core/console/web/src/screens/draft/bar.tsx" role="src"/>
    <file name="core/console/web/src/screens/draft/draft.css" role="src"/>
    <file name="core/console/web/src/screens/draft/key-card.tsx" role="src"/>
-   <file name="core/console/web/src/screens/draft/page.tsx" role="src"/>
+   <file name="core/console/web/src/screens/draft/merge.ts" role="src"/>
    <file name="core/console/web/src/screens/draft/plan-variables.ts" role="src"/>
    <file name="core/console/web/src/screens/draft/plan.ts" role="src"/>
    <file name="core/console/web/src/screens/draft/receipt.tsx" role="src"/>
    <file name="core/console/web/src/screens/draft/review.tsx" role="src"/>
    <file name="core/console/web/src/screens/draft/send.ts" role="src"/>
+   <file name="core/console/web/src/screens/draft/typed.ts" role="src"/>
    <file name="core/console/web/src/screens/draft/use-review.ts" role="src"/>
    <file name="core/console/web/src/screens/draft/variable-change.tsx" role="src"/>
    <file name="core/console/web/src/screens/flags/description.ts" role="src"/>
    <file name="core/console/web/src/screens/flags/editor.tsx" role="src"/>
    <file name="core/console/web/src/screens/flags/fields.tsx" role="src"/>
    <file name="core/console/web/src/screens/flags/flags.css" role="src"/>
-   <file name="core/console/web/src/screens/flags/folder.ts" role="src"/>
-   <file name="core/console/web/src/screens/flags/index.tsx" role="src"/>
    <file name="core/console/web/src/screens/flags/kill-dialog.tsx" role="src"/>
    <file name="core/console/web/src/screens/flags/kill-switch.ts" role="src"/>
    <file name="core/console/web/src/screens/flags/switch.tsx" role="src"/>
    <file name="core/console/web/src/screens/flags/trial.tsx" role="src"/>
    <file name="core/console/web/src/screens/key/blame.tsx" role="src"/>
-   <file name="core/console/web/src/screens/key/change-dialog.tsx" role="src"/>
-   <file name="core/console/web/src/screens/key/conflict.tsx" role="src"/>
    <file name="core/console/web/src/screens/key/edit-form.tsx" role="src"/>
    <file name="core/console/web/src/screens/key/form/actions.tsx" role="src"/>
    <file name="core/console/web/src/screens/key/form/changes.tsx" role="src"/>
@@ -678,7 +686,6 @@
    <file name="core/console/web/src/screens/key/summary.ts" role="src"/>
    <file name="core/console/web/src/screens/key/text.ts" role="src"/>
    <file name="core/console/web/src/screens/key/use-edit.ts" role="src"/>
-   <file name="core/console/web/src/screens/key/use-warnings.ts" role="src"/>
    <file name="core/console/web/src/screens/key/value.tsx" role="src"/>
    <file name="core/console/web/src/screens/key/warnings.tsx" role="src"/>
    <file name="core/console/web/src/screens/keys/browse.tsx" role="src"/>
@@ -748,7 +755,6 @@
    <file name="core/console/web/src/shell/shell.css" role="src"/>
    <file name="core/console/web/src/shell/sidebar.tsx" role="src"/>
    <file name="core/console/web/src/state/draft.ts" role="src"/>
-   <file name="core/console/web/src/state/edits.ts" role="src"/>
    <file name="core/console/web/src/state/form.ts" role="src"/>
    <file name="core/console/web/src/state/live.ts" role="src"/>
    <file name="core/console/web/src/state/load.ts" role="src"/>
@@ -1201,6 +1207,7 @@
    <file name="core/os/src/machine.rs" role="src"/>
    <file name="core/os/src/poll.rs" role="src"/>
    <file name="core/os/src/process.rs" role="src"/>
+   <file name="core/os/src/service_links.rs" role="src"/>
    <file name="core/paths/Cargo.toml" role="src"/>
    <file name="core/paths/src/edit.rs" role="src"/>
    <file name="core/paths/src/json.rs" role="src"/>
@@ -1398,6 +1405,7 @@
    <file name="core/replica/src/wal/writer.rs" role="src"/>
    <file name="core/saved/Cargo.toml" role="src"/>
    <file name="core/saved/src/copy.rs" role="src"/>
+   <file name="core/saved/src/displaced.rs" role="src"/>
    <file name="core/saved/src/exported.rs" role="src"/>
    <file name="core/saved/src/file.rs" role="src"/>
    <file name="core/saved/src/folder.rs" role="src"/>
@@ -1530,6 +1538,7 @@
    <file name="core/server/src/features/descriptions.rs" role="src"/>
    <file name="core/server/src/features/environments/declaration.rs" role="src"/>
    <file name="core/server/src/features/environments/examine.rs" role="src"/>
+   <file name="core/server/src/features/environments/exported.rs" role="src"/>
    <file name="core/server/src/features/environments/import.rs" role="src"/>
    <file name="core/server/src/features/environments/mod.rs" role="src"/>
    <file name="core/server/src/features/environments/other_keys.rs" role="src"/>
@@ -1635,6 +1644,7 @@
    <file name="core/server/src/host/rule.rs" role="src"/>
    <file name="core/server/src/host/rules.rs" role="src"/>
    <file name="core/server/src/host/saved/disk.rs" role="src"/>
+   <file name="core/server/src/host/saved/displaced.rs" role="src"/>
    <file name="core/server/src/host/saved/mod.rs" role="src"/>
    <file name="core/server/src/host/shortcut.rs" role="src"/>
    <file name="core/server/src/host/site_users.rs" role="src"/>
