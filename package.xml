@@ -147,6 +147,7 @@
    <file name="core/cli/src/commands/entrypoint/outage_copy.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint/processes.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint/reader.rs" role="src"/>
+   <file name="core/cli/src/commands/entrypoint/respite.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint/server.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint/settings.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint/signals.rs" role="src"/>
@@ -161,6 +162,7 @@
    <file name="core/cli/src/commands/env/clean.rs" role="src"/>
    <file name="core/cli/src/commands/env/explain.rs" role="src"/>
    <file name="core/cli/src/commands/env/export.rs" role="src"/>
+   <file name="core/cli/src/commands/env/export/before_restore.rs" role="src"/>
    <file name="core/cli/src/commands/env/export/outage_copy.rs" role="src"/>
    <file name="core/cli/src/commands/env/import.rs" role="src"/>
    <file name="core/cli/src/commands/env/import/documents.rs" role="src"/>
@@ -1209,6 +1211,7 @@
    <file name="core/os/src/machine.rs" role="src"/>
    <file name="core/os/src/poll.rs" role="src"/>
    <file name="core/os/src/process.rs" role="src"/>
+   <file name="core/os/src/service_links.rs" role="src"/>
    <file name="core/paths/Cargo.toml" role="src"/>
    <file name="core/paths/src/edit.rs" role="src"/>
    <file name="core/paths/src/json.rs" role="src"/>
@@ -1406,6 +1409,7 @@
    <file name="core/replica/src/wal/writer.rs" role="src"/>
    <file name="core/saved/Cargo.toml" role="src"/>
    <file name="core/saved/src/copy.rs" role="src"/>
+   <file name="core/saved/src/displaced.rs" role="src"/>
    <file name="core/saved/src/exported.rs" role="src"/>
    <file name="core/saved/src/file.rs" role="src"/>
    <file name="core/saved/src/folder.rs" role="src"/>
@@ -1538,6 +1542,7 @@
    <file name="core/server/src/features/descriptions.rs" role="src"/>
    <file name="core/server/src/features/environments/declaration.rs" role="src"/>
    <file name="core/server/src/features/environments/examine.rs" role="src"/>
+   <file name="core/server/src/features/environments/exported.rs" role="src"/>
    <file name="core/server/src/features/environments/import.rs" role="src"/>
    <file name="core/server/src/features/environments/mod.rs" role="src"/>
    <file name="core/server/src/features/environments/other_keys.rs" role="src"/>
@@ -1643,6 +1648,7 @@
    <file name="core/server/src/host/rule.rs" role="src"/>
    <file name="core/server/src/host/rules.rs" role="src"/>
    <file name="core/server/src/host/saved/disk.rs" role="src"/>
+   <file name="core/server/src/host/saved/displaced.rs" role="src"/>
    <file name="core/server/src/host/saved/mod.rs" role="src"/>
    <file name="core/server/src/host/shortcut.rs" role="src"/>
    <file name="core/server/src/host/site_users.rs" role="src"/>

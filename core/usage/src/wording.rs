@@ -5,6 +5,7 @@ use std::time::Duration;
 use cfgstore_client::environment::Name;
 use cfgstore_links::Role;
 use cfgstore_links::frameworks::codeigniter;
+use cfgstore_os::service_links;
 use cfgstore_proto::cfgstore::v1::UsageFinding;
 
 use crate::container::MAX_RESTART;
@@ -95,6 +96,21 @@ pub fn edit_advice(environment: &str, file: &str) -> String {
     )
 }
 
+/// Says how the values return that a restore has displaced.
+pub fn displaced_advice(environment: &str) -> String {
+    format!(
+        "to bring them back, run `sudo cfgctl env export {environment} --before-restore --reader laravel | sudo cfgctl env import {environment} - --reader laravel --overwrite`, with the export on that host, and the import wherever you may change the environment. If one remains, give it the exported value with `cfgctl env set`"
+    )
+}
+
+fn rounded_up(secs: u32) -> String {
+    match secs.div_ceil(3_600) {
+        ..=1 => "hour at most".to_owned(),
+        hours @ ..=48 => format!("{hours} hours"),
+        hours => format!("{} days", hours.div_ceil(24)),
+    }
+}
+
 /// Returns whether a remark asks somebody to act.
 pub fn is_warning(remark: &Remark) -> bool {
     !matches!(remark.kind(), RemarkKind::Served | RemarkKind::Unserved)
@@ -147,6 +163,13 @@ pub fn describe_remark(environment: &Name, remark: &Remark) -> Option<UsageFindi
         RemarkKind::OwnVariables => (
             format!("a command in the container would get its own {name} instead of the stored value"),
             OWN_VARIABLES_ADVICE,
+        ),
+        RemarkKind::Displaced => (
+            format!(
+                "a restore has displaced the values of {name}; this host keeps those of revision {detail} for another {}",
+                rounded_up(remark.remaining_secs)
+            ),
+            &displaced_advice(environment.as_str()),
         ),
         RemarkKind::BrokenFile => (
             format!(
@@ -212,6 +235,13 @@ pub fn describe(environment: &Name, laggard: &Laggard) -> UsageFinding {
         Cause::OwnSecret => (
             format!("{who} was started with a variable that outranks a stored secret"),
             "restart its parent if that began before the link. Otherwise remove the variable from its unit, shell or container, and restart it",
+        ),
+        Cause::OwnVariables if laggard.has_service_link => (
+            format!("the container's commands have its own {name} instead of the stored value"),
+            &format!(
+                "Kubernetes sets variables for each Service, so {}. If the manifest sets one of them too, remove it there",
+                service_links::ADVICE
+            ),
         ),
         Cause::OwnVariables => (
             format!("the container's commands have its own {name} instead of the stored value"),

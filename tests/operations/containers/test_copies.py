@@ -8,7 +8,7 @@ import pytest
 from harness import eventually, run
 from operations.join.joining import add_host, create, placement
 
-from operations.containers.containers import WWW_DATA, Container, app_file, folder
+from operations.containers.containers import APP, BIN, WWW_DATA, Container, app_file, folder
 from operations.containers.test_entrypoint import IDLE, NAME, PHP, TIMEOUT, TOKEN, job, new_token, shop, start
 
 pytestmark = pytest.mark.root
@@ -49,6 +49,32 @@ def test_a_new_container_starts_from_the_copy_and_joins_later(world):
         assert password(container.until("no longer used")) == "rotated"
 
 
+def test_a_slow_agent_gets_more_time_while_a_member_answers(world):
+    member = shop(world)
+    env = with_copy(world, member)
+    member.ctl("env", "set", "shop/prod", "DB_PASSWORD=rotated")
+    gate = world.dir / "app/gate"
+    slow = f'#!/bin/sh\nuntil [ -e {APP}/gate ]; do sleep 0.1; done\nexec {BIN}/cfgstored "$@"\n'
+    env["CFGSTORE_CFGSTORED"] = app_file(world, "slow-cfgstored", slow)
+    (world.dir / "app/slow-cfgstored").chmod(0o755)
+
+    container = start(world, "printenv", "DB_PASSWORD", env=env).until("a member answers")
+    gate.touch()
+    assert container.wait() == 0 and container.log().endswith("rotated\n"), container.log()
+
+
+def test_the_copy_in_the_volume_waits_too_but_serves_if_the_cluster_never_admits_the_container(world):
+    member, volume = shop(world), folder(world)
+    backup = shutil.copy(member.ctl("backup", "create").strip(), world.dir)
+    env = member.settings | {TOKEN: new_token(member, "--env=shop/prod")}
+    job(world, "true", env=env, volume=volume)
+    member.ctl("backup", "restore", backup, "--yes")
+    member.ctl("put", "/shop/n", "8")
+
+    container = start(world, *IDLE, env=env, volume=volume).until("a member answers")
+    assert password(container.until("starting with a stored copy")) == "swordfish"
+
+
 def test_the_newer_of_the_volume_and_the_copy_serves(world):
     member, old, new = shop(world), folder(world), folder(world)
     job(world, "true", env=member.settings, volume=old)
@@ -87,6 +113,39 @@ def test_only_whoever_may_reveal_exports_a_copy(world):
     member.ctl("user", "grant-role", f"host:{host.name}", "root")
     theirs, ours = (json.loads(it.ctl(*EXPORT).splitlines()[2]) for it in (host, member))
     assert (theirs["authorities"], theirs["variables"]) == (ours["authorities"], ours["variables"])
+
+
+def test_the_status_names_the_secrets_that_have_changed_since_the_last_export(world):
+    member, file = shop(world), world.dir / "shop.copy"
+    start(world, *IDLE, env=member.settings).until("started\n")
+
+    def warnings():
+        status = json.loads(member.try_ctl("env", "status", "shop/prod", "--json").stdout)
+        return "".join(f"{it['cause']}: {it['message']}" for it in status["warnings"])
+
+    member.ctl("env", "set", "shop/prod", "DB_PASSWORD=exported", "OLD_TOKEN=made-up")
+    assert not warnings()
+    member.ctl(*EXPORT, "-o", file)
+    member.ctl("env", "set", "shop/prod", "TITLE=Other")
+    assert not warnings()
+
+    member.ctl("env", "set", "shop/prod", "DB_PASSWORD=rotated", "NEW_TOKEN=made-up")
+    member.ctl("env", "unset", "shop/prod", "OLD_TOKEN")
+    member.ctl("env", "export", "shop/prod")
+    assert member.try_ctl(*EXPORT, "-o", file).returncode
+    member.restart()
+    assert warnings().startswith("outdated_copy") and "DB_PASSWORD, NEW_TOKEN, OLD_TOKEN," in warnings()
+    said = member.ctl("env", "status", "shop/prod", "--wait")
+    assert "Every host has" in said and "--outage-copy" in said
+
+    member.ctl(*EXPORT)
+    assert not warnings()
+    first, second = (json.loads(member.ctl(*EXPORT, "-o", file, "--force", "--json"))["revision"] for _ in range(2))
+    assert first == second
+
+    member.ctl("env", "delete", "shop/prod", "--yes")
+    member.ctl("env", "create", "shop/prod")
+    assert not warnings()
 
 
 def test_a_later_refusal_stops_the_container(world):

@@ -8,6 +8,7 @@ mod worker;
 
 mod core_files;
 mod reader;
+mod respite;
 mod server;
 mod settings;
 mod unguarded;

@@ -1,5 +1,6 @@
 //! `cfgctl env export`.
 
+mod before_restore;
 mod outage_copy;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,14 +27,18 @@ use cfgstore_site::application::printing::{is_for_symfony, line_for, targets_fir
 
 pub async fn run(client: &Client, arguments: &ExportVariables, output: &mut Output) -> Result<(), Failure> {
     if arguments.outage_copy {
-        return write_copy(
-            &outage_copy::read(client, &arguments.environment).await?,
-            arguments,
-            output,
-        );
+        let copy = outage_copy::read(client, &arguments.environment).await?;
+        write_copy(&copy, arguments, output)?;
+        outage_copy::note(client, &arguments.environment, &copy).await;
+        return Ok(());
     }
     let (environment, dialect) = (&arguments.environment, Reader::dialect(arguments.reader));
-    let reading = Reading::new(client, environment, 0, arguments.host_copy).await?;
+    let reading = if arguments.before_restore {
+        let displaced = before_restore::read(client.options(), environment).await?;
+        Reading::of(client, environment, displaced)
+    } else {
+        Reading::new(client, environment, 0, arguments.host_copy).await?
+    };
     let (mut stored, mut omitted) = (reading.stored.clone(), Vec::new());
     for (name, value) in stored
         .iter_mut()

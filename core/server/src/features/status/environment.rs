@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cfgstore_client::environment::Name;
-use cfgstore_common::prefix_range_end;
+use cfgstore_common::{listed, prefix_range_end};
 use cfgstore_join::{HOST_USER_PREFIX, now, pb};
 use cfgstore_os::Machine;
 use cfgstore_store::{KeyRange, State};
-use cfgstore_usage::wording::{LOST, describe, describe_remark, is_warning, state_of_host, unknown};
+use cfgstore_usage::wording::{LOST, describe, describe_remark, is_warning, state_of_host, unknown, warning};
 use cfgstore_usage::{Cause, Fingerprint, Tag, Values, laggard};
 use futures_util::future::join_all;
 use tonic::Status;
@@ -19,6 +19,7 @@ use tonic::Status;
 use super::probe;
 use super::processes::{OVERDUE, Processes, is_reporting};
 use crate::context::Context;
+use crate::features::environments::exported;
 use crate::features::hosts::{Entry, Hosts, may_read_any, why_incomplete};
 use crate::features::join::records::Records;
 use crate::grpc::unread::bounded;
@@ -48,8 +49,15 @@ pub(super) async fn status(
         .read(&call.caller, |it| it.check_write(KeyRange::new(&keys.0, &keys.1)))
         .await?;
     if !state.environments().any(|it| *it == name) {
+        let after_restore = if state.ancestors().is_empty() {
+            String::new()
+        } else {
+            format!(
+                ". If a restore has removed it, try `sudo cfgctl env export {name} --before-restore` on a host that had it"
+            )
+        };
         return Err(Status::not_found(format!(
-            "cfgstore: the environment {name} does not exist; see `cfgctl env list`"
+            "cfgstore: the environment {name} does not exist; see `cfgctl env list`{after_restore}"
         )));
     }
     let absent = absent_members(ctx, &hosts.entries(Instant::now())).await;
@@ -122,6 +130,7 @@ impl Question<'_> {
         let mut status = pb::EnvironmentStatus {
             incomplete: why_incomplete(has_overflowed, hosts.is_settled(began)).into(),
             is_restored: !self.state.ancestors().is_empty(),
+            warnings: self.outdated_copy().into_iter().collect(),
             ..Default::default()
         };
         for ((name, _), machines) in &processes.by_host {
@@ -176,6 +185,22 @@ impl Question<'_> {
         }
         status.hosts.sort_by(|one, other| one.name.cmp(&other.name));
         status
+    }
+
+    fn outdated_copy(&self) -> Option<pb::UsageFinding> {
+        let secrets = listed(exported::outdated_secrets(self.state, &self.name));
+        if secrets.is_empty() {
+            return None;
+        }
+
+        let message = format!(
+            "the last exported copy is from before the change of {secrets}, so a container that starts from it gets old secrets"
+        );
+        let next_step = format!(
+            "run `cfgctl env export {} --outage-copy` again, and replace the file or Secret in CFGSTORE_OUTAGE_COPY, before you drop an old password",
+            self.name
+        );
+        Some(warning("outdated_copy", message, &next_step))
     }
 
     fn state_of(&self, findings: &[pb::UsageFinding], silence: Duration) -> String {
@@ -285,7 +310,11 @@ impl Question<'_> {
                 .iter()
                 .filter(|remark| is_warning(remark) == wants_warnings);
             let described = wanted.filter_map(|remark| describe_remark(&self.name, remark));
-            described.take(MAX_FINDINGS_OF_HOST).collect()
+            let fitted = described.map(|finding| pb::UsageFinding {
+                next_step: machine.fit(&finding.next_step),
+                ..finding
+            });
+            fitted.take(MAX_FINDINGS_OF_HOST).collect()
         };
         status.hosts.push(pb::EnvironmentOnHost {
             warnings: in_words(true),
