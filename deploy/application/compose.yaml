@@ -37,7 +37,10 @@ services:
     <<: *application
     # The trap lets it finish within the grace period.
     command: [sh, -c, "trap '' TERM QUIT INT; exec php artisan migrate --force"]
-    depends_on: [store]
+    depends_on:
+      store: {condition: service_started}
+      # With a health check on your database, the migration waits until that accepts connections.
+      # database: {condition: service_healthy}
     restart: "no"
 
   store:

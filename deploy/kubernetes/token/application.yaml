@@ -15,6 +15,7 @@ spec:
         app.kubernetes.io/name: shop
     spec:
       automountServiceAccountToken: false
+      # A Service named redis would set REDIS_PORT, which outranks the stored one.
       enableServiceLinks: false
       # Any user id works. This is www-data in Debian.
       securityContext:
@@ -38,6 +39,13 @@ spec:
             - {name: CFGSTORE_START_TIMEOUT, value: 1h}
           ports:
             - {name: fastcgi, containerPort: 9000}
+          # A pod whose copy has an outdated password must not become ready. Outside Laravel, name another command
+          # that logs in to your database. The timeout covers the 20 seconds for which PHP waits for the entrypoint.
+          startupProbe:
+            exec: {command: [php, artisan, "db:monitor"]}
+            periodSeconds: 3
+            timeoutSeconds: 25
+            failureThreshold: 1200
           # php-fpm starts only when the keys and the environment are readable. A later outage does not fail this probe.
           readinessProbe:
             tcpSocket: {port: fastcgi}
@@ -46,6 +54,9 @@ spec:
           lifecycle:
             preStop:
               exec: {command: [sleep, "5"]}
+          # Without a request, a pod on a busy node joins too slowly, and starts from the copy.
+          resources:
+            requests: {cpu: 100m}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

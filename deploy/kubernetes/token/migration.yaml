@@ -28,6 +28,8 @@ spec:
             - {name: CFGSTORE_ENVIRONMENT, value: shop/prod}
             - name: CFGSTORE_JOIN_TOKEN
               valueFrom: {secretKeyRef: {name: shop-token, key: token}}
+          resources:
+            requests: {cpu: 100m}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

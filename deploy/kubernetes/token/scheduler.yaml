@@ -32,6 +32,8 @@ spec:
                 - name: CFGSTORE_JOIN_TOKEN
                   valueFrom: {secretKeyRef: {name: shop-token, key: token}}
                 - {name: CFGSTORE_OUTAGE_COPY, value: /run/outage-copy/copy}
+              resources:
+                requests: {cpu: 100m}
               securityContext:
                 allowPrivilegeEscalation: false
                 readOnlyRootFilesystem: true

@@ -5,7 +5,7 @@ metadata:
   name: shop-worker
 spec:
   replicas: 2
-  # A worker has no probe. This outlasts the entrypoint's start timeout, so pods that cannot start stop a rollout.
+  # A worker has no readiness probe. With this delay, pods that fail soon after their start stop a rollout.
   minReadySeconds: 30
   selector:
     matchLabels:
@@ -36,6 +36,13 @@ spec:
             - {name: CFGSTORE_OUTAGE_COPY, value: /run/outage-copy/copy}
             # The kubelet would delay each further restart after a change, by up to five minutes.
             - {name: CFGSTORE_RESTART_WORKERS, value: "1"}
+          startupProbe:
+            exec: {command: [php, artisan, "db:monitor"]}
+            periodSeconds: 3
+            timeoutSeconds: 25
+            failureThreshold: 1200
+          resources:
+            requests: {cpu: 100m}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

@@ -102,7 +102,10 @@ class Engine:
 class Instance:
     """A container of an image, with a new IP address at each start. `mounts` may include a writable /tmp."""
 
-    def __init__(self, engine, name, image, command, env=(), mounts=(), user=None, restarts=False, read_only=False):
+    def __init__(
+        self, engine, name, image, command, env=(), mounts=(), user=None, restarts=False, read_only=False, **streams
+    ):
+        self.streams = streams
         self.engine, self.name, self.image, self.command, self.restarts = engine, name, image, command, restarts
         self.env, self.user = image.env | dict(env), image.user if user is None else user
         self.mounts, self.read_only = image.mounts | dict(mounts), read_only
@@ -125,7 +128,7 @@ class Instance:
                 engine.names[self.name] = self.address
             engine.publish()
             options = {"env": self.env, "user": self.user, "name": self.name.split(".")[0], "outside": outside}
-            self.container = Container(engine.world, *self.command, prepare=self._mounting(), **options)
+            self.container = Container(engine.world, *self.command, prepare=self._mounting(), **options, **self.streams)
             engine.instances[self.name], self.is_stopped, self.due = self, False, None
         eventually(lambda: self.container.process.poll() is not None or self._has_mounted())
         return self

@@ -24,6 +24,7 @@ DOTENV = "".join(f"{name}={value}\n" for name, value in VARIABLES.items())
 POOL = "[global]\nerror_log=/dev/null\n[www]\nlisten=9000\npm=static\npm.max_children=1\nclear_env=no\n"
 # Loading all the extensions that this machine has would slow down each start of PHP.
 EXTENSIONS = "ctype", "dom", "fileinfo", "iconv", "mbstring", "pdo", "pdo_sqlite", "posix", "tokenizer"
+EXTENSIONS += "mysqlnd", "pdo_mysql"
 # Debian's PHP has pcntl built in, and the official image's has not.
 NO_PCNTL = """disable_functions=pcntl_signal,pcntl_async_signals,pcntl_alarm,pcntl_signal_dispatch
 auto_prepend_file=/run/image/no-pcntl.php"""

@@ -9,14 +9,20 @@ from guides.pages import section
 from harness import LONG, ROOT, eventually
 
 from operations.containers.compose import Compose
+from operations.containers.database import add_user
 from operations.containers.images import CODE, DOTENV, VARIABLES, Server, Shop
 from operations.containers.kubernetes import Kubernetes
 
 pytestmark = [pytest.mark.isolated, pytest.mark.fetches(*FETCH)]
 
 
-def commands(page, *headings):
-    return "".join(block for heading in headings for block in section(f"docs/{page}.md", heading))
+def blocks(page, *headings):
+    return [block for heading in headings for block in section(f"docs/{page}.md", heading)]
+
+
+def paste(platform, some_blocks, typed=""):
+    """Each block must succeed, even if it ends with a list of `&&`."""
+    return "".join(platform.shell.run(it, typed=typed) for it in some_blocks)
 
 
 def run_job(shop, web):
@@ -29,18 +35,23 @@ def status(member):
     return member.ctl("env", "status", "shop/prod", check=False)
 
 
-def compose(engine, shop):
+def compose(engine, shop, dotenv=DOTENV, database=None):
     text = (ROOT / "deploy/application/compose.yaml").read_text()
-    project = Compose(engine, text, {"shop": shop, "cfgstore": Server()})
-    (engine.dir / ".env").write_text(DOTENV)
-    assert not re.search("sudo|systemctl|warning", project.shell.run(commands("compose", "Start")))
+    project = Compose(engine, text, {"shop": shop, "cfgstore": Server(), "mariadb": database})
+    if database:
+        # Nothing waits for its health, as in a file that was copied from an earlier release.
+        project.services["database"] = {"image": "mariadb", "restart": "unless-stopped"}
+        add_user(project.create("database"), "shop1", "swordfish")
+    (engine.dir / ".env").write_text(dotenv)
+    assert not re.search("sudo|systemctl|warning", paste(project, blocks("compose", "Start")))
     return project
 
 
-def kubernetes(engine, shop):
+def kubernetes(engine, shop, dotenv=DOTENV):
     cluster = Kubernetes(engine, {"shop": shop, "cfgstore": Server()})
-    (engine.dir / ".env").write_text(DOTENV)
-    cluster.shell.run(commands("kubernetes", "Create a cluster", "Join pods with a token"))
+    (engine.dir / ".env").write_text(dotenv)
+    # test_pages.py imports a Secret, which is the first way.
+    paste(cluster, blocks("kubernetes", "Create a cluster") + blocks("kubernetes", "Join pods with a token")[1:])
     eventually(lambda: "tolerated now: 1" in cluster.pods["cfgstore-0"].ctl("cluster", "status"))
     return cluster
 
@@ -50,7 +61,7 @@ def test_compose_survives_a_reboot_and_the_loss_of_its_volumes(world, engine):
     web = project["php-fpm"]
     assert web.page() == shop.result("migration") == eventually(lambda: shop.result("task")) == "First swordfish"
     assert "permission" in web.ctl("env", "set", "shop/prod", "DB_HOST=elsewhere", check=False)
-    project.shell.run(commands("compose", "Deploy", "Change a variable", "Save a backup"))
+    paste(project, blocks("compose", "Change a variable", "Save a backup"))
     assert web.page() == run_job(shop, web) == "Shop swordfish" and project["worker"].exits == 0
 
     running = [it.stop("SIGKILL") for it in list(engine.instances.values()) if it.restarts]
@@ -60,11 +71,11 @@ def test_compose_survives_a_reboot_and_the_loss_of_its_volumes(world, engine):
     project["store"].start().ctl("env", "set", "shop/prod", "MAIL_FROM_NAME=Later")
     eventually(lambda: web.page() == "Later swordfish")
 
-    for instance in running:
-        instance.stop("SIGKILL")
+    for name in list(engine.instances):
+        project.remove(name)
     project.volumes.clear()
     (engine.dir / "secrets/token").unlink()
-    project.shell.run(commands("compose", "Restore"))
+    paste(project, blocks("compose", "Restore")[1:])
     assert project["php-fpm"].page() == "Shop swordfish"
 
 
@@ -96,7 +107,7 @@ def test_the_demos_file_runs_laravel_with_its_own_key_and_health_check(world, en
 
 def test_kubernetes_follows_changes_and_outlives_its_members(world, engine):
     cluster = kubernetes(engine, shop := Shop(world))
-    cluster.shell.run(commands("kubernetes", "Save a backup", "Deploy"))
+    paste(cluster, blocks("kubernetes", "Save a backup", "Deploy"))
     member, web, worker = (cluster.pods[it] for it in ("cfgstore-0", "shop", "shop-worker"))
     eventually(lambda: cluster.passes("shop", "readiness"))
     assert cluster.pods["shop-scheduler"].container.wait() == 0
@@ -121,9 +132,8 @@ def test_kubernetes_follows_changes_and_outlives_its_members(world, engine):
     web, worker = cluster.replace("shop"), cluster.replace("shop-worker")
     assert web.page() == run_job(shop, web) == "First swordfish"
 
-    cluster.claims.clear()
-    restore = commands("kubernetes", "Restore")
-    cluster.shell.run(re.sub("ctl cluster create.*", restore, commands("kubernetes", "Create a cluster")))
+    cluster.lose_members()
+    paste(cluster, blocks("kubernetes", "Restore"))
     member = cluster.pods["cfgstore-0"]
     member.ctl("env", "set", "shop/prod", "MAIL_FROM_NAME=Restored")
     worker.container.until("have changed")
@@ -166,7 +176,7 @@ def test_a_member_without_its_volume_says_so_and_joins_again(world, engine):
     said = empty.ctl("env", "set", "shop/prod", "A=1", check=False)
     assert "belongs to no cluster" in said and "import" not in said
     assert not cluster.passes("cfgstore-2", "readiness")
-    removal, joining = commands("kubernetes", "Rejoin after a lost volume").splitlines()
+    removal, joining = blocks("kubernetes", "Rejoin after a lost volume")[0].splitlines()
     assert "DNS" in cluster.shell.run(f"{removal}; add cfgstore-2 || true")
     engine.expire_names()
     cluster.shell.run(joining)

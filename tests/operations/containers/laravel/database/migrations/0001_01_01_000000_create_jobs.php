@@ -8,7 +8,8 @@ return new class extends Migration {
     public function up(): void
     {
         Report::write('migration');
-        DB::statement('CREATE TABLE jobs (id INTEGER PRIMARY KEY, queue TEXT, payload TEXT,
-            attempts INTEGER, reserved_at INTEGER, available_at INTEGER, created_at INTEGER)');
+        $id = DB::getDriverName() === 'mysql' ? 'SERIAL' : 'INTEGER PRIMARY KEY';
+        DB::statement("CREATE TABLE jobs (id $id, queue TEXT, payload TEXT,
+            attempts INTEGER, reserved_at INTEGER, available_at INTEGER, created_at INTEGER)");
     }
 };

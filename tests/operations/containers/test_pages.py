@@ -1,0 +1,83 @@
+"""Checks the recipes for containers as far as that needs no container."""
+
+import json
+import os
+import re
+import shlex
+
+import pytest
+import yaml
+from guides.pages import blocks, section
+from harness import ROOT, run
+
+# Where each list of steps is, followed by its commands for Compose and for Kubernetes.
+LISTS = {
+    "rotation": [(it, "## Rotate a database password") for it in ("environments", "compose", "kubernetes")],
+    "restore": [("lost-cluster", None), ("compose", "## Restore"), ("kubernetes", "## Restore")],
+    "upgrade": [("upgrade", "and downgrades"), ("compose", "## Upgrade"), ("kubernetes", "## Update the image")],
+}
+ODD = ["Xk3#9vLq", "a #b", "it's", '"quoted"', "pa$$word", "${DB_HOST}", "C:\\new\\", " a = b ", "Grüße\u00a0", ""]
+# Records each call, of which only `token create` fails.
+FAILING_TOKEN = """
+record() { case "$*" in *"token create"*) return 6 ;; esac; echo "$*" >>calls; }
+cfgctl() { record "$@"; }; ctl() { record "$@"; }; docker() { record "$@"; }; kubectl() { record "$@"; }
+"""
+
+
+def titles(page, heading):
+    text = (ROOT / f"docs/{page}.md").read_text()
+    if heading:
+        text = text.partition(f"{heading}\n")[2].partition("\n## ")[0]
+    return re.findall(r"^(?:## |\*\*)?(\d)\. (?:\*\*)?([^*.\n]+)", text, re.MULTILINE)
+
+
+@pytest.mark.parametrize("task", LISTS)
+def test_each_platform_has_every_step(task):
+    steps, compose, kubernetes = (titles(*it) for it in LISTS[task])
+    assert steps == compose == kubernetes != []
+
+
+@pytest.mark.parametrize("page", ["compose", "containers", "kubernetes"])
+def test_nothing_is_stored_or_started_without_a_token(world, page):
+    (world.dir / "secrets").mkdir()
+    token, calls = world.dir / "secrets/token", world.dir / "calls"
+    (world.dir / ".env").touch()
+    found = [text for _, _, text in blocks(f"docs/{page}.md") if "token create host" in text]
+    assert found
+    for block in found:
+        token.write_text("earlier")
+        calls.write_text("")
+        assert run("bash", "-c", FAILING_TOKEN + block, cwd=world.dir, check=False).returncode == 6
+        assert token.read_text() == "earlier" and not re.search("secret|run |--wait|rollout", calls.read_text())
+
+
+def test_the_first_migration_has_the_trap_of_the_compose_file():
+    services = yaml.safe_load((ROOT / "deploy/application/compose.yaml").read_text())["services"]
+    (line,) = (it for it in section("docs/containers.md", "Join a cluster")[0].splitlines() if "migrate" in it)
+    assert shlex.split(line.removesuffix("&&"))[-3:] == services["migration"]["command"]
+
+
+def imported(world, commands):
+    store = world.store()
+    env = store.env(PATH=f"{world.build}:{os.environ['PATH']}", CFGSTORE_TIMEOUT="60")
+    run("bash", "-ec", commands, cwd=world.dir, env=env)
+    return json.loads(store.ctl("env", "export", "shop/prod", "--reader=compose", "--json"))["variables"]
+
+
+def test_a_secret_is_imported_as_the_pods_have_it(world):
+    secret = {f"V{number}": value for number, value in enumerate([*ODD, "two\nlines\n", "back\\\nslash"])}
+    block = section("docs/kubernetes.md", "Join pods with a token")[0]
+    # This expands the few actions of Go's templates that the page uses.
+    body = re.search(r"go-template='\{\{range \$name, \$value := \.data\}\}(.*)\{\{end\}\}'", block)[1]
+    body = re.sub(r'\{\{"(.*?)"\}\}', lambda it: it[1].encode().decode("unicode_escape"), body)
+    entries = (body.replace("{{$name}}", it).replace("{{base64decode $value}}", secret[it]) for it in secret)
+    (world.dir / "printed").write_text("".join(entries))
+    kubectl = 'kubectl() { if [ "$1" = get ]; then cat printed; else "${@:5}"; fi; }\n'
+    assert imported(world, kubectl + block) == secret
+
+
+def test_a_raw_env_file_is_imported_as_docker_reads_it(world):
+    variables = {f"V{number}": value for number, value in enumerate(ODD)}
+    lines = "".join(f"{name}={value}\r\n" for name, value in variables.items())
+    (world.dir / "app.env").write_text(f"# A=comment\n\n{lines}")
+    assert imported(world, section("docs/importing.md", "An env_file of Compose")[1]) == variables

@@ -1,0 +1,172 @@
+"""Pastes a deployment, a rotation, a restore and an upgrade for Compose and Kubernetes, beside a real MariaDB."""
+
+import copy
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from features.environments.frameworks import FETCH
+from guides.pages import inline
+from harness import eventually
+
+from operations.containers.database import LOGIN, MariaDb, add_user, query
+from operations.containers.engine import Instance
+from operations.containers.images import Server, Shop
+from operations.containers.test_recipes import blocks, compose, kubernetes, paste, run_job
+
+pytestmark = [pytest.mark.isolated, pytest.mark.fetches(*FETCH)]
+DOTENV = f"APP_ENV=production\nMAIL_FROM_NAME=First\n{LOGIN}"
+PASSWORD = 'Xk3#9$v "Lq'
+# The backup has neither of these. The name is the imported one again, which a single import would not bring back.
+NEWEST, OF_BACKUP = f"First {PASSWORD}", "Second swordfish"
+
+
+def on_compose(world, engine):
+    return compose(engine, shop := Shop(world), DOTENV, MariaDb(world)), shop
+
+
+def on_kubernetes(world, engine):
+    image = MariaDb(world)
+    database = Instance(engine, "database", image, image.entrypoint + image.command)
+    cluster = kubernetes(engine, shop := Shop(world), DOTENV)
+    add_user(database, "shop1", "swordfish")
+    paste(cluster, blocks("kubernetes", "Deploy"))
+    return cluster, shop
+
+
+def rotate_after_the_last_backup(platform, page, member, backup):
+    database = platform.engine.instances["database"]
+    member.ctl("env", "set", "shop/prod", "MAIL_FROM_NAME=Second")
+    paste(platform, blocks(page, "Save a backup"))
+    earlier = backup.read_bytes()
+    member.ctl("env", "set", "shop/prod", "MAIL_FROM_NAME=First")
+    add_user(database, "shop2", PASSWORD)
+    change, *others = blocks(page, "Rotate a database password")
+    paste(platform, [change], typed=f"{PASSWORD}\n")
+    paste(platform, others)
+    query(database, "DROP USER shop1")
+    assert backup.read_bytes() != earlier
+    backup.write_bytes(earlier)
+
+
+def beside_a_job(project, shop, steps):
+    """The new php-fpm must serve while the old worker still has its job."""
+    web, hold = project["php-fpm"], shop.shared / "job.hold"
+    (shop.shared / "job").unlink(missing_ok=True)
+    hold.touch()
+    web.run("php", "artisan", "shop:enqueue")
+    eventually((shop.shared / "job").exists)
+    with ThreadPoolExecutor(1) as thread:
+        pasting = thread.submit(paste, project, steps)
+        try:
+            eventually(lambda: pasting.done() or project["php-fpm"] is not web, "a new php-fpm")
+            page = project["php-fpm"].page()
+        finally:
+            hold.unlink()
+        pasting.result()
+    assert project["php-fpm"] is not web and shop.result("job") == page
+    return page
+
+
+def test_compose_deploys_beside_a_job_and_restores_a_rotated_password(world, engine):
+    project, shop = on_compose(world, engine)
+    database, project.images["shop"] = project["database"], copy.copy(shop)
+    assert beside_a_job(project, shop, blocks("compose", "Deploy")) == "First swordfish"
+    assert {project[it].image for it in ("php-fpm", "worker", "scheduler")} == {project.images["shop"]}
+
+    rotate_after_the_last_backup(project, "compose", project["store"], engine.dir / "secrets/backup.tar.gz")
+    project.remove("store", "store", "backups")
+    assert beside_a_job(project, shop, blocks("compose", "Restore")) == NEWEST
+    assert run_job(shop, project["php-fpm"]) == NEWEST
+    assert project["database"] is database and not (engine.dir / "secrets/last.env").exists()
+
+
+def test_compose_gets_a_password_back_without_the_first_step(world, engine):
+    project, shop = on_compose(world, engine)
+    rotate_after_the_last_backup(project, "compose", project["store"], engine.dir / "secrets/backup.tar.gz")
+    project.remove("store", "store", "backups")
+    _, restore, load, along, check = blocks("compose", "Restore")
+    paste(project, [restore, load])
+    eventually(lambda: project["php-fpm"].page() == OF_BACKUP)
+    # A secret that no migration needs does not stop step 5, so the values must outlast the containers and their token.
+    add_user(project["database"], "shop1", "swordfish")
+    paste(project, [along])
+    query(project["database"], "DROP USER shop1")
+    paste(project, [*blocks("compose", "If you skipped step 1"), load, along, check])
+    assert project["php-fpm"].page() == run_job(shop, project["php-fpm"]) == NEWEST
+
+
+def test_compose_restores_from_the_volumes_that_are_left(world, engine):
+    project, shop = on_compose(world, engine)
+    rotate_after_the_last_backup(project, "compose", project["store"], engine.dir / "secrets/backup.tar.gz")
+    project.remove("store", "store")
+    for name in "php-fpm", "worker", "scheduler":
+        project.remove(name)
+    save, restore, *others = blocks("compose", "Restore")
+    paste(project, [save.replace("exec -T php-fpm", inline("docs/compose.md", "run --rm --no-deps"))])
+    assert "shop2" in (engine.dir / "secrets/last.env").read_text()
+    paste(project, [restore.replace("restore /tmp/backup", "restore")])
+    assert project["store"].ctl("env", "get", "shop/prod", "DB_USERNAME") == "shop2\n"
+    paste(project, others)
+    assert project["php-fpm"].page() == run_job(shop, project["php-fpm"]) == NEWEST
+
+
+@pytest.mark.long
+def test_compose_upgrades_the_store_and_then_the_application(world, engine):
+    project, shop = on_compose(world, engine)
+    project.images |= {"cfgstore": Server(), "shop": copy.copy(shop)}
+    assert beside_a_job(project, shop, blocks("compose", "Upgrade")) == "First swordfish"
+    assert [project[it].image for it in ("store", "worker")] == [project.images[it] for it in ("cfgstore", "shop")]
+
+
+@pytest.mark.parametrize("first_step", ["followed", "skipped"])
+def test_kubernetes_restores_a_rotated_password(world, engine, first_step):
+    cluster, shop = on_kubernetes(world, engine)
+    secret, web = cluster.secrets / "shop-copy/copy", cluster.pods["shop"]
+    outdated = secret.read_text()
+    rotate_after_the_last_backup(cluster, "kubernetes", cluster.pods["cfgstore-0"], engine.dir / "backup.tar.gz")
+    assert "shop2" in secret.read_text()
+    cluster.lose_members()
+    save, restore, load, add, along, check = blocks("kubernetes", "Restore")
+    if first_step == "followed":
+        paste(cluster, [save, restore])
+        eventually(lambda: web.page() == OF_BACKUP)
+        # Neither a repeated step nor an omitted one may replace the newer values.
+        for step in save, along:
+            assert cluster.shell.run(f"({step}) || echo refused").endswith("refused\n")
+        paste(cluster, [load, add, along, check])
+    else:
+        paste(cluster, [restore, load, add, along])
+        eventually(lambda: web.page() == OF_BACKUP)
+        paste(cluster, [*blocks("kubernetes", "If you skipped step 1"), load, along, check])
+    eventually(lambda: web.page() == NEWEST)
+    assert run_job(shop, web) == NEWEST
+
+    cluster.lose_members()
+    assert cluster.replace("shop").page() == NEWEST and cluster.passes("shop", "startup")
+    secret.write_text(outdated)
+    assert cluster.replace("shop").page() == "First swordfish" and not cluster.passes("shop", "startup")
+
+
+@pytest.mark.long
+def test_kubernetes_replaces_a_token_that_the_backup_lacks(world, engine):
+    cluster, _ = on_kubernetes(world, engine)
+    token, restart = blocks("kubernetes", "Join pods with a token")[-1], "kubectl rollout restart shop shop-worker"
+    paste(cluster, [*blocks("kubernetes", "Save a backup"), token, restart])
+    cluster.pods["cfgstore-0"].ctl("env", "set", "shop/prod", "MAIL_FROM_NAME=Later")
+    eventually(lambda: cluster.pods["shop"].page() == "Later swordfish")
+    cluster.lose_members()
+    *steps, check = blocks("kubernetes", "Restore")
+    paste(cluster, steps)
+    cluster.pods["shop"].container.until("not know the token")
+    paste(cluster, [*blocks("kubernetes", "If the backup lacks the pods' token"), check])
+    cluster.pods["cfgstore-0"].ctl("env", "set", "shop/prod", "DB_PASSWORD=joined")
+    eventually(lambda: cluster.pods["shop"].page() == "Later joined")
+
+
+@pytest.mark.long
+def test_kubernetes_upgrades_the_members_and_then_the_application(world, engine):
+    cluster, shop = on_kubernetes(world, engine)
+    cluster.images |= {"cfgstore": Server(), "shop": copy.copy(shop)}
+    paste(cluster, blocks("kubernetes", "Update the image"))
+    assert {it.image for it in cluster.pods.values()} == set(cluster.images.values())
+    assert cluster.pods["shop"].page() == run_job(shop, cluster.pods["shop"]) == "First swordfish"
