@@ -17,9 +17,9 @@ LISTS = {
     "upgrade": [("upgrade", "and downgrades"), ("compose", "## Upgrade"), ("kubernetes", "## Update the image")],
 }
 ODD = ["Xk3#9vLq", "a #b", "it's", '"quoted"', "pa$$word", "${DB_HOST}", "C:\\new\\", " a = b ", "Grüße\u00a0", ""]
-# Records each call, of which only `token create` fails.
+# Records each call, of which only those for tokens fail.
 FAILING_TOKEN = """
-record() { case "$*" in *"token create"*) return 6 ;; esac; echo "$*" >>calls; }
+record() { case "$*" in *"token create"* | *"token extend"*) return 6 ;; esac; echo "$*" >>calls; }
 cfgctl() { record "$@"; }; ctl() { record "$@"; }; docker() { record "$@"; }; kubectl() { record "$@"; }
 """
 

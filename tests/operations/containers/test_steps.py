@@ -77,6 +77,7 @@ def test_compose_deploys_beside_a_job_and_restores_a_rotated_password(world, eng
     project.remove("store", "store", "backups")
     assert beside_a_job(project, shop, blocks("compose", "Restore")) == NEWEST
     assert run_job(shop, project["php-fpm"]) == NEWEST
+    project["store"].ctl("env", "status", "shop/prod", "--wait")
     assert project["database"] is database and not (engine.dir / "secrets/last.env").exists()
 
 
@@ -87,7 +88,7 @@ def test_compose_gets_a_password_back_without_the_first_step(world, engine):
     _, restore, load, along, check = blocks("compose", "Restore")
     paste(project, [restore, load])
     eventually(lambda: project["php-fpm"].page() == OF_BACKUP)
-    # A secret that no migration needs does not stop step 5, so the values must outlast the containers and their token.
+    # A secret that no migration needs does not stop step 5, so the values must outlast the containers.
     add_user(project["database"], "shop1", "swordfish")
     paste(project, [along])
     query(project["database"], "DROP USER shop1")
@@ -132,7 +133,7 @@ def test_kubernetes_restores_a_rotated_password(world, engine, first_step):
         eventually(lambda: web.page() == OF_BACKUP)
         # Neither a repeated step nor an omitted one may replace the newer values.
         for step in save, along:
-            assert cluster.shell.run(f"({step}) || echo refused").endswith("refused\n")
+            assert cluster.shell.run(f"{{ {step}}} || echo refused").endswith("refused\n")
         paste(cluster, [load, add, along, check])
     else:
         paste(cluster, [restore, load, add, along])

@@ -11,7 +11,8 @@ from operations.join.joining import add_host, token, voters
 
 pytestmark = pytest.mark.isolated
 PAGE = steps("docs/lost-cluster.md")
-REBUILD = "2. Add two members", "3. Bring the application hosts along", "4. Check"
+REBUILD = "4. Add the other members", "5. Bring the application along", "6. Check"
+IMPORT = "3. Import the newer values"
 
 
 def matches(expected, printed):
@@ -30,17 +31,25 @@ class Site:
         for name, address in ("b", "10.0.0.2"), ("c", "10.0.0.3"):
             self[name].ctl("join", token(a, "member"), "--name", name, "--address", address)
         eventually(lambda: all(len(voters(self[name])) == 3 for name in "abc"))
-        (world.dir / ".env").write_text("DB_PASSWORD=hunter2-hunter2\n")
+        (world.dir / ".env").write_text("DB_USERNAME=first\nDB_PASSWORD=hunter2\n")
         a.ctl("env", "import", "blog/prod", world.dir / ".env")
         a.ctl("env", "recovery-key", world.dir / "recovery.key")
         add_host(a, self["web1"], "--prefix=/shop/", "--env=blog/prod").ctl("put", "/shop/fee", "1")
+        (world.dir / "blog").mkdir()
+        (world.dir / "blog/index.php").write_text("<?php echo getenv('DB_USERNAME'), ' ', getenv('DB_PASSWORD');")
+        self["web1"].ctl("env", "link", "blog/prod", world.dir / "blog")
+        a.ctl("env", "set", "blog/prod", "DB_USERNAME=second")
         shutil.copy(a.ctl("backup", "create").strip(), world.dir / "backup.tar.gz")
+        # The user is the imported one again, which a single import would not bring back.
+        a.ctl("env", "set", "blog/prod", "DB_USERNAME=first", "DB_PASSWORD=rotated#1")
+        eventually(lambda: self.login() == "first rotated#1")
         self["b"].kill()
         self["c"].kill()
 
     def __getitem__(self, name):
         if name not in self.machines:
-            self.machines[name] = self.world.host(name).start()
+            links = {"CFGSTORE_LINKS": str(self.world.dir / f"{name}.links")}
+            self.machines[name] = self.world.host(name, variables=links).start()
         return self.machines[name]
 
     def follow(self, *headings):
@@ -54,7 +63,7 @@ class Site:
     def type(self, step):
         variables = self[step.hosts[0]].env(PATH=f"{self.world.build}:{os.environ['PATH']}", CFGSTORE_TIMEOUT="60")
         script = f"exec 2>&1; cd {self.world.dir}\n"
-        script += step.commands.replace("sudo ", "").replace("TOKEN", self.token)
+        script += step.commands.replace("sudo ", "").replace("TOKEN", self.token).replace("shop/prod", "blog/prod")
         printed = run("sh", "-ec", script, env=variables, check=False).stdout
         assert matches(step.output, printed), f"{step.commands}{printed}"
         if created := re.search(r"cfg1_[\w-]+", printed):
@@ -62,8 +71,13 @@ class Site:
         if printed.endswith("-manual.tar.gz\n"):
             shutil.copy(printed.strip(), self.world.dir / "old.tar.gz")
 
+    def login(self):
+        php = self["web1"].php_command("")[:-2]
+        return run(*php, self.world.dir / "blog/index.php", env=self["web1"].env()).stdout
+
     def check(self, member):
-        assert "hunter2" in self[member].ctl("env", "export", "blog/prod")
+        assert "rotated#1" in self[member].ctl("env", "export", "blog/prod")
+        eventually(lambda: self.login() == "first rotated#1")
         eventually(lambda: self["web1"].try_ctl("put", "/shop/new", "1").returncode == 0, pause=0.5)
         assert self[member].ctl("get", "/shop/new") == "1\n"
         assert self["web1"].try_ctl("put", "/other", "1").returncode == 5
@@ -72,7 +86,17 @@ class Site:
 def test_all_members_are_lost(world):
     site = Site(world)
     site["a"].kill()
+    site.follow("1. Save the newer values", "If all members are lost", IMPORT, *REBUILD)
+    site.check("f")
+
+
+def test_a_rotated_password_returns_without_the_first_step(world):
+    site = Site(world)
+    site["a"].kill()
     site.follow("If all members are lost", *REBUILD)
+    eventually(lambda: site.login() == "second hunter2")
+    site.follow("If you skipped step 1")
+    site.follow(IMPORT)
     site.check("f")
 
 
@@ -81,7 +105,7 @@ def test_a_member_survives_and_the_others_come_back(world):
     site = Site(world)
     a, b, c, web = (site[name] for name in ("a", "b", "c", "web1"))
     advice = a.try_ctl("cluster", "status").stdout
-    assert re.findall(r"cfgctl backup \w+", advice) == re.findall(r"cfgctl backup \w+", PAGE[0].commands) != []
+    assert re.findall(r"cfgctl backup \w+", advice) == re.findall(r"cfgctl backup \w+", PAGE[1].commands) != []
     web.stop()
     site.follow("If a member survives")
     a.stop()
