@@ -165,6 +165,18 @@ def test_kubernetes_replaces_a_token_that_the_backup_lacks(world, engine):
 
 
 @pytest.mark.long
+def test_kubernetes_restores_the_member_that_survives(world, engine):
+    cluster, _ = on_kubernetes(world, engine)
+    for name in cluster.members[1:]:
+        del cluster.claims[name]
+        cluster.replace(name)
+    save, _, *others = blocks("kubernetes", "Restore")
+    paste(cluster, [save, *blocks("kubernetes", "If a member survives"), *others])
+    cluster.pods["cfgstore-2"].ctl("env", "set", "shop/prod", "MAIL_FROM_NAME=Later")
+    eventually(lambda: cluster.pods["shop"].page() == "Later swordfish")
+
+
+@pytest.mark.long
 def test_kubernetes_upgrades_the_members_and_then_the_application(world, engine):
     cluster, shop = on_kubernetes(world, engine)
     cluster.images |= {"cfgstore": Server(), "shop": copy.copy(shop)}
