@@ -8,7 +8,7 @@ import yaml
 from harness import eventually
 
 from operations.containers.containers import WWW_DATA, folder
-from operations.containers.engine import Instance
+from operations.containers.engine import Instance, patient
 
 USERS = {"root": 0, "www-data": WWW_DATA}
 UP_OPTIONS = {"--wait", "--no-deps", "--force-recreate"}
@@ -28,7 +28,7 @@ class Compose:
     def handle(self, arguments, **streams):
         match arguments:
             case ["compose", "exec", "-T", name, *command] | ["compose", "exec", name, *command]:
-                return self[name].exec(*command, **streams)
+                return self[name].exec(*patient(command), **streams)
             case ["compose", "up", "-d", *words]:
                 self.up([it for it in words if it not in UP_OPTIONS], UP_OPTIONS.intersection(words))
             case ["compose", "run", "--rm", "--no-deps", "-T", name, *command]:

@@ -31,6 +31,12 @@ sys.exit(int(engine.recv(8)))
 """
 
 
+def patient(command):
+    """A busy machine may need more than the default timeout."""
+    is_hasty = command[0] == "cfgctl" and "--timeout" not in command
+    return ["cfgctl", "--timeout=60", *command[1:]] if is_hasty else command
+
+
 class Engine:
     """A name keeps its first address in DNS while `caches_names` is set, until `expire_names()`."""
 

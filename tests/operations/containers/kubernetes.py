@@ -11,7 +11,7 @@ from guides.manifests import NAMESPACE, probe, process
 from harness import PATIENCE_SECS, ROOT, eventually
 
 from operations.containers.containers import WWW_DATA, folder
-from operations.containers.engine import Instance
+from operations.containers.engine import Instance, patient
 
 
 class Kubernetes:
@@ -122,8 +122,3 @@ class Kubernetes:
         with closing(http.client.HTTPConnection(address, port, timeout=PATIENCE_SECS)) as connection:
             connection.request("GET", path or own_path)
             return connection.getresponse().status == 200
-
-
-def patient(command):
-    """A busy machine may need more than the default timeout."""
-    return ["cfgctl", "--timeout=60", *command[1:]] if command[0] == "cfgctl" else command
