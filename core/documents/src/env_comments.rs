@@ -31,7 +31,11 @@ fn comment_in(lines: &[&str], name: &str) -> String {
         let text = line.trim_matches('#').trim();
         if let Some(quote) = open_quote {
             open_quote = open_quote.filter(|_| !has_closing(text, quote));
-        } else if !line.starts_with('#') || line.starts_with("###>") || line.starts_with("###<") || is_heading(text) {
+        } else if !line.starts_with('#')
+            || line.starts_with("###>")
+            || line.starts_with("###<")
+            || is_heading(text)
+        {
             words.clear();
         } else if let Some((assigned, value)) = assignment(text) {
             // The text above another variable describes that one.

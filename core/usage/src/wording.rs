@@ -99,7 +99,7 @@ pub fn edit_advice(environment: &str, file: &str) -> String {
 /// Says how the values return that a restore has displaced.
 pub fn displaced_advice(environment: &str) -> String {
     format!(
-        "to bring them back, run `sudo cfgctl env export {environment} --before-restore --reader laravel | sudo cfgctl env import {environment} - --reader laravel --overwrite`, with the export on that host, and the import wherever you may change the environment. If one remains, give it the exported value with `cfgctl env set`"
+        "to bring them back, run `sudo cfgctl env export {environment} --before-restore --reader laravel | sudo cfgctl env import {environment} - --reader laravel --before-restore`, with the export on that host, and the import wherever you may change the environment"
     )
 }
 

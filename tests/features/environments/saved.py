@@ -28,7 +28,7 @@ def until_followed(store, host):
 
 
 def bring_back(host, writer):
-    writer.ctl("env", "import", PROD, "-", "--reader=laravel", "--overwrite", stdin=host.ctl(*BEFORE_RESTORE))
+    writer.ctl("env", "import", PROD, "-", "--reader=laravel", "--before-restore", stdin=host.ctl(*BEFORE_RESTORE))
 
 
 def change(writer, host, *assignments, readers=2):

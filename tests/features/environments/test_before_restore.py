@@ -70,6 +70,23 @@ def test_the_command_of_the_status_brings_the_values_back(world, role):
     assert site.store.ctl("env", "export", PROD, "--reader=laravel") == before
 
 
+def test_they_return_whatever_was_imported_and_outrank_no_later_import(world):
+    site, dotenv = Site(world), world.dir / ".env"
+    dotenv.write_text("DB_USERNAME=blue\nPER_PAGE=10\n")
+    site.store.ctl("env", "import", PROD, dotenv)
+    site.change("DB_USERNAME=green")
+    backup = site.take_backup()
+    site.change("DB_USERNAME=blue", "DB_PASSWORD=for-blue")
+
+    site.restore(backup)
+    bring_back(site.host, site.store)
+    dotenv.write_text("DB_USERNAME=blue\nPER_PAGE=20\n")
+    site.store.ctl("env", "import", PROD, dotenv)
+
+    stored = json.loads(site.store.ctl("env", "export", PROD, "--json"))["variables"]
+    assert [stored[name] for name in ("DB_USERNAME", "DB_PASSWORD", "PER_PAGE")] == ["blue", "for-blue", "20"]
+
+
 def test_only_the_servers_user_reads_them(world):
     site = Site(world)
     site.restore()

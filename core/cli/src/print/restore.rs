@@ -51,7 +51,7 @@ pub fn warn_of_unseen_hosts(restore: &cfgstore_backup::Restore, output: &mut Out
     if !names.is_empty() {
         output.warn(&format!(
             "warning: the sites of {names} return to the backup's values once their hosts reach this machine; if a variable has changed \
-             since, run `sudo cfgctl env export ENV --host-copy -o last.env` on such a host before that, and import that file here with --overwrite. {}",
+             since, run `sudo cfgctl env export ENV --host-copy -o last.env` on such a host before that, and import that file here with --before-restore. {}",
             way_back()
         ));
     }

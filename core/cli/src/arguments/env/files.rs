@@ -58,6 +58,9 @@ pub struct ImportVariables {
     /// Take the files' value where a variable has changed both there and in the store
     #[arg(long)]
     pub overwrite: bool,
+    /// The file has the values from before a restore. Store each as an edit, whatever an earlier import had
+    #[arg(long, requires = "path")]
+    pub before_restore: bool,
     /// Make the comment above each variable its description, which all its readers see in the console. Check the comments
     /// for old passwords first: --dry-run prints them
     #[arg(long)]

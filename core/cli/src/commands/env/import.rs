@@ -134,8 +134,16 @@ pub async fn prepare(
             .map(|(name, it)| (name.clone(), it.line.source.clone())),
     );
     let revealed = client.reveal(environment, plan.to_reveal.clone()).await?;
-    let (request, remarks) = plan.finish(&choices, revealed);
+    let (mut request, remarks) = plan.finish(&choices, revealed);
     warnings.extend(remarks);
+
+    // An import would skip a value that the last one had, and would outrank the application's files from then on.
+    if arguments.before_restore && !stored.is_empty() {
+        request.import = false;
+        request.overwrite = false;
+        request.left_out.clear();
+    }
+
     let comments = Comments::of(&reading, &mut warnings);
     Ok(Prepared {
         request,

@@ -201,6 +201,7 @@ async fn prepare_import(
         plain: arguments.plain.clone(),
         except: arguments.except.clone(),
         overwrite: false,
+        before_restore: false,
         descriptions: arguments.descriptions,
         documents: Vec::new(),
         no_documents: true,
