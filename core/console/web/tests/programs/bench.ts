@@ -117,8 +117,12 @@ async function measure(page: Page, world: Embedded, variables: number): Promise<
   const strokes = [];
   for (const key of "1234567890,") strokes.push(await time(page, () => page.keyboard.press(key), ".cm-line"));
   times["document: keystroke"] = quantile(strokes, 0.5);
-  await button(bar(page), "Save").focus();
-  times["document: save"] = await time(page, () => page.keyboard.press("Enter"), ".receipt");
+  // It begins at the last keystroke, so that it includes the checks of the value wherever they run.
+  async function save() {
+    await button(bar(page), "Save").focus();
+    await page.keyboard.press("Enter");
+  }
+  times["document: check and save"] = await time(page, save, ".receipt");
   if (!(await world.get(DOCUMENT))?.includes("1234567890,")) throw new Error("the edit was not stored");
   return times;
 }
