@@ -535,6 +535,7 @@
    <file name="core/console/web/src/api/secrets.ts" role="src"/>
    <file name="core/console/web/src/api/variables.ts" role="src"/>
    <file name="core/console/web/src/lib/bytes.ts" role="src"/>
+   <file name="core/console/web/src/lib/comment.ts" role="src"/>
    <file name="core/console/web/src/lib/flag-folder.ts" role="src"/>
    <file name="core/console/web/src/lib/format.ts" role="src"/>
    <file name="core/console/web/src/lib/keyboard.ts" role="src"/>
@@ -701,7 +702,6 @@
    <file name="core/console/web/src/screens/keys/path.tsx" role="src"/>
    <file name="core/console/web/src/screens/keys/protection.tsx" role="src"/>
    <file name="core/console/web/src/screens/keys/revisions.tsx" role="src"/>
-   <file name="core/console/web/src/screens/keys/rollback-plan.ts" role="src"/>
    <file name="core/console/web/src/screens/keys/rollback.tsx" role="src"/>
    <file name="core/console/web/src/screens/keys/search.tsx" role="src"/>
    <file name="core/console/web/src/screens/keys/virtual-list.tsx" role="src"/>
@@ -775,7 +775,6 @@
    <file name="core/console/web/src/styles/states.css" role="src"/>
    <file name="core/console/web/src/styles/tokens.css" role="src"/>
    <file name="core/console/web/src/styles/values.css" role="src"/>
-   <file name="core/console/web/src/ui/comment.tsx" role="src"/>
    <file name="core/console/web/src/ui/confirm.tsx" role="src"/>
    <file name="core/console/web/src/ui/dialog.tsx" role="src"/>
    <file name="core/console/web/src/ui/diff.tsx" role="src"/>
