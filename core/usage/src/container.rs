@@ -143,7 +143,10 @@ impl Notes {
                 Stage::Working => false,
                 // That is a routine, as after `--max-jobs`.
                 Stage::Starting if worker.predecessor == Some(Stage::Working) => false,
-                Stage::Starting | Stage::Failed => note.age() < MAX_START,
+                // Any other start under a supervisor says nothing about a change, so its failure is only a warning.
+                Stage::Starting | Stage::Failed => {
+                    (worker.is_main || worker.is_after_change) && note.age() < MAX_START
+                }
                 Stage::Left => note.age() < MAX_RESTART,
             },
             _ => false,

@@ -93,6 +93,10 @@ pub struct Worker {
     pub command: Option<u32>,
     /// Whether a script has started it with `&`, and so may go on without it.
     pub is_in_background: bool,
+    /// Whether it is the container's command, or a start script waits for it without a supervisor in between.
+    pub is_main: bool,
+    /// Whether a worker in its seat has left for a change, and none has worked there since.
+    pub is_after_change: bool,
 }
 
 /// How far a [`Worker`] has come.

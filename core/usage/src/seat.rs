@@ -11,6 +11,7 @@ use cfgstore_os::lineage;
 use rustix::io::Errno;
 use rustix::process::{Pid, test_kill_process};
 
+use crate::container::MAX_START;
 use crate::notes::{Event, Note, Stage, Worker, lock_patiently, notes_in};
 
 /// The note of this process.
@@ -28,14 +29,20 @@ impl Seat {
         let notes = notes_in(&page)?;
         let of_link = notes.iter().filter(|note| note.is_of(&self.link));
         let vacant = of_link
-            .filter_map(Note::worker)
-            .filter(|other| other.stage == Stage::Left || !is_running(other.process));
+            .filter_map(|note| Some((note.age(), note.worker()?)))
+            .filter(|(_, other)| other.stage == Stage::Left || !is_running(other.process));
 
         // Nobody is missed after a working one, so any worker may reuse its note.
         let predecessor = vacant
-            .filter(|other| other.arguments == self.worker.arguments || other.stage == Stage::Working)
-            .min_by_key(|other| other.stage == Stage::Working);
-        if let Some(predecessor) = predecessor {
+            .filter(|(_, other)| other.arguments == self.worker.arguments || other.stage == Stage::Working)
+            .min_by_key(|(_, other)| other.stage == Stage::Working);
+        if let Some((age, predecessor)) = predecessor {
+            let is_unproven = match predecessor.stage {
+                Stage::Left => true,
+                Stage::Starting | Stage::Failed => predecessor.is_after_change,
+                Stage::Working => false,
+            };
+            self.worker.is_after_change = is_unproven && age < MAX_START;
             self.worker.seat = predecessor.seat;
             self.worker.predecessor = Some(predecessor.stage);
         } else if self.worker.command.is_none() {

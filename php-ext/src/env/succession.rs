@@ -16,10 +16,12 @@ use crate::module::globals;
 
 /// A worker that cannot reach its queue gives up within this time.
 pub const PROOF_MS: u64 = 3_000;
-/// Horizon's master repeats this often that it is still starting.
+/// Horizon's master repeats this often that it is still starting, if it is a container's main worker.
 const REPEAT_MS: u64 = 5_000;
-/// The exit codes after an exception and a fatal error. Laravel has another one for its limit on memory.
+/// The exit codes after an exception and a fatal error.
 const CRASHES: [i32; 2] = [1, 255];
+/// Laravel exits with 12 at its limit on memory. Any other code may be that of an exception, which Symfony passes on.
+const ORDERLY_EXITS: [i32; 2] = [0, 12];
 
 pub struct Succession {
     seat: Seat,
@@ -52,6 +54,8 @@ impl Succession {
             predecessor: None,
             command: position.command,
             is_in_background: position.is_in_background,
+            is_main: position.is_main,
+            is_after_change: false,
         };
         let mut seat = Seat {
             link: link.clone(),
@@ -81,7 +85,7 @@ impl Succession {
         }
 
         if self.needs_witness {
-            if boot_ms() >= self.announced_ms + REPEAT_MS {
+            if self.seat.worker.is_main && boot_ms() >= self.announced_ms + REPEAT_MS {
                 self.announce(Stage::Starting);
             }
         } else if boot_ms() >= self.started_ms + PROOF_MS {
@@ -108,7 +112,7 @@ impl Succession {
     pub fn end(mut self) {
         let status = sys::cfg_exit_status();
         let is_early = Duration::from_millis(boot_ms() - self.started_ms) < TRIAL;
-        let has_finished = status == 0 && self.is_well;
+        let has_finished = self.is_well && ORDERLY_EXITS.contains(&status);
 
         let stage = match self.seat.worker.stage {
             // A successor may have removed the note already.
@@ -130,6 +134,10 @@ impl Succession {
 
         self.announced_ms = boot_ms();
         self.seat.worker.stage = stage;
+        if stage == Stage::Working {
+            self.seat.worker.is_after_change = false;
+        }
+
         if let Some(dir) = notes_dir() {
             let _ = self.seat.announce(&dir);
         }

@@ -33,6 +33,7 @@ pub struct Position {
     /// `None` on a host, and under `docker exec`.
     pub command: Option<u32>,
     pub is_in_background: bool,
+    pub is_main: bool,
 }
 
 /// Returns the child of the entrypoint that this process is, or descends from.
@@ -63,9 +64,14 @@ pub fn examine(role: Role) -> Position {
         );
     }
 
+    // The entrypoint gives its command a process group, and a supervisor gives each child another.
+    // SAFETY: the call has no arguments.
+    let leader = unsafe { libc::getpgrp() }.cast_unsigned();
+    let is_in_background = *IGNORED_QUIT && !has_signal(entrypoint, "SigIgn:", SIGQUIT);
     Position {
         command: own_command(entrypoint),
-        is_in_background: *IGNORED_QUIT && !has_signal(entrypoint, "SigIgn:", SIGQUIT),
+        is_in_background,
+        is_main: !is_in_background && parent_process(leader) == Some(entrypoint),
     }
 }
 

@@ -58,16 +58,25 @@ def test_a_supervised_worker_that_keeps_failing_is_named(world, member):
     start(world, *supervisor, env=member.settings, name="old").until("working with Shop")
     member.ctl("env", "set", "shop/prod", "TITLE=Bad")
     start(world, *supervisor, env=member.settings, name="new")
-    failing = "unknown", ["starting"], ["worker_left"]
-    until(member, old=failing, new=failing)
+    until(member, old=("unknown", ["starting"], ["worker_left"]), new=("current", [], ["worker_left"]))
 
     member.ctl("env", "set", "shop/prod", "TITLE=Good")
     until(member, old=("current", [], []), new=("current", [], []))
 
 
-def test_a_worker_that_ends_after_each_job_is_not_missed(world, member):
+def test_a_supervised_horizon_without_workers_is_current(world, member):
+    horizon = ARTISAN.replace(r"Illuminate\Queue", r"Laravel\Horizon").replace("Worker", "MasterSupervisor")
+    app_file(world, "artisan", horizon)
+    supervisor = "sh", "-c", f"while :; do setsid -w {' '.join(PHP)} artisan horizon; done"
+    start(world, *supervisor, env=member.settings).until("working with Shop")
+    member.ctl(*STATUS, "--wait")
+
+
+@pytest.mark.parametrize("status", ["0", "12"])
+def test_a_worker_that_ends_after_each_job_is_not_missed(world, member, status):
     app_file(world, "artisan", ARTISAN.replace("while (!$quits) usleep(20_000);", "usleep(500_000);", 1))
-    start(world, "sh", "-c", f"while :; do {WORKER} --max-jobs=1; done", env=member.settings, name="busy")
+    env = member.settings | {"STATUS": status}
+    start(world, "sh", "-c", f"while :; do {WORKER} --max-jobs=1; done", env=env, name="busy").until("working")
     until(member, busy=("current", [], []))
 
 
@@ -88,7 +97,7 @@ def test_a_container_that_has_ended_with_its_worker_is_named_but_counts_as_no_ho
 
 def test_a_variable_in_the_configuration_of_php_is_outdated_until_a_restart(world, member):
     member.ctl("env", "set", "shop/prod", *(f"{name}=1" for name in "ABCDEFG"))
-    app_file(world, "php.ini", 'user_agent = "a;b ${A}" ; ${F}\nfrom = \'${F}\'\n')
+    app_file(world, "php.ini", "user_agent = \"a;b ${A}\" ; ${F}\nfrom = '${F}'\n")
     app_file(world, "pool.inc", "php_admin_value[from] = ${B}\nenv[COPY] = $C\nenv[F] = $F\nenv[G] = ${G}\n")
     app_file(world, "later.ini", "docref_root = ${D}\n")
     program, _, *options = php_fpm(world, pool=f"include = {APP}/*.inc")[1]
