@@ -20,6 +20,7 @@ const SLOT_BYTES: usize = 1_024;
 const HEADER_BYTES: usize = 24;
 const SLOTS_PER_READ: usize = 8;
 const LOCK_POLL: Duration = Duration::from_millis(2);
+const MAX_REREADS: usize = 3;
 /// The limit for the content of one note.
 pub const MAX_CONTENT_BYTES: usize = SLOT_BYTES - HEADER_BYTES;
 
@@ -41,7 +42,7 @@ pub struct Page(File);
 struct Slot(Vec<u8>);
 
 impl Page {
-    /// Opens the page to read it.
+    /// Opens the page without its lock.
     pub fn open(mirror_dir: &Path) -> io::Result<Page> {
         open_as_reader(mirror_dir, PAGE_NAME, SLOTS * SLOT_BYTES).map(Page)
     }
@@ -59,9 +60,17 @@ impl Page {
         }
     }
 
-    /// Returns the content of each note.
+    /// Returns the content of each note. It needs no lock, because it looks again at one that is being written.
     pub fn notes(&self) -> io::Result<Vec<Vec<u8>>> {
-        let slots = self.used_slots()?;
+        let mut slots = self.used_slots()?;
+        for _ in 0..MAX_REREADS {
+            if slots.iter().all(|slot| slot.checked_content().is_some()) {
+                break;
+            }
+            std::thread::sleep(LOCK_POLL);
+            slots = self.used_slots()?;
+        }
+
         Ok(slots.iter().filter_map(Slot::content).map(Vec::from).collect())
     }
 
@@ -135,10 +144,14 @@ impl Slot {
 
     /// Returns `None` if the note was removed, is damaged, or is being written.
     fn content(&self) -> Option<&[u8]> {
+        self.checked_content().filter(|content| !content.is_empty())
+    }
+
+    fn checked_content(&self) -> Option<&[u8]> {
         let length = u32::from_le_bytes(self.field(4)) as usize;
         let content = self.0[HEADER_BYTES..].get(..length)?;
         let is_whole = crc32c::crc32c(&self.0[4..HEADER_BYTES + length]).to_le_bytes() == self.field(0);
-        (is_whole && length > 0).then_some(content)
+        is_whole.then_some(content)
     }
 }
 

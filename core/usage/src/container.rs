@@ -1,7 +1,8 @@
 //! What a container's entrypoint, its PHP and its agent tell each other, in the container's directory.
 //!
 //! That has a [notes](crate::notes) page of its own, because the container may start before it has a mirror, or share
-//! the mirror of its node.
+//! the mirror of its node. Every user may write and lock that page, so the entrypoint keeps its own facts in another
+//! file, and nobody needs a lock to read.
 
 use std::fs::{self, Permissions};
 use std::io;
@@ -17,6 +18,7 @@ use cfgstore_mirror::notes::{PAGE_NAME, Page, create_for_all};
 use crate::notes::{Event, Fact, Note, Stage, lock_patiently, notes_in};
 use crate::{Tag, Values};
 
+const ENTRYPOINT_NOTES: &str = "entrypoint-notes";
 const OUTRANKED: &str = "outranked";
 /// A worker that blocks on its queue never says that it works.
 pub(crate) const MAX_START: Duration = Duration::from_secs(30);
@@ -35,12 +37,46 @@ pub fn notes_dir() -> Option<PathBuf> {
     container::file(PAGE_NAME)?.parent().map(Into::into)
 }
 
-/// Writes a fact in place of an earlier one about the same subject. With a full `/dev/shm`, the agent reports that instead.
-pub fn announce(environment: Option<&Name>, fact: Fact) {
+/// Writes a fact of the entrypoint in place of an earlier one about the same subject.
+///
+/// That fails with a full `/dev/shm`, which the agent reports.
+pub fn announce(environment: Option<&Name>, fact: Fact) -> io::Result<()> {
+    let note = note_of(environment, fact);
+    let mut notes = entrypoint_notes();
+    notes.retain(|earlier| earlier.key() != note.key());
+    notes.push(note);
+
+    publish(ENTRYPOINT_NOTES, &serde_json::to_vec(&notes)?)
+}
+
+/// Writes facts of PHP into the page.
+pub fn announce_from_php(facts: Vec<Fact>) -> io::Result<()> {
+    let page = lock_patiently(&container::dir()?)?;
+    facts
+        .into_iter()
+        .try_for_each(|fact| note_of(None, fact).put_into(&page))
+}
+
+fn note_of(environment: Option<&Name>, fact: Fact) -> Note {
     let link = Link::of_everything(environment.map_or("", Name::as_str));
-    if let Some(page) = notes_dir().and_then(|dir| lock_patiently(&dir).ok()) {
-        let _ = Note::new(&link, Event::Container(fact)).put_into(&page);
-    }
+    Note::new(&link, Event::Container(fact))
+}
+
+fn entrypoint_notes() -> Vec<Note> {
+    let content = container::file(ENTRYPOINT_NOTES).and_then(|file| fs::read(file).ok());
+    let items: Vec<serde_json::Value> =
+        serde_json::from_slice(&content.unwrap_or_default()).unwrap_or_default();
+    items.into_iter().flat_map(serde_json::from_value).collect()
+}
+
+/// Replaces a file of the entrypoint. Every user can read it at every moment, whatever the umask is.
+fn publish(name: &str, content: &[u8]) -> io::Result<()> {
+    let path = container::dir()?.join(name);
+    let staged = path.with_extension("new");
+
+    cfgstore_os::replace_file(&staged, content, 0o644)?;
+    fs::set_permissions(&staged, Permissions::from_mode(0o644))?;
+    fs::rename(staged, path)
 }
 
 /// The notes of this container at one moment. There are none on a host.
@@ -50,11 +86,16 @@ pub struct Notes(pub Vec<Note>);
 impl Notes {
     /// Reads them.
     pub fn read() -> Notes {
-        let read = |dir: PathBuf| {
-            let page = lock_patiently(&dir).or_else(|_| Page::open(&dir)).ok()?;
-            notes_in(&page).ok()
+        let Some(dir) = notes_dir() else {
+            return Notes::default();
         };
-        Notes(notes_dir().and_then(read).unwrap_or_default())
+
+        let mut notes = Page::open(&dir)
+            .and_then(|page| notes_in(&page))
+            .unwrap_or_default();
+        notes.retain(|note| !matches!(&note.event, Event::Container(fact) if !fact.is_from_php()));
+        notes.extend(entrypoint_notes());
+        Notes(notes)
     }
 
     fn facts(&self) -> impl Iterator<Item = (&Note, &Fact)> {
@@ -118,11 +159,16 @@ impl Notes {
 
     /// Returns whether the container runs PHP commands, other than those with which a script prepares a web server.
     pub(crate) fn runs_commands(&self) -> bool {
+        self.was_last_php_a_server() == Some(false)
+    }
+
+    /// Returns `None` until a PHP has started.
+    pub fn was_last_php_a_server(&self) -> Option<bool> {
         let starts = self.facts().filter_map(|(note, fact)| match fact {
             Fact::PhpStarted { is_server } => Some((note.boot_ms, *is_server)),
             _ => None,
         });
-        starts.max().is_some_and(|(_, is_server)| !is_server)
+        starts.max().map(|(_, is_server)| is_server)
     }
 
     /// Returns whether a worker has yet to show that it works with the values of an environment.
@@ -156,9 +202,7 @@ impl Notes {
 
 /// Notes the stored variables to which the container itself gives other values.
 pub fn note_outranked(tag: Tag, names: &str) -> io::Result<()> {
-    let path = container::dir()?.join(OUTRANKED);
-    cfgstore_os::replace_file(&path, format!("{} {names}", tag.0).as_bytes(), 0o644)?;
-    fs::set_permissions(path, Permissions::from_mode(0o644))
+    publish(OUTRANKED, format!("{} {names}", tag.0).as_bytes())
 }
 
 pub(crate) fn outranked() -> Option<(Tag, String)> {

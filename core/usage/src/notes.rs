@@ -157,6 +157,11 @@ pub enum Fact {
 }
 
 impl Fact {
+    /// Returns whether PHP writes it. Only the entrypoint may write the others.
+    pub(crate) fn is_from_php(&self) -> bool {
+        matches!(self, Fact::PhpStarted { .. } | Fact::Expanded { .. })
+    }
+
     fn subject(&self) -> String {
         match self {
             Fact::Launched { .. } => "launched".into(),
@@ -257,9 +262,9 @@ impl Note {
     }
 }
 
-/// Opens a page for a note that must not get lost on a busy machine, or to read without missing one.
+/// Opens a page for a note that must not get lost. Whoever keeps the lock for so long is no writer, and is passed over.
 pub(crate) fn lock_patiently(dir: &Path) -> io::Result<Page> {
-    Page::lock(dir, LONG_PATIENCE)
+    Page::lock(dir, LONG_PATIENCE).or_else(|_| Page::open(dir))
 }
 
 /// A note of a later version is skipped.

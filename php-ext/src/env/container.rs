@@ -3,7 +3,7 @@
 use std::fs;
 
 use cfgstore_os::lineage;
-use cfgstore_usage::container::{Notes, announce};
+use cfgstore_usage::container::{Notes, announce_from_php};
 use cfgstore_usage::notes::Fact;
 
 use super::expanded;
@@ -41,14 +41,23 @@ pub fn startup() {
     if !is_server && WEB_SERVERS.into_iter().any(is_below) {
         return;
     }
-    announce(None, Fact::PhpStarted { is_server });
+
+    // Only news is written, so that an ordinary start waits for no lock.
+    let mut news = Vec::new();
+    if notes.was_last_php_a_server() != Some(is_server) {
+        news.push(Fact::PhpStarted { is_server });
+    }
 
     // `cfgctl env run --watch` starts its program again with new values.
     if !is_below("cfgctl") {
         let names = expanded::names().into_iter().take(MAX_NAMES);
         for name in names.filter(|name| !notes.expanded().any(|known| known == name)) {
-            announce(None, Fact::Expanded { name });
+            news.push(Fact::Expanded { name });
         }
+    }
+
+    if !news.is_empty() {
+        let _ = announce_from_php(news);
     }
 }
 

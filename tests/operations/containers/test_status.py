@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from harness import eventually, fpm, free_port
 
-from operations.containers.containers import APP, BIN, PHP, app_file, php_fpm
+from operations.containers.containers import APP, BIN, PHP, WWW_DATA, app_file, php_fpm
 from operations.containers.test_commands import ARTISAN, RESTART, WORKER
 from operations.containers.test_entrypoint import shop, start
 
@@ -146,3 +146,21 @@ def test_a_restarted_worker_has_new_settings(world, member):
     container.until("holding").until("have TITLE from").exec("sh", "-c", "kill $(pidof php)")
     container.until("working with New")
     member.ctl(*STATUS, "--wait")
+
+
+def test_no_user_can_block_or_erase_the_verdict_on_old_settings(world, member):
+    program, *options = php_fpm(world)[1]
+    web = start(world, program, "-d", "user_agent=${TITLE}", *options, env=member.settings, name="web")
+    eventually(lambda: "ready" in web.exec("cat", "/dev/shm/fpm.log", check=False))
+    page = web.exec("sh", "-c", "echo /dev/shm/cfgstore.container.*/notes.1").strip()
+    web.exec("sh", "-c", f"exec 3<{page}; flock 3; sleep 3600 >/dev/null 2>&1 &", user=WWW_DATA)
+
+    member.ctl("env", "set", "shop/prod", "TITLE=New")
+    until(member, web=("outdated", ["old_settings"], []))
+
+    web.exec("truncate", "--size=0", page, user=WWW_DATA)
+    member.ctl("env", "set", "shop/prod", "TITLE=Newer")
+    until(member, web=("outdated", ["old_settings"], []))
+
+    member.ctl("env", "set", "shop/prod", "TITLE=Shop")
+    until(member, web=("current", [], []))

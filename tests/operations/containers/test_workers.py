@@ -63,6 +63,14 @@ def test_a_command_that_outlives_the_worker_ends_the_container(world, member):
     assert [container.wait() for container in every] == [0, 0, 0]
 
 
+def test_a_worker_starts_again_while_somebody_locks_the_notes(world, member):
+    script = f"exec 3</dev/shm/cfgstore.container.$(stat -Lc %i /proc/self/ns/mnt)/notes.1; flock 3; exec {WORKER}"
+    container = start(world, "sh", "-ec", script, env=member.settings | RESTART).until("working with Shop")
+
+    member.ctl("env", "set", "shop/prod", "TITLE=New")
+    container.until("working with New")
+
+
 def test_the_demo_restarts_its_own_worker_which_the_option_would_not(world, member):
     assert "despite CFGSTORE_RESTART_WORKERS" in job(world, *PHP, "-r", ";", env=member.settings | RESTART)
 

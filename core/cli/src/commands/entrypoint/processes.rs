@@ -194,7 +194,7 @@ impl Processes {
         };
 
         let sign_off_ms = time.as_millis() as u64;
-        announce(None, Fact::Stopping { sign_off_ms });
+        let _ = announce(None, Fact::Stopping { sign_off_ms });
         GRACE.max(time + AFTER_SIGN_OFF)
     }
 

@@ -48,7 +48,7 @@ impl Worker {
             entrypoint: std::process::id(),
             expects_worker: self.restarts && !line.iter().any(is_php),
         };
-        announce(self.environment.as_ref(), launched);
+        let _ = announce(self.environment.as_ref(), launched);
     }
 
     /// Speaks for a command that could not start, if it is meant to be a worker.
@@ -89,7 +89,7 @@ impl Worker {
     fn announce_end(&self, fingerprint: Fingerprint, fact: fn(u64) -> Fact) {
         if let Some(name) = &self.environment {
             let tag = Tag::of(name);
-            announce(Some(name), fact(Values { tag, fingerprint }.word()));
+            let _ = announce(Some(name), fact(Values { tag, fingerprint }.word()));
         }
     }
 }
