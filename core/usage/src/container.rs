@@ -150,8 +150,18 @@ impl Notes {
     /// Returns those of them that have changed in an environment.
     pub(crate) fn old_settings(&self, tag: Tag) -> Option<&str> {
         self.facts().find_map(|(note, fact)| match fact {
-            Fact::OldSettings { names } if !names.is_empty() && note.tag() == Some(tag) => {
+            Fact::OldSettings { names, .. } if !names.is_empty() && note.tag() == Some(tag) => {
                 Some(names.as_str())
+            }
+            _ => None,
+        })
+    }
+
+    /// Returns those that have changed there, but keep the container's own values.
+    pub(crate) fn own_settings(&self, tag: Tag) -> Option<&str> {
+        self.facts().find_map(|(note, fact)| match fact {
+            Fact::OldSettings { own_names, .. } if !own_names.is_empty() && note.tag() == Some(tag) => {
+                Some(own_names.as_str())
             }
             _ => None,
         })

@@ -153,6 +153,8 @@ pub enum Fact {
     OldSettings {
         /// The variables, separated by commas. It is empty if there are none.
         names: String,
+        /// Likewise those that no restart renews, because the container sets them itself.
+        own_names: String,
     },
 }
 

@@ -112,10 +112,19 @@ impl Survey {
         self.records.holders.iter().any(is_command) || self.container.runs_commands()
     }
 
+    /// Returns those of a container's own variables that make it outdated.
+    fn used_own_variables(&self, tag: Tag) -> Option<&str> {
+        if self.has_commands(tag) {
+            self.own_variables(tag)
+        } else {
+            self.container.own_settings(tag)
+        }
+    }
+
     /// Names a container's own variables if they make nothing outdated, because requests get the stored values anyway.
     pub fn unused_own_variables(&self, tag: Tag) -> Option<Remark> {
         let names = self.own_variables(tag)?;
-        (!self.has_commands(tag)).then(|| Remark {
+        self.used_own_variables(tag).is_none().then(|| Remark {
             kind: RemarkKind::OwnVariables.into(),
             name: names.chars().take(MAX_NAME_CHARS).collect(),
             ..Remark::default()
@@ -184,9 +193,7 @@ impl Survey {
                 &link.directory.to_string_lossy(),
             ))
         };
-        let outranked = self
-            .own_variables(wanted.tag)
-            .filter(|_| self.has_commands(wanted.tag));
+        let outranked = self.used_own_variables(wanted.tag);
         let old_settings = self.container.old_settings(wanted.tag);
         let starting = (self.container.awaits_worker(wanted.tag) && groups.is_empty())
             .then(|| laggard(Cause::Starting, ""));

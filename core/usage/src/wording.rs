@@ -161,7 +161,9 @@ pub fn describe_remark(environment: &Name, remark: &Remark) -> Option<UsageFindi
             }
         }
         RemarkKind::OwnVariables => (
-            format!("a command in the container would get its own {name} instead of the stored value"),
+            format!(
+                "a command or a setting of PHP in the container would get its own {name} instead of the stored value"
+            ),
             OWN_VARIABLES_ADVICE,
         ),
         RemarkKind::Displaced => (
@@ -237,14 +239,18 @@ pub fn describe(environment: &Name, laggard: &Laggard) -> UsageFinding {
             "restart its parent if that began before the link. Otherwise remove the variable from its unit, shell or container, and restart it",
         ),
         Cause::OwnVariables if laggard.has_service_link => (
-            format!("the container's commands have its own {name} instead of the stored value"),
+            format!(
+                "the container's commands or PHP's settings have its own {name} instead of the stored value"
+            ),
             &format!(
                 "Kubernetes sets variables for each Service, so {}. If the manifest sets one of them too, remove it there",
                 service_links::ADVICE
             ),
         ),
         Cause::OwnVariables => (
-            format!("the container's commands have its own {name} instead of the stored value"),
+            format!(
+                "the container's commands or PHP's settings have its own {name} instead of the stored value"
+            ),
             OWN_VARIABLES_ADVICE,
         ),
         Cause::OldSettings => (

@@ -164,3 +164,21 @@ def test_no_user_can_block_or_erase_the_verdict_on_old_settings(world, member):
 
     member.ctl("env", "set", "shop/prod", "TITLE=Shop")
     until(member, web=("current", [], []))
+
+
+def test_an_own_variable_in_a_pool_is_a_warning_until_the_stored_one_changes(world, member):
+    member.ctl("env", "set", "shop/prod", "CHILDREN=5")
+    server = php_fpm(world, workers="${CHILDREN}", pool="php_admin_value[from] = ${TITLE}")[1]
+    web = start(world, *server, env=member.settings | {"CHILDREN": "2"}, name="web")
+    eventually(lambda: "ready" in web.exec("cat", "/dev/shm/fpm.log", check=False))
+
+    member.ctl("env", "set", "shop/prod", "TITLE=New")
+    web.until("have TITLE from")
+    member.ctl("env", "set", "shop/prod", "TITLE=Shop")
+    until(member, web=("current", [], ["own_variables"]))
+
+    member.ctl("env", "set", "shop/prod", "CHILDREN=6")
+    until(member, web=("outdated", ["own_variables"], []))
+
+    member.ctl("env", "unset", "shop/prod", "CHILDREN")
+    until(member, web=("current", [], []))

@@ -47,7 +47,7 @@ impl Application<'_> {
         loop {
             let found = start::wait(processes, &self.store, &self.reader, self.copy.as_mut(), timeout)?;
             start::warn_of_unused_grant(&self.store);
-            self.settings.begin(&found.variables);
+            self.settings.begin(&found);
             self.has_unread_change = true;
             let mut overlaps = found.variables.keys().any(|it| std::env::var_os(it).is_some());
             let variables = match &self.link {
@@ -111,11 +111,11 @@ impl Application<'_> {
             && let Ok(found) = self.reader.read(true)
         {
             self.has_unread_change = false;
-            self.settings.compare(&found.variables);
+            self.settings.compare(&found);
             self.report_outranked(found.outranked);
         }
         if let Some(environment) = &self.reader.name {
-            self.settings.report(environment, &self.outranked);
+            self.settings.report(environment);
         }
         Ok(())
     }

@@ -24,6 +24,8 @@ pub struct Found {
     pub variables: Variables,
     pub recorded: Fingerprint,
     pub stored: Fingerprint,
+    /// The variables as they would be without the container's own.
+    pub stored_values: Variables,
     /// The stored variables to which the container gives other values, with the secrets first.
     pub outranked: Vec<String>,
 }
@@ -34,13 +36,21 @@ impl Found {
         let differs = |(name, value): &(String, String)| {
             name != APP_ENV && container.of_shell(name).is_some_and(|it| it != *value)
         };
-        let mut outranked = Vec::from_iter(stored.values.into_iter().filter(differs).map(|it| it.0));
+        let mut outranked = Vec::from_iter(
+            stored
+                .values
+                .clone()
+                .into_iter()
+                .filter(differs)
+                .map(|(name, _)| name),
+        );
         outranked.sort_by_key(|it| !stored.secrets.contains(it));
         let own = variables.resolve(|it, _| container.of_shell(it))?;
         Ok(Found {
             variables: own.values,
             recorded: own.fingerprint,
             stored: stored.fingerprint,
+            stored_values: stored.values,
             outranked,
         })
     }
@@ -108,6 +118,7 @@ impl Reader {
                 variables: Variables::new(),
                 recorded: Fingerprint::NONE,
                 stored: Fingerprint::NONE,
+                stored_values: Variables::new(),
                 outranked: Vec::new(),
             });
         };
