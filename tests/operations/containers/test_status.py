@@ -85,11 +85,13 @@ def test_a_container_that_has_ended_with_its_worker_is_named_but_counts_as_no_ho
     failed = start(world, *WORKER.split(), env=member.settings | RESTART, name="failed").until("working with Shop")
     member.ctl("env", "set", "shop/prod", "TITLE=Bad")
     assert (ended.wait(), failed.wait()) == (0, 1)
-    missed = "current", [], ["worker_left"]
-    until(member, ended=missed, failed=("unknown", ["failed_worker"], []))
+    until(member, failed=("unknown", ["failed_worker"], []))
 
     member.ctl("env", "set", "shop/prod", "TITLE=Good")
-    until(member, ended=missed, failed=missed)
+    until(member)
+    warnings = json.loads(member.try_ctl(*STATUS, "--json").stdout)["warnings"]
+    named = [(warning["message"].split("-")[0], warning["cause"]) for warning in warnings]
+    assert sorted(named) == [("ended", "worker_left"), ("failed", "worker_left")]
     eventually(lambda: "no running host links it" in member.try_ctl(*STATUS).stderr)
     start(world, "sleep", "3600", env=member.settings)
     assert "restart delay" in member.ctl(*STATUS, "--wait")

@@ -227,24 +227,37 @@ fn obstacle(status: &EnvironmentStatus) -> Option<String> {
     }
 }
 
+/// Returns the warnings that concern no running host.
+fn general_warnings(status: &EnvironmentStatus) -> Vec<UsageFinding> {
+    let mut warnings = status.warnings.clone();
+    for container in &status.ended {
+        warnings.extend(container.warnings.iter().map(|warning| UsageFinding {
+            message: format!("{} has ended: {}", title(container), warning.message),
+            ..warning.clone()
+        }));
+    }
+    warnings
+}
+
 fn print(
     name: &Name,
     status: &EnvironmentStatus,
     is_current: bool,
     output: &mut Output,
 ) -> Result<(), Failure> {
+    let warnings = general_warnings(status);
     if output.is_json() {
         let host = |it: &EnvironmentOnHost| {
             let [findings, warnings, requests] = [&it.findings, &it.warnings, &it.requests]
                 .map(|list| Vec::from_iter(list.iter().map(usage_json)));
             json!({"name": it.name, "container": it.container, "data_dir": it.data_dir, "state": it.state, "current_processes": it.current, "findings": findings, "warnings": warnings, "requests": requests})
         };
-        let hosts = Vec::from_iter(status.hosts.iter().chain(&status.ended).map(host));
-        let warnings = Vec::from_iter(status.warnings.iter().map(usage_json));
+        let hosts = Vec::from_iter(status.hosts.iter().map(host));
+        let warnings = Vec::from_iter(warnings.iter().map(usage_json));
         return Ok(output.json(&json!({"environment": name.as_str(), "current": is_current, "complete": status.incomplete.is_empty(), "hosts": hosts, "warnings": warnings}))?);
     }
     let mut rows = Vec::new();
-    for host in status.hosts.iter().chain(&status.ended) {
+    for host in &status.hosts {
         let mut lines = Vec::from_iter(
             host.findings
                 .iter()
@@ -252,7 +265,6 @@ fn print(
         );
         if lines.is_empty() {
             lines.push(match host.current {
-                0 if status.ended.contains(host) => "nothing runs there".into(),
                 0 => "requests".into(),
                 1 => "requests, and 1 worker or command".into(),
                 count => format!("requests, and {count} workers or commands"),
@@ -276,7 +288,7 @@ fn print(
         );
     }
     output.table("", rows)?;
-    for warning in &status.warnings {
+    for warning in &warnings {
         output.line(&format!(
             "warning: {}\n  next: {}",
             warning.message, warning.next_step
