@@ -49,6 +49,7 @@ def test_a_command_that_outlives_the_worker_ends_the_container(world, member):
     scripts = {
         f"({WORKER}; sleep 3; echo gone) & {rest}": "gone",
         f"setsid -f sh -c '{WORKER}; echo gone'; {rest}": "gone",
+        f"setsid -w {WORKER}; sleep 30; echo gone; {rest}": "gone",
         f"{WORKER}; setsid -w {WORKER}": "working with New",
     }
     every = [start(world, "sh", "-c", script, env=member.settings | RESTART) for script in scripts]
@@ -60,7 +61,7 @@ def test_a_command_that_outlives_the_worker_ends_the_container(world, member):
         container.until(text)
     app_file(world, "over", "")
     every[-1].exec("sh", "-c", "kill $(pidof php)", check=False)
-    assert [container.wait() for container in every] == [0, 0, 0]
+    assert [container.wait() for container in every] == [0] * len(every)
 
 
 def test_a_worker_starts_again_while_somebody_locks_the_notes(world, member):

@@ -14,6 +14,8 @@ use crate::stderr;
 
 /// A script that waits for a worker in its background ends within this time after it.
 const ECHO: Duration = Duration::from_secs(2);
+/// A script that goes on for longer after its worker has left, or a supervisor, ends for another reason.
+const MAX_EPILOGUE: Duration = Duration::from_secs(30);
 
 /// How the container's command has ended.
 pub struct Exit {
@@ -111,7 +113,9 @@ fn decisive_stage(command: u32) -> Option<Stage> {
     }
 
     let awaited = own.iter().filter(|(_, worker)| !worker.is_in_background);
-    awaited
-        .min_by_key(|(age, _)| *age)
-        .map(|(_, worker)| worker.stage)
+    let (age, last) = awaited.min_by_key(|(age, _)| *age)?;
+    if last.stage == Stage::Left && *age >= MAX_EPILOGUE {
+        return Some(Stage::Working);
+    }
+    Some(last.stage)
 }
