@@ -93,6 +93,10 @@ pub struct Worker {
     pub command: Option<u32>,
     /// Whether a script has started it with `&`, and so may go on without it.
     pub is_in_background: bool,
+    /// Whether it is the container's command, or a start script waits for it without a supervisor in between.
+    pub is_main: bool,
+    /// Whether a worker in its seat has left for a change, and none has worked there since.
+    pub is_after_change: bool,
 }
 
 /// How far a [`Worker`] has come.
@@ -149,10 +153,17 @@ pub enum Fact {
     OldSettings {
         /// The variables, separated by commas. It is empty if there are none.
         names: String,
+        /// Likewise those that no restart renews, because the container sets them itself.
+        own_names: String,
     },
 }
 
 impl Fact {
+    /// Returns whether PHP writes it. Only the entrypoint may write the others.
+    pub(crate) fn is_from_php(&self) -> bool {
+        matches!(self, Fact::PhpStarted { .. } | Fact::Expanded { .. })
+    }
+
     fn subject(&self) -> String {
         match self {
             Fact::Launched { .. } => "launched".into(),
@@ -253,9 +264,9 @@ impl Note {
     }
 }
 
-/// Opens a page for a note that must not get lost on a busy machine, or to read without missing one.
+/// Opens a page for a note that must not get lost. Whoever keeps the lock for so long is no writer, and is passed over.
 pub(crate) fn lock_patiently(dir: &Path) -> io::Result<Page> {
-    Page::lock(dir, LONG_PATIENCE)
+    Page::lock(dir, LONG_PATIENCE).or_else(|_| Page::open(dir))
 }
 
 /// A note of a later version is skipped.

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from harness import eventually, fpm, free_port
 
-from operations.containers.containers import APP, BIN, PHP, app_file, php_fpm
+from operations.containers.containers import APP, BIN, PHP, WWW_DATA, app_file, php_fpm
 from operations.containers.test_commands import ARTISAN, RESTART, WORKER
 from operations.containers.test_entrypoint import shop, start
 
@@ -58,16 +58,25 @@ def test_a_supervised_worker_that_keeps_failing_is_named(world, member):
     start(world, *supervisor, env=member.settings, name="old").until("working with Shop")
     member.ctl("env", "set", "shop/prod", "TITLE=Bad")
     start(world, *supervisor, env=member.settings, name="new")
-    failing = "unknown", ["starting"], ["worker_left"]
-    until(member, old=failing, new=failing)
+    until(member, old=("unknown", ["starting"], ["worker_left"]), new=("current", [], ["worker_left"]))
 
     member.ctl("env", "set", "shop/prod", "TITLE=Good")
     until(member, old=("current", [], []), new=("current", [], []))
 
 
-def test_a_worker_that_ends_after_each_job_is_not_missed(world, member):
+def test_a_supervised_horizon_without_workers_is_current(world, member):
+    horizon = ARTISAN.replace(r"Illuminate\Queue", r"Laravel\Horizon").replace("Worker", "MasterSupervisor")
+    app_file(world, "artisan", horizon)
+    supervisor = "sh", "-c", f"while :; do setsid -w {' '.join(PHP)} artisan horizon; done"
+    start(world, *supervisor, env=member.settings).until("working with Shop")
+    member.ctl(*STATUS, "--wait")
+
+
+@pytest.mark.parametrize("status", ["0", "12"])
+def test_a_worker_that_ends_after_each_job_is_not_missed(world, member, status):
     app_file(world, "artisan", ARTISAN.replace("while (!$quits) usleep(20_000);", "usleep(500_000);", 1))
-    start(world, "sh", "-c", f"while :; do {WORKER} --max-jobs=1; done", env=member.settings, name="busy")
+    env = member.settings | {"STATUS": status}
+    start(world, "sh", "-c", f"while :; do {WORKER} --max-jobs=1; done", env=env, name="busy").until("working")
     until(member, busy=("current", [], []))
 
 
@@ -76,11 +85,13 @@ def test_a_container_that_has_ended_with_its_worker_is_named_but_counts_as_no_ho
     failed = start(world, *WORKER.split(), env=member.settings | RESTART, name="failed").until("working with Shop")
     member.ctl("env", "set", "shop/prod", "TITLE=Bad")
     assert (ended.wait(), failed.wait()) == (0, 1)
-    missed = "current", [], ["worker_left"]
-    until(member, ended=missed, failed=("unknown", ["failed_worker"], []))
+    until(member, failed=("unknown", ["failed_worker"], []))
 
     member.ctl("env", "set", "shop/prod", "TITLE=Good")
-    until(member, ended=missed, failed=missed)
+    until(member)
+    warnings = json.loads(member.try_ctl(*STATUS, "--json").stdout)["warnings"]
+    named = [(warning["message"].split("-")[0], warning["cause"]) for warning in warnings]
+    assert sorted(named) == [("ended", "worker_left"), ("failed", "worker_left")]
     eventually(lambda: "no running host links it" in member.try_ctl(*STATUS).stderr)
     start(world, "sleep", "3600", env=member.settings)
     assert "restart delay" in member.ctl(*STATUS, "--wait")
@@ -88,7 +99,7 @@ def test_a_container_that_has_ended_with_its_worker_is_named_but_counts_as_no_ho
 
 def test_a_variable_in_the_configuration_of_php_is_outdated_until_a_restart(world, member):
     member.ctl("env", "set", "shop/prod", *(f"{name}=1" for name in "ABCDEFG"))
-    app_file(world, "php.ini", 'user_agent = "a;b ${A}" ; ${F}\nfrom = \'${F}\'\n')
+    app_file(world, "php.ini", "user_agent = \"a;b ${A}\" ; ${F}\nfrom = '${F}'\n")
     app_file(world, "pool.inc", "php_admin_value[from] = ${B}\nenv[COPY] = $C\nenv[F] = $F\nenv[G] = ${G}\n")
     app_file(world, "later.ini", "docref_root = ${D}\n")
     program, _, *options = php_fpm(world, pool=f"include = {APP}/*.inc")[1]
@@ -137,3 +148,39 @@ def test_a_restarted_worker_has_new_settings(world, member):
     container.until("holding").until("have TITLE from").exec("sh", "-c", "kill $(pidof php)")
     container.until("working with New")
     member.ctl(*STATUS, "--wait")
+
+
+def test_no_user_can_block_or_erase_the_verdict_on_old_settings(world, member):
+    program, *options = php_fpm(world)[1]
+    web = start(world, program, "-d", "user_agent=${TITLE}", *options, env=member.settings, name="web")
+    eventually(lambda: "ready" in web.exec("cat", "/dev/shm/fpm.log", check=False))
+    page = web.exec("sh", "-c", "echo /dev/shm/cfgstore.container.*/notes.1").strip()
+    web.exec("sh", "-c", f"exec 3<{page}; flock 3; sleep 3600 >/dev/null 2>&1 &", user=WWW_DATA)
+
+    member.ctl("env", "set", "shop/prod", "TITLE=New")
+    until(member, web=("outdated", ["old_settings"], []))
+
+    web.exec("truncate", "--size=0", page, user=WWW_DATA)
+    member.ctl("env", "set", "shop/prod", "TITLE=Newer")
+    until(member, web=("outdated", ["old_settings"], []))
+
+    member.ctl("env", "set", "shop/prod", "TITLE=Shop")
+    until(member, web=("current", [], []))
+
+
+def test_an_own_variable_in_a_pool_is_a_warning_until_the_stored_one_changes(world, member):
+    member.ctl("env", "set", "shop/prod", "CHILDREN=5")
+    server = php_fpm(world, workers="${CHILDREN}", pool="php_admin_value[from] = ${TITLE}")[1]
+    web = start(world, *server, env=member.settings | {"CHILDREN": "2"}, name="web")
+    eventually(lambda: "ready" in web.exec("cat", "/dev/shm/fpm.log", check=False))
+
+    member.ctl("env", "set", "shop/prod", "TITLE=New")
+    web.until("have TITLE from")
+    member.ctl("env", "set", "shop/prod", "TITLE=Shop")
+    until(member, web=("current", [], ["own_variables"]))
+
+    member.ctl("env", "set", "shop/prod", "CHILDREN=6")
+    until(member, web=("outdated", ["own_variables"], []))
+
+    member.ctl("env", "unset", "shop/prod", "CHILDREN")
+    until(member, web=("current", [], []))
