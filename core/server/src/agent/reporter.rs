@@ -41,7 +41,12 @@ impl Reporting {
     pub async fn finish(self) {
         drop(self.stop);
         let of_container = container::Notes::read().time_to_sign_off();
-        let _ = timeout(MAX_DELAY.max(of_container.unwrap_or_default()), self.task).await;
+        let ended = timeout(MAX_DELAY.max(of_container.unwrap_or_default()), self.task).await;
+        if ended.is_err() && of_container.is_some() {
+            tracing::warn!(
+                "no member has confirmed that this container stops; if `cfgctl env status` waits for it, run `cfgctl cluster remove NAME`"
+            );
+        }
     }
 }
 
