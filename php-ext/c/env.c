@@ -277,6 +277,11 @@ const char *cfg_ini_arguments(void)
 	return sapi_module.ini_entries;
 }
 
+bool cfg_is_starting_request(void)
+{
+	return SG(server_context) && PG(during_request_startup);
+}
+
 const char *cfg_string_constant(const char *name)
 {
 	const zval *value = zend_get_constant_str(name, strlen(name));

@@ -50,6 +50,7 @@ pub fn startup() {
 
     // `cfgctl env run --watch` starts its program again with new values.
     if !is_below("cfgctl") {
+        super::user_ini::startup();
         let names = expanded::names().into_iter().take(MAX_NAMES);
         for name in names.filter(|name| !notes.expanded().any(|known| known == name)) {
             news.push(Fact::Expanded { name });

@@ -27,6 +27,7 @@ mod succession;
 mod supervision;
 mod sys;
 mod usage;
+mod user_ini;
 mod worker;
 
 use std::cell::{Cell, RefCell};
@@ -99,6 +100,7 @@ impl Environment {
         }
         // A container's entrypoint has passed them on. The server's master keeps them for its own configuration.
         if !ext_php_rs::PHP_ZTS && !self.has_dropped_marked.replace(true) && !facts::has_shell() {
+            user_ini::remember_given();
             inherited::drop_marked(has_documents || self.links.has_setting());
         }
         if has_documents {

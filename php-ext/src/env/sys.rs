@@ -9,6 +9,7 @@ use ext_php_rs::zend::ExecuteData;
 pub type Handler = unsafe extern "C" fn(*mut ExecuteData, *mut Zval);
 pub type CreateGlobal = unsafe extern "C" fn(*mut ZendStr) -> bool;
 pub type CompileFile = unsafe extern "C" fn(*mut c_void, c_int) -> *mut c_void;
+pub type IniVariable = unsafe extern "C" fn(*const c_char, usize) -> *const c_char;
 /// PHP 8.1 lacks the last parameter. It is a register on all supported processors, and is only passed on.
 pub type CompileString = unsafe extern "C" fn(*mut ZendStr, *const c_char, c_int) -> *mut c_void;
 
@@ -48,11 +49,13 @@ unsafe extern "C" {
     pub safe fn cfg_main_ini_file() -> *const c_char;
     pub safe fn cfg_further_ini_files() -> *const c_char;
     pub safe fn cfg_ini_arguments() -> *const c_char;
+    pub safe fn cfg_is_starting_request() -> bool;
     pub fn cfg_string_constant(name: *const c_char) -> *const c_char;
 
     pub static mut environ: *mut *const c_char;
     pub static mut zend_compile_file: CompileFile;
     pub static mut zend_compile_string: CompileString;
+    pub static mut zend_getenv: IniVariable;
     /// Older versions return 0 or 1 as an `int`.
     pub safe fn php_get_module_initialized() -> bool;
     pub fn zend_hash_copy(

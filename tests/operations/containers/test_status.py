@@ -121,6 +121,23 @@ def test_a_variable_in_the_configuration_of_php_is_outdated_until_a_restart(worl
     member.ctl(*STATUS, "--wait")
 
 
+@pytest.mark.parametrize(("pool", "expected"), [("clear_env = no", "<Shop>"), ("clear_env = yes", "<>")])
+def test_a_user_ini_keeps_the_value_that_its_pool_has_got(world, member, pool, expected):
+    app_file(world, ".user.ini", 'user_agent = "<${TITLE}>"')
+    page = app_file(world, "index.php", "<?php echo ini_get('user_agent'), ' ', getenv('TITLE');")
+    port, (program, *options) = php_fpm(world, workers=1, pool=pool)
+    start(world, program, "-d", "user_ini.cache_ttl=-1", *options, env=member.settings, name="web")
+
+    def request():
+        return fpm.receive(fpm.send(port, page, DOCUMENT_ROOT=APP))[1]
+
+    assert eventually(request) == f"{expected} Shop"
+    member.ctl("env", "set", "shop/prod", "TITLE=New")
+    eventually(lambda: request().endswith("New"))
+    assert request() == f"{expected} New"
+    until(member, web=("current", [], []) if expected == "<>" else ("outdated", ["old_settings"], []))
+
+
 def test_a_variable_in_the_settings_of_apache_is_named(world, member):
     member.ctl("env", "set", "shop/prod", "A=1", "B=1", "C=1")
     modules = Path("/usr/lib/apache2/modules")

@@ -1,0 +1,71 @@
+//! Gives `${NAME}` in a `.user.ini` the value of the container's start, as in every other ini file.
+//!
+//! A worker removes those values from its environment at its first request, but PHP reads such a file again every few
+//! minutes.
+
+use std::collections::BTreeMap;
+use std::ffi::{CString, c_char};
+use std::sync::{Mutex, OnceLock};
+use std::{env, ptr, slice};
+
+use cfgstore_common::IgnorePoison;
+use cfgstore_usage::container::announce_from_php;
+use cfgstore_usage::notes::Fact;
+
+use super::facts::AT_START;
+use super::hooks::Original;
+use super::sys::{self, IniVariable};
+use crate::engine::sapi_name;
+use crate::failure::ignore_panic;
+
+static INI_VARIABLE: Original<IniVariable> = Original::new();
+/// The values of the container's start that this worker's pool has got.
+static GIVEN: OnceLock<BTreeMap<&str, CString>> = OnceLock::new();
+static ANNOUNCED: Mutex<Vec<&str>> = Mutex::new(Vec::new());
+
+/// Runs at module startup, in a PHP that a container's entrypoint has started.
+pub fn startup() {
+    if sapi_name() == "fpm-fcgi" || sapi_name() == "cgi-fcgi" {
+        // SAFETY: these servers start one engine, on one thread.
+        unsafe { INI_VARIABLE.wrap(&raw mut sys::zend_getenv, ini_variable) };
+    }
+}
+
+/// Must run before the worker removes those values. A pool that has cleared its environment gets none.
+pub fn remember_given() -> &'static BTreeMap<&'static str, CString> {
+    GIVEN.get_or_init(|| {
+        let inherited = AT_START.inherited.iter();
+        let given = inherited.filter(|(name, value)| env::var_os(name).is_some_and(|own| own == **value));
+        given
+            .filter_map(|(name, value)| Some((name.to_str()?, CString::new(value.as_encoded_bytes()).ok()?)))
+            .collect()
+    })
+}
+
+/// The parser of ini files copies the result, and does not free it.
+unsafe extern "C" fn ini_variable(name: *const c_char, length: usize) -> *const c_char {
+    // SAFETY: the arguments are the engine's.
+    let (found, name) = unsafe {
+        let found = INI_VARIABLE.get()(name, length);
+        (found, slice::from_raw_parts(name.cast::<u8>(), length))
+    };
+    // The pools and `parse_ini_file()` use the same parser.
+    if !sys::cfg_is_starting_request() {
+        return found;
+    }
+
+    let mut given = ptr::null();
+    ignore_panic(|| given = expand(name).unwrap_or(ptr::null()));
+    if found.is_null() { given } else { found }
+}
+
+/// Also tells the entrypoint that a change of this variable needs a restart.
+fn expand(name: &[u8]) -> Option<*const c_char> {
+    let (&name, value) = remember_given().get_key_value(str::from_utf8(name).ok()?)?;
+
+    let mut announced = ANNOUNCED.lock().ignore_poison();
+    if !announced.contains(&name) && announce_from_php(vec![Fact::Expanded { name: name.into() }]).is_ok() {
+        announced.push(name);
+    }
+    Some(value.as_ptr())
+}
