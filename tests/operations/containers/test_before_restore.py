@@ -10,8 +10,8 @@ from harness import eventually
 from operations.join.joining import placement
 
 from operations.containers.containers import WWW_DATA, folder
-from operations.containers.test_copies import password, wipe
-from operations.containers.test_entrypoint import IDLE, TOKEN, shop, start
+from operations.containers.test_copies import password, wipe, with_copy
+from operations.containers.test_entrypoint import IDLE, TOKEN, job, shop, start
 
 pytestmark = pytest.mark.root
 FILES = "*/private-copies/mirror/*"
@@ -47,3 +47,24 @@ def test_a_container_that_joined_after_the_backup_keeps_the_rotated_password(wor
     member.ctl("token", "revoke", member.settings[TOKEN])
     member.ctl("cluster", "remove", json.loads(next(volume.glob("*/cluster/node.json")).read_text())["name"])
     eventually(lambda: not list(volume.glob(FILES)), "the removal of the values")
+
+
+@pytest.mark.parametrize("history", ["none", "an older volume", "an earlier restore"])
+def test_a_container_on_the_exported_copy_keeps_its_values(world, history):
+    member, volume, key = shop(world), folder(world), world.dir / "recovery.key"
+    member.ctl("env", "recovery-key", key)
+    backup = shutil.copy(member.ctl("backup", "create").strip(), world.dir)
+    if history == "an older volume":
+        job(world, "true", env=member.settings, volume=volume)
+    if history == "an earlier restore":
+        member.ctl("backup", "restore", backup, "--yes")
+    member.ctl("env", "set", "shop/prod", "DB_PASSWORD=rotated")
+    env = with_copy(world, member)
+    member.stop()
+    container = start(world, *IDLE, env=env, volume=volume).until("starting with the exported copy")
+    assert password(container) == "rotated"
+
+    wipe(member).ctl("backup", "restore", backup, "--recovery-key", key, f"--name={member.name}", *placement(member))
+    assert password(container.until("no longer used")) == "swordfish"
+    assert "of DB_PASSWORD;" in until_found(member, "displaced", among="warnings")
+    assert "rotated" in container.exec("cfgctl", *BEFORE_RESTORE)

@@ -82,7 +82,7 @@ pub fn run(connection: Connection, arguments: &Entrypoint, output: &Output) -> R
 
 /// A wrong copy must not stop a container whose cluster works.
 fn open_copy(file: &Path, name: Option<&Name>, servers: &mut [Server]) -> Option<OutageCopy> {
-    match OutageCopy::open(file, name, servers.first().and_then(Server::token)) {
+    match OutageCopy::open(file, name, servers.first()) {
         Ok(copy) => {
             servers[0].exported_from = Some(copy.saved.cluster_id);
             Some(copy)

@@ -6,13 +6,13 @@ use std::time::Instant;
 use cfgstore_client::autostart::as_owner_of;
 use cfgstore_client::environment::Name;
 use cfgstore_client::host::HostPaths;
-use cfgstore_join::Token;
 use cfgstore_local::environment::Variables;
 use cfgstore_os::container::explain_unreadable;
 use cfgstore_saved::{ExportedCopy, Folder, Readers, SavedCopy};
 use cfgstore_usage::Records;
 
 use super::reader::{Found, PATIENCE, Reader};
+use super::server::Server;
 use crate::failure::Failure;
 use crate::input::read_file;
 use crate::steps::local::failed;
@@ -22,6 +22,8 @@ pub struct OutageCopy {
     pub saved: SavedCopy,
     name: Name,
     unix_ms: u64,
+    /// The data directory of the container's agent.
+    agent: HostPaths,
     /// Where it is served.
     folder: Option<Folder>,
     refused_since: Option<Instant>,
@@ -29,9 +31,10 @@ pub struct OutageCopy {
 
 impl OutageCopy {
     /// Returns why the file is not for this container.
-    pub fn open(file: &Path, name: Option<&Name>, token: Option<&Token>) -> Result<OutageCopy, String> {
-        let (name, token) = name
-            .zip(token)
+    pub fn open(file: &Path, name: Option<&Name>, agent: Option<&Server>) -> Result<OutageCopy, String> {
+        let ((name, token), agent) = name
+            .zip(agent.and_then(Server::token))
+            .zip(agent)
             .ok_or("it needs a join token and the name of an environment")?;
         let copy = ExportedCopy::decode(
             &read_file(file, ExportedCopy::MAX_BYTES).map_err(|it| explain_unreadable(&it))?,
@@ -50,6 +53,7 @@ impl OutageCopy {
             saved: copy.to_saved(name)?,
             name: name.clone(),
             unix_ms: copy.unix_ms,
+            agent: agent.paths.clone(),
             folder: None,
             refused_since: None,
         })
@@ -67,6 +71,8 @@ impl OutageCopy {
             folder.admit(Readers::Mode(0o755))
         };
         as_owner_of(dir, write).map_err(failed(dir))?;
+        self.hand_to_agent();
+
         let age_secs = cfgstore_os::now_unix_ms().saturating_sub(self.unix_ms) / 1_000;
         stderr::say(&format!(
             "warning: starting with the exported copy of revision {}, which is {} old",
@@ -74,6 +80,20 @@ impl OutageCopy {
             time::duration_text(age_secs.max(1) * 1_000)
         ));
         Ok(Found::of(Variables::of_saved(&self.name, &self.saved)?)?)
+    }
+
+    /// Makes it the agent's last copy, whose values the agent keeps if it finds a restored store.
+    fn hand_to_agent(&self) {
+        let mut copy = self.saved.clone();
+        copy.stands_in = None;
+
+        // A running agent may take the first attempt's unfinished file for a leftover.
+        let write = || Folder::private(&self.agent).write(&self.name, &copy);
+        if let Err(error) = as_owner_of(self.agent.data_dir(), || write().or_else(|_| write())) {
+            stderr::say(&format!(
+                "warning: after a restore, this container will not keep the values of the exported copy: {error}"
+            ));
+        }
     }
 
     /// Returns whether it is still needed. Fails once the cluster has refused the container.

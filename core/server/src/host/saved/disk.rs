@@ -143,6 +143,11 @@ impl Disk {
                 known.copies.clear();
             }
             result = result.and(known.follow(&layout.paths, folder, shown, picture));
+
+            // During an outage, the entrypoint may replace a copy with the exported one.
+            if picture.is_of_container && !picture.is_current {
+                known.copies.clear();
+            }
         }
         result
     }

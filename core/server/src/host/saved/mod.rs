@@ -34,6 +34,7 @@ struct Picture {
     mirrors: BTreeMap<Folder, Option<Shown>>,
     /// Whether the data is known to be up to date.
     is_current: bool,
+    is_of_container: bool,
     authority: Authority,
     restore: Option<Restore>,
 }
@@ -155,6 +156,7 @@ impl SavedCopies {
         let picture = Picture {
             mirrors: mirrors.map(show).collect(),
             is_current,
+            is_of_container: self.layout.group.admits_all_users,
             authority: self.authority,
             restore: self.restore.clone(),
         };
