@@ -1,6 +1,7 @@
 """The formats "cfgstore saved copy 1" and "cfgstore overrides 1", which programs read without a server."""
 
 import json
+import re
 import shutil
 
 from compat.environments import DOTENV, ENV, linked
@@ -14,9 +15,11 @@ FILES = list(STANDS_IN)
 
 
 def content_of(host, root):
+    # Only newer versions name secrets in a comment, which is no stored content.
+    export = re.sub(r"\A# cfgstore secrets: .*\n\n", "", host.ctl("env", "export", ENV, "--host-copy"))
     return {
         "variables": linked(host, root),
-        "export": host.ctl("env", "export", ENV, "--host-copy"),
+        "export": export,
         "overrides": host.json("env", "override", ENV),
     }
 

@@ -8,6 +8,21 @@ use crate::{DUMP, Line, Reader, Reading};
 /// Leaves room for comments and overridden lines.
 pub const MAX_FILE_BYTES: usize = 4 * MAX_ENVIRONMENT_BYTES;
 const MAX_FILE_LINES: usize = 2 * MAX_VARIABLES;
+/// Begins a comment with the names of secrets, which commas separate.
+const SECRETS_MARK: &str = "# cfgstore secrets: ";
+
+/// Returns the lines with which an export names secrets. The empty one keeps them from describing a variable.
+pub fn mark_secrets(names: &[String]) -> String {
+    format!("{SECRETS_MARK}{}\n\n", names.join(","))
+}
+
+fn marked_secrets(bytes: &[u8]) -> Vec<String> {
+    let decoded = cfgstore_common::text::decode_or_keep(bytes);
+    let text = String::from_utf8_lossy(&decoded);
+    let lists = text.lines().filter_map(|line| line.strip_prefix(SECRETS_MARK));
+    let names = lists.flat_map(|list| list.split(','));
+    names.map(|name| name.trim().to_owned()).collect()
+}
 
 /// Returns the rank of the file with this name. A higher one overrides a lower one.
 pub fn precedence(file: &str) -> u32 {
@@ -41,6 +56,8 @@ impl Reading<'_> {
             let comments = env_comments(bytes, dialect).map_err(|error| error.to_string())?;
             self.comments.extend(comments);
         }
+        self.marked_secrets.extend(marked_secrets(bytes));
+
         let has_defaults = source == ".env" && dialect == Dialect::Symfony;
         let precedence = if has_defaults {
             precedence::DEFAULTS

@@ -17,7 +17,7 @@ pub use cfgstore_links::app_env::APP_ENV;
 pub use cfgstore_links::frameworks::symfony::DUMP;
 pub use choices::{Choices, Reader, Tool};
 pub use comments::Comments;
-pub use file::{MAX_FILE_BYTES, precedence};
+pub use file::{MAX_FILE_BYTES, mark_secrets, precedence};
 pub use plan::Plan;
 pub use values::{Line, Reading, Seen, Values};
 

@@ -97,6 +97,8 @@ pub struct Reading<'a> {
     pub lines: Vec<Line>,
     /// The last comment above each name, if the choices ask for descriptions.
     pub(crate) comments: BTreeMap<String, String>,
+    /// The names that an export has [marked](crate::mark_secrets) in the files.
+    pub marked_secrets: BTreeSet<String>,
     /// The variables that exist before the files are read, and so outrank them.
     pub given: Values,
     /// What the environment has now.
@@ -115,6 +117,7 @@ impl<'a> Reading<'a> {
             reader: choices.reader,
             lines: Vec::new(),
             comments: BTreeMap::new(),
+            marked_secrets: BTreeSet::new(),
             given,
             stored,
         }

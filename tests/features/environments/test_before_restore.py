@@ -219,3 +219,23 @@ def test_they_end_after_seven_days(world):
         site.host.restart()
         site.change(f"NAME=Day {days}")
         assert bool(displaced(site.host)) == stay
+
+
+@pytest.mark.parametrize("source", ["--before-restore", "--host-copy"])
+def test_a_secret_with_a_harmless_name_returns_encrypted(world, source):
+    site, export = Site(world, "single host"), ("env", "export", PROD, source)
+    assert "#" not in site.host.ctl("env", "export", PROD, "--host-copy")
+    site.change("--secret", "SUPPLIER=acme", "SEATS=twelve")
+    if source == "--host-copy":
+        file = site.host.ctl(*export)
+    site.restore()
+    if source == "--before-restore":
+        file = site.host.ctl(*export)
+
+    site.store.ctl("env", "import", PROD, "-", "--before-restore", "--plain=SEATS", stdin=file)
+    assert site.store.ctl("env", "get", PROD, "SUPPLIER") == "acme\n"
+    assert "acme" not in site.store.ctl("get", f"/{PROD}/env/SUPPLIER")
+    assert "twelve" in site.store.ctl("get", f"/{PROD}/env/SEATS")
+
+    assert "descriptions" not in site.store.ctl("env", "import", "blog/prod", "-", "--descriptions", stdin=file)
+    assert "acme" in site.store.ctl("get", "/blog/prod/env/SUPPLIER")

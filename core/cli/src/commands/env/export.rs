@@ -12,7 +12,7 @@ use cfgstore_client::environment::{Stored, Text, resolve};
 use cfgstore_client::{Client, Error, cause};
 use cfgstore_common::listed;
 use cfgstore_documents::{Dialect, env_entries, is_symfony_name};
-use cfgstore_import::{MAX_FILE_BYTES, Reader};
+use cfgstore_import::{MAX_FILE_BYTES, Reader, mark_secrets};
 use cfgstore_saved::ExportedCopy;
 use serde_json::json;
 
@@ -50,14 +50,9 @@ pub async fn run(client: &Client, arguments: &ExportVariables, output: &mut Outp
     let mut chosen = Vec::from_iter(stored.iter().filter(|it| it.1.is_secret()).map(|it| it.0.clone()));
     let texts = reading.reveal(stored).await?;
     chosen.retain(|it| !is_secret_variable(it, &texts[it]));
-    if !chosen.is_empty() {
-        check::print(&[format!(
-            "the file does not say what was encrypted; if you import it, add --secret {}",
-            chosen.join(",")
-        )]);
-    }
+    let heading = announce_secrets(&chosen, arguments, output);
     let values = resolve(environment, &texts).map_err(Error::from)?;
-    let (mut file, mut resolved) = (String::new(), Vec::new());
+    let (mut file, mut resolved) = (heading, Vec::new());
     for name in targets_first(&texts) {
         let line = |text: &Text| line_for(name, text, &values, dialect);
         let line = line(&texts[name]).or_else(|| {
@@ -111,6 +106,33 @@ pub async fn run(client: &Client, arguments: &ExportVariables, output: &mut Outp
         ),
         None => Ok(output.styled_line(file.trim_end())?),
     }
+}
+
+/// Returns the file's first lines, and warns of the imports that would store these secrets in plaintext.
+fn announce_secrets(names: &[String], arguments: &ExportVariables, output: &Output) -> String {
+    if names.is_empty() {
+        return String::new();
+    }
+
+    let listed = names.join(",");
+    let has_file = arguments
+        .file
+        .as_deref()
+        .is_some_and(|path| path != Path::new("-"));
+    let can_mark = (arguments.before_restore || arguments.host_copy) && (has_file || !output.is_json());
+    if !can_mark {
+        check::print(&[format!(
+            "the file does not say what was encrypted; if you import it, add --secret {listed}"
+        )]);
+        return String::new();
+    }
+
+    if arguments.host_copy {
+        check::print(&[format!(
+            "only `env import --before-restore` reads what was encrypted; in any other import, add --secret {listed}"
+        )]);
+    }
+    mark_secrets(names)
 }
 
 fn write_copy(copy: &ExportedCopy, arguments: &ExportVariables, output: &mut Output) -> Result<(), Failure> {

@@ -102,6 +102,13 @@ pub async fn prepare(
             stored.contains_key(name) || values.get(name).is_some_and(|it| it.line.source == ".env.local")
         });
     choices.except.extend(in_vault.clone());
+    if arguments.before_restore {
+        let is_undecided = |name: &&String| {
+            values.contains_key(*name) && !choices.plain.contains(name) && !choices.except.contains(name)
+        };
+        let marked = reading.marked_secrets.iter().filter(is_undecided);
+        choices.secret.extend(marked.cloned());
+    }
     reading.choices = &choices;
     let plan = Plan::new(&reading, declared)?;
     let has_production_file = dir.is_some_and(|dir| application::has(dir, ".env.production"));
