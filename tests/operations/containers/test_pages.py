@@ -9,6 +9,7 @@ import pytest
 import yaml
 from guides.pages import blocks, section
 from harness import ROOT, run
+from operations.join.joining import create
 
 # Where each list of steps is, followed by its commands for Compose and for Kubernetes.
 LISTS = {
@@ -49,6 +50,19 @@ def test_nothing_is_stored_or_started_without_a_token(world, page):
         calls.write_text("")
         assert run("bash", "-c", FAILING_TOKEN + block, cwd=world.dir, check=False).returncode == 6
         assert token.read_text() == "earlier" and not re.search("secret|run |--wait|rollout", calls.read_text())
+
+
+def test_the_restore_on_compose_passes_only_the_id_of_its_token(world):
+    (world.dir / "secrets").mkdir()
+    store = create(world.store())
+    (block,) = (text for _, _, text in blocks("docs/compose.md") if "token extend" in text)
+    token = store.ctl("token", "create", "host")
+    extended = json.loads(store.ctl("token", "extend", token.strip(), "--ttl=1d", "--json"))
+    (world.dir / "secrets/token").write_text(token)
+
+    run("bash", "-ec", 'ctl() { echo "$*" >>calls; }; docker() { :; }\n' + block, cwd=world.dir)
+    assert (world.dir / "calls").read_text() == f"token extend {extended['id']} --ttl 365d\n"
+    assert (world.dir / "secrets/token").read_text() == token
 
 
 def test_the_first_migration_has_the_trap_of_the_compose_file():
