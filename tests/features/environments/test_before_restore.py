@@ -239,3 +239,22 @@ def test_a_secret_with_a_harmless_name_returns_encrypted(world, source):
 
     assert "descriptions" not in site.store.ctl("env", "import", "blog/prod", "-", "--descriptions", stdin=file)
     assert "acme" in site.store.ctl("get", "/blog/prod/env/SUPPLIER")
+
+
+def test_an_import_that_would_leave_out_a_variable_writes_nothing(world):
+    site, file = Site(world, "single host"), world.dir / "last.env"
+    site.store.ctl("env", "allow", PROD, "HTTP_TIMEOUT")
+    site.change("HTTP_TIMEOUT=5")
+    site.restore()
+    site.host.ctl(*BEFORE_RESTORE, "-o", file)
+    load = "env", "import", PROD, file, "--before-restore"
+
+    said = refusal(site.store, *load)
+    assert "left out: HTTP_TIMEOUT" in said and f"env allow {PROD}" in said
+    assert reveal(site.store) == PASSWORD
+
+    site.store.ctl(*load, "--except=HTTP_TIMEOUT")
+    assert reveal(site.store) == "rotated"
+    site.store.ctl("env", "allow", PROD, "HTTP_TIMEOUT")
+    site.store.ctl(*load)
+    assert site.store.ctl("env", "get", PROD, "HTTP_TIMEOUT") == "5\n"

@@ -2,7 +2,7 @@
 
 mod documents;
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::path::Path;
 
 use cfgstore_client::environment::Name;
@@ -143,6 +143,9 @@ pub async fn prepare(
     let revealed = client.reveal(environment, plan.to_reveal.clone()).await?;
     let (mut request, remarks) = plan.finish(&choices, revealed);
     warnings.extend(remarks);
+    if arguments.before_restore {
+        check_complete(arguments, &sources, &request)?;
+    }
 
     // An import would skip a value that the last one had, and would outrank the application's files from then on.
     if arguments.before_restore && !stored.is_empty() {
@@ -161,6 +164,27 @@ pub async fn prepare(
         is_first: stored.is_empty(),
         converts,
     })
+}
+
+/// The file may be the last place of its values, and is deleted after a successful import.
+fn check_complete(
+    arguments: &ImportVariables,
+    sources: &HashMap<String, String>,
+    request: &WriteVariablesRequest,
+) -> Result<(), Failure> {
+    let mut left_out = BTreeSet::from_iter(sources.keys().filter(|name| !arguments.except.contains(name)));
+    for variable in &request.variables {
+        left_out.remove(&variable.name);
+    }
+    if left_out.is_empty() {
+        return Ok(());
+    }
+
+    let (environment, names) = (&arguments.environment, listed(left_out.into_iter().cloned()));
+    let message = cause!("nothing is imported, because these variables would be left out: {names}");
+    Err(Failure::invalid(message.hint(format!(
+        "for a reserved name, run `cfgctl env allow {environment} NAME` and import again; give up any other with --except NAME"
+    ))))
 }
 
 pub async fn run(
