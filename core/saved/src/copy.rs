@@ -19,6 +19,9 @@ const HEADING: &str = "cfgstore saved copy 1";
 pub struct SavedCopy {
     /// The store.
     pub cluster_id: u64,
+    /// The stores from whose backups that one descends. A file has this member only after a restore.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ancestors: Vec<u64>,
     /// A revision at which the values were current.
     pub revision: i64,
     /// Their [`digest`] in the mirror.
@@ -67,6 +70,7 @@ impl SavedCopy {
         let mod_revisions = found.iter().map(|entry| (text(entry.key), entry.mod_revision));
         Ok(Some(SavedCopy {
             cluster_id: snapshot.cluster_id(),
+            ancestors: Vec::new(),
             revision: snapshot.revision(),
             digest: digest(snapshot, &folder)?,
             stands_in: None,

@@ -44,6 +44,7 @@ impl Displaced {
         let mut copy = SavedCopy {
             keys: keyring.to_line().to_string(),
             stands_in: None,
+            ancestors: Vec::new(),
             ..last.clone()
         };
         let missing = variables.keys().cloned().collect();

@@ -70,6 +70,7 @@ impl ExportedCopy {
         }
         Ok(SavedCopy {
             cluster_id: self.cluster_id,
+            ancestors: Vec::new(),
             revision: self.revision,
             // No mirror has this digest, so workers restart once there is one.
             digest: self.unix_ms,

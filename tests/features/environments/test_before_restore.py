@@ -6,7 +6,7 @@ import shutil
 
 import pytest
 from harness import eventually, run
-from operations.join.joining import add_host, create, placement, shifted_clock
+from operations.join.joining import add_host, create, placement, shifted_clock, token
 
 from features.environments.keys import PASSWORD, PROD, STAGING, declare, refusal, reveal, switch_off
 from features.environments.saved import BEFORE_RESTORE, bring_back, change, displaced, until_followed
@@ -258,3 +258,17 @@ def test_an_import_that_would_leave_out_a_variable_writes_nothing(world):
     site.store.ctl("env", "allow", PROD, "HTTP_TIMEOUT")
     site.store.ctl(*load)
     assert site.store.ctl("env", "get", PROD, "HTTP_TIMEOUT") == "5\n"
+
+
+@pytest.mark.parametrize("is_own_restored", [False, True])
+def test_a_move_to_a_restored_cluster_displaces_nothing(world, is_own_restored):
+    users = Users(world)
+    cluster, host = create(declare(users.store())), declare(users.store())
+    for store in [cluster, host] if is_own_restored else [cluster]:
+        store.ctl("backup", "restore", store.ctl("backup", "create").strip(), "--yes")
+    users.link(host, PROD)
+    change(host, host, "DB_PASSWORD=own", readers=1)
+
+    host.ctl("join", token(cluster, "host", "--env", PROD), f"--name={host.name}", "--set-aside")
+    until_followed(cluster, host)
+    assert not displaced(host)

@@ -181,6 +181,7 @@ impl Known {
                 Content::Present(new) => kept.or_else(|| Some(new.clone())),
                 _ => kept,
             };
+            wanted = wanted.map(|copy| with_ancestors(copy, old.as_ref(), picture));
 
             let replacement = Replacement {
                 folder,
@@ -201,7 +202,9 @@ impl Known {
             }
 
             let changed = match (old, wanted) {
-                (Some(old), Some(new)) if old.is_like(&new) => Ok(Some(old)),
+                (Some(old), Some(new)) if old.is_like(&new) && old.ancestors == new.ancestors => {
+                    Ok(Some(old))
+                }
                 (Some(old), Some(new)) => {
                     if let Some((old, new)) = old.keyring().zip(new.keyring()) {
                         result = result.and(SealedOverrides::follow_keys(paths, name, &old, &new));
@@ -237,6 +240,30 @@ impl Known {
         }
         Ok(())
     }
+}
+
+/// Adds the ancestors of its store, by which a later restore of an older backup is told from a move.
+fn with_ancestors(
+    mut copy: Arc<SavedCopy>,
+    old: Option<&Arc<SavedCopy>>,
+    picture: &Picture,
+) -> Arc<SavedCopy> {
+    let ancestors = match (&picture.restore, old) {
+        (Some(restore), _) if restore.cluster_id == copy.cluster_id => {
+            restore.backups.iter().map(|backup| backup.cluster_id).collect()
+        }
+        // An agent hears of a restored store while its mirror still shows the previous one.
+        (_, Some(old)) if old.cluster_id == copy.cluster_id => old.ancestors.clone(),
+        _ => Vec::new(),
+    };
+
+    if let Some(old) = old.filter(|old| old.is_like(&copy) && old.ancestors == ancestors) {
+        return old.clone();
+    }
+    if copy.ancestors != ancestors {
+        Arc::make_mut(&mut copy).ancestors = ancestors;
+    }
+    copy
 }
 
 /// Returns a copy that serves no program beside a current mirror.

@@ -4,7 +4,7 @@ use std::io::{self, ErrorKind};
 
 use cfgstore_client::environment::Name;
 use cfgstore_proto::cfgstore::v1::{Restore, RestoredBackup};
-use cfgstore_saved::{Displaced, Folder, SavedCopy};
+use cfgstore_saved::{Displaced, Folder, Lack, SavedCopy};
 use cfgstore_store::State;
 
 use super::{Authority, Content, Picture};
@@ -120,6 +120,27 @@ impl Replacement<'_> {
             .is_some_and(|restore| restore.cluster_id != copy.cluster_id)
     }
 
+    /// Tells the copy of an ancestor, or of another restore of one, from that of a store which the host has left.
+    fn is_related(&self, copy: &SavedCopy) -> bool {
+        // A container has a folder for each token, and its exported copy names no ancestors.
+        if self.picture.is_of_container {
+            return true;
+        }
+
+        let backups = self.restore().map_or(&[][..], |restore| &restore.backups);
+        let mut known = backups
+            .iter()
+            .map(|backup| backup.cluster_id)
+            .filter(|id| *id != 0);
+        if known.any(|id| id == copy.cluster_id || copy.ancestors.contains(&id)) {
+            return true;
+        }
+
+        // A backup that does not name its store may be of any that the host has not left.
+        let is_unknown = backups.last().is_some_and(|backup| backup.cluster_id == 0);
+        is_unknown && copy.stands_in != Some(Lack::Environment)
+    }
+
     /// Returns what the restored store has, once the mirror shows it.
     fn present(&self) -> Option<&SavedCopy> {
         match self.content {
@@ -132,6 +153,7 @@ impl Replacement<'_> {
         // A host that was down since before the backup has only older values.
         let mut backups = self.restore().into_iter().flat_map(|restore| &restore.backups);
         if !self.is_from_before_restore(old)
+            || !self.is_related(old)
             || backups.any(|backup| old.is_reached_by(backup.cluster_id, backup.revision))
         {
             return false;
