@@ -298,6 +298,10 @@ def create(workspace, target):
         root.mkdir(mode=0o700)
         pack("displaced", root, displaced.FILES, {"kind": "displaced"}, displaced.create(workspace, root))
 
+        root = workspace.directory / "saved-restored"
+        root.mkdir(mode=0o700)
+        pack("saved-restored", root, saved.FILES, {"kind": "saved"}, saved.create(workspace, root, is_restored=True))
+
     if workspace.knows("\n  env ", "cfgctl") and workspace.knows("\n  override ", "cfgctl", "env"):
         root = workspace.directory / "saved"
         root.mkdir(mode=0o700)

@@ -34,10 +34,12 @@ def keep(server, target):
         shutil.copytree(server.dir / folder, target / folder)
 
 
-def create(workspace, root):
-    """Leaves FILES in `root`, and returns what the running store has shown."""
+def create(workspace, root, is_restored=False):
+    """Leaves FILES in `root`, and returns what the running store has shown. After a restore, copies name ancestors."""
     server = workspace.start(root / "store")
     server.ctl("env", "create", ENV)
+    if is_restored:
+        server.ctl("backup", "restore", server.ctl("backup", "create").strip(), "--yes")
     server.ctl("env", "allow", ENV, "HTTP_TIMEOUT")
     server.ctl("env", "import", ENV, "-", stdin=DOTENV + 'TITLE="Grüße\n🙂"\nEMPTY=\n')
     server.ctl("env", "rotate", ENV)
