@@ -1,6 +1,7 @@
 """The formats "cfgstore saved copy 1" and "cfgstore overrides 1", which programs read without a server."""
 
 import json
+import re
 import shutil
 
 from compat.environments import DOTENV, ENV, linked
@@ -14,9 +15,11 @@ FILES = list(STANDS_IN)
 
 
 def content_of(host, root):
+    # Only newer versions name secrets in a comment, which is no stored content.
+    export = re.sub(r"\A# cfgstore secrets: .*\n\n", "", host.ctl("env", "export", ENV, "--host-copy"))
     return {
         "variables": linked(host, root),
-        "export": host.ctl("env", "export", ENV, "--host-copy"),
+        "export": export,
         "overrides": host.json("env", "override", ENV),
     }
 
@@ -31,10 +34,12 @@ def keep(server, target):
         shutil.copytree(server.dir / folder, target / folder)
 
 
-def create(workspace, root):
-    """Leaves FILES in `root`, and returns what the running store has shown."""
+def create(workspace, root, is_restored=False):
+    """Leaves FILES in `root`, and returns what the running store has shown. After a restore, copies name ancestors."""
     server = workspace.start(root / "store")
     server.ctl("env", "create", ENV)
+    if is_restored:
+        server.ctl("backup", "restore", server.ctl("backup", "create").strip(), "--yes")
     server.ctl("env", "allow", ENV, "HTTP_TIMEOUT")
     server.ctl("env", "import", ENV, "-", stdin=DOTENV + 'TITLE="Grüße\n🙂"\nEMPTY=\n')
     server.ctl("env", "rotate", ENV)

@@ -6,7 +6,7 @@ import shutil
 
 import pytest
 from harness import eventually, run
-from operations.join.joining import add_host, create, placement, shifted_clock
+from operations.join.joining import add_host, create, placement, shifted_clock, token
 
 from features.environments.keys import PASSWORD, PROD, STAGING, declare, refusal, reveal, switch_off
 from features.environments.saved import BEFORE_RESTORE, bring_back, change, displaced, until_followed
@@ -219,3 +219,56 @@ def test_they_end_after_seven_days(world):
         site.host.restart()
         site.change(f"NAME=Day {days}")
         assert bool(displaced(site.host)) == stay
+
+
+@pytest.mark.parametrize("source", ["--before-restore", "--host-copy"])
+def test_a_secret_with_a_harmless_name_returns_encrypted(world, source):
+    site, export = Site(world, "single host"), ("env", "export", PROD, source)
+    assert "#" not in site.host.ctl("env", "export", PROD, "--host-copy")
+    site.change("--secret", "SUPPLIER=acme", "SEATS=twelve")
+    if source == "--host-copy":
+        file = site.host.ctl(*export)
+    site.restore()
+    if source == "--before-restore":
+        file = site.host.ctl(*export)
+
+    site.store.ctl("env", "import", PROD, "-", "--before-restore", "--plain=SEATS", stdin=file)
+    assert site.store.ctl("env", "get", PROD, "SUPPLIER") == "acme\n"
+    assert "acme" not in site.store.ctl("get", f"/{PROD}/env/SUPPLIER")
+    assert "twelve" in site.store.ctl("get", f"/{PROD}/env/SEATS")
+
+    assert "descriptions" not in site.store.ctl("env", "import", "blog/prod", "-", "--descriptions", stdin=file)
+    assert "acme" in site.store.ctl("get", "/blog/prod/env/SUPPLIER")
+
+
+def test_an_import_that_would_leave_out_a_variable_writes_nothing(world):
+    site, file = Site(world, "single host"), world.dir / "last.env"
+    site.store.ctl("env", "allow", PROD, "HTTP_TIMEOUT")
+    site.change("HTTP_TIMEOUT=5")
+    site.restore()
+    site.host.ctl(*BEFORE_RESTORE, "-o", file)
+    load = "env", "import", PROD, file, "--before-restore"
+
+    said = refusal(site.store, *load)
+    assert "left out: HTTP_TIMEOUT" in said and f"env allow {PROD}" in said
+    assert reveal(site.store) == PASSWORD
+
+    site.store.ctl(*load, "--except=HTTP_TIMEOUT")
+    assert reveal(site.store) == "rotated"
+    site.store.ctl("env", "allow", PROD, "HTTP_TIMEOUT")
+    site.store.ctl(*load)
+    assert site.store.ctl("env", "get", PROD, "HTTP_TIMEOUT") == "5\n"
+
+
+@pytest.mark.parametrize("is_own_restored", [False, True])
+def test_a_move_to_a_restored_cluster_displaces_nothing(world, is_own_restored):
+    users = Users(world)
+    cluster, host = create(declare(users.store())), declare(users.store())
+    for store in [cluster, host] if is_own_restored else [cluster]:
+        store.ctl("backup", "restore", store.ctl("backup", "create").strip(), "--yes")
+    users.link(host, PROD)
+    change(host, host, "DB_PASSWORD=own", readers=1)
+
+    host.ctl("join", token(cluster, "host", "--env", PROD), f"--name={host.name}", "--set-aside")
+    until_followed(cluster, host)
+    assert not displaced(host)
