@@ -249,6 +249,9 @@ def test_an_import_that_would_leave_out_a_variable_writes_nothing(world):
     site.host.ctl(*BEFORE_RESTORE, "-o", file)
     load = "env", "import", PROD, file, "--before-restore"
 
+    (empty := world.dir / "empty.env").touch()
+    assert "has no variables" in refusal(site.store, "env", "import", PROD, empty, "--before-restore")
+
     said = refusal(site.store, *load)
     assert "left out: HTTP_TIMEOUT" in said and f"env allow {PROD}" in said
     assert reveal(site.store) == PASSWORD

@@ -172,6 +172,11 @@ fn check_complete(
     sources: &HashMap<String, String>,
     request: &WriteVariablesRequest,
 ) -> Result<(), Failure> {
+    if sources.is_empty() {
+        let message = cause!("nothing is imported, because the input has no variables");
+        return Err(Failure::invalid(message.hint("check that the export has succeeded")));
+    }
+
     let mut left_out = BTreeSet::from_iter(sources.keys().filter(|name| !arguments.except.contains(name)));
     for variable in &request.variables {
         left_out.remove(&variable.name);
