@@ -60,6 +60,9 @@ def test_the_command_of_the_status_brings_the_values_back(world, role):
     warning = until_found(site.store, "displaced", among="warnings")
     assert "of API_TOKEN, DB_PASSWORD, URL;" in warning and "7 days" in warning and "rotated" not in warning
 
+    too_late = site.host.try_ctl("env", "export", PROD, "--host-copy", "--reader=laravel")
+    assert too_late.returncode == 0 and "URL, use --before-restore" in too_late.stderr
+
     if role == "application host":
         until_current(site.store)
 

@@ -39,6 +39,10 @@ pub async fn run(client: &Client, arguments: &ExportVariables, output: &mut Outp
     } else {
         Reading::new(client, environment, 0, arguments.host_copy).await?
     };
+    if arguments.host_copy {
+        before_restore::warn_if_displaced(client.options(), environment).await;
+    }
+
     let (mut stored, mut omitted) = (reading.stored.clone(), Vec::new());
     for (name, value) in stored
         .iter_mut()

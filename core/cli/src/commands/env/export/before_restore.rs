@@ -3,12 +3,33 @@
 use cfgstore_client::environment::Name;
 use cfgstore_client::host::HostPaths;
 use cfgstore_client::{Error, ErrorKind, Options, Result, cause};
+use cfgstore_common::listed;
 use cfgstore_local::environment::Variables;
 use cfgstore_os::Machine;
 use cfgstore_saved::{Displaced, Folder};
 use cfgstore_site::host_server::{HostServer, with_source};
 
+use crate::steps::check;
+
 pub async fn read(options: &Options, environment: &Name) -> Result<Variables> {
+    let displaced = find(options, environment).await?;
+    let displaced = displaced.ok_or_else(|| nothing_kept(environment))?;
+    Variables::of_saved(environment, &displaced.copy)
+}
+
+/// Someone who saves the host's copy too late gets the backup's values, and must not take them for the newer ones.
+pub async fn warn_if_displaced(options: &Options, environment: &Name) {
+    if let Ok(Some(displaced)) = find(options, environment).await
+        && !displaced.missing.is_empty()
+    {
+        check::print(&[format!(
+            "this host already follows a restored backup; for the earlier values of {}, use --before-restore in place of --host-copy",
+            listed(displaced.missing)
+        )]);
+    }
+}
+
+async fn find(options: &Options, environment: &Name) -> Result<Option<Displaced>> {
     let (paths, followed_store) = find_host(options).await;
 
     let mut found = Vec::new();
@@ -16,9 +37,7 @@ pub async fn read(options: &Options, environment: &Name) -> Result<Variables> {
         found.extend(in_folder(&folder, environment, followed_store)?);
     }
 
-    let newest = found.into_iter().max_by_key(|displaced| displaced.until_unix_ms);
-    let displaced = newest.ok_or_else(|| nothing_kept(environment))?;
-    Variables::of_saved(environment, &displaced.copy)
+    Ok(found.into_iter().max_by_key(|displaced| displaced.until_unix_ms))
 }
 
 /// Returns the data directory, which in a container is not beside the socket, and the store in the server's mirror.
