@@ -128,17 +128,25 @@ def test_kubernetes_restores_a_rotated_password(world, engine, first_step):
     assert "shop2" in secret.read_text()
     cluster.lose_members()
     save, restore, load, add, along, check = blocks("kubernetes", "Restore")
+
+    def is_displaced():
+        return "--before-restore" in cluster.shell.run("ctl env status shop/prod 2>&1 || true")
+
     if first_step == "followed":
         paste(cluster, [save, restore])
         eventually(lambda: web.page() == OF_BACKUP)
         # Neither a repeated step nor an omitted one may replace the newer values.
         for step in save, along:
             assert cluster.shell.run(f"{{ {step}}} || echo refused").endswith("refused\n")
-        paste(cluster, [load, add, along, check])
+        paste(cluster, [load, add])
     else:
-        paste(cluster, [restore, load, add, along])
-        eventually(lambda: web.page() == OF_BACKUP)
-        paste(cluster, [*blocks("kubernetes", "If you skipped step 1"), load, along, check])
+        paste(cluster, [restore, load, add])
+        eventually(lambda: web.page() == OF_BACKUP and is_displaced())
+        assert cluster.shell.run(f"{{ {along}}} || echo refused").endswith("refused\n")
+        assert "shop2" in secret.read_text()
+        paste(cluster, [*blocks("kubernetes", "If you skipped step 1"), load])
+    eventually(lambda: not is_displaced())
+    paste(cluster, [along, check])
     eventually(lambda: web.page() == NEWEST)
     assert run_job(shop, web) == NEWEST
 
