@@ -174,7 +174,9 @@ fn check_complete(
 ) -> Result<(), Failure> {
     if sources.is_empty() {
         let message = cause!("nothing is imported, because the input has no variables");
-        return Err(Failure::invalid(message.hint("check that the export has succeeded")));
+        return Err(Failure::invalid(
+            message.hint("check that the export has succeeded"),
+        ));
     }
 
     let mut left_out = BTreeSet::from_iter(sources.keys().filter(|name| !arguments.except.contains(name)));
