@@ -2142,6 +2142,7 @@
    <file name="php-ext/src/env/supervision.rs" role="src"/>
    <file name="php-ext/src/env/sys.rs" role="src"/>
    <file name="php-ext/src/env/usage.rs" role="src"/>
+   <file name="php-ext/src/env/user_ini.rs" role="src"/>
    <file name="php-ext/src/env/worker.rs" role="src"/>
    <file name="php-ext/src/failure.rs" role="src"/>
    <file name="php-ext/src/info.rs" role="src"/>
