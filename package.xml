@@ -37,28 +37,6 @@
    <file name="core/backup/src/first_member.rs" role="src"/>
    <file name="core/backup/src/lib.rs" role="src"/>
    <file name="core/backup/src/restore.rs" role="src"/>
-   <file name="core/check/Cargo.toml" role="src"/>
-   <file name="core/check/src/change.rs" role="src"/>
-   <file name="core/check/src/exposed.rs" role="src"/>
-   <file name="core/check/src/facts.rs" role="src"/>
-   <file name="core/check/src/flags.rs" role="src"/>
-   <file name="core/check/src/forgotten_env.rs" role="src"/>
-   <file name="core/check/src/hidden_paths.rs" role="src"/>
-   <file name="core/check/src/laravel.rs" role="src"/>
-   <file name="core/check/src/lib.rs" role="src"/>
-   <file name="core/check/src/likely_secrets.rs" role="src"/>
-   <file name="core/check/src/older_readers.rs" role="src"/>
-   <file name="core/check/src/scheduled.rs" role="src"/>
-   <file name="core/check/src/secret_variables.rs" role="src"/>
-   <file name="core/check/src/secrets.rs" role="src"/>
-   <file name="core/check/src/siblings.rs" role="src"/>
-   <file name="core/check/src/siblings/places.rs" role="src"/>
-   <file name="core/check/src/timeline.rs" role="src"/>
-   <file name="core/check/src/typed.rs" role="src"/>
-   <file name="core/check/src/types.rs" role="src"/>
-   <file name="core/check/src/undone.rs" role="src"/>
-   <file name="core/check/src/variables.rs" role="src"/>
-   <file name="core/check/src/warning.rs" role="src"/>
    <file name="core/cli/Cargo.toml" role="src"/>
    <file name="core/cli/src/arguments.rs" role="src"/>
    <file name="core/cli/src/arguments/aliases.rs" role="src"/>
@@ -1050,6 +1028,27 @@
    <file name="core/join/src/lib.rs" role="src"/>
    <file name="core/join/src/local.rs" role="src"/>
    <file name="core/join/src/unheard.rs" role="src"/>
+   <file name="core/link-fallback/Cargo.toml" role="src"/>
+   <file name="core/link-fallback/src/copy.rs" role="src"/>
+   <file name="core/link-fallback/src/displaced.rs" role="src"/>
+   <file name="core/link-fallback/src/exported.rs" role="src"/>
+   <file name="core/link-fallback/src/file.rs" role="src"/>
+   <file name="core/link-fallback/src/folder.rs" role="src"/>
+   <file name="core/link-fallback/src/lib.rs" role="src"/>
+   <file name="core/link-fallback/src/overrides.rs" role="src"/>
+   <file name="core/link-usage/Cargo.toml" role="src"/>
+   <file name="core/link-usage/README.md" role="src"/>
+   <file name="core/link-usage/src/container.rs" role="src"/>
+   <file name="core/link-usage/src/earlier.rs" role="src"/>
+   <file name="core/link-usage/src/kept_cache.rs" role="src"/>
+   <file name="core/link-usage/src/lib.rs" role="src"/>
+   <file name="core/link-usage/src/notes.rs" role="src"/>
+   <file name="core/link-usage/src/record.rs" role="src"/>
+   <file name="core/link-usage/src/remarks.rs" role="src"/>
+   <file name="core/link-usage/src/seat.rs" role="src"/>
+   <file name="core/link-usage/src/survey.rs" role="src"/>
+   <file name="core/link-usage/src/values.rs" role="src"/>
+   <file name="core/link-usage/src/wording.rs" role="src"/>
    <file name="core/links/Cargo.toml" role="src"/>
    <file name="core/links/src/app_env.rs" role="src"/>
    <file name="core/links/src/command.rs" role="src"/>
@@ -1406,14 +1405,6 @@
    <file name="core/replica/src/wal/recover.rs" role="src"/>
    <file name="core/replica/src/wal/test_support.rs" role="src"/>
    <file name="core/replica/src/wal/writer.rs" role="src"/>
-   <file name="core/saved/Cargo.toml" role="src"/>
-   <file name="core/saved/src/copy.rs" role="src"/>
-   <file name="core/saved/src/displaced.rs" role="src"/>
-   <file name="core/saved/src/exported.rs" role="src"/>
-   <file name="core/saved/src/file.rs" role="src"/>
-   <file name="core/saved/src/folder.rs" role="src"/>
-   <file name="core/saved/src/lib.rs" role="src"/>
-   <file name="core/saved/src/overrides.rs" role="src"/>
    <file name="core/schema/Cargo.toml" role="src"/>
    <file name="core/schema/examples/official_suite.rs" role="src"/>
    <file name="core/schema/src/compile.rs" role="src"/>
@@ -2018,19 +2009,28 @@
    <file name="core/tls/src/thread.rs" role="src"/>
    <file name="core/tls/src/trust.rs" role="src"/>
    <file name="core/tls/src/verifier.rs" role="src"/>
-   <file name="core/usage/Cargo.toml" role="src"/>
-   <file name="core/usage/README.md" role="src"/>
-   <file name="core/usage/src/container.rs" role="src"/>
-   <file name="core/usage/src/earlier.rs" role="src"/>
-   <file name="core/usage/src/kept_cache.rs" role="src"/>
-   <file name="core/usage/src/lib.rs" role="src"/>
-   <file name="core/usage/src/notes.rs" role="src"/>
-   <file name="core/usage/src/record.rs" role="src"/>
-   <file name="core/usage/src/remarks.rs" role="src"/>
-   <file name="core/usage/src/seat.rs" role="src"/>
-   <file name="core/usage/src/survey.rs" role="src"/>
-   <file name="core/usage/src/values.rs" role="src"/>
-   <file name="core/usage/src/wording.rs" role="src"/>
+   <file name="core/write-warnings/Cargo.toml" role="src"/>
+   <file name="core/write-warnings/src/change.rs" role="src"/>
+   <file name="core/write-warnings/src/exposed.rs" role="src"/>
+   <file name="core/write-warnings/src/facts.rs" role="src"/>
+   <file name="core/write-warnings/src/flags.rs" role="src"/>
+   <file name="core/write-warnings/src/forgotten_env.rs" role="src"/>
+   <file name="core/write-warnings/src/hidden_paths.rs" role="src"/>
+   <file name="core/write-warnings/src/laravel.rs" role="src"/>
+   <file name="core/write-warnings/src/lib.rs" role="src"/>
+   <file name="core/write-warnings/src/likely_secrets.rs" role="src"/>
+   <file name="core/write-warnings/src/older_readers.rs" role="src"/>
+   <file name="core/write-warnings/src/scheduled.rs" role="src"/>
+   <file name="core/write-warnings/src/secret_variables.rs" role="src"/>
+   <file name="core/write-warnings/src/secrets.rs" role="src"/>
+   <file name="core/write-warnings/src/siblings.rs" role="src"/>
+   <file name="core/write-warnings/src/siblings/places.rs" role="src"/>
+   <file name="core/write-warnings/src/timeline.rs" role="src"/>
+   <file name="core/write-warnings/src/typed.rs" role="src"/>
+   <file name="core/write-warnings/src/types.rs" role="src"/>
+   <file name="core/write-warnings/src/undone.rs" role="src"/>
+   <file name="core/write-warnings/src/variables.rs" role="src"/>
+   <file name="core/write-warnings/src/warning.rs" role="src"/>
    <file name="core/zookeeper/Cargo.toml" role="src"/>
    <file name="core/zookeeper/src/client.rs" role="src"/>
    <file name="core/zookeeper/src/client/reply.rs" role="src"/>

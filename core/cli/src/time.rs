@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-pub use cfgstore_check::utc;
+pub use cfgstore_write_warnings::utc;
 use chrono::{DateTime, Utc};
 
 /// Milliseconds since 1970.

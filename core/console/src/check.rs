@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use cfgstore_check::Write;
 use cfgstore_client::LiveKeyring;
 use cfgstore_gateway::response;
+use cfgstore_write_warnings::Write;
 use hyper::{Response, StatusCode};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -55,7 +55,7 @@ pub(crate) async fn check(
     let warnings = off_thread(move || {
         // The work goes on if the browser disconnects.
         let _permit = permit;
-        cfgstore_check::check(
+        cfgstore_write_warnings::check(
             &writes,
             &facts,
             keyring.and_then(|it| it.for_reading()).as_deref(),

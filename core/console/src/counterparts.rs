@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use cfgstore_check::{SealedParts, Store, may_read};
 use cfgstore_client::environment::Name;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_proto::etcdserverpb::RangeRequest;
+use cfgstore_write_warnings::{SealedParts, Store, may_read};
 use tonic::Status;
 
 use crate::calls::off_thread;

@@ -2,12 +2,12 @@
 //! with its user's rights. It reaches no store, and keeps nothing between requests.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use cfgstore_check::{SealedParts, hide_likely_secrets, unseals};
 use cfgstore_client::documents::{Format, Value as Document};
 use cfgstore_client::shell_word;
 use cfgstore_common::{Pattern, prefix_range_end};
 use cfgstore_promotion::{is_same, replay};
 use cfgstore_schema::{MAX_SCHEMA_BYTES, Schema, Steps, find_label, infer};
+use cfgstore_write_warnings::{SealedParts, hide_likely_secrets, unseals};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tonic::Status;

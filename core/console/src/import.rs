@@ -1,6 +1,5 @@
 //! `/console/import` is `cfgctl env import` for one file, with the rights of the page's user. It returns no secret.
 
-use cfgstore_check::{HIDDEN, Write, is_exposed_variable};
 use cfgstore_client::environment::{MAX_ENVIRONMENT_BYTES, Name, Stored, Text};
 use cfgstore_client::environments::{Environment, Variables};
 use cfgstore_client::fleet::Host;
@@ -8,6 +7,7 @@ use cfgstore_gateway::response;
 use cfgstore_import::{Choices, Comments, Line, Plan, Reading};
 use cfgstore_proto::ErrorCode;
 use cfgstore_proto::cfgstore::v1 as pb;
+use cfgstore_write_warnings::{HIDDEN, Write, is_exposed_variable};
 use hyper::{Response, StatusCode};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -78,7 +78,8 @@ pub(crate) async fn import(store: UserStore<'_>, body: &mut Body) -> Result<Resp
             .hosts
             .into_iter()
             .map(|it| Host::from_wire(it, list.cluster_id));
-        warnings.push(cfgstore_check::older_readers(&environment, hosts.collect()).map_err(invalid)?);
+        warnings
+            .push(cfgstore_write_warnings::older_readers(&environment, hosts.collect()).map_err(invalid)?);
     }
     if let Some(seen) = question.revisions.as_ref().filter(|_| !is_new) {
         for variable in &mut request.variables {
@@ -96,7 +97,7 @@ pub(crate) async fn import(store: UserStore<'_>, body: &mut Body) -> Result<Resp
     if question.dry_run && !is_new {
         let writes = Write::of_variables(&environment, &done.results);
         let facts = store.facts(&writes, false).await?;
-        let found = off_thread(move || cfgstore_check::check(&writes, &facts, None)).await?;
+        let found = off_thread(move || cfgstore_write_warnings::check(&writes, &facts, None)).await?;
         warnings.extend(found.iter().map(ToString::to_string));
     }
     if !question.dry_run {

@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
-use cfgstore_check::{HIDDEN, SealedParts, hide_likely_secrets, is_exposed_variable};
 use cfgstore_client::environment::Stored;
 use cfgstore_client::seal::is_envelope;
+use cfgstore_write_warnings::{HIDDEN, SealedParts, hide_likely_secrets, is_exposed_variable};
 use http_body_util::BodyExt;
 use hyper::Response;
 use serde_json::{Deserializer, Map, Value};

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use cfgstore_check::{Facts, Store, Write};
 use cfgstore_client::environment::{Name, Stored, Text};
 use cfgstore_client::environments::Variables;
 use cfgstore_common::prefix_range_end;
@@ -13,6 +12,7 @@ use cfgstore_proto::etcdserverpb::{
     RangeRequest, RangeResponse, RequestOp, TxnRequest, TxnResponse, request_op, response_op,
 };
 use cfgstore_proto::mvccpb::KeyValue;
+use cfgstore_write_warnings::{Facts, Store, Write};
 use hyper::http::request::Parts;
 use tonic::{Code, Status};
 

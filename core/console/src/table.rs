@@ -4,11 +4,11 @@
 use std::collections::HashMap;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use cfgstore_check::{HIDDEN, SealedParts, hide_likely_secrets};
 use cfgstore_client::documents::Value as Document;
 use cfgstore_client::seal::is_envelope;
 use cfgstore_gateway::response;
 use cfgstore_proto::mvccpb::KeyValue;
+use cfgstore_write_warnings::{HIDDEN, SealedParts, hide_likely_secrets};
 use hyper::{Response, StatusCode};
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use cfgstore_check::{Typed, is_secret_variable};
 use cfgstore_client::documents::{Dialect, Entry, IfEmpty, Piece, env_entries};
 use cfgstore_client::environment::{MAX_VARIABLES, Part, Stored, Text, check_name};
 use cfgstore_client::environments::Variables;
+use cfgstore_write_warnings::{Typed, is_secret_variable};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tonic::Status;

@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cfgstore_check::is_secret_variable;
 use cfgstore_client::environment::{MAX_VARIABLE_BYTES, Part, Problem, Stored, Text};
 use cfgstore_client::environments::Variables;
 use cfgstore_client::variables::php::is_reserved;
 use cfgstore_client::{Error, cause};
 use cfgstore_documents::{IfEmpty, Piece};
+use cfgstore_write_warnings::is_secret_variable;
 
 use crate::{ABOVE_FILES, APP_ENV, Choices, DUMP, MAX_FILE_BYTES, Reader, invalid, precedence};
 

@@ -8,10 +8,10 @@ use cfgstore_client::seal::Keyring;
 use cfgstore_client::variables::matches;
 use cfgstore_client::variables::php::{is_reserved, items};
 use cfgstore_client::{Error, ErrorKind, Result, cause};
+use cfgstore_link_fallback::{SavedCopy, SealedOverrides};
+use cfgstore_link_usage::Fingerprint;
 use cfgstore_mirror::{Entry, Snapshot};
 use cfgstore_releases::canary_key;
-use cfgstore_saved::{SavedCopy, SealedOverrides};
-use cfgstore_usage::Fingerprint;
 
 use crate::sys::coarse_now_ms;
 use crate::{MinRevision, Source, from_mirror};
@@ -57,7 +57,7 @@ pub fn entries<'a>(snapshot: &'a Snapshot, folder: &'a str) -> Result<Vec<Entry<
 /// Returns a number that changes with the published variables below [`Name::folder`], and with their candidates if
 /// those count.
 pub fn digest(snapshot: &Snapshot, folder: &str, with_candidates: bool) -> Result<u64> {
-    let below = |start: &[u8]| cfgstore_saved::digest(snapshot, start).map_err(|it| from_mirror(&it));
+    let below = |start: &[u8]| cfgstore_link_fallback::digest(snapshot, start).map_err(|it| from_mirror(&it));
     let candidates = with_candidates
         .then(|| below(&canary_key(folder.as_bytes())))
         .transpose()?;

@@ -1,7 +1,7 @@
 //! Formats messages as human-readable text.
 
-use cfgstore_check::without_likely_secrets;
 use cfgstore_client::KeyDifference;
+use cfgstore_write_warnings::without_likely_secrets;
 
 use crate::message::{Change, Message};
 use crate::redact::RedactedValue;

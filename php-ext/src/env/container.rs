@@ -2,9 +2,9 @@
 
 use std::fs;
 
+use cfgstore_link_usage::container::{Notes, announce_from_php};
+use cfgstore_link_usage::notes::Fact;
 use cfgstore_os::lineage;
-use cfgstore_usage::container::{Notes, announce_from_php};
-use cfgstore_usage::notes::Fact;
 
 use super::expanded;
 use super::facts::{AT_START, has_shell};

@@ -8,13 +8,13 @@ use std::sync::atomic::Ordering;
 
 use cfgstore_client::Error;
 use cfgstore_client::environment::Name;
+use cfgstore_link_fallback::SavedCopy;
+use cfgstore_link_usage::{Tag, Values};
 use cfgstore_links::app_env::APP_ENV;
 use cfgstore_links::frameworks::laravel::CONFIG_CACHE_VARIABLE;
 use cfgstore_links::process::{PARENT_LINK, TOOL_SITE};
 use cfgstore_links::{KEEP_CONFIG_CACHE, Link, dotenv, mark};
 use cfgstore_local::environment::{Resolved, Variables, digest};
-use cfgstore_saved::SavedCopy;
-use cfgstore_usage::{Tag, Values};
 use foldhash::fast::RandomState;
 
 use super::config_cache::Origin;

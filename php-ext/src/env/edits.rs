@@ -7,11 +7,11 @@ use std::ffi::{CStr, OsStr};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
+use cfgstore_link_usage::notes::{Event, version_of};
+use cfgstore_link_usage::wording::edit_advice;
 use cfgstore_links::deployment::is_same;
 use cfgstore_links::dotenv::{self, AsSite};
 use cfgstore_links::{Place, log_line};
-use cfgstore_usage::notes::{Event, version_of};
-use cfgstore_usage::wording::edit_advice;
 use ext_php_rs::types::Zval;
 use ext_php_rs::zend::ExecuteData;
 

@@ -4,10 +4,10 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use cfgstore_client::environment::Name;
+use cfgstore_link_fallback::{SavedCopy, SealedOverrides};
 use cfgstore_links::file::CHECK_EVERY_MS;
 use cfgstore_links::log_line;
 use cfgstore_local::is_outage;
-use cfgstore_saved::{SavedCopy, SealedOverrides};
 
 use super::left_out;
 use crate::failure::{Failure, Result};

@@ -1,4 +1,4 @@
-//! Leaves [notes](cfgstore_usage::notes) about the requests of this worker, for `cfgctl env status` and `env clean`.
+//! Leaves [notes](cfgstore_link_usage::notes) about the requests of this worker, for `cfgctl env status` and `env clean`.
 
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
@@ -8,10 +8,10 @@ use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
 use cfgstore_client::host::Process;
+use cfgstore_link_usage::notes::{Event, Note};
+use cfgstore_link_usage::wording::OWN_CACHE_ADVICE;
 use cfgstore_links::frameworks::laravel;
 use cfgstore_links::{Link, log_line};
-use cfgstore_usage::notes::{Event, Note};
-use cfgstore_usage::wording::OWN_CACHE_ADVICE;
 use foldhash::fast::RandomState;
 
 use super::facts::{SAPI, Sapi};

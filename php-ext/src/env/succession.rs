@@ -4,12 +4,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use cfgstore_common::fnv1a;
+use cfgstore_link_usage::Seat;
+use cfgstore_link_usage::container::{self, TRIAL};
+use cfgstore_link_usage::notes::{Stage, Worker};
 use cfgstore_links::frameworks::{self, laravel};
 use cfgstore_links::{Command, Link, Place, Role};
 use cfgstore_mirror::boot_ms;
-use cfgstore_usage::Seat;
-use cfgstore_usage::container::{self, TRIAL};
-use cfgstore_usage::notes::{Stage, Worker};
 
 use super::{notes, supervision, sys};
 use crate::module::globals;

@@ -6,9 +6,9 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::sync::LazyLock;
 
+use cfgstore_link_usage::container::Notes;
 use cfgstore_links::{Role, log_line};
 use cfgstore_os::{has_signal, lineage, parent_process};
-use cfgstore_usage::container::Notes;
 use libc::SIGQUIT;
 
 use super::left_out;

@@ -8,10 +8,10 @@ use std::path::{Path, PathBuf};
 use std::rc::{Rc, Weak};
 use std::sync::Once;
 
+use cfgstore_link_usage::{Fingerprint, Record, Values, kept_cache};
 use cfgstore_links::deployment::is_same;
 use cfgstore_links::frameworks::{self, laravel};
 use cfgstore_links::{Command, KEEP_CONFIG_CACHE, Place, Role};
-use cfgstore_usage::{Fingerprint, Record, Values, kept_cache};
 
 use super::declared::Variant;
 use super::facts::{AT_START, SAPI, Sapi};

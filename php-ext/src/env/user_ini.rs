@@ -9,8 +9,8 @@ use std::sync::{Mutex, OnceLock};
 use std::{env, ptr, slice};
 
 use cfgstore_common::IgnorePoison;
-use cfgstore_usage::container::announce_from_php;
-use cfgstore_usage::notes::Fact;
+use cfgstore_link_usage::container::announce_from_php;
+use cfgstore_link_usage::notes::Fact;
 
 use super::facts::AT_START;
 use super::hooks::Original;

@@ -14,12 +14,12 @@ use std::time::Duration;
 use cfgstore_client::Options;
 use cfgstore_client::blocking::Mode;
 use cfgstore_client::environment::Name;
+use cfgstore_link_usage::{Activity, Records};
 use cfgstore_links::file::CHECK_EVERY_MS;
 use cfgstore_links::frameworks::{self, laravel, symfony};
 use cfgstore_links::{Command, NO_RESTART, Place, Role, log_line};
 use cfgstore_local::Source;
 use cfgstore_mirror::boot_ms;
-use cfgstore_usage::{Activity, Records};
 use ext_php_rs::types::Zval;
 use ext_php_rs::zend::ExecuteData;
 

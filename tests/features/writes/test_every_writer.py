@@ -1,4 +1,4 @@
-"""Takes every warning of core/check through every writer that can cause it."""
+"""Takes every warning of core/write-warnings through every writer that can cause it."""
 
 import base64
 import dataclasses
@@ -204,7 +204,7 @@ def host(world):
 
 
 def test_the_table_has_every_kind():
-    variants = re.findall(r"^    (\w+),$", (harness.ROOT / "core/check/src/warning.rs").read_text(), re.MULTILINE)
+    variants = re.findall(r"^    (\w+),$", (harness.ROOT / "core/write-warnings/src/warning.rs").read_text(), re.MULTILINE)
     # Other tests have the kinds that need a declared environment, and that --strict accepts.
     kinds = [case.kind for case in CASES] + ["laravel_identity", "hidden_from_review", "unquoted_variable"]
     kinds.append("forgotten_env")

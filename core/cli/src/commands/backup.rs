@@ -16,10 +16,10 @@ use cfgstore_backup::{Jump, Restore, first_member, own_master_keys, read_recover
 use cfgstore_client::{Address, Client, cause, container, host::HostPaths};
 use cfgstore_common::listed;
 use cfgstore_join::HOST_USER_PREFIX;
+use cfgstore_link_fallback::Folder;
 use cfgstore_os::Machine;
 use cfgstore_os::data_dir::{self, Replace, Stage};
 use cfgstore_replica::MemberConfig;
-use cfgstore_saved::Folder;
 use cfgstore_store::State;
 use serde_json::json;
 

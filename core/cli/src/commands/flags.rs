@@ -104,7 +104,7 @@ fn masked(warning: String, is_secret: bool) -> String {
     match is_secret {
         true => format!(
             "{}; check it with `cfgctl flag eval`",
-            cfgstore_check::SEALED_RULE
+            cfgstore_write_warnings::SEALED_RULE
         ),
         false => warning,
     }

@@ -187,7 +187,7 @@ async fn warn_of_brought(client: &Client, host: &str, output: &mut Output) {
     let Some((paths, _)) = expected_place(client.options()) else {
         return;
     };
-    let folder = cfgstore_saved::Folder::own(&paths);
+    let folder = cfgstore_link_fallback::Folder::own(&paths);
     for name in folder.environments() {
         if folder
             .read(&name)

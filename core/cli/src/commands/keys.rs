@@ -7,8 +7,8 @@ mod set;
 use std::io::{self, IsTerminal};
 use std::process::ExitCode;
 
-use cfgstore_check::Kind;
 use cfgstore_client::{Client, DeleteOptions, PutOptions, Range, Txn, Watch, WatchOptions};
+use cfgstore_write_warnings::Kind;
 
 use crate::arguments::{Intent, KeysCommand};
 use crate::clients::seals;

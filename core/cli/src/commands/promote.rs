@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use bytes::Bytes;
-use cfgstore_check::carried_data;
 use cfgstore_client::{
     ChangeSet, Client, Error, ErrorCode, ErrorKind, KeyDifference, Options, Range, Txn, cause,
 };
@@ -15,6 +14,7 @@ use cfgstore_common::listed;
 use cfgstore_common::namespace::CANARY_PREFIX;
 use cfgstore_promotion::{Budget, Plan, Reason, Request, is_same, undo};
 use cfgstore_releases::Candidate;
+use cfgstore_write_warnings::carried_data;
 
 use crate::arguments::{Connection, Promote, PromoteCommand};
 use crate::failure::Failure;

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use cfgstore_common::listed;
 use cfgstore_join::{HOST_USER_PREFIX, Node};
+use cfgstore_link_fallback::Displaced;
 use cfgstore_links::file;
 use cfgstore_os::Machine;
-use cfgstore_saved::Displaced;
 
 use crate::output::Output;
 

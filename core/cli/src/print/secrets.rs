@@ -67,5 +67,9 @@ pub fn mask_history(changes: &mut [HistoryChange], keyring: Option<&Keyring>) {
 
 /// Returns a difference as a writing command prints it, since that output often goes to a log.
 pub fn for_log(client: &Client, prefix: &[u8], difference: &KeyDifference) -> KeyDifference {
-    cfgstore_check::without_likely_secrets(prefix, difference, crate::clients::keyring_of(client).as_deref())
+    cfgstore_write_warnings::without_likely_secrets(
+        prefix,
+        difference,
+        crate::clients::keyring_of(client).as_deref(),
+    )
 }

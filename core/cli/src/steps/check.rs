@@ -3,11 +3,11 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
-use cfgstore_check::{Edit, Facts, Kind, Store, Warning, Write, check};
 use cfgstore_client::seal::is_envelope;
 use cfgstore_client::{Client, Error, ErrorKind, KeyDifference, Range, Txn};
 use cfgstore_proto::cfgstore::v1::IdentityResponse;
 use cfgstore_proto::etcdserverpb::{RangeRequest, RangeResponse};
+use cfgstore_write_warnings::{Edit, Facts, Kind, Store, Warning, Write, check};
 
 use crate::clients::keyring_of;
 use crate::failure::is_outage;

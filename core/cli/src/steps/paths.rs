@@ -54,7 +54,7 @@ pub async fn hint_if_watch_of_field(client: &Client, name: &str) {
 /// Without a client, it is unknown whether the name selects a key.
 pub async fn warn_if_field(client: Option<&Client>, name: &[u8], output: &mut Output) {
     let name = name.strip_suffix(b"*").unwrap_or(name);
-    let Some((document, _)) = cfgstore_check::documents(name)
+    let Some((document, _)) = cfgstore_write_warnings::documents(name)
         .last()
         .filter(|_| !output.is_json())
     else {

@@ -2,9 +2,9 @@
 
 use std::process::ExitCode;
 
-use cfgstore_check::Kind;
 use cfgstore_client::environment::Name;
 use cfgstore_client::{ChangeSet, ChangeSetState, Client, Error, ErrorCode, ErrorKind, Txn};
+use cfgstore_write_warnings::Kind;
 
 use crate::failure::Failure;
 use crate::output::Output;

@@ -1,11 +1,11 @@
 //! What an environment shares with the others of its application.
 
-use cfgstore_check::{are_siblings, may_read, shared_data};
 use cfgstore_client::Client;
 use cfgstore_client::environment::Name;
 use cfgstore_client::environments::Variables;
 use cfgstore_common::prefix_range_end;
 use cfgstore_proto::etcdserverpb::RangeRequest;
+use cfgstore_write_warnings::{are_siblings, may_read, shared_data};
 
 /// Warns of a shared Redis or database. It reveals no secret, and skips what it cannot read.
 pub async fn warnings(client: &Client, environment: &Name) -> Vec<String> {

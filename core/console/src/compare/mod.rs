@@ -10,12 +10,12 @@ use std::time::{Duration, Instant};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
-use cfgstore_check::carried_data;
 use cfgstore_client::paths::prefix::is_open_ended;
 use cfgstore_client::seal::Keyring;
 use cfgstore_client::{LiveKeyring, MAX_KEY_BYTES};
 use cfgstore_gateway::response;
 use cfgstore_promotion::{Budget, Entry, Error, Plan, Reason, Request, Side, check_prefixes, outer_keys};
+use cfgstore_write_warnings::carried_data;
 use hyper::{Response, StatusCode};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use tokio::sync::Semaphore;

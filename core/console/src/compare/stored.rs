@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
-use cfgstore_check::{SealedParts, Store, hide_likely_secrets, mark, may_read};
 use cfgstore_client::LiveKeyring;
 use cfgstore_client::documents::Value as Document;
 use cfgstore_client::seal::is_managed;
@@ -15,6 +14,7 @@ use cfgstore_gateway::response;
 use cfgstore_promotion::{Entry, Error, Key, Plan, Row, find, outer_keys};
 use cfgstore_proto::etcdserverpb::RangeRequest;
 use cfgstore_proto::mvccpb::KeyValue;
+use cfgstore_write_warnings::{SealedParts, Store, hide_likely_secrets, mark, may_read};
 use hyper::{Response, StatusCode};
 use serde::Deserialize;
 use serde_json::{Value, json};

@@ -126,7 +126,7 @@ pub(super) async fn check_at_start(host: &Host) -> Outcome<()> {
         })?);
     }
     withdraw_mirrors(host)?;
-    for folder in cfgstore_saved::Folder::all(&HostPaths::new(&host.data_dir)) {
+    for folder in cfgstore_link_fallback::Folder::all(&HostPaths::new(&host.data_dir)) {
         folder.remove_all()?;
     }
     Err(format!(

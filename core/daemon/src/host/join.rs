@@ -315,7 +315,7 @@ impl Joining<'_> {
             .map(|it| it.config.paths());
         Ok(Box::new(move || {
             check_store()?;
-            for folder in own_copies.iter().flat_map(cfgstore_saved::Folder::all) {
+            for folder in own_copies.iter().flat_map(cfgstore_link_fallback::Folder::all) {
                 folder.bring_along().map_err(|error| {
                     refused(format!("cannot keep the values of the linked sites: {error}"))
                 })?;

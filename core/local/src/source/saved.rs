@@ -1,4 +1,4 @@
-//! Decides when a program takes its variables from the host's [saved copy](cfgstore_saved) instead of the mirror.
+//! Decides when a program takes its variables from the host's [saved copy](cfgstore_link_fallback) instead of the mirror.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use cfgstore_client::environment::Name;
 use cfgstore_client::host::HostPaths;
 use cfgstore_client::{Error, ErrorKind, Result, trust};
+use cfgstore_link_fallback::{Folder, SavedCopy, SealedOverrides};
 use cfgstore_mirror::{ReadError, Reader, Snapshot};
-use cfgstore_saved::{Folder, SavedCopy, SealedOverrides};
 
 use super::outage::is_outage;
 use super::{SILENT_MS, Source, millis, open};

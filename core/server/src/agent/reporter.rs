@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use cfgstore_client::fleet::{REPORT_INTERVAL, ReportStream};
 use cfgstore_client::{Client, ErrorKind};
+use cfgstore_link_usage::{Values, container};
 use cfgstore_proto::cfgstore::v1::HostReport;
-use cfgstore_usage::{Values, container};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::task::JoinHandle;

@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 use std::iter::successors;
 use std::sync::Arc;
 
-use cfgstore_check::is_secret_variable;
 use cfgstore_client::cause;
 use cfgstore_client::environment::{
     Declaration, Error, MAX_VARIABLES, Name, Problem, Stored, Text, check_name,
@@ -16,6 +15,7 @@ use cfgstore_client::seal::{Keyring, is_envelope, is_managed};
 use cfgstore_client::variables::php::is_reserved;
 use cfgstore_releases::{Candidate, canary_key};
 use cfgstore_store::{Caller, Command, Intent, KeyRange, Put, State, Txn, TxnOp, Write};
+use cfgstore_write_warnings::is_secret_variable;
 use tonic::{Code, Status};
 
 use super::Context;

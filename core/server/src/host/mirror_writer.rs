@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 
 use cfgstore_client::host::{self, HostPaths};
 use cfgstore_common::namespace::is_reserved;
+use cfgstore_link_fallback::Readers;
 use cfgstore_mirror::{
     Change, KeyRanges, Location, PublishError, Published, Publisher, PublisherOptions, Snapshot,
 };
-use cfgstore_saved::Readers;
 use tokio::sync::watch;
 
 use super::pools::Pools;

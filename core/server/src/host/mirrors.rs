@@ -18,10 +18,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use cfgstore_common::IgnorePoison;
+use cfgstore_link_fallback::Folder;
 use cfgstore_mirror::releases::HostSteps;
 use cfgstore_mirror::{Change, Entry, KeyRanges, Origin, PublishError, Publisher, boot_ms};
 use cfgstore_proto::cfgstore::v1::{EnvironmentKeys, HostKeys, ReadableRange, Restore};
-use cfgstore_saved::Folder;
 
 use super::layout::Layout;
 use super::metrics::HostMetrics;
@@ -188,7 +188,7 @@ impl Mirrors {
             group_may_read: None,
         };
         mirrors.open_sites();
-        if let Err(error) = cfgstore_usage::Records::prepare(&layout.group.socket_dir) {
+        if let Err(error) = cfgstore_link_usage::Records::prepare(&layout.group.socket_dir) {
             tracing::warn!(%error, "cannot create a file beside the socket, so `cfgctl env status` will not see this host's processes");
         }
         Ok(mirrors)

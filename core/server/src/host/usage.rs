@@ -6,10 +6,10 @@ use std::time::Instant;
 
 use cfgstore_client::environment::Name;
 use cfgstore_common::{IgnorePoison, listed};
+use cfgstore_link_fallback::Displaced;
+use cfgstore_link_usage::wording::{CURRENT, OUTDATED, UNKNOWN, is_warning, state_of};
+use cfgstore_link_usage::{Cause, Laggard, Remark, RemarkKind, laggard};
 use cfgstore_proto::cfgstore::v1::{EnvironmentUsage, HostUsage};
-use cfgstore_saved::Displaced;
-use cfgstore_usage::wording::{CURRENT, OUTDATED, UNKNOWN, is_warning, state_of};
-use cfgstore_usage::{Cause, Laggard, Remark, RemarkKind, laggard};
 use prost::Message;
 
 use crate::metrics::{Samples, catalog};
@@ -173,13 +173,13 @@ mod tests {
 
     #[test]
     fn remarks_take_only_the_remaining_room_and_warnings_come_first() {
-        let of_kind = |kind: cfgstore_usage::RemarkKind| Remark {
+        let of_kind = |kind: cfgstore_link_usage::RemarkKind| Remark {
             kind: kind.into(),
             name: "x".repeat(100),
             ..Remark::default()
         };
-        let served = of_kind(cfgstore_usage::RemarkKind::Served);
-        let left = of_kind(cfgstore_usage::RemarkKind::WorkerLeft);
+        let served = of_kind(cfgstore_link_usage::RemarkKind::Served);
+        let left = of_kind(cfgstore_link_usage::RemarkKind::WorkerLeft);
         let mut remarks = vec![vec![served]; 100];
         remarks[99].push(left.clone());
 

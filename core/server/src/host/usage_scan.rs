@@ -9,14 +9,14 @@ use std::time::{Duration, Instant};
 use cfgstore_client::environment::Name;
 use cfgstore_client::seal::is_managed;
 use cfgstore_common::IgnorePoison;
+use cfgstore_link_fallback::{SealedOverrides, digest};
+use cfgstore_link_usage::notes::Note;
+use cfgstore_link_usage::{Cause, Evidence, Fingerprint, Laggard, Records, Survey, Tag, Values, laggard};
 use cfgstore_links::file::{self, CHECK_EVERY_MS};
 use cfgstore_mirror::Snapshot;
 use cfgstore_os::service_links::is_set_by_service;
 use cfgstore_proto::cfgstore::v1::EnvironmentUsage;
 use cfgstore_releases::canary_key;
-use cfgstore_saved::{SealedOverrides, digest};
-use cfgstore_usage::notes::Note;
-use cfgstore_usage::{Cause, Evidence, Fingerprint, Laggard, Records, Survey, Tag, Values, laggard};
 
 use super::layout::Layout;
 use super::pools;

@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cfgstore_check::is_secret_variable;
 use cfgstore_client::environment::{self, Name};
 use cfgstore_client::{Error, ErrorKind, Options};
 use cfgstore_links::app_env::APP_ENV;
 use cfgstore_links::dotenv::Values;
 use cfgstore_local::Source;
 use cfgstore_local::environment::Basis;
+use cfgstore_write_warnings::is_secret_variable;
 
 use crate::host_server::with_source;
 use crate::link::{Note, notes_of};

@@ -9,10 +9,10 @@ use cfgstore_client::environment::Name;
 use cfgstore_client::host::HostPaths;
 use cfgstore_client::{Client, Error, ErrorKind, Message, Result, cause};
 use cfgstore_join::pb;
+use cfgstore_link_fallback::Folder;
 use cfgstore_links::Link;
 use cfgstore_links::site_users::{SiteUser, SiteUsers};
 use cfgstore_os::User;
-use cfgstore_saved::Folder;
 
 use super::file::LinksFile;
 use super::finding::Finding;

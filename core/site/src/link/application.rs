@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use cfgstore_check::is_secret_variable;
 use cfgstore_client::environment::Text;
 use cfgstore_import::{APP_ENV, Seen};
 use cfgstore_links::deployment::{children, copies};
@@ -12,6 +11,7 @@ use cfgstore_links::frameworks::laravel::{self, is_for_build};
 use cfgstore_links::frameworks::{cakephp, codeigniter, symfony};
 use cfgstore_links::{KEEP_CONFIG_CACHE, Link, describe_unlisted_tools, document_roots};
 use cfgstore_local::environment::Resolved;
+use cfgstore_write_warnings::is_secret_variable;
 
 use super::finding::{Deletion, Finding, Verdict, any_of};
 use super::folders::live;

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
-use cfgstore_check::is_recent;
 use cfgstore_client::Selection;
 use cfgstore_client::host::Subject;
 use cfgstore_links::{KEEP_CONFIG_CACHE, Link, Links, describe_unlisted_tools, document_roots, dotenv, file};
 use cfgstore_os::{User, effective_user_id};
+use cfgstore_write_warnings::is_recent;
 
 use super::finding::{Finding, Verdict, add_new, any_of};
 use super::folders::{inner_applications, live, live_laravel, real_folders};

@@ -1,8 +1,8 @@
 //! Removes the saved copies that a change of the links leaves unused. The server does so too, but it may be stopped.
 
 use cfgstore_client::environment::Name;
+use cfgstore_link_fallback::Folder;
 use cfgstore_links::{Link, Links};
-use cfgstore_saved::Folder;
 
 use super::finding::Finding;
 use crate::access::host_files;

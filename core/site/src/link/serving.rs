@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use cfgstore_client::Options;
 use cfgstore_client::environment::Name;
+use cfgstore_link_usage::notes::{Event, Note, version_of};
 use cfgstore_links::file::readable_links;
 use cfgstore_links::{KEEP_CONFIG_CACHE, Link};
 use cfgstore_mirror::Reader;
-use cfgstore_usage::notes::{Event, Note, version_of};
 
 use super::folders::real_folders;
 use super::users::named_users;

@@ -1,12 +1,12 @@
 //! Reads an environment as a linked program does.
 
-use cfgstore_check::is_recent;
 use cfgstore_client::blocking::Mode;
 use cfgstore_client::environment::{Name, locked_environments};
 use cfgstore_client::{Address, Error, ErrorCode, ErrorKind, Options, Result, cause};
+use cfgstore_link_fallback::Lack;
 use cfgstore_local::environment::{Basis, Resolved, Variables};
 use cfgstore_local::{SILENT_MS, Source};
-use cfgstore_saved::Lack;
+use cfgstore_write_warnings::is_recent;
 
 use super::finding::Note;
 use crate::host_server::with_source;

@@ -7,14 +7,14 @@ use std::time::Duration;
 use cfgstore_client::Options;
 use cfgstore_client::environment::Name;
 use cfgstore_join::pb::UsageFinding;
+use cfgstore_link_usage::earlier::{self, Earlier};
+use cfgstore_link_usage::wording::describe;
+use cfgstore_link_usage::{Cause, Fingerprint, Laggard, Survey, Tag, Values, goes_by_itself};
 use cfgstore_links::deployment::children;
 use cfgstore_links::{Link, Process, Role, file};
 use cfgstore_local::Source;
 use cfgstore_os::data_dir::LINKED_PROCESSES;
 use cfgstore_os::lineage;
-use cfgstore_usage::earlier::{self, Earlier};
-use cfgstore_usage::wording::describe;
-use cfgstore_usage::{Cause, Fingerprint, Laggard, Survey, Tag, Values, goes_by_itself};
 
 use super::running::RunningCommand;
 use crate::access::{self, target_of};

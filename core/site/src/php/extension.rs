@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use cfgstore_check::is_at_least;
+use cfgstore_write_warnings::is_at_least;
 
 use super::program::Setting;
 use crate::access::{LaunchError, Launcher, Process, SiteReader, check_search_path};

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
-use cfgstore_check::is_recent;
 use cfgstore_client::{Options, Selection};
 use cfgstore_links::Link;
 use cfgstore_os::User;
+use cfgstore_write_warnings::is_recent;
 
 use super::extension::{Extension, knows_new_options};
 use super::finding::Obstacle;

@@ -7,12 +7,12 @@ use cfgstore_client::Options;
 use cfgstore_client::variables::php::is_reserved;
 use cfgstore_common::listed;
 use cfgstore_join::pb::UsageFinding;
+use cfgstore_link_usage::Fingerprint;
 use cfgstore_links::dotenv::{self, ReadText};
 use cfgstore_links::file::readable_links;
 use cfgstore_links::frameworks::Framework;
 use cfgstore_links::{CACHE_CONFIG, KEEP_CONFIG_CACHE, Link, Links, document_roots, is_application};
 use cfgstore_local::environment::Resolved;
-use cfgstore_usage::Fingerprint;
 
 use super::options::SetupOptions;
 use super::plan::Plan;

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use cfgstore_check::is_secret_variable;
 use cfgstore_client::environment::Text;
 use cfgstore_client::{Error, ErrorKind, Message, cause};
 use cfgstore_common::listed;
@@ -12,6 +11,7 @@ use cfgstore_links::KEEP_CONFIG_CACHE;
 use cfgstore_links::frameworks::{Framework, cakephp, laravel, symfony};
 use cfgstore_local::environment::Resolved;
 use cfgstore_os::User;
+use cfgstore_write_warnings::is_secret_variable;
 use serde::Deserialize;
 
 use super::arrival::Arrival;

@@ -3,7 +3,7 @@
 use std::fmt::{self, Display, Formatter};
 
 use cfgstore_common::printable;
-use cfgstore_usage::wording::OWN_CACHE_ADVICE;
+use cfgstore_link_usage::wording::OWN_CACHE_ADVICE;
 
 use super::php::without_extension;
 use super::{list, list_paths};

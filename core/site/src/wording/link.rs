@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use cfgstore_client::shell_word;
 use cfgstore_import::DUMP;
 use cfgstore_join::pb::UsageFinding;
+use cfgstore_link_usage::wording::{IGNORED_EDIT, edit_advice, warning};
 use cfgstore_links::resolve::Exit;
-use cfgstore_usage::wording::{IGNORED_EDIT, edit_advice, warning};
 
 use super::php::{AS_ROOT, ENABLE};
 use super::{list, list_paths};

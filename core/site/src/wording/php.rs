@@ -5,8 +5,8 @@ use std::path::Path;
 
 use cfgstore_client::shell_word;
 use cfgstore_join::pb::UsageFinding;
+use cfgstore_link_usage::wording::{unknown, warning};
 use cfgstore_os::effective_user_id;
-use cfgstore_usage::wording::{unknown, warning};
 
 use crate::access::LaunchError;
 use crate::php::pools::MAX_FILE_BYTES;

@@ -5,10 +5,10 @@ use std::path::Path;
 use std::rc::Rc;
 
 use cfgstore_config_cache::{Built, Error, Inputs, Values, Wanted, remove_of_application};
+use cfgstore_link_usage::notes::{Event, version_of};
 use cfgstore_links::app_env::APP_ENV;
 use cfgstore_links::frameworks::laravel;
 use cfgstore_links::{Link, log_line};
-use cfgstore_usage::notes::{Event, version_of};
 
 use super::configuration::Configuration;
 use super::memory::{Entry, Offer};

@@ -6,9 +6,9 @@ use std::rc::{Rc, Weak};
 use cfgstore_client::environment::Name;
 use cfgstore_client::seal::Keyring;
 use cfgstore_config_cache::remove_canaries;
+use cfgstore_link_fallback::SavedCopy;
 use cfgstore_links::Link;
 use cfgstore_local::environment::digest;
-use cfgstore_saved::SavedCopy;
 
 use crate::env::facts;
 use crate::failure::Result;

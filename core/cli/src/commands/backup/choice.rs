@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use cfgstore_backup::{Backup, Overview, VARIABLES, list};
 use cfgstore_client::cause;
 use cfgstore_client::host::HostPaths;
-use cfgstore_saved::Folder;
+use cfgstore_link_fallback::Folder;
 
 use crate::failure::Failure;
 use crate::stderr;

@@ -1,11 +1,11 @@
 //! Gives a backup's environment variables a form that the running store accepts and can decrypt.
 
 use cfgstore_backup::Restore;
-use cfgstore_check::is_secret_variable;
 use cfgstore_client::environment::{Name, Stored};
 use cfgstore_client::environments::{ResultKind, Secrecy, VariableWrite, WriteVariablesRequest};
 use cfgstore_client::seal::{is_managed, master::DATA_KEYS_PREFIX};
 use cfgstore_client::{Client, KeyDifference, Range, cause};
+use cfgstore_write_warnings::is_secret_variable;
 
 use crate::failure::Failure;
 use crate::print::secrets::HIDDEN;

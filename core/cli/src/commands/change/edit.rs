@@ -6,7 +6,6 @@
 use std::process::ExitCode;
 
 use bytes::Bytes;
-use cfgstore_check::Write;
 use cfgstore_client::seal::is_envelope;
 use cfgstore_client::{
     Apply, ChangeSet, Client, Error, ErrorKind, KeyDifference, KeyValue, PutOptions, RESERVED_PREFIX, Txn,
@@ -14,6 +13,7 @@ use cfgstore_client::{
 };
 use cfgstore_common::printable;
 use cfgstore_promotion::{merge, mixes_flags};
+use cfgstore_write_warnings::Write;
 
 use super::draft::{Draft, resuming_command};
 use super::editor::{Answer, Editor, ask};

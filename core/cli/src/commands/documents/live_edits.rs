@@ -5,12 +5,12 @@ use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap};
 
 use bytes::Bytes;
-use cfgstore_check::Edit;
 use cfgstore_client::seal::is_envelope;
 use cfgstore_client::{ChangeKind, Client, Error, ErrorKind, HistoryChange, HistoryQuery, KeyValue, Range};
 use cfgstore_common::{listed, printable};
 use cfgstore_documents::Value;
 use cfgstore_promotion::{overlap, replay};
+use cfgstore_write_warnings::Edit;
 
 use super::plan::Plan;
 use super::source::Source;

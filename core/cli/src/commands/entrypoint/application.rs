@@ -3,10 +3,10 @@
 use std::process::{Command, ExitCode};
 use std::time::Instant;
 
+use cfgstore_link_usage::Tag;
+use cfgstore_link_usage::container::note_outranked;
 use cfgstore_links::Link;
 use cfgstore_os::service_links;
-use cfgstore_usage::Tag;
-use cfgstore_usage::container::note_outranked;
 
 use super::directory::Directory;
 use super::outage_copy::OutageCopy;

@@ -8,6 +8,7 @@ use std::path::Path;
 use cfgstore_client::cause;
 use cfgstore_client::container::ENVIRONMENT_VARIABLE;
 use cfgstore_join::Token;
+use cfgstore_link_usage::{Fingerprint, Record, Tag, Values};
 use cfgstore_links::deployment::children;
 use cfgstore_links::dotenv::{assignments, displaced_by_laravel, overwriting};
 use cfgstore_links::frameworks::application_of_console;
@@ -16,7 +17,6 @@ use cfgstore_links::{
     Role, TOOL_PREFIX, decide, mark, tools,
 };
 use cfgstore_site::access::SiteReader;
-use cfgstore_usage::{Fingerprint, Record, Tag, Values};
 
 use crate::failure::Failure;
 use crate::stderr;

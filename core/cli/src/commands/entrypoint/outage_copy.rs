@@ -6,10 +6,10 @@ use std::time::Instant;
 use cfgstore_client::autostart::as_owner_of;
 use cfgstore_client::environment::Name;
 use cfgstore_client::host::HostPaths;
+use cfgstore_link_fallback::{ExportedCopy, Folder, Readers, SavedCopy};
+use cfgstore_link_usage::Records;
 use cfgstore_local::environment::Variables;
 use cfgstore_os::container::explain_unreadable;
-use cfgstore_saved::{ExportedCopy, Folder, Readers, SavedCopy};
-use cfgstore_usage::Records;
 
 use super::reader::{Found, PATIENCE, Reader};
 use super::server::Server;

@@ -6,9 +6,9 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::time::{Duration, Instant};
 
+use cfgstore_link_usage::container::announce;
+use cfgstore_link_usage::notes::Fact;
 use cfgstore_os::{has_signal, lineage, parent_process as parent};
-use cfgstore_usage::container::announce;
-use cfgstore_usage::notes::Fact;
 use libc::{SIGCHLD, SIGHUP, SIGKILL, SIGPIPE, SIGTERM};
 
 use super::server::Server;

@@ -7,12 +7,12 @@ use std::time::Duration;
 use cfgstore_client::blocking::{Client, Mode};
 use cfgstore_client::environment::{Name, Stored};
 use cfgstore_client::{Address, AgentStatus, Error, ErrorKind, Options, cause};
+use cfgstore_link_usage::Fingerprint;
 use cfgstore_links::Process;
 use cfgstore_links::app_env::APP_ENV;
 use cfgstore_local::Source;
 use cfgstore_local::environment::{self as local, entries};
 use cfgstore_mirror::Snapshot;
-use cfgstore_usage::Fingerprint;
 
 use super::environment::Variables;
 

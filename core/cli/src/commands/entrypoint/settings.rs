@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 
 use cfgstore_client::environment::Name;
-use cfgstore_usage::container::{Notes, announce};
-use cfgstore_usage::notes::Fact;
+use cfgstore_link_usage::container::{Notes, announce};
+use cfgstore_link_usage::notes::Fact;
 
 use super::environment::Variables;
 use super::reader::Found;

@@ -6,9 +6,9 @@ use std::process::ExitStatus;
 use std::time::Duration;
 
 use cfgstore_client::environment::Name;
-use cfgstore_usage::container::{Notes, TRIAL, announce};
-use cfgstore_usage::notes::{Fact, Stage};
-use cfgstore_usage::{Fingerprint, Tag, Values};
+use cfgstore_link_usage::container::{Notes, TRIAL, announce};
+use cfgstore_link_usage::notes::{Fact, Stage};
+use cfgstore_link_usage::{Fingerprint, Tag, Values};
 
 use crate::stderr;
 

@@ -7,13 +7,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IsTerminal};
 use std::path::Path;
 
-use cfgstore_check::is_secret_variable;
 use cfgstore_client::environment::{Stored, Text, resolve};
 use cfgstore_client::{Client, Error, cause};
 use cfgstore_common::listed;
 use cfgstore_documents::{Dialect, env_entries, is_symfony_name};
 use cfgstore_import::{MAX_FILE_BYTES, Reader, mark_secrets};
-use cfgstore_saved::ExportedCopy;
+use cfgstore_link_fallback::ExportedCopy;
+use cfgstore_write_warnings::is_secret_variable;
 use serde_json::json;
 
 use super::reading::Reading;

@@ -4,17 +4,17 @@ use std::collections::BTreeMap;
 use std::io;
 use std::time::{Duration, Instant};
 
-use cfgstore_check::{Typed, is_secret_variable};
 use cfgstore_client::environment::{Name, Stored, Text, resolve};
 use cfgstore_client::host::HostPaths;
 use cfgstore_client::seal::Keyring;
 use cfgstore_client::{Client, Error, ErrorKind, Options, cause};
 use cfgstore_common::listed;
+use cfgstore_link_fallback::{Folder, Overrides, SealedOverrides};
 use cfgstore_links::Links;
 use cfgstore_links::file::{CHECK_EVERY_MS, readable_links};
 use cfgstore_local::Source;
 use cfgstore_local::environment::Variables;
-use cfgstore_saved::{Folder, Overrides, SealedOverrides};
+use cfgstore_write_warnings::{Typed, is_secret_variable};
 use serde_json::json;
 
 use super::variables::{assignments, require};

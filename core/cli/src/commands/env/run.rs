@@ -12,11 +12,11 @@ use cfgstore_client::environment::{Name, Text, resolve};
 use cfgstore_client::environments::Variables;
 use cfgstore_client::{Client, Error, ErrorKind, WatchOptions, cause, container};
 use cfgstore_common::listed;
+use cfgstore_link_usage::Fingerprint;
 use cfgstore_links::frameworks::{composer, symfony};
 use cfgstore_links::process::{RUN_ENVIRONMENT, RUN_VARIABLES, Run};
 use cfgstore_links::{Command, Process, SWITCH, file, mark};
 use cfgstore_local::environment::{Basis, has_own_secret};
-use cfgstore_usage::Fingerprint;
 use serde_json::json;
 
 use super::reading::{has_overrides, read_host, warn_of_overrides};

@@ -7,9 +7,9 @@ use cfgstore_client::fleet::environment_status;
 use cfgstore_client::{Client, Error, ErrorKind, cause};
 use cfgstore_common::listed;
 use cfgstore_join::pb::{EnvironmentOnHost, EnvironmentStatus, EnvironmentStatusRequest, UsageFinding};
+use cfgstore_link_usage::wording::{CURRENT, IGNORED_EDIT, LOST, state_of_host};
 use cfgstore_links::Links;
 use cfgstore_links::file::readable_links;
-use cfgstore_usage::wording::{CURRENT, IGNORED_EDIT, LOST, state_of_host};
 use serde_json::json;
 
 use crate::arguments::Connection;

@@ -4,7 +4,6 @@ use std::collections::HashMap;
 use std::io::{self, IsTerminal};
 use std::path::Path;
 
-use cfgstore_check::Typed;
 use cfgstore_client::environment::{Name, Stored, Text, check_name, resolve};
 use cfgstore_client::environments::{
     DeclareEnvironmentRequest, ResultKind, Secrecy, VariableWrite, Variables, WriteVariablesRequest,
@@ -12,6 +11,7 @@ use cfgstore_client::environments::{
 };
 use cfgstore_client::{Client, Error, ErrorKind, cause};
 use cfgstore_common::{closest, listed};
+use cfgstore_write_warnings::Typed;
 use serde_json::json;
 
 use super::reading::{Reading, name_the_override};

@@ -2,7 +2,6 @@
 
 use std::collections::HashMap;
 
-use cfgstore_check::{Write, is_secret_variable, is_written};
 use cfgstore_client::environment::{Name, Text};
 use cfgstore_client::environments::{
     ResultKind, Secrecy, VariableResult, VariableWrite, WriteVariablesRequest, WriteVariablesResponse,
@@ -12,6 +11,7 @@ use cfgstore_common::listed;
 use cfgstore_links::file;
 use cfgstore_os::{User, effective_user_id};
 use cfgstore_site::link::hindrances;
+use cfgstore_write_warnings::{Write, is_secret_variable, is_written};
 use serde_json::json;
 
 use super::access::warn_of_inheritance;
@@ -181,7 +181,7 @@ pub async fn check_older_readers(
         return Ok(());
     }
     let hosts = discover(client, &range).await?.list().await.hosts;
-    let warning = [cfgstore_check::older_readers(environment, hosts).map_err(Failure::invalid)?];
+    let warning = [cfgstore_write_warnings::older_readers(environment, hosts).map_err(Failure::invalid)?];
     check::refuse_if(is_strict, &warning)?;
     check::print(&warning);
     Ok(())

@@ -2,11 +2,11 @@
 
 use std::process::ExitCode;
 
-use cfgstore_check::Kind;
 use cfgstore_client::paths::{edit, json};
 use cfgstore_client::{Client, ErrorKind, Txn, cause};
 use cfgstore_common::printable;
 use cfgstore_flags::{Flag, Form, Invalid, audience, summary, switch};
+use cfgstore_write_warnings::Kind;
 use serde_json::json;
 
 use super::{assignment, existing, masked, name_of, nearest_rule, refusal, warn};

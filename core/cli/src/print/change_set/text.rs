@@ -73,11 +73,9 @@ pub fn timelines(client: &Client, set: &ChangeSet, reveals: bool) -> Vec<String>
         let found = set.differences.binary_search_by(|it| it.change.key[..].cmp(key));
         set.differences[found.ok()?].change.after.as_deref()
     };
-    let mut lines = Vec::from_iter(
-        set.timelines
-            .iter()
-            .flat_map(|it| cfgstore_check::over_time(it, proposed(&it.key), keyring.as_deref(), reveals)),
-    );
+    let mut lines = Vec::from_iter(set.timelines.iter().flat_map(|it| {
+        cfgstore_write_warnings::over_time(it, proposed(&it.key), keyring.as_deref(), reveals)
+    }));
     let edited = set
         .timelines
         .iter()

@@ -16,7 +16,7 @@ export interface Write {
 }
 
 export interface Warning {
-  /** A variant of `Kind` in core/check. */
+  /** A variant of `Kind` in core/write-warnings. */
   kind: string;
   key: Bytes;
   cause: string;

@@ -2,12 +2,12 @@
 //!
 //! They are computed from the proposed values, so they depend neither on the author's program nor on its honesty.
 
-use cfgstore_check::Typed;
 use cfgstore_client::environment::{MAX_VARIABLES, Name, Stored};
 use cfgstore_client::environments::Variables;
 use cfgstore_common::listed;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_store::{KeyRange, Write};
+use cfgstore_write_warnings::Typed;
 
 use super::import;
 use crate::context::Context;

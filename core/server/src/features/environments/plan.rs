@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use cfgstore_check::is_secret_variable;
 use cfgstore_client::cause;
 use cfgstore_client::environment::{MAX_VARIABLES, Name, Problem, Stored, Text, check_name};
 use cfgstore_client::seal::{Keyring, is_managed, managed_id};
@@ -12,6 +11,7 @@ use cfgstore_common::listed;
 use cfgstore_proto::ErrorCode;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_store::{Caller, Command, Intent, KeyRange, Record, State, Txn, prefix_range_end};
+use cfgstore_write_warnings::is_secret_variable;
 use pb::variable_result::Kind;
 use pb::variable_write::Secrecy;
 use tonic::{Code, Status};

@@ -14,9 +14,9 @@ use std::time::{Duration, Instant};
 
 use cfgstore_common::IgnorePoison;
 use cfgstore_join::HOST_USER_PREFIX;
+use cfgstore_link_usage::Tag;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_store::{AuthError, Caller, KeyRange, State};
-use cfgstore_usage::Tag;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use tokio::sync::watch;
 use tonic::{Response, Status};

@@ -9,10 +9,12 @@ use std::time::{Duration, Instant};
 use cfgstore_client::environment::Name;
 use cfgstore_common::{listed, prefix_range_end};
 use cfgstore_join::{HOST_USER_PREFIX, now, pb};
+use cfgstore_link_usage::wording::{
+    LOST, describe, describe_remark, is_warning, state_of_host, unknown, warning,
+};
+use cfgstore_link_usage::{Cause, Fingerprint, Tag, Values, laggard};
 use cfgstore_os::Machine;
 use cfgstore_store::{KeyRange, State};
-use cfgstore_usage::wording::{LOST, describe, describe_remark, is_warning, state_of_host, unknown, warning};
-use cfgstore_usage::{Cause, Fingerprint, Tag, Values, laggard};
 use futures_util::future::join_all;
 use tonic::Status;
 
@@ -223,7 +225,9 @@ impl Question<'_> {
             data_dir: report.data_dir.clone(),
             container: report.container_name.clone(),
             state: state_of_host(&[]).into(),
-            warnings: vec![cfgstore_usage::wording::ended_with_worker(has_failed, silence)],
+            warnings: vec![cfgstore_link_usage::wording::ended_with_worker(
+                has_failed, silence,
+            )],
             ..Default::default()
         })
     }

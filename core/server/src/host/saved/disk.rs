@@ -9,7 +9,7 @@ use std::thread::JoinHandle;
 use cfgstore_client::environment::Name;
 use cfgstore_client::host::HostPaths;
 use cfgstore_common::IgnorePoison;
-use cfgstore_saved::{Displaced, Folder, Lack, Readers, SavedCopy, SealedOverrides};
+use cfgstore_link_fallback::{Displaced, Folder, Lack, Readers, SavedCopy, SealedOverrides};
 use tokio::runtime::Builder;
 use tokio::sync::watch;
 

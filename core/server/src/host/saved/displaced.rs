@@ -3,8 +3,8 @@
 use std::io::{self, ErrorKind};
 
 use cfgstore_client::environment::Name;
+use cfgstore_link_fallback::{Displaced, Folder, Lack, SavedCopy};
 use cfgstore_proto::cfgstore::v1::{Restore, RestoredBackup};
-use cfgstore_saved::{Displaced, Folder, Lack, SavedCopy};
 use cfgstore_store::State;
 
 use super::{Authority, Content, Picture};

@@ -1,4 +1,4 @@
-//! Keeps a [saved copy](cfgstore_saved) of each linked environment for the readers of each mirror.
+//! Keeps a [saved copy](cfgstore_link_fallback) of each linked environment for the readers of each mirror.
 //!
 //! The mirror thread describes the mirrors once a second, and after each change of the rights. Another thread makes the
 //! [`disk`] agree, so that no publish waits for a sync. It also keeps what a restore has [`displaced`].
@@ -12,9 +12,9 @@ use std::sync::Arc;
 use cfgstore_client::environment::Name;
 use cfgstore_client::seal::Keyring;
 use cfgstore_common::IgnorePoison;
+use cfgstore_link_fallback::{Folder, Readers, SavedCopy, SealedOverrides, digest};
 use cfgstore_links::file;
 use cfgstore_proto::cfgstore::v1::{HostOverride, Restore};
-use cfgstore_saved::{Folder, Readers, SavedCopy, SealedOverrides, digest};
 
 use super::layout::Layout;
 use super::mirror_writer::MirrorWriter;

@@ -4,9 +4,9 @@ use cfgstore_client::environment::Name;
 use cfgstore_client::host::HostPaths;
 use cfgstore_client::{Error, ErrorKind, Options, Result, cause};
 use cfgstore_common::listed;
+use cfgstore_link_fallback::{Displaced, Folder};
 use cfgstore_local::environment::Variables;
 use cfgstore_os::Machine;
-use cfgstore_saved::{Displaced, Folder};
 use cfgstore_site::host_server::{HostServer, with_source};
 
 use crate::steps::check;

@@ -5,8 +5,8 @@ use cfgstore_client::environments::Variables;
 use cfgstore_client::{Client, Error, ErrorKind, cause};
 use cfgstore_common::prefix_range_end;
 use cfgstore_join::{Folder, pb};
+use cfgstore_link_fallback::ExportedCopy;
 use cfgstore_proto::etcdserverpb::RangeRequest;
-use cfgstore_saved::ExportedCopy;
 
 use crate::failure::{Failure, is_outage};
 use crate::steps::check;

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use cfgstore_client::Options;
 use cfgstore_client::environment::Name;
+use cfgstore_link_usage::{Fingerprint, Record, Tag, Values};
 use cfgstore_links::Role;
-use cfgstore_usage::{Fingerprint, Record, Tag, Values};
 
 use crate::steps::restart::Environment;
 use cfgstore_site::host_server::with_source;

@@ -2,7 +2,7 @@
 //!
 //! Each process keeps a [`Record`] of its [`Values`]. A [`Survey`] reads the records and names the laggards, for the
 //! host's reports, `cfgctl env links` and `doctor` alike. What must outlast its process is in the [`notes`].
-//! `core/usage/README.md` specifies the files.
+//! `core/link-usage/README.md` specifies the files.
 
 #![forbid(unsafe_code)]
 
