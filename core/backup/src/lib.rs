@@ -3,6 +3,8 @@
 //!
 //! `open` reads backups and snapshots alike. Restoring one prefix is an ordinary write of `cfgctl`.
 
+#![warn(clippy::disallowed_names, clippy::match_bool, clippy::too_many_lines)]
+
 mod archive;
 pub mod first_member;
 mod restore;

@@ -15,6 +15,8 @@
 //! `folder.rs` has the limits. The result never passes through opcache, which would leak it to other pools and to its
 //! file cache.
 
+#![warn(clippy::disallowed_names, clippy::match_bool, clippy::too_many_lines)]
+
 mod error;
 mod inputs;
 mod pool;

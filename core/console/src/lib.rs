@@ -19,6 +19,7 @@
 //! Overviews send `Cfgstore-Mask`, with which `masking.rs` hides unencrypted secrets. A masked value is never written
 //! back.
 
+#![warn(clippy::disallowed_names, clippy::match_bool, clippy::too_many_lines)]
 #![forbid(unsafe_code)]
 
 mod calls;

@@ -15,6 +15,8 @@
 //! - The bodies above 4 KiB that are in transit share 32 MiB for requests and 64 MiB for responses (429).
 //! - A write whose keys keep changing is tried for 7 s, and a read waits 30 s behind other reads of keys (429).
 
+#![warn(clippy::disallowed_names, clippy::match_bool, clippy::too_many_lines)]
+
 mod blocking;
 mod budget;
 mod connection;

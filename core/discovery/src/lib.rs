@@ -11,6 +11,8 @@
 //! A host follows another data centre from the first question on, and keeps its last copy only in memory. An agent uses
 //! its own certificates and login there, and a member has none.
 
+#![warn(clippy::disallowed_names, clippy::match_bool, clippy::too_many_lines)]
+
 mod caller;
 mod catalogue;
 mod entry;

@@ -37,6 +37,8 @@
 //! - There are no recursors, because the host's resolver forwards other names. Every TTL is 0, also for a missing name,
 //!   because an answer from the local copy needs no cache.
 
+#![warn(clippy::disallowed_names, clippy::match_bool, clippy::too_many_lines)]
+
 mod name;
 mod reply;
 mod request;

@@ -14,6 +14,7 @@
 //!
 //! Before a proposal, the server's `context/variables.rs` adds the rules that need a key or a list that grows.
 
+#![warn(clippy::disallowed_names, clippy::match_bool, clippy::too_many_lines)]
 #![forbid(unsafe_code)]
 
 mod declaration;

@@ -7,6 +7,7 @@
 //! `change.rs` puts a change into words, and callers show the values too unless it is `complete`. Servers keep no
 //! state for flags.
 
+#![warn(clippy::disallowed_names, clippy::match_bool, clippy::too_many_lines)]
 #![forbid(unsafe_code)]
 
 mod attributes;

@@ -1,5 +1,7 @@
 //! The parts of HTTP that several crates need: a client for single requests, and an observer of bodies.
 
+#![warn(clippy::disallowed_names, clippy::match_bool, clippy::too_many_lines)]
+
 mod client;
 mod observe;
 

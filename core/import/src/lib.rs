@@ -3,6 +3,7 @@
 //! A [`Reading`] collects the files' lines and resolves them as the application does. A [`Plan`] says what to store. The
 //! server merges that with the edits in the store.
 
+#![warn(clippy::disallowed_names, clippy::match_bool, clippy::too_many_lines)]
 #![forbid(unsafe_code)]
 
 mod choices;

@@ -3,6 +3,8 @@
 //! It exchanges a [`Token`] for a certificate, and keeps both its key and its role in a [`Folder`]. Members also keep
 //! the [`Keychain`] there, with which they issue certificates. The server's `features/join` is the other side.
 
+#![warn(clippy::disallowed_names, clippy::match_bool, clippy::too_many_lines)]
+
 mod address;
 pub mod enroll;
 mod folder;

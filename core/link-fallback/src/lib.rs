@@ -11,6 +11,8 @@
 //! The server writes each [`SavedCopy`] and what a restore has [`Displaced`], and `cfgctl` the [`Overrides`].
 //! `cfgstore-local` decides when a program reads them.
 
+#![warn(clippy::disallowed_names, clippy::match_bool, clippy::too_many_lines)]
+
 mod copy;
 mod displaced;
 mod exported;

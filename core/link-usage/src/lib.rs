@@ -4,6 +4,7 @@
 //! host's reports, `cfgctl env links` and `doctor` alike. What must outlast its process is in the [`notes`].
 //! `core/link-usage/README.md` specifies the files.
 
+#![warn(clippy::disallowed_names, clippy::match_bool, clippy::too_many_lines)]
 #![forbid(unsafe_code)]
 
 mod values;

@@ -8,6 +8,7 @@
 //! Released programs rely on the guesses that are here, so they stay. Do not add one: cure a wrong result with a
 //! [`Reason`], or with an option that is written into the link.
 
+#![warn(clippy::disallowed_names, clippy::match_bool, clippy::too_many_lines)]
 #![forbid(unsafe_code)]
 
 pub mod app_env;

@@ -11,6 +11,7 @@
 //!
 //! The server's `features/sign_on.rs` makes the user and the token.
 
+#![warn(clippy::disallowed_names, clippy::match_bool, clippy::too_many_lines)]
 #![forbid(unsafe_code)]
 
 mod claims;

@@ -5,6 +5,8 @@
 //! `data_dir` names every file of the data directory, says whether the store or the host owns it, and replaces a
 //! store in steps that survive a crash.
 
+#![warn(clippy::disallowed_names, clippy::match_bool, clippy::too_many_lines)]
+
 mod accounts;
 pub mod container;
 pub mod data_dir;

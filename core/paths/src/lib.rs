@@ -7,6 +7,8 @@
 //!
 //! Documents are handled as text, so numbers, order, escapes and white space stay as they were written.
 
+#![warn(clippy::disallowed_names, clippy::match_bool, clippy::too_many_lines)]
+
 pub mod edit;
 pub mod json;
 mod layers;

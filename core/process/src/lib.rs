@@ -5,6 +5,8 @@
 //! duplicates it by its number. A forked child that closes its inherited descriptors, as a daemon does, could
 //! then not use the libraries, or would lose data from its own descriptor with that number.
 
+#![warn(clippy::disallowed_names, clippy::match_bool, clippy::too_many_lines)]
+
 mod child;
 mod manuals;
 mod signal;

@@ -6,6 +6,7 @@
 //! This crate has the only three-way merge. `cfgctl` and the console merge edits with it, and members scheduled and
 //! reverted change sets.
 
+#![warn(clippy::disallowed_names, clippy::match_bool, clippy::too_many_lines)]
 #![forbid(unsafe_code)]
 
 mod error;

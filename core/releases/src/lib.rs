@@ -4,6 +4,8 @@
 //! [`Candidate`] for each key, and the [`Running`] step. A host turns that step into what applies [to it](OnHost), and
 //! each request draws a lot. The [`judge`] compares the requests of both groups.
 
+#![warn(clippy::disallowed_names, clippy::match_bool, clippy::too_many_lines)]
+
 pub mod comparison;
 pub mod judge;
 mod records;

@@ -10,6 +10,7 @@
 //! `clippy.toml` keeps the other modules from going around them. The crate neither prints nor prompts. It returns
 //! findings as types, and [`wording`] puts them into sentences.
 
+#![warn(clippy::disallowed_names, clippy::match_bool, clippy::too_many_lines)]
 #![deny(unsafe_code, clippy::print_stdout, clippy::print_stderr)]
 #![allow(
     missing_docs,

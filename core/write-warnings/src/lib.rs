@@ -4,6 +4,7 @@
 //! arrive as the store holds them, and only `check` decrypts them. A warning reveals nothing of a sealed value, not even
 //! the names of its fields.
 
+#![warn(clippy::disallowed_names, clippy::match_bool, clippy::too_many_lines)]
 #![forbid(unsafe_code)]
 
 mod change;
