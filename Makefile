@@ -36,7 +36,7 @@ help:
 	@echo "make console            Builds the web console's page for a later cargo build."
 	@echo "make docs               Builds the manual as a site in build/docs/."
 	@echo "make install            Copies that build below PREFIX (/usr/local) and DESTDIR; make uninstall removes it."
-	@echo "make packages           Builds Debian packages, RPMs, an archive and Python's wheel in dist/ (PLATFORM: see docs/platforms.md)."
+	@echo "make packages           Builds Debian packages, RPMs, an archive and Python's wheel in dist/ (PLATFORM: see docs/other/platforms.md)."
 	@echo "make check              Checks formatting and lints, and runs the unit tests of changed crates."
 	@echo "make generate           Updates the references, stubs, monitoring files and package.xml."
 	@echo "make lint               Runs the linters and type checkers of the languages other than Rust."

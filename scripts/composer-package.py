@@ -15,16 +15,25 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parent.parent
 PACKAGE = ROOT / "bindings/php"
 FOLDERS = ["polyfill", "src", "stubs", "wordpress"]
+PAGE = ROOT / "docs/code/composer.md"
+LINK = re.compile(r"\]\((?!\w+:)([^)\s#]+)")
+
+
+def link_from_package(link: re.Match[str]) -> str:
+    target = (PAGE.parent / link[1]).resolve()
+    top = PACKAGE if target.is_relative_to(PACKAGE) else ROOT
+    return f"]({target.relative_to(top).as_posix()}"
 
 
 def contents(version: str) -> dict[str, bytes]:
     sources = [PACKAGE / "autoload.php", *(file for name in FOLDERS for file in (PACKAGE / name).rglob("*"))]
     files = {file.relative_to(PACKAGE).as_posix(): file.read_bytes() for file in sources if file.is_file()}
-    readme = (PACKAGE / "README.md").read_text("utf-8")
-    pages = [page for page in ROOT.glob("docs/*.md") if f"](../../docs/{page.name}" in readme]
+    # The manual's page on the package becomes its README, and brings along the pages that it links to.
+    readme = LINK.sub(link_from_package, PAGE.read_text("utf-8"))
+    pages = [ROOT / path for path in LINK.findall(readme) if path.startswith("docs/")]
     pages.append(ROOT / "CHANGELOG.md")
     files |= {file.relative_to(ROOT).as_posix(): file.read_bytes() for file in [*ROOT.glob("LICENSE-*"), *pages]}
-    files["README.md"] = readme.replace("](../../docs/", "](docs/").encode()
+    files["README.md"] = readme.encode()
     # An artifact repository has no tags to take the version from.
     manifest = json.loads((PACKAGE / "composer.json").read_text()) | {"version": version}
     files["composer.json"] = json.dumps(manifest, indent=4).encode() + b"\n"

@@ -263,15 +263,11 @@ def install(release: Release, tree: Path, prefix: str, libdir: str, *parts: str)
 def add_manual(release: Release, docs: Path) -> None:
     """Adds the site, and the pages as text, because messages and alerts name those."""
     run(ROOT / "scripts/build/build-docs.py", docs / "html")
-    guide = (ROOT / "deploy/guide.md").read_text()
-    write(docs / "guide.md", guide.replace("](../docs/", "](docs/"))
-    write(docs / "php-ext/README.md", ROOT / "php-ext/README.md")
     write(docs / "php-ext/cfgstore.stub.php", ROOT / "php-ext/cfgstore.stub.php")
-    for picture in [ROOT / "docs/console.png", *ROOT.glob("docs/pictures/*")]:
+    for picture in ROOT.glob("docs/pictures/*"):
         write(docs / picture.relative_to(ROOT), picture)
-    for page in ROOT.glob("docs/*.md"):
-        text = page.read_text().replace("](../deploy/guide.md", "](../guide.md")
-        write(docs / "docs" / page.name, text.replace("](../deploy/systemd/", "](../examples/"))
+    for page in ROOT.glob("docs/**/*.md"):
+        write(docs / page.relative_to(ROOT), page.read_text().replace("../deploy/systemd/", "../examples/"))
     pages = [ROOT / name for name in ("README.md", "SECURITY.md", "CHANGELOG.md")]
     for file in [*pages, *release.build.glob("cfgstore.cdx.json")]:
         write(docs / file.name, file)

@@ -1,7 +1,7 @@
 // Ranks the manual's search results. mdBook alone requires all words in a single field, so "laravel queue" misses a section
 // about queues on the Laravel page. It also favours short sections, of which the references have hundreds.
 
-const REFERENCES = /^(CHANGELOG|include\/|php-ext\/cfgstore\.stub|docs\/(cfgctl-reference|cfgstored|metrics|situations)\.)/;
+const REFERENCES = /^(CHANGELOG|include\/|php-ext\/cfgstore\.stub|docs\/reference\/(cfgctl|cfgstored|metrics|situations)\.)/;
 const REFERENCE_WEIGHT = 0.3;
 const INTRODUCTION_WEIGHT = 1.5;
 // Each further section of a page counts this much less, so that one page does not fill the list.

@@ -27,7 +27,7 @@ def page_link(path: re.Match[str]) -> str:
 def prose(text: str) -> str:
     """Turns the text of a doc comment into Markdown. Its indented examples stay code."""
     text = re.sub(r"(?m)(^    .*|`[^`]*`)|([\\*<\[])", lambda part: part[1] or f"\\{part[2]}", text)
-    return re.sub(r"(?:docs|php-ext)/[\w-]+\.md", page_link, text)
+    return re.sub(r"docs/[\w/-]+\.md", page_link, text)
 
 
 def c_reference(file: Path) -> Iterator[str]:

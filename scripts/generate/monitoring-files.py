@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """Writes the rules, monitors, dashboards and the OpenMetrics check in deploy/monitoring.
 
-The sources are deploy/monitoring/source and the table of metrics in docs/metrics.md.
+The sources are deploy/monitoring/source and the table of metrics in docs/reference/metrics.md.
 usage: monitoring-files.py [--check]      --check writes nothing, and fails if a file is out of date
 """
 import json
@@ -32,14 +32,14 @@ instances:
 
 
 def openmetrics():
-    rows = re.findall(r"^\| `cfgstore_(\w+)` \| `cfgstore\.(\S+)` \|", (ROOT / "docs/metrics.md").read_text(), re.M)
+    rows = re.findall(r"^\| `cfgstore_(\w+)` \| `cfgstore\.(\S+)` \|", (ROOT / "docs/reference/metrics.md").read_text(), re.M)
     # The check removes and adds the suffixes of counters itself.
     lines = [f"      - {raw.removesuffix('_total')}: {name.removesuffix('.count')}\n" for raw, name in rows]
     return GENERATED + OPENMETRICS + "".join(lines)
 
 
 def advice(name, alert):
-    return f"{alert['action']} See Cfgstore{name} in docs/monitoring.md."
+    return f"{alert['action']} See Cfgstore{name} in docs/operate/monitoring.md."
 
 
 def rule(name, alert):

@@ -152,7 +152,7 @@ def main() -> int:
     if sys.argv[1:] not in ([], ["--check"]):
         sys.exit("usage: scripts/generate/references.py [--check]")
     stale = []
-    for name, blocks in (("docs/cfgstored.md", cfgstored()), ("docs/cfgctl-reference.md", cfgctl())):
+    for name, blocks in (("docs/reference/cfgstored.md", cfgstored()), ("docs/reference/cfgctl.md", cfgctl())):
         old = (ROOT / name).read_text("utf-8")
         new = "\n\n".join([old[: old.index(MARKER)] + MARKER.strip(), *blocks]) + "\n"
         if not sys.argv[1:]:

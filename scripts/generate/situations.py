@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Writes docs/situations.md from the cells in tests/features/situations. With --check, only compares.
+"""Writes docs/reference/situations.md from the cells in tests/features/situations. With --check, only compares.
 
 A cell's text is the first paragraph of its docstring, or the reason why it does not apply. The source is parsed,
 because importing it needs a build. The text above the page's marker is written by hand.
@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-TESTS, PAGE = ROOT / "tests/features/situations", ROOT / "docs/situations.md"
+TESTS, PAGE = ROOT / "tests/features/situations", ROOT / "docs/reference/situations.md"
 MARKER = "<!-- scripts/generate/situations.py writes the rest of this page. Change the tests' docstrings. -->\n"
 # The other headings come from the files' names.
 TITLES = {"Set times": "Scheduled changes"}
@@ -51,7 +51,7 @@ def main() -> None:
     if not sys.argv[1:]:
         PAGE.write_text(new, "utf-8")
     elif new != old:
-        sys.exit("docs/situations.md is out of date: run scripts/generate/situations.py")
+        sys.exit("docs/reference/situations.md is out of date: run scripts/generate/situations.py")
 
 
 if __name__ == "__main__":

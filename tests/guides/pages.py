@@ -14,10 +14,34 @@ class Failed(AssertionError):
     """A failed check."""
 
 
+def text_of(page: str) -> str:
+    """Returns a page. `page.md#anchor` is one section of it, with the subsections."""
+    path, _, anchor = page.partition("#")
+    text = (ROOT / path).read_text()
+    if not anchor:
+        return text
+
+    headings = [found for found in BLOCK.finditer(text) if found[4]]
+    start = next((found for found in headings if anchor_of(found[4]) == anchor), None)
+    if not start:
+        raise Failed(f"{path} has no heading with the anchor {anchor}")
+    later = (found for found in headings if found.start() > start.start())
+    end = next((found.start() for found in later if level_of(found[0]) <= level_of(start[0])), len(text))
+    return text[start.start() : end]
+
+
+def anchor_of(heading: str) -> str:
+    return re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-")
+
+
+def level_of(heading_line: str) -> int:
+    return heading_line.index(" ")
+
+
 def blocks(page: str) -> list[tuple[str, str, str]]:
     """Returns the heading, language and text of each block. An indented block has no language."""
     found, heading = [], ""
-    for language, fenced, indented, title in BLOCK.findall((ROOT / page).read_text()):
+    for language, fenced, indented, title in BLOCK.findall(text_of(page)):
         heading = title or heading
         if not title:
             found.append((heading, language, fenced or textwrap.dedent(indented)))
@@ -56,13 +80,13 @@ def section(page: str, heading: str) -> list[str]:
 
 def example(language: str) -> str:
     """Returns the first program that a new user of a language sees."""
-    page = "README.md" if language == "php" else "docs/c-and-python.md"
+    page = "README.md" if language == "php" else "docs/code/python.md"
     return next(text for _, found, text in blocks(page) if found == language)
 
 
 def inline(page: str, start: str) -> str:
     """Returns the first code in running text that begins with `start`."""
-    found = re.search(f"`({re.escape(start)}[^`]*)`", (ROOT / page).read_text())
+    found = re.search(f"`({re.escape(start)}[^`]*)`", text_of(page))
     if not found:
         raise Failed(f"{page} does not have `{start}…`")
     return found[1]

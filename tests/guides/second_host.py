@@ -1,4 +1,4 @@
-"""Follows docs/cluster.md while php-fpm serves requests. tests/operations/packages does the same under systemd."""
+"""Follows docs/operate/cluster.md while php-fpm serves requests. tests/operations/packages does the same under systemd."""
 
 import contextlib
 import itertools
@@ -12,7 +12,7 @@ from typing import Protocol
 from guides.pages import ROOT, inline, steps
 from harness import eventually, fpm
 
-PAGE = "docs/cluster.md"
+PAGE = "docs/operate/cluster.md"
 NAMES = "a", "b", "c", "web1"
 TOKEN = re.compile(r"cfg1_\S+")
 PREPARE = """

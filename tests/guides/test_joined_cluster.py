@@ -1,4 +1,4 @@
-"""Follows docs/cluster.md with the packages' scripts, and then the deployment guide on that cluster."""
+"""Follows docs/operate/cluster.md with the packages' scripts, and then the deployment guide on that cluster."""
 
 import pytest
 from guides.hosts import Host, Hosts
@@ -10,7 +10,7 @@ pytestmark = pytest.mark.isolated
 
 
 def follow_guide(hosts: Hosts) -> None:
-    remaining, web1, web2 = steps("deploy/guide.md"), Host(hosts, "web1"), Host(hosts, "web2")
+    remaining, web1, web2 = steps("docs/operate/cluster.md#running-a-cluster-in-production"), Host(hosts, "web1"), Host(hosts, "web2")
 
     def follow(heading: str, typed: str = "") -> None:
         assert remaining[0].heading == heading
@@ -69,7 +69,7 @@ def use_etcdctl(hosts: Hosts) -> None:
 
 def change_a_host(hosts: Hosts) -> None:
     token = ""
-    for step in steps("docs/changing-hosts.md"):
+    for step in steps("docs/operate/cluster.md#change-a-hosts-rights-role-or-cluster"):
         printed = hosts.run(step.commands.replace("TOKEN", token), step.output, on=step.hosts[0])
         token = "".join(TOKEN.findall(printed))
     hosts.run("runuser -u www-data -- cfgctl put /own 1", on="web1")

@@ -1,4 +1,4 @@
-"""Follows docs/kubernetes.md with the commands, variables, volumes and probes of the manifests. A host is a pod."""
+"""Follows docs/operate/kubernetes.md with the commands, variables, volumes and probes of the manifests. A host is a pod."""
 
 import shlex
 
@@ -7,7 +7,7 @@ from guides.hosts import PODS, Hosts
 from guides.manifests import CREATE_SECRETS, NAMESPACE, manifests, probe, process
 from guides.pages import section
 
-PAGE = "docs/kubernetes.md"
+PAGE = "docs/operate/kubernetes.md"
 # The page's commands that need a control plane have their effect below, in Python.
 KUBECTL = """
 kubectl() {

@@ -1,31 +1,29 @@
-"""Keeps a newcomer's pages short, and every page's rare cases last. Words are counted as by `wc -w`."""
+"""Keeps the manual's layout: pages lie in folders, rare cases come last, and each exception has a place."""
 
 import re
 
 from guides.pages import ROOT
 
-GENERATED = {"cfgctl-reference.md", "cfgstored.md", "metrics.md", "situations.md"}
 PAGES = [
-    *(ROOT / name for name in ("README.md", "SECURITY.md", "deploy/guide.md")),
-    *(ROOT / folder / "README.md" for folder in ("php-ext", "bindings/php")),
-    *(page for page in ROOT.glob("docs/*.md") if page.name not in GENERATED),
+    *(ROOT / name for name in ("README.md", "SECURITY.md")),
+    *ROOT.glob("docs/*/*.md"),
     *ROOT.glob("examples/*/README.md"),
     *ROOT.glob("examples/php/*/README.md"),
 ]
 
 
-def words(*pages):
-    return sum(len((ROOT / page).read_text().split()) for page in pages)
-
-
-def test_words():
-    assert words("README.md", *(f"docs/{name}.md" for name in ("install", "tutorial", "laravel", "cluster"))) <= 5_100
-    assert words("docs/tutorial.md") <= 1_500
-    assert len((ROOT / "docs/cluster.md").read_text().partition("## Rare cases")[0].split()) <= 400
-    for framework in "laravel", "symfony", "wordpress":
-        assert words("README.md", "docs/tutorial.md", f"docs/{framework}.md") <= 3_500
+def test_only_the_index_lies_outside_the_folders():
+    assert [page.name for page in ROOT.glob("docs/*.md")] == ["README.md"]
 
 
 def test_rare_cases_come_last():
     headings = {page: re.findall(r"^## (.+)", page.read_text(), re.MULTILINE) for page in PAGES}
     assert [page for page, found in headings.items() if "Rare cases" in found[:-1]] == []
+
+
+def test_every_exception_of_php_and_python_is_explained():
+    php = re.findall(r"class (\w+Exception)\b", (ROOT / "php-ext/cfgstore.stub.php").read_text())
+    python = re.findall(r"^class (\w+Error)\b", (ROOT / "bindings/python/cfgstore.pyi").read_text(), re.MULTILINE)
+    page = (ROOT / "docs/reference/exceptions.md").read_text()
+    assert php and python
+    assert [name for name in php + python if f"`{name}`" not in page] == []

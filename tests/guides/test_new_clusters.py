@@ -1,4 +1,4 @@
-"""Starts a cluster as docs/manual-cluster.md says, and with the commands of compose.yaml. A host is a container."""
+"""Starts a cluster as docs/other/manual-cluster.md says, and with the commands of compose.yaml. A host is a container."""
 
 import shlex
 
@@ -27,8 +27,8 @@ def start(hosts: Hosts, member: str, commands: str) -> None:
 
 class TestPage:
     def test_page(self, hosts: Hosts) -> None:
-        write = section("docs/manual-cluster.md", "Start three members")[0]
-        run, init = section("docs/manual-cluster.md", "Without the packages")
+        write = section("docs/other/manual-cluster.md", "Start three members")[0]
+        run, init = section("docs/other/manual-cluster.md", "Without the packages")
         hosts.run(f"cd; ({write})")
         for member in MEMBERS:
             hosts.run("mkdir -p /etc/cfgstore/tls", on=member)
@@ -37,7 +37,7 @@ class TestPage:
         hosts.run(f"(. tls/cfgctl.sh; {REFUSED})")
         hosts.run(init, on="b")
         hosts.run("cfgctl --timeout 60 put greeting 1")
-        hosts.run(section("docs/manual-cluster.md", "Move a host")[0])
+        hosts.run(section("docs/other/manual-cluster.md", "Move a host")[0])
         hosts.run(". tls/cfgctl.sh; cfgctl --timeout 60 get greeting", "1")
         hosts.run("cfgctl --timeout 60 doctor | grep -e 'member a answers' -e --secure", "ok … member a answers …")
 
@@ -64,7 +64,7 @@ class TestCompose:
     def test_compose(self, hosts: Hosts) -> None:
         compose(hosts)
         hosts.run(f". /var/lib/cfgstore/cfgctl.sh; {REFUSED}")
-        commands = section("docs/images.md", "Three members with Docker Compose")[0]
+        commands = section("docs/operate/docker.md#docker-images-and-the-compose-demo", "Three members with Docker Compose")[0]
         hosts.run(commands.partition(" exec a ")[2], on="a")
         hosts.run("cfgctl --timeout 60 put greeting 1")
         stop(hosts)

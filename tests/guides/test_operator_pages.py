@@ -8,7 +8,7 @@ from guides.pages import Failed, inline, section, steps
 from harness import eventually, fpm
 
 pytestmark = pytest.mark.isolated
-GUIDE = "docs/manual-cluster.md"
+GUIDE = "docs/other/manual-cluster.md"
 MEMBERS = A, B, C = "10.0.0.1", "10.0.0.2", "10.0.0.3"
 SPARE, WEB1, WEB2, SINGLE = "10.0.0.4", "10.0.0.11", "10.0.0.12", "10.0.0.13"
 READ = '<?php echo (new Cfgstore\\Client())->get("/shop/currency");'
@@ -87,7 +87,7 @@ def hosts(shared_world) -> Hosts:
 def test_host_list(hosts: Hosts) -> None:
     """It comes before the tests that replace agents."""
     hosts.run("retry sh -c 'cfgctl hosts | grep \"current .* /var/lib/cfgstore-agent\"'")
-    commands = section("docs/hosts.md", "Waiting for a change")[0]
+    commands = section("docs/operate/hosts.md", "Waiting for a change")[0]
     hosts.run(f"(cd; mkdir config; echo 5 >config/retries.json; {commands})")
     hosts.run("cfgctl get /shop/retries", "5")
 
@@ -107,7 +107,7 @@ def test_expiry(hosts: Hosts) -> None:
 
 
 def test_backup(hosts: Hosts) -> None:
-    page = "docs/backup.md"
+    page = "docs/operate/backup.md"
     hosts.run("mkdir ~/backups; pushd ~/backups")
     for commands in section(page, "Save"):
         hosts.run(commands)
@@ -127,8 +127,8 @@ def test_backup(hosts: Hosts) -> None:
 
 
 def test_tls(hosts: Hosts) -> None:
-    hosts.run(section("docs/tls.md", "Create certificates")[0], on=SPARE)
-    hosts.run("cfgctl tls init " + inline("docs/tls.md", "--renew --member a"), on=SPARE)
+    hosts.run(section("docs/other/manual-cluster.md#tls-certificates-and-network-security", "Create certificates")[0], on=SPARE)
+    hosts.run("cfgctl tls init " + inline("docs/other/manual-cluster.md#tls-certificates-and-network-security", "--renew --member a"), on=SPARE)
     hosts.run("openssl verify -CAfile tls/ca.crt -verify_hostname a.example.com tls/a.crt", "tls/a.crt: OK", on=SPARE)
 
 
@@ -140,18 +140,18 @@ def test_users(hosts: Hosts) -> None:
         export CFGSTORE_ENDPOINTS=http://127.0.0.1:2379
         cfgctl --timeout 60 get --prefix /
     """
-    commands = section("docs/users.md", "Users, permissions and access control (RBAC)")[0]
+    commands = section("docs/operate/access.md#users-permissions-and-access-control-rbac", "Users, permissions and access control (RBAC)")[0]
     hosts.path(SPARE, "/root/commands").write_text(commands)
     check = "cfgctl --user deploy:secret put /shop/open true; ! cfgctl get /shop/open"
     hosts.run(f"{start}\n{hosts.scratch}/source/guides/typist.py secret bash -eu commands\n{check}", on=SPARE)
     hosts.run("cfgctl user add admin:old; cfgctl user grant-role admin root")
-    reset = section("docs/users.md", "Reset a forgotten root password")[0]
+    reset = section("docs/operate/access.md#users-permissions-and-access-control-rbac", "Reset a forgotten root password")[0]
     hosts.run(reset.replace("passwd root", "passwd admin"), "Password updated", on=A, typed="new\n")
     hosts.run("retry cfgctl --user admin:new user list")
 
 
 def test_connecting(hosts: Hosts) -> None:
-    page = "docs/connecting.md"
+    page = "docs/other/manual-cluster.md#connect-with-a-password-or-certificate"
     command, ini, python = section(page, "Connect with a password or certificate")
     hosts.run("""
         cfgctl user delete shop; cfgctl user add shop:secret; cfgctl user grant-role shop shop
@@ -171,7 +171,7 @@ def test_connecting(hosts: Hosts) -> None:
 
 def test_agent(hosts: Hosts) -> None:
     """A seed from the page lets a new agent serve PHP while no member responds."""
-    save = section("docs/agent.md", "Seeds")[0].replace("http://", "https://")
+    save = section("docs/operate/hosts.md#the-host-agent", "Seeds")[0].replace("http://", "https://")
     hosts.run("install build/cfgstored /usr/bin/")
     hosts.run(f'(cd; {save}\nsend "$WEB1" seed.snap /etc/cfgstore/seed.snap 600 cfgstore)')
     restart = """
@@ -185,7 +185,7 @@ def test_agent(hosts: Hosts) -> None:
 
 
 def test_monitoring(hosts: Hosts) -> None:
-    page = "docs/monitoring.md"
+    page = "docs/operate/monitoring.md"
     flag, variable = inline(page, "--listen-metrics-urls http://ADDRESS"), inline(page, "ETCD_LISTEN_METRICS_URLS")
     setting = f"{variable}={flag.split()[1]}".replace("ADDRESS", A)
     hosts.run(f"echo {setting} >>/etc/cfgstore/member.env; systemctl restart cfgstored", on=A)
@@ -200,13 +200,13 @@ def test_monitoring(hosts: Hosts) -> None:
 def test_single_host(hosts: Hosts) -> None:
     """Installs without packages, restores that store, and then gives it a user of its own."""
     source = f"cd {hosts.scratch}/source\n"
-    _, enable = section("docs/install.md", "make install")
+    _, enable = section("docs/start/install.md", "make install")
     install = f"PREFIX=/usr scripts/install.sh build server php\n{enable}"
     hosts.run(source + install, on=SINGLE)
     hosts.run("""runuser -u www-data cfgctl put /shop/currency '"EUR"'; cfgctl snapshot save backup.db""", on=SINGLE)
     wait_for_php(hosts, "EUR", SINGLE)
-    service, rules = section("docs/local-access.md", "A single host")
-    restore = inline("docs/backup.md", "cfgctl snapshot restore backup.db --data-dir DIR")
+    service, rules = section("docs/other/local-access.md", "A single host")
+    restore = inline("docs/operate/backup.md", "cfgctl snapshot restore backup.db --data-dir DIR")
     hosts.run(f"cfgctl stop; mv /var/lib/cfgstore old\n{restore.replace('DIR', '/var/lib/cfgstore')}", on=SINGLE)
     hosts.run("chown -R www-data: /var/lib/cfgstore; cfgctl get /shop/currency", '"EUR"', on=SINGLE)
     hosts.run(source + service, on=SINGLE)

@@ -1,4 +1,4 @@
-"""Runs the programs of docs/quickstart.md and of the README, and compares their output with the page."""
+"""Runs the programs of docs/start/quickstart.md and of the README, and compares their output with the page."""
 
 import os
 import shlex
@@ -11,7 +11,7 @@ from features.verbs.programs import Running
 from guides.pages import blocks, inline, matches
 from harness import BUILD, run
 
-PAGE = "docs/quickstart.md"
+PAGE = "docs/start/quickstart.md"
 
 
 class Reader:

@@ -1,4 +1,4 @@
-"""Follows docs/tutorial.md, and compares each output with the page."""
+"""Follows docs/start/tutorial.md, and compares each output with the page."""
 
 import os
 import re
@@ -9,7 +9,7 @@ from guides.hosts import Hosts, Shell
 from guides.pages import blocks
 from harness import BUILD, ROOT, free_port
 
-PAGE = "docs/tutorial.md"
+PAGE = "docs/start/tutorial.md"
 # What the text tells the reader to do with a block that is no command.
 SAVE = {"php": ">>index.php", "json": ">catalog.schema.json"}
 EXIT_CODES = {"cfgctl set /shop/catalog.per_pgae": 2, "cfgctl release start": 11}

@@ -1,7 +1,7 @@
 //! Sends each call its most expensive allowed request on a store with many keys, while a probe writes and reads.
 //!
 //! The test fails if a call or the probe fails. It prints the probe's longest wait but does not assert it, because
-//! that depends on the machine. `docs/performance.md` has the values of a long run.
+//! that depends on the machine. `docs/reference/performance.md` has the values of a long run.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};

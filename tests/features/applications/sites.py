@@ -1,4 +1,4 @@
-"""Debian's applications at their usual paths, set up as docs/existing-applications.md says. It needs new namespaces."""
+"""Debian's applications at their usual paths, set up as docs/env/move.md says. It needs new namespaces."""
 
 import re
 import shlex
@@ -7,7 +7,7 @@ from pathlib import Path
 from guides import pages
 from harness import BUILD, FOREIGN, Fpm, eventually, free_port, request, run
 
-PAGE = "docs/existing-applications.md"
+PAGE = "docs/env/move.md#existing-applications"
 PACKAGES = FOREIGN / "frameworks/applications-bookworm"
 NAMES = "WordPress", "MediaWiki", "Roundcube", "phpMyAdmin", "DokuWiki"
 ROOTS = {name: f"/usr/share/{name.lower()}" for name in NAMES} | {"Roundcube": "/var/lib/roundcube"}

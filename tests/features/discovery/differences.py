@@ -1,4 +1,4 @@
-"""The known differences from Consul 1.7.3. docs/consul.md repeats those that can break an application.
+"""The known differences from Consul 1.7.3. docs/other/consul.md repeats those that can break an application.
 
 test_comparison.py sends the same generated calls to both, and compares the statuses and bodies. It compares neither the
 numbers of indexes and ids nor the texts of errors, except for the words that Patroni reads. The functions below remove

@@ -1,4 +1,4 @@
-"""Saved copies and overrides: who reads them, what ends them, and the steps of docs/incident.md."""
+"""Saved copies and overrides: who reads them, what ends them, and the steps of docs/operate/incident.md."""
 
 import functools
 import json
@@ -63,7 +63,7 @@ def serve(users, host):
 
 def test_the_page_for_an_incident(world, users, pair):
     def follow(heading, *options):
-        (step,) = (it for it in steps("docs/incident.md") if it.heading == heading)
+        (step,) = (it for it in steps("docs/operate/incident.md") if it.heading == heading)
         commands = [shlex.split(it)[1:] for it in step.commands.splitlines()]
         return [run(harness.BUILD / "cfgctl", *options, *it, env=web.env(), check=False) for it in commands]
 

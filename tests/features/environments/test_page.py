@@ -1,4 +1,4 @@
-"""Follows docs/environments.md on one host, and compares each output with the page."""
+"""Follows docs/env/variables.md on one host, and compares each output with the page."""
 
 import os
 import re
@@ -25,7 +25,7 @@ def test_the_examples(world):
         done = run("sh", "-c", f"exec 2>&1; {line}", stdin="typed-password\n", env=env, cwd=world.dir, check=check)
         return done.stdout.replace(str(world.dir), "/var/www")
 
-    for heading, language, text in blocks("docs/environments.md"):
+    for heading, language, text in blocks("docs/env/variables.md"):
         if language == "console":
             for line, output in re.findall(r"^\$ (.*)\n((?:[^$].*\n)*)", text, re.MULTILINE):
                 printed = enter(line, check=not output.startswith("cfgctl:"))

@@ -1,4 +1,4 @@
-"""Follows docs/secret-recipes.md on packaged hosts, while a linked site on an application host keeps its password."""
+"""Follows docs/env/secrets.md on packaged hosts, while a linked site on an application host keeps its password."""
 
 import json
 import re
@@ -16,7 +16,7 @@ pytestmark = pytest.mark.isolated
 def follow(hosts, heading, password):
     """Runs each line on the first member, and returns what they have printed."""
     printed = []
-    for step in steps("docs/secret-recipes.md"):
+    for step in steps("docs/env/secrets.md#secrets-a-departure-an-audit-a-theft"):
         for line in step.commands.splitlines() if step.heading == heading else []:
             named = re.findall(r"token revoke (\w+)", "".join(printed))
             commands = "\n".join(line.replace("TOKEN_ID", it) for it in named) if "TOKEN_ID" in line else line

@@ -1,4 +1,4 @@
-"""Rotates a database password as docs/environments.md says, on two packaged hosts and a container under traffic."""
+"""Rotates a database password as docs/env/variables.md says, on two packaged hosts and a container under traffic."""
 
 import re
 
@@ -71,7 +71,7 @@ def test_nothing_fails_if_the_old_password_is_dropped_right_after_the_wait(world
     finish_job = second.start_job()
     request, start_box = containers(world, a)
     box = start_box().until("shop1")
-    (steps,) = (text for heading, _, text in blocks("docs/environments.md") if heading.startswith("Rotate a database"))
+    (steps,) = (text for heading, _, text in blocks("docs/env/variables.md") if heading.startswith("Rotate a database"))
     change, wait = (it.removeprefix("sudo ") for it in steps.splitlines())
 
     with first.traffic() as on_a, second.traffic() as on_web1:

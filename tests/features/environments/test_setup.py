@@ -53,7 +53,7 @@ def test_a_cleaned_laravel_cannot_fall_back_to_sqlite(move):
 @pytest.mark.parametrize("has_containers", [True, False])
 def test_no_file_is_cleaned_that_compose_gives_to_containers(move, has_containers):
     move.write({".env": DOTENV, "compose.yaml": "services: {app: {env_file: .env}}"}).plan()
-    assert "docs/compose.md" in refusal(move.host, "env", "clean", move.dir, "--yes")
+    assert "docs/operate/docker.md#docker-compose" in refusal(move.host, "env", "clean", move.dir, "--yes")
     if has_containers:
         move.write({"compose.yaml": "services: {app: {environment: {CFGSTORE_ENVIRONMENT: shop/prod}}}"})
     else:
@@ -63,8 +63,8 @@ def test_no_file_is_cleaned_that_compose_gives_to_containers(move, has_container
 
 
 def test_an_application_without_a_dotenv_file_is_told_what_to_do(move):
-    assert "docs/existing-applications.md" in move.write({"index.php": ""}).refusal()
-    assert "docs/wordpress.md" in move.write({"wp-config.php": ""}).refusal()
+    assert "docs/env/move.md#existing-applications" in move.write({"index.php": ""}).refusal()
+    assert "docs/env/wordpress.md" in move.write({"wp-config.php": ""}).refusal()
     declare(move.host)
     move.plan()
     said = refusal(move.host, "env", "unlink", move.dir)

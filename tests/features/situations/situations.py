@@ -1,6 +1,6 @@
 """The situations that every feature with state must hold in, as operations on a site.
 
-A row of the table is one file, named after its heading in docs/situations.md, with a cell for each of `COLUMNS`:
+A row of the table is one file, named after its heading in docs/reference/situations.md, with a cell for each of `COLUMNS`:
 
     class ExpiringKeys(situations.Row):
         def test_restart(self):
@@ -159,7 +159,7 @@ class Site:
         return file
 
     def restore(self, backup, bump=True):
-        """Replaces all members as docs/backup.md says. The agents keep running."""
+        """Replaces all members as docs/operate/backup.md says. The agents keep running."""
         token = f"restored{next(self.world.numbers)}"
         for member in self.members:
             member.remove()

@@ -1,4 +1,4 @@
-"""The recipe of docs/shared-work.md."""
+"""The recipe of docs/code/locks.md."""
 
 import cfgstore
 import pytest

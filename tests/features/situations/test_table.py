@@ -1,4 +1,4 @@
-"""The rows in this directory are complete, and are those of docs/situations.md."""
+"""The rows in this directory are complete, and are those of docs/reference/situations.md."""
 
 import importlib
 import unittest

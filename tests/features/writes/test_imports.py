@@ -113,7 +113,7 @@ def test_a_base_knows_text_sales_and_a_wrong_prefix(world, ctl):
 
 
 def test_the_pipeline_of_the_manual_reverts_an_interrupted_job(world, ctl):
-    pipeline = re.search(r"```sh\n(set -e.*?)```", (harness.ROOT / "docs/files.md").read_text(), re.DOTALL)[1]
+    pipeline = re.search(r"```sh\n(set -e.*?)```", (harness.ROOT / "docs/changes/cfgctl.md").read_text(), re.DOTALL)[1]
     env = ctl.host.env(TMPDIR=world.dir)
     env["PATH"] = f"{harness.BUILD}:{env['PATH']}"
 

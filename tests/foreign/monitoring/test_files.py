@@ -18,7 +18,7 @@ def test_generated_files_are_current():
 def test_each_rule_is_tested_and_documented():
     run(PROMTOOL, "check", "config", SHIPPED / "prometheus/prometheus.yaml")
     run(PROMTOOL, "test", "rules", SHIPPED / "prometheus/cfgstore.test.yaml")
-    for path in SHIPPED / "prometheus/cfgstore.test.yaml", ROOT / "docs/monitoring.md":
+    for path in SHIPPED / "prometheus/cfgstore.test.yaml", ROOT / "docs/operate/monitoring.md":
         equal(set(re.findall(r"Cfgstore[A-Z]\w+", path.read_text())), {rule["alert"] for rule in rules()})
 
 

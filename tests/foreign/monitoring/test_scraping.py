@@ -80,7 +80,7 @@ def test_etcd_check_works_with_tls_and_users(world, datadog):
 
 def test_openmetrics_check_gets_every_documented_metric(system, datadog):
     pages = [server.page for server in system.servers]
-    documented = set(re.findall(r"\| `(cfgstore\.\S+)` \| [gch]", (ROOT / "docs/metrics.md").read_text()))
+    documented = set(re.findall(r"\| `(cfgstore\.\S+)` \| [gch]", (ROOT / "docs/reference/metrics.md").read_text()))
     eventually(lambda: equal({name for name, _, _ in datadog.scraped(*pages)} ^ documented, set()))
 
 

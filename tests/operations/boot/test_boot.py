@@ -15,7 +15,7 @@ from harness import BUILD, native
 
 pytestmark = [pytest.mark.long, pytest.mark.root, pytest.mark.timeout(7200)]
 
-PAGE = "docs/service.md"
+PAGE = "docs/operate/hosts.md#the-systemd-service"
 SETTINGS = "/etc/cfgstore/member.env"
 DROP_INS = "/etc/systemd/system/cfgstored.service.d"
 RESTART = "systemctl restart cfgstored"

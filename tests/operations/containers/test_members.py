@@ -32,7 +32,7 @@ def token(member, *options):
 def test_the_recipe_for_etcd_demands_certificates_and_the_default_command_says_why_it_does_not(engine):
     run(BUILD / "cfgctl", "tls", "init", "--dir", engine.dir / "tls", "--member=etcd=etcd", "--client=shop")
     run("chown", "-R", str(Server.user), engine.dir / "tls")
-    project = Compose(engine, section("docs/etcd.md", "Docker Compose")[0], {"cfgstore": Server()})
+    project = Compose(engine, section("docs/other/etcd.md", "Docker Compose")[0], {"cfgstore": Server()})
     put = "put", "a", "1", "--endpoints=https://etcd:2379", "--cacert=/run/tls/ca.crt"
     certificate = "--cert=/run/tls/shop.crt", "--key=/run/tls/shop.key"
     etcd = healthy(project.create("etcd"))

@@ -55,7 +55,7 @@ def test_nothing_is_stored_or_started_without_a_token(world, page):
 def test_the_restore_on_compose_passes_only_the_id_of_its_token(world):
     (world.dir / "secrets").mkdir()
     store = create(world.store())
-    (block,) = (text for _, _, text in blocks("docs/compose.md") if "token extend" in text)
+    (block,) = (text for _, _, text in blocks("docs/operate/docker.md#docker-compose") if "token extend" in text)
     token = store.ctl("token", "create", "host")
     extended = json.loads(store.ctl("token", "extend", token.strip(), "--ttl=1d", "--json"))
     (world.dir / "secrets/token").write_text(token)
@@ -67,7 +67,7 @@ def test_the_restore_on_compose_passes_only_the_id_of_its_token(world):
 
 def test_the_first_migration_has_the_trap_of_the_compose_file():
     services = yaml.safe_load((ROOT / "deploy/application/compose.yaml").read_text())["services"]
-    (line,) = (it for it in section("docs/containers.md", "Join a cluster")[0].splitlines() if "migrate" in it)
+    (line,) = (it for it in section("docs/operate/docker.md", "Join a cluster")[0].splitlines() if "migrate" in it)
     assert shlex.split(line.removesuffix("&&"))[-3:] == services["migration"]["command"]
 
 
@@ -80,7 +80,7 @@ def imported(world, commands):
 
 def test_a_secret_is_imported_as_the_pods_have_it(world):
     secret = {f"V{number}": value for number, value in enumerate([*ODD, "two\nlines\n", "back\\\nslash"])}
-    block = section("docs/kubernetes.md", "Join pods with a token")[0]
+    block = section("docs/operate/kubernetes.md", "Join pods with a token")[0]
     # This expands the few actions of Go's templates that the page uses.
     body = re.search(r"go-template='\{\{range \$name, \$value := \.data\}\}(.*)\{\{end\}\}'", block)[1]
     body = re.sub(r'\{\{"(.*?)"\}\}', lambda it: it[1].encode().decode("unicode_escape"), body)
@@ -94,4 +94,4 @@ def test_a_raw_env_file_is_imported_as_docker_reads_it(world):
     variables = {f"V{number}": value for number, value in enumerate(ODD)}
     lines = "".join(f"{name}={value}\r\n" for name, value in variables.items())
     (world.dir / "app.env").write_text(f"# A=comment\n\n{lines}")
-    assert imported(world, section("docs/importing.md", "An env_file of Compose")[1]) == variables
+    assert imported(world, section("docs/env/move.md#import-and-export-variables", "An env_file of Compose")[1]) == variables

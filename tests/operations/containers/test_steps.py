@@ -103,7 +103,7 @@ def test_compose_restores_from_the_volumes_that_are_left(world, engine):
     for name in "php-fpm", "worker", "scheduler":
         project.remove(name)
     save, restore, *others = blocks("compose", "Restore")
-    paste(project, [save.replace("exec -T php-fpm", inline("docs/compose.md", "run --rm --no-deps"))])
+    paste(project, [save.replace("exec -T php-fpm", inline("docs/operate/docker.md#docker-compose", "run --rm --no-deps"))])
     assert "shop2" in (engine.dir / "secrets/last.env").read_text()
     paste(project, [restore.replace("restore /tmp/backup", "restore")])
     assert project["store"].ctl("env", "get", "shop/prod", "DB_USERNAME") == "shop2\n"

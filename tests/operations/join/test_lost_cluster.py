@@ -1,4 +1,4 @@
-"""Runs docs/lost-cluster.md, with a data directory and an address for each machine."""
+"""Runs docs/operate/incident.md, with a data directory and an address for each machine."""
 
 import os
 import re
@@ -10,7 +10,7 @@ from harness import eventually, run
 from operations.join.joining import add_host, token, voters
 
 pytestmark = pytest.mark.isolated
-PAGE = steps("docs/lost-cluster.md")
+PAGE = steps("docs/operate/incident.md#a-lost-cluster")
 REBUILD = "4. Add the other members", "5. Bring the application along", "6. Check"
 IMPORT = "3. Import the newer values"
 

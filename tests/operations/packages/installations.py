@@ -176,7 +176,7 @@ def systemd(artefacts: Artefacts) -> str:
         machine.run("systemctl start cfgstored")
         machine.run("systemctl show -P After php8.2-fpm | grep -w cfgstored.service")
         machine.run("""cd /usr/share; ls man/man1/cfg{ctl,stored}.1.gz bash-completion/completions/cfgctl \
-            zsh/vendor-completions/_cfgctl doc/cfgstore/{guide.md,html/index.html,examples/{member,agent}.env}""")
+            zsh/vendor-completions/_cfgctl doc/cfgstore/{docs/operate/cluster.md,html/index.html,examples/{member,agent}.env}""")
         machine.run("ls /etc/cfgstore; systemctl is-enabled cfgstore-agent || true", "client.conf\ndisabled")
         return f"{timing}; {life_cycle(artefacts, machine)}"
 
@@ -289,7 +289,7 @@ def rules(artefacts: Artefacts) -> str:
         usage.php_example(machine)
         read_by_rule = "runuser -u daemon cfgctl get /shop/database"
         machine.run(f"stat -c %U /var/lib/cfgstore; {read_by_rule}", f"www-data\n{DATABASE}")
-        service, rule = section("docs/local-access.md", "A single host")
+        service, rule = section("docs/other/local-access.md", "A single host")
         lines = service.splitlines()
         machine.run("\n".join([lines[1], *lines[-2:], rule]))
         is_service(machine)

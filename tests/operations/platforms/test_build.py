@@ -45,7 +45,7 @@ def tls_flags(tls):
 
 def recipe(heading):
     """Returns the commands of a Dockerfile's RUN line in the manual."""
-    (lines,) = section("docs/platforms.md", heading)
+    (lines,) = section("docs/other/platforms.md", heading)
     return re.search(r"^RUN --mount=\S+ (.*?[^\\])$", lines, re.MULTILINE | re.DOTALL)[1]
 
 

@@ -36,7 +36,7 @@ final class ComposerTest extends TestCase
         $version = explode(' ', trim((new Process(["$build/cfgctl", '--version']))->succeed()))[1];
         (new Process([self::ROOT . '/scripts/composer-package.py', "$app/packages"]))->succeed();
         file_put_contents("$app/composer.json", '{"repositories": {"packagist": false}}');
-        $readme = file_get_contents(self::ROOT . '/bindings/php/README.md');
+        $readme = file_get_contents(self::ROOT . '/docs/code/composer.md');
         $this->assertSame(2, preg_match_all('/^    composer (.+)$/m', $readme, $commands));
 
         foreach ([...$commands[1], 'dump-autoload --optimize --strict-psr'] as $command) {

@@ -34,7 +34,7 @@ final class FlagsTest extends ShopTestCase
     public function testTheTemplateOfTheManualServesGuests(): void
     {
         self::$host->cfgctl('flag', 'init', '/shop/prod/flags/checkout', '--when=plan = pro');
-        preg_match('/^\{% if flag.*/m', file_get_contents(__DIR__ . '/../../../../docs/symfony.md'), $example);
+        preg_match('/^\{% if flag.*/m', file_get_contents(__DIR__ . '/../../../../docs/env/symfony.md'), $example);
         $shop = new Shop(self::$host->env() + ['TEMPLATE' => "$example[0]on{% endif %}"]);
         $this->assertSame(['', 'on'], $shop->run(<<<'PHP'
             $loader = new Twig\Loader\ArrayLoader(['page' => getenv('TEMPLATE')]);

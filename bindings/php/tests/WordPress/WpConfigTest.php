@@ -33,7 +33,7 @@ final class WpConfigTest extends TestCase
 
     public function testThePageWorksWithAStockFile(): void
     {
-        $page = file_get_contents(__DIR__ . '/../../../../docs/wordpress.md');
+        $page = file_get_contents(__DIR__ . '/../../../../docs/env/wordpress.md');
         $store = new Store();
         preg_match_all('/^ +cfgctl put (\S+) \'?(.*?)\'?$/m', $page, $puts, PREG_SET_ORDER);
         array_map(fn (array $put) => $store->cfgctl('put', $put[1], $put[2]), $puts);

@@ -99,7 +99,7 @@ async function writePictures() {
   await page.setViewportSize({ width: 1440, height: 900 });
   await changeLogin();
   await page.getByRole("heading", { name: "shop" }).click();
-  await save(`${REPOSITORY}/docs/console.png`);
+  await save(`${REPOSITORY}/docs/pictures/console.png`);
 }
 
 async function lookAround() {
