@@ -4,13 +4,14 @@
 //! minutes.
 
 use std::collections::BTreeMap;
-use std::ffi::{CString, c_char};
+use std::ffi::{CStr, CString, c_char};
 use std::sync::{Mutex, OnceLock};
-use std::{env, ptr, slice};
+use std::{env, slice};
 
 use cfgstore_common::IgnorePoison;
 use cfgstore_usage::container::announce_from_php;
 use cfgstore_usage::notes::Fact;
+use ext_php_rs::alloc::estrdup;
 
 use super::facts::AT_START;
 use super::hooks::Original;
@@ -42,7 +43,7 @@ pub fn remember_given() -> &'static BTreeMap<&'static str, CString> {
     })
 }
 
-/// The parser of ini files copies the result, and does not free it.
+/// Returns a string in the request's memory, as the engine's own function does, because the parser may free it.
 unsafe extern "C" fn ini_variable(name: *const c_char, length: usize) -> *const c_char {
     // SAFETY: the arguments are the engine's.
     let (found, name) = unsafe {
@@ -54,18 +55,22 @@ unsafe extern "C" fn ini_variable(name: *const c_char, length: usize) -> *const 
         return found;
     }
 
-    let mut given = ptr::null();
-    ignore_panic(|| given = expand(name).unwrap_or(ptr::null()));
-    if found.is_null() { given } else { found }
+    let mut given = None;
+    ignore_panic(|| given = expand(name));
+
+    match given {
+        Some(value) if found.is_null() => estrdup(value.to_bytes()),
+        _ => found,
+    }
 }
 
 /// Also tells the entrypoint that a change of this variable needs a restart.
-fn expand(name: &[u8]) -> Option<*const c_char> {
+fn expand(name: &[u8]) -> Option<&'static CStr> {
     let (&name, value) = remember_given().get_key_value(str::from_utf8(name).ok()?)?;
 
     let mut announced = ANNOUNCED.lock().ignore_poison();
     if !announced.contains(&name) && announce_from_php(vec![Fact::Expanded { name: name.into() }]).is_ok() {
         announced.push(name);
     }
-    Some(value.as_ptr())
+    Some(value)
 }
