@@ -302,7 +302,9 @@ def test_machines_leave_and_return(world):
     for machine in web, a, b:
         assert "has left" in machine.ctl("leave")
         assert "no cluster" in machine.ctl("leave")
-        assert machine.php(READ) == "none" and f"host:{machine.name}" not in c.ctl("user", "list")
+        assert machine.php(READ) == "none"
+        # A member that has removed itself can no longer write, so the leader deletes its user a moment later.
+        eventually(lambda name=machine.name: f"host:{name}" not in c.ctl("user", "list"))
     assert not list(web.dir.glob("set-aside/*/last.snap"))
     assert "LOST" not in a.restart().ctl("status")
     assert "only member" in c.try_ctl("leave").stderr
