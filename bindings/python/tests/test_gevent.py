@@ -68,7 +68,9 @@ leaving.get()
         self.check("""
 config.put("k", 1)
 remote = cfgstore.open(sys.argv[1], linearizable=True, call_timeout=LONG)
-calls = [remote.all, remote.sync, remote.status, remote.watch, lambda: remote.get("k"), config.lock("l").release]
+calls = [remote.all, remote.sync, remote.status, lambda: remote.get("k"), config.lock("l").release]
+# A watch of the keys that are written below could start after those writes, and would warn of that.
+calls += [lambda: remote.watch("k")]
 calls += [lambda: remote.put("a", 1), remote.transaction().put("b", 1).commit, lambda: config.has("/_cfgstore/x")]
 # The first read after a lock waits until the mirror has caught up with it.
 assert config.get("k") == 1
