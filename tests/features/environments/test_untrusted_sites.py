@@ -83,6 +83,7 @@ def test_an_access_list_admits_only_the_users_on_it(sites):
     assert "secret-of-the-shop" not in sites.users.ctl(sites.host, BLOG, "env", "get", PROD, "DB_PASSWORD").stdout
 
 
+@pytest.mark.isolated
 def test_doctor_names_a_user_who_could_not_have_read_the_files(sites):
     sites.plan()
     assert "although it cannot read" not in sites.ctl("doctor")
@@ -90,6 +91,7 @@ def test_doctor_names_a_user_who_could_not_have_read_the_files(sites):
     assert f"the unix user {BLOG} gets the secrets of {PROD}, although it cannot read" in sites.ctl("doctor")
 
 
+@pytest.mark.isolated
 def test_a_neighbours_own_php_fpm_speaks_for_no_other_user(sites):
     install_laravel(sites)
     pool = f"user = {SHOP}\nlisten = {sites.blog}/fpm.sock\npm = ondemand\npm.max_children = 1\n"
@@ -212,6 +214,7 @@ def test_clean_runs_no_setting_of_git_and_waits_for_no_pipe(sites, trap):
 
 
 @pytest.mark.parametrize("target", ["../blog", "../blog/public", "..", "/"])
+@pytest.mark.isolated
 def test_a_repointed_symlink_claims_nothing_outside_its_site(sites, target):
     sites.write({"../blog/public/index.php": PAGE, "../tool.php": PAGE})
     sites.as_user(SHOP, "mkdir blue; mv .env index.php blue; ln -s blue current")
