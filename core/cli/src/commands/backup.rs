@@ -1,10 +1,15 @@
-//! `cfgctl backup`. A restore prepares the new store here, so that it also works if the server cannot start.
+//! `cfgctl backup`: creates, lists, verifies and restores backups of the store.
+//!
+//! Most of this file restores a whole store. The command builds the new store in a staging folder of the data
+//! directory, warns of what will be lost, and only then switches to it. It does not leave that work to the server, so
+//! that a restore also works if the server cannot start.
 
 mod choice;
 mod plan;
 mod prefix;
 mod variables;
 mod verify;
+mod wording;
 
 use std::fs::{self, File};
 use std::os::unix::fs::OpenOptionsExt;
@@ -14,7 +19,7 @@ use std::process::ExitCode;
 use cfgstore_backup::{Backup, Overview, default_dir, list, open_file};
 use cfgstore_backup::{Jump, Restore, first_member, own_master_keys, read_recovery_key};
 use cfgstore_client::{Address, Client, cause, container, host::HostPaths};
-use cfgstore_common::listed;
+
 use cfgstore_join::HOST_USER_PREFIX;
 use cfgstore_link_fallback::Folder;
 use cfgstore_os::Machine;
@@ -27,11 +32,12 @@ use crate::arguments::{BackupCommand, BackupRestore, Connection};
 use crate::failure::{Failure, is_outage};
 use crate::output::Output;
 use crate::print::restore::{
-    warn_of_keys, warn_of_lost_links, warn_of_unheard, warn_of_unseen_hosts, warn_of_users, way_back,
+    warn_of_keys, warn_of_lost_links, warn_of_unheard, warn_of_unseen_hosts, warn_of_users,
 };
 use crate::question;
 use crate::steps::local::{LocalServer, become_owner, failed, host_paths, lock, lock_stopped};
 use crate::{clients, time};
+use wording::RestoreLosses;
 
 pub async fn run(
     connection: &Connection,
@@ -40,10 +46,10 @@ pub async fn run(
 ) -> Result<ExitCode, Failure> {
     let connection = &with_shared_store(connection.clone());
     let done = match command {
-        BackupCommand::Verify(wish) => return verify::run(connection, wish, out).await,
-        BackupCommand::Restore(wish) => match &wish.prefix {
-            Some(prefix) => return prefix::run(connection, &wish, prefix, out).await,
-            None => restore(connection, wish, out).await,
+        BackupCommand::Verify(arguments) => return verify::run(connection, arguments, out).await,
+        BackupCommand::Restore(arguments) => match &arguments.prefix {
+            Some(prefix) => return prefix::run(connection, &arguments, prefix, out).await,
+            None => restore(connection, arguments, out).await,
         },
         BackupCommand::Create => {
             clients::require_store(connection)?;
@@ -55,23 +61,25 @@ pub async fn run(
             out.print(saved["file"].as_str().unwrap_or_default().to_owned(), saved)
         }
         BackupCommand::List => {
-            let dir = connect_as_owner(connection).await?.1.backup_dir;
+            let (_, overview) = connect_as_owner(connection).await?;
+            let dir = overview.backup_dir;
             let backups = list(&dir).map_err(failed(&dir))?;
             if backups.is_empty() || out.is_json() {
                 let text = format!("{} has no backups.", dir.display());
                 out.print(text, json!({ "backups": backups }))?;
                 return Ok(ExitCode::SUCCESS);
             }
-            let row = |it: &Backup| [time::utc(it.time_ms), it.file.display().to_string()];
+            let row = |backup: &Backup| [time::utc(backup.time_ms), backup.file.display().to_string()];
             Ok(out.table("", backups.iter().map(row))?)
         }
     };
     done.map(|()| ExitCode::SUCCESS)
 }
 
-/// Of the containers that share a standalone store, only the first runs it. The others have an agent, which has no backups.
+/// In a container that shares a standalone store, directs the connection to that store itself. Only the first of these
+/// containers runs it. The others have an agent, which has no backups.
 fn with_shared_store(mut connection: Connection) -> Connection {
-    if let Some(store) = container::file(container::SHARED_STORE).and_then(|it| it.read_link().ok())
+    if let Some(store) = container::file(container::SHARED_STORE).and_then(|link| link.read_link().ok())
         && connection.endpoints.contains(container::PREFIX)
     {
         connection.endpoints = format!("unix://{}", store.display());
@@ -89,27 +97,30 @@ fn confirm(effect: &str, output: &mut Output) -> Result<(), Failure> {
 
 /// Finds this host's backups without starting its server.
 async fn look_up(connection: &Connection) -> Result<Overview, Failure> {
-    let (options, mut overview) = (clients::options(connection, false)?, Overview::default());
+    let options = clients::options(connection, false)?;
     if !matches!(options.address, Address::Embedded | Address::Unix(_)) {
         return Err(Failure::invalid(
             "the backups are on the members; name a file, or run this on one",
         ));
     }
-    overview.backup_dir = default_dir(host_paths(connection)?.data_dir());
-    match LocalServer(Client::new(options)?)
-        .call("backups", &json!({}))
-        .await
-    {
-        Err(error) if is_outage(&error) => Ok(overview),
+    let backup_dir = default_dir(host_paths(connection)?.data_dir());
+    let server = LocalServer(Client::new(options)?);
+    match server.call("backups", &json!({})).await {
+        Err(error) if is_outage(&error) => Ok(Overview {
+            backup_dir,
+            ..Overview::default()
+        }),
         answer => Ok(answer?),
     }
 }
 
-/// Returns no server if none runs.
+/// Connects to this host's server, and makes this process the user who owns the store. Returns the server if it runs,
+/// and an overview of the present store, which without a server has only the directories.
 async fn connect_as_owner(connection: &Connection) -> Result<(Option<LocalServer>, Overview), Failure> {
     let options = clients::options(connection, false)?;
     let server = LocalServer::connect(connection).await;
     let paths = become_owner(connection)?;
+
     let is_local = matches!(options.address, Address::Embedded | Address::Unix(_));
     let overview = match &server {
         Ok(server) => server.call("backups", &json!({})).await?,
@@ -123,49 +134,41 @@ async fn connect_as_owner(connection: &Connection) -> Result<(Option<LocalServer
     Ok((server.ok(), overview))
 }
 
-/// After the restore, nothing knows these names any more.
+/// Warns of what the present store has and the backup lacks. After the restore, nothing knows these names any more.
 fn warn_of_missing(present: &Overview, backup: &State, output: &mut Output) {
-    let (mut environments, mut hosts) = (present.environments.clone(), present.hosts.clone());
-    environments.retain(|name| backup.environments().all(|it| it.as_str() != name));
+    let mut environments = present.environments.clone();
+    environments.retain(|name| backup.environments().all(|saved| saved.as_str() != name));
+    let mut hosts = present.hosts.clone();
     hosts.retain(|name| backup.auth().user(&format!("{HOST_USER_PREFIX}{name}")).is_none());
-    let reverted = present.variables.iter().filter_map(|(key, hash)| {
-        let (environment, name) = cfgstore_client::environment::Name::of_key(key.as_bytes())?;
-        let differs = backup
-            .get(key.as_bytes())
-            .is_none_or(|it| cfgstore_common::fnv1a(it.value()) != *hash);
-        (differs && backup.has_environment(&environment))
-            .then(|| format!("{} of {environment}", name.escape_ascii()))
-    });
-    let reverted = Vec::from_iter(reverted);
-    let loses_values = !reverted.is_empty() || !environments.is_empty();
+    let variables = reverted_variables(present, backup);
 
-    for (what, names) in [
-        (
-            "variables' present values, so export them first (with --host-copy if the store is down), and set them again afterwards",
-            reverted,
-        ),
-        (
-            "environments, whose linked applications fail without them",
-            environments,
-        ),
-        ("hosts, which serve old values until they join again", hosts),
-    ] {
-        if !names.is_empty() {
-            output.warn(&format!(
-                "warning: the backup lacks these {what}: {}",
-                listed(names)
-            ));
-        }
+    RestoreLosses {
+        variables,
+        environments,
+        hosts,
     }
-    if loses_values {
-        output.warn(&format!(
-            "warning: the sites get the backup's variables within seconds. {}",
-            way_back()
-        ));
-    }
+    .warn(output);
 }
 
-/// If the store is down or lost, only the saved copies know what the sites run on.
+/// Names the variables that the backup lacks or has with another value, in the environments that it does have.
+fn reverted_variables(present: &Overview, backup: &State) -> Vec<String> {
+    let mut reverted = Vec::new();
+    for (key, present_hash) in &present.variables {
+        let Some((environment, name)) = cfgstore_client::environment::Name::of_key(key.as_bytes()) else {
+            continue;
+        };
+        let saved_hash = backup
+            .get(key.as_bytes())
+            .map(|record| cfgstore_common::fnv1a(record.value()));
+        if saved_hash != Some(*present_hash) && backup.has_environment(&environment) {
+            reverted.push(format!("{} of {environment}", name.escape_ascii()));
+        }
+    }
+    reverted
+}
+
+/// Adds the environments that only this host's saved copies have. If the store is down or lost, only those copies know
+/// what the sites run on.
 fn add_saved_copies(present: &mut Overview) {
     for folder in Folder::all(&HostPaths::new(&present.data_dir)) {
         for name in folder.environments() {
@@ -178,6 +181,8 @@ fn add_saved_copies(present: &mut Overview) {
                         cfgstore_common::fnv1a(value),
                     )
                 };
+
+                // The first entry declares the environment, and is no variable.
                 present.variables.extend(copy.entries().skip(1).map(hashed));
                 present.environments.push(name.to_string());
             }
@@ -185,95 +190,128 @@ fn add_saved_copies(present: &mut Overview) {
     }
 }
 
-async fn restore(connection: &Connection, wish: BackupRestore, output: &mut Output) -> Result<(), Failure> {
-    // Perhaps only root can read the file. A link is followed later, with the rights of the store's user.
-    let mut no_link = File::options();
-    no_link.read(true).custom_flags(libc::O_NOFOLLOW);
-    let opened = wish.file.as_ref().and_then(|path| no_link.open(path).ok());
-    let recovery_key = wish.recovery_key.as_deref().map(read_recovery_key).transpose()?;
+/// Replaces this host's whole store with a backup.
+async fn restore(
+    connection: &Connection,
+    arguments: BackupRestore,
+    output: &mut Output,
+) -> Result<(), Failure> {
+    // Perhaps only root can read the files, so they are opened before this process becomes the store's user. A symlink
+    // is followed only later, with that user's rights.
+    let mut no_symlink = File::options();
+    no_symlink.read(true).custom_flags(libc::O_NOFOLLOW);
+    let opened = arguments
+        .file
+        .as_ref()
+        .and_then(|path| no_symlink.open(path).ok());
+    let recovery_key = arguments
+        .recovery_key
+        .as_deref()
+        .map(read_recovery_key)
+        .transpose()?;
+
     let (server, mut present) = connect_as_owner(connection).await?;
     add_saved_copies(&mut present);
-    let path = wish
-        .file
-        .clone()
-        .map_or_else(|| choice::for_whole_store(&present), Ok)?;
-    let file = opened
-        .map_or_else(|| File::open(&path), Ok)
-        .map_err(|error| match error.kind() {
-            std::io::ErrorKind::PermissionDenied => {
-                failed(&path)(error).with_hint(Machine::this().make_readable())
-            }
-            _ => failed(&path)(error),
-        })?;
+    let path = match &arguments.file {
+        Some(path) => path.clone(),
+        None => choice::for_whole_store(&present)?,
+    };
+    let file = match opened {
+        Some(file) => file,
+        None => open_backup(&path)?,
+    };
 
+    // Build the new store in a staging folder.
     let parent = present.data_dir.join(data_dir::STAGED);
     cfgstore_os::create_dirs(&parent, 0o700).map_err(failed(&parent))?;
     let _turn = lock(&parent, "another restore is in progress")?;
-    let staged = data_dir::stage(&present.data_dir, Stage::Restore).map_err(|it| failed(&it.0)(it.1))?;
+    let staged = data_dir::stage(&present.data_dir, Stage::Restore).map_err(data_dir_failure)?;
     let _cleanup = Cleanup(&staged);
     let (manifest, snapshot) = open_file(file, &path, &parent, false)
         .map_err(|error| Failure::invalid(cause!("{error}")).with_hint("try another backup"))?;
     let loaded = snapshot.load()?;
     drop(snapshot);
-    let (auth, cluster_id) = (loaded.store.state().auth().clone(), loaded.source.cluster_id);
+    let auth = loaded.store.state().auth().clone();
+    let cluster_id = loaded.source.cluster_id;
     let mut restored = Restore::new(loaded, recovery_key, own_master_keys(&present.data_dir))?;
     restored.write(Jump::Beyond(present.revision), &MemberConfig::new(&staged))?;
     let revision = restored.loaded.store.revision();
+
+    // If the result is a cluster, this host becomes its first member.
     let placement = first_member::Placement {
-        address: wish.placement.member_address(),
-        ports: [wish.placement.port, wish.placement.peer_port],
-        name: wish.placement.name,
+        address: arguments.placement.member_address(),
+        ports: [arguments.placement.port, arguments.placement.peer_port],
+        name: arguments.placement.name,
     };
     let member = first_member::prepare(&manifest, cluster_id, &present, placement).await?;
-    if member.is_some() && manifest.keychain.is_none() && !wish.keep_users {
-        cfgstore_join::local::check_users(auth.users().map(|(name, it)| (name, it.password_hash.is_some())))?;
+    if member.is_some() && manifest.keychain.is_none() && !arguments.keep_users {
+        let users = auth
+            .users()
+            .map(|(name, user)| (name, user.password_hash.is_some()));
+        cfgstore_join::local::check_users(users)?;
     }
     if let Some(hook) = &manifest.hook {
         let file = staged.join(data_dir::LOST_BACKUP_HOOK);
         cfgstore_os::replace_file(&file, format!("{hook}\n").as_bytes(), 0o600).map_err(failed(&file))?;
     }
 
+    // Warn and ask. Only a store that nobody has written to is at revision 1, and nothing is lost with that.
     let backup = format!("the backup of {}", time::utc(manifest.time_ms));
-    warn_of_keys(&restored, output);
-    warn_of_users(&restored, output);
-    warn_of_missing(&present, &restored.loaded.store.state(), output);
-    if present.environments.is_empty() {
-        if member.is_some() {
-            warn_of_unseen_hosts(&restored, output);
-        }
-        warn_of_lost_links(&restored, output);
-    }
-    if let Ok(first) = cfgstore_join::Folder::of_host(&staged).node() {
-        warn_of_unheard(&restored, &first, output);
-    }
-    // Only a store that nobody has written to is at revision 1.
-    if !wish.yes && present.revision != 1 {
+    warn_of_effects(&restored, &present, &staged, member.is_some(), output);
+    if !arguments.yes && present.revision != 1 {
         confirm(
             &format!("this replaces all keys of this host with {backup}"),
             output,
         )?;
     }
-    let dir = present.data_dir.display();
-    let mut text = format!("Restored {backup}. The previous store is kept in {dir}/set-aside.");
+
+    // Switch to the new store.
     if let Some(server) = &server {
         server.switch("restore", &json!({})).await?;
     } else {
         let _stopped = lock_stopped(&HostPaths::new(&present.data_dir))?;
-        data_dir::commit(&staged, Replace::Store).map_err(|it| failed(&it.0)(it.1))?;
-        text.push_str(&format!(
-            "\nThis takes effect when the server starts: {}.",
-            Machine::this().start()
-        ));
+        data_dir::commit(&staged, Replace::Store).map_err(data_dir_failure)?;
     }
-    if let Some(member) = &member {
-        text.push_str(&format!(
-            "\nThis host is the cluster's only member, {member}. Add the others with `cfgctl token create member` and \
-             `cfgctl join`.\nApplication hosts that joined after the backup serve old values until they join again, with a \
-             new token."
-        ));
-    }
+
+    let text = wording::restored_store(&backup, &present.data_dir, server.is_some(), member);
     let json = json!({ "file": path.to_string_lossy(), "revision": revision, "serving": server.is_some() });
     output.print(text, json)
+}
+
+fn data_dir_failure(data_dir::Error(path, error): data_dir::Error) -> Failure {
+    failed(&path)(error)
+}
+
+fn open_backup(path: &Path) -> Result<File, Failure> {
+    File::open(path).map_err(|error| match error.kind() {
+        std::io::ErrorKind::PermissionDenied => {
+            failed(path)(error).with_hint(Machine::this().make_readable())
+        }
+        _ => failed(path)(error),
+    })
+}
+
+/// Prints all warnings about replacing the `present` store with the one in the folder `staged`.
+fn warn_of_effects(
+    restored: &Restore,
+    present: &Overview,
+    staged: &Path,
+    is_cluster: bool,
+    output: &mut Output,
+) {
+    warn_of_keys(restored, output);
+    warn_of_users(restored, output);
+    warn_of_missing(present, &restored.loaded.store.state(), output);
+
+    if present.environments.is_empty() {
+        if is_cluster {
+            warn_of_unseen_hosts(restored, output);
+        }
+        warn_of_lost_links(restored, output);
+    }
+    if let Ok(first_member) = cfgstore_join::Folder::of_host(staged).node() {
+        warn_of_unheard(restored, &first_member, output);
+    }
 }
 
 /// Removes the staged store unless it was committed.

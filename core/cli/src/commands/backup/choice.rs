@@ -1,4 +1,7 @@
-//! Which backup a command takes if no file is named.
+//! Chooses the backup for `cfgctl backup restore` and `verify` if the user names no file.
+//!
+//! After the loss of a store, the newest backup is the best. A running store, however, is restored to undo a mistake,
+//! which the newest backup may already have.
 
 use std::path::{Path, PathBuf};
 
@@ -11,47 +14,68 @@ use crate::failure::Failure;
 use crate::stderr;
 use crate::steps::local::failed;
 
+/// Returns the newest backup in the directory, whichever store it is of.
 pub fn newest(present: &Overview) -> Result<PathBuf, Failure> {
     let dir = &present.backup_dir;
+    // The list begins with the newest backup, but has those that are dated in the future last.
     let all = list(dir).map_err(failed(dir))?;
-    if let Some(Backup { file, .. }) = all.iter().find(|it| it.time_ms > all[0].time_ms) {
+    if let Some(Backup { file, .. }) = all.iter().find(|backup| backup.time_ms > all[0].time_ms) {
         stderr::say(&format!(
             "warning: {file:?} is skipped, because it is dated in the future"
         ));
     }
-    let file = all.into_iter().next().map(|it| it.file);
-    if let (Some(earlier), Some(own)) = (&present.orphan, &file)
-        && earlier != own
+    let Some(Backup { file: own, .. }) = all.into_iter().next() else {
+        return Err(Failure::invalid(
+            cause!("{} has no backups", dir.display()).hint("name a file"),
+        ));
+    };
+
+    // A store that has started empty beside an earlier store's backups soon has a newer backup, which lacks their keys.
+    if let Some(earlier) = &present.orphan
+        && *earlier != own
     {
         return Err(Failure::invalid(format!(
             "name the backup to restore: {earlier:?} is from before this store started empty, and {own:?} from after"
         )));
     }
-    file.ok_or_else(|| Failure::invalid(cause!("{} has no backups", dir.display()).hint("name a file")))
+    Ok(own)
 }
 
-/// Returns the backup that replaces the whole store. One that is lost, down or without a majority needs the newest.
+/// Returns the backup that replaces the whole store.
 pub fn for_whole_store(present: &Overview) -> Result<PathBuf, Failure> {
     let newest = newest(present)?;
     let own = for_running_store(&present.backup_dir, present.cluster_id)?;
-    if present.orphan.is_some() || present.is_cut_off || own.iter().all(|it| it.file != newest) {
+
+    // A store that is lost, down or without a majority needs the newest backup.
+    let is_newest_own = own.iter().any(|backup| backup.file == newest);
+    if present.orphan.is_some() || present.is_cut_off || !is_newest_own {
         return Ok(newest);
     }
-    if own[0].file != newest && lacks_a_site(&own[0].file, &present.data_dir) {
+
+    let preferred = &own[0].file;
+    if *preferred != newest && lacks_a_site(preferred, &present.data_dir) {
         return Ok(newest);
     }
-    name_skipped(&own, &own[0].file);
-    Ok(own[0].file.clone())
+    name_skipped(&own, preferred);
+    Ok(preferred.clone())
 }
 
-/// A backup from before a site of this host was moved would take that site down.
+/// Returns whether the backup lacks an environment that a site of this host uses. Restoring it would take that site down.
 fn lacks_a_site(backup: &Path, data_dir: &Path) -> bool {
     let linked = Folder::all_environments(&HostPaths::new(data_dir));
-    let lacks_one = || {
-        let loaded = cfgstore_backup::open(backup, false).ok()?.1.load().ok()?;
-        Some(linked.iter().any(|it| !loaded.store.state().has_environment(it)))
+    if linked.is_empty() {
+        return false;
+    }
+    let Ok((_, snapshot)) = cfgstore_backup::open(backup, false) else {
+        return false;
     };
-    !linked.is_empty() && lacks_one() == Some(true)
+    let Ok(loaded) = snapshot.load() else {
+        return false;
+    };
+
+    linked
+        .iter()
+        .any(|name| !loaded.store.state().has_environment(name))
 }
 
 /// Returns the backups of a running store, in the order in which to try them.
@@ -61,18 +85,20 @@ fn lacks_a_site(backup: &Path, data_dir: &Path) -> bool {
 pub fn for_running_store(dir: &Path, cluster_id: u64) -> Result<Vec<Backup>, Failure> {
     let mut own = list(dir).map_err(failed(dir))?;
     // The directory also has the backups of clusters to which this machine once belonged.
-    own.retain(|it| it.store == format!("{cluster_id:x}"));
+    own.retain(|backup| backup.store == format!("{cluster_id:x}"));
     let now_ms = cfgstore_os::now_unix_ms() as i64;
-    own.sort_by_key(|it| (it.time_ms > now_ms, it.kind == VARIABLES));
+    own.sort_by_key(|backup| (backup.time_ms > now_ms, backup.kind == VARIABLES));
     Ok(own)
 }
 
-/// Warns if a backup of variables is newer than the chosen one.
+/// Warns if a backup that followed a change of variables is newer than the chosen one.
 pub fn name_skipped(own: &[Backup], chosen: &Path) {
-    if let Some(chosen) = own.iter().find(|it| it.file == chosen && it.kind != VARIABLES)
+    if let Some(chosen) = own
+        .iter()
+        .find(|backup| backup.file == chosen && backup.kind != VARIABLES)
         && let Some(newer) = own
             .iter()
-            .find(|it| it.kind == VARIABLES && it.time_ms > chosen.time_ms)
+            .find(|backup| backup.kind == VARIABLES && backup.time_ms > chosen.time_ms)
     {
         stderr::say(&format!(
             "warning: a newer backup followed a change of variables, and is skipped because it may have your mistake; to restore it, name {:?}",

@@ -1,4 +1,8 @@
-//! Decides what the restore of a prefix writes.
+//! Decides what `cfgctl backup restore --prefix` writes, by comparing the backup's keys with those of the running
+//! store.
+//!
+//! It deletes nothing. It also leaves out what would undo a protection: a value that has been redacted, and the
+//! plaintext of a key that has been encrypted since.
 
 use std::collections::{BTreeMap, HashSet};
 use std::ops::ControlFlow;
@@ -19,24 +23,30 @@ use crate::print::secrets::HIDDEN;
 use crate::steps::check::{temporary, unless_refused};
 use crate::value::to_line;
 
-/// Returns the users' permanent keys of a prefix. `/shop` is that key and the folder `/shop/`, but not `/shopping`.
+/// Returns the keys of a prefix that are neither leased nor cfgstore's own. `/shop` is that key and the folder `/shop/`,
+/// but not `/shopping`.
 pub fn select<'a>(state: &'a State, prefix: &str) -> Vec<&'a Record> {
-    let (start, folder, mut all) = (prefix.as_bytes(), closed(prefix), Vec::new());
-    state.each_key(KeyRange::new(start, &prefix_range_end(start)), |it| {
-        let is_inside = it.key() == start || it.key().starts_with(folder.as_bytes());
-        all.extend((is_inside && it.lease() == 0 && !is_reserved(it.key())).then_some(it));
+    let start = prefix.as_bytes();
+    let folder = closed(prefix);
+    let mut selected = Vec::new();
+    state.each_key(KeyRange::new(start, &prefix_range_end(start)), |record| {
+        let is_inside = record.key() == start || record.key().starts_with(folder.as_bytes());
+        if is_inside && record.lease() == 0 && !is_reserved(record.key()) {
+            selected.push(record);
+        }
         ControlFlow::Continue(())
     });
-    all
+    selected
 }
 
-/// Variables refer to each other, so those of an environment are written together.
-pub fn belong_together(a: &KeyDifference, b: &KeyDifference) -> bool {
-    Name::of_key(&a.key).is_some_and(|it| b.key.starts_with(it.0.folder().as_bytes()))
+/// Returns whether two keys are variables of one environment. These refer to each other, and so are written together.
+pub fn belong_together(first: &KeyDifference, second: &KeyDifference) -> bool {
+    Name::of_key(&first.key)
+        .is_some_and(|(environment, _)| second.key.starts_with(environment.folder().as_bytes()))
 }
 
 #[derive(Default)]
-pub struct Plan {
+pub struct PrefixRestore {
     pub changes: Vec<KeyDifference>,
     /// The environments that the store lacks.
     pub missing: BTreeMap<Name, DeclareEnvironmentRequest>,
@@ -48,94 +58,136 @@ pub struct Plan {
     pub warnings: Vec<String>,
     /// The keys whose last value in the history is encrypted. They may have been deleted since.
     secrets: HashSet<Bytes>,
+    /// The key and the revision of each value that has been redacted from the history.
+    redacted: HashSet<(Bytes, i64)>,
 }
 
-impl Plan {
-    pub async fn new(client: &Client, backup: &Restore, prefix: &str) -> Result<Plan, Failure> {
-        let (state, mut plan) = (backup.loaded.store.state(), Plan::default());
-        let (mut redacted, mut cluster_id) = (HashSet::new(), 0);
-        let own_key = state.get(prefix.as_bytes()).map(|_| Range::key(prefix));
-        for range in own_key.into_iter().chain([Range::prefix(closed(prefix))]) {
-            let found = client.range(&range).await?;
-            if plan.revision == 0 {
-                (plan.revision, cluster_id) = (found.revision, found.cluster_id);
-            }
-            plan.present
-                .extend(found.kvs.into_iter().map(|it| (it.key.clone(), it)));
-            let history = unless_refused(client.history(&HistoryQuery::of(range)).await)?;
-            let mut history = Vec::from_iter(history.into_iter().flatten());
-            history.sort_by_key(|it| it.revision);
-            for it in history {
-                if is_placeholder(&it.value) {
-                    redacted.insert((it.key, it.revision));
-                } else if is_envelope(&it.value) {
-                    plan.secrets.insert(it.key);
-                } else if !it.value.is_empty() {
-                    plan.secrets.remove(&it.key);
-                }
-            }
-        }
+/// The keys that the user is warned of, by the sentence that says what happens to them.
+#[derive(Default)]
+struct KeyWarnings(BTreeMap<&'static str, Vec<String>>);
+
+impl KeyWarnings {
+    fn add(&mut self, what: &'static str, key: &[u8]) {
+        self.0.entry(what).or_default().push(to_line(key));
+    }
+}
+
+impl PrefixRestore {
+    pub async fn plan(client: &Client, backup: &Restore, prefix: &str) -> Result<PrefixRestore, Failure> {
+        let state = backup.loaded.store.state();
+        let mut plan = PrefixRestore::default();
+        let cluster_id = plan.read_store(client, &state, prefix).await?;
         if cluster_id != backup.loaded.source.cluster_id {
             plan.warnings
                 .push("the backup is of another store, or from before this one was restored".into());
         }
-        let mut notes = BTreeMap::<_, Vec<_>>::new();
-        let mut note = |what, key: &[u8]| notes.entry(what).or_default().push(to_line(key));
+
+        let mut key_warnings = KeyWarnings::default();
         for record in select(&state, prefix) {
-            let (key, present) = (record.key_bytes(), plan.present.get(record.key()));
-            let (before, after) = (present.map(|it| it.value.clone()), Some(record.value_bytes()));
-            let environment = state.environment_of(KeyRange::Single(&key));
-            if let Some((name, declared)) = environment.zip(Declaration::parse(record.value())) {
-                if present.is_none() {
-                    let request = plan.missing.entry(name.clone()).or_default();
-                    (request.environment, request.allow) = (name.to_string(), declared.allowed);
-                }
-            } else if present.is_some_and(|it| it.lease != 0) {
-                note("keys that now have a lease are left alone", &key);
-            } else if redacted.contains(&(key.clone(), record.mod_revision())) {
-                note("values that were redacted are not restored", &key);
-            } else if environment.is_none()
-                && !is_envelope(record.value())
-                && (plan.secrets.contains(&key) || before.as_deref().is_some_and(is_envelope))
-            {
-                note("keys that were sealed since do not return as plaintext", &key);
-            } else if before != after {
-                plan.changes.push(KeyDifference {
-                    key,
-                    before,
-                    after,
-                    unopened: None,
-                });
-            }
+            plan.add_record(&state, record, &mut key_warnings);
         }
         plan.adapt_variables(client, backup).await?;
-        let is_restored = |it: &KeyDifference| plan.changes.iter().any(|own| own.key == it.key);
+
+        let is_restored = |change: &KeyDifference| plan.changes.iter().any(|own| own.key == change.key);
         plan.temporary = temporary(client, &Range::prefix(prefix), state.revision(), is_restored).await;
+
         for KeyDifference { key, after, .. } in &plan.changes {
-            if after.as_ref().is_some_and(|it| is_envelope(it) || *it == HIDDEN)
-                && state.get(key).is_some_and(|it| !is_envelope(it.value()))
-            {
-                note(
+            let returns_encrypted = after
+                .as_ref()
+                .is_some_and(|value| is_envelope(value) || *value == HIDDEN);
+            let was_plain = state.get(key).is_some_and(|record| !is_envelope(record.value()));
+            if returns_encrypted && was_plain {
+                key_warnings.add(
                     "these plain variables return as secrets, which hosts need a grant for",
                     key,
                 );
             }
         }
-        let added = plan
-            .present
-            .values()
-            .filter(|it| it.lease == 0 && state.get(&it.key).is_none());
-        added.for_each(|it| note("keys that the backup lacks are kept", &it.key));
-        let notes = notes.into_iter().map(|it| format!("{}: {}", it.0, listed(it.1)));
-        plan.warnings.extend(notes);
+        for present in plan.present.values() {
+            if present.lease == 0 && state.get(&present.key).is_none() {
+                key_warnings.add("keys that the backup lacks are kept", &present.key);
+            }
+        }
+        for (what, keys) in key_warnings.0 {
+            plan.warnings.push(format!("{what}: {}", listed(keys)));
+        }
         Ok(plan)
     }
 
-    pub fn lacks_environment_of(&self, key: &[u8]) -> bool {
-        Name::of_key(key).is_some_and(|it| self.missing.contains_key(&it.0))
+    /// Reads the prefix's present keys and their history, and returns the id of the store.
+    async fn read_store(&mut self, client: &Client, backup: &State, prefix: &str) -> Result<u64, Failure> {
+        let mut cluster_id = 0;
+        let own_key = backup.get(prefix.as_bytes()).map(|_| Range::key(prefix));
+        for range in own_key.into_iter().chain([Range::prefix(closed(prefix))]) {
+            let found = client.range(&range).await?;
+            if self.revision == 0 {
+                self.revision = found.revision;
+                cluster_id = found.cluster_id;
+            }
+            self.present
+                .extend(found.kvs.into_iter().map(|kv| (kv.key.clone(), kv)));
+
+            let history = unless_refused(client.history(&HistoryQuery::of(range)).await)?;
+            let mut history = Vec::from_iter(history.into_iter().flatten());
+            history.sort_by_key(|version| version.revision);
+            for version in history {
+                if is_placeholder(&version.value) {
+                    self.redacted.insert((version.key, version.revision));
+                } else if is_envelope(&version.value) {
+                    self.secrets.insert(version.key);
+                } else if !version.value.is_empty() {
+                    self.secrets.remove(&version.key);
+                }
+            }
+        }
+        Ok(cluster_id)
     }
 
-    /// No client may write a declaration, so this takes revisions of its own.
+    /// Decides what becomes of one `record` of the backup.
+    fn add_record(&mut self, backup: &State, record: &Record, warnings: &mut KeyWarnings) {
+        let key = record.key_bytes();
+        let present = self.present.get(record.key());
+        let environment = backup.environment_of(KeyRange::Single(&key));
+
+        // The key that declares an environment cannot be written like the others.
+        if let Some((name, declared)) = environment.zip(Declaration::parse(record.value())) {
+            if present.is_none() {
+                let request = self.missing.entry(name.clone()).or_default();
+                request.environment = name.to_string();
+                request.allow = declared.allowed;
+            }
+            return;
+        }
+
+        let before = present.map(|kv| kv.value.clone());
+        let after = Some(record.value_bytes());
+        let is_secret_now = self.secrets.contains(&key) || before.as_deref().is_some_and(is_envelope);
+        // A variable in this case is not left out, because the store encrypts it again.
+        let would_expose = is_secret_now && !is_envelope(record.value()) && environment.is_none();
+
+        if present.is_some_and(|kv| kv.lease != 0) {
+            warnings.add("keys that now have a lease are left alone", &key);
+        } else if self.redacted.contains(&(key.clone(), record.mod_revision())) {
+            warnings.add("values that were redacted are not restored", &key);
+        } else if would_expose {
+            warnings.add("keys that were sealed since do not return as plaintext", &key);
+        } else if before != after {
+            self.changes.push(KeyDifference {
+                key,
+                before,
+                after,
+                unopened: None,
+            });
+        }
+    }
+
+    /// Returns whether the key is a variable of an environment that is still to be created.
+    pub fn lacks_environment_of(&self, key: &[u8]) -> bool {
+        Name::of_key(key).is_some_and(|(environment, _)| self.missing.contains_key(&environment))
+    }
+
+    /// Creates the missing environments. No client may write a declaration as a key, so this takes revisions of its
+    /// own.
     pub async fn create_environments(&mut self, client: &Client, backup: &Restore) -> Result<(), Failure> {
         while let Some((_, request)) = self.missing.pop_first() {
             client.declare_environment(request).await?;
@@ -143,17 +195,17 @@ impl Plan {
         self.adapt_variables(client, backup).await
     }
 
+    /// Gives the changed variables the form in which the store accepts them, and drops those that then do not differ.
     async fn adapt_variables(&mut self, client: &Client, backup: &Restore) -> Result<(), Failure> {
         let state = backup.loaded.store.state();
         for changes in self.changes.chunk_by_mut(belong_together) {
             if let Some(name) = state.environment_of(KeyRange::Single(&changes[0].key)) {
-                let (exists, was_secret) = (!self.missing.contains_key(name), |key: &[u8]| {
-                    self.secrets.contains(key)
-                });
+                let exists = !self.missing.contains_key(name);
+                let was_secret = |key: &[u8]| self.secrets.contains(key);
                 variables::adapt(client, backup, name, exists, was_secret, changes).await?;
             }
         }
-        self.changes.retain(|it| it.before != it.after);
+        self.changes.retain(|change| change.before != change.after);
         Ok(())
     }
 }

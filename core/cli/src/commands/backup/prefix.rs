@@ -1,4 +1,7 @@
-//! `cfgctl backup restore --prefix`, which is an ordinary write.
+//! `cfgctl backup restore --prefix`: brings back the keys of one prefix from a backup.
+//!
+//! Unlike the restore of a whole store, this is an ordinary write to the running store. So it gets the usual checks,
+//! and can be a dry run or a proposed change set.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -8,7 +11,7 @@ use cfgstore_client::environment::Declaration;
 use cfgstore_client::{Apply, Client, Error, ErrorCode, ErrorKind, KeyDifference, Range, Txn, cause};
 use serde_json::json;
 
-use super::plan::{Plan, belong_together, select};
+use super::plan::{PrefixRestore, belong_together, select};
 use super::{choice, confirm, host_paths, look_up};
 use crate::arguments::{BackupRestore, Connection};
 use crate::failure::Failure;
@@ -22,122 +25,169 @@ use crate::{clients, stderr, time};
 
 const TRY_OLDER: &str = "name an older file from `cfgctl backup list`";
 
+/// An opened backup that has keys in the prefix.
+struct ChosenBackup {
+    file: PathBuf,
+    /// How messages call it: "the backup of" and its time.
+    description: String,
+    content: Restore,
+}
+
 pub async fn run(
     connection: &Connection,
-    wish: &BackupRestore,
+    arguments: &BackupRestore,
     prefix: &str,
     out: &mut Output,
 ) -> Result<ExitCode, Failure> {
     check_prefix("a restore", prefix)?;
-    let (client, intent) = (&clients::connect_as_stored(connection)?, &wish.intent);
-    let (file, source, backup) = find(connection, client, wish, prefix).await?;
-    let mut plan = Plan::new(client, &backup, prefix).await?;
-    let shown = Vec::from_iter(plan.changes.iter().map(|it| for_log(client, b"", it)));
+    let client = &clients::connect_as_stored(connection)?;
+    let intent = &arguments.intent;
+    let backup = choose_backup(connection, client, arguments, prefix).await?;
+    let source = &backup.description;
+    let mut plan = PrefixRestore::plan(client, &backup.content, prefix).await?;
+
+    let shown = Vec::from_iter(plan.changes.iter().map(|change| for_log(client, b"", change)));
     let created = Vec::from_iter(plan.missing.keys().map(ToString::to_string));
     if !out.is_json() {
         // A closed output must not end the command as if it had written.
-        let _ = out.line(&format!("from {}", file.display()));
+        let _ = out.line(&format!("from {}", backup.file.display()));
         let _ = created
             .iter()
-            .try_for_each(|it| out.line(&format!("+ environment {it}")));
-        let _ = shown.iter().try_for_each(|it| Style::of_stdout().change(out, it));
+            .try_for_each(|name| out.line(&format!("+ environment {name}")));
+        let _ = shown
+            .iter()
+            .try_for_each(|change| Style::of_stdout().change(out, change));
     }
-    review(client, &plan, wish).await?;
-    let (differs, mut revision) = (shown.len() + created.len() > 0, plan.revision);
-    if differs && !wish.dry_run {
-        if !wish.yes && !intent.proposes {
+    review(client, &plan, arguments).await?;
+
+    let differs = !shown.is_empty() || !created.is_empty();
+    let mut revision = plan.revision;
+    if differs && !arguments.dry_run {
+        if !arguments.yes && !intent.proposes {
             confirm(&format!("this restores {prefix} from {source}"), out)?;
         }
-        plan.create_environments(client, &backup).await?;
+        plan.create_environments(client, &backup.content).await?;
         if intent.proposes {
-            let txn = plan.changes.iter().fold(Txn::new(), |txn, it| {
-                txn.if_revision(&it.key, plan.present.get(&it.key).map_or(0, |kv| kv.mod_revision))
-                    .put(&it.key, it.after.clone().unwrap_or_default())
-            });
-            return report_proposed(client, &client.propose(&txn, &intent.comment).await?, out).await;
+            let change_set = client.propose(&as_transaction(&plan), &intent.comment).await?;
+            return report_proposed(client, &change_set, out).await;
         }
-        let comment = Some(intent.comment.clone()).filter(|it| !it.is_empty());
-        let comment = comment.unwrap_or(format!("Restored from {source}"));
-        for (done, mut part) in parts(client, &plan).await?.into_iter().enumerate() {
-            (part.dry_run, part.comment) = (false, comment.clone());
-            revision = match client.apply(&part).await {
-                Err(error) if done > 0 => {
-                    Err(error.explained("only a part is restored, so repeat the command"))?
-                }
-                applied => applied?.revision,
-            };
-        }
+
+        let comment = if intent.comment.is_empty() {
+            format!("Restored from {source}")
+        } else {
+            intent.comment.clone()
+        };
+        revision = write(client, &plan, &comment).await?;
     }
-    let text = match () {
-        () if !differs => format!("nothing to restore from {source}; if it is too new, {TRY_OLDER}"),
-        () if wish.dry_run => format!("dry run, nothing is written: {}", counts(&shown)),
-        () => format!("revision {revision}: {}", counts(&shown)),
+
+    let text = if !differs {
+        format!("nothing to restore from {source}; if it is too new, {TRY_OLDER}")
+    } else if arguments.dry_run {
+        format!("dry run, nothing is written: {}", counts(&shown))
+    } else {
+        format!("revision {revision}: {}", counts(&shown))
     };
     let json = json!({
-        "file": file.to_string_lossy(), "revision": revision, "dry_run": wish.dry_run, "created_environments": created,
+        "file": backup.file.to_string_lossy(),
+        "revision": revision,
+        "dry_run": arguments.dry_run,
+        "created_environments": created,
         "changes": serde_json::to_value(Vec::from_iter(shown.iter().map(JsonDifference::of))).ok(),
     });
     out.print(text, json)?;
-    Ok(ExitCode::from(u8::from(differs && wish.dry_run)))
+
+    // Like `diff`, a dry run exits with 1 if there are differences.
+    Ok(ExitCode::from(u8::from(differs && arguments.dry_run)))
 }
 
-/// Returns a backup with its path and description. The newest ones may have been taken after the deletion.
-async fn find(
+/// Returns the changes as a transaction that fails if one of their keys has changed since the plan was made.
+fn as_transaction(plan: &PrefixRestore) -> Txn {
+    let mut txn = Txn::new();
+    for change in &plan.changes {
+        let present_revision = plan.present.get(&change.key).map_or(0, |kv| kv.mod_revision);
+        txn = txn
+            .if_revision(&change.key, present_revision)
+            .put(&change.key, change.after.clone().unwrap_or_default());
+    }
+    txn
+}
+
+/// Writes the changes in as many requests as they need, and returns the last revision.
+async fn write(client: &Client, plan: &PrefixRestore, comment: &str) -> Result<i64, Error> {
+    let mut revision = plan.revision;
+    for (parts_written, mut part) in parts(client, plan).await?.into_iter().enumerate() {
+        part.dry_run = false;
+        part.comment = comment.to_owned();
+        revision = match client.apply(&part).await {
+            Err(error) if parts_written > 0 => {
+                return Err(error.explained("only a part is restored, so repeat the command"));
+            }
+            applied => applied?.revision,
+        };
+    }
+    Ok(revision)
+}
+
+/// Opens the named backup, or else the first of this store's that has keys in the prefix. The newest ones may have been
+/// taken after those keys were deleted.
+async fn choose_backup(
     connection: &Connection,
     client: &Client,
-    wish: &BackupRestore,
+    arguments: &BackupRestore,
     prefix: &str,
-) -> Result<(PathBuf, String, Restore), Failure> {
-    let recovery_key = wish.recovery_key.as_deref().map(read_recovery_key).transpose()?;
-    let mut files = Vec::from_iter(wish.file.clone());
+) -> Result<ChosenBackup, Failure> {
+    let recovery_key = arguments
+        .recovery_key
+        .as_deref()
+        .map(read_recovery_key)
+        .transpose()?;
+    let mut files = Vec::from_iter(arguments.file.clone());
     let mut backups = Vec::new();
     if files.is_empty() {
         let dir = look_up(connection).await?.backup_dir;
         let cluster_id = client.range(&Range::key(closed(prefix))).await?.cluster_id;
         backups = choice::for_running_store(&dir, cluster_id)?;
-        files.extend(backups.iter().map(|it| it.file.clone()));
+        files.extend(backups.iter().map(|backup| backup.file.clone()));
     }
+
     for file in files {
         let (manifest, snapshot) = cfgstore_backup::open(&file, false)?;
-        let (loaded, source) = (
-            snapshot.load()?,
-            format!("the backup of {}", time::utc(manifest.time_ms)),
-        );
-        // An environment that was created again has its declaration, and nothing else.
-        if select(&loaded.store.state(), prefix)
+        let loaded = snapshot.load()?;
+        let description = format!("the backup of {}", time::utc(manifest.time_ms));
+
+        // An environment that was deleted and created again has its declaration, and nothing else. That does not count.
+        let has_keys = select(&loaded.store.state(), prefix)
             .iter()
-            .any(|it| Declaration::parse(it.value()).is_none())
-        {
-            choice::name_skipped(&backups, &file);
-            // A machine that has left its cluster still has that one's keys.
-            let own = own_master_keys(host_paths(connection)?.data_dir());
-            return Ok((file, source, Restore::new(loaded, recovery_key, own)?));
+            .any(|record| Declaration::parse(record.value()).is_none());
+        if !has_keys {
+            stderr::say(&format!(
+                "note: {description} has no permanent keys in {prefix:?}"
+            ));
+            continue;
         }
-        stderr::say(&format!("note: {source} has no permanent keys in {prefix:?}"));
+
+        choice::name_skipped(&backups, &file);
+        // A machine that has left its cluster still has that cluster's master keys.
+        let own_keys = own_master_keys(host_paths(connection)?.data_dir());
+        let content = Restore::new(loaded, recovery_key, own_keys)?;
+        return Ok(ChosenBackup {
+            file,
+            description,
+            content,
+        });
     }
+
     let message = cause!("found no backup of {prefix:?}").hint(format!("check the prefix, or {TRY_OLDER}"));
     Err(Failure::invalid(message))
 }
-
 /// Prints the warnings, and finds refusals before the first of several steps is written.
-async fn review(client: &Client, plan: &Plan, wish: &BackupRestore) -> Result<(), Failure> {
-    let (intent, mut warnings) = (&wish.intent, plan.warnings.clone());
+async fn review(client: &Client, plan: &PrefixRestore, arguments: &BackupRestore) -> Result<(), Failure> {
+    let intent = &arguments.intent;
+    let mut warnings = plan.warnings.clone();
     if !intent.proposes {
-        let rules = check::unless_refused(client.protection().await)?.unwrap_or_default();
-        if let Some(rule) = rules
-            .iter()
-            .find(|rule| plan.changes.iter().any(|it| it.key.starts_with(&rule.prefix)))
-        {
-            let (cause, hint) = (
-                cause!("{} is protected", rule.prefix.escape_ascii()),
-                "add --propose --comment TEXT",
-            );
-            if !wish.dry_run {
-                return Err(Failure::from(Error::new(ErrorKind::Protected, cause)).with_hint(hint));
-            }
-            check::print(&[cause.hint(hint)]);
-        }
-        if let count @ 2.. = parts(client, plan).await?.len() {
+        check_protection(client, plan, arguments.dry_run).await?;
+        let count = parts(client, plan).await?.len();
+        if count > 1 {
             warnings.push(format!(
                 "the keys exceed one request, so they return in {count} revisions"
             ));
@@ -145,24 +195,50 @@ async fn review(client: &Client, plan: &Plan, wish: &BackupRestore) -> Result<()
     }
     check::refuse_if(intent.strict, &warnings)?;
     check::print(&warnings);
+
+    // The checks of every write follow. They cannot judge the variables of an environment that does not exist yet.
     let changes = plan
         .changes
         .iter()
-        .filter(|it| !plan.lacks_environment_of(&it.key));
+        .filter(|change| !plan.lacks_environment_of(&change.key));
     let mut check = Check::of_stored(client, changes, intent.strict);
-    (check.is_change_set, check.temporary) = (intent.proposes, plan.temporary.clone());
+    check.is_change_set = intent.proposes;
+    check.temporary = plan.temporary.clone();
     Ok(check.report().await?)
 }
 
-/// Halves the changes until the server accepts a dry run of each part.
-async fn parts(client: &Client, plan: &Plan) -> Result<Vec<Apply>, Error> {
+/// Only a change set may write below a protected prefix. Fails if a change is there, or in a dry run, warns.
+async fn check_protection(client: &Client, plan: &PrefixRestore, is_dry_run: bool) -> Result<(), Failure> {
+    let rules = check::unless_refused(client.protection().await)?.unwrap_or_default();
+    let changes_below = |prefix: &[u8]| plan.changes.iter().any(|change| change.key.starts_with(prefix));
+    let Some(rule) = rules.iter().find(|rule| changes_below(&rule.prefix)) else {
+        return Ok(());
+    };
+
+    let cause = cause!("{} is protected", rule.prefix.escape_ascii());
+    let hint = "add --propose --comment TEXT";
+    if !is_dry_run {
+        return Err(Failure::from(Error::new(ErrorKind::Protected, cause)).with_hint(hint));
+    }
+    check::print(&[cause.hint(hint)]);
+    Ok(())
+}
+
+/// Splits the changes into requests, by halving them until the server accepts a dry run of each. The variables of one
+/// environment stay together.
+async fn parts(client: &Client, plan: &PrefixRestore) -> Result<Vec<Apply>, Error> {
     let mut groups = Vec::from_iter(plan.changes.chunk_by(belong_together));
-    groups.retain(|it| !plan.lacks_environment_of(&it[0].key));
-    let entry = |it: &KeyDifference| (it.key.to_vec(), it.after.clone().unwrap_or_default());
+    groups.retain(|group| !plan.lacks_environment_of(&group[0].key));
+    if groups.is_empty() {
+        return Ok(Vec::new());
+    }
+    let entry = |change: &KeyDifference| (change.key.to_vec(), change.after.clone().unwrap_or_default());
     let is_too_large =
-        |it: &Error| it.kind == ErrorKind::TooLarge || it.code == Some(ErrorCode::TooManyChanges);
-    let (mut waiting, mut parts) = (vec![&groups[..]], Vec::new());
-    while let Some(groups) = waiting.pop().filter(|it| !it.is_empty()) {
+        |error: &Error| error.kind == ErrorKind::TooLarge || error.code == Some(ErrorCode::TooManyChanges);
+
+    let mut untried = vec![&groups[..]];
+    let mut parts = Vec::new();
+    while let Some(groups) = untried.pop() {
         let part = Apply {
             entries: groups.iter().copied().flatten().map(entry).collect(),
             dry_run: true,
@@ -170,10 +246,12 @@ async fn parts(client: &Client, plan: &Plan) -> Result<Vec<Apply>, Error> {
             ..Apply::default()
         };
         match client.apply(&part).await {
+            Ok(_) => parts.push(part),
+            // The second half is pushed first, so that the first half is tried next.
             Err(error) if is_too_large(&error) && groups.len() > 1 => {
-                waiting.extend(groups.rchunks(groups.len().div_ceil(2)))
+                untried.extend(groups.rchunks(groups.len().div_ceil(2)))
             }
-            checked => parts.push(checked.map(|_| part)?),
+            Err(error) => return Err(error),
         }
     }
     Ok(parts)

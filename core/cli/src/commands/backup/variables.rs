@@ -1,18 +1,24 @@
-//! Gives a backup's environment variables a form that the running store accepts and can decrypt.
+//! For `cfgctl backup restore --prefix`, gives a backup's variables a form that the running store accepts and can
+//! decrypt.
+//!
+//! A store keeps every encryption key that it has ever had, so its own secrets can return as they are. Secrets that can
+//! be opened here, with the recovery key or this machine's keys, are encrypted anew by the store. So is plaintext that
+//! has become a secret since, or that the store would refuse because it looks like one.
 
 use cfgstore_backup::Restore;
 use cfgstore_client::environment::{Name, Stored};
 use cfgstore_client::environments::{ResultKind, Secrecy, VariableWrite, WriteVariablesRequest};
 use cfgstore_client::seal::{is_managed, master::DATA_KEYS_PREFIX};
 use cfgstore_client::{Client, KeyDifference, Range, cause};
+use cfgstore_store::State;
 use cfgstore_write_warnings::is_secret_variable;
 
 use crate::failure::Failure;
 use crate::print::secrets::HIDDEN;
 use crate::steps::check::unless_refused;
 
-/// A store keeps every encryption key, so its own secrets return as they are. It encrypts those that the recovery key
-/// opens, and plaintext that it would refuse. Until the environment `exists`, these get a placeholder.
+/// Replaces the new values of those `changes` that the store must encrypt. All changes belong to `environment`. Until
+/// that `exists`, the store cannot encrypt, and these values get a placeholder.
 pub async fn adapt(
     client: &Client,
     backup: &Restore,
@@ -21,56 +27,75 @@ pub async fn adapt(
     was_secret: impl Fn(&[u8]) -> bool,
     changes: &mut [KeyDifference],
 ) -> Result<(), Failure> {
-    let (state, record) = (
-        backup.loaded.store.state(),
-        format!("{DATA_KEYS_PREFIX}{environment}"),
-    );
-    let keys = backup.data_keys(environment);
-    let saved = state.get(record.as_bytes()).map_or(&[][..], |it| it.value());
-    let present = unless_refused(client.range(&Range::key(&record)).await)?;
-    let is_foreign = present.is_some_and(|it| !it.kvs.iter().any(|kv| kv.value.starts_with(saved)));
-    let (mut request, mut rewritten) = (WriteVariablesRequest::default(), Vec::new());
-    for KeyDifference {
-        key, before, after, ..
-    } in changes
-    {
+    let state = backup.loaded.store.state();
+    let backup_keys = backup.data_keys(environment);
+    let store_lacks_keys = lacks_keys_of_backup(client, &state, environment).await?;
+
+    // The request lists every change, also the plain ones, because they may be the targets of references.
+    let mut request = WriteVariablesRequest::default();
+    let mut to_encrypt = Vec::new();
+    for (index, change) in changes.iter_mut().enumerate() {
+        let key = &change.key;
         let name = String::from_utf8_lossy(&key[environment.folder().len()..]).into_owned();
-        let value = state.get(key).map_or(&[][..], |it| it.value());
-        let text = Stored::parse(value)
-            .and_then(|it| it.open(key, keys.as_ref()))
+        let value = state.get(key).map_or(&[][..], |record| record.value());
+        let plaintext = Stored::parse(value)
+            .and_then(|stored| stored.open(key, backup_keys.as_ref()))
             .ok();
-        let secrecy = match &text {
-            None if is_foreign => {
-                let message = cause!("this store lacks the encryption key of {name} in {environment}");
-                return Err(Failure::invalid(
-                    message.hint("add the backup's --recovery-key FILE"),
-                ));
-            }
-            _ if is_managed(value) || was_secret(key) || before.as_deref().is_some_and(is_managed) => {
-                Secrecy::Secret
-            }
-            Some(text) if is_secret_variable(&name, text) => Secrecy::Automatic,
-            _ => Secrecy::Plain,
-        };
-        if text.is_some() && secrecy != Secrecy::Plain {
-            *after = Some(HIDDEN);
-            rewritten.push((request.variables.len(), before, after));
+        if plaintext.is_none() && store_lacks_keys {
+            let message = cause!("this store lacks the encryption key of {name} in {environment}");
+            return Err(Failure::invalid(
+                message.hint("add the backup's --recovery-key FILE"),
+            ));
         }
-        // The others are listed only as the targets of references.
+
+        let is_secret =
+            is_managed(value) || was_secret(key) || change.before.as_deref().is_some_and(is_managed);
+        let secrecy = if is_secret {
+            Secrecy::Secret
+        } else if plaintext
+            .as_ref()
+            .is_some_and(|text| is_secret_variable(&name, text))
+        {
+            Secrecy::Automatic
+        } else {
+            Secrecy::Plain
+        };
+        if plaintext.is_some() && secrecy != Secrecy::Plain {
+            change.after = Some(HIDDEN);
+            to_encrypt.push(index);
+        }
         request.variables.push(VariableWrite {
             name,
-            template: Some(text.map(|it| it.template()).unwrap_or_default()),
+            template: Some(plaintext.map(|text| text.template()).unwrap_or_default()),
             secrecy: secrecy.into(),
             ..Default::default()
         });
     }
-    if exists {
-        (request.environment, request.dry_run) = (environment.to_string(), true);
-        let results = client.write_variables(request, "").await?.results;
-        for (at, before, after) in rewritten {
-            let changed = results.get(at).filter(|it| it.kind() != ResultKind::Unchanged);
-            *after = changed.map(|it| it.stored.clone()).or(before.clone());
-        }
+    if !exists {
+        return Ok(());
+    }
+
+    // A dry run returns each value as the store would keep it.
+    request.environment = environment.to_string();
+    request.dry_run = true;
+    let results = client.write_variables(request, "").await?.results;
+    for index in to_encrypt {
+        let change = &mut changes[index];
+        change.after = match results.get(index) {
+            Some(result) if result.kind() != ResultKind::Unchanged => Some(result.stored.clone()),
+            _ => change.before.clone(),
+        };
     }
     Ok(())
+}
+
+/// Returns whether the store is known to lack the environment's encryption keys from the backup. A store only appends to
+/// its record of these keys, so it has them if that record begins with the backup's.
+async fn lacks_keys_of_backup(client: &Client, backup: &State, environment: &Name) -> Result<bool, Failure> {
+    let record_key = format!("{DATA_KEYS_PREFIX}{environment}");
+    let saved = backup
+        .get(record_key.as_bytes())
+        .map_or(&[][..], |record| record.value());
+    let present = unless_refused(client.range(&Range::key(&record_key)).await)?;
+    Ok(present.is_some_and(|present| !present.kvs.iter().any(|kv| kv.value.starts_with(saved))))
 }
