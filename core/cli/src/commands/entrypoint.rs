@@ -1,18 +1,25 @@
-//! `cfgctl entrypoint`: runs a container's application after its agent has started, and before that signs off.
+//! `cfgctl entrypoint`: the first process of a container, and the parent of its `cfgstored` and of its application.
+//!
+//! It starts the server, waits until the application's variables can be read, and runs the application with them.
+//! Meanwhile it passes on signals and restarts a crashed server. The server stops last, so that it can *sign off*: tell
+//! the cluster that this container has ended.
 
+// Each module imports only the groups before its own.
 mod directory;
-mod environment;
 mod tree;
 mod volume;
+mod wording;
+
+mod environment;
 mod worker;
 
 mod core_files;
 mod reader;
-mod respite;
 mod server;
-mod settings;
 mod unguarded;
 
+mod respite;
+mod settings;
 mod signals;
 
 mod outage_copy;
@@ -36,34 +43,37 @@ use crate::output::Output;
 use crate::steps::local::failed;
 use crate::{stderr, sys};
 use application::Application;
-use directory::Directory;
+use directory::ContainerDirectory;
 use outage_copy::OutageCopy;
 use processes::Processes;
-use reader::Reader;
+use reader::VariableReader;
 use server::Server;
-use settings::Settings;
-use store::Store;
-use worker::Worker;
+use settings::PhpSettings;
+use store::ContainerStore;
+use worker::WorkerPolicy;
 
-/// It must run on the process's only thread, and outside a runtime.
+/// Runs the container until its command has ended. This must be called on the process's only thread, and outside an
+/// async runtime.
 pub fn run(connection: Connection, arguments: &Entrypoint, output: &Output) -> Result<ExitCode, Failure> {
     sys::init::become_init();
-    let directory = Directory::create()?;
-    let (store, mut servers) = Store::prepare(connection, arguments.group.as_deref(), &directory)?;
+    let directory = ContainerDirectory::create()?;
+    let (store, mut servers) = ContainerStore::prepare(connection, arguments.group.as_deref(), &directory)?;
+
+    // The container may turn out to have opted out of the environment, but that depends on the stored APP_ENV. Until
+    // it is known, the link must exist, so that `docker exec` does not run PHP on the application's defaults.
     let link = environment::link(arguments.environment.as_deref(), store.is_standalone)?;
-    // An opt-out depends on the stored APP_ENV. Until that is known, `docker exec` must not run PHP on its defaults.
     directory.write_links(link.as_ref())?;
     container::prepare().map_err(failed(&directory.path))?;
 
-    let name: Option<Name> = link
-        .as_ref()
-        .map(|it| it.environment().parse())
-        .transpose()
-        .map_err(Error::from)?;
-    let file = arguments.outage_copy.as_ref().filter(|it| !it.is_empty());
-    let copy = file.and_then(|it| open_copy(Path::new(it), name.as_ref(), &mut servers));
-    let worker = Worker::new(name.clone(), arguments.restart_workers);
-    let reader = Reader::new(store.socket.clone(), name)?;
+    let name: Option<Name> = match &link {
+        Some(link) => Some(link.environment().parse().map_err(Error::from)?),
+        None => None,
+    };
+    let copy_file = arguments.outage_copy.as_ref().filter(|file| !file.is_empty());
+    let copy = copy_file.and_then(|file| open_copy(Path::new(file), name.as_ref(), &mut servers));
+
+    let worker = WorkerPolicy::new(name.clone(), arguments.restart_workers);
+    let reader = VariableReader::new(store.socket.clone(), name)?;
     let mut processes = Processes::new(servers);
     let mut application = Application {
         arguments,
@@ -73,21 +83,23 @@ pub fn run(connection: Connection, arguments: &Entrypoint, output: &Output) -> R
         reader,
         copy,
         worker,
-        settings: Settings::default(),
+        php_settings: PhpSettings::default(),
         has_unread_change: false,
         outranked: Vec::new(),
     };
     application.run(&mut processes, output)
 }
 
-/// A wrong copy must not stop a container whose cluster works.
+/// Opens the exported copy from which the container can start during an outage. A wrong file gives only a warning,
+/// because it must not stop a container whose cluster works.
 fn open_copy(file: &Path, name: Option<&Name>, servers: &mut [Server]) -> Option<OutageCopy> {
     match OutageCopy::open(file, name, servers.first()) {
         Ok(copy) => {
             servers[0].exported_from = Some(copy.saved.cluster_id);
             Some(copy)
         }
-        // The setting is not quoted, because somebody may have given it the copy's text.
+        // The message does not repeat the setting, because somebody may have put the copy's text, with its secrets,
+        // there.
         Err(reason) => {
             stderr::say(&format!(
                 "warning: the file in CFGSTORE_OUTAGE_COPY is refused: {reason}"

@@ -1,4 +1,7 @@
-//! Runs the container's command, and runs it again if it is a worker that has left for a change.
+//! Runs a container's command with its stored variables, and watches those while it runs.
+//!
+//! A queue worker leaves by itself when its variables change. If the container asks for that, the command is then run
+//! again with the new values.
 
 use std::process::{Command, ExitCode};
 use std::time::Instant;
@@ -8,79 +11,96 @@ use cfgstore_link_usage::container::note_outranked;
 use cfgstore_links::Link;
 use cfgstore_os::service_links;
 
-use super::directory::Directory;
+use super::directory::ContainerDirectory;
+use super::environment::Variables;
 use super::outage_copy::OutageCopy;
 use super::processes::Processes;
-use super::reader::Reader;
-use super::settings::Settings;
-use super::store::Store;
-use super::worker::{Exit, Worker};
+use super::reader::VariableReader;
+use super::settings::PhpSettings;
+use super::store::ContainerStore;
+use super::wording::Notice;
+use super::worker::{CommandExit, WorkerPolicy};
 use super::{environment, start};
 use crate::arguments::Entrypoint;
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::steps::program::report_start;
-use crate::{stderr, sys, time};
+use crate::{sys, time};
 
 pub struct Application<'a> {
     pub arguments: &'a Entrypoint,
-    pub directory: &'a Directory,
-    pub store: Store,
+    pub directory: &'a ContainerDirectory,
+    pub store: ContainerStore,
+    /// Gives the environment to everything in the container. `None` if the container names none, or has opted out.
     pub link: Option<Link>,
-    pub reader: Reader,
-    /// `None` once the container has better values.
+    pub reader: VariableReader,
+    /// The exported copy for a start during an outage. `None` once the container has better values.
     pub copy: Option<OutageCopy>,
-    pub worker: Worker,
-    pub settings: Settings,
+    pub worker: WorkerPolicy,
+    pub php_settings: PhpSettings,
     /// Whether the variables may have changed since they were last read.
     pub has_unread_change: bool,
-    /// The last list of [`note_outranked`].
+    /// The stored variables to which the container itself gives other values, as they were last reported.
     pub outranked: Vec<String>,
 }
 
 impl Application<'_> {
+    /// Returns once the command has ended for good, with its exit code.
     pub fn run(&mut self, processes: &mut Processes, output: &Output) -> Result<ExitCode, Failure> {
-        let (line, timeout) = (
-            &self.arguments.command,
-            time::seconds(self.arguments.start_timeout),
-        );
+        let line = &self.arguments.command;
+        let timeout = time::seconds(self.arguments.start_timeout);
         loop {
-            let found = start::wait(processes, &self.store, &self.reader, self.copy.as_mut(), timeout)?;
+            let values = start::wait(processes, &self.store, &self.reader, self.copy.as_mut(), timeout)?;
             start::warn_of_unused_grant(&self.store);
-            self.settings.begin(&found);
+            self.php_settings.begin(&values);
             self.has_unread_change = true;
-            let mut overlaps = found.variables.keys().any(|it| std::env::var_os(it).is_some());
-            let variables = match &self.link {
-                Some(link) => environment::for_application(link, found.variables, line)
-                    .inspect_err(|_| self.worker.announce_failure(found.stored))?,
-                None => Some(found.variables),
+
+            // Decide which variables the command gets.
+            let mut overlaps = values
+                .variables
+                .keys()
+                .any(|name| std::env::var_os(name).is_some());
+            let admitted = match &self.link {
+                Some(link) => environment::for_application(link, values.variables, line)
+                    .inspect_err(|_| self.worker.announce_failure(values.stored_fingerprint))?,
+                None => Some(values.variables),
             };
-            // Web requests and cron do not see the container's variables, and would still follow the link.
-            if variables.is_none() {
-                self.directory.remove_link()?;
-                (self.link, overlaps) = (None, false);
+            let variables = if let Some(variables) = admitted {
+                self.report_outranked(values.outranked);
+                variables
             } else {
-                self.report_outranked(found.outranked);
-            }
+                // The container has opted out with its own variables. Web requests and cron do not see those, and
+                // would still follow the link.
+                self.directory.remove_link()?;
+                self.link = None;
+                overlaps = false;
+                Variables::new()
+            };
+
+            // Start the command. Its record tells `env status` which values it has, for as long as it is held.
             self.worker.announce_launch(line);
             self.directory.finish_start();
-            let variables = variables.unwrap_or_default();
-            let linked = self.link.as_ref().filter(|_| !variables.is_empty());
-            let _record = linked
-                .and_then(|it| environment::record(it, found.recorded, self.store.place.data_dir(), line));
+            let _record = match &self.link {
+                Some(link) if !variables.is_empty() => {
+                    environment::record(link, values.fingerprint, self.store.place.data_dir(), line)
+                }
+                _ => None,
+            };
             let began = Instant::now();
             let command = match sys::init::spawn(Command::new(&line[0]).args(&line[1..]).envs(variables)) {
                 Ok(command) => command,
                 Err(error) => return Ok(report_start(&line[0], &error, output)),
             };
-            let result = processes.wait_for(command, || self.follow(overlaps));
+
+            // Wait for its end, and start it again if it was a worker that has left for a change.
+            let result = processes.wait_for(command, || self.watch_variables(overlaps));
             if let Ok(status) = result
                 && !processes.is_stopping()
-                && self.worker.judge(&Exit {
+                && self.worker.handle_exit(&CommandExit {
                     command,
                     status,
                     lifetime: began.elapsed(),
-                    stored: found.stored,
+                    stored: values.stored_fingerprint,
                 })
             {
                 sys::init::reclaim_terminal(command);
@@ -89,61 +109,71 @@ impl Application<'_> {
                     continue;
                 }
             }
-            processes.finish(result.is_ok() && self.copy.is_none());
+
+            let signs_off = result.is_ok() && self.copy.is_none();
+            processes.finish(signs_off);
             return result.map(sys::exit_code);
         }
     }
 
-    /// `overlaps` says whether the container sets any stored variable, which a change may then make differ.
-    fn follow(&mut self, overlaps: bool) -> Result<(), Failure> {
+    /// Is called regularly while the command runs, and reports the changes that cannot reach it.
+    ///
+    /// `overlaps` says whether the container itself sets any stored variable. A change may then make the two differ.
+    fn watch_variables(&mut self, overlaps: bool) -> Result<(), Failure> {
         if let Some(copy) = &mut self.copy {
-            if !copy.follow(&self.reader)? {
+            let is_still_needed = copy.check_cluster(&self.reader)?;
+            if !is_still_needed {
                 self.copy = None;
             }
             return Ok(());
         }
-        if self.link.is_none() || !self.settings.look_for_names() && !overlaps {
+
+        if self.link.is_none() {
+            return Ok(());
+        }
+        let settings_use_variables = self.php_settings.look_for_names();
+        if !settings_use_variables && !overlaps {
             return Ok(());
         }
 
         self.has_unread_change |= self.reader.has_changed();
         if self.has_unread_change
-            && let Ok(found) = self.reader.read(true)
+            && let Ok(values) = self.reader.read(true)
         {
             self.has_unread_change = false;
-            self.settings.compare(&found);
-            self.report_outranked(found.outranked);
+            self.php_settings.compare(&values);
+            self.report_outranked(values.outranked);
         }
         if let Some(environment) = &self.reader.name {
-            self.settings.report(environment);
+            self.php_settings.report(environment);
         }
         Ok(())
     }
 
+    /// Tells the log and the agent to which stored variables the container gives other values, if that list is new.
     fn report_outranked(&mut self, names: Vec<String>) {
-        let Some(environment) = self.reader.name.as_ref().filter(|_| names != self.outranked) else {
+        let Some(environment) = &self.reader.name else {
             return;
         };
-        let list = names.join(", ");
+        if names == self.outranked {
+            return;
+        }
+
         let (of_services, own): (Vec<_>, Vec<_>) = names
             .iter()
             .cloned()
             .partition(|name| service_links::is_set_by_service(name));
         if !own.is_empty() {
-            stderr::say(&format!(
-                "warning: the container's own {} differs from {environment}, and its commands and workers keep that; remove its env_file, envFrom or those variables",
-                own.join(", ")
-            ));
+            let names = own.join(", ");
+            Notice::OutrankedByContainer { environment, names }.log();
         }
         if !of_services.is_empty() {
-            stderr::say(&format!(
-                "warning: Kubernetes sets {} for a Service, and the container's commands and workers get that instead of the value in {environment}; {}",
-                of_services.join(", "),
-                service_links::ADVICE
-            ));
+            let names = of_services.join(", ");
+            Notice::OutrankedByService { environment, names }.log();
         }
-        // With a full /dev/shm, the agent reports that instead.
-        let _ = note_outranked(Tag::of(environment), &list);
+
+        // The note fails if /dev/shm is full, which the agent reports anyway.
+        let _ = note_outranked(Tag::of(environment), &names.join(", "));
         self.outranked = names;
     }
 }

@@ -1,7 +1,7 @@
-//! Keeps a stop from writing the secrets to a core file.
+//! Keeps the stop of a container from writing its secrets to a core file.
 //!
-//! The image of php-fpm stops with SIGQUIT, of which a process without a handler dumps its memory. PHP and bash catch
-//! the signal only to raise it again, so no process is known to be safe.
+//! The image of php-fpm stops with SIGQUIT, on which a process without a handler dumps its memory. PHP and bash catch
+//! the signal only to raise it again, so no process is known to be safe, and all get a limit before the signal.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -12,7 +12,7 @@ use rustix::thread::{set_thread_res_gid, set_thread_res_uid};
 
 use super::tree::descendants;
 
-/// No file is that small. Unlike 0, this limit also keeps the kernel from piping the memory to a program.
+/// No core file fits into one byte. Unlike 0, this limit also keeps the kernel from piping the memory to a program.
 const NO_CORE: Rlimit = Rlimit {
     current: Some(1),
     maximum: Some(1),
@@ -22,7 +22,7 @@ const MAX_ROUNDS: usize = 4;
 /// Forbids core files to the application's processes, and so to their later children. This process must have one thread.
 pub fn forbid() {
     let mut done = BTreeSet::new();
-    // A process may fork before its turn.
+    // A process may fork before it gets the limit, so look again until no new one appears.
     for _ in 0..MAX_ROUNDS {
         let mut found = descendants(std::process::id());
         found.retain(|process| done.insert(*process));
@@ -42,21 +42,22 @@ fn forbid_to(process: u32) {
         return;
     }
 
-    // A container's root lacks CAP_SYS_RESOURCE, so it needs the real ids of a process that `gosu` has started.
+    // The process belongs to another user, as after `gosu`. A container's root lacks CAP_SYS_RESOURCE, so it may set
+    // the limit only while it has that process's real ids.
     let Some((user, group)) = real_id(process, "Uid:").zip(real_id(process, "Gid:")) else {
         return;
     };
     let own_user = getuid();
     let own_group = getgid();
-    let take = |user: Uid, group: Gid| {
+    let set_real_ids = |user: Uid, group: Gid| {
         set_thread_res_gid(group, None, None).and(set_thread_res_uid(user, None, None))
     };
 
-    if take(Uid::from_raw(user), Gid::from_raw(group)).is_ok() {
+    if set_real_ids(Uid::from_raw(user), Gid::from_raw(group)).is_ok() {
         let _ = limit();
     }
-    // The effective ids have stayed, so this succeeds if the change has.
-    let _ = take(own_user, own_group);
+    // The effective ids have not changed, so the way back succeeds whenever the change has.
+    let _ = set_real_ids(own_user, own_group);
 }
 
 fn real_id(process: u32, field: &str) -> Option<u32> {

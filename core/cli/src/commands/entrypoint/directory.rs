@@ -1,6 +1,8 @@
-//! Writes the [`container`]'s directory in shared memory.
+//! Writes the [`container`]'s directory in `/dev/shm`. It has the settings that lead every cfgstore client in the
+//! container to the entrypoint's server, the container's links, and the agent's socket and mirror.
 
 use std::fs::{self, File, Permissions};
+use std::io;
 use std::os::unix::fs::{PermissionsExt, chown, symlink};
 use std::path::{Path, PathBuf};
 
@@ -13,41 +15,27 @@ use crate::failure::Failure;
 use crate::steps::local::failed;
 use cfgstore_site::access::glob;
 
-/// Dropping it removes the directory, with the mirror and the data keys.
-pub struct Directory {
+/// Dropping it removes the directory, and with it the mirror and the encryption keys.
+pub struct ContainerDirectory {
     pub path: PathBuf,
+    /// Shows other containers with the same `/dev/shm` that the directory is in use.
     _lock: File,
 }
 
-impl Directory {
-    pub fn create() -> Result<Directory, Failure> {
-        if cfgstore_os::container::runs_systemd() && std::process::id() != 1 {
+impl ContainerDirectory {
+    pub fn create() -> Result<ContainerDirectory, Failure> {
+        let is_on_host = cfgstore_os::container::runs_systemd() && std::process::id() != 1;
+        if is_on_host {
             let message =
                 cause!("this command is for containers, and would redirect every program of this machine");
             return Err(Failure::invalid(
                 message.hint("use `cfgctl join` and `cfgctl env link` here"),
             ));
         }
+
         let path = container::dir().map_err(failed(Path::new("/proc")))?;
-        let create = || {
-            // The containers of a pod start together, and a killed one leaves its directory to the next.
-            let turn = File::open(SHARED_MEMORY)?;
-            rustix::fs::flock(&turn, rustix::fs::FlockOperation::LockExclusive)?;
-            for other in glob(Path::new(&format!("{}*", container::PREFIX)))? {
-                if File::open(other.join("."))
-                    .and_then(|it| try_lock(&it))
-                    .unwrap_or(false)
-                {
-                    let _ = fs::remove_dir_all(other);
-                }
-            }
-            fs::create_dir(&path)?;
-            fs::set_permissions(&path, Permissions::from_mode(0o755))?;
-            File::create(path.join(container::STARTING))?;
-            File::open(&path).and_then(|it| try_lock(&it).map(|_| it))
-        };
-        match create() {
-            Ok(_lock) => Ok(Directory { path, _lock }),
+        match create_locked(&path) {
+            Ok(lock) => Ok(ContainerDirectory { path, _lock: lock }),
             Err(_) if path.exists() => Err(Failure::invalid(
                 cause!("this container already has an entrypoint").hint(format!(
                     "run the command without a second one, or remove {} if a killed container has left it",
@@ -65,7 +53,7 @@ impl Directory {
         let unknown =
             |name| Failure::invalid(cause!("the group {name:?} does not exist").hint("give its number"));
         let group = group
-            .map(|it| group_id(it).ok_or_else(|| unknown(it)))
+            .map(|name| group_id(name).ok_or_else(|| unknown(name)))
             .transpose()?;
         let mode = match (group, effective_user_id()) {
             (Some(_), _) => 0o750,
@@ -73,6 +61,7 @@ impl Directory {
             (None, 0) => 0o755,
             (None, _) => 0o700,
         };
+
         let dir = self.path.join(container::AGENT);
         fs::create_dir(&dir)
             .and_then(|()| fs::set_permissions(&dir, Permissions::from_mode(mode)))
@@ -81,40 +70,46 @@ impl Directory {
         Ok(dir)
     }
 
+    /// Writes the one `line` of settings that tells the container's programs where the store is, and a symlink to the
+    /// volume.
     pub fn write_settings(&self, line: &str, volume: &Path) -> Result<(), Failure> {
         symlink(volume, self.path.join(container::VOLUME)).map_err(failed(&self.path))?;
         self.write(container::SETTINGS, line)
     }
 
-    /// The image's own links stay, and outrank this one in their directories.
+    /// Writes the container's file of links, with `link` as its first line. The image's own links follow, and outrank
+    /// that one in their directories.
     pub fn write_links(&self, link: Option<&Link>) -> Result<(), Failure> {
-        let own = file::path();
-        let own = if own.exists() {
-            file::read(&own)?
+        let image_file = file::path();
+        let of_image = if image_file.exists() {
+            file::read(&image_file)?
         } else {
             String::new()
         };
-        if link.is_some() || !own.is_empty() {
-            self.write(
-                container::LINKS,
-                &format!("{}\n{own}", link.map(Link::line).unwrap_or_default()),
-            )?;
+        if link.is_some() || !of_image.is_empty() {
+            let first_line = link.map(Link::line).unwrap_or_default();
+            self.write(container::LINKS, &format!("{first_line}\n{of_image}"))?;
         }
+
+        // Note the values that the entrypoint has applied. Each is kept as the target of a symlink.
         for name in container::APPLIED_VARIABLES {
-            let applied = container::own_variable(name).map(|it| symlink(it, self.path.join(name)));
-            applied.transpose().map_err(failed(&self.path))?;
+            if let Some(value) = container::own_variable(name) {
+                symlink(value, self.path.join(name)).map_err(failed(&self.path))?;
+            }
         }
         Ok(())
     }
 
-    /// Leaves only the image's own links.
+    /// Removes the container's link, and leaves those of the image.
     pub fn remove_link(&self) -> Result<(), Failure> {
         let all = file::read(&self.path.join(container::LINKS))?;
-        self.write(container::LINKS, all.split_once('\n').unwrap_or_default().1)
+        let (_, of_image) = all.split_once('\n').unwrap_or_default();
+        self.write(container::LINKS, of_image)
     }
 
+    /// Removes the file that tells the container's programs to wait for the start.
     pub fn finish_start(&self) {
-        // It is gone already when a worker starts again.
+        // The file is gone already when a worker starts again.
         let _ = fs::remove_file(self.path.join(container::STARTING));
     }
 
@@ -126,8 +121,32 @@ impl Directory {
     }
 }
 
-impl Drop for Directory {
+impl Drop for ContainerDirectory {
     fn drop(&mut self) {
         let _ = fs::remove_dir_all(&self.path);
     }
+}
+
+/// Creates the directory, and returns it with a lock.
+fn create_locked(path: &Path) -> io::Result<File> {
+    // The containers of a pod share /dev/shm and start together, so they take turns.
+    let turn = File::open(SHARED_MEMORY)?;
+    rustix::fs::flock(&turn, rustix::fs::FlockOperation::LockExclusive)?;
+
+    // A killed container leaves its directory behind, without a lock.
+    for other in glob(Path::new(&format!("{}*", container::PREFIX)))? {
+        let is_abandoned = File::open(other.join("."))
+            .and_then(|directory| try_lock(&directory))
+            .unwrap_or(false);
+        if is_abandoned {
+            let _ = fs::remove_dir_all(other);
+        }
+    }
+
+    fs::create_dir(path)?;
+    fs::set_permissions(path, Permissions::from_mode(0o755))?;
+    File::create(path.join(container::STARTING))?;
+    let directory = File::open(path)?;
+    try_lock(&directory)?;
+    Ok(directory)
 }

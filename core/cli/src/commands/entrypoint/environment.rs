@@ -1,4 +1,7 @@
-//! Checks the name of a container's environment, and prepares the variables of its command.
+//! Checks the setting that names a container's environment, and prepares the variables of the container's command.
+//!
+//! The setting becomes a *link* for the whole container, by which PHP's extension gives the variables to every script.
+//! The command also gets them in its process environment, because it may not be PHP.
 
 use std::collections::BTreeMap;
 use std::env;
@@ -18,17 +21,21 @@ use cfgstore_links::{
 };
 use cfgstore_site::access::SiteReader;
 
+use super::wording::Notice;
 use crate::failure::Failure;
 use crate::stderr;
 
+/// The options of a link that may follow the environment's name.
 const OPTIONS: [&str; 4] = [CACHE_CONFIG, KEEP_CONFIG_CACHE, NO_CHILDREN, NO_RESTART];
 
 pub type Variables = BTreeMap<String, String>;
 
+/// Parses the setting. Returns `None` if the container has no environment.
 pub fn link(text: Option<&str>, is_standalone: bool) -> Result<Option<Link>, Failure> {
-    let Some(link) = text.map(|it| Link::of_everything(it.trim())) else {
+    let Some(link) = text.map(|text| Link::of_everything(text.trim())) else {
         return Ok(None);
     };
+
     let problem = match link.environment() {
         "" if is_standalone => return Ok(None),
         // Compose turns a missing value into an empty one, and the application would start with its defaults.
@@ -37,6 +44,7 @@ pub fn link(text: Option<&str>, is_standalone: bool) -> Result<Option<Link>, Fai
         _ if !link.options().all(is_option) => "has an unknown option",
         _ => return Ok(Some(link)),
     };
+
     let hint = format!(
         "set it to a name such as shop/prod, which these may follow: {} {TOOL_PREFIX}NAME",
         OPTIONS.join(" ")
@@ -53,50 +61,100 @@ fn is_option(word: &str) -> bool {
     }
 }
 
-/// An import of `.env.example` stores its empty secrets.
+/// Finds stored variables that are empty, and hide a value in the dotenv `file`. That happens after an import of
+/// `.env.example`, whose secrets are empty.
 fn describe_blanked(file: &Path, variables: &Variables) -> Option<String> {
     let is_blanked = |(name, value): &(String, String)| {
         !value.is_empty() && variables.get(name).is_some_and(String::is_empty)
     };
-    let names = cfgstore_common::listed(
-        assignments(&SiteReader::default(), file)
-            .into_iter()
-            .filter(is_blanked)
-            .map(|it| it.0),
-    );
-    (!names.is_empty()).then(|| format!("the stored {names} is empty, and hides the value in {}; if that is the right one, store it with `cfgctl env set`", file.display()))
+    let blanked = assignments(&SiteReader::default(), file)
+        .into_iter()
+        .filter(is_blanked);
+    let names = cfgstore_common::listed(blanked.map(|(name, _)| name));
+    if names.is_empty() {
+        return None;
+    }
+    Some(format!(
+        "the stored {names} is empty, and hides the value in {}; if that is the right one, store it with `cfgctl env set`",
+        file.display()
+    ))
 }
 
-/// Looks for the application beside the command's script, and where images usually have it.
-fn dotenv_problems(variables: &Variables, command: &[OsString]) -> impl Iterator<Item = String> {
+/// Describes where the image's dotenv files and the stored variables get in each other's way.
+fn dotenv_problems(variables: &Variables, command: &[OsString]) -> Vec<String> {
+    // The application is beside the command's script, or where images usually have it.
     let of_scripts = command.iter().map(Path::new).filter_map(application_of_console);
-    let mut places = of_scripts.chain([".", "/var/www/html", "/var/www", "/app"].map(Path::new));
-    // With the container's own APP_ENV, Laravel has always loaded the other file.
-    let app_env = variables
-        .get("APP_ENV")
-        .filter(|_| env::var_os("APP_ENV").is_none());
-    let is_set = |name: &str| variables.contains_key(name) || env::var_os(name).is_some();
+    let places = of_scripts.chain([".", "/var/www/html", "/var/www", "/app"].map(Path::new));
     let reader = SiteReader::default();
-    let displaced = places
-        .clone()
-        .find_map(|it| displaced_by_laravel(&reader, it, app_env?, is_set));
-    let blanked = places
-        .clone()
-        .find_map(|it| describe_blanked(&it.join(".env"), variables));
-    displaced.into_iter().chain(blanked).chain(
+    let mut problems = Vec::new();
+
+    // A stored APP_ENV can make Laravel load another file. If the container sets its own, Laravel has always done so.
+    if let Some(app_env) = variables.get("APP_ENV")
+        && env::var_os("APP_ENV").is_none()
+    {
+        let is_set = |name: &str| variables.contains_key(name) || env::var_os(name).is_some();
+        problems.extend(
+            places
+                .clone()
+                .find_map(|place| displaced_by_laravel(&reader, place, app_env, is_set)),
+        );
+    }
+
+    problems.extend(
         places
-            .find_map(|it| overwriting(&reader, it, |name| variables.contains_key(name)).pop())
-            .map(|it| it.sentence),
-    )
+            .clone()
+            .find_map(|place| describe_blanked(&place.join(".env"), variables)),
+    );
+
+    // The application may load a file in a way that overwrites the stored values.
+    let is_stored = |name: &String| variables.contains_key(name);
+    let overwritten = places
+        .clone()
+        .find_map(|place| overwriting(&reader, place, is_stored).pop());
+    problems.extend(overwritten.map(|problem| problem.sentence));
+    problems
 }
 
-/// Returns `None` if the container has opted out of the environment.
+/// Returns the variables to add to the command's process environment, or `None` if the container has opted out of its
+/// environment.
 pub fn for_application(
     link: &Link,
     mut variables: Variables,
     command: &[OsString],
 ) -> Result<Option<Variables>, Failure> {
-    let name = link.environment();
+    if !gets_variables(link, &variables)? {
+        return Ok(None);
+    }
+
+    // An image may work despite these, so they must not keep it from starting.
+    for problem in dotenv_problems(&variables, command) {
+        stderr::say(&format!("warning: {problem}"));
+    }
+
+    // The container's own variables win.
+    let mut own = Vec::from_iter(
+        variables
+            .keys()
+            .filter(|name| env::var_os(name).is_some())
+            .cloned(),
+    );
+    variables.retain(|name, _| !own.contains(name));
+    own.retain(|name| name != "APP_ENV");
+    if !own.is_empty() {
+        let names = cfgstore_common::listed(own);
+        Notice::AlsoSetByContainer { names }.log();
+    }
+
+    // The mark lets PHP's extension tell these variables from the container's own.
+    mark::add(&mut variables);
+    if link.has(NO_CHILDREN) {
+        variables.clear();
+    }
+    Ok(Some(variables))
+}
+
+/// Applies the rules of links to the container as a whole. Fails if they would stop its commands.
+fn gets_variables(link: &Link, variables: &Variables) -> Result<bool, Failure> {
     let decision = decide(&Facts {
         program: Program::Container,
         process: &Process::current(),
@@ -104,61 +162,48 @@ pub fn for_application(
         links: &Links::new(vec![link.clone()]),
         has_documents: false,
     });
-    let decision = decision
-        .overruled_by(variables.get("APP_ENV").map(String::as_str))
-        .unwrap_or(decision);
+    let stored_app_env = variables.get("APP_ENV").map(String::as_str);
+    let decision = decision.overruled_by(stored_app_env).unwrap_or(decision);
+
+    let name = link.environment();
     let because = decision.because();
     match decision.outcome() {
-        Outcome::Variables => {}
+        Outcome::Variables => Ok(true),
         Outcome::Withheld | Outcome::Untouched => {
             stderr::say(&format!(
                 "the container does not get the variables of {name}, because {because} (see `cfgctl env explain`)"
             ));
-            return Ok(None);
+            Ok(false)
         }
         Outcome::Stopped => {
             let message =
                 cause!("the container's commands would get no variables from {name}, because {because}");
-            return Err(Failure::invalid(message.hint(
+            Err(Failure::invalid(message.hint(
                 "give both the same APP_ENV, or remove it from the image and the container",
-            )));
+            )))
         }
     }
-    // An image may work despite these, so they must not keep it from starting.
-    for problem in dotenv_problems(&variables, command) {
-        stderr::say(&format!("warning: {problem}"));
-    }
-    let mut own = Vec::from_iter(variables.keys().filter(|it| env::var_os(it).is_some()).cloned());
-    variables.retain(|it, _| !own.contains(it));
-    own.retain(|it| it != "APP_ENV");
-    if !own.is_empty() {
-        stderr::say(&format!(
-            "warning: the container also sets {}; commands get its values, but web requests and cron the stored ones (see `cfgctl env explain`)",
-            cfgstore_common::listed(own)
-        ));
-    }
-    mark::add(&mut variables);
-    variables.retain(|_, _| !link.has(NO_CHILDREN));
-    Ok(Some(variables))
 }
 
-/// Records a command that keeps the values of its start. PHP and `cfgctl env run` keep their own records. In an image
-/// with PHP, any other command may be only their supervisor.
+/// Records that the command keeps the values of its start, so that `env status` can say when they are outdated.
+///
+/// PHP and `cfgctl env run` keep their own records, and so get none here. Nor does any command in an image with PHP,
+/// where it may be only their supervisor.
 pub fn record(link: &Link, fingerprint: Fingerprint, folder: &Path, command: &[OsString]) -> Option<Record> {
     let is_php = |file: &Path| {
         file.file_name()
-            .is_some_and(|it| it.to_string_lossy().contains("php"))
+            .is_some_and(|name| name.to_string_lossy().contains("php"))
     };
-    let has_php = env::split_paths(&env::var_os("PATH").unwrap_or_default())
-        .any(|it| children(&it).any(|file| is_php(&file)));
-    if has_php
-        || command
-            .iter()
-            .map(Path::new)
-            .any(|it| is_php(it) || it.ends_with("cfgctl"))
-    {
+    let image_has_php = env::split_paths(&env::var_os("PATH").unwrap_or_default())
+        .any(|directory| children(&directory).any(|file| is_php(&file)));
+    let keeps_own_record = command
+        .iter()
+        .map(Path::new)
+        .any(|word| is_php(word) || word.ends_with("cfgctl"));
+    if image_has_php || keeps_own_record {
         return None;
     }
+
     let tag = Tag::of(&link.environment().parse().ok()?);
     Record::new(folder, Values { tag, fingerprint }, Role::Command).ok()
 }

@@ -1,4 +1,8 @@
-//! Serves an exported copy until the container has joined. Its programs read it as they would a host's saved copy.
+//! Lets a new container start while its cluster is down, from a file that `cfgctl env export --outage-copy` has
+//! written.
+//!
+//! The variables are put where the container's programs look for a host's saved copy, and are removed once the cluster
+//! answers.
 
 use std::path::Path;
 use std::time::Instant;
@@ -11,7 +15,7 @@ use cfgstore_link_usage::Records;
 use cfgstore_local::environment::Variables;
 use cfgstore_os::container::explain_unreadable;
 
-use super::reader::{Found, PATIENCE, Reader};
+use super::reader::{CommandValues, PATIENCE, VariableReader};
 use super::server::Server;
 use crate::failure::Failure;
 use crate::input::read_file;
@@ -21,50 +25,55 @@ use crate::{stderr, time};
 pub struct OutageCopy {
     pub saved: SavedCopy,
     name: Name,
-    unix_ms: u64,
+    exported_unix_ms: u64,
     /// The data directory of the container's agent.
     agent: HostPaths,
-    /// Where it is served.
+    /// The folder in which the programs find the copy, once it is served.
     folder: Option<Folder>,
+    /// Since when the cluster has answered with nothing but refusals.
     refused_since: Option<Instant>,
 }
 
 impl OutageCopy {
-    /// Returns why the file is not for this container.
+    /// Reads the file. The error says why it is not for this container.
     pub fn open(file: &Path, name: Option<&Name>, agent: Option<&Server>) -> Result<OutageCopy, String> {
-        let ((name, token), agent) = name
-            .zip(agent.and_then(Server::token))
-            .zip(agent)
-            .ok_or("it needs a join token and the name of an environment")?;
-        let copy = ExportedCopy::decode(
-            &read_file(file, ExportedCopy::MAX_BYTES).map_err(|it| explain_unreadable(&it))?,
-        )?;
+        let (Some(name), Some(agent), Some(token)) = (name, agent, agent.and_then(Server::token)) else {
+            return Err("it needs a join token and the name of an environment".into());
+        };
+        let bytes = read_file(file, ExportedCopy::MAX_BYTES).map_err(|error| explain_unreadable(&error))?;
+        let copy = ExportedCopy::decode(&bytes)?;
+
         if copy.environment != name.as_str() {
             return Err(format!(
                 "it has the environment {} instead of {name}",
                 copy.environment
             ));
-        } else if !copy.authorities.iter().any(|it| token.names_authority(it)) {
+        }
+        if !copy
+            .authorities
+            .iter()
+            .any(|authority| token.names_authority(authority))
+        {
             return Err(
                 "it is from another cluster than the token, or from before a rotation of its CA".into(),
             );
         }
+
         Ok(OutageCopy {
             saved: copy.to_saved(name)?,
             name: name.clone(),
-            unix_ms: copy.unix_ms,
+            exported_unix_ms: copy.unix_ms,
             agent: agent.paths.clone(),
             folder: None,
             refused_since: None,
         })
     }
 
-    /// The mode of `place` decides who reads it, as it does for the mirror.
-    pub fn serve(&mut self, place: &HostPaths) -> Result<Found, Failure> {
-        let (dir, folder) = (
-            place.data_dir(),
-            self.folder.insert(Folder::of_mirror(&place.mirror_link())),
-        );
+    /// Writes the copy for the container's programs, and returns its values. The mode of the folder `place` decides who
+    /// can read it, as it does for the mirror.
+    pub fn serve(&mut self, place: &HostPaths) -> Result<CommandValues, Failure> {
+        let dir = place.data_dir();
+        let folder = self.folder.insert(Folder::of_mirror(&place.mirror_link()));
         let write = || {
             Records::prepare(dir)?;
             folder.write(&self.name, &self.saved)?;
@@ -73,21 +82,22 @@ impl OutageCopy {
         as_owner_of(dir, write).map_err(failed(dir))?;
         self.hand_to_agent();
 
-        let age_secs = cfgstore_os::now_unix_ms().saturating_sub(self.unix_ms) / 1_000;
+        let age_secs = cfgstore_os::now_unix_ms().saturating_sub(self.exported_unix_ms) / 1_000;
         stderr::say(&format!(
             "warning: starting with the exported copy of revision {}, which is {} old",
             self.saved.revision,
             time::duration_text(age_secs.max(1) * 1_000)
         ));
-        Ok(Found::of(Variables::of_saved(&self.name, &self.saved)?)?)
+        Ok(CommandValues::of(Variables::of_saved(&self.name, &self.saved)?)?)
     }
 
-    /// Makes it the agent's last copy, whose values the agent keeps if it finds a restored store.
+    /// Makes the copy the agent's last one. If the agent then finds a store that was restored from a backup, it keeps
+    /// these values aside.
     fn hand_to_agent(&self) {
         let mut copy = self.saved.clone();
         copy.stands_in = None;
 
-        // A running agent may take the first attempt's unfinished file for a leftover.
+        // This is tried twice, because a running agent may remove the first attempt's unfinished file as a leftover.
         let write = || Folder::private(&self.agent).write(&self.name, &copy);
         if let Err(error) = as_owner_of(self.agent.data_dir(), || write().or_else(|_| write())) {
             stderr::say(&format!(
@@ -96,21 +106,29 @@ impl OutageCopy {
         }
     }
 
-    /// Returns whether it is still needed. Fails once the cluster has refused the container.
-    pub fn follow(&mut self, reader: &Reader) -> Result<bool, Failure> {
+    /// Removes the copy once the cluster gives the variables, and returns whether it is still needed. Fails once the
+    /// cluster has refused the container for some time.
+    pub fn check_cluster(&mut self, reader: &VariableReader) -> Result<bool, Failure> {
         let Some(folder) = &self.folder else {
             return Ok(false);
         };
-        let has_answer = reader.status().is_some_and(|it| {
-            it.mirror_generation > 0 && (it.last_error.is_empty() || reader.is_withdrawn())
+
+        let has_answer = reader.status().is_some_and(|status| {
+            status.mirror_generation > 0 && (status.last_error.is_empty() || reader.is_withdrawn())
         });
-        match has_answer.then(|| reader.read(true)) {
-            Some(Ok(_)) if folder.remove(&self.name).is_ok() => {
+        if !has_answer {
+            self.refused_since = None;
+            return Ok(true);
+        }
+
+        match reader.read(true) {
+            Ok(_) if folder.remove(&self.name).is_ok() => {
                 stderr::say("the cluster has answered, so the exported copy is no longer used");
                 return Ok(false);
             }
-            Some(Err(error)) if reader.is_refusal(&error) => {
-                if self.refused_since.get_or_insert_with(Instant::now).elapsed() > PATIENCE {
+            Err(error) if reader.is_refusal(&error) => {
+                let refused_since = self.refused_since.get_or_insert_with(Instant::now);
+                if refused_since.elapsed() > PATIENCE {
                     return Err(
                         Failure::from(error).explained("the container stops, because the cluster refuses it")
                     );

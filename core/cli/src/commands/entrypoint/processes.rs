@@ -1,7 +1,11 @@
-//! Passes on signals, reaps children, and ends a container's processes in order.
+//! Does the work of a container's init process: passes on signals, reaps children, and keeps the `cfgstored` servers
+//! running.
+//!
+//! At the end, the application's processes stop first and the servers last. An agent then *signs off*: it tells the
+//! cluster that the container has ended.
 
 use std::ffi::c_int;
-use std::iter;
+
 use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::time::{Duration, Instant};
@@ -18,23 +22,35 @@ use crate::failure::Failure;
 use crate::stderr;
 use crate::sys::{init, send_signal};
 
+/// How long to wait for a signal while something is about to happen.
 const POLL: Duration = Duration::from_millis(5);
+/// The same, while a stop signal is held back for a running job.
 const TASK_POLL: Duration = Duration::from_millis(50);
+/// The same, while the application just runs.
 const IDLE_POLL: Duration = Duration::from_millis(500);
 /// The remaining processes get this long to exit, and then the agent. Docker kills a container after ten seconds.
 const GRACE: Duration = Duration::from_secs(4);
 const DOCKERS_GRACE: Duration = Duration::from_secs(10);
 /// An agent that finds no member tries to sign off until this time after the stop signal.
 const SIGN_OFF: Duration = Duration::from_secs(8);
-/// It then saves its copy.
+/// The agent gets this much more time, to save its copy of the store.
 const AFTER_SIGN_OFF: Duration = Duration::from_millis(1_500);
 
-/// Dropping it stops the servers.
+/// The children of the entrypoint. Dropping this stops the servers.
 pub struct Processes {
     servers: Vec<Server>,
     forwarder: Forwarder,
     /// When the container was first asked to stop.
     stop_began: Option<Instant>,
+}
+
+/// The processes whose end is the end of the application.
+struct Awaited {
+    processes: Vec<u32>,
+    /// The signal that was last passed on to them.
+    last_signal: Option<c_int>,
+    /// The entrypoint's children when that signal came. They include daemons, which are not part of the command.
+    children_at_signal: Vec<u32>,
 }
 
 impl Processes {
@@ -46,26 +62,32 @@ impl Processes {
         }
     }
 
+    /// Returns the token with which the container's agent joins its cluster.
     pub fn token(&self) -> Option<&cfgstore_join::Token> {
         self.servers.first()?.token()
     }
 
-    /// Waits for a moment before the application starts. Fails if the container must stop.
+    /// Waits for a moment before the application starts, and the longer the more has been `waited` already. Fails if
+    /// the container is told to stop, or a server has ended.
     pub fn poll(&mut self, waited: Duration) -> Result<(), Failure> {
         self.servers.iter_mut().try_for_each(Server::start_if_due)?;
-        if let Some(signal) = self
-            .next_signal((waited / 10).clamp(POLL, IDLE_POLL))
-            .filter(|it| *it == SIGHUP || is_stop(*it))
+
+        let pause = (waited / 10).clamp(POLL, IDLE_POLL);
+        if let Some(signal) = self.next_signal(pause)
+            && (signal == SIGHUP || is_stop(signal))
         {
             return Err(Failure::interrupted(
                 signal,
                 "stopped before the application started",
             ));
         }
-        match iter::from_fn(init::reap).find(|it| self.note_exit(it.0).is_some()) {
-            Some((_, status)) => Err(gave_up(status)),
-            None => Ok(()),
+
+        while let Some((process, status)) = init::reap() {
+            if self.note_exit(process).is_some() {
+                return Err(server_failure(status));
+            }
         }
+        Ok(())
     }
 
     fn next_signal(&mut self, timeout: Duration) -> Option<c_int> {
@@ -77,8 +99,12 @@ impl Processes {
         Some(signal)
     }
 
+    /// If the ended `process` was a server, marks that server as not running, and returns it.
     fn note_exit(&mut self, process: u32) -> Option<&Server> {
-        let server = self.servers.iter_mut().find(|it| it.process == Some(process))?;
+        let server = self
+            .servers
+            .iter_mut()
+            .find(|server| server.process == Some(process))?;
         server.process = None;
         Some(server)
     }
@@ -89,77 +115,74 @@ impl Processes {
 
     /// Ends what the command has left, which its next run would start again. The commands of `docker exec` go on.
     pub fn end_leftovers(&mut self) {
-        self.end(GRACE, |all| {
-            let mut own = all.others();
-            own.retain(|id| lineage(*id).any(|it| it == std::process::id()));
-            own
+        self.end(GRACE, |processes| {
+            let mut descendants = processes.non_servers();
+            descendants.retain(|id| lineage(*id).any(|ancestor| ancestor == std::process::id()));
+            descendants
         });
     }
 
-    /// Returns when everything that could hold a lock has ended.
+    /// Ends all processes but the servers, and so everything that could hold a lock in the store.
     pub fn finish(&mut self, signs_off: bool) {
-        self.end(GRACE, Processes::others);
-        // The application may have ended because its agent crashed.
+        self.end(GRACE, Processes::non_servers);
+
+        // The application may have ended because its agent crashed. The agent must run again in order to sign off.
         let deadline = Instant::now() + GRACE / 2;
         while signs_off && self.servers.first().is_some_and(Server::is_down) && Instant::now() < deadline {
             let _ = self.poll(Duration::ZERO);
         }
     }
 
-    /// Calls `meanwhile` about twice a second until the application has ended.
+    /// Passes on signals until the application has ended, and calls `meanwhile` about twice a second.
     pub fn wait_for(
         &mut self,
         application: u32,
         mut meanwhile: impl FnMut() -> Result<(), Failure>,
     ) -> Result<ExitStatus, Failure> {
         let mut last_call = Instant::now();
-        let (mut awaited, mut forwarded, mut result) = (vec![application], None, None);
-        let mut daemons = Vec::new();
+        let mut awaited = Awaited {
+            processes: vec![application],
+            last_signal: None,
+            children_at_signal: Vec::new(),
+        };
+        let mut first_status = None;
+
         loop {
-            let patience = if self.forwarder.release() {
-                TASK_POLL
-            } else {
-                IDLE_POLL
-            };
-            if let Some(signal) = self
-                .next_signal(patience)
-                .filter(|it| ![SIGCHLD, SIGPIPE].contains(it))
+            let holds_signals = self.forwarder.release();
+            let patience = if holds_signals { TASK_POLL } else { IDLE_POLL };
+            if let Some(signal) = self.next_signal(patience)
+                && ![SIGCHLD, SIGPIPE].contains(&signal)
             {
-                (forwarded, daemons) = (Some(signal), self.children(signal));
-                for &process in &awaited {
+                awaited.last_signal = Some(signal);
+                awaited.children_at_signal = self.children(signal);
+                for &process in &awaited.processes {
                     self.forwarder.forward(process, signal);
                 }
             }
+
             while let Some((process, status)) = init::reap() {
-                match self.note_exit(process) {
-                    None if awaited.contains(&process) => {
-                        // A start script without `exec` dies of the signal that was meant for its command.
-                        if let Some(signal) = forwarded.filter(|it| status.signal() == Some(*it)) {
-                            let mut heirs = self.children(signal);
-                            heirs.retain(|it| !awaited.contains(it) && !daemons.contains(it));
-                            heirs.iter().for_each(|it| self.forwarder.forward(*it, signal));
-                            awaited.extend(heirs);
-                        }
-                        awaited.retain(|it| *it != process);
-                        let first = *result.get_or_insert(status);
-                        if awaited.is_empty() {
-                            return Ok(first);
-                        }
+                if let Some(server) = self.note_exit(process) {
+                    // The cluster has returned and refused the token. With restarts, the container would serve the
+                    // copy that it started with for ever.
+                    if server.awaits_join() && status.code() == Some(1) {
+                        return Err(server_failure(status));
                     }
-                    None => {}
-                    // The cluster has returned and refused the token, so the seed would be served for ever.
-                    Some(server) if server.awaits_join() && status.code() == Some(1) => {
-                        return Err(gave_up(status));
-                    }
-                    Some(_) => {
-                        stderr::say(&format!("warning: cfgstored has ended ({status}); restarting it"))
+                    stderr::say(&format!("warning: cfgstored has ended ({status}); restarting it"));
+                } else if awaited.processes.contains(&process) {
+                    self.await_orphans(&mut awaited, status);
+                    awaited.processes.retain(|other| *other != process);
+                    let status = *first_status.get_or_insert(status);
+                    if awaited.processes.is_empty() {
+                        return Ok(status);
                     }
                 }
             }
+
             if last_call.elapsed() >= IDLE_POLL && !self.is_stopping() {
                 meanwhile()?;
                 last_call = Instant::now();
             }
+
             // Reads go on without the server, so its failure must not take the application down.
             if let Err(failure) = self.servers.iter_mut().try_for_each(Server::start_if_due) {
                 stderr::say(&format!("warning: {}", failure.message()));
@@ -167,20 +190,44 @@ impl Processes {
         }
     }
 
+    /// A start script without `exec` dies of the signal that was meant for its command, which this process then adopts.
+    /// If `status` shows such a death, the orphans get the signal, and are awaited in the script's place.
+    fn await_orphans(&mut self, awaited: &mut Awaited, status: ExitStatus) {
+        let Some(signal) = awaited.last_signal else {
+            return;
+        };
+        if status.signal() != Some(signal) {
+            return;
+        }
+
+        let mut orphans = self.children(signal);
+        orphans.retain(|child| {
+            !awaited.processes.contains(child) && !awaited.children_at_signal.contains(child)
+        });
+        for &orphan in &orphans {
+            self.forwarder.forward(orphan, signal);
+        }
+        awaited.processes.extend(orphans);
+    }
+
     /// Lists this process's own and adopted children, except the servers and those that ignore `signal`.
     fn children(&self, signal: c_int) -> Vec<u32> {
-        let mut all = self.others();
-        all.retain(|&it| parent(it) == Some(std::process::id()) && !has_signal(it, "SigIgn:", signal));
+        let mut all = self.non_servers();
+        all.retain(|&process| {
+            parent(process) == Some(std::process::id()) && !has_signal(process, "SigIgn:", signal)
+        });
         all
     }
 
-    fn others(&self) -> Vec<u32> {
-        remaining(&Vec::from_iter(self.servers.iter().filter_map(|it| it.process)))
+    fn non_servers(&self) -> Vec<u32> {
+        let servers = Vec::from_iter(self.servers.iter().filter_map(|server| server.process));
+        remaining(&servers)
     }
 
     /// Tells the agent how long it may try to sign off, and returns the time that it gets to exit.
     fn allow_sign_off(&self) -> Duration {
-        // A standalone store may have ended together with this container.
+        // Only an agent that runs alone gets extra time. A standalone store may have ended together with this
+        // container.
         if !matches!(&self.servers[..], [only] if only.agent.is_some()) {
             return GRACE;
         }
@@ -202,10 +249,15 @@ impl Processes {
     fn end(&mut self, grace: Duration, list: impl Fn(&Processes) -> Vec<u32>) {
         for (signal, limit) in [(SIGTERM, grace), (SIGKILL, GRACE / 4)] {
             let deadline = Instant::now() + limit;
-            list(self).into_iter().for_each(|it| send_signal(it, signal));
+            for process in list(self) {
+                send_signal(process, signal);
+            }
+
             while !list(self).is_empty() && Instant::now() < deadline {
                 self.next_signal(POLL);
-                iter::from_fn(init::reap).for_each(|it| _ = self.note_exit(it.0));
+                while let Some((process, _)) = init::reap() {
+                    self.note_exit(process);
+                }
             }
         }
     }
@@ -214,13 +266,15 @@ impl Processes {
 impl Drop for Processes {
     fn drop(&mut self) {
         let grace = self.allow_sign_off();
-        for at in 0..self.servers.len() {
-            self.end(grace, |all| Vec::from_iter(all.servers[at].process));
+        for index in 0..self.servers.len() {
+            self.end(grace, |processes| {
+                Vec::from_iter(processes.servers[index].process)
+            });
         }
     }
 }
 
-fn gave_up(status: ExitStatus) -> Failure {
+fn server_failure(status: ExitStatus) -> Failure {
     Failure::unreachable(format!(
         "the container stops, because cfgstored has failed ({status})"
     ))

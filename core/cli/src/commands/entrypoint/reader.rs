@@ -1,4 +1,5 @@
-//! Reads the container's variables from its server.
+//! Reads a container's variables from the *mirror*: the copy of the store that the container's `cfgstored` publishes in
+//! shared memory.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -19,58 +20,72 @@ use super::environment::Variables;
 /// For this long, a slow cluster is preferred to an old copy, and a new host's permissions may still arrive.
 pub const PATIENCE: Duration = Duration::from_secs(2);
 
-/// What the container's command gets.
-pub struct Found {
+/// The values for the container's command. Where the container itself sets a variable, its value outranks the stored one.
+pub struct CommandValues {
+    /// The variables that the command gets.
     pub variables: Variables,
-    pub recorded: Fingerprint,
-    pub stored: Fingerprint,
+    /// Identifies `variables` in the command's record for `env status`.
+    pub fingerprint: Fingerprint,
     /// The variables as they would be without the container's own.
     pub stored_values: Variables,
+    /// Identifies `stored_values`.
+    pub stored_fingerprint: Fingerprint,
     /// The stored variables to which the container gives other values, with the secrets first.
     pub outranked: Vec<String>,
 }
 
-impl Found {
-    pub fn of(variables: local::Variables) -> Result<Found, Error> {
-        let (container, stored) = (Process::current(), variables.clone().resolve(|_, _| None)?);
-        let differs = |(name, value): &(String, String)| {
-            name != APP_ENV && container.of_shell(name).is_some_and(|it| it != *value)
-        };
-        let mut outranked = Vec::from_iter(
-            stored
-                .values
-                .clone()
-                .into_iter()
-                .filter(differs)
-                .map(|(name, _)| name),
-        );
-        outranked.sort_by_key(|it| !stored.secrets.contains(it));
-        let own = variables.resolve(|it, _| container.of_shell(it))?;
-        Ok(Found {
-            variables: own.values,
-            recorded: own.fingerprint,
-            stored: stored.fingerprint,
+impl CommandValues {
+    pub fn of(variables: local::Variables) -> Result<CommandValues, Error> {
+        let container = Process::current();
+        let stored = variables.clone().resolve(|_, _| None)?;
+
+        let mut outranked = Vec::new();
+        for (name, value) in &stored.values {
+            if name != APP_ENV && container.of_shell(name).is_some_and(|own| own != *value) {
+                outranked.push(name.clone());
+            }
+        }
+        outranked.sort_by_key(|name| !stored.secrets.contains(name));
+
+        let effective = variables.resolve(|name, _| container.of_shell(name))?;
+        Ok(CommandValues {
+            variables: effective.values,
+            fingerprint: effective.fingerprint,
             stored_values: stored.values,
+            stored_fingerprint: stored.fingerprint,
             outranked,
         })
     }
+
+    /// The values of a container that names no environment.
+    fn none() -> CommandValues {
+        CommandValues {
+            variables: Variables::new(),
+            fingerprint: Fingerprint::NONE,
+            stored_values: Variables::new(),
+            stored_fingerprint: Fingerprint::NONE,
+            outranked: Vec::new(),
+        }
+    }
 }
 
-pub struct Reader {
+pub struct VariableReader {
+    /// The container's environment.
     pub name: Option<Name>,
     socket: PathBuf,
     client: Client,
+    /// A hash of the stored variables at the last call of [`Self::has_changed`].
     digest: Option<u64>,
 }
 
-impl Reader {
-    pub fn new(socket: PathBuf, name: Option<Name>) -> Result<Reader, Error> {
+impl VariableReader {
+    pub fn new(socket: PathBuf, name: Option<Name>) -> Result<VariableReader, Error> {
         let options = Options {
             address: Address::Unix(socket.clone()),
             call_timeout: PATIENCE,
             ..Options::default()
         };
-        Ok(Reader {
+        Ok(VariableReader {
             name,
             socket,
             digest: None,
@@ -78,9 +93,13 @@ impl Reader {
         })
     }
 
+    /// Returns `None` while the server does not answer.
     pub fn status(&self) -> Option<AgentStatus> {
-        // The client's own retries would wait longer than a start takes.
-        self.socket.exists().then(|| self.client.agent_status().ok()?)?
+        // Without a socket, the client's own retries would wait longer than the server's start takes.
+        if !self.socket.exists() {
+            return None;
+        }
+        self.client.agent_status().ok().flatten()
     }
 
     fn snapshot(&self) -> Option<Arc<Snapshot>> {
@@ -92,18 +111,21 @@ impl Reader {
 
     /// Returns whether the agent has emptied its mirror, as it does when the cluster has removed the container.
     pub fn is_withdrawn(&self) -> bool {
-        self.snapshot().is_some_and(|it| it.ranges().is_empty())
+        self.snapshot()
+            .is_some_and(|snapshot| snapshot.ranges().is_empty())
     }
 
     /// Returns whether the stored variables differ from those at the last call.
     pub fn has_changed(&mut self) -> bool {
         let digest = self
             .snapshot()
-            .and_then(|it| local::digest(&it, &self.name.as_ref()?.folder(), false).ok());
+            .and_then(|snapshot| local::digest(&snapshot, &self.name.as_ref()?.folder(), false).ok());
         std::mem::replace(&mut self.digest, digest) != digest
     }
 
-    pub fn read(&self, is_current: bool) -> Result<Found, Error> {
+    /// Reads and decrypts the variables. `is_current` says whether the agent reaches the cluster. If it does not, the
+    /// mirror comes from an earlier copy or from a *seed*, which is a copy that was given to the container in advance.
+    pub fn read(&self, is_current: bool) -> Result<CommandValues, Error> {
         let mut source = Source::with_options(self.client.options().clone(), Mode::NoThread)?;
         let snapshot = source.newest()?;
         if snapshot.ranges().is_empty() {
@@ -114,38 +136,31 @@ impl Reader {
             ));
         }
         let Some(name) = &self.name else {
-            return Ok(Found {
-                variables: Variables::new(),
-                recorded: Fingerprint::NONE,
-                stored: Fingerprint::NONE,
-                stored_values: Variables::new(),
-                outranked: Vec::new(),
-            });
+            return Ok(CommandValues::none());
         };
+
         let folder = name.folder();
         let stored = entries(&snapshot, &folder)?;
         let has_secrets = stored
             .iter()
-            .any(|it| Stored::parse(it.value).is_ok_and(|it| it.is_secret()));
+            .any(|entry| Stored::parse(entry.value).is_ok_and(|value| value.is_secret()));
         if has_secrets && !is_current && source.environment_keyring(name)?.is_none() {
             let message = cause!("the cluster is unreachable, and a seed has no keys for the secrets of {name}")
             .hint("keep /var/lib/cfgstore on a volume, so that only the first start needs the cluster, or set CFGSTORE_OUTAGE_COPY");
             return Err(Error::new(ErrorKind::Unavailable, message));
         }
 
-        Found::of(
-            source
-                .variables(name, &stored)?
-                .overridden_by(&source.overrides(name)?)?,
-        )
+        let variables = source.variables(name, &stored)?;
+        CommandValues::of(variables.overridden_by(&source.overrides(name)?)?)
     }
 
-    /// Returns whether a read of a current mirror has failed because the cluster withholds the environment. Members
-    /// that were restored without the recovery key grant the secrets, but have no keys to give.
+    /// Returns whether a read of a current mirror has failed because the cluster withholds the environment. Missing
+    /// keys alone do not show that: members that were restored without the recovery key grant the secrets, but have no
+    /// keys to give.
     pub fn is_refusal(&self, error: &Error) -> bool {
         let lacks_grant = |name: &Name| {
             let identity = self.client.run(async |client| client.identity().await);
-            identity.is_ok_and(|it| !it.roles.contains(&format!("cfgstore:decrypt:{name}")))
+            identity.is_ok_and(|identity| !identity.roles.contains(&format!("cfgstore:decrypt:{name}")))
         };
         match error.kind {
             ErrorKind::Denied | ErrorKind::NotFound => true,

@@ -1,4 +1,7 @@
-//! Gives a cluster that answers more time before a container starts from a copy, whose passwords may have been dropped.
+//! Decides whether a starting container waits a little longer for its cluster, before it falls back to a copy.
+//!
+//! The passwords in a copy may have been dropped since. So if a member answers at all, the container's agent gets more
+//! time to join.
 
 use std::time::Duration;
 
@@ -25,7 +28,8 @@ impl Respite {
         }
     }
 
-    /// Returns whether to go on waiting. The first call asks the members, and meanwhile the agent may have succeeded.
+    /// Returns whether to go on waiting. The first call asks the members, and then says yes in any case, because the
+    /// agent may have joined while that took place.
     pub fn is_granted(&mut self, waited: Duration) -> bool {
         if waited >= MAX_WAIT {
             return false;

@@ -1,9 +1,10 @@
-//! Starts a container's `cfgstored`, and starts it again after a crash.
+//! Starts a container's `cfgstored`, and starts it again after a crash, with growing pauses. The server is either an
+//! agent, which follows a cluster, or a standalone store.
 
 use std::fs::File;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -21,26 +22,33 @@ use cfgstore_site::access::Account;
 const MIN_PAUSE: Duration = Duration::from_millis(250);
 const MAX_PAUSE: Duration = Duration::from_secs(30);
 
+/// What an agent follows.
 pub enum Upstream {
+    /// The cluster of a join token, which is kept both as its text and parsed.
     Token(Secret, Box<cfgstore_join::Token>),
+    /// The servers that these options name.
     Members(Box<Options>),
 }
 
 pub struct Server {
+    /// The server's data directory.
     pub paths: HostPaths,
+    /// The user as whom root runs the server.
     pub owner: Option<u32>,
     /// For an agent: whom it follows, and where its socket and mirror are.
     pub agent: Option<(Upstream, HostPaths)>,
     /// Whether it admits every user who can reach its socket.
     pub is_open: bool,
-    /// `None` while another container runs this server.
+    /// The lock that gives the right to run the server. `None` while another container with the same volume holds it.
     pub claim: Option<File>,
+    /// The server's process id, while it runs.
     pub process: Option<u32>,
-    /// The store of the container's exported copy.
+    /// The id of the store from which the container's outage copy was exported.
     pub exported_from: Option<u64>,
-    /// Tells a restarted container from a restarted agent.
+    /// Identifies this run of the container, by which the cluster tells a restarted container from a restarted agent.
     run: u64,
     started: Instant,
+    /// The least time from the last start to the next one.
     pause: Duration,
 }
 
@@ -60,6 +68,7 @@ impl Server {
         }
     }
 
+    /// Returns whether this container has the right to run the server, and takes it if it is free.
     pub fn try_claim(&mut self) -> Result<bool, Failure> {
         if self.claim.is_none() {
             let dir = self.paths.data_dir();
@@ -75,63 +84,80 @@ impl Server {
         }
     }
 
+    /// Returns whether this is an agent that has a token, but has not joined its cluster yet.
     pub fn awaits_join(&self) -> bool {
         self.token().is_some() && !self.paths.has_joined()
     }
 
-    /// Returns whether this is an agent that cannot sign off yet.
+    /// Returns whether this is an agent that does not listen on its socket, and so cannot sign off from its cluster.
     pub fn is_down(&self) -> bool {
         self.agent
             .as_ref()
-            .is_some_and(|it| UnixStream::connect(it.1.socket()).is_err())
+            .is_some_and(|(_, place)| UnixStream::connect(place.socket()).is_err())
     }
 
+    /// Starts the server, unless it runs, its pause has not passed, or another container runs it.
     pub fn start_if_due(&mut self) -> Result<(), Failure> {
-        if self.process.is_some() || self.started.elapsed() < self.pause || !self.try_claim().unwrap_or(false)
-        {
+        let is_due = self.process.is_none() && self.started.elapsed() >= self.pause;
+        if !is_due || !self.try_claim().unwrap_or(false) {
             return Ok(());
         }
-        let was_stable = std::mem::replace(&mut self.started, Instant::now()).elapsed() > 2 * MAX_PAUSE;
-        self.pause = (self.pause * if was_stable { 0 } else { 2 }).clamp(MIN_PAUSE, MAX_PAUSE);
+
+        // The pause doubles with each start, unless the server has run for a good while.
+        let previous_start = std::mem::replace(&mut self.started, Instant::now());
+        let was_stable = previous_start.elapsed() > 2 * MAX_PAUSE;
+        self.pause = if was_stable {
+            MIN_PAUSE
+        } else {
+            (self.pause * 2).clamp(MIN_PAUSE, MAX_PAUSE)
+        };
+
         let binary = find_binary(None)?;
-        let mut command = Command::new(&binary);
+        let mut command = self.command(&binary)?;
+        self.process = Some(init::spawn(&mut command).map_err(failed(&binary))?);
+        Ok(())
+    }
+
+    fn command(&self, binary: &Path) -> Result<Command, Failure> {
+        let mut command = Command::new(binary);
         command.arg("--data-dir").arg(self.paths.data_dir());
-        // A job's output belongs to the job.
-        command
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .env_remove("ETCD_CONFIG_FILE");
+        // The container's standard input and output belong to its application, which may be a job that prints a result.
+        command.stdin(Stdio::null()).stdout(Stdio::null());
+
+        command.env_remove("ETCD_CONFIG_FILE");
         command.env(
             "ETCD_LOG_LEVEL",
             std::env::var_os("ETCD_LOG_LEVEL").unwrap_or("warn".into()),
         );
-        command.envs(self.is_open.then_some((STARTED_BY_ENTRYPOINT, "1")));
+        if self.is_open {
+            command.env(STARTED_BY_ENTRYPOINT, "1");
+        }
         command.env(RUN_VARIABLE, self.run.to_string());
-        command.envs(
-            self.exported_from
-                .map(|it| (EXPORTED_FROM_VARIABLE, it.to_string())),
-        );
+        if let Some(cluster_id) = self.exported_from {
+            command.env(EXPORTED_FROM_VARIABLE, cluster_id.to_string());
+        }
+
         if let Some((upstream, place)) = &self.agent {
-            command
-                .arg("--socket")
-                .arg(place.socket())
-                .arg("--mirror-dir")
-                .arg(place.mirror_link());
+            command.arg("--socket").arg(place.socket());
+            command.arg("--mirror-dir").arg(place.mirror_link());
             match upstream {
                 Upstream::Token(token, _) => pass_token(&mut command, token)?,
-                Upstream::Members(it) => {
-                    pass_members(&mut command, &it.address.urls(), &it.tls, it.credentials.as_ref())?
-                }
+                Upstream::Members(options) => pass_members(
+                    &mut command,
+                    &options.address.urls(),
+                    &options.tls,
+                    options.credentials.as_ref(),
+                )?,
             }
         } else {
             command.env(STARTED_BY_CLIENT, "1");
         }
+
         if let Some(owner) = self.owner.map(Account::with_id) {
             command.uid(owner.uid).gid(owner.gid);
         }
         sys::start_in_new_session(&mut command);
         sys::terminate_with_parent(&mut command);
-        self.process = Some(init::spawn(&mut command).map_err(failed(&binary))?);
-        Ok(())
+        Ok(command)
     }
 }

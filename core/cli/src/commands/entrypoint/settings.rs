@@ -1,5 +1,8 @@
-//! Reports a change of a variable that PHP's configuration names. PHP expands those from the values that the entrypoint
-//! has given to its command, so not even a reload of php-fpm brings the new one.
+//! Reports when a container must restart, because a variable has changed that PHP's ini files or pools name as
+//! `${NAME}`.
+//!
+//! PHP expands those from the values that the entrypoint has given to its command, so not even a reload of php-fpm
+//! brings the new one. PHP's extension leaves notes of these names on a page of shared memory.
 
 use std::collections::BTreeSet;
 
@@ -8,16 +11,17 @@ use cfgstore_link_usage::container::{Notes, announce};
 use cfgstore_link_usage::notes::Fact;
 
 use super::environment::Variables;
-use super::reader::Found;
-use crate::stderr;
+use super::reader::CommandValues;
+use super::wording::Notice;
 
-/// A line of the log has room for this many, and a report for fewer.
+/// The longest list of names. A line of the log has room for this much, and the agent's report for less.
 const MAX_LIST_CHARS: usize = 500;
-/// The page holds this many at a time, but any process may keep replacing them.
+/// The page of notes holds this many names at a time, but any process may keep replacing them with new ones.
 const MAX_NAMES: usize = 1_024;
 
 #[derive(Default)]
-pub struct Settings {
+pub struct PhpSettings {
+    /// The variables with which the command was started.
     given: Variables,
     /// The stored values at the container's start. A restart of its command does not renew its own variables.
     first_stored: Option<Variables>,
@@ -27,17 +31,19 @@ pub struct Settings {
     outranked: Vec<String>,
     /// The variables that PHP's configuration names. They are remembered, because any user can erase their notes.
     expanded: BTreeSet<String>,
+    /// The list that was last written to the log.
     logged: String,
+    /// The lists of `changed` and `outranked` names that the agent was last told.
     reported: (String, String),
 }
 
-impl Settings {
+impl PhpSettings {
     /// Takes the variables with which the command starts.
-    pub fn begin(&mut self, found: &Found) {
-        self.given = found.variables.clone();
+    pub fn begin(&mut self, values: &CommandValues) {
+        self.given = values.variables.clone();
         self.first_stored
-            .get_or_insert_with(|| found.stored_values.clone());
-        self.compare(found);
+            .get_or_insert_with(|| values.stored_values.clone());
+        self.compare(values);
     }
 
     /// Returns whether PHP's configuration names any variable. A PHP that starts later may add some.
@@ -49,42 +55,44 @@ impl Settings {
     }
 
     /// Takes the variables with which a command would start now.
-    pub fn compare(&mut self, found: &Found) {
-        let present = &found.variables;
+    pub fn compare(&mut self, values: &CommandValues) {
+        let present = &values.variables;
         let all = self.given.keys().chain(present.keys());
         let passed_on = all.filter(|name| std::env::var_os(name).is_none());
         let changed = passed_on.filter(|name| self.given.get(*name) != present.get(*name));
         self.changed = changed.cloned().collect();
 
         let first = |name: &String| self.first_stored.as_ref()?.get(name);
-        let outranked = found
+        let outranked = values
             .outranked
             .iter()
-            .filter(|name| first(name) != found.stored_values.get(*name));
+            .filter(|name| first(name) != values.stored_values.get(*name));
         self.outranked = outranked.cloned().collect();
     }
 
+    /// Tells the log and the agent which of the variables in PHP's configuration are outdated, if that has changed.
     pub fn report(&mut self, environment: &Name) {
-        let lists = (
-            self.list_expanded(&self.changed),
-            self.list_expanded(&self.outranked),
-        );
-        let (names, own_names) = lists.clone();
+        let names = self.list_expanded(&self.changed);
+        let own_names = self.list_expanded(&self.outranked);
 
         if !names.is_empty() && names != self.logged {
-            stderr::say(&format!(
-                "warning: PHP's ini files or pools have {names} from the container's start, which differs from {environment}; restart the container"
-            ));
+            Notice::OldPhpSettings {
+                environment,
+                names: &names,
+            }
+            .log();
         }
         self.logged.clone_from(&names);
 
         // After a failure, the next call tries again.
+        let lists = (names.clone(), own_names.clone());
         let fact = Fact::OldSettings { names, own_names };
         if lists != self.reported && announce(Some(environment), fact).is_ok() {
             self.reported = lists;
         }
     }
 
+    /// Lists those of `names` that PHP's configuration names.
     fn list_expanded(&self, names: &[String]) -> String {
         let expanded = self.expanded.iter().filter(|name| names.contains(name));
         let list = Vec::from_iter(expanded.cloned()).join(", ");

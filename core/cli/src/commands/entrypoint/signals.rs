@@ -1,4 +1,8 @@
-//! Decides which signal a command gets for one that the container has received, and when.
+//! Decides which signal a container's command gets for one that the container has received, and when.
+//!
+//! Most signals are passed on at once. There are two exceptions. Apache's image stops with SIGWINCH, which other
+//! commands in that image would ignore, so they get SIGTERM. And a stop is held back while a Laravel command that has
+//! no signal handler finishes its job.
 
 use std::ffi::c_int;
 use std::io::IsTerminal;
@@ -10,15 +14,16 @@ use libc::{SIGINT, SIGQUIT, SIGTERM, SIGWINCH};
 
 use super::core_files;
 use super::tree::{descendants, program_name};
-use super::unguarded::Unguarded;
+use super::unguarded::UnguardedCommand;
 use crate::stderr;
 use crate::sys::send_signal;
 
 const STOPS: [c_int; 3] = [SIGINT, SIGQUIT, SIGTERM];
-/// These pass on every signal without a handler.
+/// These init programs pass every signal on to their child, although `/proc` shows no handler.
 const INITS: [&str; 5] = ["catatonit", "docker-init", "dumb-init", "tini", "tini-static"];
 
-/// Docker passes on the SIGWINCH of a resized window even without a terminal, so the image must tell the two apart.
+/// Returns whether a signal asks the container to stop. Docker passes on the SIGWINCH of a resized window even without
+/// a terminal, so only the image shows whether SIGWINCH is Apache's stop.
 pub fn is_stop(signal: c_int) -> bool {
     STOPS.contains(&signal) || may_be_apaches_stop(signal) && is_apaches_image()
 }
@@ -29,12 +34,13 @@ fn may_be_apaches_stop(signal: c_int) -> bool {
 
 fn is_apaches_image() -> bool {
     let has = |program: &str| {
-        env::split_paths(&env::var_os("PATH").unwrap_or_default()).any(|it| it.join(program).exists())
+        env::split_paths(&env::var_os("PATH").unwrap_or_default())
+            .any(|directory| directory.join(program).exists())
     };
     env::var_os("APACHE_CONFDIR").is_some() || has("apache2-foreground") || has("httpd-foreground")
 }
 
-/// Returns the processes that get a signal which is sent to this one.
+/// Returns the processes at which a signal to `process` finally arrives, after wrappers have passed it on.
 fn receivers(process: u32) -> Vec<u32> {
     let program = |id: u32| fs::read_link(format!("/proc/{id}/exe")).ok();
     // With --watch, cfgctl catches a signal only to pass it on.
@@ -50,6 +56,8 @@ fn receivers(process: u32) -> Vec<u32> {
     }
 }
 
+/// Returns whether `process` should get SIGTERM in place of SIGWINCH.
+///
 /// A command in Apache's image gets that image's stop signal, and would ignore it until it is killed. In another image,
 /// the signal is most likely a resized window, so it may end only a queue worker, which finishes its job.
 fn takes_sigwinch_for_stop(process: u32) -> bool {
@@ -67,24 +75,26 @@ fn takes_sigwinch_for_stop(process: u32) -> bool {
 }
 
 /// A signal that waits for the end of a job or a task.
-struct Held {
+struct HeldSignal {
     process: u32,
     signal: c_int,
-    work: Unguarded,
+    work: UnguardedCommand,
 }
 
 #[derive(Default)]
 pub struct Forwarder {
     /// Whether the container was asked to stop.
     pub is_stopping: bool,
-    held: Vec<Held>,
+    held: Vec<HeldSignal>,
 }
 
 impl Forwarder {
+    /// Sends the signal, or holds it back until [`Self::release`] finds that the process has finished its work.
     pub fn forward(&mut self, process: u32, mut signal: c_int) {
         if may_be_apaches_stop(signal) && takes_sigwinch_for_stop(process) {
             stderr::say("sending SIGTERM for SIGWINCH, which is the stop signal of Apache's image");
-            (signal, self.is_stopping) = (SIGTERM, true);
+            signal = SIGTERM;
+            self.is_stopping = true;
         }
         if !STOPS.contains(&signal) {
             return send_signal(process, signal);
@@ -94,12 +104,13 @@ impl Forwarder {
             core_files::forbid();
         }
 
+        // A second stop is delivered at once.
         let earlier = self.held.extract_if(.., |held| held.process == process).next();
         if let Some(earlier) = earlier {
-            return Held { signal, ..earlier }.deliver();
+            return HeldSignal { signal, ..earlier }.deliver();
         }
 
-        let Some(work) = Unguarded::hold(process) else {
+        let Some(work) = UnguardedCommand::hold(process) else {
             return send_signal(process, signal);
         };
         if work.is_busy() {
@@ -107,7 +118,7 @@ impl Forwarder {
                 "stopping after the running job or tasks have finished; a second signal stops at once",
             );
         }
-        self.held.push(Held {
+        self.held.push(HeldSignal {
             process,
             signal,
             work,
@@ -116,14 +127,14 @@ impl Forwarder {
 
     /// Sends the signals that need wait no longer, and returns whether others remain.
     pub fn release(&mut self) -> bool {
-        self.held.iter_mut().for_each(|held| held.work.breathe());
+        self.held.iter_mut().for_each(|held| held.work.let_output_flow());
         let due = self.held.extract_if(.., |held| !held.work.is_busy());
-        due.for_each(Held::deliver);
+        due.for_each(HeldSignal::deliver);
         !self.held.is_empty()
     }
 }
 
-impl Held {
+impl HeldSignal {
     fn deliver(self) {
         send_signal(self.process, self.signal);
         self.work.release(self.signal);

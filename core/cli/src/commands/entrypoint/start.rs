@@ -1,4 +1,8 @@
-//! Waits until the application can read its keys and variables.
+//! Waits until a container's application can read its keys and variables, and decides where they come from.
+//!
+//! The best source is the agent's mirror while the agent reaches the cluster. During an outage, the container starts
+//! with the newer of two copies: the one that the agent has kept in the volume, or an exported outage copy. If the
+//! cluster answers and refuses the container, neither is used.
 
 use std::time::{Duration, Instant};
 
@@ -7,98 +11,119 @@ use cfgstore_client::{Error, ErrorKind, Message, cause, join_token};
 
 use super::outage_copy::OutageCopy;
 use super::processes::Processes;
-use super::reader::{Found, PATIENCE, Reader};
+use super::reader::{CommandValues, PATIENCE, VariableReader};
 use super::respite::Respite;
-use super::store::Store;
+use super::store::ContainerStore;
+use super::wording::Notice;
 use crate::failure::Failure;
 use crate::stderr;
 
-/// A join with a working cluster takes less, even during an election, unless a machine is overloaded.
+/// The exported copy is used only after this time. A join with a working cluster takes less, even during an election,
+/// unless a machine is overloaded.
 const COPY_DELAY: Duration = Duration::from_secs(4);
 
-/// Returns the variables of the linked environment.
+/// Returns the variables of the linked environment, or fails after `timeout`.
 pub fn wait(
     processes: &mut Processes,
-    store: &Store,
-    reader: &Reader,
+    store: &ContainerStore,
+    reader: &VariableReader,
     mut copy: Option<&mut OutageCopy>,
     timeout: Duration,
-) -> Result<Found, Failure> {
-    let (began, mut serving_since, mut has_said_why) = (Instant::now(), None, false);
-    let exported = copy
-        .as_ref()
-        .map(|it| it.saved.revision)
-        .filter(|it| *it > store.revision_in_volume);
+) -> Result<CommandValues, Failure> {
+    let began = Instant::now();
+    let mut serving_since = None;
+    let mut has_said_why = false;
     let mut respite = Respite::new(processes.token().cloned());
+    // During an outage, the exported copy counts only if it is newer than the one in the volume.
+    let exported_revision = copy
+        .as_ref()
+        .map(|copy| copy.saved.revision)
+        .filter(|revision| *revision > store.revision_in_volume);
+
     loop {
         processes.poll(began.elapsed())?;
-        let (is_late, status) = (began.elapsed() >= timeout, reader.status());
-        let is_final = is_late
-            || status.is_some() && serving_since.get_or_insert_with(Instant::now).elapsed() >= PATIENCE;
-        let mut needs_copy = exported.is_some() && (is_late || began.elapsed() >= COPY_DELAY);
-        let has_answer = status
+        let is_late = began.elapsed() >= timeout;
+        let status = reader.status();
+
+        // What a new agent says may change in its first seconds, as it reaches the cluster and gets its permissions.
+        let is_settled = is_late
+            || (status.is_some() && serving_since.get_or_insert_with(Instant::now).elapsed() >= PATIENCE);
+        let is_current = status
             .as_ref()
             .is_some_and(|status| status.mirror_generation > 0 && status.last_error.is_empty());
-        let mut may_use_copy = || is_late || has_answer || !respite.is_granted(began.elapsed());
+        let mut needs_export = exported_revision.is_some() && (is_late || began.elapsed() >= COPY_DELAY);
+        let mut may_use_copy = || is_late || is_current || !respite.is_granted(began.elapsed());
 
+        // Return if the mirror decides. Otherwise, find the failure with which to end if the time is up.
         let failure = match status {
             Some(status) if status.publish_failed => {
                 return Err(Failure::unreachable(status.last_error)
                     .with_hint("give /dev/shm more space, as with --shm-size"));
             }
-            Some(status) if status.mirror_generation > 0 => {
-                let is_current = status.last_error.is_empty();
-                match reader.read(is_current) {
-                    Ok(found) if is_current => return Ok(found),
-                    Ok(_) if exported > Some(status.mirror_revision) => no_answer(store, timeout),
-                    Ok(found) if is_final && may_use_copy() => {
-                        stderr::say(&format!(
-                            "warning: starting with a stored copy of revision {}",
-                            status.mirror_revision
-                        ));
-                        return Ok(found);
+
+            // The agent reaches the cluster.
+            Some(_) if is_current => {
+                let error = match reader.read(true) {
+                    Ok(values) => return Ok(values),
+                    Err(error) => error,
+                };
+
+                // The exported copy may stand in only for a cluster that has lost its keys, and never for a refusal.
+                needs_export = false;
+                if is_settled {
+                    needs_export =
+                        copy.is_some() && error.kind == ErrorKind::Sealed && !reader.is_refusal(&error);
+                    if !needs_export {
+                        return Err(with_container_hint(error, store));
                     }
-                    Ok(_) => continue,
-                    Err(error) if is_current => {
-                        if is_final
-                            && (copy.is_none()
-                                || error.kind != ErrorKind::Sealed
-                                || reader.is_refusal(&error))
-                        {
-                            return Err(explain(error, store));
-                        }
-                        needs_copy = is_final;
-                        if needs_copy {
-                            stderr::say(
-                                "warning: the cluster has no keys for the secrets; after a restore, run `cfgctl env unlock FILE` on a member",
-                            );
-                        }
+                    Notice::ClusterLacksKeys.log();
+                }
+                error.into()
+            }
+
+            // The agent does not reach the cluster, and has published the copy that it had.
+            Some(status) if status.mirror_generation > 0 => match reader.read(false) {
+                Ok(_) if exported_revision > Some(status.mirror_revision) => no_answer(store, timeout),
+                Ok(values) if is_settled && may_use_copy() => {
+                    stderr::say(&format!(
+                        "warning: starting with a stored copy of revision {}",
+                        status.mirror_revision
+                    ));
+                    return Ok(values);
+                }
+                Ok(_) => continue,
+                Err(error) => {
+                    // A container that the cluster has removed must not start from the exported copy.
+                    needs_export &= !reader.is_withdrawn();
+                    if is_settled && !has_said_why {
+                        has_said_why = true;
+                        stderr::say(&format!("waiting: {error}"));
+                    }
+                    if store.other_user_hint.is_some() {
+                        with_container_hint(error, store)
+                    } else {
                         error.into()
                     }
-                    Err(error) => {
-                        needs_copy &= !reader.is_withdrawn();
-                        if is_final && !std::mem::replace(&mut has_said_why, true) {
-                            stderr::say(&format!("waiting: {error}"));
-                        }
-                        store
-                            .other_user
-                            .as_ref()
-                            .map_or(error.clone().into(), |_| explain(error, store))
-                    }
                 }
-            }
+            },
+
             _ => no_answer(store, timeout),
         };
-        match copy.as_mut() {
-            Some(copy) if needs_copy && may_use_copy() => return copy.serve(&store.place),
-            _ if is_late => return Err(failure),
-            _ => {}
+
+        if let Some(copy) = copy.as_mut()
+            && needs_export
+            && may_use_copy()
+        {
+            return copy.serve(&store.place);
+        }
+        if is_late {
+            return Err(failure);
         }
     }
 }
 
-fn no_answer(store: &Store, timeout: Duration) -> Failure {
-    let hint = match &store.other_user {
+fn no_answer(store: &ContainerStore, timeout: Duration) -> Failure {
+    let hint = match &store.other_user_hint {
         Some(hint) => hint,
         None if store.has_other_copy => {
             "the volume has only the copy of another token or user id; start with those until the cluster returns"
@@ -113,9 +138,9 @@ fn no_answer(store: &Store, timeout: Duration) -> Failure {
     )
 }
 
-/// The usual advice is for hosts, which outlive a grant.
-fn explain(error: Error, store: &Store) -> Failure {
-    let hint = match &store.other_user {
+/// Replaces the error's hint. The usual one is meant for a host, which is still there after it has been given a grant.
+fn with_container_hint(error: Error, store: &ContainerStore) -> Failure {
+    let hint = match &store.other_user_hint {
         Some(hint) => hint.clone(),
         None if store.is_standalone => format!(
             "set {}, or import the environment in a container that names none",
@@ -127,7 +152,8 @@ fn explain(error: Error, store: &Store) -> Failure {
     Error::new(error.kind, Message::new(error.exact().cause).hint(hint)).into()
 }
 
-pub fn warn_of_unused_grant(store: &Store) {
+/// Warns if the container has the keys of an environment, but names none. Its operator has then probably forgotten to.
+pub fn warn_of_unused_grant(store: &ContainerStore) {
     if !store.is_standalone && container::file(container::LINKS).is_none() {
         let granted = cfgstore_mirror::all_offered_keys(&store.place.mirror_link()).unwrap_or_default();
         if let Some((name, _)) = granted.first() {

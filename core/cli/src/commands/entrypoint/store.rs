@@ -1,4 +1,8 @@
-//! Decides which store a container uses, and which servers that takes.
+//! Decides which store a container uses, and which `cfgstored` servers it must run for that.
+//!
+//! With a join token or endpoints, the container runs an agent that follows the cluster. Without either, it runs a
+//! standalone store in its volume. If another container with that volume runs the store already, this one runs an agent
+//! that follows it.
 
 use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::{Path, PathBuf};
@@ -9,8 +13,8 @@ use cfgstore_client::{Address, Options, RequireEndpoints, cause, container};
 use cfgstore_join::{Folder, Kind, Token};
 use cfgstore_mirror::Snapshot;
 
-use super::directory::Directory;
-use super::reader::Reader;
+use super::directory::ContainerDirectory;
+use super::reader::VariableReader;
 use super::server::{Server, Upstream};
 use super::volume::Volume;
 use crate::arguments::Connection;
@@ -19,110 +23,128 @@ use crate::steps::local::failed;
 use crate::sys::init::erase_variable;
 use crate::{clients, stderr};
 
-/// With these variables, a program would bypass the agent or start another.
-const OF_MEMBERS: &str = "ENDPOINTS USER PASSWORD PASSWORD_FILE CACERT CERT KEY SERVER_NAME";
+/// The variables, without their `CFGSTORE_`, with which a program would bypass the agent or start another.
+const MEMBER_VARIABLES: &str = "ENDPOINTS USER PASSWORD PASSWORD_FILE CACERT CERT KEY SERVER_NAME";
 
-pub struct Store {
+pub struct ContainerStore {
     /// Where the container's programs find the socket and the mirror.
     pub place: HostPaths,
     pub socket: PathBuf,
     pub is_standalone: bool,
-    /// That of the agent's own copy, or 0.
+    /// The revision of the copy that the agent has kept in the volume, or 0 if it has none.
     pub revision_in_volume: i64,
-    /// Whether the volume has a copy for another token or user.
+    /// Whether the agent has no copy, but the volume has one for another token or user.
     pub has_other_copy: bool,
-    /// What to do if the standalone store that another user runs refuses this one.
-    pub other_user: Option<String>,
+    /// If another user runs the standalone store: what to do in case it refuses this container's user.
+    pub other_user_hint: Option<String>,
 }
 
-impl Store {
-    fn at(socket: PathBuf, is_standalone: bool) -> Store {
-        Store {
+impl ContainerStore {
+    fn at(socket: PathBuf, is_standalone: bool) -> ContainerStore {
+        ContainerStore {
             place: HostPaths::new(socket.with_file_name("")),
             socket,
             is_standalone,
             revision_in_volume: 0,
             has_other_copy: false,
-            other_user: None,
+            other_user_hint: None,
         }
     }
 
-    /// Directs the container's programs to the store. The servers are in the order in which they must stop.
+    /// Directs the container's programs to the store. Returns the servers, which have not been started, in the order in
+    /// which they must stop.
     pub fn prepare(
         connection: Connection,
         group: Option<&str>,
-        directory: &Directory,
-    ) -> Result<(Store, Vec<Server>), Failure> {
+        directory: &ContainerDirectory,
+    ) -> Result<(ContainerStore, Vec<Server>), Failure> {
         let options = clients::options(&clients::with_host_settings(connection)?, false)?;
-        let wanted = std::path::absolute(options.data_dir.clone().unwrap_or_else(default_data_dir))?;
-        let upstream = take_upstream(options)?;
-        let (is_standalone, mut servers) = (upstream.is_none(), Vec::new());
+        let wanted_dir = std::path::absolute(options.data_dir.clone().unwrap_or_else(default_data_dir))?;
+        let cluster = take_upstream(options)?;
+        let is_standalone = cluster.is_none();
+        let mut servers = Vec::new();
         let scratch = directory.path.join("data");
-        let mut volume = Volume::open(&wanted, is_standalone, &scratch)?;
-        let (upstream, mut agent) = if let Some((upstream, source)) = upstream {
+        let mut volume = Volume::open(&wanted_dir, is_standalone, &scratch)?;
+
+        // Find what the agent follows. The first container of a standalone store needs no agent.
+        let (upstream, mut agent) = if let Some((upstream, source)) = cluster {
             let agent = claim_agent(&volume, &upstream, &source, &scratch)?;
             (upstream, agent)
         } else {
-            check_standalone(&volume)?;
-            if group.is_some() {
-                return Err(Failure::invalid(
-                    cause!("--group needs a cluster")
-                        .hint("give a standalone store's volume to the user that may use it"),
-                ));
-            }
-            let is_open = volume.admit_pools();
-            let mut server = Server::new(volume.path.clone(), volume.owner);
-            server.is_open = is_open;
-            let (is_first, place) = (server.try_claim()?, server.paths.clone());
+            let mut server = standalone_server(&mut volume, group)?;
+            let is_first = server.try_claim()?;
+            let socket = server.paths.socket();
+            // A later container keeps this server too, and starts it when the first one has ended.
             servers.push(server);
             if is_first {
-                directory.write_settings(&format!("data_dir = \"{}\"\n", volume.path.display()), &wanted)?;
-                return Ok((Store::at(place.socket(), is_standalone), servers));
+                directory.write_settings(
+                    &format!("data_dir = \"{}\"\n", volume.path.display()),
+                    &wanted_dir,
+                )?;
+                return Ok((ContainerStore::at(socket, is_standalone), servers));
             }
-            symlink(place.socket(), directory.path.join(container::SHARED_STORE))
+
+            // The other container's mirror is not visible here, so an agent publishes one.
+            symlink(&socket, directory.path.join(container::SHARED_STORE))
                 .map_err(failed(&directory.path))?;
-            // The other container's mirror is not visible here. When that container ends, this one runs the store too.
             let options = Options {
-                address: Address::Unix(place.socket()),
+                address: Address::Unix(socket),
                 ..Options::default()
             };
-            (
-                Upstream::Members(options.into()),
-                Server::new(Volume::at(scratch)?.path, None),
-            )
+            let agent = Server::new(Volume::at(scratch)?.path, None);
+            (Upstream::Members(options.into()), agent)
         };
-        let revision_in_volume = Snapshot::open_file(&agent.paths.last_copy()).map_or(0, |it| it.revision());
-        let of_node = if revision_in_volume == 0 && !is_standalone {
-            cut_off_agent(&upstream)
+
+        // Use that agent, unless it has no copy and could get none.
+        let revision_in_volume =
+            Snapshot::open_file(&agent.paths.last_copy()).map_or(0, |copy| copy.revision());
+        let socket = if revision_in_volume == 0
+            && !is_standalone
+            && let Some(socket) = cut_off_agent(&upstream)
+        {
+            socket
+        } else {
+            let place = HostPaths::new(directory.for_agent(agent.owner, group)?);
+            agent.agent = Some((upstream, place.clone()));
+            servers.insert(0, agent);
+            place.socket()
+        };
+        directory.write_settings(&format!("endpoints = unix://{}\n", socket.display()), &wanted_dir)?;
+
+        let has_copy = |folder: &PathBuf| HostPaths::new(folder).last_copy().exists();
+        let has_other_copy = revision_in_volume == 0 && volume.folders().iter().any(has_copy);
+        let other_user_hint = if is_standalone {
+            advise_same_user(&volume)
         } else {
             None
         };
-        let socket = match of_node {
-            Some(socket) => socket,
-            None => {
-                let place = HostPaths::new(directory.for_agent(agent.owner, group)?);
-                agent.agent = Some((upstream, place.clone()));
-                servers.insert(0, agent);
-                place.socket()
-            }
-        };
-        directory.write_settings(&format!("endpoints = unix://{}\n", socket.display()), &wanted)?;
-        let store = Store {
+        let store = ContainerStore {
             revision_in_volume,
-            has_other_copy: revision_in_volume == 0
-                && volume
-                    .folders()
-                    .iter()
-                    .any(|it| HostPaths::new(it).last_copy().exists()),
-            other_user: advise_same_user(&volume).filter(|_| is_standalone),
-            ..Store::at(socket, is_standalone)
+            has_other_copy,
+            other_user_hint,
+            ..ContainerStore::at(socket, is_standalone)
         };
         Ok((store, servers))
     }
 }
 
-/// Returns the socket of a node's agent that has lost its members. A second agent could copy nothing from it, but
-/// programs can read its mirror.
+fn standalone_server(volume: &mut Volume, group: Option<&str>) -> Result<Server, Failure> {
+    check_standalone(volume)?;
+    if group.is_some() {
+        return Err(Failure::invalid(
+            cause!("--group needs a cluster")
+                .hint("give a standalone store's volume to the user that may use it"),
+        ));
+    }
+
+    let is_open = volume.admit_pools();
+    let mut server = Server::new(volume.path.clone(), volume.owner);
+    server.is_open = is_open;
+    Ok(server)
+}
+
+/// A container may follow the agent of its machine, such as a Kubernetes node. Returns that agent's socket if it has
+/// lost its members. A second agent could then copy nothing from it, but programs can still read its mirror.
 fn cut_off_agent(upstream: &Upstream) -> Option<PathBuf> {
     let Upstream::Members(options) = upstream else {
         return None;
@@ -130,15 +152,21 @@ fn cut_off_agent(upstream: &Upstream) -> Option<PathBuf> {
     let (Address::Unix(socket), None) = (&options.address, &options.credentials) else {
         return None;
     };
-    let reader = Reader::new(socket.clone(), None).ok()?;
-    (!reader.status()?.last_error.is_empty() && reader.read(false).is_ok()).then(|| socket.clone())
+    let reader = VariableReader::new(socket.clone(), None).ok()?;
+    let is_cut_off = !reader.status()?.last_error.is_empty();
+    (is_cut_off && reader.read(false).is_ok()).then(|| socket.clone())
 }
 
+/// Returns a hint if the standalone store's lock file belongs to a user other than root and this container's.
 fn advise_same_user(volume: &Volume) -> Option<String> {
     let user = HostPaths::new(&volume.path).lock().metadata().ok()?.uid();
-    (user != 0 && user != volume.owner.unwrap_or_else(cfgstore_os::effective_user_id)).then(|| {
-        format!("another container runs this store as user {user}; run both as the same user, or give the volume to that one with `chown {user} {}`", volume.path.display())
-    })
+    if user == 0 || user == volume.owner.unwrap_or_else(cfgstore_os::effective_user_id) {
+        return None;
+    }
+    Some(format!(
+        "another container runs this store as user {user}; run both as the same user, or give the volume to that one with `chown {user} {}`",
+        volume.path.display()
+    ))
 }
 
 /// Gives an agent its folder in the volume, or a temporary one if that is full.
@@ -149,70 +177,89 @@ fn claim_agent(
     scratch: &Path,
 ) -> Result<Server, Failure> {
     let mut agent = Server::new(volume.path.clone(), volume.owner);
-    if !(has_joined_with(volume, upstream) && agent.try_claim()?) {
-        let (folder, claim) = volume.claim_folder(source, None).or_else(|error| {
+    if has_joined_with(volume, upstream) && agent.try_claim()? {
+        return Ok(agent);
+    }
+
+    let (folder, claim) = match volume.claim_folder(source, None) {
+        Ok(claimed) => claimed,
+        Err(error) => {
             let path = volume.path.display();
             stderr::say(&format!(
                 "warning: no copy is kept for an outage in {path}: {error}"
             ));
-            let other = Volume::temporary(scratch)?;
-            agent.owner = other.owner;
-            other
+            let temporary = Volume::temporary(scratch)?;
+            agent.owner = temporary.owner;
+            temporary
                 .claim_folder(source, Some(volume))
-                .map_err(failed(&other.path))
-        })?;
-        (agent.paths, agent.claim) = (HostPaths::new(folder), Some(claim));
-    }
+                .map_err(failed(&temporary.path))?
+        }
+    };
+    agent.paths = HostPaths::new(folder);
+    agent.claim = Some(claim);
     Ok(agent)
 }
 
-/// Removes the token or the members from the environment, and returns them with a name that is no secret.
+/// Returns the cluster that the container is to follow, with a name for that source which is no secret. The token, or
+/// the members and their credentials, are erased from the process environment, so that the application lacks them.
 fn take_upstream(options: Options) -> Result<Option<(Upstream, String)>, Failure> {
-    let (text, urls) = (join_token::read().transpose()?, options.address.urls());
-    [VARIABLE, FILE_VARIABLE].into_iter().for_each(erase_variable);
-    let refuse = |problem: &str, hint| Err(Failure::invalid(cause!("{VARIABLE} {problem}").hint(hint)));
-    match text {
-        None if urls.is_empty() => Ok(None),
-        None => {
-            OF_MEMBERS
-                .split(' ')
-                .for_each(|it| erase_variable(&format!("CFGSTORE_{it}")));
-            let user = options.credentials.as_ref().map(|it| &it.user);
-            let hash =
-                cfgstore_common::fnv1a(format!("{urls:?}{user:?}{:?}", options.tls.cert_file).as_bytes());
-            Ok(Some((Upstream::Members(options.into()), format!("{hash:016x}"))))
+    let token_text = join_token::read().transpose()?;
+    let urls = options.address.urls();
+    erase_variable(VARIABLE);
+    erase_variable(FILE_VARIABLE);
+
+    let Some(token_text) = token_text else {
+        if urls.is_empty() {
+            return Ok(None);
         }
-        Some(_) if !urls.is_empty() => refuse("and endpoints are both set", "remove one of them"),
-        Some(text) => match Token::parse(text.expose().as_bytes()).map_err(|it| it.explained(VARIABLE))? {
-            token if token.kind == Kind::Host => {
-                let id = token.id();
-                Ok(Some((Upstream::Token(text, token.into()), id)))
-            }
-            _ => refuse(
-                "is not a token for hosts",
-                "get one with `cfgctl token create host`",
-            ),
-        },
+        for name in MEMBER_VARIABLES.split(' ') {
+            erase_variable(&format!("CFGSTORE_{name}"));
+        }
+        let user = options.credentials.as_ref().map(|credentials| &credentials.user);
+        let hash = cfgstore_common::fnv1a(format!("{urls:?}{user:?}{:?}", options.tls.cert_file).as_bytes());
+        return Ok(Some((Upstream::Members(options.into()), format!("{hash:016x}"))));
+    };
+
+    let refuse = |problem: &str, hint| Err(Failure::invalid(cause!("{VARIABLE} {problem}").hint(hint)));
+    if !urls.is_empty() {
+        return refuse("and endpoints are both set", "remove one of them");
     }
+    let token = Token::parse(token_text.expose().as_bytes()).map_err(|error| error.explained(VARIABLE))?;
+    if token.kind != Kind::Host {
+        return refuse(
+            "is not a token for hosts",
+            "get one with `cfgctl token create host`",
+        );
+    }
+
+    let id = token.id();
+    Ok(Some((Upstream::Token(token_text, token.into()), id)))
 }
 
-/// Returns whether an agent that PHP had started has left its identity and its copy at the top of the volume.
+/// Without an entrypoint, PHP starts the agent, which keeps its identity and its copy at the top of the volume. Returns
+/// whether such an agent has joined with this container's token, so that its files can be used.
 fn has_joined_with(volume: &Volume, upstream: &Upstream) -> bool {
-    let (folder, Upstream::Token(_, token)) = (Folder::of_host(&volume.path), upstream) else {
+    let Upstream::Token(_, token) = upstream else {
         return false;
     };
-    // Release 0.3.0 did not record the token.
-    folder.node().is_ok_and(|node| {
-        node.is_ephemeral && folder.trusts(token) && ["", &token.id()].contains(&&*node.environment_token)
-    })
+    let folder = Folder::of_host(&volume.path);
+    let Ok(node) = folder.node() else {
+        return false;
+    };
+
+    // An agent of release 0.3.0 has not recorded its token.
+    let has_same_token = node.environment_token.is_empty() || node.environment_token == token.id();
+    node.is_ephemeral && folder.trusts(token) && has_same_token
 }
 
-/// A container that has lost its token must not take an empty store for its cluster.
+/// Refuses or warns if a standalone store is probably not what was meant. A container that has lost its token must not
+/// take an empty store for its cluster.
 fn check_standalone(volume: &Volume) -> Result<(), Failure> {
     RequireEndpoints::Auto.check("", Some(&volume.path))?;
     if !RequireEndpoints::Warn.warns(&volume.path) {
         return Ok(());
     }
+
     let hint = format!("set {VARIABLE}, or CFGSTORE_REQUIRE_ENDPOINTS=0 for a standalone store");
     if !volume.folders().is_empty() {
         let message = cause!("{VARIABLE} is not set, but containers with this volume have used a cluster");

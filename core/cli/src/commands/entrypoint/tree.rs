@@ -6,21 +6,24 @@ use cfgstore_os::{lineage, parent_process};
 
 fn all() -> impl Iterator<Item = u32> {
     let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
-    entries.filter_map(|it| it.file_name().to_str()?.parse().ok())
+    entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok())
 }
 
 pub fn descendants(process: u32) -> Vec<u32> {
     all()
-        .filter(|id| lineage(*id).skip(1).any(|it| it == process))
+        .filter(|id| lineage(*id).skip(1).any(|ancestor| ancestor == process))
         .collect()
 }
 
-/// Lists this process's descendants, except the servers. Process 1 also lists those of `docker exec`, which end with it.
+/// Lists this process's descendants, except the servers and theirs. Process 1 also lists the commands of `docker exec`,
+/// which end with it.
 pub fn remaining(servers: &[u32]) -> Vec<u32> {
     let own = std::process::id();
+    // The parent of a command of `docker exec` is outside the container, and shows as 0.
+    let counts_as_own = |ancestor: u32| ancestor == own || (ancestor == 0 && own == 1);
     let is_remaining = |id: &u32| {
-        let mut line = lineage(*id).take_while(|it| !servers.contains(it));
-        *id != own && line.any(|it| it == own || (it, own) == (0, 1))
+        let mut ancestors = lineage(*id).take_while(|ancestor| !servers.contains(ancestor));
+        *id != own && ancestors.any(counts_as_own)
     };
     all().filter(is_remaining).collect()
 }

@@ -1,7 +1,8 @@
-//! Laravel's commands that handle no signal, and whose work a stop must wait for.
+//! Lets Laravel's commands that handle no signal finish their work before the container stops.
 //!
-//! Process 1 would ignore the signal. Below the entrypoint they would die at once, and their job or task with them.
-//! The mutex of such a task then blocks its next runs for a day.
+//! As process 1, such a command would ignore the stop signal. Below the entrypoint it would die at once, and its job or
+//! task with it. The mutex of a killed task then blocks that task's next runs for a day. So the signal is held back,
+//! and a command that loops is suspended, so that it begins nothing new.
 
 use std::ffi::c_int;
 use std::thread::sleep;
@@ -19,106 +20,121 @@ use crate::sys::send_signal;
 
 const SHELLS: [&str; 4] = ["ash", "bash", "dash", "sh"];
 /// A suspended listener runs for a moment this often, or its job would block once its output has filled the pipe.
-const BREATH_EVERY: Duration = Duration::from_millis(250);
-const BREATH: Duration = Duration::from_millis(2);
+const RESUME_EVERY: Duration = Duration::from_millis(250);
+const MOMENT: Duration = Duration::from_millis(2);
+/// How long to wait for SIGSTOP to take effect.
 const MAX_SUSPENSION_DELAY: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy, PartialEq)]
-enum Kind {
-    /// It ends with its tasks or its job.
+enum LaravelCommand {
+    /// It ends by itself with its tasks or its job, as `schedule:run` and `queue:work --once` do.
     OneRun,
+    /// `schedule:work`, which starts the scheduler every minute.
     ScheduleLoop,
+    /// `queue:listen`, which starts a process for each job.
     Listener,
 }
 
-impl Kind {
-    fn of(process: u32) -> Option<Kind> {
+impl LaravelCommand {
+    fn of(process: u32) -> Option<LaravelCommand> {
         let command = Command::of_process(process)?;
         match command.subcommand() {
-            SCHEDULER => Some(Kind::OneRun),
-            QUEUE_WORKER if command.arguments.iter().any(|word| word == ONE_JOB) => Some(Kind::OneRun),
-            SCHEDULE_LOOP => Some(Kind::ScheduleLoop),
-            QUEUE_LISTENER => Some(Kind::Listener),
+            SCHEDULER => Some(LaravelCommand::OneRun),
+            QUEUE_WORKER if command.arguments.iter().any(|word| word == ONE_JOB) => {
+                Some(LaravelCommand::OneRun)
+            }
+            SCHEDULE_LOOP => Some(LaravelCommand::ScheduleLoop),
+            QUEUE_LISTENER => Some(LaravelCommand::Listener),
             _ => None,
         }
     }
 }
 
-/// Such a command, which begins no further work.
-pub struct Unguarded {
+/// A running command without a signal handler, which has been kept from beginning further work.
+pub struct UnguardedCommand {
     process: u32,
-    kind: Kind,
+    kind: LaravelCommand,
+    /// When it was last suspended.
     suspended: Instant,
 }
 
-impl Unguarded {
-    /// Returns the one that a process is, or that it wraps as `tini` and `su` do.
-    pub fn hold(outer: u32) -> Option<Unguarded> {
-        // A shell would begin its next command meanwhile. If it dies of the signal, its commands come here themselves.
+impl UnguardedCommand {
+    /// If the process `outer` is such a command, or wraps one as `tini` and `su` do, holds that command and returns it.
+    pub fn hold(outer: u32) -> Option<UnguardedCommand> {
+        // A shell is not held, because it would begin its next command meanwhile. If it dies of the signal, its
+        // commands get the signal in turn, and are held then.
         if SHELLS.contains(&program_name(outer).as_str()) {
             return None;
         }
 
         let mut inner = only_children(outer).into_iter();
-        let (process, kind) = inner.find_map(|process| Some((process, Kind::of(process)?)))?;
-        let mut found = Unguarded {
+        let (process, kind) = inner.find_map(|process| Some((process, LaravelCommand::of(process)?)))?;
+        let mut command = UnguardedCommand {
             process,
             kind,
             suspended: Instant::now(),
         };
         // A loop would start further work, which the grace period does not allow for.
-        if kind != Kind::OneRun {
-            found.suspend();
+        if kind != LaravelCommand::OneRun {
+            command.suspend();
         }
-        Some(found)
+        Some(command)
     }
 
+    /// Returns whether a job or a task is still running.
     pub fn is_busy(&self) -> bool {
+        let has_ended = parent_process(self.process).is_none();
+        if has_ended {
+            return false;
+        }
+
         let has_children = || !descendants(self.process).is_empty();
         match self.kind {
-            _ if parent_process(self.process).is_none() => false,
-            Kind::OneRun => true,
-            Kind::Listener => has_children(),
-            Kind::ScheduleLoop => has_children() || has_background_task(),
+            LaravelCommand::OneRun => true,
+            LaravelCommand::Listener => has_children(),
+            LaravelCommand::ScheduleLoop => has_children() || has_background_task(),
         }
     }
 
-    /// Lets a listener pass on the output of its job.
-    pub fn breathe(&mut self) {
-        if self.kind == Kind::Listener && self.suspended.elapsed() >= BREATH_EVERY && self.is_busy() {
+    /// Resumes a suspended listener for a moment, so that it passes on the output of its job.
+    pub fn let_output_flow(&mut self) {
+        if self.kind == LaravelCommand::Listener && self.suspended.elapsed() >= RESUME_EVERY && self.is_busy()
+        {
             send_signal(self.process, SIGCONT);
-            sleep(BREATH);
+            sleep(MOMENT);
             self.suspend();
         }
     }
 
-    /// Returns once the process can fork no more.
+    /// Suspends the process, and returns once it can fork no more.
     fn suspend(&mut self) {
         send_signal(self.process, SIGSTOP);
         self.suspended = Instant::now();
         while !is_still(self.process) && self.suspended.elapsed() < MAX_SUSPENSION_DELAY {
-            sleep(BREATH);
+            sleep(MOMENT);
         }
     }
 
     /// Ends a suspended loop, and continues `su`, which suspends itself together with its child.
     pub fn release(self, signal: c_int) {
-        if self.kind == Kind::OneRun {
+        if self.kind == LaravelCommand::OneRun {
             return;
         }
 
-        // The loop would start more work before a wrapper has passed the signal on.
-        let line = lineage(self.process).take_while(|process| ![0, std::process::id()].contains(process));
-        let line = Vec::from_iter(line);
-        if line.len() > 1 {
+        let is_below_entrypoint = |process: &u32| ![0, std::process::id()].contains(process);
+        let loop_and_wrappers = Vec::from_iter(lineage(self.process).take_while(is_below_entrypoint));
+        // The loop would start more work before a wrapper has passed the signal on, so it gets the signal directly.
+        if loop_and_wrappers.len() > 1 {
             send_signal(self.process, signal);
         }
-        for process in line {
+        for process in loop_and_wrappers {
             send_signal(process, SIGCONT);
         }
     }
 }
 
+/// A task with `runInBackground` is no child of the loop. Its shell's command line ends with the command that finishes
+/// it.
 fn has_background_task() -> bool {
     let all = descendants(std::process::id());
     all.into_iter()

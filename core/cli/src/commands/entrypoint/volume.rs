@@ -1,4 +1,8 @@
 //! Chooses the data directory of a container's server, in a volume that other containers may use too.
+//!
+//! A standalone store uses the volume itself. Each agent gets a numbered folder in it, where it keeps a copy of the
+//! store for a start during an outage. The folder's name has the unix user and the agent's *source*, which stands for
+//! its token or its members and credentials.
 
 use std::fs::{self, File, Permissions};
 use std::io;
@@ -8,7 +12,7 @@ use std::path::{Path, PathBuf};
 use cfgstore_client::{cause, trust};
 use cfgstore_mirror::Snapshot;
 use cfgstore_os::data_dir::{
-    AUTOSTART_LOCK, CONTAINER, LAST_COPY, LAST_KEYS, LAST_RIGHTS, LOCK, SET_ASIDE, check_room, role,
+    self, AUTOSTART_LOCK, CONTAINER, LAST_COPY, LAST_KEYS, LAST_RIGHTS, LOCK, SET_ASIDE, check_room, role,
 };
 use cfgstore_os::{create_dirs, effective_user_id, open_without_waiting, replace_file, try_lock};
 
@@ -17,7 +21,7 @@ use crate::stderr;
 use crate::steps::local::failed;
 use cfgstore_site::access::{Account, is_fixed_by_root};
 
-/// Of the unused folders of other tokens, the newest stay for a rollback and for other services.
+/// How many folders of other sources are kept although unused. They serve a rollback, and other services.
 const MAX_UNUSED: usize = 16;
 
 pub struct Volume {
@@ -27,21 +31,22 @@ pub struct Volume {
 }
 
 impl Volume {
-    /// Falls back to a temporary directory, unless that would lose the only copy of a store.
+    /// Opens the `wanted` directory. If that is not writable, falls back to a temporary one, unless that would lose the
+    /// only copy of a standalone store.
     pub fn open(wanted: &Path, is_standalone: bool, last_resort: &Path) -> Result<Volume, Failure> {
         let error = match Volume::at(wanted.to_owned()) {
             Ok(volume) => return Ok(volume),
             Err(error) => error,
         };
-        let (user, device) = (effective_user_id(), |path: &Path| {
-            path.metadata().ok().map(|it| it.dev())
-        });
-        let is_mounted = device(wanted).is_some_and(|it| Some(it) != wanted.parent().and_then(device));
+        let device = |path: &Path| path.metadata().ok().map(|metadata| metadata.dev());
+        let is_mounted = device(wanted).is_some_and(|own| Some(own) != wanted.parent().and_then(device));
+        let user = effective_user_id();
         let problem = format!("user {user} cannot write {}: {error}", wanted.display());
         let remedy = "give the volume to that user, or give it mode 1777";
         if is_standalone && (is_mounted || role(wanted).has_store) {
             return Err(Failure::invalid(cause!("{problem}").hint(remedy)));
-        } else if is_mounted {
+        }
+        if is_mounted {
             stderr::say(&format!(
                 "warning: no copy is kept for an outage, because {problem}; {remedy}"
             ));
@@ -49,41 +54,51 @@ impl Volume {
         Volume::temporary(last_resort)
     }
 
+    /// Opens a directory in `/tmp`, or else `last_resort`.
     pub fn temporary(last_resort: &Path) -> Result<Volume, Failure> {
         Volume::at(format!("/tmp/cfgstore-{}", effective_user_id()).into())
             .or_else(|_| Volume::at(last_resort.to_owned()))
             .map_err(failed(last_resort))
     }
 
+    /// Creates the directory if needed. Fails if it cannot be trusted or written.
     pub fn at(path: PathBuf) -> io::Result<Volume> {
         create_dirs(&path, 0o711)?;
         trust::check(&path)?;
         tempfile::tempfile_in(&path)?;
-        let found = path.metadata()?;
-        let owner = Some(found.uid()).filter(|it| *it != 0 && effective_user_id() == 0);
-        // The image's directory was given to one user, whose files nobody trusts while all may write there.
-        if owner.is_some() && found.mode() & 0o1777 == 0o1777 {
+        let metadata = path.metadata()?;
+        let runs_as_owner = metadata.uid() != 0 && effective_user_id() == 0;
+        let owner = runs_as_owner.then_some(metadata.uid());
+        // The image's directory is writable for all. Here it was given to one user, and clients would not trust that
+        // user's files while it stays so.
+        if runs_as_owner && metadata.mode() & 0o1777 == 0o1777 {
             fs::set_permissions(&path, Permissions::from_mode(0o711))?;
         }
         Ok(Volume { path, owner })
     }
 
-    /// Keeps a standalone store of root's from locking out PHP's pools. Returns whether the server is to admit all users.
+    /// Prepares the volume of a standalone store that root would run, so that PHP's pools, which run as other users, are
+    /// not locked out. Returns whether the server is to admit all users.
     pub fn admit_pools(&mut self) -> bool {
         let set_mode = |mode| fs::set_permissions(&self.path, Permissions::from_mode(mode)).is_ok();
         let mut files = self.path.read_dir().into_iter().flatten().flatten();
-        let is_new = files.all(|it| {
-            [AUTOSTART_LOCK, "lost+found"]
-                .iter()
-                .any(|name| it.file_name() == *name)
-        });
-        if (self.owner, effective_user_id()) != (None, 0) {
+        let is_new = files.all(|file| file.file_name() == AUTOSTART_LOCK || file.file_name() == "lost+found");
+        let runs_as_root = self.owner.is_none() && effective_user_id() == 0;
+        if !runs_as_root {
             return false;
         }
-        // The image's directory is meant for all. A folder of the host lacks the sticky bit, and has other users there.
-        if self.path.metadata().is_ok_and(|it| it.mode() & 0o1001 == 0o1001) {
+
+        // The image's own directory has the sticky bit, and is meant for all users. A folder that is mounted from the
+        // host lacks that bit, and must not be opened to the host's other users.
+        let is_of_image = self
+            .path
+            .metadata()
+            .is_ok_and(|metadata| metadata.mode() & 0o1001 == 0o1001);
+        if is_of_image {
             return !is_new || set_mode(0o1755);
         }
+
+        // Any other new volume is given to PHP's usual user, as whom the server then runs.
         if let Some(php) = Account::named("www-data")
             && is_new
             && is_fixed_by_root(&self.path)
@@ -98,19 +113,24 @@ impl Volume {
     /// Lists the folders of agents.
     pub fn folders(&self) -> Vec<PathBuf> {
         let all = self.path.read_dir().into_iter().flatten().flatten();
-        let folders = all.filter(|it| it.file_name().to_string_lossy().starts_with(CONTAINER));
-        folders.map(|it| it.path()).collect()
+        let folders = all.filter(|entry| entry.file_name().to_string_lossy().starts_with(CONTAINER));
+        folders.map(|entry| entry.path()).collect()
     }
 
+    /// Returns the start of the names of this user's folders for `source`. A number follows.
     fn stem(&self, source: &str) -> String {
         let user = self.owner.unwrap_or_else(effective_user_id);
         format!("{CONTAINER}{user}-{source}-")
     }
 
+    /// Returns the trustworthy folders of agents: those of this user and `source`, and the others.
     fn own_and_other_folders(&self, source: &str) -> (Vec<PathBuf>, Vec<PathBuf>) {
-        let (stem, all) = (self.stem(source), self.folders().into_iter());
-        all.filter(|it| !it.is_symlink() && trust::check(it).is_ok())
-            .partition(|it| it.to_string_lossy().contains(&stem))
+        let stem = self.stem(source);
+        let mut folders = self.folders();
+        folders.retain(|folder| !folder.is_symlink() && trust::check(folder).is_ok());
+        folders
+            .into_iter()
+            .partition(|folder| folder.to_string_lossy().contains(&stem))
     }
 
     /// Claims a folder that only agents of this `source` have used, so that no container gets another's cluster or rights.
@@ -118,63 +138,86 @@ impl Volume {
     pub fn claim_folder(&self, source: &str, full: Option<&Volume>) -> io::Result<(PathBuf, File)> {
         let stem = self.stem(source);
         cfgstore_client::autostart::as_owner_of(&self.path, || {
-            let (mut own, mut others) = self.own_and_other_folders(source);
-            own.extend(full.iter().flat_map(|it| it.own_and_other_folders(source).0));
-            others.sort_by_cached_key(|it| it.metadata().and_then(|it| it.modified()).ok());
-            for old in others.iter().rev().skip(MAX_UNUSED) {
-                if let Ok(Some(_claim)) = claim(old) {
-                    let _ = fs::remove_dir_all(old);
-                }
+            let (mut own, others) = self.own_and_other_folders(source);
+            if let Some(full) = full {
+                let (own_in_full, _) = full.own_and_other_folders(source);
+                own.extend(own_in_full);
             }
+            remove_oldest_unused(others);
+
+            // Take the first folder that no running container has claimed.
             let mut number = 0;
             loop {
                 number += 1;
                 let folder = self.path.join(format!("{stem}{number}"));
-                // A lock's holder marks it in a file there. The others are private.
+                // Other users may enter the folder, because a process that holds a lock of the store marks that in a
+                // file there. The other files are private.
                 create_dirs(&folder, 0o711)?;
                 trust::check(&folder)?;
-                if let Some(claim) = claim(&folder)? {
-                    if let Err(error) = take_newest_copy(&folder, &own) {
-                        stderr::say(&format!(
-                            "warning: cannot take the newest copy in the volume: {error}"
-                        ));
-                    }
-                    if !role(&folder).has_joined {
-                        check_room(&folder).map_err(|it| it.1)?;
-                    }
-                    return Ok((folder, claim));
+                let Some(claim) = claim(&folder)? else {
+                    continue;
+                };
+
+                if let Err(error) = take_newest_copy(&folder, &own) {
+                    stderr::say(&format!(
+                        "warning: cannot take the newest copy in the volume: {error}"
+                    ));
                 }
+                if !role(&folder).has_joined {
+                    check_room(&folder).map_err(|data_dir::Error(_, error)| error)?;
+                }
+                return Ok((folder, claim));
             }
         })
     }
 }
 
-/// A folder may be new, or unused since a deployment long ago, and the cluster may be down.
-fn take_newest_copy(folder: &Path, all: &[PathBuf]) -> io::Result<()> {
-    let time_of = |it: &Path| {
-        Snapshot::open_file(&it.join(LAST_COPY))
-            .ok()
-            .map(|it| it.published_unix_ms())
-    };
-    // The last join has put the borrowed copy there.
+/// Removes all but the newest [`MAX_UNUSED`] of these folders, except those that a running container has claimed.
+fn remove_oldest_unused(mut folders: Vec<PathBuf>) {
+    folders.sort_by_cached_key(|folder| folder.metadata().and_then(|metadata| metadata.modified()).ok());
+    for old in folders.iter().rev().skip(MAX_UNUSED) {
+        if let Ok(Some(_claim)) = claim(old) {
+            let _ = fs::remove_dir_all(old);
+        }
+    }
+}
+
+/// Gives `folder` the newest copy of the store among `candidates`. The folder may be new, or unused since a deployment
+/// long ago, and the cluster may be down.
+fn take_newest_copy(folder: &Path, candidates: &[PathBuf]) -> io::Result<()> {
+    // A join sets aside the copy that it finds, so the one that was taken last time is still there.
     let _ = fs::remove_dir_all(folder.join(SET_ASIDE));
-    let newest = all.iter().map(|it| (time_of(it), it)).max();
-    let Some((_, newest)) = newest.filter(|it| it.0 > time_of(folder)) else {
+
+    let time_of = |folder: &Path| {
+        let copy = Snapshot::open_file(&folder.join(LAST_COPY)).ok()?;
+        Some(copy.published_unix_ms())
+    };
+    let Some((newest_time, newest)) = candidates.iter().map(|other| (time_of(other), other)).max() else {
         return Ok(());
     };
-    // Their agent may be running. It saves a key before the secrets that need it.
-    let files = [LAST_COPY, LAST_KEYS, LAST_RIGHTS]
-        .into_iter()
-        .filter(|it| newest.join(it).exists())
-        .map(|name| Ok((name, fs::read(newest.join(name))?)));
+    if newest_time <= time_of(folder) {
+        return Ok(());
+    }
+
+    // The agent of that folder may be running. It saves a key before the secrets that need it, so the keys are read
+    // after the copy.
+    let mut files = Vec::new();
+    for name in [LAST_COPY, LAST_KEYS, LAST_RIGHTS] {
+        let file = newest.join(name);
+        if file.exists() {
+            files.push((name, fs::read(file)?));
+        }
+    }
+
     // Writing in the agent's order leaves a usable copy if the volume fills up halfway.
-    for (name, bytes) in files.collect::<io::Result<Vec<_>>>()?.iter().rev() {
+    for (name, bytes) in files.iter().rev() {
         replace_file(&folder.join(name), bytes, 0o600)?;
     }
     Ok(())
 }
 
-/// Takes the right to start the server of a directory. Clients then wait for that server instead of starting one.
+/// Takes the right to start the server of a directory, or returns `None` if somebody else has it. Clients then wait for
+/// that server instead of starting one.
 pub fn claim(dir: &Path) -> io::Result<Option<File>> {
     let mut options = File::options();
     options
@@ -183,7 +226,15 @@ pub fn claim(dir: &Path) -> io::Result<Option<File>> {
         .mode(0o600)
         .custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK);
     let claim = options.open(dir.join(AUTOSTART_LOCK))?;
-    let is_free =
-        try_lock(&claim)? && open_without_waiting(&dir.join(LOCK)).map_or(Ok(true), |it| try_lock(&it))?;
-    Ok(is_free.then_some(claim))
+    if !try_lock(&claim)? {
+        return Ok(None);
+    }
+
+    // A server that was started in another way holds only its own lock.
+    if let Ok(server_lock) = open_without_waiting(&dir.join(LOCK))
+        && !try_lock(&server_lock)?
+    {
+        return Ok(None);
+    }
+    Ok(Some(claim))
 }

@@ -1,4 +1,9 @@
-//! Tells from the notes of queue workers why the container's command has ended, whatever has wrapped them.
+//! Decides whether to run a container's command again, because it was a queue worker that has left to get changed
+//! variables.
+//!
+//! The exit code does not show that, and a script may have wrapped the worker. So PHP's extension leaves *notes* in
+//! shared memory about each worker's stage. The entrypoint announces its own facts there too, which the agent passes on
+//! to `cfgctl env status`.
 
 use std::ffi::OsString;
 use std::path::Path;
@@ -10,36 +15,40 @@ use cfgstore_link_usage::container::{Notes, TRIAL, announce};
 use cfgstore_link_usage::notes::{Fact, Stage};
 use cfgstore_link_usage::{Fingerprint, Tag, Values};
 
-use crate::stderr;
+use super::wording::Notice;
 
 /// A script that waits for a worker in its background ends within this time after it.
-const ECHO: Duration = Duration::from_secs(2);
+const MAX_BACKGROUND_DELAY: Duration = Duration::from_secs(2);
 /// A script that goes on for longer after its worker has left, or a supervisor, ends for another reason.
 const MAX_EPILOGUE: Duration = Duration::from_secs(30);
 
 /// How the container's command has ended.
-pub struct Exit {
+pub struct CommandExit {
+    /// The command's process id.
     pub command: u32,
     pub status: ExitStatus,
     pub lifetime: Duration,
-    /// The stored values at its start.
+    /// Identifies the stored values with which it started.
     pub stored: Fingerprint,
 }
 
-pub struct Worker {
+/// How the container treats its queue worker.
+pub struct WorkerPolicy {
     environment: Option<Name>,
+    /// Whether the container has asked for its worker to be restarted after a change.
     restarts: bool,
 }
 
-impl Worker {
-    pub fn new(environment: Option<Name>, restarts: bool) -> Worker {
-        Worker {
+impl WorkerPolicy {
+    pub fn new(environment: Option<Name>, restarts: bool) -> WorkerPolicy {
+        WorkerPolicy {
             environment,
             restarts,
         }
     }
 
-    /// PHP announces a worker at once, but a start script may first spend seconds on a value, and then fail.
+    /// Announces that the command starts, and whether a worker is still to come. PHP announces a worker at once, but a
+    /// start script may first spend seconds on a changed value, and then fail.
     pub fn announce_launch(&self, line: &[OsString]) {
         let is_php = |word: &OsString| {
             let name = Path::new(word).file_name();
@@ -53,27 +62,27 @@ impl Worker {
         let _ = announce(self.environment.as_ref(), launched);
     }
 
-    /// Speaks for a command that could not start, if it is meant to be a worker.
+    /// Announces a failed worker for a command that could not start, if that is meant to be a worker.
     pub fn announce_failure(&self, stored: Fingerprint) {
         if self.restarts {
             self.announce_end(stored, |values| Fact::WorkerFailed { values });
         }
     }
 
-    /// Returns whether to start the command again. Otherwise the agent's last report says what has become of its worker.
-    pub fn judge(&self, exit: &Exit) -> bool {
+    /// Returns whether to start the command again. If not, announces what has become of its worker, for the agent's last
+    /// report.
+    pub fn handle_exit(&self, exit: &CommandExit) -> bool {
         let stage = decisive_stage(exit.command);
         if stage == Some(Stage::Left) && exit.status.success() {
             if !self.restarts {
-                stderr::say(
-                    "warning: the container ends, because its worker has left for a change; set CFGSTORE_RESTART_WORKERS=1, since `--restart on-failure` would not start it again, and Kubernetes only after growing delays",
-                );
+                Notice::WorkerNotRestarted.log();
                 self.announce_end(exit.stored, |values| Fact::WorkerLeft { values });
             }
             return self.restarts;
         }
 
-        // Laravel's worker exits with 0 if its database refuses the login.
+        // A worker that ends soon after its start has probably failed on its values. The exit code does not suffice,
+        // because Laravel's worker exits with 0 if its database refuses the login.
         let has_given_up = self.restarts && matches!(stage, Some(Stage::Starting | Stage::Failed));
         let is_worker = self.restarts || stage.is_some();
         if is_worker && exit.lifetime < TRIAL && (!exit.status.success() || has_given_up) {
@@ -81,9 +90,7 @@ impl Worker {
         }
 
         if self.restarts && stage.is_none() && exit.status.success() {
-            stderr::say(
-                "warning: the container ends despite CFGSTORE_RESTART_WORKERS, which restarts only queue:work, messenger:consume and Horizon after a change; run another worker in a loop, or with `cfgctl env run ENV --watch`",
-            );
+            Notice::NoKnownWorker.log();
         }
         false
     }
@@ -107,7 +114,7 @@ fn decisive_stage(command: u32) -> Option<Stage> {
 
     if own
         .iter()
-        .any(|(age, worker)| worker.stage == Stage::Left && *age < ECHO)
+        .any(|(age, worker)| worker.stage == Stage::Left && *age < MAX_BACKGROUND_DELAY)
     {
         return Some(Stage::Left);
     }
