@@ -1,4 +1,5 @@
-//! The names that people know from other tools. The help does not list them.
+//! Lets `cfgctl` accept the names of commands that people know from other tools, such as `rm` for `del`. The help does
+//! not list them.
 
 use clap::Command;
 

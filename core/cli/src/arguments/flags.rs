@@ -172,7 +172,10 @@ fn share(text: &str) -> Result<f64, &'static str> {
 }
 
 fn user(text: &str) -> Result<String, &'static str> {
-    Some(text.trim().to_owned())
-        .filter(|id| !id.is_empty() && id != "\u{feff}")
-        .ok_or("an id must not be empty")
+    // The empty line of a file may still have a byte order mark.
+    let id = text.trim();
+    if id.is_empty() || id == "\u{feff}" {
+        return Err("an id must not be empty");
+    }
+    Ok(id.to_owned())
 }

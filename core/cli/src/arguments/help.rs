@@ -70,7 +70,8 @@ const EXIT_CODES: &str = "  0   success
 
 /// Replaces clap's list of commands, which cannot have groups, and gives the global options their heading.
 pub fn attach(program: Command) -> Command {
-    let (commands, options) = (heading("Commands"), heading(GLOBAL_OPTIONS));
+    let commands = heading("Commands");
+    let options = heading(GLOBAL_OPTIONS);
     let examples = format!("{}{EXAMPLES}", heading("Examples"));
     let summaries = summaries(&program);
     program
@@ -101,6 +102,7 @@ fn global_option(option: Arg) -> Arg {
         .hide_short_help(!is_common)
 }
 
+/// Returns the list of commands for `-h`, with one line for each group.
 fn overview() -> String {
     let style = *Styles::default().get_literal();
     let line =
@@ -108,8 +110,8 @@ fn overview() -> String {
     Vec::from_iter(GROUPS.iter().map(line)).join("\n")
 }
 
-/// Scripts find the commands by their indentation of two spaces, and stop at the first empty line. A group's title
-/// therefore has one space, and so has the line between two groups.
+/// Returns the list of commands for `--help`. Scripts find the commands by their indentation of two spaces, and stop at
+/// the first empty line. A group's title therefore has one space, and so has the line between two groups.
 fn summaries(program: &Command) -> String {
     let style = *Styles::default().get_literal();
     let line = |name: &str| {

@@ -31,13 +31,13 @@ impl Placement {
 
     /// Like [`Placement::member_address`], with other default ports.
     pub fn address_with(&self, usual: &Address) -> Option<Address> {
-        (self.address.is_some() || self.port.or(self.peer_port).is_some()).then(|| Address {
-            host: self
-                .address
-                .as_deref()
-                .unwrap_or_default()
-                .trim_matches(['[', ']'])
-                .to_owned(),
+        if self.address.is_none() && self.port.is_none() && self.peer_port.is_none() {
+            return None;
+        }
+
+        let host = self.address.as_deref().unwrap_or_default();
+        Some(Address {
+            host: host.trim_matches(['[', ']']).to_owned(),
             client_port: self.port.unwrap_or(usual.client_port),
             peer_port: self.peer_port.unwrap_or(usual.peer_port),
         })

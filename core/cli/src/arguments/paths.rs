@@ -1,4 +1,4 @@
-//! The arguments for paths and layers.
+//! The arguments for one field of a JSON value, and for a key that is looked up below several prefixes, called layers.
 
 use clap::Args;
 

@@ -165,16 +165,16 @@ pub struct Follow {
 
 impl From<Plan> for ReleasePlan {
     fn from(mut plan: Plan) -> ReleasePlan {
-        if plan.sticky && plan.steps.is_empty() {
-            plan.steps = DEFAULT_STEPS.map(str::to_owned).into();
+        // --sticky makes each step a share of the users, unless the step names its own kind.
+        if plan.sticky {
+            if plan.steps.is_empty() {
+                plan.steps = DEFAULT_STEPS.map(str::to_owned).into();
+            }
+            for step in plan.steps.iter_mut().filter(|step| !step.contains(':')) {
+                *step = format!("users:{}", step.trim());
+            }
         }
-        for step in plan
-            .steps
-            .iter_mut()
-            .filter(|step| plan.sticky && !step.contains(':'))
-        {
-            *step = format!("users:{}", step.trim());
-        }
+
         ReleasePlan {
             steps: plan.steps,
             wait_ms: plan.every,

@@ -1,4 +1,4 @@
-//! `cfgctl service`.
+//! Arguments of `cfgctl service`.
 
 use std::ffi::OsString;
 use std::time::Duration;

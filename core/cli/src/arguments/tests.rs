@@ -1,3 +1,5 @@
+//! Tests of the command line as a whole: its help, its examples, its aliases and its durations.
+
 use std::collections::BTreeSet;
 
 use clap::error::ErrorKind;
@@ -42,11 +44,12 @@ fn the_short_help_fits_on_a_screen() {
 fn every_visible_command_is_in_exactly_one_group() {
     let mut program = command();
     program.build();
-    let visible = program.get_subcommands().filter(|it| !it.is_hide_set());
+    let visible = program.get_subcommands().filter(|command| !command.is_hide_set());
     let visible = BTreeSet::from_iter(visible.map(clap::Command::get_name));
     let mut grouped = Vec::from_iter(help::GROUPS.iter().flat_map(|(_, names)| names.split(' ')));
 
-    let (short, long) = (help_of("-h"), help_of("--help"));
+    let short = help_of("-h");
+    let long = help_of("--help");
     assert_eq!(help_of("help"), long);
     let short = BTreeSet::from_iter(short.split([' ', ',', '\n']));
     assert!(visible.iter().all(|name| short.contains(name)));
@@ -94,13 +97,14 @@ fn every_example_is_shown_and_parses() {
     let program = command();
     let texts = descendants(&program)
         .into_iter()
-        .filter_map(|it| it.get_after_help());
+        .filter_map(|command| command.get_after_help());
     let texts = Vec::from_iter(texts.map(ToString::to_string));
     let shown = BTreeSet::from_iter(texts.iter().flat_map(|text| text.lines()).map(str::trim));
     for (index, line) in examples::EXAMPLES.lines().enumerate() {
         assert!(shown.contains(line), "{line}");
         assert_eq!(line.starts_with("# "), index.is_multiple_of(2), "{line}");
     }
+
     let dir = tempfile::tempdir().unwrap();
     let is_example = |line: &&str| line.trim_start_matches("sudo ").starts_with("cfgctl ");
     for line in shown.into_iter().filter(is_example) {
@@ -127,8 +131,10 @@ fn every_alias_names_its_command() {
     for (pattern, aliases) in aliases::ALIASES {
         let (parent, name) = pattern.split_once(' ').unwrap_or(("cfgctl", pattern));
         let mut parents = descendants(&program);
-        parents.retain(|it| it.get_name() == parent || (parent == "*" && it.get_name() != "cfgctl"));
-        parents.retain(|it| it.get_subcommands().any(|child| child.get_name() == name));
+        parents.retain(|command| {
+            command.get_name() == parent || (parent == "*" && command.get_name() != "cfgctl")
+        });
+        parents.retain(|command| command.get_subcommands().any(|child| child.get_name() == name));
         assert!(!parents.is_empty(), "{pattern}");
         for parent in parents {
             for alias in aliases.split(' ') {
