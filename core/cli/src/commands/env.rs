@@ -1,4 +1,5 @@
-//! `cfgctl env`: an application's variables and secrets.
+//! `cfgctl env`: the commands for environments. An environment is the set of an application's variables and secrets in
+//! the store, with a name such as `shop/prod`. This file passes each subcommand to its module.
 
 mod access;
 mod clean;
@@ -15,6 +16,7 @@ mod run;
 mod setup;
 mod status;
 mod variables;
+mod wording;
 mod write;
 
 use std::process::ExitCode;
@@ -49,5 +51,6 @@ pub async fn run(
         EnvCommand::Explain(arguments) => explain::run(connection, &arguments, output),
         EnvCommand::Variables(command) => variables::run(&connect(connection)?, command, output).await,
     };
+
     done.map(|()| ExitCode::SUCCESS)
 }

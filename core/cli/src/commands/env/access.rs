@@ -1,4 +1,7 @@
-//! `cfgctl env grant`, `revoke` and `access`.
+//! `cfgctl env grant`, `revoke` and `access`: change and show who can get at an environment's secrets.
+//!
+//! There are two rights. A host or an agent that may *decrypt* gets the encryption keys, so that its programs can open
+//! the secrets themselves. A user who may *reveal* can ask the store for the plaintext.
 
 use cfgstore_client::environment::Name;
 use cfgstore_client::{Client, ErrorKind, cause};
@@ -16,48 +19,53 @@ use crate::print::tokens;
 use crate::steps::check;
 use cfgstore_site::host_server::HostServer;
 
-/// Who may do what, as a table and as JSON.
+/// Who has which right to the secrets. It is built both as a table and as JSON, and printed as one of them.
 #[derive(Default)]
-struct Listing {
+struct AccessList {
+    /// Each row has a right and its holder.
     rows: Vec<[String; 2]>,
     json: serde_json::Map<String, Value>,
 }
 
-impl Listing {
-    fn of_grants(grants: pb::SecretGrants) -> Listing {
-        let (hosts, agents): (Vec<_>, _) = grants
+impl AccessList {
+    fn of_grants(grants: pb::SecretGrants) -> AccessList {
+        // A host that has joined the cluster logs in as a user whose name has a fixed prefix.
+        let (host_users, agents): (Vec<_>, _) = grants
             .agents
             .into_iter()
-            .partition(|it| it.starts_with(HOST_USER_PREFIX));
-        let hosts = hosts
+            .partition(|user| user.starts_with(HOST_USER_PREFIX));
+        let hosts = host_users
             .iter()
-            .map(|it| it[HOST_USER_PREFIX.len()..].to_owned())
+            .map(|user| user[HOST_USER_PREFIX.len()..].to_owned())
             .collect();
-        let mut listing = Listing::default();
-        listing.add("hosts", "decrypt", "host", hosts);
-        listing.add("agents", "decrypt", "agents of the user", agents);
-        listing.add(
+
+        let mut list = AccessList::default();
+        list.add("hosts", "decrypt", "host", hosts);
+        list.add("agents", "decrypt", "agents of the user", agents);
+        list.add(
             "roles",
             "decrypt",
             "access rules with the role",
             grants.rule_roles,
         );
-        listing.add("reveal_users", "reveal", "user", grants.reveal_users);
-        listing.add("reveal_roles", "reveal", "role", grants.reveal_roles);
-        listing
+        list.add("reveal_users", "reveal", "user", grants.reveal_users);
+        list.add("reveal_roles", "reveal", "role", grants.reveal_roles);
+        list
     }
 
-    fn row(&mut self, right: &str, who: String) {
+    fn add_row(&mut self, right: &str, who: String) {
         self.rows.push([right.to_owned(), who]);
     }
 
+    /// Adds a row for each name, and all names as one `field` of the JSON.
     fn add(&mut self, field: &str, right: &str, kind: &str, names: Vec<String>) {
-        names
-            .iter()
-            .for_each(|name| self.row(right, format!("{kind} {name}")));
+        for name in &names {
+            self.add_row(right, format!("{kind} {name}"));
+        }
         self.json.insert(field.to_owned(), names.into());
     }
 
+    /// Adds those who can get at the secrets without a grant of their own.
     fn add_readers(&mut self, readers: pb::SecretReaders) {
         self.add(
             "administrators",
@@ -72,65 +80,62 @@ impl Listing {
             "the unix users of the silent, older or crowded host",
             readers.unreported_hosts,
         );
-        let mut unix_users = Vec::new();
-        for pb::UnixReader {
-            host,
-            reader,
-            decrypts,
-        } in readers.unix_users
-        {
-            let (reader, right) = (
-                reader.unwrap_or_default(),
-                if decrypts { "decrypt" } else { "reveal" },
-            );
-            self.row(right, format!("{} on {host}", describe(&reader)));
-            let kind = reader.kind().as_str_name().to_lowercase();
-            unix_users.push(json!({ "host": host, "kind": kind, "name": reader.name, "users": reader.users, "may": right }));
-        }
+        self.add_unix_users(readers.unix_users);
+
         for token in &readers.tokens {
-            let (owner, creator) = (format!("{} {}", token.kind, token.user), tokens::creator(token));
+            let owner = format!("{} {}", token.kind, token.user);
+            let creator = tokens::creator(token);
             let right = if token.kind == "user" { "reveal" } else { "decrypt" };
-            self.row(
-                right,
-                format!(
-                    "token {} ({}), created by {creator}, until {}",
-                    token.id,
-                    owner.trim_end(),
-                    tokens::expiry(token)
-                ),
+            let who = format!(
+                "token {} ({}), created by {creator}, until {}",
+                token.id,
+                owner.trim_end(),
+                tokens::expiry(token)
             );
+            self.add_row(right, who);
         }
+        let tokens = readers.tokens.iter().map(tokens::to_json);
+        self.json.insert("tokens".into(), tokens.collect());
+
+        let mut invitations = Vec::new();
         for invitation in &readers.invitations {
-            self.row(
-                "reveal",
-                format!(
-                    "invitation for {}, created by {}",
-                    invitation.user, invitation.invited_by
-                ),
+            let who = format!(
+                "invitation for {}, created by {}",
+                invitation.user, invitation.invited_by
             );
+            self.add_row("reveal", who);
+            invitations.push(json!({ "user": invitation.user, "creator": invitation.invited_by }));
         }
-        let invitations = readers
-            .invitations
-            .iter()
-            .map(|it| json!({ "user": it.user, "creator": it.invited_by }));
-        self.json.insert("unix_users".into(), unix_users.into());
-        self.json.insert(
-            "tokens".into(),
-            readers.tokens.iter().map(tokens::to_json).collect(),
-        );
-        self.json.insert("invitations".into(), invitations.collect());
+        self.json.insert("invitations".into(), invitations.into());
+    }
+
+    fn add_unix_users(&mut self, unix_readers: Vec<pb::UnixReader>) {
+        let mut objects = Vec::new();
+        for unix_reader in unix_readers {
+            let host = unix_reader.host;
+            let reader = unix_reader.reader.unwrap_or_default();
+            let right = if unix_reader.decrypts { "decrypt" } else { "reveal" };
+            self.add_row(right, format!("{} on {host}", describe(&reader)));
+
+            let kind = reader.kind().as_str_name().to_lowercase();
+            objects.push(json!({
+                "host": host, "kind": kind, "name": reader.name, "users": reader.users, "may": right,
+            }));
+        }
+        self.json.insert("unix_users".into(), objects.into());
     }
 
     async fn print(mut self, client: &Client, output: &mut Output) -> Result<(), Failure> {
         if output.is_json() {
             return Ok(output.json(&self.json)?);
         }
-        self.row("reveal", "role root".to_owned());
-        self.rows.sort_by(|one, other| one[0].cmp(&other[0]));
-        output.table(
-            "",
-            [["MAY", "WHO"].map(String::from)].into_iter().chain(self.rows),
-        )?;
+
+        self.add_row("reveal", "role root".to_owned());
+        self.rows
+            .sort_by(|[right, _], [other_right, _]| right.cmp(other_right));
+        let head = ["MAY", "WHO"].map(String::from);
+        output.table("", [head].into_iter().chain(self.rows))?;
+
         if !client.identity().await?.auth_enabled {
             output.warn("warning: authentication is disabled, so users of a member's socket need no grant, and others get no key");
         }
@@ -149,28 +154,30 @@ fn describe(reader: &pb::LocalReader) -> String {
     }
 }
 
-/// Makes a change, if there is one, and returns all grants.
+/// Adds or revokes `grants`, and returns all grants that then exist. With `None`, it only reads them.
 async fn grants_after(
     client: &Client,
     environment: &Name,
     grants: Option<pb::SecretGrants>,
     revoke: bool,
-) -> Result<Listing, Failure> {
+) -> Result<AccessList, Failure> {
     let request = pb::GrantSecretsRequest {
         environment: environment.to_string(),
         grants,
         revoke,
     };
     let done = client.grant_secrets(&request).await?;
+
     if !done.linking_hosts.is_empty() {
         check::print(&[format!(
             "{environment} is linked on {}, whose sites fail without its secrets; `cfgctl env grant` undoes this",
             listed(done.linking_hosts)
         )]);
     }
-    Ok(Listing::of_grants(done.grants.unwrap_or_default()))
+    Ok(AccessList::of_grants(done.grants.unwrap_or_default()))
 }
 
+/// `cfgctl env access ENV`.
 pub async fn list(client: &Client, environment: &Name, output: &mut Output) -> Result<(), Failure> {
     let mut listing = grants_after(client, environment, None, false).await?;
     let request = pb::ListReadersRequest {
@@ -185,6 +192,8 @@ pub async fn list(client: &Client, environment: &Name, output: &mut Output) -> R
         readers => listing.add_readers(readers?),
     }
     listing.print(client, output).await?;
+
+    // This host's own setup may let one site read the secrets of another.
     if let Some(server) = HostServer::of(client.options()).await {
         for warning in server.exposures_of(environment, &readable_links()) {
             output.warn(&format!("warning: {warning}"));
@@ -193,26 +202,27 @@ pub async fn list(client: &Client, environment: &Name, output: &mut Output) -> R
     Ok(())
 }
 
-/// Grants and history outlive an environment, so a new one inherits those of a deleted one with its name.
+/// Warns of what a new environment has inherited. Grants, tokens and history outlive an environment, and so apply to a
+/// new one that has the name of a deleted one.
 pub async fn warn_of_inheritance(client: &Client, environment: &Name) {
-    let mut rows = grants_after(client, environment, None, false)
-        .await
-        .unwrap_or_default()
-        .rows;
+    let granted = grants_after(client, environment, None, false).await;
+    let mut rows = granted.unwrap_or_default().rows;
+
     let request = pb::ListReadersRequest {
         environment: environment.to_string(),
     };
     let tokens = client.secret_readers(&request).await.unwrap_or_default().tokens;
-    let is_for_it = |role: &String| {
+    // Such a role has a name like `cfgstore:decrypt:shop/prod`.
+    let is_role_for_environment = |role: &String| {
         role.strip_suffix(environment.as_str())
-            .is_some_and(|it| it.ends_with(':'))
+            .is_some_and(|start| start.ends_with(':'))
     };
-    rows.extend(
-        tokens
-            .iter()
-            .filter(|it| it.roles.iter().any(is_for_it))
-            .map(|it| ["decrypt".to_owned(), format!("token {}", it.id)]),
-    );
+    for token in tokens {
+        if token.roles.iter().any(is_role_for_environment) {
+            rows.push(["decrypt".to_owned(), format!("token {}", token.id)]);
+        }
+    }
+
     if !rows.is_empty() {
         let grants = listed(rows.into_iter().map(|[right, who]| format!("{who} may {right}")));
         check::print(&[format!(
@@ -222,7 +232,8 @@ pub async fn warn_of_inheritance(client: &Client, environment: &Name) {
     warn_of_old_secrets(client, environment).await;
 }
 
-/// Whoever may reveal an environment's secrets may also reveal those in its history.
+/// Warns if the history still has the secrets of a deleted environment. Whoever may reveal the secrets of a new
+/// environment with that name may reveal the old ones too.
 pub async fn warn_of_old_secrets(client: &Client, environment: &Name) {
     let folder = environment.folder();
     let request = pb::RedactRequest {
@@ -230,54 +241,53 @@ pub async fn warn_of_old_secrets(client: &Client, environment: &Name) {
         dry_run: true,
         secrets: true,
     };
-    if client
-        .redact(&request, "")
-        .await
-        .is_ok_and(|it| it.kept_secrets.is_some() && it.values > 0)
-    {
+    let preview = client.redact(&request, "").await;
+    if preview.is_ok_and(|preview| preview.kept_secrets.is_some() && preview.values > 0) {
         check::print(&[format!(
             "the history has the secrets of the deleted {environment}, for whoever may reveal an environment of this name; `cfgctl redact {folder} --secrets` destroys them"
         )]);
     }
 }
 
+/// `cfgctl env grant`, or with `revoke`, `cfgctl env revoke`.
 pub async fn change(
     client: &Client,
     asked: Grants,
     revoke: bool,
     output: &mut Output,
 ) -> Result<(), Failure> {
-    let hosts = asked.host.iter().map(|it| format!("{HOST_USER_PREFIX}{it}"));
+    let environment = &asked.environment;
+    let host_users = asked.host.iter().map(|host| format!("{HOST_USER_PREFIX}{host}"));
     let mut grants = pb::SecretGrants {
-        agents: hosts.chain(asked.agent).collect(),
+        agents: host_users.chain(asked.agent).collect(),
         rule_roles: asked.role,
         reveal_users: asked.reveal,
         reveal_roles: asked.reveal_role,
     };
     if grants == pb::SecretGrants::default() {
-        let node = Joined::of(client)
-            .await
-            .filter(Joined::is_member)
-            .and_then(|it| it.folder.node().ok());
-        let nobody = || {
-            let hint = "add --host, --role or --reveal; a single host's programs need no grant unless they have an access rule";
-            Failure::invalid(cause!("the grant names nobody").hint(hint))
-        };
-        grants.agents.push(node.ok_or_else(nobody)?.host_user());
+        grants.agents.push(own_host_user(client).await?);
     }
-    let (environment, had_keys) = (
-        &asked.environment,
-        grants.agents.len() + grants.rule_roles.len() > 0,
-    );
-    grants_after(client, environment, Some(grants), revoke)
-        .await?
-        .print(client, output)
-        .await?;
-    if revoke && had_keys {
-        output.warn(&format!(
-            "warning: a program may have kept the keys. Run `cfgctl env rotate {environment}`, change the passwords, and \
-             check `cfgctl env access {environment}` for tokens that still grant them"
-        ));
+    let concerns_keys = !grants.agents.is_empty() || !grants.rule_roles.is_empty();
+
+    let list = grants_after(client, environment, Some(grants), revoke).await?;
+    list.print(client, output).await?;
+
+    if revoke && concerns_keys {
+        output.warn(&format!("warning: a program may have kept the keys. Run `cfgctl env rotate {environment}`, change the passwords, and \
+             check `cfgctl env access {environment}` for tokens that still grant them"));
     }
     Ok(())
+}
+
+/// On a member of a cluster, a grant that names nobody is for the member's own host. Elsewhere it is an error.
+async fn own_host_user(client: &Client) -> Result<String, Failure> {
+    if let Some(joined) = Joined::of(client).await
+        && joined.is_member()
+        && let Ok(node) = joined.folder.node()
+    {
+        return Ok(node.host_user());
+    }
+
+    let hint = "add --host, --role or --reveal; a single host's programs need no grant unless they have an access rule";
+    Err(Failure::invalid(cause!("the grant names nobody").hint(hint)))
 }

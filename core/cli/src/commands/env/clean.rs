@@ -1,4 +1,5 @@
-//! `cfgctl env clean`.
+//! `cfgctl env clean`: after `env setup` has moved a site's variables into the store, removes them from its dotenv
+//! files. It shows its plan first, and refuses while anything still needs the files.
 
 use cfgstore_client::{Client, cause};
 use cfgstore_site::clean::{Cleaning, MovedSite};
@@ -26,6 +27,7 @@ pub async fn run(connection: &Connection, arguments: &Clean, output: &mut Output
     if backups_stay_here(&client).await {
         output.warn(&format!("note: {BACKUPS_STAY_HERE}; {}", advice_on_backups()));
     }
+
     let for_containers = cleaning.left_for_containers();
     if cleaning.is_done() && !for_containers.is_empty() {
         return output.print(

@@ -1,4 +1,5 @@
-//! `cfgctl env explain`.
+//! `cfgctl env explain`: says which variables a web request or a command would get on this host, from where, and why.
+//! This file turns the arguments into a question, which `cfgstore_site::explain` answers.
 
 use std::path::Path;
 
@@ -30,6 +31,7 @@ pub fn run(connection: &Connection, arguments: &Explain, output: &mut Output) ->
             .map(|word| word.to_string_lossy().into_owned());
         (Question::of_command(&arguments.command, timeout)?, name)
     };
+
     if name
         .as_ref()
         .is_some_and(|name| check_name(name.as_bytes()).is_err())

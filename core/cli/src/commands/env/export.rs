@@ -1,4 +1,8 @@
-//! `cfgctl env export`.
+//! `cfgctl env export`: writes an environment as a dotenv file, with its secrets decrypted.
+//!
+//! The values come from the store, from this host's copy (`--host-copy`), or from what the host has kept of the time
+//! before a restore (`--before-restore`). `--outage-copy` writes another format, from which a container can start while
+//! the cluster is down.
 
 mod before_restore;
 mod outage_copy;
@@ -7,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IsTerminal};
 use std::path::Path;
 
-use cfgstore_client::environment::{Stored, Text, resolve};
+use cfgstore_client::environment::{Name, Stored, Text, resolve};
 use cfgstore_client::{Client, Error, cause};
 use cfgstore_common::listed;
 use cfgstore_documents::{Dialect, env_entries, is_symfony_name};
@@ -16,7 +20,7 @@ use cfgstore_link_fallback::ExportedCopy;
 use cfgstore_write_warnings::is_secret_variable;
 use serde_json::json;
 
-use super::reading::Reading;
+use super::reading::ReadVariables;
 use crate::arguments::env::ExportVariables;
 use crate::failure::Failure;
 use crate::output::Output;
@@ -26,103 +30,144 @@ use cfgstore_site::application::Destination;
 use cfgstore_site::application::printing::{is_for_symfony, line_for, targets_first};
 
 pub async fn run(client: &Client, arguments: &ExportVariables, output: &mut Output) -> Result<(), Failure> {
+    let environment = &arguments.environment;
     if arguments.outage_copy {
-        let copy = outage_copy::read(client, &arguments.environment).await?;
-        write_copy(&copy, arguments, output)?;
-        outage_copy::note(client, &arguments.environment, &copy).await;
+        let copy = outage_copy::read(client, environment).await?;
+        write_outage_copy(&copy, arguments, output)?;
+        outage_copy::note(client, environment, &copy).await;
         return Ok(());
     }
-    let (environment, dialect) = (&arguments.environment, Reader::dialect(arguments.reader));
-    let reading = if arguments.before_restore {
-        let displaced = before_restore::read(client.options(), environment).await?;
-        Reading::of(client, environment, displaced)
-    } else {
-        Reading::new(client, environment, 0, arguments.host_copy).await?
-    };
-    if arguments.host_copy {
-        before_restore::warn_if_displaced(client.options(), environment).await;
-    }
 
-    let (mut stored, mut omitted) = (reading.stored.clone(), Vec::new());
-    for (name, value) in stored
-        .iter_mut()
-        .filter(|it| arguments.without_secrets && it.1.is_secret())
-    {
-        *value = Stored::Plain(Text::default());
-        omitted.push(name.clone());
-    }
-    let mut chosen = Vec::from_iter(stored.iter().filter(|it| it.1.is_secret()).map(|it| it.0.clone()));
-    let texts = reading.reveal(stored).await?;
-    chosen.retain(|it| !is_secret_variable(it, &texts[it]));
-    let heading = announce_secrets(&chosen, arguments, output);
-    let values = resolve(environment, &texts).map_err(Error::from)?;
-    let (mut file, mut resolved) = (heading, Vec::new());
-    for name in targets_first(&texts) {
-        let line = |text: &Text| line_for(name, text, &values, dialect);
-        let line = line(&texts[name]).or_else(|| {
-            resolved.push(name.clone());
-            line(&Text::literal(&values[name]))
-        });
-        if omitted.contains(name) {
-            file += "# This secret was not exported.\n";
+    let variables = read_variables(client, environment, arguments).await?;
+    let mut stored = variables.stored.clone();
+    let mut secrets = Vec::new();
+    let mut omitted = Vec::new();
+    for (name, value) in &mut stored {
+        if value.is_secret() && arguments.without_secrets {
+            *value = Stored::Plain(Text::default());
+            omitted.push(name.clone());
+        } else if value.is_secret() {
+            secrets.push(name.clone());
         }
-        file += &line.ok_or_else(|| unwritable(name, dialect))?;
     }
-    let odd = Vec::from_iter(
-        texts
-            .keys()
-            .filter(|it| is_for_symfony(dialect) && !is_symfony_name(it))
-            .cloned(),
-    );
-    for (what, names) in [
-        ("these secrets are empty in the file", &omitted),
-        (
-            "the file cannot express the references of these variables, and has their present values",
-            &resolved,
-        ),
-        ("Symfony refuses a file with these names", &odd),
-    ] {
-        check::print(
-            names
-                .first()
-                .map(|_| format!("{what}: {}", listed(names.clone())))
-                .as_slice(),
-        );
-    }
-    match arguments.file.as_deref().filter(|it| *it != Path::new("-")) {
+    let texts = variables.reveal(stored).await?;
+
+    // An import encrypts the variables that look like secrets by itself, but must be told of the others.
+    secrets.retain(|name| !is_secret_variable(name, &texts[name]));
+    let heading = announce_secrets(&secrets, arguments, output);
+
+    let dialect = Reader::dialect(arguments.reader);
+    let values = resolve(environment, &texts).map_err(Error::from)?;
+    let content = heading + &dotenv_lines(&texts, &values, &omitted, dialect)?;
+
+    match target_file(arguments) {
         Some(path) => {
-            let unwritable = |error: io::Error| {
-                Failure::invalid(cause!("cannot write {}", path.display()).because(error.to_string()))
-            };
-            let destination = Destination::of(path).map_err(unwritable)?;
-            if destination.exists {
-                check_replaceable(path, &destination, &values, dialect)?;
-            }
-            save(&destination, &file, arguments.force).map_err(unwritable)?;
+            write_dotenv_file(path, &content, &values, dialect, arguments.force)?;
             output.print(
                 format!("{} variables in {}", values.len(), path.display()),
                 json!({ "count": values.len(), "omitted": omitted }),
             )
         }
         None if output.is_json() || io::stdout().is_terminal() => output.print(
-            file.trim_end().to_owned(),
+            content.trim_end().to_owned(),
             json!({ "variables": values, "omitted": omitted }),
         ),
-        None => Ok(output.styled_line(file.trim_end())?),
+        None => Ok(output.styled_line(content.trim_end())?),
     }
 }
 
-/// Returns the file's first lines, and warns of the imports that would store these secrets in plaintext.
+/// Returns `None` if the export goes to standard output.
+fn target_file(arguments: &ExportVariables) -> Option<&Path> {
+    arguments.file.as_deref().filter(|path| *path != Path::new("-"))
+}
+
+async fn read_variables<'a>(
+    client: &'a Client,
+    environment: &'a Name,
+    arguments: &ExportVariables,
+) -> Result<ReadVariables<'a>, Failure> {
+    let variables = if arguments.before_restore {
+        let displaced = before_restore::read(client.options(), environment).await?;
+        ReadVariables::of_host(client, environment, displaced)
+    } else {
+        ReadVariables::read(client, environment, 0, arguments.host_copy).await?
+    };
+
+    if arguments.host_copy {
+        before_restore::warn_if_displaced(client.options(), environment).await;
+    }
+    Ok(variables)
+}
+
+/// Returns the lines of all variables, and warns of what they cannot express. `texts` still have their references to
+/// other variables, and `values` have them resolved.
+fn dotenv_lines(
+    texts: &BTreeMap<String, Text>,
+    values: &BTreeMap<String, String>,
+    omitted: &[String],
+    dialect: Dialect,
+) -> Result<String, Failure> {
+    let mut lines = String::new();
+    let mut without_references = Vec::new();
+    for name in targets_first(texts) {
+        let mut line = line_for(name, &texts[name], values, dialect);
+        if line.is_none() {
+            without_references.push(name.clone());
+            line = line_for(name, &Text::literal(&values[name]), values, dialect);
+        }
+
+        if omitted.contains(name) {
+            lines += "# This secret was not exported.\n";
+        }
+        lines += &line.ok_or_else(|| inexpressible(name, dialect))?;
+    }
+
+    let mut refused_names = Vec::new();
+    if is_for_symfony(dialect) {
+        refused_names.extend(texts.keys().filter(|name| !is_symfony_name(name)).cloned());
+    }
+    warn_of_names("these secrets are empty in the file", omitted);
+    warn_of_names(
+        "the file cannot express the references of these variables, and has their present values",
+        &without_references,
+    );
+    warn_of_names("Symfony refuses a file with these names", &refused_names);
+    Ok(lines)
+}
+
+fn warn_of_names(what: &str, names: &[String]) {
+    if !names.is_empty() {
+        check::print(&[format!("{what}: {}", listed(names.to_vec()))]);
+    }
+}
+
+fn write_dotenv_file(
+    path: &Path,
+    content: &str,
+    values: &BTreeMap<String, String>,
+    dialect: Dialect,
+    replaces: bool,
+) -> Result<(), Failure> {
+    let unwritable = |error: io::Error| {
+        Failure::invalid(cause!("cannot write {}", path.display()).because(error.to_string()))
+    };
+
+    let destination = Destination::of(path).map_err(unwritable)?;
+    if destination.exists {
+        check_replaceable(path, &destination, values, dialect)?;
+    }
+    save(&destination, content, replaces).map_err(unwritable)
+}
+
+/// Warns that an import of the file would store the secrets `names` in plaintext. Returns the file's first lines, which
+/// in an export for recovery mark these secrets for `env import --before-restore`.
 fn announce_secrets(names: &[String], arguments: &ExportVariables, output: &Output) -> String {
     if names.is_empty() {
         return String::new();
     }
 
     let listed = names.join(",");
-    let has_file = arguments
-        .file
-        .as_deref()
-        .is_some_and(|path| path != Path::new("-"));
+    let has_file = target_file(arguments).is_some();
     let can_mark = (arguments.before_restore || arguments.host_copy) && (has_file || !output.is_json());
     if !can_mark {
         check::print(&[format!(
@@ -139,9 +184,15 @@ fn announce_secrets(names: &[String], arguments: &ExportVariables, output: &Outp
     mark_secrets(names)
 }
 
-fn write_copy(copy: &ExportedCopy, arguments: &ExportVariables, output: &mut Output) -> Result<(), Failure> {
-    let (text, count) = (copy.encode(), copy.variables.len());
-    match arguments.file.as_deref().filter(|it| *it != Path::new("-")) {
+fn write_outage_copy(
+    copy: &ExportedCopy,
+    arguments: &ExportVariables,
+    output: &mut Output,
+) -> Result<(), Failure> {
+    let text = copy.encode();
+    let count = copy.variables.len();
+
+    match target_file(arguments) {
         Some(path) => {
             let destination = Destination::of(path).map_err(failed(path))?;
             save(&destination, &text, arguments.force).map_err(failed(path))?;
@@ -157,7 +208,8 @@ fn write_copy(copy: &ExportedCopy, arguments: &ExportVariables, output: &mut Out
     }
 }
 
-fn unwritable(name: &str, dialect: Dialect) -> Failure {
+/// The failure for a variable that no line in this dialect can express.
+fn inexpressible(name: &str, dialect: Dialect) -> Failure {
     Failure::invalid(match dialect {
         Dialect::Common | Dialect::Phpdotenv | Dialect::Symfony => cause!(
             "nothing is exported, because phpdotenv and Symfony would not read the value of {name} alike"
@@ -172,29 +224,38 @@ fn unwritable(name: &str, dialect: Dialect) -> Failure {
     })
 }
 
-/// An import leaves some variables in the file, which may have their only copy.
+/// Fails if the existing file has variables that the environment lacks. An import leaves some variables in the file,
+/// which may then be their only copy.
 fn check_replaceable(
     path: &Path,
     destination: &Destination,
     values: &BTreeMap<String, String>,
     dialect: Dialect,
 ) -> Result<(), Failure> {
-    let (read, path) = (destination.read(MAX_FILE_BYTES), path.display());
-    let bytes = read.map_err(|it| Failure::invalid(cause!("cannot read {path}").because(it.to_string())))?;
+    let path = path.display();
+    let bytes = destination
+        .read(MAX_FILE_BYTES)
+        .map_err(|error| Failure::invalid(cause!("cannot read {path}").because(error.to_string())))?;
+
     let dialects = [dialect, Dialect::Phpdotenv, Dialect::Symfony];
-    let Some(entries) = dialects.into_iter().find_map(|it| env_entries(&bytes, it).ok()) else {
+    let Some(entries) = dialects
+        .into_iter()
+        .find_map(|dialect| env_entries(&bytes, dialect).ok())
+    else {
         let cause = cause!("{path} is not replaced, because it is not a valid .env file");
         return Err(Failure::invalid(
             cause.hint("export to another file, or delete this one"),
         ));
     };
+
     let lost = entries
         .into_iter()
-        .filter(|it| it.pieces.is_some() && !values.contains_key(&it.name));
-    let lost = listed(BTreeSet::from_iter(lost.map(|it| it.name)));
+        .filter(|entry| entry.pieces.is_some() && !values.contains_key(&entry.name));
+    let lost = listed(BTreeSet::from_iter(lost.map(|entry| entry.name)));
     if lost.is_empty() {
         return Ok(());
     }
+
     let cause = cause!("{path} is not replaced, because it has variables that the environment lacks: {lost}");
     Err(Failure::invalid(cause.hint(
         "export to another file and merge the two, or delete those lines if nothing needs them",

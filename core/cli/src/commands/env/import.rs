@@ -1,4 +1,8 @@
-//! `cfgctl env import` finds the files and documents, and gives them to `cfgstore_import`.
+//! `cfgctl env import`: stores an application's dotenv files, and any JSON documents that it has used as variables, in
+//! an environment.
+//!
+//! This file finds the sources and talks to the store and the user. `cfgstore_import` works out what the application
+//! sees in them, and what to encrypt. `env setup` imports through [`prepare`] too.
 
 mod documents;
 
@@ -6,10 +10,10 @@ use std::collections::{BTreeSet, HashMap};
 use std::path::Path;
 
 use cfgstore_client::environment::Name;
-use cfgstore_client::environments::{VariableResult, WriteVariablesRequest};
+use cfgstore_client::environments::{VariableResult, Variables, WriteVariablesRequest};
 use cfgstore_client::{Client, ErrorKind, cause};
 use cfgstore_common::listed;
-use cfgstore_import::{Choices, Comments, Plan, Reader, Reading, Tool};
+use cfgstore_import::{Choices, Comments, Plan, Reader, Reading, Tool, Values};
 use cfgstore_link_fallback::Lack;
 use cfgstore_links::deployment::Directory;
 use cfgstore_links::file::readable_links;
@@ -21,6 +25,7 @@ use cfgstore_site::host_server::{HostServer, with_source};
 use cfgstore_site::wording::name_of_framework;
 use serde_json::json;
 
+use super::wording::{Hint, Warning};
 use super::write::write;
 use crate::arguments::Connection;
 use crate::arguments::env::ImportVariables;
@@ -33,54 +38,55 @@ use crate::value::quoted;
 use crate::{question, stderr};
 
 /// An import that has not been written yet.
-pub struct Prepared {
+pub struct PreparedImport {
     pub request: WriteVariablesRequest,
     pub warnings: Vec<String>,
+    /// The comments above the variables, which can become their descriptions.
     pub comments: Comments,
     /// The file of each variable.
     sources: HashMap<String, String>,
+    /// The names of the files that were read.
     files: Vec<String>,
+    /// Whether the environment has no variables yet.
     is_first: bool,
-    converts: bool,
+    /// Whether some variables come from the JSON documents of PHP's setting `cfgstore.env`.
+    converts_documents: bool,
 }
 
-/// `chosen` are the files of a directory, if the reader must not choose them.
+/// Reads the sources and builds the request, but writes nothing. If `chosen_files` is empty, the files of a directory
+/// are chosen as the application's dotenv library would.
 pub async fn prepare(
     client: &Client,
     connection: &Connection,
     arguments: &ImportVariables,
     site: &SiteReader,
-    chosen: &[String],
+    chosen_files: &[String],
     output: &Output,
-) -> Result<Prepared, Failure> {
+) -> Result<PreparedImport, Failure> {
     let environment = &arguments.environment;
     let (declared, stored) = match client.environment(environment).await {
         Err(error) if error.kind == ErrorKind::NotFound => Default::default(),
-        found => (found?, client.variables(environment, 0).await?),
+        declared => (declared?, client.variables(environment, 0).await?),
     };
+    let is_first = stored.is_empty();
     let path = arguments.path.as_deref().unwrap_or(Path::new("."));
-    let dir = path.is_dir().then_some(path);
-    let choices = Choices {
-        tool: Tool::Cfgctl,
-        reader: arguments.reader,
-        app_env: arguments.app_env.clone(),
-        secret: arguments.secret.clone(),
-        plain: arguments.plain.clone(),
-        except: arguments.except.clone(),
-        overwrite: arguments.overwrite,
-        descriptions: arguments.descriptions,
-    };
-    let (mut reading, mut converts) = (Reading::new(&choices, &stored), false);
-    let may_convert =
-        dir.is_some() && stored.is_empty() || arguments.path.is_none() && !application::has(path, ".env");
-    if may_convert && !arguments.no_documents || !arguments.documents.is_empty() {
+    let is_directory = path.is_dir();
+
+    // Read the documents, which outrank the files, and then the files.
+    let choices = choices_of(arguments);
+    let mut reading = Reading::new(&choices, &stored);
+    let mut converts_documents = false;
+    let may_have_documents =
+        (is_directory && is_first) || (arguments.path.is_none() && !application::has(path, ".env"));
+    if (may_have_documents && !arguments.no_documents) || !arguments.documents.is_empty() {
         for (name, seen) in documents::read(client, connection, arguments).await? {
             reading.given.entry(name).or_insert(seen);
-            converts = true;
+            converts_documents = true;
         }
     }
-    let files = load(site, &mut reading, path, chosen)?;
-    if stored.is_empty() || reading.reader != Some(Reader::Compose) {
+    let files = load_files(site, &mut reading, path, chosen_files)?;
+
+    if is_first || reading.reader != Some(Reader::Compose) {
         let imported = Imported {
             site,
             reading: &reading,
@@ -89,31 +95,28 @@ pub async fn prepare(
         };
         check::print(&imported.compare_with_compose());
     }
-    if files.is_empty() && !converts {
+    if files.is_empty() && !converts_documents {
         return Err(Failure::invalid(
             cause!("{} has no .env file", path.display())
                 .hint("name the application's directory, or one file"),
         ));
     }
-    // `secrets:decrypt-to-local` copies the vault into a file. A stored copy would hide each later rotation.
-    let (mut choices, values) = (choices.clone(), reading.values()?);
-    let (overriding, in_vault): (Vec<_>, Vec<_>) =
-        application::vault(&values, path).into_iter().partition(|name| {
-            stored.contains_key(name) || values.get(name).is_some_and(|it| it.line.source == ".env.local")
-        });
-    choices.except.extend(in_vault.clone());
+
+    // What the files contain adds to the user's choices of what to leave out and what to encrypt.
+    let values = reading.values()?;
+    let vault = VaultVariables::find(&values, &stored, path);
+    let mut choices = choices.clone();
+    choices.except.extend(vault.left_out.clone());
     if arguments.before_restore {
-        let is_undecided = |name: &&String| {
-            values.contains_key(*name) && !choices.plain.contains(name) && !choices.except.contains(name)
-        };
-        let marked = reading.marked_secrets.iter().filter(is_undecided);
-        choices.secret.extend(marked.cloned());
+        encrypt_marked_secrets(&mut choices, &reading.marked_secrets, &values);
     }
     reading.choices = &choices;
     let plan = Plan::new(&reading, declared)?;
-    let has_production_file = dir.is_some_and(|dir| application::has(dir, ".env.production"));
+
+    // Look for what the user may not expect.
+    let has_production_file = is_directory && application::has(path, ".env.production");
     let mut warnings = reading.surprises(environment, &plan.values, has_production_file)?;
-    if dir.is_some() {
+    if is_directory {
         let imported = Imported {
             site,
             reading: &reading,
@@ -123,23 +126,21 @@ pub async fn prepare(
         imported.check_link(environment)?;
         warnings.extend(imported.surprises(&plan.values).iter().map(ToString::to_string));
     }
-    if stored.is_empty() && !in_vault.is_empty() {
-        warnings.push(format!(
-            "these variables are in a vault in config/secrets, and are not imported: {}; keep its decryption key, and any lines for them, such as those that `secrets:decrypt-to-local` writes",
-            in_vault.join(", ")
-        ));
+    if is_first && !vault.left_out.is_empty() {
+        let names = vault.left_out.join(", ");
+        warnings.push(Warning::LeftInVault { names }.to_string());
     }
-    if !overriding.is_empty() && !output.is_json() {
-        stderr::hint(&format!(
-            "{environment} outranks Symfony's vault for {}; remove each from the vault, or with `cfgctl env unset`",
-            listed(overriding)
-        ));
+    if !vault.outranked.is_empty() && !output.is_json() {
+        let names = listed(vault.outranked);
+        Hint::ResolveVaultConflict { environment, names }.print();
     }
-    let sources = HashMap::from_iter(
-        plan.values
-            .iter()
-            .map(|(name, it)| (name.clone(), it.line.source.clone())),
-    );
+
+    // Build the request.
+    let source_of_each = plan
+        .values
+        .iter()
+        .map(|(name, seen)| (name.clone(), seen.line.source.clone()));
+    let sources = HashMap::from_iter(source_of_each);
     let revealed = client.reveal(environment, plan.to_reveal.clone()).await?;
     let (mut request, remarks) = plan.finish(&choices, revealed);
     warnings.extend(remarks);
@@ -147,26 +148,76 @@ pub async fn prepare(
         check_complete(arguments, &sources, &request)?;
     }
 
-    // An import would skip a value that the last one had, and would outrank the application's files from then on.
-    if arguments.before_restore && !stored.is_empty() {
+    // Values from before a restore are written as `env set` would write them. As an import, the request would skip any
+    // value that the last import had too, and would outrank the application's files from then on.
+    if arguments.before_restore && !is_first {
         request.import = false;
         request.overwrite = false;
         request.left_out.clear();
     }
 
     let comments = Comments::of(&reading, &mut warnings);
-    Ok(Prepared {
+    Ok(PreparedImport {
         request,
         warnings,
         comments,
         sources,
         files,
-        is_first: stored.is_empty(),
-        converts,
+        is_first,
+        converts_documents,
     })
 }
 
-/// The file may be the last place of its values, and is deleted after a successful import.
+fn choices_of(arguments: &ImportVariables) -> Choices {
+    Choices {
+        tool: Tool::Cfgctl,
+        reader: arguments.reader,
+        app_env: arguments.app_env.clone(),
+        secret: arguments.secret.clone(),
+        plain: arguments.plain.clone(),
+        except: arguments.except.clone(),
+        overwrite: arguments.overwrite,
+        descriptions: arguments.descriptions,
+    }
+}
+
+/// The names in a Symfony application's own vault of secrets.
+struct VaultVariables {
+    /// The store or `.env.local` has these too, and its value wins over the vault's.
+    outranked: Vec<String>,
+    /// These are not imported, although `secrets:decrypt-to-local` may have copied them into a file. A stored copy
+    /// would hide each later rotation in the vault.
+    left_out: Vec<String>,
+}
+
+impl VaultVariables {
+    fn find(values: &Values, stored: &Variables, directory: &Path) -> VaultVariables {
+        let is_outranked = |name: &String| {
+            stored.contains_key(name)
+                || values
+                    .get(name)
+                    .is_some_and(|seen| seen.line.source == ".env.local")
+        };
+        let (outranked, left_out) = application::vault(values, directory)
+            .into_iter()
+            .partition(is_outranked);
+        VaultVariables { outranked, left_out }
+    }
+}
+
+/// An export for recovery marks which variables were encrypted. They are encrypted again, unless the user has chosen
+/// otherwise.
+fn encrypt_marked_secrets(choices: &mut Choices, marked: &BTreeSet<String>, values: &Values) {
+    for name in marked {
+        let is_decided = choices.plain.contains(name) || choices.except.contains(name);
+        if values.contains_key(name) && !is_decided {
+            choices.secret.push(name.clone());
+        }
+    }
+}
+
+/// Fails unless `--before-restore` imports every variable of its file. The file may be the last copy of these values,
+/// and the user deletes it after a successful import.
 fn check_complete(
     arguments: &ImportVariables,
     sources: &HashMap<String, String>,
@@ -187,7 +238,8 @@ fn check_complete(
         return Ok(());
     }
 
-    let (environment, names) = (&arguments.environment, listed(left_out.into_iter().cloned()));
+    let environment = &arguments.environment;
+    let names = listed(left_out.into_iter().cloned());
     let message = cause!("nothing is imported, because these variables would be left out: {names}");
     Err(Failure::invalid(message.hint(format!(
         "for a reserved name, run `cfgctl env allow {environment} NAME` and import again; give up any other with --except NAME"
@@ -199,69 +251,81 @@ pub async fn run(
     arguments: &ImportVariables,
     output: &mut Output,
 ) -> Result<(), Failure> {
-    let (client, environment) = (&connect(connection)?, &arguments.environment);
+    let client = &connect(connection)?;
+    let environment = &arguments.environment;
+    let is_dry_run = arguments.writing.dry_run;
     let path = arguments.path.as_deref().unwrap_or(Path::new("."));
-    let dir = path.is_dir().then_some(path);
-    if let Some(framework @ (Framework::Codeigniter | Framework::Cakephp)) =
-        dir.filter(|_| arguments.reader.is_none()).map(Framework::of)
+    let is_directory = path.is_dir();
+
+    if is_directory
+        && arguments.reader.is_none()
+        && let framework @ (Framework::Codeigniter | Framework::Cakephp) = Framework::of(path)
     {
-        let name = name_of_framework(framework);
-        check::print(&[format!(
-            "{name} has its own way to read a dotenv file, which only `sudo cfgctl env setup ENV DIR` and --reader follow"
-        )]);
+        let framework = name_of_framework(framework);
+        Warning::OwnDotenvReader { framework }.print();
     }
-    let Prepared {
-        request,
-        warnings,
-        comments,
-        sources,
-        files,
-        is_first,
-        converts,
-    } = prepare(client, connection, arguments, &reader_for(path), &[], output).await?;
-    check::refuse_if(arguments.writing.intent.strict, &warnings)?;
-    if request.variables.is_empty() {
-        check::print(&warnings);
-        return match is_first {
-            true => Err(Failure::invalid(cause!(
+
+    let import = prepare(client, connection, arguments, &reader_for(path), &[], output).await?;
+    check::refuse_if(arguments.writing.intent.strict, &import.warnings)?;
+    if import.request.variables.is_empty() {
+        check::print(&import.warnings);
+        if import.is_first {
+            return Err(Failure::invalid(cause!(
                 "{} has no variable to import",
                 path.display()
-            ))),
-            false => output.print("nothing to change".to_owned(), json!({ "variables": [] })),
-        };
+            )));
+        }
+        return output.print("nothing to change".to_owned(), json!({ "variables": [] }));
     }
-    if is_first {
-        warn_of_saved_copy(client, environment, &sources, arguments.writing.dry_run)?;
+    if import.is_first {
+        warn_of_saved_copy(client, environment, &import.sources, is_dry_run)?;
     }
-    let results = write(client, environment, request, &arguments.writing, &sources, output).await?;
-    check::print(&warnings);
-    if results.iter().any(|it| it.secret) {
+
+    let results = write(
+        client,
+        environment,
+        import.request,
+        &arguments.writing,
+        &import.sources,
+        output,
+    )
+    .await?;
+    check::print(&import.warnings);
+
+    let has_secrets = results.iter().any(|variable| variable.secret);
+    if has_secrets {
         warn_of_other_users(client, environment, path, output).await;
     }
-    if is_first && !arguments.writing.dry_run && !output.is_json() {
-        let dir = dir
-            .and_then(|it| std::path::absolute(it).ok())
-            .filter(|_| !files.is_empty());
-        let dir = dir.map_or("DIR".to_owned(), |it| quoted(it.to_string_lossy().into_owned()));
-        let also = if converts {
-            ", and remove cfgstore.env, which outranks a link"
-        } else {
-            ""
-        };
-        stderr::hint(&format!(
-            "give the variables to the application with {}{also}",
-            Machine::this().link(environment.as_str(), &dir)
-        ));
-        if results.iter().any(|it| it.secret) {
-            stderr::hint(
-                "before you delete the secrets from the files, save the store's one recovery key with `cfgctl env recovery-key FILE`",
-            );
+    if import.is_first && !is_dry_run && !output.is_json() {
+        let directory = (is_directory && !import.files.is_empty()).then_some(path);
+        suggest_link(environment, directory, import.converts_documents);
+        if has_secrets {
+            Hint::SaveRecoveryKey.print();
         }
     }
-    if arguments.writing.dry_run {
-        return print_descriptions(&comments, &results, output);
+
+    if is_dry_run {
+        return print_descriptions(&import.comments, &results, output);
     }
-    store_descriptions(client, environment, &comments, &results, output).await
+    store_descriptions(client, environment, &import.comments, &results, output).await
+}
+
+/// An import alone changes nothing for the application, so this names the command that links its `directory`.
+fn suggest_link(environment: &Name, directory: Option<&Path>, converts_documents: bool) {
+    let directory = match directory.map(std::path::absolute) {
+        Some(Ok(absolute)) => quoted(absolute.to_string_lossy().into_owned()),
+        _ => "DIR".to_owned(),
+    };
+    let also = if converts_documents {
+        ", and remove cfgstore.env, which outranks a link"
+    } else {
+        ""
+    };
+
+    stderr::hint(&format!(
+        "give the variables to the application with {}{also}",
+        Machine::this().link(environment.as_str(), &directory)
+    ));
 }
 
 /// Shows the comments before they are stored, because they may hold old passwords.
@@ -279,6 +343,7 @@ pub fn print_descriptions(
     Ok(())
 }
 
+/// Stores the files' comments as the descriptions of the imported variables.
 pub async fn store_descriptions(
     client: &Client,
     environment: &Name,
@@ -305,7 +370,8 @@ pub async fn store_descriptions(
     Ok(())
 }
 
-/// A linked directory may have files that only the users of its link can read.
+/// Returns the reader for the files at `path`. A linked directory may have files that only the users of its link can
+/// read.
 fn reader_for(path: &Path) -> SiteReader {
     let links = Links::new(readable_links());
     let place = std::path::absolute(path)
@@ -316,8 +382,8 @@ fn reader_for(path: &Path) -> SiteReader {
         .unwrap_or_default()
 }
 
-/// Returns the names of the files that it has read.
-fn load(
+/// Adds the files of a directory, one file or standard input to `reading`, and returns the names of the files.
+fn load_files(
     site: &SiteReader,
     reading: &mut Reading<'_>,
     path: &Path,
@@ -334,48 +400,63 @@ fn load(
     Ok(vec![application::load_file(site, reading, path, &bytes)?])
 }
 
-/// The secrets are readable from now on, even before the directory has its link.
+/// Warns of this host's other unix users and sites that can read the imported secrets.
 async fn warn_of_other_users(client: &Client, environment: &Name, path: &Path, output: &mut Output) {
     let Some(server) = HostServer::of(client.options()).await else {
         return;
     };
+
+    // The secrets are readable from now on, even before the directory has its link. So the check assumes that link.
     let mut links = readable_links();
-    if links.iter().all(|it| it.environment() != environment.as_str())
-        && let Ok(path) = std::path::absolute(path)
-        && let Ok(directory) = Directory::named(path.parent().filter(|_| path.is_file()).unwrap_or(&path))
+    if links
+        .iter()
+        .all(|link| link.environment() != environment.as_str())
     {
-        links.push(Link {
-            directory: directory.path,
-            target: environment.to_string(),
-        });
+        links.extend(expected_link(environment, path));
     }
     for warning in server.exposures_of(environment, &links) {
         output.warn(&format!("warning: {warning}"));
     }
 }
 
-/// After the loss of a store, a site's saved copy may be the only place of its secrets.
+/// Returns the link that would give the environment to the imported directory, or to that of the imported file.
+fn expected_link(environment: &Name, imported: &Path) -> Option<Link> {
+    let imported = std::path::absolute(imported).ok()?;
+    let directory = match imported.parent() {
+        Some(parent) if imported.is_file() => parent,
+        _ => &imported,
+    };
+    Some(Link {
+        directory: Directory::named(directory).ok()?.path,
+        target: environment.to_string(),
+    })
+}
+
+/// After the loss of a store, a site runs on this host's saved copy, which may be the only place of its secrets. The
+/// first import replaces that copy, so this warns of the variables that the import lacks, and asks if it can.
 fn warn_of_saved_copy(
     client: &Client,
     environment: &Name,
     imported: &HashMap<String, String>,
     is_dry_run: bool,
 ) -> Result<(), Failure> {
-    let saved = with_source(client.options().clone(), |it| it.saved_copy(environment).ok()?).flatten();
-    let Some(saved) = saved.filter(|it| it.stands_in == Some(Lack::Environment)) else {
+    let saved = with_source(client.options().clone(), |source| {
+        source.saved_copy(environment).ok()?
+    })
+    .flatten();
+    let Some(saved) = saved.filter(|copy| copy.stands_in == Some(Lack::Environment)) else {
         return Ok(());
     };
-    let names = cfgstore_local::environment::Variables::of_saved(environment, &saved)?
-        .stored
-        .into_keys();
-    let lost = listed(names.filter(|it| !imported.contains_key(it)));
-    if !lost.is_empty() {
-        check::print(&[format!(
-            "this import replaces the saved copy on which this host's site runs, and lacks its {lost}; instead import the file of `sudo cfgctl env export {environment} --host-copy -o last.env`"
-        )]);
-        if !is_dry_run && question::is_typed_at_shell() {
-            question::confirm_warning("Lose these values?")?;
-        }
+
+    let in_use = cfgstore_local::environment::Variables::of_saved(environment, &saved)?.stored;
+    let lost = listed(in_use.into_keys().filter(|name| !imported.contains_key(name)));
+    if lost.is_empty() {
+        return Ok(());
+    }
+
+    Warning::ReplacesSavedCopy { environment, lost }.print();
+    if !is_dry_run && question::is_typed_at_shell() {
+        question::confirm_warning("Lose these values?")?;
     }
     Ok(())
 }

@@ -1,9 +1,14 @@
-//! The commands for encryption keys.
+//! `cfgctl env rotate`, `recovery-key` and `unlock`: the commands for the keys that encrypt secrets. The commands for
+//! grants also start here.
+//!
+//! Each environment has its own encryption key, which the store's master key protects. The *recovery key* is a file
+//! with the master keys. A store that was restored without it is *locked*: it cannot open its environments' secrets.
 
 use std::io::{ErrorKind, Write};
 use std::path::Path;
 
 use cfgstore_backup::read_recovery_key;
+use cfgstore_client::environment::Name;
 use cfgstore_client::{Client, cause};
 use cfgstore_join::pb;
 use cfgstore_os::Machine;
@@ -38,46 +43,8 @@ pub async fn run(client: &Client, command: SecretsCommand, output: &mut Output) 
             environment: Some(environment),
             recovery_key_lost,
             ..
-        } => {
-            let request = pb::RotateDataKeyRequest {
-                environment: environment.to_string(),
-                recovery_key_lost,
-            };
-            let pb::SecretsResponse {
-                locked,
-                has_new_master_key,
-                ..
-            } = client.rotate_data_key(&request).await?;
-            let mut text = format!(
-                "{environment} has a new encryption key. Each secret keeps its old one until you change it."
-            );
-            if recovery_key_lost {
-                text.push_str(recovery_key_advice(has_new_master_key));
-            }
-            output.print(
-                text + &still_locked(&locked),
-                json!({ "rotated": environment.as_str(), "locked": locked }),
-            )
-        }
-        SecretsCommand::RecoveryKey { file } => {
-            save(
-                &file,
-                &way_back::watch(client, client.recovery_key(&pb::MasterKeysRequest {}))
-                    .await?
-                    .content,
-            )?;
-            // The status stops warning only when the members have seen what the file holds.
-            unlock(client, &file).await?;
-            let text = format!(
-                "Saved the recovery key in {}. Move it off this machine, and keep it apart from the backups.",
-                file.display()
-            );
-            output.print(text, json!({ "file": file.to_string_lossy() }))?;
-            if backups_stay_here(client).await {
-                output.warn(&format!("note: {BACKUPS_STAY_HERE}; {}", advice_on_backups()));
-            }
-            Ok(())
-        }
+        } => rotate_environment_key(client, &environment, recovery_key_lost, output).await,
+        SecretsCommand::RecoveryKey { file } => save_recovery_key(client, &file, output).await,
         SecretsCommand::Unlock { file } => {
             let locked = unlock(client, &file).await?;
             output.print(
@@ -88,7 +55,48 @@ pub async fn run(client: &Client, command: SecretsCommand, output: &mut Output) 
     }
 }
 
-/// The next step after `--recovery-key-lost`.
+async fn rotate_environment_key(
+    client: &Client,
+    environment: &Name,
+    recovery_key_lost: bool,
+    output: &mut Output,
+) -> Result<(), Failure> {
+    let request = pb::RotateDataKeyRequest {
+        environment: environment.to_string(),
+        recovery_key_lost,
+    };
+    let rotated = client.rotate_data_key(&request).await?;
+
+    let mut text =
+        format!("{environment} has a new encryption key. Each secret keeps its old one until you change it.");
+    if recovery_key_lost {
+        text.push_str(recovery_key_advice(rotated.has_new_master_key));
+    }
+    output.print(
+        text + &still_locked(&rotated.locked),
+        json!({ "rotated": environment.as_str(), "locked": rotated.locked }),
+    )
+}
+
+async fn save_recovery_key(client: &Client, file: &Path, output: &mut Output) -> Result<(), Failure> {
+    let key = way_back::watch(client, client.recovery_key(&pb::MasterKeysRequest {})).await?;
+    save(file, &key.content)?;
+
+    // The store's status warns of an unsaved key until the members have seen what the file holds.
+    unlock(client, file).await?;
+
+    let text = format!(
+        "Saved the recovery key in {}. Move it off this machine, and keep it apart from the backups.",
+        file.display()
+    );
+    output.print(text, json!({ "file": file.to_string_lossy() }))?;
+    if backups_stay_here(client).await {
+        output.warn(&format!("note: {BACKUPS_STAY_HERE}; {}", advice_on_backups()));
+    }
+    Ok(())
+}
+
+/// Returns the next step after `--recovery-key-lost`. An older server does not say whether the master key is new.
 fn recovery_key_advice(has_new_master_key: Option<bool>) -> &'static str {
     match has_new_master_key {
         Some(true) => "\nSave the new recovery key with `cfgctl env recovery-key FILE`.",
@@ -103,26 +111,29 @@ fn recovery_key_advice(has_new_master_key: Option<bool>) -> &'static str {
 }
 
 fn still_locked(locked: &[String]) -> String {
-    String::from_iter(locked.iter().map(|it| format!("\nStill locked: {it}")))
+    String::from_iter(locked.iter().map(|name| format!("\nStill locked: {name}")))
 }
 
+/// Gives the members the recovery key in `file`, and returns the environments that are still locked.
 async fn unlock(client: &Client, file: &Path) -> Result<Vec<String>, Failure> {
     let content = read_recovery_key(file)?.to_text().to_string();
-    Ok(client
-        .unlock_secrets(&pb::MasterKeysFile { content })
-        .await?
-        .locked)
+    let response = client.unlock_secrets(&pb::MasterKeysFile { content }).await?;
+    Ok(response.locked)
 }
 
-/// An existing file could be the only copy of another store's key.
+/// Writes a recovery key. It never replaces a file, which could be the only copy of another store's key.
 fn save(file: &Path, content: &str) -> Result<(), Failure> {
     if file == Path::new("-") {
         return Err(Failure::invalid(
             cause!("the recovery key is never printed").hint("name a file"),
         ));
-    } else if file.is_file() && read_recovery_key(file).is_ok_and(|it| *it.to_text() == content) {
+    }
+    let is_saved_already =
+        file.is_file() && read_recovery_key(file).is_ok_and(|key| *key.to_text() == content);
+    if is_saved_already {
         return Ok(());
     }
+
     let written = StagedFile::fresh(file, 0o600).and_then(|mut staged| {
         if file.symlink_metadata().is_ok() {
             return Err(ErrorKind::AlreadyExists.into());
@@ -142,20 +153,17 @@ fn save(file: &Path, content: &str) -> Result<(), Failure> {
     })
 }
 
-/// A file that exists continues an earlier attempt. The members check that it has their keys.
+/// Saves a new master key in `file`, and then makes the members use it. If the file exists, this continues an earlier
+/// attempt, and the members check that the file has their keys.
 async fn rotate_master(client: &Client, file: &Path, output: &mut Output) -> Result<(), Failure> {
     let is_new = file.symlink_metadata().is_err();
     if is_new {
-        save(
-            file,
-            &client
-                .propose_master_key(&pb::MasterKeysRequest {})
-                .await?
-                .content,
-        )?;
+        let proposed = client.propose_master_key(&pb::MasterKeysRequest {}).await?;
+        save(file, &proposed.content)?;
     }
+
     // The members get what the disk has, so they never use a key that was not saved.
-    let saved = read_recovery_key(file).map_err(|it| it.with_hint("name a new file"))?;
+    let saved = read_recovery_key(file).map_err(|error| error.with_hint("name a new file"))?;
     let request = pb::MasterKeysFile {
         content: saved.to_text().to_string(),
     };
@@ -167,6 +175,7 @@ async fn rotate_master(client: &Client, file: &Path, output: &mut Output) -> Res
             ));
         }
     })?;
+
     let text = format!(
         "The store has a new master key, and every environment a new encryption key.\n\
          {} is the recovery key, also for earlier backups. Keep it off this machine, and apart from the backups.\n\

@@ -1,4 +1,8 @@
 //! `cfgctl env link`, `unlink` and `links`.
+//!
+//! A link gives an environment's variables to the PHP scripts in one directory of this host. `cfgstore_site::link`
+//! checks and writes the links, and `print::env::links` prints the results. This file adds what needs the command's
+//! connection.
 
 use std::path::Path;
 
@@ -11,7 +15,7 @@ use cfgstore_local::environment::Resolved;
 use cfgstore_site::application::Site;
 use cfgstore_site::clean::{MovedSite, Restoring};
 use cfgstore_site::link::{
-    self, CacheAdvice, HostServers, HostUsage, LinkOptions, LinksFile, Made, NewLinks, Proof,
+    self, CacheAdvice, Proof, HostServers, HostUsage, LinkOptions, LinksFile, NewLinks, Made,
 };
 use cfgstore_site::wording::without_extension;
 
@@ -44,7 +48,7 @@ pub async fn run(connection: &Connection, command: LinksCommand, output: &mut Ou
 }
 
 async fn link(connection: &Connection, arguments: NewLink, output: &mut Output) -> Result<(), Failure> {
-    // The directory of `env setup` stands for all links of its site.
+    // A site that `env setup` has moved may have several links. Its root directory stands for all of them.
     let present = readable_links();
     let mut directories = Vec::new();
     for named in &arguments.directories {
@@ -53,7 +57,9 @@ async fn link(connection: &Connection, arguments: NewLink, output: &mut Output) 
             None => directories.push(named.clone()),
         }
     }
-    // Scripts may read the output for one plain directory, which is a single line.
+
+    // Scripts may rely on a single line of output for one plain directory. So the folders that the links cover are
+    // listed only for several directories, or for a pattern.
     let names_copies =
         directories == arguments.directories && (directories.len() > 1 || is_pattern(&directories[0]));
 
@@ -74,6 +80,7 @@ async fn link(connection: &Connection, arguments: NewLink, output: &mut Output) 
         no_children: arguments.no_children,
         force: arguments.force,
     };
+
     let making = make(connection, &options, None, output);
     let adds_users = !options.users.is_empty() || !options.writers.is_empty();
     let made = if adds_users && !options.force {
@@ -93,7 +100,7 @@ async fn link(connection: &Connection, arguments: NewLink, output: &mut Output) 
     Ok(())
 }
 
-/// Checks and writes a link.
+/// Checks and writes the links. `env setup` passes a `proof`, which tries the application before they are written.
 pub async fn make(
     connection: &Connection,
     options: &LinkOptions,
@@ -111,7 +118,8 @@ pub async fn make(
     made.map_err(|refused| print::refusal(refused, output))
 }
 
-/// Grants the environment to a joined host that lacks it, if the caller may do that.
+/// Reads the environment as this host's sites would. If the host has joined a cluster and lacks the grant for that,
+/// this grants the environment to it, provided that the caller may.
 async fn read_with_grant(
     connection: &Connection,
     name: &Name,
@@ -151,6 +159,7 @@ async fn read_with_grant(
     Ok(link::read(options, name)?)
 }
 
+/// `--restore-files`: writes the stored variables back into the site's dotenv files, and returns them.
 fn restore(
     connection: &Connection,
     directory: &Path,
@@ -182,7 +191,7 @@ async fn unlink(
     restored: Option<Resolved>,
     output: &mut Output,
 ) -> Result<(), Failure> {
-    // Only a forced command can do with invalid settings.
+    // Invalid settings of the client are an error, unless the command is forced.
     if !is_forced {
         clients::options(connection, false)?;
     }
@@ -192,6 +201,7 @@ async fn unlink(
     }
 }
 
+/// Prints each link, with the processes that keep old values, and with whatever keeps its variables from PHP.
 fn list(connection: &Connection, output: &mut Output) -> Result<(), Failure> {
     let all = LinksFile::read()?;
     if all.is_empty() {

@@ -1,4 +1,5 @@
-//! `cfgctl env list`.
+//! `cfgctl env list`: prints the names of all environments, or the variables of some as a table. A name such as `shop`
+//! gives each environment below it a column, so that they can be compared.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +9,7 @@ use cfgstore_client::{Client, Error, ErrorKind};
 use serde::Serialize;
 use serde_json::json;
 
-use super::reading::{Reading, name_the_option};
+use super::reading::{ReadVariables, suggest_host_copy};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::stderr;
@@ -16,12 +17,21 @@ use crate::stderr;
 /// Longer values are cut where they would push another column off the screen.
 const MAX_CELL_CHARS: usize = 40;
 
+/// What is shown of a variable.
 #[derive(Serialize)]
-struct Variable {
+struct ListedVariable {
     secret: bool,
     empty: bool,
+    /// `None` for a secret that is not revealed.
     value: Option<String>,
+    /// The variables to which its value refers.
     uses: Vec<String>,
+}
+
+/// The variables of one environment.
+struct Column {
+    environment: String,
+    variables: BTreeMap<String, ListedVariable>,
 }
 
 pub async fn environments(client: &Client, output: &mut Output) -> Result<(), Failure> {
@@ -29,90 +39,109 @@ pub async fn environments(client: &Client, output: &mut Output) -> Result<(), Fa
     if all.is_empty() && !output.is_json() {
         stderr::hint("there is no environment that you may use; `cfgctl env import` creates one");
     }
-    all.into_iter().try_for_each(|it| {
-        output.print(
-            it.name.clone(),
-            json!({ "environment": it.name, "allowed": it.allowed, "may_reveal": it.may_reveal }),
-        )
-    })
+    for environment in all {
+        let json = json!({
+            "environment": environment.name, "allowed": environment.allowed, "may_reveal": environment.may_reveal,
+        });
+        output.print(environment.name, json)?;
+    }
+    Ok(())
 }
 
+/// Prints the variables of the environment `name`, or of all environments below it.
 pub async fn variables(
     client: &Client,
     name: &Name,
     reveals: bool,
-    of_host: bool,
+    from_host_copy: bool,
     output: &mut Output,
 ) -> Result<(), Failure> {
-    let all = if of_host {
+    let all = if from_host_copy {
         vec![name.clone()]
     } else {
-        let declared = client.environments().await.map_err(name_the_option)?;
-        declared.iter().filter_map(|it| it.name.parse().ok()).collect()
+        let declared = client.environments().await.map_err(suggest_host_copy)?;
+        declared
+            .iter()
+            .filter_map(|environment| environment.name.parse().ok())
+            .collect()
     };
+
     let mut columns = Vec::new();
-    for environment in all.iter().filter(|it| it.prefix().starts_with(&name.prefix())) {
-        columns.push((
-            environment.to_string(),
-            column(&Reading::new(client, environment, 0, of_host).await?, reveals).await?,
-        ));
+    for environment in &all {
+        if environment.prefix().starts_with(&name.prefix()) {
+            let variables = ReadVariables::read(client, environment, 0, from_host_copy).await?;
+            columns.push(Column {
+                environment: environment.to_string(),
+                variables: listed_variables(&variables, reveals).await?,
+            });
+        }
     }
     if columns.is_empty() {
-        return Err(Error::new(
-            ErrorKind::NotFound,
-            undeclared(name, all.iter().map(Name::as_str)),
-        )
-        .into());
-    } else if output.is_json() {
-        return Ok(columns
-            .iter()
-            .try_for_each(|(name, it)| output.json(&json!({ "environment": name, "variables": it })))?);
+        let message = undeclared(name, all.iter().map(Name::as_str));
+        return Err(Error::new(ErrorKind::NotFound, message).into());
     }
-    let cuts = columns.len() > 1 && !reveals;
-    let cell = |variable: Option<&Variable>| match variable.map(|it| (it.value.as_deref(), &it.uses[..])) {
-        None => "<missing>".to_owned(),
-        Some((None, _)) if variable.is_some_and(|it| it.empty) => "<empty secret>".to_owned(),
-        Some((None, [])) => "<secret>".to_owned(),
-        Some((None, uses)) => format!("<secret, uses {}>", uses.join(" ")),
-        Some((Some(text), _)) if cuts && text.chars().count() > MAX_CELL_CHARS => {
-            format!("{text:.MAX_CELL_CHARS$}…")
+
+    if output.is_json() {
+        for column in &columns {
+            output.json(&json!({ "environment": column.environment, "variables": column.variables }))?;
         }
-        Some((Some(text), _)) => text.to_owned(),
-    };
-    let mut rows = vec![Vec::from_iter(
-        ["NAME".to_owned()]
-            .into_iter()
-            .chain(columns.iter().map(|it| it.0.clone())),
-    )];
-    for name in BTreeSet::from_iter(columns.iter().flat_map(|it| it.1.keys())) {
-        rows.push(
-            [name.clone()]
-                .into_iter()
-                .chain(columns.iter().map(|it| cell(it.1.get(name))))
-                .collect(),
-        );
+        return Ok(());
     }
-    Ok(output.table("", rows)?)
+    let cuts_values = columns.len() > 1 && !reveals;
+    Ok(output.table("", rows(&columns, cuts_values))?)
 }
 
-async fn column(reading: &Reading<'_>, reveals: bool) -> Result<BTreeMap<String, Variable>, Error> {
-    let stored = &reading.stored;
-    let shown = stored
-        .clone()
-        .into_iter()
-        .filter(|it| reveals || !it.1.is_secret());
-    let texts = reading.reveal(shown.collect()).await?;
-    let written = |text: &Text| text.as_literal().map_or_else(|| text.template(), str::to_owned);
-    Ok(BTreeMap::from_iter(stored.iter().map(|(name, it)| {
-        let uses = it.uses().into_iter().map(str::to_owned).collect();
-        (
-            name.clone(),
-            Variable {
-                secret: it.is_secret(),
-                empty: it.is_empty(),
-                value: texts.get(name).map(written),
-                uses,
-            },
-        )
-    })))
+/// Returns the table's head, and a row for each name that any of the environments has.
+fn rows(columns: &[Column], cuts_values: bool) -> Vec<Vec<String>> {
+    let mut head = vec!["NAME".to_owned()];
+    head.extend(columns.iter().map(|column| column.environment.clone()));
+
+    let mut rows = vec![head];
+    for name in BTreeSet::from_iter(columns.iter().flat_map(|column| column.variables.keys())) {
+        let mut row = vec![name.clone()];
+        row.extend(
+            columns
+                .iter()
+                .map(|column| cell(column.variables.get(name), cuts_values)),
+        );
+        rows.push(row);
+    }
+    rows
+}
+
+fn cell(variable: Option<&ListedVariable>, cuts_values: bool) -> String {
+    let Some(variable) = variable else {
+        return "<missing>".to_owned();
+    };
+    match variable.value.as_deref() {
+        None if variable.empty => "<empty secret>".to_owned(),
+        None if variable.uses.is_empty() => "<secret>".to_owned(),
+        None => format!("<secret, uses {}>", variable.uses.join(" ")),
+        Some(text) if cuts_values && text.chars().count() > MAX_CELL_CHARS => {
+            format!("{text:.MAX_CELL_CHARS$}…")
+        }
+        Some(text) => text.to_owned(),
+    }
+}
+
+async fn listed_variables(
+    variables: &ReadVariables<'_>,
+    reveals: bool,
+) -> Result<BTreeMap<String, ListedVariable>, Error> {
+    let mut shown = variables.stored.clone();
+    shown.retain(|_, stored| reveals || !stored.is_secret());
+    let texts = variables.reveal(shown).await?;
+
+    let as_written = |text: &Text| text.as_literal().map_or_else(|| text.template(), str::to_owned);
+    let mut listed = BTreeMap::new();
+    for (name, stored) in &variables.stored {
+        let variable = ListedVariable {
+            secret: stored.is_secret(),
+            empty: stored.is_empty(),
+            value: texts.get(name).map(as_written),
+            uses: stored.uses().into_iter().map(str::to_owned).collect(),
+        };
+        listed.insert(name.clone(), variable);
+    }
+    Ok(listed)
 }

@@ -1,4 +1,8 @@
-//! `cfgctl env override`.
+//! `cfgctl env override`: sets, lists and removes values that outrank an environment on this host alone.
+//!
+//! An override changes a variable, such as a password, while the store is down. So the command works with the host's
+//! own copy of the environment, and writes an encrypted file in the data directory, which running processes check
+//! regularly.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -17,79 +21,96 @@ use cfgstore_local::environment::Variables;
 use cfgstore_write_warnings::{Typed, is_secret_variable};
 use serde_json::json;
 
-use super::variables::{assignments, require};
+use super::variables::{Assignment, assignments, require};
+use super::wording::{Hint, Warning};
 use crate::arguments::Connection;
 use crate::arguments::env::Override;
+use crate::clients;
 use crate::failure::{Failure, is_outage};
 use crate::output::Output;
 use crate::steps::check;
 use crate::time::seconds;
-use crate::{clients, stderr};
 use cfgstore_site::host_server::{no_copy, with_source};
 use cfgstore_site::link::{HostUsage, running};
 use cfgstore_site::php::Php;
 
-/// Running processes obey the file after this time. Their clock is coarse.
+/// After this time, running processes have read the changed file. The margin allows for their coarse clock.
 const READ_TIME: Duration = Duration::from_millis(CHECK_EVERY_MS + 20);
-/// A warning waits no longer for the store.
-const PATIENCE: Duration = Duration::from_secs(2);
+/// How long to wait for the store if its answer only chooses the text of a warning.
+const WARNING_TIMEOUT: Duration = Duration::from_secs(2);
+/// The pause between two comparisons for `--when-current`.
 const PAUSE: Duration = Duration::from_millis(200);
 
 pub async fn run(connection: &Connection, arguments: &Override, output: &mut Output) -> Result<(), Failure> {
-    let (environment, options) = (&arguments.environment, clients::options(connection, false)?);
-    let paths = with_source(options.clone(), |it| it.host_paths()).ok_or_else(|| no_copy(environment))?;
-    if !arguments.remove && arguments.variables.is_empty() {
-        let variables = read(&options, environment)?;
+    let environment = &arguments.environment;
+    let options = clients::options(connection, false)?;
+    let paths =
+        with_source(options.clone(), |source| source.host_paths()).ok_or_else(|| no_copy(environment))?;
+
+    let only_lists = !arguments.remove && arguments.variables.is_empty();
+    if only_lists {
+        let variables = read_without_overrides(&options, environment)?;
         let present =
             SealedOverrides::read(&paths, environment)?.open(environment, variables.keyring.as_ref())?;
         return print(environment, &present, output);
     }
+
     if arguments.when_current {
         wait_until_current(&options, environment).await?;
         let names = changed_by_removal(&options, &paths, environment, &arguments.variables)?;
         if !names.is_empty() {
-            return Err(Failure::unconfirmed(
-                cause!("the overrides stay, because the store has another value for {names}").hint(
-                    "store this host's values with `cfgctl env set`, or leave out --when-current to return to the stored ones",
-                ),
-            ));
+            return Err(Failure::unconfirmed(cause!("the overrides stay, because the store has another value for {names}").hint("store this host's values with `cfgctl env set`, or leave out --when-current to return to the stored ones")));
         }
     }
-    // Nobody must wait for the lock while somebody types.
-    let typed = assignments(if arguments.remove {
-        &[]
-    } else {
-        &arguments.variables
-    })?;
-    let lock = SealedOverrides::lock(&paths).map_err(|it| unwritable(&paths, &it))?;
-    // This must work for a damaged file, and after a revocation.
-    let (overrides, sealed) = if arguments.remove && arguments.variables.is_empty() {
-        warn_of_return(&options, &paths, environment, &[]);
-        Default::default()
-    } else {
-        change(arguments, typed, &options, &paths)?
-    };
-    sealed
-        .write(&paths, environment)
-        .map_err(|it| unwritable(&paths, &it))?;
-    drop(lock);
+
+    let overrides = update_file(arguments, &options, &paths)?;
     std::thread::sleep(READ_TIME);
     print(environment, &overrides, output)?;
-    let links = Links::new(readable_links());
-    if let Some(usage) = HostUsage::find(&options, &running(&links)) {
-        for it in usage.lasting_findings(environment, links.lines()) {
-            check::print(&[format!("{}; {}", it.message, it.next_step)]);
-        }
-    }
+
+    warn_of_old_processes(&options, environment);
     if !arguments.remove {
-        check::print(&too_old(seconds(connection.timeout)));
+        warn_of_old_extensions(seconds(connection.timeout));
         if !output.is_json() {
-            stderr::hint(&format!(
-                "repeat this on each host. Later, store the values with `cfgctl env set`, and run `sudo cfgctl env override {environment} --remove --when-current`"
-            ));
+            Hint::FinishOverride { environment }.print();
         }
     }
     Ok(())
+}
+
+/// Changes the file of overrides under its lock, and returns those that it then has.
+fn update_file(arguments: &Override, options: &Options, paths: &HostPaths) -> Result<Overrides, Failure> {
+    let environment = &arguments.environment;
+    // A value may come from the prompt. It is read first, so that nobody waits for the lock while somebody types.
+    let assigned = if arguments.remove {
+        Vec::new()
+    } else {
+        assignments(&arguments.variables)?
+    };
+
+    let _lock = SealedOverrides::lock(paths).map_err(|error| unwritable(paths, &error))?;
+    let removes_all = arguments.remove && arguments.variables.is_empty();
+    let (overrides, sealed) = if removes_all {
+        // This needs no decryption, so it works for a damaged file, and after the host has lost its grant.
+        warn_of_return(options, paths, environment, &[]);
+        Default::default()
+    } else {
+        changed_overrides(arguments, assigned, options, paths)?
+    };
+
+    sealed
+        .write(paths, environment)
+        .map_err(|error| unwritable(paths, &error))?;
+    Ok(overrides)
+}
+
+/// Warns of running processes that will not take the changed values by themselves.
+fn warn_of_old_processes(options: &Options, environment: &Name) {
+    let links = Links::new(readable_links());
+    if let Some(usage) = HostUsage::find(options, &running(&links)) {
+        for finding in usage.lasting_findings(environment, links.lines()) {
+            check::print(&[format!("{}; {}", finding.message, finding.next_step)]);
+        }
+    }
 }
 
 /// Waits until this host's copy has what a majority of the members has. An older copy may have a dropped password.
@@ -98,7 +119,7 @@ async fn wait_until_current(options: &Options, environment: &Name) -> Result<(),
     let deadline = Instant::now() + options.call_timeout;
     loop {
         let cause = match client.variables(environment, 0).await {
-            Ok(stored) if read(options, environment)?.stored == stored => return Ok(()),
+            Ok(stored) if read_without_overrides(options, environment)?.stored == stored => return Ok(()),
             Ok(_) => "its copy has other values than the store".to_owned(),
             Err(error) if is_outage(&error) => format!("it does not reach the store: {}", error.message),
             Err(error) => return Err(error.into()),
@@ -114,15 +135,17 @@ async fn wait_until_current(options: &Options, environment: &Name) -> Result<(),
     }
 }
 
-/// Returns the variables without their overrides.
-fn read(options: &Options, environment: &Name) -> Result<Variables, Error> {
+/// Reads this host's copy of the stored variables.
+fn read_without_overrides(options: &Options, environment: &Name) -> Result<Variables, Error> {
     let found = with_source(options.clone(), |source| {
         let basis = source.basis_of(environment)?;
         source.variables_in(&basis, environment)
     });
-    found
-        .filter(|it| !it.as_ref().is_err_and(is_outage))
-        .ok_or_else(|| no_copy(environment))?
+    match found {
+        None => Err(no_copy(environment)),
+        Some(Err(error)) if is_outage(&error) => Err(no_copy(environment)),
+        Some(result) => result,
+    }
 }
 
 fn unwritable(paths: &HostPaths, error: &io::Error) -> Failure {
@@ -139,93 +162,127 @@ fn unwritable(paths: &HostPaths, error: &io::Error) -> Failure {
     }
 }
 
-fn change(
+/// Returns the overrides after the command's additions or removals, both as they are and encrypted for the file.
+fn changed_overrides(
     arguments: &Override,
-    typed: Vec<(&str, String, bool)>,
+    assigned: Vec<Assignment<'_>>,
     options: &Options,
     paths: &HostPaths,
 ) -> Result<(Overrides, SealedOverrides), Failure> {
     let environment = &arguments.environment;
-    let variables = read(options, environment)?;
-    let lacks_keys = |folder: &Folder| {
-        folder
-            .read(environment)
-            .is_ok_and(|it| it.is_some_and(|copy| copy.keys.is_empty() && copy.is_usable()))
-    };
-    let Some(keyring) = variables
-        .keyring
-        .as_ref()
-        .filter(|_| !Folder::all(paths).iter().any(lacks_keys))
-    else {
-        let message = cause!(
-            "an override is encrypted, and this host or one of its access rules lacks the keys of {environment}"
-        );
-        return Err(Error::new(
-            ErrorKind::Denied,
-            message.hint("an administrator gives them with `cfgctl env grant`"),
-        )
-        .into());
-    };
+    let variables = read_without_overrides(options, environment)?;
+    let keyring = shared_keyring(environment, &variables, paths)?;
     let mut overrides = SealedOverrides::read(paths, environment)?.open(environment, Some(keyring))?;
+
     if arguments.remove {
-        if arguments
-            .variables
-            .iter()
-            .any(|it| overrides.remove(it).is_none())
-        {
-            return Err(Failure::invalid(
-                cause!("nothing was removed, because one of these is not the name of an override")
-                    .hint(format!("`sudo cfgctl env override {environment}` lists them")),
-            ));
+        for name in &arguments.variables {
+            if overrides.remove(name).is_none() {
+                return Err(Failure::invalid(
+                    cause!("nothing was removed, because one of these is not the name of an override")
+                        .hint(format!("`sudo cfgctl env override {environment}` lists them")),
+                ));
+            }
         }
         warn_of_return(options, paths, environment, &arguments.variables);
     } else {
-        for (name, value, is_from_input) in typed {
-            require(name, environment, &variables.stored).map_err(|it| match it.kind {
-                ErrorKind::NotFound => it.with_hint(
-                    "only a stored variable can be overridden, so put a new one into the site's .env",
-                ),
-                _ => it,
-            })?;
-            let typed = Typed {
-                name,
-                text: &value,
-                stored: &variables.stored,
-            };
-            if let Some(cause) = typed.emptied_secret().filter(|_| !arguments.literal) {
-                return Err(Failure::invalid(
-                    cause!("{cause}, as an undefined variable of the shell does")
-                        .hint("if that is meant, add --literal"),
-                ));
-            } else if let Some(cause) = typed.broken_url().filter(|_| !arguments.literal) {
-                return Err(Failure::invalid(
-                    cause.hint("choose another value, percent-encode it, or add --literal"),
-                ));
-            }
-            let text = match arguments.literal || is_from_input && !typed.has_references() {
-                true => Text::literal(value),
-                false => Text::parse(&value).map_err(|it| Error::from(it.of(name)))?,
-            };
-            let stored = stored_form(environment, (name, text), &variables, &overrides, keyring)?;
+        for assignment in assigned {
+            let name = assignment.name;
+            let text = checked_text(assignment, arguments, &variables)?;
+            let stored = stored_form(environment, name, text, &variables, &overrides, keyring)?;
             overrides.insert(name.to_owned(), stored);
         }
     }
+
+    // The sites must be able to open and resolve the result, so try that before the file is written.
     let sealed = SealedOverrides::seal(environment, overrides.clone(), keyring)?;
     variables.overridden_by(&sealed)?.resolve(|_, _| None)?;
     Ok((overrides, sealed))
 }
 
-/// The store knows nothing of an override's references, and would let somebody delete their targets. So they are
-/// resolved now.
+/// Returns the environment's encryption keys. Fails unless every reader on this host has them, because a reader
+/// without them could not open the overrides.
+fn shared_keyring<'a>(
+    environment: &Name,
+    variables: &'a Variables,
+    paths: &HostPaths,
+) -> Result<&'a Keyring, Error> {
+    let lacks_keys = |folder: &Folder| match folder.read(environment) {
+        Ok(Some(copy)) => copy.keys.is_empty() && copy.is_usable(),
+        _ => false,
+    };
+    if let Some(keyring) = &variables.keyring
+        && !Folder::all(paths).iter().any(lacks_keys)
+    {
+        return Ok(keyring);
+    }
+
+    let message = cause!(
+        "an override is encrypted, and this host or one of its access rules lacks the keys of {environment}"
+    );
+    Err(Error::new(
+        ErrorKind::Denied,
+        message.hint("an administrator gives them with `cfgctl env grant`"),
+    ))
+}
+
+/// Refuses an unknown name and the likely mistakes in a value, and parses the value's references.
+fn checked_text(
+    assignment: Assignment<'_>,
+    arguments: &Override,
+    variables: &Variables,
+) -> Result<Text, Failure> {
+    let Assignment {
+        name,
+        value,
+        is_from_input,
+    } = assignment;
+    require(name, &arguments.environment, &variables.stored).map_err(|error| match error.kind {
+        ErrorKind::NotFound => {
+            error.with_hint("only a stored variable can be overridden, so put a new one into the site's .env")
+        }
+        _ => error,
+    })?;
+    if arguments.literal {
+        return Ok(Text::literal(value));
+    }
+
+    let typed = Typed {
+        name,
+        text: &value,
+        stored: &variables.stored,
+    };
+    if let Some(cause) = typed.emptied_secret() {
+        return Err(Failure::invalid(
+            cause!("{cause}, as an undefined variable of the shell does")
+                .hint("if that is meant, add --literal"),
+        ));
+    }
+    if let Some(cause) = typed.broken_url() {
+        return Err(Failure::invalid(
+            cause.hint("choose another value, percent-encode it, or add --literal"),
+        ));
+    }
+
+    // A generated password from standard input may contain `${` by chance.
+    if is_from_input && !typed.has_references() {
+        return Ok(Text::literal(value));
+    }
+    Ok(Text::parse(&value).map_err(|error| Error::from(error.of(name)))?)
+}
+
+/// Returns the override as it is kept, which is encrypted if it may contain a secret. Its references are resolved now,
+/// because the store knows nothing of them, and would let somebody delete their targets.
 fn stored_form(
     environment: &Name,
-    (name, text): (&str, Text),
+    name: &str,
+    text: Text,
     variables: &Variables,
     earlier: &Overrides,
     keyring: &Keyring,
 ) -> Result<Stored, Error> {
     let has_references = text.as_literal().is_none();
     let is_secret = has_references || variables.stored[name].is_secret() || is_secret_variable(name, &text);
+
     let mut texts = BTreeMap::new();
     for (other, stored) in variables.stored.iter().chain(earlier) {
         texts.insert(other.clone(), variables.open(other, stored.clone())?);
@@ -237,23 +294,25 @@ fn stored_form(
             "{name} takes the present values of its references, and does not follow them"
         )]);
     }
-    Ok(match is_secret {
-        true => Stored::seal(environment.key(name).as_bytes(), text, keyring)?,
-        false => Stored::Plain(text),
-    })
+    if !is_secret {
+        return Ok(Stored::Plain(text));
+    }
+    Ok(Stored::seal(environment.key(name).as_bytes(), text, keyring)?)
 }
 
-/// Lists those of the `removed` overrides, or of all, for which this host's copy has another value.
+/// Lists the variables whose values would change on this host if the overrides in `removed` went. An empty `removed`
+/// stands for all overrides.
 fn changed_by_removal(
     options: &Options,
     paths: &HostPaths,
     environment: &Name,
     removed: &[String],
 ) -> Result<String, Error> {
-    let before = read(options, environment)?.overridden_by(&SealedOverrides::read(paths, environment)?)?;
+    let before = read_without_overrides(options, environment)?
+        .overridden_by(&SealedOverrides::read(paths, environment)?)?;
     let mut names = before.overridden.clone();
     let before = before.resolve(|_, _| None)?;
-    let after = read(options, environment)?.resolve(|_, _| None)?;
+    let after = read_without_overrides(options, environment)?.resolve(|_, _| None)?;
 
     names.retain(|name| {
         (removed.is_empty() || removed.contains(name)) && before.values.get(name) != after.values.get(name)
@@ -261,6 +320,7 @@ fn changed_by_removal(
     Ok(listed(names))
 }
 
+/// Warns if removing these overrides returns the host to other values, and says whether those are known to be current.
 fn warn_of_return(options: &Options, paths: &HostPaths, environment: &Name, removed: &[String]) {
     let names = changed_by_removal(options, paths, environment, removed).unwrap_or_default();
     if names.is_empty() {
@@ -268,31 +328,32 @@ fn warn_of_return(options: &Options, paths: &HostPaths, environment: &Name, remo
     }
 
     let ask_store = |source: &mut Source| {
-        let client = source.client(PATIENCE).ok()?;
+        let client = source.client(WARNING_TIMEOUT).ok()?;
         client
             .run(async |client| client.variables(environment, 0).await)
             .ok()
     };
     let in_store = with_source(options.clone(), ask_store).flatten();
-    let is_current = read(options, environment).is_ok_and(|own| Some(own.stored) == in_store);
-    check::print(&[if is_current {
-        format!("the store has another value for {names}, to which this host returns")
+    let is_current =
+        read_without_overrides(options, environment).is_ok_and(|own| Some(own.stored) == in_store);
+
+    if is_current {
+        Warning::ReturnsToStoredValue { names }.print();
     } else {
-        format!(
-            "this host is not known to be current, and returns to the value for {names} that it had last, whatever the store has now; \
-             if that is wrong, override it again, and later remove it with --when-current"
-        )
-    }]);
+        Warning::ReturnsToLastKnownValue { names }.print();
+    }
 }
 
-fn too_old(timeout: Duration) -> Vec<String> {
+fn warn_of_old_extensions(timeout: Duration) {
     let mut programs = Php::all(timeout);
     programs.retain(Php::is_outdated);
-    programs.iter().map(|it| format!("{} has an extension that is too old for overrides, and keeps the stored values; upgrade and restart it", it.name)).collect()
+    for program in &programs {
+        Warning::TooOldForOverrides { php: &program.name }.print();
+    }
 }
 
 fn print(environment: &Name, overrides: &Overrides, output: &mut Output) -> Result<(), Failure> {
-    let shown = BTreeMap::from_iter(overrides.iter().map(|(name, it)| match it {
+    let shown = BTreeMap::from_iter(overrides.iter().map(|(name, stored)| match stored {
         Stored::Plain(text) => (name, text.as_literal()),
         Stored::Secret { .. } => (name, None),
     }));
@@ -302,11 +363,10 @@ fn print(environment: &Name, overrides: &Overrides, output: &mut Output) -> Resu
             json!({"environment": environment.as_str(), "overrides": shown}),
         );
     }
+
     output.line(&format!("On this host, these values outrank {environment}:"))?;
-    Ok(output.table(
-        "  ",
-        shown
-            .into_iter()
-            .map(|(name, it)| [name.clone(), it.unwrap_or("<secret>").to_owned()]),
-    )?)
+    let rows = shown
+        .into_iter()
+        .map(|(name, value)| [name.clone(), value.unwrap_or("<secret>").to_owned()]);
+    Ok(output.table("  ", rows)?)
 }

@@ -1,4 +1,6 @@
-//! Gives `get`, `list`, `export` and `run` an environment from the store or from this host's copy.
+//! Reads an environment for `env get`, `list`, `export` and `run`, either from the store or from this host's copy.
+//!
+//! The host's copy is what its sites get. It includes the host's overrides, and can be read while the store is down.
 
 use std::collections::BTreeMap;
 
@@ -8,60 +10,62 @@ use cfgstore_client::{Client, Error, Options, Result};
 use cfgstore_common::listed;
 use cfgstore_local::environment::{self as local, Basis};
 
+use super::wording::Warning;
 use crate::failure::is_outage;
 use crate::steps::{check, way_back};
 use cfgstore_site::host_server::{no_copy, with_source};
 
-pub struct Reading<'a> {
+/// An environment's variables, whose secrets are still encrypted, and the means to decrypt them.
+pub struct ReadVariables<'a> {
     pub stored: Variables,
     client: &'a Client,
     environment: &'a Name,
+    /// The host's copy with its encryption keys, or `None` if the variables come from the store.
     on_host: Option<local::Variables>,
 }
 
-impl<'a> Reading<'a> {
-    /// A `revision` of 0 is the newest.
-    pub async fn new(
+impl<'a> ReadVariables<'a> {
+    /// Reads the variables, and warns if this host overrides some. A `revision` of 0 is the newest.
+    pub async fn read(
         client: &'a Client,
         environment: &'a Name,
         revision: i64,
-        of_host: bool,
-    ) -> Result<Reading<'a>> {
-        let on_host = of_host
-            .then(|| read_host(client.options(), environment))
-            .transpose()?
-            .map(|it| it.0);
-        let stored = match &on_host {
-            Some(variables) => {
-                warn_of_overrides(variables);
-                variables.stored.clone()
-            }
-            None => client
-                .variables(environment, revision)
-                .await
-                .map_err(|it| if revision == 0 { name_the_option(it) } else { it })?,
+        from_host_copy: bool,
+    ) -> Result<ReadVariables<'a>> {
+        if from_host_copy {
+            let (variables, _) = read_host(client.options(), environment)?;
+            warn_of_overrides(&variables);
+            return Ok(ReadVariables::of_host(client, environment, variables));
+        }
+
+        let is_newest = revision == 0;
+        let stored = match client.variables(environment, revision).await {
+            Err(error) if is_newest => return Err(suggest_host_copy(error)),
+            result => result?,
         };
-        if !of_host
-            && revision == 0
+        if is_newest
             && has_overrides(client.options(), environment)
             && let Ok((variables, _)) = read_host(client.options(), environment)
         {
             let names = listed(variables.overridden);
-            check::print(&[format!(
-                "this host overrides the stored {names}; --host-copy shows what its sites have"
-            )]);
+            Warning::OverriddenHere { names }.print();
         }
-        Ok(Reading {
+
+        Ok(ReadVariables {
             stored,
             client,
             environment,
-            on_host,
+            on_host: None,
         })
     }
 
-    /// Takes variables that bring their own keys.
-    pub fn of(client: &'a Client, environment: &'a Name, variables: local::Variables) -> Reading<'a> {
-        Reading {
+    /// Takes variables from this host, which come with their encryption keys.
+    pub fn of_host(
+        client: &'a Client,
+        environment: &'a Name,
+        variables: local::Variables,
+    ) -> ReadVariables<'a> {
+        ReadVariables {
             stored: variables.stored.clone(),
             client,
             environment,
@@ -69,54 +73,63 @@ impl<'a> Reading<'a> {
         }
     }
 
-    /// Decrypts some of the variables.
+    /// Decrypts the `wanted` part of the variables, with the host's keys or else by asking the store.
     pub async fn reveal(&self, wanted: Variables) -> Result<BTreeMap<String, Text>> {
-        match &self.on_host {
-            Some(variables) => wanted
+        if let Some(on_host) = &self.on_host {
+            return wanted
                 .into_iter()
-                .map(|(name, it)| variables.open(&name, it).map(|text| (name, text)))
-                .collect(),
-            None => {
-                let has_secrets = wanted.values().any(|stored| stored.is_secret());
-                let revealing = self.client.reveal(self.environment, wanted);
-                let revealed = if has_secrets {
-                    way_back::watch(self.client, revealing).await
-                } else {
-                    revealing.await
-                };
-                revealed.map_err(name_the_option)
-            }
+                .map(|(name, stored)| on_host.open(&name, stored).map(|text| (name, text)))
+                .collect();
         }
+
+        let has_secrets = wanted.values().any(|stored| stored.is_secret());
+        let revealing = self.client.reveal(self.environment, wanted);
+        let revealed = if has_secrets {
+            way_back::watch(self.client, revealing).await
+        } else {
+            revealing.await
+        };
+        revealed.map_err(suggest_host_copy)
     }
 }
 
-pub fn name_the_option(error: Error) -> Error {
-    match is_outage(&error) {
-        true => error.with_hint(
-            "on a host with a site, --host-copy reads its last values; `cfgctl doctor` looks for the cause",
-        ),
-        false => error,
+/// If a read has failed because the store is down, adds a hint at `--host-copy`.
+pub fn suggest_host_copy(error: Error) -> Error {
+    if !is_outage(&error) {
+        return error;
     }
+    error.with_hint(
+        "on a host with a site, --host-copy reads its last values; `cfgctl doctor` looks for the cause",
+    )
 }
 
-pub fn name_the_override(error: Error) -> Error {
-    match is_outage(&error) {
-        true => error.with_hint("`sudo cfgctl env override` changes one host without the store; `cfgctl doctor` looks for the cause"),
-        false => error,
+/// If a write has failed because the store is down, adds a hint at `env override`.
+pub fn suggest_override(error: Error) -> Error {
+    if !is_outage(&error) {
+        return error;
     }
+    error.with_hint(
+        "`sudo cfgctl env override` changes one host without the store; `cfgctl doctor` looks for the cause",
+    )
 }
 
+/// Reads this host's copy with its overrides. The basis says whether that is the mirror or a saved copy on disk.
 pub fn read_host(options: &Options, environment: &Name) -> Result<(local::Variables, Basis)> {
-    let found = with_source(options.clone(), |it| it.environment(environment));
-    found
-        .filter(|it| !it.as_ref().is_err_and(is_outage))
-        .ok_or_else(|| no_copy(environment))?
+    match with_source(options.clone(), |source| source.environment(environment)) {
+        None => Err(no_copy(environment)),
+        Some(Err(error)) if is_outage(&error) => Err(no_copy(environment)),
+        Some(result) => result,
+    }
 }
 
+/// Returns whether this host overrides any variable. Overrides that cannot be read count too.
 pub fn has_overrides(options: &Options, environment: &Name) -> bool {
-    with_source(options.clone(), |it| {
-        !it.overrides(environment).is_ok_and(|it| it.is_empty())
-    }) == Some(true)
+    let answer = with_source(options.clone(), |source| {
+        !source
+            .overrides(environment)
+            .is_ok_and(|overrides| overrides.is_empty())
+    });
+    answer == Some(true)
 }
 
 pub fn warn_of_overrides(variables: &local::Variables) {

@@ -1,4 +1,5 @@
-//! `cfgctl env access --reveals`.
+//! `cfgctl env access --reveals`: prints the store's record of who has had secrets decrypted, and when. The record may
+//! have gaps, which are printed too, so that nobody takes it for complete.
 
 use std::collections::BTreeSet;
 
@@ -25,13 +26,18 @@ pub async fn run(
         person: person.unwrap_or_default(),
     };
     let found = client.reveals(&request).await?;
-    // A deleted environment has a record too, but a misspelt one must not look unread.
-    if let Some(name) =
-        environment.filter(|name| found.reveals.iter().all(|it| it.environment != name.as_str()))
+    // A misspelt environment must not look as if nobody had read it. This is only a warning, because a deleted
+    // environment has a record too.
+    if let Some(name) = environment
+        && found
+            .reveals
+            .iter()
+            .all(|reveal| reveal.environment != name.as_str())
         && let Err(error) = client.environment(&name).await
     {
         output.warn(&format!("warning: {}", error.message));
     }
+
     if output.is_json() {
         return Ok(output.json(&json!({
             "since": time(found.since_unix_ms),
@@ -39,7 +45,23 @@ pub async fn run(
             "gaps": Value::from_iter(found.gaps.iter().map(gap_json)),
         }))?);
     }
-    if found.reveals.is_empty() {
+    print_record(&found.reveals, found.since_unix_ms, &found.gaps, output)?;
+    if !request.person.is_empty() {
+        name_others(client, &request, &found.reveals).await;
+    }
+    stderr::hint(
+        "programs that decrypt on their host leave no record; `cfgctl env access ENV` lists their unix users",
+    );
+    Ok(())
+}
+
+fn print_record(
+    reveals: &[pb::RecordedReveal],
+    since_unix_ms: i64,
+    gaps: &[pb::RevealGap],
+    output: &mut Output,
+) -> Result<(), Failure> {
+    if reveals.is_empty() {
         output.line("No such reveal is recorded.")?;
     } else {
         let head = [
@@ -53,25 +75,21 @@ pub async fn run(
             "SECRETS",
         ]
         .map(String::from);
-        output.table("", [head].into_iter().chain(found.reveals.iter().map(row)))?;
+        output.table("", [head].into_iter().chain(reveals.iter().map(row)))?;
     }
-    output.line(&match time(found.since_unix_ms) {
-        Some(since) => format!("The record began at {since}. Only the members' audit logs have earlier reveals."),
-        None => "The record has not begun, or was lost with the restore of an earlier backup. It begins with the next reveal while all members run version 0.5. See their audit logs.".to_owned(),
-    })?;
-    for gap in &found.gaps {
+
+    match time(since_unix_ms) {
+        Some(since) => output.line(&format!("The record began at {since}. Only the members' audit logs have earlier reveals."))?,
+        None => output.line("The record has not begun, or was lost with the restore of an earlier backup. It begins with the next reveal while all members run version 0.5. See their audit logs.")?,
+    }
+    for gap in gaps {
         output.line(&format!("Gap: {}.", describe(gap)))?;
     }
-    if !request.person.is_empty() {
-        name_others(client, &request, &found.reveals).await;
-    }
-    stderr::hint(
-        "programs that decrypt on their host leave no record; `cfgctl env access ENV` lists their unix users",
-    );
     Ok(())
 }
 
-/// One person may have a unix user, a login and an account of the console, and reveals under sudo count as root's.
+/// With `--person`, hints at the other names in the record. One person may have a unix user, a login and an account
+/// of the console, and reveals under sudo count as root's.
 async fn name_others(client: &Client, asked: &pb::ListRevealsRequest, shown: &[pb::RecordedReveal]) {
     let everybody = pb::ListRevealsRequest {
         person: String::new(),
@@ -80,9 +98,9 @@ async fn name_others(client: &Client, asked: &pb::ListRevealsRequest, shown: &[p
     let all = client.reveals(&everybody).await.unwrap_or_default().reveals;
     let others = all
         .iter()
-        .filter(|it| shown.iter().all(|own| own.person != it.person));
+        .filter(|reveal| shown.iter().all(|own| own.person != reveal.person));
     let names = listed(BTreeSet::from_iter(
-        others.map(|it| readable(&it.person).to_string()),
+        others.map(|reveal| readable(&reveal.person).to_string()),
     ));
     if !names.is_empty() {
         stderr::hint(&format!(
@@ -91,6 +109,7 @@ async fn name_others(client: &Client, asked: &pb::ListRevealsRequest, shown: &[p
     }
 }
 
+/// Formats a time. The server sends 0 for none.
 fn time(unix_ms: i64) -> Option<String> {
     (unix_ms != 0).then(|| utc(unix_ms))
 }
@@ -117,7 +136,8 @@ fn row(reveal: &pb::RecordedReveal) -> [String; 8] {
 }
 
 fn describe(gap: &pb::RevealGap) -> String {
-    let (from, until) = (utc(gap.from_unix_ms), utc(gap.until_unix_ms));
+    let from = utc(gap.from_unix_ms);
+    let until = utc(gap.until_unix_ms);
     match gap.cause.as_str() {
         "dropped" => format!(
             "{} reveals by {} from {from} to {until} gave way to later ones",
@@ -136,7 +156,7 @@ fn reveal_json(reveal: &pb::RecordedReveal) -> Value {
     json!({
         "person": reveal.person,
         "from": reveal.place,
-        "environment": Some(&reveal.environment).filter(|it| !it.is_empty()),
+        "environment": unless_empty(&reveal.environment),
         "recovery_key": reveal.environment.is_empty(),
         "revision": reveal.revision,
         "names": reveal.names,
@@ -151,8 +171,12 @@ fn gap_json(gap: &pb::RevealGap) -> Value {
         "cause": gap.cause,
         "from": time(gap.from_unix_ms),
         "until": time(gap.until_unix_ms),
-        "member": Some(&gap.member).filter(|it| !it.is_empty()),
-        "user": Some(&gap.user).filter(|it| !it.is_empty()),
-        "count": Some(gap.count).filter(|it| *it > 0),
+        "member": unless_empty(&gap.member),
+        "user": unless_empty(&gap.user),
+        "count": (gap.count > 0).then_some(gap.count),
     })
+}
+
+fn unless_empty(text: &str) -> Option<&str> {
+    (!text.is_empty()).then_some(text)
 }

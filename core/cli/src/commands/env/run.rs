@@ -1,9 +1,12 @@
-//! `cfgctl env run`.
+//! `cfgctl env run`: starts a program with an environment's variables, and with `--watch` restarts it when they change.
+//!
+//! The values come from the store, together with this host's overrides. While the store is down, the program starts
+//! with the host's copy, unless `--fresh` forbids that.
 
 mod recording;
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::env;
 use std::ffi::OsString;
 use std::process::ExitCode;
@@ -34,39 +37,109 @@ pub async fn run(
     running: &Running,
     output: &mut Output,
 ) -> Result<ExitCode, Failure> {
-    cfgstore_client::container::await_start();
+    container::await_start();
+
+    // The program must not get the variables that a link has given to this process's parent.
     let process = Process::current();
     let withheld = Vec::from_iter(process.inherited.into_keys());
-    let of_outer_run = process.run.map(|it| it.names).unwrap_or_default();
-    let own = variables_of_container(&withheld);
-    // They outrank the container's environment for every command, but were not meant for another one.
-    let kept = if is_of_container(environment)? {
-        own.clone()
+    let names_of_outer_run = process.run.map(|run| run.names).unwrap_or_default();
+
+    // A container's own variables outrank its linked environment for every command, but were not meant for another one.
+    let of_container = variables_of_container(&withheld);
+    let outranking = if is_linked_to_container(environment)? {
+        of_container.clone()
     } else {
         BTreeMap::new()
     };
-    let is_dump = dumps_variables(&running.command);
-    if is_dump {
+    let blanks_secrets = dumps_variables(&running.command);
+    if blanks_secrets {
         output.warn("warning: the secrets are empty for this command, which would write them to a file; import every variable that refers to one");
     }
-    let replacement = |name: &str, is_secret: bool| {
-        kept.get(name)
-            .cloned()
-            .or_else(|| (is_secret && is_dump).then(String::new))
+
+    let reader = ValueReader {
+        client,
+        environment,
+        outranking,
+        blanks_secrets,
     };
-    let read = async || {
+    let first = match reader.read_store().await {
+        Err(outage) if !running.fresh && is_outage(&outage) => reader.read_host_copy(&outage, output)?,
+        result => result?,
+    };
+    if running.dry_run {
+        let names = Vec::from_iter(first.values.into_keys());
+        output.print(names.join("\n"), json!({ "names": names }))?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    warn_of_replaced(environment, of_container, &first.values, output);
+
+    // Links are switched off for the program, because one must not add the variables of another environment.
+    let mut settings = vec![(SWITCH, "off".into())];
+    if container::file(container::LINKS).is_some() {
+        settings.push((RUN_ENVIRONMENT, environment.as_str().into()));
+    }
+    let recording = RefCell::new(Recording::new(client.options(), environment, !running.watch));
+    let program = Program {
+        starting: &|variables| recording.borrow_mut().starts_with(variables),
+        client,
+        running,
+        settings,
+        withheld,
+        watched: vec![WatchOptions::prefix(environment.folder())],
+    };
+
+    let prepare = |read: ProgramValues| {
+        let variables = variables_for_program(environment, read.values, &names_of_outer_run);
+        recording.borrow_mut().has_read(&variables, read.fingerprint);
+        variables
+    };
+    let read_again = async || Ok(prepare(reader.read_store().await?));
+    let ended = program.run(prepare(first), read_again).await;
+    Ok(ended.unwrap_or_else(|error| report_start(&program.running.command[0], &error, output)))
+}
+
+/// The decrypted and resolved values for the program.
+struct ProgramValues {
+    values: BTreeMap<String, String>,
+    /// Identifies the values, so that `env status` can tell whether the program's are outdated.
+    fingerprint: Fingerprint,
+}
+
+/// Reads the values for the program, at its start and after each change.
+struct ValueReader<'a> {
+    client: &'a Client,
+    environment: &'a Name,
+    /// The container's own variables, which replace the stored ones.
+    outranking: BTreeMap<String, String>,
+    /// Whether the program gets empty secrets, because it would write them to a file.
+    blanks_secrets: bool,
+}
+
+impl ValueReader<'_> {
+    /// Returns the value that the program gets in place of the stored one, if any.
+    fn replacement(&self, name: &str, is_secret: bool) -> Option<String> {
+        if let Some(own) = self.outranking.get(name) {
+            return Some(own.clone());
+        }
+        (is_secret && self.blanks_secrets).then(String::new)
+    }
+
+    async fn read_store(&self) -> Result<ProgramValues, Error> {
+        let ValueReader {
+            client, environment, ..
+        } = *self;
         let mut stored = client.variables(environment, 0).await?;
         let mut fingerprint = Fingerprint::of(&stored);
+
         if has_overrides(client.options(), environment) {
             let (on_host, _) = read_host(client.options(), environment)?;
             warn_of_overrides(&on_host);
             fingerprint = fingerprint.overridden(on_host.overrides_digest);
-            stored.extend(
-                on_host
-                    .stored
-                    .into_iter()
-                    .filter(|(name, _)| on_host.overridden.contains(name)),
-            );
+            let overrides = on_host
+                .stored
+                .into_iter()
+                .filter(|(name, _)| on_host.overridden.contains(name));
+            stored.extend(overrides);
         }
         if stored.is_empty() {
             return Err(Error::new(
@@ -74,151 +147,178 @@ pub async fn run(
                 cause!("{environment} has no variables").hint("`cfgctl env import` adds them"),
             ));
         }
-        let replaced = Vec::from_iter(stored.iter().filter_map(|(name, it)| {
-            Some((name.clone(), Text::literal(replacement(name, it.is_secret())?)))
-        }));
-        let secrets = stored
-            .iter()
-            .filter(|it| it.1.is_secret())
-            .map(|it| it.0.clone())
-            .collect();
-        let mut texts = match open_on_host(client, environment, &stored) {
+
+        let mut replacements = Vec::new();
+        let mut secrets = BTreeSet::new();
+        for (name, value) in &stored {
+            if let Some(replacement) = self.replacement(name, value.is_secret()) {
+                replacements.push((name.clone(), Text::literal(replacement)));
+            }
+            if value.is_secret() {
+                secrets.insert(name.clone());
+            }
+        }
+
+        let mut texts = match decrypt_on_host(client, environment, &stored) {
             Some(texts) => texts,
             None => client.reveal(environment, stored).await?,
         };
-        if has_own_secret(environment, &texts, &secrets, &kept) {
+        if has_own_secret(environment, &texts, &secrets, &self.outranking) {
             fingerprint = Fingerprint::OWN_SECRET;
         }
-        texts.extend(replaced);
-        Ok((resolve(environment, &texts)?, fingerprint))
-    };
-    let (values, fingerprint) = match read().await {
-        Err(outage) if !running.fresh && is_outage(&outage) => {
-            let (variables, basis) = read_host(client.options(), environment)
-                .map_err(|it| if is_outage(&it) { outage.clone() } else { it })?;
-            match basis {
-                Basis::Mirror(_) => HostCopy::open(client.options().clone())
-                    .iter()
-                    .for_each(|it| it.warn(&outage, output)),
-                Basis::Saved(saved) => output.warn(&format!(
-                    "warning: using this host's saved copy (revision {}): {outage}",
-                    saved.revision
-                )),
-            }
-            warn_of_overrides(&variables);
-            variables
-                .resolve(replacement)
-                .map(|it| (it.values, it.fingerprint))?
-        }
-        values => values?,
-    };
-    if running.dry_run {
-        let names = Vec::from_iter(values.into_keys());
-        return output
-            .print(names.join("\n"), json!({ "names": names }))
-            .map(|()| ExitCode::SUCCESS);
+
+        // The references are resolved last, so that they follow the replacements.
+        texts.extend(replacements);
+        let values = resolve(environment, &texts)?;
+        Ok(ProgramValues { values, fingerprint })
     }
-    let replaced = own
-        .into_iter()
-        .filter(|(name, own)| values.get(name).is_some_and(|it| it != own));
-    let replaced = listed(replaced.map(|it| it.0));
+
+    /// Reads this host's copy, because the store has failed with `outage`. Without a copy, that failure is returned.
+    fn read_host_copy(&self, outage: &Error, output: &mut Output) -> Result<ProgramValues, Error> {
+        let options = self.client.options();
+        let (variables, basis) = match read_host(options, self.environment) {
+            Err(error) if is_outage(&error) => return Err(outage.clone()),
+            result => result?,
+        };
+
+        match basis {
+            Basis::Mirror(_) => {
+                if let Some(copy) = HostCopy::open(options.clone()) {
+                    copy.warn(outage, output);
+                }
+            }
+            Basis::Saved(saved) => output.warn(&format!(
+                "warning: using this host's saved copy (revision {}): {outage}",
+                saved.revision
+            )),
+        }
+        warn_of_overrides(&variables);
+
+        let resolved = variables.resolve(|name, is_secret| self.replacement(name, is_secret))?;
+        Ok(ProgramValues {
+            values: resolved.values,
+            fingerprint: resolved.fingerprint,
+        })
+    }
+}
+
+/// Warns of the container's own variables for which the program gets other values.
+fn warn_of_replaced(
+    environment: &Name,
+    mut of_container: BTreeMap<String, String>,
+    values: &BTreeMap<String, String>,
+    output: &mut Output,
+) {
+    of_container.retain(|name, own| values.get(name).is_some_and(|value| value != own));
+    let replaced = listed(of_container.into_keys());
     if !replaced.is_empty() {
         output.warn(&format!(
             "warning: {environment} replaces the container's {replaced}"
         ));
     }
-    // A link must not add the variables of another environment.
-    let mut settings = vec![(SWITCH, "off".into())];
-    settings
-        .extend(container::file(container::LINKS).map(|_| (RUN_ENVIRONMENT, environment.as_str().into())));
-    let recording = RefCell::new(Recording::new(client.options(), environment, !running.watch));
-    let program = Program {
-        starting: &|it| recording.borrow_mut().starts_with(it),
-        client,
-        running,
-        settings,
-        withheld,
-        watched: vec![WatchOptions::prefix(environment.folder())],
-    };
-    let passed = |(mut values, fingerprint): (BTreeMap<String, String>, Fingerprint)| {
-        // PHP's extension adds these names to $_ENV.
-        let mut names = Vec::from_iter(values.keys().cloned());
-        names.extend(
-            of_outer_run
-                .iter()
-                .filter(|it| !values.contains_key(*it))
-                .cloned(),
-        );
-        let environment = environment.to_string();
-        values.insert(RUN_VARIABLES.into(), Run { environment, names }.text());
-        mark::protect_from_files(&mut values);
-        let passed = as_bytes(values);
-        recording.borrow_mut().has_read(&passed, fingerprint);
-        passed
-    };
-    let ended = program
-        .run(passed((values, fingerprint)), async || Ok(passed(read().await?)))
-        .await;
-    Ok(ended.unwrap_or_else(|error| report_start(&program.running.command[0], &error, output)))
 }
 
-/// Symfony's console or Composer may follow `php` and its options.
+/// Adds the variables by which PHP's extension recognises those of `env run`.
+fn variables_for_program(
+    environment: &Name,
+    mut values: BTreeMap<String, String>,
+    names_of_outer_run: &[String],
+) -> Environment {
+    // PHP's extension adds these names to $_ENV.
+    let mut names = Vec::from_iter(values.keys().cloned());
+    let only_outer = names_of_outer_run
+        .iter()
+        .filter(|name| !values.contains_key(*name));
+    names.extend(only_outer.cloned());
+
+    let environment = environment.to_string();
+    values.insert(RUN_VARIABLES.into(), Run { environment, names }.text());
+    mark::protect_from_files(&mut values);
+    values
+        .into_iter()
+        .map(|(name, value)| (name, value.into_bytes()))
+        .collect()
+}
+
+/// Returns whether the command writes its variables to a file, as `composer dump-env` does.
 fn dumps_variables(words: &[OsString]) -> bool {
-    words.iter().enumerate().any(|(at, script)| {
+    // Any word may be the script, because Symfony's console or Composer may follow `php` and its options.
+    words.iter().enumerate().any(|(position, script)| {
         let mut command = Command {
             script: script.into(),
             ..Command::default()
         };
-        if composer::is_composer(&command)
-            || command
-                .script
-                .file_stem()
-                .is_some_and(|it| it == symfony::CONSOLE_NAME)
-        {
-            command
-                .arguments
-                .extend(words[at + 1..].iter().map(|it| it.to_string_lossy().into_owned()));
+        let is_console = command
+            .script
+            .file_stem()
+            .is_some_and(|stem| stem == symfony::CONSOLE_NAME);
+        if composer::is_composer(&command) || is_console {
+            let arguments = words[position + 1..]
+                .iter()
+                .map(|word| word.to_string_lossy().into_owned());
+            command.arguments.extend(arguments);
         }
         symfony::dumps_variables(&command)
     })
 }
 
-/// Returns none on a host, or below another `env run`, whose variables have no mark.
+/// Returns the variables that the container itself sets, as opposed to those that are `inherited` from a link.
+///
+/// There are none on a host. Nor are there any below another `env run`, whose variables have no mark that would tell
+/// them from the container's.
 fn variables_of_container(inherited: &[OsString]) -> BTreeMap<String, String> {
-    let applies =
-        container::file(container::LINKS).is_some() && env::var_os(SWITCH).is_none_or(|it| it != "off");
+    let is_below_run = env::var_os(SWITCH).is_some_and(|switch| switch == "off");
+    if container::file(container::LINKS).is_none() || is_below_run {
+        return BTreeMap::new();
+    }
+
     env::vars_os()
-        .filter(|(name, _)| applies && name != "APP_ENV" && !inherited.contains(name))
+        .filter(|(name, _)| name != "APP_ENV" && !inherited.contains(name))
         .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()))
         .collect()
 }
 
-fn is_of_container(environment: &Name) -> Result<bool, Error> {
+/// Returns whether this runs in a container whose entrypoint has linked everything to `environment`.
+fn is_linked_to_container(environment: &Name) -> Result<bool, Error> {
     let Some(file) = container::file(container::LINKS) else {
         return Ok(false);
     };
-    let all = file::parse(&file::read(&file)?);
-    Ok(all
-        .iter()
-        .any(|it| it.is_of_everything() && it.environment().parse().is_ok_and(|it: Name| it == *environment)))
+
+    let links = file::parse(&file::read(&file)?);
+    Ok(links.iter().any(|link| {
+        link.is_of_everything()
+            && link
+                .environment()
+                .parse()
+                .is_ok_and(|name: Name| name == *environment)
+    }))
 }
 
-/// Returns `None` unless there are secrets, and this host offers their key to this user.
-fn open_on_host(client: &Client, environment: &Name, stored: &Variables) -> Option<BTreeMap<String, Text>> {
-    stored.values().find(|it| it.is_secret())?;
+/// Decrypts the variables without asking the store. Returns `None` unless there are secrets, and this host offers
+/// their keys to this user.
+fn decrypt_on_host(
+    client: &Client,
+    environment: &Name,
+    stored: &Variables,
+) -> Option<BTreeMap<String, Text>> {
+    if !stored.values().any(|value| value.is_secret()) {
+        return None;
+    }
+
     let name = environment.clone();
-    let (_, offered) = HostCopy::open_and(client.options().clone(), move |it| it.environment_keyring(&name))?;
-    let keyring = offered.ok()??;
-    let texts = stored.clone().into_iter().map(|(name, it)| {
-        let text = it.open(environment.key(&name).as_bytes(), Some(&keyring)).ok()?;
-        Some((name, text))
-    });
-    texts.collect()
-}
+    let (_, offered) = HostCopy::open_and(client.options().clone(), move |source| {
+        source.environment_keyring(&name)
+    })?;
+    let Ok(Some(keyring)) = offered else {
+        return None;
+    };
 
-fn as_bytes(values: BTreeMap<String, String>) -> Environment {
-    values
-        .into_iter()
-        .map(|(name, it)| (name, it.into_bytes()))
-        .collect()
+    let mut texts = BTreeMap::new();
+    for (name, value) in stored.clone() {
+        let text = value
+            .open(environment.key(&name).as_bytes(), Some(&keyring))
+            .ok()?;
+        texts.insert(name, text);
+    }
+    Some(texts)
 }

@@ -1,4 +1,8 @@
-//! `cfgctl env setup`: plans, imports, proves and links. Only the last step changes what the site gets.
+//! `cfgctl env setup`: moves a site's variables from its dotenv files into the store.
+//!
+//! The command shows a plan, imports the files, proves that the application gets the same configuration from the store,
+//! and links the site's directory. Only that last step changes what the site gets. `cfgstore_site::setup` makes the
+//! decisions.
 
 use std::cell::RefCell;
 
@@ -10,10 +14,10 @@ use cfgstore_local::environment::Resolved;
 use cfgstore_site::access::owner_of;
 use cfgstore_site::host_server::StoreAccess;
 use cfgstore_site::link::{self, LinkOptions, LinksFile, overrides_of};
-use cfgstore_site::setup::{Plan, Proof, SetupOptions, StoreFacts};
+use cfgstore_site::setup::{Proof, Plan, SetupOptions, StoreFacts};
 
 use super::access::warn_of_inheritance;
-use super::import::{self, Prepared};
+use super::import::{self, PreparedImport};
 use super::links;
 use super::write::check_older_readers;
 use crate::arguments::Connection;
@@ -26,7 +30,7 @@ use crate::steps::{siblings, way_back};
 use crate::{clients, question};
 
 pub async fn run(connection: &Connection, arguments: &Setup, output: &mut Output) -> Result<(), Failure> {
-    // Whoever cannot write the links learns that before the plan.
+    // Taking the lock tests the permission, so that a user who cannot write the links learns that before the plan.
     if !arguments.dry_run {
         LinksFile::lock()?;
     }
@@ -35,7 +39,8 @@ pub async fn run(connection: &Connection, arguments: &Setup, output: &mut Output
     let store = clients::store_access(connection);
     let options = options_of(arguments);
 
-    let plan = Plan::new(&options, &store_facts(client, &store, name).await?, store.timeout)?;
+    // Plan the move. The import is only a dry run so far.
+    let plan = Plan::new(&options, &store_state(client, &store, name).await?, store.timeout)?;
     let mut import = None;
     let mut imported = Vec::new();
     if plan.needs_import(&options)? {
@@ -58,19 +63,20 @@ pub async fn run(connection: &Connection, arguments: &Setup, output: &mut Output
     }
     question::confirm_unless(arguments.yes, "Move the application?")?;
 
-    let found = RefCell::default();
+    // Linking calls `prove` just before it writes the links, with the variables that the site would get.
+    let proof_results = RefCell::default();
     let prove = |variables: &Resolved| {
         let proven = proof.run(variables)?;
         let amended = proven.arrival.amend(&plan.link);
         plan.record_move(proven.arrival.hidden_names())?;
-        found.replace((proven, plan.gaps(variables)));
+        proof_results.replace((proven, plan.gaps(variables)));
         Ok(amended)
     };
     let moving = async {
         if let Some(import) = &import {
             plan.record_import()?;
             write(client, &plan, import, false).await?;
-            // The move does not depend on them.
+            // The move does not depend on the descriptions, so their failure is only a warning.
             let described =
                 import::store_descriptions(client, name, &import.comments, &imported, output).await;
             warnings(described.as_ref().err().map(Failure::message).as_slice());
@@ -79,7 +85,7 @@ pub async fn run(connection: &Connection, arguments: &Setup, output: &mut Output
         links::make(connection, &plan.link, Some(&prove), output).await
     };
     let made = way_back::watch(client, moving).await?;
-    let (proven, gaps) = found.take();
+    let (proven, gaps) = proof_results.take();
 
     let has_secrets = imported.iter().any(|variable| variable.secret);
     let moved = Moved {
@@ -112,7 +118,7 @@ fn foresee(
             secrets.map(|variable| variable.name.clone()).collect(),
         ))
     } else {
-        // The real run first gets a grant for this host.
+        // This host may still lack its grant, which only the real run would get.
         (store.options.clone()).and_then(|options| link::read(options, &plan.link.environment).ok())
     };
     let Some(variables) = variables else {
@@ -163,11 +169,12 @@ fn options_of(arguments: &Setup) -> SetupOptions {
     }
 }
 
-async fn store_facts(client: &Client, store: &StoreAccess, name: &Name) -> Result<StoreFacts, Failure> {
+/// Returns what the plan must know of the store.
+async fn store_state(client: &Client, store: &StoreAccess, name: &Name) -> Result<StoreFacts, Failure> {
     let (is_empty, variables) = match client.variables(name, 0).await {
         Ok(variables) => (variables.is_empty(), variables),
         Err(error) if error.kind == ErrorKind::NotFound => (true, Default::default()),
-        // The link says how this host gets a grant.
+        // This is no error yet: linking gets the grant for this host, or says how to get it.
         Err(error) if error.kind == ErrorKind::Denied => (false, Default::default()),
         Err(error) => return Err(error.into()),
     };
@@ -191,7 +198,7 @@ async fn prepare_import(
     arguments: &Setup,
     plan: &Plan,
     output: &Output,
-) -> Result<Prepared, Failure> {
+) -> Result<PreparedImport, Failure> {
     let import = ImportVariables {
         environment: arguments.environment.clone(),
         path: Some(plan.application.clone()),
@@ -216,10 +223,11 @@ async fn prepare_import(
     Ok(prepared)
 }
 
+/// Sends the import to the store, and returns what becomes of each variable.
 async fn write(
     client: &Client,
     plan: &Plan,
-    import: &Prepared,
+    import: &PreparedImport,
     dry_run: bool,
 ) -> Result<Vec<VariableResult>, Failure> {
     let request = WriteVariablesRequest {

@@ -1,4 +1,8 @@
-//! `cfgctl env status`.
+//! `cfgctl env status`: says whether every host and process has the stored values of an environment. After a change of
+//! a password, that tells whether the old one can be dropped.
+//!
+//! The cluster collects the reports of its hosts. This command adds what only it can see on its own host, and with
+//! `--wait` asks again until all are current.
 
 use std::time::{Duration, Instant};
 
@@ -8,9 +12,9 @@ use cfgstore_client::{Client, Error, ErrorKind, cause};
 use cfgstore_common::listed;
 use cfgstore_join::pb::{EnvironmentOnHost, EnvironmentStatus, EnvironmentStatusRequest, UsageFinding};
 use cfgstore_link_usage::wording::{CURRENT, IGNORED_EDIT, LOST, state_of_host};
-use cfgstore_links::Links;
 use cfgstore_links::file::readable_links;
-use serde_json::json;
+use cfgstore_links::{Link, Links};
+use serde_json::{Value, json};
 
 use crate::arguments::Connection;
 use crate::arguments::env::Status;
@@ -23,89 +27,103 @@ use crate::steps::hosts::cell;
 use crate::time::seconds;
 use cfgstore_local::Source;
 use cfgstore_site::host_server::with_source;
-use cfgstore_site::link::{Edit, HostServers, HostUsage, edits_of, environment_of, running};
+use cfgstore_site::link::{HostServers, HostUsage, Edit, edits_of, environment_of, running};
 use cfgstore_site::wording::{other_php, without_extension};
 
+/// The pause between two questions to the cluster.
 const PAUSE: Duration = Duration::from_millis(500);
 /// A host reports on a change within this time.
 const ARRIVAL_TIME: Duration = Duration::from_secs(5);
 /// Somebody may have to act, so --wait says after this time what it waits for.
 const QUIET_TIME: Duration = Duration::from_secs(10);
+/// What a verdict of "current" cannot cover.
 const UNSEEN: &str = "Not seen: exported copies, other programs that a script or a container has started, and PHP without the extension or an edit of .env by hand, unless you ask with sudo on its host.";
 const UNSEEN_AFTER_RESTORE: &str = "This store comes from a backup. Not seen either: a host that has not reported since, unless it had joined with a token and the backup knew it, or a member that was running during the restore.";
 
 pub async fn run(connection: &Connection, arguments: &Status, output: &mut Output) -> Result<(), Failure> {
-    let (name, client, began) = (
-        &arguments.environment,
-        clients::connect(connection)?,
-        Instant::now(),
-    );
+    let name = &arguments.environment;
+    let client = clients::connect(connection)?;
+    let began = Instant::now();
     let request = EnvironmentStatusRequest {
         environment: name.to_string(),
         lost_after_secs: arguments.lost_after.unwrap_or(0),
     };
+    // Even without --wait, a change that is just reaching the hosts gets the time to arrive.
     let limit = if arguments.wait {
         seconds(arguments.wait_timeout)
     } else {
         ARRIVAL_TIME
     };
-    let (mut has_told, mut local) = (output.is_json(), OfOwnHost::default());
-    let mut examined: Option<Instant> = None;
+
+    let mut may_tell_progress = !output.is_json();
+    let mut own_host = OwnHostFindings::default();
+    let mut examined_at: Option<Instant> = None;
     loop {
-        if examined.is_none_or(|it| it.elapsed() > ARRIVAL_TIME) {
-            local = examine_host(connection, name)?;
-            examined = Some(Instant::now());
+        if examined_at.is_none_or(|time| time.elapsed() > ARRIVAL_TIME) {
+            own_host = examine_own_host(connection, name)?;
+            examined_at = Some(Instant::now());
         }
+
         let waited = began.elapsed();
         let mut status = match environment_status(&client, &request).await {
             Err(error) if arguments.wait && is_outage(&error) && began.elapsed() < limit => {
                 tokio::time::sleep(PAUSE).await;
                 continue;
             }
-            other => other.map_err(explain)?,
+            other => other.map_err(add_hint)?,
         };
-        add_to_own_host(&client, &mut status, &local).await;
-        // An older report could be from before a link or an override.
+        add_to_own_host(&client, &mut status, &own_host).await;
+
+        // A report from before this command began could also be from before a link or an override.
         let is_stale = arguments.wait && Duration::from_millis(status.age_ms) > waited;
-        let obstacle = obstacle(&status)
-            .or_else(|| is_stale.then(|| "some hosts have not reported since this command began".into()));
-        let goes_on = if arguments.wait {
+        let mut obstacle = obstacle(&status);
+        if obstacle.is_none() && is_stale {
+            obstacle = Some("some hosts have not reported since this command began".into());
+        }
+
+        let keeps_waiting = if arguments.wait {
             obstacle.is_some()
         } else {
             status.is_arriving
         };
-        if !goes_on || waited >= limit {
-            // A closed output ends the command successfully, so it must not hide the verdict.
+        if !keeps_waiting || waited >= limit {
+            // A closed output ends the command successfully, so its error must not hide the verdict.
             let printed = print(name, &status, obstacle.is_none(), output);
-            return obstacle.map_or(printed, |why| {
-                Err(Failure::unconfirmed(cause!(
+            return match obstacle {
+                Some(why) => Err(Failure::unconfirmed(cause!(
                     "old values of {name} may still be in use: {why}"
-                )))
-            });
+                ))),
+                None => printed,
+            };
         }
-        if waited > QUIET_TIME && !has_told {
-            for host in status
-                .hosts
-                .iter()
-                .filter(|it| it.state != LOST && !it.findings.is_empty())
-                .take(10)
-            {
-                has_told = true;
-                for it in &host.findings {
-                    output.warn(&format!(
-                        "waiting for {}: {}; {}",
-                        title(host),
-                        it.message,
-                        it.next_step
-                    ));
-                }
-            }
+
+        if waited > QUIET_TIME && may_tell_progress {
+            let has_told = tell_awaited_hosts(&status, output);
+            may_tell_progress = !has_told;
         }
         tokio::time::sleep(PAUSE).await;
     }
 }
 
-fn explain(error: Error) -> Error {
+/// Says what the first ten hosts with findings are waiting for, and returns whether there is such a host.
+fn tell_awaited_hosts(status: &EnvironmentStatus, output: &mut Output) -> bool {
+    let is_awaited = |host: &&EnvironmentOnHost| host.state != LOST && !host.findings.is_empty();
+    let awaited = Vec::from_iter(status.hosts.iter().filter(is_awaited).take(10));
+
+    for host in &awaited {
+        for finding in &host.findings {
+            output.warn(&format!(
+                "waiting for {}: {}; {}",
+                title(host),
+                finding.message,
+                finding.next_step
+            ));
+        }
+    }
+    !awaited.is_empty()
+}
+
+fn add_hint(error: Error) -> Error {
     match error.kind {
         ErrorKind::Unsupported => error.with_hint("this host's server and all members need cfgstore 0.5"),
         ErrorKind::Denied => error.with_hint(
@@ -118,30 +136,32 @@ fn explain(error: Error) -> Error {
     }
 }
 
-/// What the server of this host cannot see.
+/// What this command finds on its own host, and the host's server cannot see.
 #[derive(Default)]
-struct OfOwnHost {
+struct OwnHostFindings {
+    /// These keep the host from being current.
     findings: Vec<UsageFinding>,
     warnings: Vec<UsageFinding>,
-    /// Whether all dotenv files were compared, which makes the server's word on their edits needless.
+    /// Whether all dotenv files were compared with the store. The server's warnings about their edits are then needless.
     has_compared_files: bool,
 }
 
-fn examine_host(connection: &Connection, name: &Name) -> Result<OfOwnHost, Failure> {
+/// Looks for PHP without the extension, for edited dotenv files, and for processes that have not reported their values.
+fn examine_own_host(connection: &Connection, name: &Name) -> Result<OwnHostFindings, Failure> {
     let all = Links::new(readable_links());
-    let own = Vec::from_iter(
-        all.lines()
-            .iter()
-            .filter(|it| environment_of(it).as_ref() == Some(name)),
-    );
-    let mut found = OfOwnHost::default();
+    let is_of_environment = |link: &&Link| environment_of(link).as_ref() == Some(name);
+    let own = Vec::from_iter(all.lines().iter().filter(is_of_environment));
+    let mut found = OwnHostFindings::default();
     if own.is_empty() {
         return Ok(found);
     }
 
     let options = clients::options(connection, false)?;
     let servers = HostServers::find(Some(&options), seconds(connection.timeout));
-    let read = |source: &mut Source| source.environment(name).ok()?.0.resolve(|_, _| None).ok();
+    let read = |source: &mut Source| {
+        let (variables, _) = source.environment(name).ok()?;
+        variables.resolve(|_, _| None).ok()
+    };
     let variables = with_source(options.clone(), read).flatten();
     found.has_compared_files = variables.is_some();
 
@@ -164,30 +184,28 @@ fn examine_host(connection: &Connection, name: &Name) -> Result<OfOwnHost, Failu
             }
         }
     }
+
     if let Some(usage) = HostUsage::find(&options, &running(&all)) {
         found.findings.extend(usage.unreported(name));
     }
     Ok(found)
 }
 
-async fn add_to_own_host(client: &Client, status: &mut EnvironmentStatus, own: &OfOwnHost) {
+/// Merges this command's own findings into the cluster's entry for this host.
+async fn add_to_own_host(client: &Client, status: &mut EnvironmentStatus, own: &OwnHostFindings) {
     if own.findings.is_empty() && own.warnings.is_empty() && !own.has_compared_files {
         return;
     }
-    let name = match Joined::of(client).await.and_then(|it| it.folder.node().ok()) {
-        Some(node) => node.name,
-        None => std::fs::read_to_string("/proc/sys/kernel/hostname")
-            .unwrap_or_default()
-            .trim()
-            .to_owned(),
-    };
-    if !own.findings.is_empty() && status.hosts.iter().all(|it| it.name != name) {
+
+    let name = own_host_name(client).await;
+    if !own.findings.is_empty() && status.hosts.iter().all(|host| host.name != name) {
         status.hosts.push(EnvironmentOnHost {
             name: name.clone(),
             ..Default::default()
         });
     }
-    for host in status.hosts.iter_mut().filter(|it| it.name == name) {
+
+    for host in status.hosts.iter_mut().filter(|host| host.name == name) {
         if !own.findings.is_empty() {
             host.findings.extend_from_slice(&own.findings);
             host.state = state_of_host(&host.findings).into();
@@ -199,7 +217,20 @@ async fn add_to_own_host(client: &Client, status: &mut EnvironmentStatus, own: &
     }
 }
 
-/// A container that has taken over an identity in its volume has the name of an earlier one.
+/// Returns the name with which this host has joined its cluster, or else its hostname.
+async fn own_host_name(client: &Client) -> String {
+    if let Some(node) = Joined::of(client)
+        .await
+        .and_then(|joined| joined.folder.node().ok())
+    {
+        return node.name;
+    }
+    let hostname = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+    hostname.trim().to_owned()
+}
+
+/// Returns how a host is called in the output. A container that has taken over an identity in its volume has the name
+/// of an earlier container, so its own name is added.
 fn title(host: &EnvironmentOnHost) -> String {
     if host.name.starts_with(&host.container) {
         cell(&host.name)
@@ -208,13 +239,14 @@ fn title(host: &EnvironmentOnHost) -> String {
     }
 }
 
-/// Says why an old password must stay.
+/// Says why an old password must stay valid, or returns `None` if all hosts that are not lost are current.
 fn obstacle(status: &EnvironmentStatus) -> Option<String> {
-    let counted = Vec::from_iter(status.hosts.iter().filter(|it| it.state != LOST));
-    let others = counted.iter().filter(|it| it.state != CURRENT);
-    let others = listed(others.map(|it| format!("{} is {}", title(it), it.state)));
-    if !others.is_empty() {
-        Some(others)
+    let counted = Vec::from_iter(status.hosts.iter().filter(|host| host.state != LOST));
+    let not_current = counted.iter().filter(|host| host.state != CURRENT);
+    let not_current = listed(not_current.map(|host| format!("{} is {}", title(host), host.state)));
+
+    if !not_current.is_empty() {
+        Some(not_current)
     } else if !status.incomplete.is_empty() {
         Some(format!(
             "the member may not know all hosts, because {}",
@@ -247,59 +279,26 @@ fn print(
 ) -> Result<(), Failure> {
     let warnings = general_warnings(status);
     if output.is_json() {
-        let host = |it: &EnvironmentOnHost| {
-            let [findings, warnings, requests] = [&it.findings, &it.warnings, &it.requests]
-                .map(|list| Vec::from_iter(list.iter().map(usage_json)));
-            json!({"name": it.name, "container": it.container, "data_dir": it.data_dir, "state": it.state, "current_processes": it.current, "findings": findings, "warnings": warnings, "requests": requests})
-        };
-        let hosts = Vec::from_iter(status.hosts.iter().map(host));
-        let warnings = Vec::from_iter(warnings.iter().map(usage_json));
-        return Ok(output.json(&json!({"environment": name.as_str(), "current": is_current, "complete": status.incomplete.is_empty(), "hosts": hosts, "warnings": warnings}))?);
+        return Ok(output.json(&json!({
+            "environment": name.as_str(),
+            "current": is_current,
+            "complete": status.incomplete.is_empty(),
+            "hosts": Value::from_iter(status.hosts.iter().map(host_json)),
+            "warnings": findings_json(&warnings),
+        }))?);
     }
-    let mut rows = Vec::new();
-    for host in &status.hosts {
-        let mut lines = Vec::from_iter(
-            host.findings
-                .iter()
-                .flat_map(|it| [it.message.clone(), format!("  next: {}", it.next_step)]),
-        );
-        if lines.is_empty() {
-            lines.push(match host.current {
-                0 => "requests".into(),
-                1 => "requests, and 1 worker or command".into(),
-                count => format!("requests, and {count} workers or commands"),
-            });
-        }
-        lines.extend(host.requests.iter().map(|request| request.message.clone()));
-        for warning in &host.warnings {
-            lines.push(format!("warning: {}", warning.message));
-            lines.push(format!("  next: {}", warning.next_step));
-        }
 
-        let mut title = title(host);
-        if status.hosts.iter().filter(|it| it.name == host.name).count() > 1 {
-            title = format!("{title} ({})", cell(&host.data_dir));
-        }
-        let mut state = host.state.clone();
-        rows.extend(
-            lines
-                .into_iter()
-                .map(|it| [std::mem::take(&mut title), std::mem::take(&mut state), it]),
-        );
-    }
-    output.table("", rows)?;
+    output.table("", host_rows(&status.hosts))?;
     for warning in &warnings {
         output.line(&format!(
             "warning: {}\n  next: {}",
             warning.message, warning.next_step
         ))?;
     }
+
     if is_current {
-        let but = if status.hosts.iter().any(|it| it.state == LOST) {
-            " but the lost ones"
-        } else {
-            ""
-        };
+        let has_lost_hosts = status.hosts.iter().any(|host| host.state == LOST);
+        let but = if has_lost_hosts { " but the lost ones" } else { "" };
         output.line(&format!(
             "Every host{but} has the stored values of {name}.\n{UNSEEN}"
         ))?;
@@ -308,4 +307,62 @@ fn print(
         }
     }
     Ok(())
+}
+
+fn host_json(host: &EnvironmentOnHost) -> Value {
+    json!({
+        "name": host.name,
+        "container": host.container,
+        "data_dir": host.data_dir,
+        "state": host.state,
+        "current_processes": host.current,
+        "findings": findings_json(&host.findings),
+        "warnings": findings_json(&host.warnings),
+        "requests": findings_json(&host.requests),
+    })
+}
+
+fn findings_json(findings: &[UsageFinding]) -> Value {
+    findings.iter().map(usage_json).collect()
+}
+
+fn host_rows(hosts: &[EnvironmentOnHost]) -> Vec<[String; 3]> {
+    let mut rows = Vec::new();
+    for host in hosts {
+        let mut title = title(host);
+        let shares_name = hosts.iter().filter(|other| other.name == host.name).count() > 1;
+        if shares_name {
+            title = format!("{title} ({})", cell(&host.data_dir));
+        }
+
+        // Only the first line of a host has its title and its state.
+        let mut state = host.state.clone();
+        for line in host_lines(host) {
+            rows.push([std::mem::take(&mut title), std::mem::take(&mut state), line]);
+        }
+    }
+    rows
+}
+
+/// Returns a host's findings, or else what is current on it, followed by its warnings.
+fn host_lines(host: &EnvironmentOnHost) -> Vec<String> {
+    let mut lines = Vec::new();
+    for finding in &host.findings {
+        lines.push(finding.message.clone());
+        lines.push(format!("  next: {}", finding.next_step));
+    }
+    if lines.is_empty() {
+        lines.push(match host.current {
+            0 => "requests".into(),
+            1 => "requests, and 1 worker or command".into(),
+            count => format!("requests, and {count} workers or commands"),
+        });
+    }
+
+    lines.extend(host.requests.iter().map(|request| request.message.clone()));
+    for warning in &host.warnings {
+        lines.push(format!("warning: {}", warning.message));
+        lines.push(format!("  next: {}", warning.next_step));
+    }
+    lines
 }

@@ -1,4 +1,7 @@
-//! `cfgctl env set`, `get`, `unset` and `copy`, and the commands that create and delete an environment.
+//! `cfgctl env set`, `get`, `unset` and `copy`, which work on single variables, and `create`, `allow` and `delete`,
+//! which work on the environment itself.
+//!
+//! A value may be a secret, which the store encrypts, and may refer to other variables as `${NAME}`.
 
 use std::collections::HashMap;
 use std::io::{self, IsTerminal};
@@ -14,7 +17,7 @@ use cfgstore_common::{closest, listed};
 use cfgstore_write_warnings::Typed;
 use serde_json::json;
 
-use super::reading::{Reading, name_the_override};
+use super::reading::{ReadVariables, suggest_override};
 use super::write::{check_older_readers, write};
 use super::{access, list};
 use crate::arguments::env::{SetVariables, VariablesCommand, Writing};
@@ -27,21 +30,14 @@ use crate::steps::siblings;
 use crate::{security, stderr};
 
 pub async fn run(client: &Client, command: VariablesCommand, output: &mut Output) -> Result<(), Failure> {
-    let declare = |environment: Name, allow, disallow| {
-        client.declare_environment(DeclareEnvironmentRequest {
-            environment: environment.to_string(),
-            allow,
-            disallow,
-        })
-    };
-    let revision = match command {
-        VariablesCommand::Set(arguments) => return set(client, arguments, output).await,
-        VariablesCommand::List { name: None, .. } => return list::environments(client, output).await,
+    match command {
+        VariablesCommand::Set(arguments) => set(client, arguments, output).await,
+        VariablesCommand::List { name: None, .. } => list::environments(client, output).await,
         VariablesCommand::List {
             name: Some(name),
             reveal,
             host_copy,
-        } => return list::variables(client, &name, reveal, host_copy, output).await,
+        } => list::variables(client, &name, reveal, host_copy, output).await,
         VariablesCommand::Get {
             environment,
             name,
@@ -49,113 +45,158 @@ pub async fn run(client: &Client, command: VariablesCommand, output: &mut Output
             revision,
             host_copy,
         } => {
-            let value = get(
-                client,
-                &environment,
-                &name,
-                unresolved,
-                revision.unwrap_or(0),
-                host_copy,
-            )
-            .await?;
-            return Ok(match output.is_json() {
-                true => output.json(&json!({ "name": name, "value": value })),
-                false if io::stdout().is_terminal() => output.line(&value),
-                false => output.styled_line(&value),
-            }?);
+            let revision = revision.unwrap_or(0);
+            let value = get(client, &environment, &name, unresolved, revision, host_copy).await?;
+            Ok(print_value(&name, &value, output)?)
         }
         VariablesCommand::Unset {
             environment,
             names,
             writing,
-        } => return unset(client, &environment, names, &writing, output).await,
+        } => unset(client, &environment, names, &writing, output).await,
         VariablesCommand::Copy {
             source,
             target,
             with_secrets,
             writing,
-        } => return copy(client, [&source, &target], with_secrets, &writing, output).await,
-        VariablesCommand::Create { environment } => {
-            check_older_readers(client, &environment, false).await?;
-            let is_new = client.environment(&environment).await.is_err();
-            let revision = declare(environment.clone(), Vec::new(), Vec::new()).await?;
-            if is_new {
-                access::warn_of_inheritance(client, &environment).await;
-            }
-            revision
-        }
+        } => copy(client, &source, &target, with_secrets, &writing, output).await,
+        VariablesCommand::Create { environment } => create(client, &environment, output).await,
         VariablesCommand::Allow {
             environment,
             names,
             remove,
-        } => {
-            client.environment(&environment).await?;
-            let (disallow, allow) = names.into_iter().partition(|_| remove);
-            declare(environment, allow, disallow).await?
-        }
-        VariablesCommand::Delete { environment, yes } => {
-            let effect = format!("every request of an application that is linked to {environment} will fail");
-            match yes {
-                true => {}
-                false if is_interactive() => confirm(&format!("Delete it, although {effect}?"))?,
-                false => {
-                    return Err(Failure::invalid(
-                        cause!("nothing is deleted, because {effect}").hint("if none is, add --yes"),
-                    ));
-                }
-            }
-            let revision = client.delete_environment(&environment).await?;
-            access::warn_of_old_secrets(client, &environment).await;
-            revision
-        }
+        } => allow(client, &environment, names, remove, output).await,
+        VariablesCommand::Delete { environment, yes } => delete(client, &environment, yes, output).await,
+    }
+}
+
+async fn create(client: &Client, environment: &Name, output: &mut Output) -> Result<(), Failure> {
+    check_older_readers(client, environment, false).await?;
+    let is_new = client.environment(environment).await.is_err();
+
+    let request = DeclareEnvironmentRequest {
+        environment: environment.to_string(),
+        ..Default::default()
     };
+    let revision = client.declare_environment(request).await?;
+    if is_new {
+        access::warn_of_inheritance(client, environment).await;
+    }
     Ok(output.written(revision)?)
 }
 
+/// Lets an environment have variables with these reserved names, or with `remove`, forbids them again.
+async fn allow(
+    client: &Client,
+    environment: &Name,
+    names: Vec<String>,
+    remove: bool,
+    output: &mut Output,
+) -> Result<(), Failure> {
+    // The request below would create a missing environment.
+    client.environment(environment).await?;
+
+    let mut request = DeclareEnvironmentRequest {
+        environment: environment.to_string(),
+        ..Default::default()
+    };
+    if remove {
+        request.disallow = names;
+    } else {
+        request.allow = names;
+    }
+    let revision = client.declare_environment(request).await?;
+    Ok(output.written(revision)?)
+}
+
+async fn delete(
+    client: &Client,
+    environment: &Name,
+    is_confirmed: bool,
+    output: &mut Output,
+) -> Result<(), Failure> {
+    if !is_confirmed {
+        let effect = format!("every request of an application that is linked to {environment} will fail");
+        if !is_interactive() {
+            return Err(Failure::invalid(
+                cause!("nothing is deleted, because {effect}").hint("if none is, add --yes"),
+            ));
+        }
+        confirm(&format!("Delete it, although {effect}?"))?;
+    }
+
+    let revision = client.delete_environment(environment).await?;
+    access::warn_of_old_secrets(client, environment).await;
+    Ok(output.written(revision)?)
+}
+
+/// A terminal gets the value with its control characters escaped, and a pipe gets it exactly.
+fn print_value(name: &str, value: &str, output: &mut Output) -> io::Result<()> {
+    if output.is_json() {
+        output.json(&json!({ "name": name, "value": value }))
+    } else if io::stdout().is_terminal() {
+        output.line(value)
+    } else {
+        output.styled_line(value)
+    }
+}
+
+/// Fails unless the environment has the variable `name`, and then suggests a similar name.
 pub fn require(name: &str, environment: &Name, stored: &Variables) -> Result<(), Error> {
     if stored.contains_key(check_name(name.as_bytes())?) {
         return Ok(());
     }
-    let hint = closest(name, stored.keys().map(String::as_str)).map(|it| format!("did you mean {it}?"));
+    let hint =
+        closest(name, stored.keys().map(String::as_str)).map(|similar| format!("did you mean {similar}?"));
     Err(Error::new(
         ErrorKind::NotFound,
         cause!("{environment} has no variable {name}").hint(hint.unwrap_or_default()),
     ))
 }
 
+/// Returns a variable's decrypted value. With `is_unresolved`, its references stay as they were written.
 async fn get(
     client: &Client,
     environment: &Name,
     name: &str,
     is_unresolved: bool,
     revision: i64,
-    of_host: bool,
+    from_host_copy: bool,
 ) -> Result<String, Error> {
-    let reading = Reading::new(client, environment, revision, of_host).await?;
-    let stored = &reading.stored;
+    let variables = ReadVariables::read(client, environment, revision, from_host_copy).await?;
+    let stored = &variables.stored;
     let mut needed = needed_for(name, stored);
-    let targets = needed
-        .values()
-        .flat_map(|it| it.uses())
-        .filter(|_| !is_unresolved);
-    if let Some(missing) = targets
-        .chain([name])
-        .find(|it| revision != 0 && !stored.contains_key(*it))
-    {
-        check_name(missing.as_bytes())?;
-        return Err(Error::new(
-            ErrorKind::NotFound,
-            cause!(
-                "{environment} had no variable {missing} at revision {revision}, or its value was redacted"
-            ),
-        ));
+
+    // At an earlier revision, the variable itself or a target of its references may be missing.
+    if revision != 0 {
+        let mut required = Vec::new();
+        if !is_unresolved {
+            required.extend(needed.values().flat_map(|value| value.uses()));
+        }
+        required.push(name);
+        if let Some(missing) = required
+            .into_iter()
+            .find(|required| !stored.contains_key(*required))
+        {
+            check_name(missing.as_bytes())?;
+            return Err(Error::new(
+                ErrorKind::NotFound,
+                cause!(
+                    "{environment} had no variable {missing} at revision {revision}, or its value was redacted"
+                ),
+            ));
+        }
     }
     require(name, environment, stored)?;
-    needed.retain(|it, _| it == name || !is_unresolved);
-    let texts = reading.reveal(needed).await?;
-    let value = match is_unresolved {
-        true => texts.get(name).map(Text::template),
-        false => resolve(environment, &texts)?.remove(name),
+
+    if is_unresolved {
+        needed.retain(|other, _| other == name);
+    }
+    let texts = variables.reveal(needed).await?;
+    let value = if is_unresolved {
+        texts.get(name).map(Text::template)
+    } else {
+        resolve(environment, &texts)?.remove(name)
     };
     Ok(value.unwrap_or_default())
 }
@@ -169,88 +210,124 @@ async fn set(client: &Client, arguments: SetVariables, output: &mut Output) -> R
         writing,
         ..
     } = &arguments;
-    client.environment(environment).await.map_err(name_the_override)?;
-    let secrecy = match (secret, plain) {
-        (true, _) => Secrecy::Secret,
-        (_, true) => Secrecy::Plain,
-        _ => Secrecy::Automatic,
+    client.environment(environment).await.map_err(suggest_override)?;
+    let secrecy = if *secret {
+        Secrecy::Secret
+    } else if *plain {
+        Secrecy::Plain
+    } else {
+        Secrecy::Automatic
     };
+
+    // The present variables only serve to find mistakes, so a user who may not read them can still write.
     let stored = unless_refused(client.variables(environment, 0).await)?.unwrap_or_default();
-    let (mut request, mut typos) = (WriteVariablesRequest::default(), Vec::new());
-    for (name, value, is_from_input) in assignments(&arguments.variables)? {
+    let mut request = WriteVariablesRequest::default();
+    let mut typos = Vec::new();
+    for Assignment {
+        name,
+        value,
+        is_from_input,
+    } in assignments(&arguments.variables)?
+    {
         let typed = Typed {
             name,
             text: &value,
             stored: &stored,
         };
-        if let Some(cause) = typed.emptied_secret().filter(|_| secrecy == Secrecy::Automatic) {
+        if secrecy == Secrecy::Automatic
+            && let Some(cause) = typed.emptied_secret()
+        {
             return Err(Failure::invalid(
                 cause!("{cause}, as an undefined variable of the shell does")
                     .hint("if that is meant, add --secret"),
             ));
         }
-        if let Some(cause) = typed.broken_url().filter(|_| !literal) {
+        if !literal && let Some(cause) = typed.broken_url() {
             return Err(Failure::invalid(
                 cause.hint("choose another value, percent-encode it, or add --literal"),
             ));
         }
         typos.extend(typed.misspelt_name());
-        let is_literal = *literal || is_from_input && !typed.has_references();
+
+        // A generated password from standard input may contain `${` by chance.
+        let is_literal = *literal || (is_from_input && !typed.has_references());
+        let template = if is_literal {
+            Text::literal(value).template()
+        } else {
+            value
+        };
         request.variables.push(VariableWrite {
             name: name.to_owned(),
-            template: Some(if is_literal {
-                Text::literal(value).template()
-            } else {
-                value
-            }),
+            template: Some(template),
             secrecy: secrecy.into(),
             ..Default::default()
         });
     }
+
     check::refuse_if(writing.intent.strict, &typos)?;
     write(client, environment, request, writing, &HashMap::new(), output).await?;
     check::print(&typos);
     Ok(())
 }
 
-/// Returns each name, its value, and whether that comes from the prompt or standard input.
-pub fn assignments(arguments: &[String]) -> Result<Vec<(&str, String, bool)>, Failure> {
+/// A variable and its new value, as the user has given them.
+pub struct Assignment<'a> {
+    pub name: &'a str,
+    pub value: String,
+    /// Whether the value comes from the prompt or standard input, and not from the command line.
+    pub is_from_input: bool,
+}
+
+/// Parses arguments of the form `NAME=VALUE`. The last one may be a bare `NAME`, whose value is then asked for.
+pub fn assignments(arguments: &[String]) -> Result<Vec<Assignment<'_>>, Failure> {
     // In `NAME VALUE`, the second word may be a password, so the message must not repeat it.
-    let bare = Vec::from_iter(arguments.iter().filter(|it| !it.contains('=')));
+    let bare = Vec::from_iter(arguments.iter().filter(|argument| !argument.contains('=')));
     if !bare.is_empty() && bare != [&arguments[arguments.len() - 1]] {
         return Err(Failure::invalid(
             cause!("only the last NAME can lack a value, which then comes from the prompt or standard input")
                 .hint("write NAME=VALUE, without spaces"),
         ));
     }
-    arguments
-        .iter()
-        .map(|argument| match argument.split_once('=') {
-            Some((name, value)) => Ok((name, value.to_owned(), false)),
-            None => Ok((argument.as_str(), read_value(argument)?, true)),
-        })
-        .collect()
+
+    let mut assignments = Vec::new();
+    for argument in arguments {
+        assignments.push(match argument.split_once('=') {
+            Some((name, value)) => Assignment {
+                name,
+                value: value.to_owned(),
+                is_from_input: false,
+            },
+            None => Assignment {
+                name: argument,
+                value: read_value(argument)?,
+                is_from_input: true,
+            },
+        });
+    }
+    Ok(assignments)
 }
 
+/// Reads a value from a hidden prompt or from standard input, without its final line break.
 fn read_value(name: &str) -> Result<String, Failure> {
     check_name(name.as_bytes()).map_err(Error::from)?;
-    let text = match io::stdin().is_terminal() {
-        true => security::read_password(&format!("Value of {name}: "))?
-            .expose()
-            .to_owned(),
-        false => Input::of_file(Path::new("-"))?.text()?,
+    let text = if io::stdin().is_terminal() {
+        let typed = security::read_password(&format!("Value of {name}: "))?;
+        typed.expose().to_owned()
+    } else {
+        Input::of_file(Path::new("-"))?.text()?
     };
-    match text
+
+    // A pipeline whose first command has failed must not erase a password.
+    let value = text
         .strip_suffix("\r\n")
         .or(text.strip_suffix('\n'))
-        .unwrap_or(&text)
-    {
-        // A pipeline whose first command has failed must not erase a password.
-        "" => Err(Failure::invalid(
+        .unwrap_or(&text);
+    if value.is_empty() {
+        return Err(Failure::invalid(
             cause!("standard input has no value for {name}").hint(format!("for an empty one, write {name}=")),
-        )),
-        value => Ok(value.to_owned()),
+        ));
     }
+    Ok(value.to_owned())
 }
 
 async fn unset(
@@ -265,6 +342,7 @@ async fn unset(
             .iter()
             .try_for_each(|name| require(name, environment, &stored))?;
     }
+
     let variables = names
         .into_iter()
         .map(|name| VariableWrite {
@@ -277,55 +355,46 @@ async fn unset(
         variables,
         ..Default::default()
     };
-    write(client, environment, request, writing, &HashMap::new(), output)
-        .await
-        .map(drop)
+    write(client, environment, request, writing, &HashMap::new(), output).await?;
+    Ok(())
 }
 
+/// Gives `target` those variables of `source` that it lacks. Without `with_secrets`, the secrets are added empty.
 async fn copy(
     client: &Client,
-    [source, target]: [&Name; 2],
+    source: &Name,
+    target: &Name,
     with_secrets: bool,
     writing: &Writing,
     output: &mut Output,
 ) -> Result<(), Failure> {
     let mut missing = client.variables(source, 0).await?;
-    let mut after = match client.variables(target, 0).await {
-        Ok(present) => {
-            let is_unfilled = |name: &&String| {
-                missing[*name].is_secret()
-                    && !missing[*name].is_empty()
-                    && present.get(*name).is_some_and(|it| it.is_empty())
-            };
-            warn_of_empty(
-                source,
-                target,
-                &Vec::from_iter(missing.keys().filter(is_unfilled).cloned()),
-            );
-            missing.retain(|name, _| !present.contains_key(name));
-            present
-        }
+    let mut in_target = match client.variables(target, 0).await {
         Err(error) if error.kind == ErrorKind::NotFound => Variables::new(),
-        Err(error) => return Err(error.into()),
+        present => present?,
     };
+    warn_of_empty(source, target, &unfilled_secrets(&missing, &in_target));
+    missing.retain(|name, _| !in_target.contains_key(name));
     if missing.is_empty() {
         return output.print("nothing to change".to_owned(), json!({ "variables": [] }));
     }
-    let copied = missing
-        .clone()
-        .into_iter()
-        .filter(|it| with_secrets || !it.1.is_secret());
-    let texts = client.reveal(source, copied.collect()).await?;
-    let variables = missing.iter().map(|(name, it)| VariableWrite {
-        name: name.clone(),
-        template: Some(texts.get(name).map(Text::template).unwrap_or_default()),
-        secrecy: if it.is_secret() {
+
+    let mut copied = missing.clone();
+    copied.retain(|_, value| with_secrets || !value.is_secret());
+    let texts = client.reveal(source, copied).await?;
+
+    let variables = missing.iter().map(|(name, value)| {
+        let secrecy = if value.is_secret() {
             Secrecy::Secret
         } else {
             Secrecy::Plain
+        };
+        VariableWrite {
+            name: name.clone(),
+            template: Some(texts.get(name).map(Text::template).unwrap_or_default()),
+            secrecy: secrecy.into(),
+            ..Default::default()
         }
-        .into(),
-        ..Default::default()
     });
     let request = WriteVariablesRequest {
         variables: variables.collect(),
@@ -334,18 +403,23 @@ async fn copy(
         ..Default::default()
     };
     let results = write(client, target, request, writing, &HashMap::new(), output).await?;
-    // A copied secret keeps the source's stored form here, which shows that the two are equal.
+
+    // Compare the result with the application's other environments. For that, a copied secret keeps the encrypted form
+    // that it has in the source, which shows that the two are equal.
     for (name, value) in missing {
-        let copied = texts.contains_key(&name).then_some(value);
-        after.insert(name, copied.unwrap_or(Stored::Plain(Text::default())));
+        let value = if texts.contains_key(&name) {
+            value
+        } else {
+            Stored::Plain(Text::default())
+        };
+        in_target.insert(name, value);
     }
-    check::print(&siblings::warnings_with(client, target, &after, Some(source)).await);
-    let empty = listed(
-        results
-            .into_iter()
-            .filter(|it| it.kind() == ResultKind::Added && !texts.contains_key(&it.name))
-            .map(|it| it.name),
-    );
+    check::print(&siblings::warnings_with(client, target, &in_target, Some(source)).await);
+
+    let added_empty = results
+        .into_iter()
+        .filter(|variable| variable.kind() == ResultKind::Added && !texts.contains_key(&variable.name));
+    let empty = listed(added_empty.map(|variable| variable.name));
     if !empty.is_empty() && !output.is_json() {
         stderr::hint(&format!(
             "these secrets are empty until you run `cfgctl env set {target} NAME`: {empty}"
@@ -354,7 +428,19 @@ async fn copy(
     Ok(())
 }
 
-/// A copy replaces no variable, because staging's secrets may be empty on purpose.
+/// Returns the names of the secrets that have a value in `source`, and exist but are empty in `target`.
+fn unfilled_secrets(source: &Variables, target: &Variables) -> Vec<String> {
+    let mut names = Vec::new();
+    for (name, value) in source {
+        let is_empty_in_target = target.get(name).is_some_and(|present| present.is_empty());
+        if value.is_secret() && !value.is_empty() && is_empty_in_target {
+            names.push(name.clone());
+        }
+    }
+    names
+}
+
+/// Warns of secrets that stay empty. A copy replaces no variable, because staging's secrets may be empty on purpose.
 fn warn_of_empty(source: &Name, target: &Name, secrets: &[String]) {
     if !secrets.is_empty() {
         let names = secrets.join(" ");

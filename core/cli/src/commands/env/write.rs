@@ -1,4 +1,5 @@
-//! How the commands that write variables end: the check, the write, and a report without values.
+//! The common end of `env set`, `unset`, `copy` and `import`: checks a write of variables with a dry run, sends it, and
+//! reports what became of each variable. The report never shows a value.
 
 use std::collections::HashMap;
 
@@ -15,77 +16,60 @@ use cfgstore_write_warnings::{Write, is_secret_variable, is_written};
 use serde_json::json;
 
 use super::access::warn_of_inheritance;
+use super::wording::{Hint, Warning};
 use crate::arguments::env::Writing;
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::print::change_set::text::warn_of_timelines;
-use crate::stderr;
+
 use crate::steps::check::{self, Check};
 use crate::steps::hosts::discover;
 use crate::steps::wait::Waiter;
 
-/// Writes the variables of `request`, whose other fields the arguments supply. `sources` names each variable's file.
+/// Writes the variables of `request`, or proposes them as a change set if `writing` asks for that. The request's
+/// environment, dry run and proposal are set here. `sources` names each variable's file, for the report.
 pub async fn write(
     client: &Client,
     environment: &Name,
     request: WriteVariablesRequest,
-    Writing {
-        dry_run,
-        intent,
-        wait,
-    }: &Writing,
+    writing: &Writing,
     sources: &HashMap<String, String>,
     output: &mut Output,
 ) -> Result<Vec<VariableResult>, Failure> {
+    let intent = &writing.intent;
     if intent.proposes && intent.comment.trim().is_empty() {
         return Err(Failure::invalid(
             "a change set needs a description; give it with --comment",
         ));
     }
     let send = |dry_run| {
-        let (proposal, comment) = match intent.proposes {
-            true => (intent.comment.clone(), ""),
-            false => (String::new(), intent.comment.as_str()),
+        let mut request = WriteVariablesRequest {
+            environment: environment.to_string(),
+            dry_run,
+            proposal: String::new(),
+            ..request.clone()
         };
-        client.write_variables(
-            WriteVariablesRequest {
-                environment: environment.to_string(),
-                dry_run,
-                proposal,
-                ..request.clone()
-            },
-            comment,
-        )
-    };
-    let planned = send(true).await.map_err(|it| explain_denial(it, environment))?;
-    let is_skipped = |(asked, result): &(&VariableWrite, &VariableResult)| {
-        // A password in git is a dummy, but whoever edits an ordinary line expects an effect.
-        let is_ordinary = match asked.secrecy() {
-            Secrecy::Automatic => {
-                Text::parse(asked.template()).is_ok_and(|it| !is_secret_variable(&asked.name, &it))
-            }
-            chosen => chosen == Secrecy::Plain,
+        if intent.proposes {
+            request.proposal = intent.comment.clone();
+        }
+        let comment = if intent.proposes {
+            ""
+        } else {
+            intent.comment.as_str()
         };
-        (request.overwrite || is_ordinary)
-            && result.kind() == ResultKind::KeptSecret
-            && !matches!(asked.template(), "" | "null")
+        client.write_variables(request, comment)
     };
-    let skipped = listed(
-        request
-            .variables
-            .iter()
-            .zip(&planned.results)
-            .filter(is_skipped)
-            .map(|it| it.0.name.clone()),
-    );
-    let skipped = (!skipped.is_empty()).then(|| {
-        format!(
-            "an import does not replace secrets that you may not reveal: {skipped}; empty their lines and use `cfgctl env set`, or have an administrator import them with --plain"
-        )
-    });
+
+    // A dry run shows what the write would do, which the checks need to know.
+    let planned = send(true)
+        .await
+        .map_err(|error| explain_denial(error, environment))?;
+    let skipped = skipped_secrets(&request, &planned.results);
     check::refuse_if(intent.strict, skipped.as_slice())?;
     check::print(skipped.as_slice());
-    let is_new = request.create && !dry_run && client.environment(environment).await.is_err();
+
+    let creates_environment =
+        request.create && !writing.dry_run && client.environment(environment).await.is_err();
     if request.create {
         check_older_readers(client, environment, intent.strict).await?;
     }
@@ -94,31 +78,26 @@ pub async fn write(
         is_change_set: intent.proposes,
         ..Check::new(client, writes, intent.strict)
     };
-    let exposed = encrypted_late(client, environment, &planned.results).await?;
-    let waiter = Waiter::prepare(client, &Range::prefix(environment.folder()), wait).await?;
-    let done = match dry_run {
-        true => check.report().await.map(|()| planned)?,
-        false => check.write(send(false)).await?,
+    let once_plaintext = encrypted_late(client, environment, &planned.results).await?;
+    let waiter = Waiter::prepare(client, &Range::prefix(environment.folder()), &writing.wait).await?;
+
+    let done = if writing.dry_run {
+        check.report().await?;
+        planned
+    } else {
+        check.write(send(false)).await?
     };
-    let printed = report(&done, *dry_run, sources, output);
-    if !done.overriding_hosts.is_empty() {
-        check::print(&[format!(
-            "an override outranks this on {}; run `sudo cfgctl env override {environment} --remove --when-current` there",
-            listed(done.overriding_hosts.clone())
-        )]);
-    }
-    if !dry_run && done.change_set == 0 && done.results.iter().any(is_written) {
-        let hindrances = hindrances(client.options(), environment);
-        check::print(&Vec::from_iter(hindrances.iter().map(ToString::to_string)));
-    }
-    if is_new {
+
+    // A failure to print is returned last, so that it skips neither the warnings nor --wait.
+    let printed = report(&done, writing.dry_run, sources, output);
+    warn_of_unreached_sites(client, environment, &done, writing.dry_run);
+    if creates_environment {
         warn_of_inheritance(client, environment).await;
     }
-    for name in exposed.iter().filter(|_| !output.is_json()) {
-        let key = environment.key(name);
-        stderr::hint(&format!(
-            "the history has earlier values of {name} in plaintext; `cfgctl redact {key}` removes them. Also encrypt it in each environment that has a copy"
-        ));
+    if !output.is_json() {
+        for name in &once_plaintext {
+            Hint::RedactPlaintext { environment, name }.print();
+        }
     }
     if done.change_set != 0
         && let Ok(set) = client.change_set(done.change_set).await
@@ -126,24 +105,74 @@ pub async fn write(
         check::print(&set.warnings);
         warn_of_timelines(client, &set);
     }
-    if let Some(waiter) = waiter.filter(|_| !dry_run) {
-        waiter
-            .wait(done.header.unwrap_or_default().revision, output)
-            .await?;
+
+    if !writing.dry_run
+        && let Some(waiter) = waiter
+    {
+        let revision = done.header.unwrap_or_default().revision;
+        waiter.wait(revision, output).await?;
     }
     printed.map(|()| done.results)
 }
 
-/// A site's user could edit its `.env`, and needs to learn why it cannot change the variables.
+/// An import keeps a stored secret that the user may not reveal. Returns a warning if that ignores a line from which
+/// the user expects an effect.
+fn skipped_secrets(request: &WriteVariablesRequest, planned: &[VariableResult]) -> Option<Warning<'static>> {
+    let mut names = Vec::new();
+    for (asked, result) in request.variables.iter().zip(planned) {
+        // A line that looks like a password is a dummy in git, but whoever edits an ordinary line expects an effect.
+        let expects_effect = request.overwrite || looks_plain(asked);
+        let has_value = !matches!(asked.template(), "" | "null");
+        if result.kind() == ResultKind::KeptSecret && expects_effect && has_value {
+            names.push(asked.name.clone());
+        }
+    }
+
+    let skipped = listed(names);
+    (!skipped.is_empty()).then_some(Warning::SkippedSecrets { skipped })
+}
+
+/// Returns whether a new variable with this name and value would be stored in plaintext.
+fn looks_plain(variable: &VariableWrite) -> bool {
+    match variable.secrecy() {
+        Secrecy::Automatic => {
+            Text::parse(variable.template()).is_ok_and(|text| !is_secret_variable(&variable.name, &text))
+        }
+        chosen => chosen == Secrecy::Plain,
+    }
+}
+
+/// Warns of what keeps the new values from a site: overrides on any host, and hindrances on this one.
+fn warn_of_unreached_sites(
+    client: &Client,
+    environment: &Name,
+    done: &WriteVariablesResponse,
+    is_dry_run: bool,
+) {
+    if !done.overriding_hosts.is_empty() {
+        let hosts = listed(done.overriding_hosts.clone());
+        Warning::OverriddenOnHosts { environment, hosts }.print();
+    }
+
+    let has_changed_store = !is_dry_run && done.change_set == 0 && done.results.iter().any(is_written);
+    if has_changed_store {
+        let hindrances = hindrances(client.options(), environment);
+        check::print(&Vec::from_iter(hindrances.iter().map(ToString::to_string)));
+    }
+}
+
+/// Adds a hint if the denied user is one whom a link lets only read. That user could edit the site's `.env` before, and
+/// needs to learn why the variables cannot be changed.
 fn explain_denial(error: Error, environment: &Name) -> Failure {
     if error.kind != ErrorKind::Denied {
         return error.into();
     }
+
     let links = file::readable_links();
     let mut users = links
         .iter()
-        .filter(|it| it.environment() == environment.as_str())
-        .flat_map(|it| it.users());
+        .filter(|link| link.environment() == environment.as_str())
+        .flat_map(|link| link.users());
     match users.find(|(name, may_write)| !may_write && User::id_of(name) == Some(effective_user_id())) {
         Some((name, _)) => Failure::from(error).with_hint(format!(
             "the link lets {name} only read; use sudo, or have root repeat `cfgctl env setup` with --unix-writer {name}"
@@ -160,16 +189,21 @@ async fn encrypted_late(
 ) -> Result<Vec<String>, Failure> {
     let secrets = planned
         .iter()
-        .filter(|it| it.secret && it.kind() == ResultKind::Changed);
-    let mut names = Vec::from_iter(secrets.map(|it| it.name.clone()));
+        .filter(|variable| variable.secret && variable.kind() == ResultKind::Changed);
+    let mut names = Vec::from_iter(secrets.map(|variable| variable.name.clone()));
     if !names.is_empty() {
         let stored = check::unless_refused(client.variables(environment, 0).await)?.unwrap_or_default();
-        names.retain(|it| stored.get(it).is_some_and(|it| !it.is_secret() && !it.is_empty()));
+        names.retain(|name| {
+            stored
+                .get(name)
+                .is_some_and(|old| !old.is_secret() && !old.is_empty())
+        });
     }
     Ok(names)
 }
 
-/// Checks a new environment whose prefix has keys already.
+/// Checks a new environment whose prefix has keys already. Programs with an old cfgstore that read the whole prefix may
+/// fail on its variables, so this refuses if a host has such a version, and otherwise warns.
 pub async fn check_older_readers(
     client: &Client,
     environment: &Name,
@@ -177,9 +211,10 @@ pub async fn check_older_readers(
 ) -> Result<(), Failure> {
     let range = Range::prefix(environment.prefix());
     let others = check::unless_refused(client.range(&range.clone().keys_only().limit(1)).await)?;
-    if others.is_none_or(|it| it.count == 0) || client.environment(environment).await.is_ok() {
+    if others.is_none_or(|found| found.count == 0) || client.environment(environment).await.is_ok() {
         return Ok(());
     }
+
     let hosts = discover(client, &range).await?.list().await.hosts;
     let warning = [cfgstore_write_warnings::older_readers(environment, hosts).map_err(Failure::invalid)?];
     check::refuse_if(is_strict, &warning)?;
@@ -194,36 +229,53 @@ fn report(
     output: &mut Output,
 ) -> Result<(), Failure> {
     let revision = done.header.unwrap_or_default().revision;
-    let kind = |it: &VariableResult| it.kind().as_str_name().to_lowercase();
     if output.is_json() {
-        let entry = |it: &VariableResult| json!({ "name": it.name, "secret": it.secret, "result": kind(it), "source": sources.get(&it.name) });
+        let variables = done.results.iter().map(|variable| {
+            json!({
+                "name": variable.name,
+                "secret": variable.secret,
+                "result": result_word(variable),
+                "source": sources.get(&variable.name),
+            })
+        });
         return Ok(output.json(&json!({
             "revision": revision,
-            "change_set": Some(done.change_set).filter(|it| *it != 0),
+            "change_set": (done.change_set != 0).then_some(done.change_set),
             "dry_run": is_dry_run,
-            "variables": Vec::from_iter(done.results.iter().map(entry)),
+            "variables": Vec::from_iter(variables),
         }))?);
     }
-    let rows = done.results.iter().map(|it| {
-        let result = match it.kind() {
-            ResultKind::KeptEdit => "kept: it was edited in the store".to_owned(),
-            ResultKind::KeptValue => "kept: the files have only a default".to_owned(),
-            ResultKind::KeptOut => "left out, as in an earlier import: `cfgctl env set` adds it".to_owned(),
-            ResultKind::KeptSecret => "kept: you may not compare secrets".to_owned(),
-            _ => kind(it),
-        };
-        let mut row = vec![
-            it.name.clone(),
-            if it.secret { "encrypted" } else { "plain" }.to_owned(),
-        ];
-        row.extend(sources.get(&it.name).cloned().into_iter().chain([result]));
-        row
-    });
-    output.table("", rows)?;
-    Ok(match done.change_set {
-        _ if !done.results.iter().any(is_written) => output.line("nothing to change"),
-        _ if is_dry_run => output.line("dry run: nothing was written"),
-        0 => output.written(revision),
-        id => output.line(&format!("change set {id}")),
-    }?)
+
+    output.table("", done.results.iter().map(|variable| row(variable, sources)))?;
+
+    if !done.results.iter().any(is_written) {
+        output.line("nothing to change")?;
+    } else if is_dry_run {
+        output.line("dry run: nothing was written")?;
+    } else if done.change_set == 0 {
+        output.written(revision)?;
+    } else {
+        output.line(&format!("change set {}", done.change_set))?;
+    }
+    Ok(())
+}
+
+fn result_word(variable: &VariableResult) -> String {
+    variable.kind().as_str_name().to_lowercase()
+}
+
+fn row(variable: &VariableResult, sources: &HashMap<String, String>) -> Vec<String> {
+    let secrecy = if variable.secret { "encrypted" } else { "plain" };
+    let result = match variable.kind() {
+        ResultKind::KeptEdit => "kept: it was edited in the store".to_owned(),
+        ResultKind::KeptValue => "kept: the files have only a default".to_owned(),
+        ResultKind::KeptOut => "left out, as in an earlier import: `cfgctl env set` adds it".to_owned(),
+        ResultKind::KeptSecret => "kept: you may not compare secrets".to_owned(),
+        _ => result_word(variable),
+    };
+
+    let mut row = vec![variable.name.clone(), secrecy.to_owned()];
+    row.extend(sources.get(&variable.name).cloned());
+    row.push(result);
+    row
 }

@@ -1,4 +1,7 @@
-//! Finds what `cfgctl env export --before-restore` prints.
+//! Finds the values for `cfgctl env export --before-restore`.
+//!
+//! Restoring a backup takes the store's variables back to older values. A host that notices this keeps the newer values
+//! on its disk for some days. They are called *displaced*, and an administrator can export and import them again.
 
 use cfgstore_client::environment::Name;
 use cfgstore_client::host::HostPaths;
@@ -17,7 +20,8 @@ pub async fn read(options: &Options, environment: &Name) -> Result<Variables> {
     Variables::of_saved(environment, &displaced.copy)
 }
 
-/// Someone who saves the host's copy too late gets the backup's values, and must not take them for the newer ones.
+/// Warns the user of `--host-copy` if the host's copy already has the backup's values, which must not be taken for the
+/// newer ones.
 pub async fn warn_if_displaced(options: &Options, environment: &Name) {
     if let Ok(Some(displaced)) = find(options, environment).await
         && !displaced.missing.is_empty()
@@ -29,6 +33,7 @@ pub async fn warn_if_displaced(options: &Options, environment: &Name) {
     }
 }
 
+/// Returns the most recently displaced values among the host's folders of saved copies.
 async fn find(options: &Options, environment: &Name) -> Result<Option<Displaced>> {
     let (paths, followed_store) = find_host(options).await;
 
@@ -40,7 +45,8 @@ async fn find(options: &Options, environment: &Name) -> Result<Option<Displaced>
     Ok(found.into_iter().max_by_key(|displaced| displaced.until_unix_ms))
 }
 
-/// Returns the data directory, which in a container is not beside the socket, and the store in the server's mirror.
+/// Returns the host's paths, and the id of the store that its server follows, if that is confirmed. The running server
+/// is asked first, because in a container the data directory is not beside the socket.
 async fn find_host(options: &Options) -> (Option<HostPaths>, Option<u64>) {
     match HostServer::of(options).await {
         Some(HostServer {
@@ -63,7 +69,8 @@ fn in_folder(folder: &Folder, environment: &Name, followed_store: Option<u64>) -
         Error::new(ErrorKind::Internal, message)
     })?;
 
-    // On a full disk, the server leaves the values in the saved copy.
+    // On a full disk, the server cannot set the values aside, and leaves them in the saved copy. That copy is then of
+    // another store than the one that the server follows.
     if let Ok(Some(saved)) = folder.read(environment)
         && followed_store.is_some_and(|cluster_id| cluster_id != saved.cluster_id)
         && saved.is_usable()

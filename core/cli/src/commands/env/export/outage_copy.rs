@@ -1,4 +1,8 @@
-//! Reads what `cfgctl env export --outage-copy` writes.
+//! Reads an environment for `cfgctl env export --outage-copy`.
+//!
+//! A new container has no copy of the store, and so could not start while the cluster is down. The exported copy is a
+//! file for that case. It has the decrypted variables, and the cluster's certificate authorities, by which the
+//! container checks that the copy and its join token are of the same cluster.
 
 use cfgstore_client::environment::{Name, Stored};
 use cfgstore_client::environments::Variables;
@@ -13,33 +17,36 @@ use crate::steps::check;
 
 pub async fn read(client: &Client, environment: &Name) -> Result<ExportedCopy, Failure> {
     client.environment(environment).await?;
-    let (authorities, folder) = (authorities(client).await?, environment.folder());
+    let authorities = authorities(client).await?;
+
+    // The first key of the folder declares the environment, and the others are its variables.
+    let folder = environment.folder();
     let request = RangeRequest {
         key: folder.clone().into(),
         range_end: prefix_range_end(folder.as_bytes()),
         ..Default::default()
     };
-    let found = client.range_as_is(request).await?;
-    let Some((declaration, entries @ [_, ..])) = found.kvs.split_first() else {
+    let response = client.range_as_is(request).await?;
+    let Some((declaration, entries @ [_, ..])) = response.kvs.split_first() else {
         return Err(Failure::invalid(
             cause!("{environment} has no variables").hint("import them first"),
         ));
     };
+
     let mut stored = Variables::new();
     for entry in entries {
         let name = String::from_utf8_lossy(&entry.key[folder.len()..]).into_owned();
-        let value = Stored::parse(&entry.value).map_err(|it| Error::from(it.of(&name)))?;
+        let value = Stored::parse(&entry.value).map_err(|error| Error::from(error.of(&name)))?;
         stored.insert(name, value);
     }
     let secrets = stored
         .iter()
-        .filter(|it| it.1.is_secret())
-        .map(|it| it.0.clone())
+        .filter(|(_, value)| value.is_secret())
+        .map(|(name, _)| name.clone())
         .collect();
-    let (texts, header) = (
-        client.reveal(environment, stored).await?,
-        found.header.unwrap_or_default(),
-    );
+    let texts = client.reveal(environment, stored).await?;
+
+    let header = response.header.unwrap_or_default();
     Ok(ExportedCopy {
         environment: environment.to_string(),
         cluster_id: header.cluster_id,
@@ -49,16 +56,17 @@ pub async fn read(client: &Client, environment: &Name) -> Result<ExportedCopy, F
         declaration: String::from_utf8_lossy(&declaration.value).into_owned(),
         variables: texts
             .into_iter()
-            .map(|(name, it)| (name, it.template()))
+            .map(|(name, text)| (name, text.template()))
             .collect(),
         secrets,
     })
 }
 
-/// Lets `env status` compare the secrets with those of a copy that has been written. The copy is good without that.
+/// Tells the store that the copy has been written, so that `env status` can say when its secrets are outdated. The copy
+/// works without this note, so a failure is only a warning.
 pub async fn note(client: &Client, environment: &Name, copy: &ExportedCopy) {
     match client.note_exported_copy(environment, copy.revision).await {
-        // A copy without secrets needs no permission to reveal.
+        // A denial is no surprise: the note needs the permission to reveal, but a copy without secrets does not.
         Err(error) if error.kind != ErrorKind::Denied => check::print(&[format!(
             "the store has not noted this copy, so `cfgctl env status` cannot say when it is outdated: {error}"
         )]),
@@ -66,19 +74,21 @@ pub async fn note(client: &Client, environment: &Name, copy: &ExportedCopy) {
     }
 }
 
-/// An agent does not pass this call on, but has the certificates itself.
+/// Returns the certificates of the cluster's authorities.
 async fn authorities(client: &Client) -> Result<Vec<String>, Failure> {
-    let all = match client.discover(&pb::DiscoverRequest::default()).await {
-        Ok(found) => found.authorities,
+    let authorities = match client.discover(&pb::DiscoverRequest::default()).await {
+        Ok(cluster) => cluster.authorities,
         Err(error) if is_outage(&error) => return Err(error.into()),
+        // An agent does not pass this call on, but has the certificates in its data directory.
         Err(_) => Folder::of_host(client.options().host_paths().data_dir()).trusted(),
     };
-    match all.is_empty() {
-        true => Err(Failure::invalid(
+
+    if authorities.is_empty() {
+        return Err(Failure::invalid(
             cause!("such a copy is for containers that join with a token").hint(
                 "export it on a member of a cluster from `cfgctl cluster create`, or after `cfgctl login`",
             ),
-        )),
-        false => Ok(all),
+        ));
     }
+    Ok(authorities)
 }

@@ -1,9 +1,11 @@
-//! Reads the documents of `cfgstore.env` as PHP gets them.
+//! Reads JSON documents for `cfgctl env import`.
+//!
+//! Without an environment, PHP's setting `cfgstore.env` can name keys whose JSON objects become variables. An import
+//! converts these documents, and so reads them exactly as PHP's extension does.
 
-use cfgstore_client::Client;
-use cfgstore_client::Range;
 use cfgstore_client::seal::is_envelope;
 use cfgstore_client::variables::{Variables, php};
+use cfgstore_client::{Client, Error, KeyValue, Range};
 use cfgstore_import::{ABOVE_FILES, Seen, Values};
 
 use crate::arguments::Connection;
@@ -13,44 +15,41 @@ use crate::failure::Failure;
 use crate::steps::check::unless_refused;
 use crate::steps::sealed::check_opened;
 
-/// Reads the named documents, or else the usual ones that exist.
+/// Returns the variables of the documents that the user has named, or else of those usual ones that exist.
 pub async fn read(
     client: &Client,
     connection: &Connection,
     arguments: &ImportVariables,
 ) -> Result<Values, Failure> {
-    let usual = php::DOCUMENTS.map(|it| arguments.environment.prefix() + it);
-    let (is_named, mut values) = (!arguments.documents.is_empty(), Values::new());
-    for key in if is_named {
+    let usual_keys = php::DOCUMENTS.map(|name| arguments.environment.prefix() + name);
+    let are_named = !arguments.documents.is_empty();
+    let keys = if are_named {
         &arguments.documents[..]
     } else {
-        &usual
-    }
-    .iter()
-    .rev()
-    {
+        &usual_keys
+    };
+
+    // The first document that has a variable wins, so it is inserted last.
+    let mut values = Values::new();
+    for key in keys.iter().rev() {
         let key = key.trim();
-        let get = async |client: &Client| {
-            client
-                .range(&Range::key(key))
-                .await?
-                .kvs
-                .pop()
-                .ok_or_else(|| php::missing(key))
-        };
-        let found = match is_named {
-            true => Some(get(client).await?),
-            false => {
-                unless_refused(get(client).await)?.filter(|it| it.value.trim_ascii_start().starts_with(b"{"))
+        let mut document = if are_named {
+            get(client, key).await?
+        } else {
+            // A usual key may be missing or unreadable, or hold something other than a JSON object.
+            match unless_refused(get(client, key).await)? {
+                Some(document) if document.value.trim_ascii_start().starts_with(b"{") => document,
+                _ => continue,
             }
         };
-        let Some(mut document) = found else { continue };
+
         let is_secret = is_envelope(&document.value);
         if is_secret {
-            document = get(&connect_with_keyring(connection)?).await?;
+            document = get(&connect_with_keyring(connection)?, key).await?;
             check_opened(&document)
-                .map_err(|it| Failure::from(it).with_hint("--no-documents imports only the files"))?;
+                .map_err(|error| Failure::from(error).with_hint("--no-documents imports only the files"))?;
         }
+
         let mut variables = Variables::default();
         variables.add_for_php(0, key, &document.value)?;
         for (name, variable) in variables.checked(|_| None)? {
@@ -61,4 +60,9 @@ pub async fn read(
         }
     }
     Ok(values)
+}
+
+async fn get(client: &Client, key: &str) -> Result<KeyValue, Error> {
+    let mut found = client.range(&Range::key(key)).await?;
+    found.kvs.pop().ok_or_else(|| php::missing(key))
 }

@@ -1,4 +1,5 @@
-//! Records which values the program of `env run` has, for `env status`.
+//! Records which values the program of `env run` has. The record is a file beside the host's socket, from which `env
+//! status` learns whether a running program still has old values.
 
 use std::path::PathBuf;
 
@@ -11,20 +12,24 @@ use crate::steps::restart::Environment;
 use cfgstore_site::host_server::with_source;
 
 pub struct Recording {
-    /// `None` on a machine without a server.
+    /// The folder of the records, or `None` on a machine without a server.
     folder: Option<PathBuf>,
+    /// Identifies the environment.
     tag: Tag,
-    /// Without --watch, the program replaces this process.
+    /// Whether the program takes the record over. Without --watch, it replaces this process.
     is_passed_on: bool,
+    /// The variables that were read last, which the program may not have yet.
     last_read: (Environment, Fingerprint),
+    /// The variables with which the program was last started.
     running: Option<Environment>,
+    /// The record counts for as long as it is held.
     record: Option<Record>,
 }
 
 impl Recording {
     pub fn new(options: &Options, environment: &Name, is_passed_on: bool) -> Recording {
         Recording {
-            folder: with_source(options.clone(), |it| it.socket_dir()),
+            folder: with_source(options.clone(), |source| source.socket_dir()),
             tag: Tag::of(environment),
             is_passed_on,
             last_read: (Environment::new(), Fingerprint::UNKNOWN),
@@ -33,14 +38,17 @@ impl Recording {
         }
     }
 
+    /// Takes the variables after each read from the store.
     pub fn has_read(&mut self, variables: &Environment, fingerprint: Fingerprint) {
         self.last_read = (variables.clone(), fingerprint);
-        // A new encryption of the same values causes no restart.
+        // If the same values were only encrypted anew, the program does not restart. Its record needs the new
+        // fingerprint all the same.
         if self.running.as_ref() == Some(variables) {
             self.starts_with(variables);
         }
     }
 
+    /// Records that the program runs with these variables.
     pub fn starts_with(&mut self, variables: &Environment) {
         let (read, fingerprint) = &self.last_read;
         let values = Values {
@@ -51,13 +59,16 @@ impl Recording {
                 Fingerprint::UNKNOWN
             },
         };
+
         self.running = Some(variables.clone());
         self.record = self
             .folder
             .as_ref()
-            .and_then(|it| Record::new(it, values, Role::EnvRun).ok());
-        if let Some(record) = self.record.as_ref().filter(|_| self.is_passed_on) {
-            // The program matters more than its record.
+            .and_then(|folder| Record::new(folder, values, Role::EnvRun).ok());
+        if self.is_passed_on
+            && let Some(record) = &self.record
+        {
+            // A failure to pass the record on must not keep the program from starting.
             let _ = record.pass_on();
         }
     }

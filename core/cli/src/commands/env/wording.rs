@@ -1,0 +1,117 @@
+//! The sentences of the warnings and hints with which `cfgctl env` reads, writes and imports variables.
+//!
+//! The commands decide whether one applies. A field called `names` is a list that is ready to be printed.
+
+use std::fmt;
+
+use cfgstore_client::environment::Name;
+
+use crate::stderr;
+use crate::steps::check;
+
+/// Something that the user may not expect, but that does not stop the command.
+pub enum Warning<'a> {
+    /// The vault of a Symfony application has variables, which an import leaves there.
+    LeftInVault { names: String },
+    /// An import reads the files of this framework differently from the framework itself.
+    OwnDotenvReader { framework: &'a str },
+    /// A site runs on the host's saved copy of a lost environment, and the import lacks some of its variables.
+    ReplacesSavedCopy { environment: &'a Name, lost: String },
+    /// An import has lines for secrets that the user may not reveal, and keeps the stored values.
+    SkippedSecrets { skipped: String },
+    /// Some hosts override a variable that has just been written.
+    OverriddenOnHosts { environment: &'a Name, hosts: String },
+    /// The command shows the store's values, but this host's sites have others.
+    OverriddenHere { names: String },
+    /// Removing an override changes its value, and this host's copy equals the store.
+    ReturnsToStoredValue { names: String },
+    /// Removing an override changes its value, and this host's copy may be older than the store.
+    ReturnsToLastKnownValue { names: String },
+    /// An installed PHP ignores overrides.
+    TooOldForOverrides { php: &'a str },
+}
+
+impl Warning<'_> {
+    pub fn print(self) {
+        check::print(&[self]);
+    }
+}
+
+impl fmt::Display for Warning<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Warning::LeftInVault { names } => write!(
+                f,
+                "these variables are in a vault in config/secrets, and are not imported: {}; keep its decryption key, and any lines for them, such as those that `secrets:decrypt-to-local` writes",
+                names
+            ),
+            Warning::OwnDotenvReader { framework: name } => write!(
+                f,
+                "{name} has its own way to read a dotenv file, which only `sudo cfgctl env setup ENV DIR` and --reader follow"
+            ),
+            Warning::ReplacesSavedCopy { environment, lost } => write!(
+                f,
+                "this import replaces the saved copy on which this host's site runs, and lacks its {lost}; instead import the file of `sudo cfgctl env export {environment} --host-copy -o last.env`"
+            ),
+            Warning::SkippedSecrets { skipped } => write!(
+                f,
+                "an import does not replace secrets that you may not reveal: {skipped}; empty their lines and use `cfgctl env set`, or have an administrator import them with --plain"
+            ),
+            Warning::OverriddenOnHosts { environment, hosts } => write!(
+                f,
+                "an override outranks this on {}; run `sudo cfgctl env override {environment} --remove --when-current` there",
+                hosts
+            ),
+            Warning::OverriddenHere { names } => write!(
+                f,
+                "this host overrides the stored {names}; --host-copy shows what its sites have"
+            ),
+            Warning::ReturnsToStoredValue { names } => write!(
+                f,
+                "the store has another value for {names}, to which this host returns"
+            ),
+            Warning::ReturnsToLastKnownValue { names } => write!(
+                f,
+                "this host is not known to be current, and returns to the value for {names} that it had last, whatever the store has now; \
+             if that is wrong, override it again, and later remove it with --when-current"
+            ),
+            Warning::TooOldForOverrides { php } => write!(
+                f,
+                "{} has an extension that is too old for overrides, and keeps the stored values; upgrade and restart it",
+                php
+            ),
+        }
+    }
+}
+
+/// What the user should do after the command.
+pub enum Hint<'a> {
+    /// Variables are both in the environment and in Symfony's vault, whose values then have no effect.
+    ResolveVaultConflict { environment: &'a Name, names: String },
+    /// The first import has encrypted secrets.
+    SaveRecoveryKey,
+    /// A variable has been encrypted only after it was stored in plaintext.
+    RedactPlaintext { environment: &'a Name, name: &'a str },
+    /// An override has been set, which affects one host and lasts until it is removed.
+    FinishOverride { environment: &'a Name },
+}
+
+impl Hint<'_> {
+    pub fn print(self) {
+        stderr::hint(&self.to_string());
+    }
+}
+
+impl fmt::Display for Hint<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Hint::ResolveVaultConflict { environment, names } => write!(f, "{environment} outranks Symfony's vault for {}; remove each from the vault, or with `cfgctl env unset`", names),
+            Hint::SaveRecoveryKey => f.write_str("before you delete the secrets from the files, save the store's one recovery key with `cfgctl env recovery-key FILE`"),
+            Hint::RedactPlaintext { environment, name } => {
+                let key = environment.key(name);
+                write!(f, "the history has earlier values of {name} in plaintext; `cfgctl redact {key}` removes them. Also encrypt it in each environment that has a copy")
+            }
+            Hint::FinishOverride { environment } => write!(f, "repeat this on each host. Later, store the values with `cfgctl env set`, and run `sudo cfgctl env override {environment} --remove --when-current`"),
+        }
+    }
+}
