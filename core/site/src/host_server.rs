@@ -1,4 +1,5 @@
-//! Finds this host's server, running or stopped, and its copy of the store.
+//! Finds this host's `cfgstored`, running or stopped, and reads the copy of the store that it keeps for the host's
+//! programs. Nothing here starts a store, so these functions also serve during an outage.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -17,7 +18,8 @@ const SERVICE_MIRROR: &str = "/var/lib/cfgstore-agent/mirror";
 
 /// How a command reaches the store.
 pub struct StoreAccess {
-    /// They start no server. `None` if the command's settings are invalid, which a forced link tolerates.
+    /// The client's options, with which no server is started. `None` if the command's settings are invalid, which a
+    /// forced link tolerates.
     pub options: Option<Options>,
     /// The time for one call.
     pub timeout: Duration,
@@ -79,7 +81,8 @@ pub fn expected_place(options: &Options) -> Option<(HostPaths, PathBuf)> {
     }
 }
 
-/// A server leaves its lock file behind, so the client still waits for one that is restarting.
+/// Returns whether no server has ever run in the options' data directory. A server leaves its lock file behind, so one
+/// that is only restarting counts as having run.
 pub fn has_never_run(options: &Options) -> bool {
     let paths = options.host_paths();
     [paths.lock(), paths.socket()]
@@ -94,7 +97,8 @@ pub fn with_source<T: Send>(mut options: Options, read: impl FnOnce(&mut Source)
         options.address = Address::Agent(members);
     }
 
-    // After a reboot, an agent publishes the copy on its disk. A new one would have nothing.
+    // An agent that has run before may be started, as after a reboot, because it publishes the copy on its disk. A new
+    // one would have nothing.
     let has_agent = matches!(options.address, Address::Agent(_));
     if has_agent && has_never_run(&options) {
         return None;

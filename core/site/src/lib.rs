@@ -7,6 +7,14 @@
 //! - [`access::Launcher`] starts each program, with a time limit. Root runs only what no other user can change.
 //! - [`cfgstore_links::resolve`] says where a site's symbolic links may lead. PHP's requests use it too.
 //!
+//! Some words recur in all modules:
+//!
+//! - An *environment* is an application's variables and secrets in the store, with a name such as `shop/prod`.
+//! - A *link* is a line in this host's file of links. PHP's extension gives its environment to the scripts in its
+//!   directory, where the variables outrank the application's dotenv files.
+//! - A *copy* of an application is a folder with its code, such as one release. The *live* copy serves the requests.
+//! - A *move* is what `cfgctl env setup` does: it imports a site's dotenv files, and links the site.
+//!
 //! `clippy.toml` keeps the other modules from going around them. The crate neither prints nor prompts. It returns
 //! findings as types, and [`wording`] puts them into sentences.
 

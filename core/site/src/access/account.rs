@@ -1,4 +1,7 @@
 //! A unix user, and what the kernel lets it do.
+//!
+//! Root must often know whether a site's user could read or change a file. Modes, groups and access lists all decide
+//! that, so this does not work it out. It tries the access in a thread that has only that user's rights.
 
 use std::fs::File;
 use std::io;
@@ -21,7 +24,7 @@ const TIME_LIMIT: Duration = Duration::from_secs(20);
 
 /// Returns the owner of what a path leads to.
 pub fn owner_of(path: &Path) -> Option<u32> {
-    path.metadata().ok().map(|found| found.uid())
+    path.metadata().ok().map(|metadata| metadata.uid())
 }
 
 /// A unix user and its primary group.
@@ -112,7 +115,7 @@ impl Account {
             // To open a pipe or a device could have an effect.
             let is_ordinary = path
                 .metadata()
-                .is_ok_and(|found| found.is_file() || found.is_dir());
+                .is_ok_and(|metadata| metadata.is_file() || metadata.is_dir());
             let flags = libc::O_NONBLOCK | libc::O_NOCTTY;
             is_ordinary && File::options().read(true).custom_flags(flags).open(path).is_ok()
         };
@@ -139,7 +142,8 @@ impl Account {
     }
 }
 
-/// The real and the saved user stay root, so the other user can neither signal nor trace this process.
+/// Gives this thread the user's effective ids and groups. The real and the saved user stay root, so that user can
+/// neither signal nor trace this process.
 fn restrict_this_thread(credentials: &Credentials) -> io::Result<()> {
     let groups = Vec::from_iter(credentials.groups.iter().map(|gid| Gid::from_raw(*gid)));
     set_thread_groups(&groups)?;

@@ -54,8 +54,8 @@ pub fn give_to_server(path: &Path, server_user: u32, content: &str) -> io::Resul
     staged.commit()
 }
 
-/// Changes the data directory with the rights of its server. That user may run a site, and could have put a symbolic
-/// link into it.
+/// Runs a `change` of the data directory with the rights of the server's user, and not as root. That user may also run
+/// a site, and could have put a symbolic link into the directory.
 pub fn as_server(
     paths: &HostPaths,
     change: impl FnOnce() -> io::Result<()> + Send + 'static,

@@ -1,4 +1,8 @@
-//! Starts every program, with a time limit. Root runs only those that no other user can change.
+//! Starts the programs that `cfgctl` asks about a site, such as PHP and git.
+//!
+//! `cfgctl` usually runs as root, and a site's user may control such a program or its settings. So each start has a
+//! time limit and a chosen environment. A program either runs as an unprivileged user, or must be one that only root
+//! can change.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::env;
@@ -48,7 +52,7 @@ pub struct Launch {
     /// Its whole environment.
     pub variables: BTreeMap<OsString, OsString>,
     pub directory: PathBuf,
-    /// What it has in place of its path, as its first argument.
+    /// The program's `argv[0]`, if that is not to be its path.
     pub title: Option<String>,
     pub input: Vec<u8>,
 }
@@ -113,7 +117,8 @@ impl Launcher {
         }
     }
 
-    /// Asks an installed program, which finds its settings and code as it would in this shell.
+    /// Runs an installed program and returns its output. The program finds its settings and code as it would in this
+    /// shell, except in places that root must not use.
     pub fn ask(&self, program: &Path, arguments: &[&str]) -> Result<String, LaunchError> {
         // Any process can claim to be a program, and must not make another user run one of its own.
         if !is_safe_to_use(program) {
@@ -132,7 +137,9 @@ impl Launcher {
         for name in SEARCH_PATHS {
             match safe_search_path(name) {
                 Some(list) => launch.set(name, list),
-                None => drop(launch.variables.remove(&OsString::from(name))),
+                None => {
+                    launch.variables.remove(&OsString::from(name));
+                }
             }
         }
         self.run(launch)
@@ -150,6 +157,7 @@ impl Launcher {
         if user.is_some_and(|user| self.stalled_users().contains(&user)) {
             return Err(LaunchError::TimedOut(program, self.limit));
         }
+
         let mut child = match self.spawn(&launch) {
             Ok(child) => child,
             Err(error) => return Err(LaunchError::NotStarted(program, error)),
@@ -195,10 +203,12 @@ impl Launcher {
         command.spawn()
     }
 
-    /// A process that waits for a device can outlive SIGKILL, so it is not waited for.
+    /// Kills a program that has timed out. It is not waited for, because a process that waits for a device can outlive
+    /// SIGKILL.
     fn kill(&self, child: &mut Child) {
         if self.account.is_some() {
-            // It leads a group of its own, and keeps its id until it has been waited for.
+            // Another user's program leads a process group of its own, whose id stays valid until it has been waited
+            // for.
             let _ = kill_process_group(Pid::from_child(child), Signal::KILL);
         }
         let _ = child.kill();
@@ -229,7 +239,7 @@ impl Launcher {
             }
             chown(&path, user, None)?;
         }
-        // From here on, that user could put a symbolic link into it.
+        // The folder is handed over last, because from then on that user could put a symbolic link into it.
         chown(folder.path(), user, None)?;
         Ok(Scratch(folder))
     }
@@ -331,7 +341,7 @@ pub fn find_program(name: &str) -> Option<PathBuf> {
         file.is_absolute()
             && file
                 .metadata()
-                .is_ok_and(|found| found.is_file() && found.mode() & 0o111 != 0)
+                .is_ok_and(|metadata| metadata.is_file() && metadata.mode() & 0o111 != 0)
     };
     env::split_paths(&folders)
         .map(|folder| folder.join(name))

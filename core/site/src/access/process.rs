@@ -1,4 +1,5 @@
-//! A running process, as `/proc` shows it. It chooses its own name and title, but not its user or its parent.
+//! A running process, as `/proc` shows it. A process chooses its own name and title, so those prove nothing. It cannot
+//! choose its user or its parent.
 
 use std::fs::{self, File};
 use std::io::Read;
@@ -27,7 +28,9 @@ impl Process {
 
         // These are the fields from the third on.
         let fields: Vec<&str> = rest.split(' ').collect();
-        let (state, threads, start) = (*fields.first()?, *fields.get(17)?, fields.get(19)?);
+        let state = *fields.first()?;
+        let threads = *fields.get(17)?;
+        let start = fields.get(19)?;
 
         // The files of a zombie stay open until its other threads have exited.
         if matches!(state, "Z" | "X") && matches!(threads, "0" | "1") {
@@ -56,7 +59,7 @@ impl Process {
         format!("/proc/{}/{name}", self.id).into()
     }
 
-    /// Returns the text of such an entry, if this user may read it.
+    /// Returns the text of one of its entries in `/proc`, if this user may read it.
     pub fn read(&self, name: &str) -> Option<String> {
         let mut bytes = Vec::new();
         let file = File::open(self.entry(name)).ok()?;
@@ -96,7 +99,7 @@ impl Process {
         workers
     }
 
-    /// Returns `false` if this user cannot see its root directory.
+    /// Returns whether it has another root directory than this process. If this user cannot see that, the answer is no.
     pub fn is_in_container(&self) -> bool {
         let identity = |path: &Path| path.metadata().ok().map(|root| (root.dev(), root.ino()));
         identity(&self.entry("root")).is_some_and(|root| Some(root) != identity(Path::new("/")))

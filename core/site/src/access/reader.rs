@@ -1,7 +1,7 @@
-//! Reads a site's files.
+//! Reads a site's files as root, without letting the site trick root into reading a file that is closed to the site.
 //!
-//! Root reads a regular file with one name that lies in the site, whoever owns it. For any other file, the site's user
-//! has only pointed at it, with a symbolic link or a hard link. It is then opened with the rights of that user, or of
+//! Root reads a regular file that lies in the site and has only one name, whoever owns it. Any other file is one at
+//! which a user has only pointed, with a symbolic link or a hard link. It is opened with the rights of that user, or of
 //! one whom the administrator has named for the site.
 
 use std::cell::RefCell;
@@ -167,7 +167,7 @@ impl SiteReader {
         read_at_most(file, max_bytes)
     }
 
-    /// Returns the real path of a file, and the open file.
+    /// Opens a file by the rules of this module, and returns its real path too.
     fn open(&self, path: &Path) -> io::Result<(PathBuf, File)> {
         let route = Route::to(path)?;
         let real = route.real.clone();
@@ -175,6 +175,8 @@ impl SiteReader {
             return open_regular(&real).map(|file| (real, file));
         }
 
+        // Find the users whose symbolic links have led here, either out of their site or into a folder that is closed
+        // to them.
         let folder = real.with_file_name("");
         let mut choosers = Vec::from_iter(route.exits().into_iter().map(|exit| exit.user));
         choosers.extend(
@@ -182,6 +184,8 @@ impl SiteReader {
                 .choosers()
                 .filter(|user| is_private_to_another(&folder, *user)),
         );
+
+        // Without such a user, root reads the file, unless the folder's user may have made it as a hard link.
         let mut refusal = Refusal::ClosedTarget { target: real.clone() };
         if choosers.is_empty() {
             let file = open_regular(&real)?;
@@ -192,18 +196,23 @@ impl SiteReader {
             refusal = Refusal::HardLink { file: real.clone() };
         }
 
+        // Every one of those users must be able to open the file.
         let open_as = |user: &u32| open_as(&Account::with_id(*user), &real).ok();
-        let of_choosers = Option::<Vec<File>>::from_iter(choosers.iter().map(open_as));
-        let mut file = of_choosers.and_then(|mut files| files.pop());
-        // One deployment user may serve several sites, and does not lend its rights from one to another.
-        let own_folder = || target_of(&path.with_file_name(".")).unwrap_or_default();
-        if file.is_none() && !is_in_other_site(&real, &own_folder()) && !is_of_other_link(&real, path) {
-            file = self.users.iter().filter(|user| **user != 0).find_map(open_as);
+        let opened_by_all: Option<Vec<File>> = choosers.iter().map(open_as).collect();
+        if let Some(file) = opened_by_all.and_then(|mut files| files.pop()) {
+            return Ok((real, file));
         }
-        match file {
-            Some(file) => Ok((real, file)),
-            None => Err(io::Error::new(io::ErrorKind::PermissionDenied, refusal)),
+
+        // Otherwise a user whom the administrator has named may open it, unless it belongs to another site. One
+        // deployment user may serve several sites, and must not lend its rights from one to another.
+        let own_folder = target_of(&path.with_file_name(".")).unwrap_or_default();
+        if !is_in_other_site(&real, &own_folder)
+            && !is_of_other_link(&real, path)
+            && let Some(file) = self.users.iter().filter(|user| **user != 0).find_map(open_as)
+        {
+            return Ok((real, file));
         }
+        Err(io::Error::new(io::ErrorKind::PermissionDenied, refusal))
     }
 }
 
@@ -227,7 +236,8 @@ pub fn target_of(path: &Path) -> Option<PathBuf> {
     Route::to(path).ok().map(|route| route.real)
 }
 
-/// Returns whether a folder is closed to `user` and has another owner than root, as that of a site inside a site.
+/// Returns whether a folder is closed to `user`, and belongs to another user who is not root. The folder of a site
+/// inside a site is an example.
 fn is_private_to_another(folder: &Path, user: u32) -> bool {
     owner_of(folder).is_some_and(|owner| owner != 0 && owner != user)
         && Account::with_id(user).can_enter(folder) == Some(false)
@@ -242,7 +252,8 @@ pub fn is_in_other_site(real: &Path, own_folder: &Path) -> bool {
     folders.any(is_site)
 }
 
-/// Returns whether a linked site that does not hold the file `named` has `real` as its dotenv file, as one in `/etc`.
+/// Returns whether `real` is the dotenv file of another linked site than the one that holds the path `named`. Such a
+/// file may lie outside every site, as in `/etc`.
 fn is_of_other_link(real: &Path, named: &Path) -> bool {
     let Ok(links) = file::read(&file::path()).map(|text| Links::new(file::parse(&text))) else {
         return false;
@@ -263,12 +274,13 @@ fn is_of_other_link(real: &Path, named: &Path) -> bool {
     })
 }
 
-/// Returns the user who fills a folder. In one of root that others can write to, it could have been anybody.
+/// Returns the user who can have put a file into a folder. If the folder is root's and others can write to it, that may
+/// have been anybody, and so this returns `nobody`.
 fn user_of_folder(folder: &Path) -> u32 {
     let mut owners = folder.ancestors().filter_map(|part| part.symlink_metadata().ok());
     owners
-        .find(|found| found.uid() != 0 || found.mode() & 0o022 != 0)
-        .map(|found| found.uid())
+        .find(|metadata| metadata.uid() != 0 || metadata.mode() & 0o022 != 0)
+        .map(|metadata| metadata.uid())
         .filter(|owner| *owner != 0)
         .unwrap_or_else(|| Account::nobody().uid)
 }

@@ -1,4 +1,5 @@
-//! All unsafe code of this crate.
+//! All unsafe code of this crate: the calls to the C library that change a process's user, prepare a child, set
+//! variables and expand patterns.
 
 use std::collections::BTreeMap;
 use std::ffi::{CStr, CString, OsStr};
@@ -13,7 +14,7 @@ use rustix::process::{Signal, chdir, set_parent_process_death_signal, setsid};
 
 const MAX_GROUPS: libc::c_int = 65_536;
 
-/// All that the kernel checks a process's access by.
+/// The ids by which the kernel checks a process's access.
 #[derive(Clone)]
 pub(super) struct Credentials {
     pub uid: u32,
@@ -63,7 +64,7 @@ pub(super) fn confine(
             assume(credentials)?;
         }
         chdir(directory.as_c_str())?;
-        // A change of the user clears this.
+        // This comes last, because a change of the user clears the setting.
         Ok(set_parent_process_death_signal(Some(Signal::TERM))?)
     };
     // SAFETY: `prepare` only makes system calls, and allocates nothing.

@@ -1,4 +1,4 @@
-//! Work that may hang.
+//! Runs work that may hang, such as opening a file on a dead network mount, so that the command can go on without it.
 
 use std::sync::mpsc;
 

@@ -1,4 +1,5 @@
-//! Finds the paths that only root can change.
+//! Finds out whether only root can change a path. Root must not run a program, or load its settings, if another user
+//! could have replaced the file or any folder or symbolic link on the way to it.
 
 use std::fs::Metadata;
 use std::os::unix::fs::MetadataExt;
@@ -29,27 +30,29 @@ pub fn is_fixed_by_root(path: &Path) -> bool {
 
 fn is_controlled(path: &Path, symlinks_left: u32) -> bool {
     let is_safe = |part: &Path| {
-        let Ok(found) = part.symlink_metadata() else {
+        let Ok(metadata) = part.symlink_metadata() else {
             return false;
         };
-        if found.uid() != 0 {
+        if metadata.uid() != 0 {
             return false;
         }
-        if found.is_symlink() {
+        if metadata.is_symlink() {
             let target = part.read_link().map(|target| part.with_file_name(target));
             return symlinks_left > 0 && target.is_ok_and(|target| is_controlled(&target, symlinks_left - 1));
         }
 
         // In a sticky directory, others can add entries but not replace those of root.
-        let protects_entry = part != path && found.mode() & libc::S_ISVTX != 0;
-        protects_entry || !has_other_writers(part, &found)
+        let protects_entry = part != path && metadata.mode() & libc::S_ISVTX != 0;
+        protects_entry || !has_other_writers(part, &metadata)
     };
     path.is_absolute() && path.ancestors().all(is_safe)
 }
 
-/// With an access control list, the group's mode stands for every user and group in that list.
-fn has_other_writers(path: &Path, found: &Metadata) -> bool {
+/// Returns whether a user other than root can write to a file or folder of root's.
+fn has_other_writers(path: &Path, metadata: &Metadata) -> bool {
+    // With an access control list, the group's mode stands for every user and group in that list.
     let has_list = || rustix::fs::lgetxattr(path, "system.posix_acl_access", &mut [0_u8; 0][..]).is_ok();
-    let group_writes = found.mode() & 0o020 != 0;
-    found.mode() & 0o002 != 0 || (group_writes && (found.gid() != 0 || has_list()))
+    let all_write = metadata.mode() & 0o002 != 0;
+    let group_writes = metadata.mode() & 0o020 != 0;
+    all_write || (group_writes && (metadata.gid() != 0 || has_list()))
 }

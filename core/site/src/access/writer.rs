@@ -1,4 +1,5 @@
-//! Changes a site's files. Each call takes a real path, and fails if the site has put a symbolic link into it since.
+//! Changes a site's files as root. The site's user could swap a folder for a symbolic link, and so direct the change
+//! elsewhere. So each call takes a real path, and fails if a part of it has become a symbolic link.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -20,7 +21,8 @@ pub fn replace(old: &SiteFile, content: &[u8]) -> io::Result<()> {
         let present = File::from(rustix::fs::open(path, flags, Mode::empty())?);
         let mut staged = StagedFile::new(path, 0o644)?;
 
-        let (before, after) = (present.metadata()?, staged.file.metadata()?);
+        let before = present.metadata()?;
+        let after = staged.file.metadata()?;
         if (before.uid(), before.gid()) != (after.uid(), after.gid()) {
             return Err(io::Error::other("it would lose its owner; use sudo"));
         }
@@ -42,7 +44,7 @@ pub fn touch(real: &Path) -> io::Result<()> {
     in_folder_of(real, |path| match File::create_new(path) {
         Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
         file => {
-            // A deployment may change the modes of all files there.
+            // A deployment may change the modes of all files there, and would fail at one of root's.
             let folder = path.with_file_name(".").metadata()?;
             let _ = fchown(file?, Some(folder.uid()), Some(folder.gid()));
             Ok(())

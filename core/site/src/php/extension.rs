@@ -1,4 +1,5 @@
-//! The extension: its settings in php.ini, and its file in a running process.
+//! Finds out whether a PHP has cfgstore's extension. An installed program is asked with `-i`, which also shows the
+//! version and the settings. For a running process, only the files in its memory tell.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -8,9 +9,10 @@ use cfgstore_write_warnings::is_at_least;
 use super::program::Setting;
 use crate::access::{LaunchError, Launcher, Process, SiteReader, check_search_path};
 
-/// A build with debugging information has this size.
+/// The largest file of the extension that is searched. A build with debugging information needs this much.
 const MAX_LIBRARY_BYTES: usize = 512 << 20;
-/// `php -i` opens the store and runs a keyring's command, unless a setting is invalid, as these are.
+/// `php -i` would open the store and run a keyring's command, unless one of the settings is invalid. So each run gets
+/// one of these two.
 pub(super) const INVALID_ENDPOINTS: &str = "cfgstore.endpoints=agent:";
 const INVALID_KEYRING: &str = "cfgstore.keyring=relative";
 
@@ -75,7 +77,8 @@ fn setting(name: &str, shown: &str) -> Option<Setting> {
     })
 }
 
-/// Returns whether an extension of this version obeys `tool:NAME` and `cache-config`, and finds the mirror of a site's user.
+/// Returns whether an extension of this version has the features of 0.5: it obeys a link's `tool:NAME` and
+/// `cache-config`, and finds the mirror of a site's user.
 pub fn knows_new_options(version: &str) -> bool {
     is_at_least(version, [0, 5])
 }

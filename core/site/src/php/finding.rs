@@ -1,4 +1,5 @@
-//! What can be wrong with this host's PHP.
+//! What an examination of this host's PHP can find: whether each program loads cfgstore's extension, and why some could
+//! not be examined. `wording/php.rs` has the sentence for each finding.
 
 use std::path::PathBuf;
 
@@ -47,6 +48,7 @@ pub enum PhpFinding {
     OtherIni {
         server: String,
     },
+    /// A pool sets `cfgstore.env`, but the extension is not loaded.
     DocumentsWithoutExtension {
         server: String,
         restart: Restart,
@@ -74,7 +76,7 @@ pub enum PhpFinding {
     },
 }
 
-/// Why no probe can imitate a pool.
+/// Why no probe can imitate a pool. A probe is a process that tries the store with the pool's user and settings.
 pub enum PoolObstacle {
     Chroot,
     SettingsFromMaster,

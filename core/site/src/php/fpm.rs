@@ -1,6 +1,8 @@
-//! A running master of php-fpm, and the user, settings and environment of each of its pools.
+//! Examines a running master of php-fpm: whether it has cfgstore's extension, and the user, settings and environment of
+//! each of its pools.
 //!
-//! Any user can start a master, or a process with its title. So a master's files count only with its own rights.
+//! Any user can start a master, or a process with a master's title. So its program is run, and its files are read, only
+//! with the rights of its own user.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -20,7 +22,7 @@ const IGNORED_VARIABLES: [&str; 3] = ["CFGSTORE_CONFIG", "CFGSTORE_ENDPOINTS", "
 
 pub(super) struct Master {
     process: Process,
-    /// For people.
+    /// How messages name it.
     name: String,
     account: Account,
     config: PathBuf,
@@ -28,16 +30,18 @@ pub(super) struct Master {
 
 /// What is known of one master.
 #[derive(Default)]
-pub(super) struct Examined {
+pub(super) struct ExaminedMaster {
     /// `None` if it runs in a container.
     pub server: Option<Server>,
-    /// The pools that load the extension, and that a probe can imitate.
+    /// The pools that load the extension, and whose user and settings are known well enough to try the store as they
+    /// would.
     pub programs: Vec<Program>,
     pub version: Option<String>,
     pub findings: Vec<PhpFinding>,
 }
 
-/// Any program can take the title of php-fpm, and must not make root run another one, such as `phpdismod`.
+/// Returns whether a program's name is one of php-fpm's. Any program can take the title of php-fpm, and must not make
+/// root run another one, such as `phpdismod`.
 fn is_php_fpm(name: &str) -> bool {
     name.starts_with("php") && name.contains("fpm")
 }
@@ -50,6 +54,7 @@ impl Master {
             .collect()
     }
 
+    /// Returns `None` unless the process is a master.
     pub fn of(process: Process) -> Option<Master> {
         // The title replaces the options and the environment of the process, so these cannot be examined.
         let title = process.read("cmdline")?;
@@ -85,6 +90,7 @@ impl Master {
             return running.to_string_lossy().trim_end_matches(" (deleted)").into();
         }
 
+        // The running file is hidden or has another name, so look in the usual places.
         let name = self.process.name.replace('/', "");
         let local = Path::new("/usr/local/sbin").join(&name);
         if local.exists() {
@@ -100,8 +106,8 @@ impl Master {
         launcher.as_user(&self.account).ask(&self.program(), &arguments)
     }
 
-    pub fn examine(&self, launcher: &Launcher) -> Examined {
-        let mut found = Examined::default();
+    pub fn examine(&self, launcher: &Launcher) -> ExaminedMaster {
+        let mut found = ExaminedMaster::default();
         let server = self.name.clone();
         if self.process.is_in_container() {
             found.findings.push(PhpFinding::InContainer { server });
@@ -168,6 +174,7 @@ impl Master {
         }
     }
 
+    /// Compares what php.ini says now with what the running master has loaded.
     fn judge_extension(
         &self,
         is_in_ini: bool,
@@ -237,7 +244,8 @@ impl Master {
         Some(account)
     }
 
-    /// `settings` are those of php.ini.
+    /// Describes a pool so that a probe can imitate it, or adds the reason why none can. `settings` are those of
+    /// php.ini, which the pool may override.
     fn program_of(
         &self,
         name: &str,

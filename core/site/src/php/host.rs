@@ -1,4 +1,5 @@
-//! All PHP programs and servers of this host.
+//! Finds and examines all PHP of this host: the command line, php-fpm's masters and pools, Apache's module, and
+//! FrankenPHP. `doctor` and the checks of links start from the result.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
@@ -30,13 +31,13 @@ pub struct HostPhp {
     pub servers: Vec<Server>,
     /// The version of the command line's extension.
     pub version: Option<String>,
-    /// That of each master's, by the name of its program.
+    /// The version of each master's extension, by the name of its program.
     pub server_versions: BTreeMap<String, String>,
     pub findings: Vec<PhpFinding>,
 }
 
-/// Returns whether the command uses the usual file of links. php-fpm hides its environment, so nobody knows which
-/// servers read another one.
+/// Returns whether the command uses the host's usual file of links. Only then do the web servers count: php-fpm hides
+/// its environment, so nobody knows which servers read another file.
 pub fn is_for_host() -> bool {
     file::path() == Path::new(file::DEFAULT_PATH)
 }
@@ -60,8 +61,8 @@ impl HostPhp {
         pools.filter_map(Program::uid).collect()
     }
 
-    /// Returns whether the administrator means a pool by a name or an address. A pool of root's master outranks one to
-    /// which a user has given the same.
+    /// Returns whether the administrator means this pool by `wanted`, which is a name or an address. A pool of root's
+    /// master outranks one to which a user has given the same name or address.
     pub fn is_meant(&self, wanted: &str, name: &str, pool: &Pool) -> bool {
         let is_roots = |(name, pool): (&String, &Pool)| pool.has_root_master && pool.is_called(name, wanted);
         let is_outranked = || self.servers.iter().flat_map(|server| &server.pools).any(is_roots);
@@ -125,7 +126,7 @@ impl HostPhp {
         }
     }
 
-    /// Apache's PHP cannot be asked for its settings.
+    /// Finds out whether Apache has PHP and the extension. Its PHP cannot be asked for its settings.
     fn examine_apache(&mut self) {
         let processes = Process::all_named(|name| matches!(name, "apache2" | "httpd"));
         let is_worker = |process: &Process| {
@@ -155,7 +156,8 @@ impl HostPhp {
         }
     }
 
-    /// Returns the running servers of FrankenPHP that read the same links as this command. They show their environment.
+    /// Returns the running servers of FrankenPHP that read the same file of links as this command. Unlike php-fpm, they
+    /// show their environment.
     pub fn frankenphp() -> Vec<Server> {
         let links_of = |id: u32| {
             let mut variables = cfgstore_links::Process::with_id(id)?.own;

@@ -1,4 +1,8 @@
-//! The files with which this host starts cron jobs and workers.
+//! Searches the files with which this host starts cron jobs and workers: crontabs, systemd's units and Supervisor's
+//! files.
+//!
+//! They show which users run a site's commands, which jobs read a dotenv file without PHP, and which queue workers
+//! would stay down after they have left for a change. The search goes by words, and understands no shell.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -31,7 +35,7 @@ const UNITS: [&str; 3] = [
     "/etc/supervisord.d/*",
 ];
 
-/// Returns the users of the system's cron jobs whose line `is_meant`.
+/// Returns the users of the system's cron jobs whose line `is_meant` accepts.
 pub fn users_of_system_cron(is_meant: impl Fn(&str) -> bool) -> Vec<u32> {
     let user_of = |line: &str| {
         let time_fields = if line.trim().starts_with('@') { 1 } else { 5 };
@@ -45,7 +49,7 @@ pub fn users_of_system_cron(is_meant: impl Fn(&str) -> bool) -> Vec<u32> {
     users
 }
 
-/// Returns the users whose own crontab `is_meant`.
+/// Returns the users whose own crontab `is_meant` accepts.
 pub fn users_of_own_cron(is_meant: impl Fn(&str) -> bool) -> Vec<u32> {
     let crontabs = read(&USER_CRONTABS).filter(|(_, text)| is_meant(text));
     crontabs
@@ -53,7 +57,7 @@ pub fn users_of_own_cron(is_meant: impl Fn(&str) -> bool) -> Vec<u32> {
         .collect()
 }
 
-/// Returns the users of those of systemd's and Supervisor's sections that are meant.
+/// Returns the users of the systemd units and Supervisor sections whose text `is_meant` accepts.
 pub fn users_of_workers(is_meant: impl Fn(&str) -> bool) -> Vec<u32> {
     let user_of = |section: &str| User::id_of(setting(section, "user")?.split_whitespace().next()?);
 
@@ -86,32 +90,33 @@ pub fn naming(real: &Path, site: &SiteReader) -> BTreeSet<PathBuf> {
         }
 
         for script in files_in(&job, &folders) {
+            if !script.is_file() || !is_shell_script(&script, site) {
+                continue;
+            }
+
             // A script often finds its own folder, and then the application above it.
             let own_folders = script.ancestors().skip(1).take(2);
-            let is_shell_script = || {
-                let start = site.start_of(&script, 64);
-                let first_line = String::from_utf8_lossy(&start)
-                    .lines()
-                    .next()
-                    .unwrap_or_default()
-                    .to_owned();
-                script.extension().is_some_and(|extension| extension == "sh")
-                    || (first_line.starts_with("#!") && first_line.contains("sh"))
-            };
-            if script.is_file() && is_shell_script() {
-                let text = site.text_of(&script);
-                let entered = paths_in(&text).filter(|path| path.is_dir());
-                let folders = Vec::from_iter(folders.iter().copied().chain(own_folders).chain(entered));
-                if names_file(&text, &folders, real) {
-                    found.insert(script.clone());
-                }
+            let text = site.text_of(&script);
+            let entered = paths_in(&text).filter(|path| path.is_dir());
+            let folders = Vec::from_iter(folders.iter().copied().chain(own_folders).chain(entered));
+            if names_file(&text, &folders, real) {
+                found.insert(script.clone());
             }
         }
     }
     found
 }
 
-/// A variable may hold the folder, as in `$APP/.env`. So the last part of a word counts in each of the `folders`.
+fn is_shell_script(script: &Path, site: &SiteReader) -> bool {
+    let start = site.start_of(script, 64);
+    let start = String::from_utf8_lossy(&start);
+    let first_line = start.lines().next().unwrap_or_default();
+    script.extension().is_some_and(|extension| extension == "sh")
+        || (first_line.starts_with("#!") && first_line.contains("sh"))
+}
+
+/// Returns whether a word of the text leads to the file `real`. A variable may hold the folder, as in `$APP/.env`, so
+/// the last part of a word is also tried in each of the `folders`.
 fn names_file(text: &str, folders: &[&Path], real: &Path) -> bool {
     let mut named = words_in(text)
         .map(Path::new)
@@ -139,7 +144,8 @@ pub struct UnrestartedWorker {
     pub is_of_systemd: bool,
 }
 
-/// Returns those of systemd's and Supervisor's queue workers that are meant, and that would not be started again.
+/// Returns the queue workers that systemd or Supervisor would not start again, among the sections that `is_meant`
+/// accepts.
 pub fn unrestarted_workers(is_meant: impl Fn(&str) -> bool) -> Vec<UnrestartedWorker> {
     let is_worker =
         |section: &&str| is_meant(section) && words_in(section).any(frameworks::restarts_after_change);
@@ -165,13 +171,14 @@ pub fn unrestarted_workers(is_meant: impl Fn(&str) -> bool) -> Vec<UnrestartedWo
     found
 }
 
-/// A timer starts a unit of the type `oneshot` again.
+/// Returns whether systemd starts a unit again after a successful exit. For the type `oneshot`, a timer does that.
 fn systemd_restarts(unit: &str) -> bool {
     matches!(setting(unit, "Restart"), Some("always" | "on-success"))
         || setting(unit, "Type") == Some("oneshot")
 }
 
-/// The default is `unexpected`, and the code 0 is expected by default.
+/// Returns whether Supervisor starts a program again after the exit code 0. By default it restarts only after an
+/// `unexpected` code, and expects 0.
 fn supervisor_restarts(section: &str) -> bool {
     match setting(section, "autorestart")
         .map(str::to_ascii_lowercase)

@@ -1,5 +1,7 @@
-//! Searches the settings of the web servers for the names of variables. It understands no server's syntax, so it only
-//! shows where a variable may be set.
+//! Searches the settings of the web servers for the names of stored variables.
+//!
+//! A site may get a variable from its web server, which a new link would outrank. `cfgctl env setup` warns of that. The
+//! search understands no server's syntax, so it only shows where a variable may be set.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
@@ -57,7 +59,7 @@ pub fn places() -> BTreeSet<PathBuf> {
         let chosen = words.windows(2).filter(|pair| CONFIG_OPTIONS.contains(&pair[0]));
         places.extend(chosen.map(|pair| PathBuf::from(pair[1])));
 
-        // A server that was built from source keeps them beside its folder of programs.
+        // A server that was built from source keeps its settings in `conf`, beside its folder of programs.
         let program = server.entry("exe").read_link().unwrap_or_default();
         places.extend(program.ancestors().nth(2).map(|prefix| prefix.join("conf")));
     }
@@ -116,7 +118,7 @@ impl Search<'_> {
             return;
         }
 
-        // Such a link leads to a server's modules or logs.
+        // A symbolic link to a folder is not followed, because it leads to a server's modules or logs.
         if depth >= MAX_DEPTH || (depth > 0 && path.is_symlink()) {
             return;
         }
@@ -166,7 +168,8 @@ impl Search<'_> {
         }
     }
 
-    /// A statement that has the stored value changes nothing.
+    /// Returns the stored variables that a statement names. One whose stored value is in the statement too is left out,
+    /// because the link would change nothing.
     fn names_in(&self, statement: &str) -> Vec<String> {
         let is_in_name = |letter: char| letter.is_ascii_alphanumeric() || letter == '_';
         let has_value = |value: &String| words_in(statement).any(|word| word == value);

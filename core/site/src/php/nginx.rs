@@ -1,4 +1,7 @@
-//! Finds the variables that nginx passes to a site. A link outranks them, and no command line has them.
+//! Finds the variables that nginx passes to a site with `fastcgi_param`.
+//!
+//! `cfgctl env setup` must compare them with the store, because a link outranks them. Its trial of the application
+//! would miss them, because that runs on the command line.
 
 use std::path::{Path, PathBuf};
 
@@ -18,12 +21,12 @@ pub struct Parameter {
     pub value: String,
 }
 
-struct Line {
+struct ConfigLine {
     file: PathBuf,
     text: String,
 }
 
-/// Returns those of each `server` block that has a line with the site's directory.
+/// Returns the parameters of each `server` block that has a line which `names_site` accepts.
 pub fn parameters(names_site: impl Fn(&str) -> bool) -> Vec<Parameter> {
     let mut configuration = Configuration::default();
     configuration.add_file(&Path::new(FOLDER).join("nginx.conf"), &[]);
@@ -35,7 +38,7 @@ pub fn parameters(names_site: impl Fn(&str) -> bool) -> Vec<Parameter> {
 
 #[derive(Default)]
 struct Configuration {
-    lines: Vec<Line>,
+    lines: Vec<ConfigLine>,
     files: usize,
 }
 
@@ -50,7 +53,7 @@ impl Configuration {
         let parents = [parents, &[file]].concat();
         for text in SiteReader::default().text_of(file).lines().map(str::trim) {
             let Some((pattern, _)) = text.strip_prefix("include").and_then(first_word) else {
-                self.lines.push(Line {
+                self.lines.push(ConfigLine {
                     file: file.to_owned(),
                     text: text.to_owned(),
                 });
@@ -63,7 +66,8 @@ impl Configuration {
     }
 }
 
-/// nginx may include a site's own file. That one can name only further files that the site's user can read.
+/// Returns the files that an `include` in `file` matches. nginx may include a site's own file, which must not make root
+/// read further files that the site's user cannot.
 pub(super) fn included_by(file: &Path, pattern: PathBuf) -> Vec<PathBuf> {
     if is_safe_to_use(file) {
         return glob(&pattern).unwrap_or_default();
@@ -82,7 +86,7 @@ fn begins_server(line: &str) -> bool {
     line.split(['{', '#']).next().unwrap_or_default().trim_end() == "server"
 }
 
-fn parameter(line: &Line) -> Option<Parameter> {
+fn parameter(line: &ConfigLine) -> Option<Parameter> {
     let (name, rest) = first_word(line.text.strip_prefix("fastcgi_param")?)?;
     Some(Parameter {
         file: line.file.clone(),

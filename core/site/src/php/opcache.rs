@@ -1,4 +1,5 @@
-//! How long a pool keeps running the old content of a PHP file.
+//! Finds out how long opcache lets a pool run the old content of a changed PHP file. Symfony's `.env.local.php` is such
+//! a file, so a site must keep its link for that long after the file has been restored.
 
 use std::time::Duration;
 
@@ -9,7 +10,8 @@ use crate::access::{Launcher, Process};
 
 const DEFAULT_SECS: u64 = 2;
 
-/// Returns `None` if it does so until it is reloaded. A server whose settings are unknown counts as having the default.
+/// Returns `None` if the server keeps the old content until it is reloaded. A server whose settings are unknown counts
+/// as having the default.
 pub fn revalidation_time(server: &Php, launcher: &Launcher) -> Option<Duration> {
     let Some(pool) = &server.pool else {
         return Some(Duration::from_secs(DEFAULT_SECS));

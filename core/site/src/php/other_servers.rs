@@ -1,5 +1,5 @@
-//! The PHP servers whose settings we do not read, such as php-cgi and LiteSpeed's. Their memory still shows whether
-//! they have the extension.
+//! Finds the PHP servers whose settings cannot be read, such as php-cgi and LiteSpeed's. The files in their memory
+//! still show whether they have the extension. Without it, they would run a linked site on its dotenv files.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use super::runtime::Php;
 use super::server::{FRANKENPHP, Server};
 use crate::access::Process;
 
-/// [`Php::servers`] has these.
+/// The servers that [`Php::servers`] finds, and that are left out here.
 const KNOWN: [&str; 3] = ["apache2", "httpd", FRANKENPHP];
 
 /// Returns the oldest process of each program and user.
@@ -40,7 +40,8 @@ pub fn find() -> Vec<Php> {
     oldest.into_iter().map(describe).collect()
 }
 
-/// It is either a program of PHP's for a gateway protocol, or a server that has loaded PHP as a library.
+/// Returns whether a process serves PHP pages. It is then either a program of PHP's for a gateway protocol, or a server
+/// that has loaded PHP as a library.
 fn is_server(process: &Process) -> bool {
     // A shell script may have such a name too, and then runs another program.
     let program = process.program_name().unwrap_or_else(|| process.name.clone());

@@ -1,4 +1,5 @@
-//! Reads the configuration of php-fpm. `php-fpm -tt` would print it, but also copies it, with its passwords, to the log.
+//! Reads the configuration files of php-fpm, with their includes, and returns the directives of each pool. `php-fpm
+//! -tt` would print them, but also copies them, with their passwords, to the log.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -11,7 +12,7 @@ use crate::access::{Account, SiteReader, glob, is_safe_to_use};
 pub(crate) const MAX_FILE_BYTES: usize = 1 << 20;
 const MAX_FILES: usize = 10_000;
 const MAX_INCLUDE_DEPTH: usize = 5;
-/// A later one takes precedence.
+/// The arrays with which a pool changes PHP's settings. A later one takes precedence.
 const SETTING_ARRAYS: [&str; 4] = ["php_value", "php_flag", "php_admin_value", "php_admin_flag"];
 
 /// The directives of a pool by their names, such as `user` and `env[HOME]`.
@@ -160,21 +161,25 @@ fn text_of(path: &Path) -> Result<String, PoolsError> {
 
 /// Removes quotes and a comment, and converts PHP's words for true and false.
 fn value_of(text: &str) -> String {
-    let (mut value, mut quote) = (String::new(), None);
-    for c in text.chars() {
-        match (quote, c) {
+    let mut value = String::new();
+    let mut open_quote = None;
+    for character in text.chars() {
+        match (open_quote, character) {
             (None, ';') => break,
-            (None, '"' | '\'') => quote = Some(c),
-            (Some(open), _) if open == c => quote = None,
-            _ => value.push(c),
+            (None, '"' | '\'') => open_quote = Some(character),
+            (Some(quote), _) if quote == character => open_quote = None,
+            _ => value.push(character),
         }
     }
+
     let value = value.trim_end();
-    match value.to_ascii_lowercase().as_str() {
-        _ if text.starts_with(['"', '\'']) => value,
+    if text.starts_with(['"', '\'']) {
+        return value.to_owned();
+    }
+    let converted = match value.to_ascii_lowercase().as_str() {
         "on" | "yes" | "true" => "1",
         "off" | "no" | "false" | "none" | "null" => "",
         _ => value,
-    }
-    .to_owned()
+    };
+    converted.to_owned()
 }

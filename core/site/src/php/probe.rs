@@ -1,6 +1,8 @@
-//! Runs `cfgctl` again as a *probe*, with the user and the environment of one program.
+//! Finds out what another program, such as a pool of php-fpm, would get from the store. For that, `cfgctl` runs itself
+//! again as a *probe*, with the user and the environment of that program.
 //!
-//! The client's own rules then choose the store, the kernel decides on permissions, and a probe that hangs can be killed.
+//! The client's own rules then choose the store, the kernel decides on permissions, and a probe that hangs can be
+//! killed.
 
 use std::thread;
 use std::time::Duration;
@@ -59,7 +61,8 @@ fn ask<Answer: DeserializeOwned>(
     ]);
     launch.input = serde_json::to_vec(request).expect("a request consists of strings and numbers");
 
-    // The probe starts as root, so that the program's user cannot trace it. It takes such variables only afterwards.
+    // The probe starts as root, so that the program's user cannot trace it. If that user has chosen the variables, the
+    // probe sets them only after it has given up root.
     if !program.has_untrusted_variables() {
         for (name, value) in program.environment.iter().flatten() {
             launch.set(name, value);
@@ -67,7 +70,8 @@ fn ask<Answer: DeserializeOwned>(
     }
     match &program.pool {
         Some(pool) => {
-            // php-fpm hides its environment, which in a container is also this one. A probe never joins.
+            // php-fpm hides its environment, but in a container it has this one, and so the same join token. The probe
+            // needs to know only that there is one, because it never joins.
             if join_token::is_set() {
                 launch.set(join_token::VARIABLE, "hidden");
             }
@@ -85,12 +89,14 @@ fn ask<Answer: DeserializeOwned>(
 pub struct Imitation {
     /// Without root, a probe keeps the user of the command.
     pub is_its_user: bool,
-    /// Those of the program's client.
+    /// The options with which the program would connect.
     pub options: cfgstore_client::Result<Options>,
 }
 
-/// Gives this process the user and the variables of a program. Returns `None` if it is root, and would have to stay so.
+/// Runs in the probe, and gives it the user and the variables of a program. Returns `None` if the probe is root, and
+/// would have to stay so.
 pub fn imitate(program: &Program) -> Option<Imitation> {
+    // A master that is root reads the host's settings for its pools, so this must happen before the user changes.
     let read_by_master = program.has_root_master.then(Selection::of_host);
 
     let other_user = (program.account.as_ref()).filter(|account| account.uid != effective_user_id());

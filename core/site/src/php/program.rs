@@ -1,4 +1,6 @@
-//! A program that uses a store, and the settings that choose it.
+//! Describes a program that uses a store, such as a pool of php-fpm: its user, its variables, and the settings that
+//! choose the store. The description is sent to a *probe*, which is a process that tries the store as that program
+//! would.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -1,4 +1,5 @@
-//! What matters to links about one PHP: a pool, another server or a command line.
+//! Sums up one way in which this host runs PHP: a pool of php-fpm, another web server, or a command line. It has what
+//! matters to a link: the user, the settings, and whether the extension is there to give a site its variables.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -18,7 +19,7 @@ use crate::access::{Account, LaunchError, Launcher, find_program};
 
 #[derive(Clone, Default)]
 pub struct Php {
-    /// For people.
+    /// How messages name it.
     pub name: String,
     pub pool: Option<PoolOfServer>,
     /// The user of its workers.
@@ -124,15 +125,17 @@ impl Php {
             obstacle,
             version: Some(version),
             settings: values_of_settings(&program),
-            store: chooses_store
-                .then(|| program.options(Selection::of_host()).ok())
-                .flatten(),
+            store: if chooses_store {
+                program.options(Selection::of_host()).ok()
+            } else {
+                None
+            },
             ..Php::default()
         })
     }
 
-    /// Another user may control a pool's settings, and must not make root send a file as a password. So a pool has no
-    /// `store`.
+    /// Describes the wanted pools of a server. They get no `store`, because another user may control a pool's settings,
+    /// and must not make root send a file as a password.
     fn pools_of(server: &Server, programs: &[Program], is_wanted: impl Fn(&str, &Pool) -> bool) -> Vec<Php> {
         let obstacle = server.obstacle();
         let lacks_new_options = server.lacks_new_options();

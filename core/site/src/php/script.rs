@@ -1,4 +1,5 @@
-//! Runs PHP code on the command line as a pool would run it: with its user, version, php.ini, settings and variables.
+//! Runs PHP code on the command line as a pool of php-fpm would run it: with its user, version, php.ini, settings and
+//! variables. `cfgctl env setup` loads an application's configuration this way, to compare it with and without a link.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -10,7 +11,7 @@ use super::pools;
 use super::runtime::{Php, PoolOfServer};
 use crate::access::{Account, Launch, LaunchError, Launcher, Process, find_program};
 
-/// These serve only web requests, or would write to the site's log.
+/// These settings replace the pool's, which serve only web requests, or would write to the site's log.
 const OWN_SETTINGS: [(&str, &str); 10] = [
     ("auto_append_file", ""),
     ("auto_prepend_file", ""),
@@ -36,13 +37,13 @@ type Settings = BTreeMap<String, String>;
 
 /// PHP code that runs as a site's user, and with the settings of its web server as far as those are known.
 pub struct Script<'a> {
-    /// It finds a private folder in `CFGSTORE_SCRATCH`.
+    /// The code, which finds a private folder in the variable `CFGSTORE_SCRATCH`.
     pub code: &'a str,
-    /// A pool of `server` brings its own user and group.
+    /// The user to run as, unless `server` has its own user and group.
     pub user: u32,
     pub server: Option<&'a Php>,
     pub directory: &'a Path,
-    /// The value of `cfgstore.environment`.
+    /// The environment whose variables the code gets, as the setting `cfgstore.environment`.
     pub environment: &'a str,
     pub variables: BTreeMap<String, String>,
     pub limit: Duration,
@@ -77,6 +78,7 @@ impl Script<'_> {
                 Settings::new(),
             ),
         };
+
         if let Some(folders) = settings
             .get_mut("open_basedir")
             .filter(|folders| !folders.is_empty())
@@ -87,7 +89,8 @@ impl Script<'_> {
         let environment = settings.entry("cfgstore.environment".into());
         environment.or_insert_with(|| self.environment.into());
 
-        // Every user can read the arguments, and a pool's setting may have a password.
+        // The values are passed in variables, because every user can read the arguments, and a pool's setting may have
+        // a password.
         for (number, (name, value)) in settings.iter().enumerate() {
             let variable = format!("CFGSTORE_SETTING_{number}");
             launch.arguments.push(format!("-d{name}=${{{variable}}}").into());
@@ -150,7 +153,7 @@ fn like_pool(pool: &PoolOfServer, limit: Duration) -> Result<(Launch, Settings),
     Ok((launch, settings))
 }
 
-/// `/usr/sbin/php-fpm8.2` belongs to `/usr/bin/php8.2`.
+/// Returns the command line of the same PHP: `/usr/bin/php8.2` for `/usr/sbin/php-fpm8.2`.
 fn command_line_beside(fpm: &Path) -> PathBuf {
     let name = fpm
         .file_name()

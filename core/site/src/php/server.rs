@@ -1,4 +1,5 @@
-//! A running web server with PHP.
+//! A running web server with PHP, and its pools if it is php-fpm. The methods say as which users it runs, which folders
+//! it can serve, and whether its extension obeys links.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -16,7 +17,7 @@ pub(super) const FRANKENPHP: &str = "frankenphp";
 
 pub struct Server {
     pub process: Process,
-    /// Empty for Apache and FrankenPHP, and if they are unknown.
+    /// Its pools by their names. There are none for Apache and FrankenPHP, and if they could not be read.
     pub pools: BTreeMap<String, Pool>,
 }
 
@@ -26,7 +27,8 @@ pub struct Pool {
     pub directives: Directives,
     /// The user and group that its workers really have. `None` if these do not exist.
     pub account: Option<Account>,
-    /// Without root, any user may have written the directives, and may have chosen the name of a neighbour's pool.
+    /// Whether its master runs as root. If not, any user may have written the directives, and may have chosen the name
+    /// of a neighbour's pool.
     pub has_root_master: bool,
     /// The folders to which PHP confines its scripts, as written and as real paths. `None` if it does not.
     pub(super) confinement: Option<Vec<PathBuf>>,
@@ -119,7 +121,8 @@ impl Server {
     /// Says why it would ignore links. The file that it has loaded decides, not the one that php.ini names now.
     pub fn obstacle(&self) -> Option<Obstacle> {
         let is_thread_safe = self.process.name == FRANKENPHP;
-        // The first version that obeys links in such a server also introduced this name.
+        // A running extension cannot be asked for its version. So its file is searched for a name that came with the
+        // first version that obeys links in such a server.
         let needed = if is_thread_safe {
             RUN_VARIABLES
         } else {
@@ -149,7 +152,8 @@ impl Server {
         })
     }
 
-    /// Returns whether it has an extension from before 0.5, which introduced this name.
+    /// Returns whether it has an extension from before 0.5. The file of such a version lacks the name
+    /// [`RUN_VARIABLES`].
     pub fn lacks_new_options(&self) -> bool {
         match LoadedExtension::of(&self.process) {
             LoadedExtension::File(library) => library.contains(RUN_VARIABLES) == Some(false),

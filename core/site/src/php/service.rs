@@ -1,4 +1,5 @@
-//! What systemd does to a server.
+//! Finds the systemd service of a running server, and from that how to restart it, which files configure it, and which
+//! directories it has to itself.
 
 use std::path::PathBuf;
 
