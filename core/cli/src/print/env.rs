@@ -8,6 +8,7 @@ pub mod setup;
 use cfgstore_join::pb::UsageFinding;
 use serde_json::json;
 
+/// Returns the JSON of a finding about a host or a process that may have old values.
 pub fn usage_json(finding: &UsageFinding) -> serde_json::Value {
     json!({
         "state": finding.state,

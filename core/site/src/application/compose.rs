@@ -1,4 +1,8 @@
-//! Finds the dotenv files that reach an application through Docker Compose, which has its own way to read them.
+//! Finds out what Docker Compose takes from an application's dotenv files.
+//!
+//! Compose passes a whole file to a container with `env_file`, and fills in `${NAME}` from the project's `.env`. It
+//! parses these files differently than PHP, which matters to an import. And no link reaches a container, which matters
+//! before the files are cleaned.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -19,6 +23,7 @@ pub struct EnvFile {
 }
 
 impl EnvFile {
+    /// Returns whether `file` leads to this file.
     pub fn is(&self, file: &Path) -> bool {
         target_of(file).is_some_and(|target| target == self.path)
     }
@@ -30,21 +35,22 @@ const MAX_FILES: usize = 100;
 
 /// What the files of a Compose project take from dotenv files.
 #[derive(Default)]
-pub struct Use {
+pub struct DotenvUse {
     pub env_files: Vec<EnvFile>,
     /// All that could be the name of a variable, as in `${NAME}`, `$NAME`, or a `NAME` that is passed on.
     pub words: BTreeSet<String>,
 }
 
-impl Use {
+impl DotenvUse {
     /// Reads some Compose `files`, or else those in the project's folder, and the ones that they include or extend.
-    pub fn of(site: &SiteReader, folder: &Path, files: &[PathBuf]) -> Use {
+    pub fn of(site: &SiteReader, folder: &Path, files: &[PathBuf]) -> DotenvUse {
         let mut waiting = if files.is_empty() {
             files_in(folder)
         } else {
             files.to_vec()
         };
-        let (mut found, mut seen) = (Use::default(), BTreeSet::new());
+        let mut found = DotenvUse::default();
+        let mut seen = BTreeSet::new();
 
         while let Some(file) = waiting.pop() {
             if seen.len() >= MAX_FILES || !seen.insert(target_of(&file)) {
@@ -67,7 +73,8 @@ impl Use {
     }
 }
 
-/// A line that gives a variable a value of its own, as `NAME: text` does, takes nothing from a file.
+/// Returns the words of a line that could name a variable from a dotenv file. In `NAME: text`, the line gives the
+/// variable a value of its own, so that name does not count.
 fn names_in(line: &str) -> impl Iterator<Item = &str> {
     let is_in_name = |letter: char| letter.is_ascii_alphanumeric() || letter == '_';
     let line = line
@@ -83,7 +90,7 @@ fn names_in(line: &str) -> impl Iterator<Item = &str> {
         .filter(|word| !word.is_empty())
 }
 
-/// Lists those that the Compose files in a folder name.
+/// Lists the `env_file` entries of the Compose files in a folder.
 pub fn env_files(site: &SiteReader, folder: &Path) -> Vec<EnvFile> {
     let files = files_in(folder).into_iter();
     let mut found = Vec::from_iter(files.flat_map(|file| env_files_in(&site.text_of(&file), folder)));
@@ -128,6 +135,7 @@ fn member<'a>(value: &'a Value, wanted: &str) -> Option<&'a Value> {
     found.map(|(_, value)| value)
 }
 
+/// Parses one `env_file` setting, which is a path, an object with a `path`, or a list of these.
 fn entries(setting: &Value, folder: &Path) -> Vec<EnvFile> {
     match member(setting, "path").unwrap_or(setting) {
         Value::Array(list) => list.iter().flat_map(|entry| entries(entry, folder)).collect(),

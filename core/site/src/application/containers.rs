@@ -1,4 +1,5 @@
-//! Asks the container engine of this machine for its containers, running or stopped.
+//! Asks Docker and Podman for this machine's containers, running or stopped. A container may read a site's dotenv files
+//! through a mount or through Compose, and would then miss the lines that `env clean` removes.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -7,9 +8,9 @@ use serde::Deserialize;
 
 use crate::access::{Launcher, find_program, target_of};
 
-/// Both have the same commands.
+/// Both engines have the same commands.
 const ENGINES: [&str; 2] = ["docker", "podman"];
-/// The description of a container has about 10 KiB.
+/// The description of a container has about 10 KiB, and the launcher limits a program's output.
 const CONTAINERS_PER_CALL: usize = 100;
 const PROJECT_LABEL: &str = "com.docker.compose.project";
 
@@ -64,7 +65,8 @@ struct Settings {
 pub fn containers(launcher: &Launcher) -> Option<Vec<Container>> {
     let mut found = None;
     for engine in ENGINES.into_iter().filter_map(find_program) {
-        // The second call fails if a container has gone since the first.
+        // `ask` lists the containers and then inspects them. That fails if one has gone in between, so it gets a second
+        // try.
         if let Some(descriptions) = ask(&engine, launcher).or_else(|| ask(&engine, launcher)) {
             let all: &mut Vec<Container> = found.get_or_insert_default();
             all.extend(descriptions.into_iter().map(Container::of));

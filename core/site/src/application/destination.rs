@@ -1,4 +1,5 @@
-//! The file to which an administrator exports variables. It often lies in a site, whose user can point it anywhere.
+//! The file to which an administrator exports variables. It often lies in a site, whose user could point it at any file
+//! of the host with a symbolic link, and so make root overwrite that.
 
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
@@ -10,10 +11,10 @@ use cfgstore_os::effective_user_id;
 use crate::access::{Account, SiteReader, writer};
 
 pub struct Destination {
-    /// Deployments link `.env` to a shared file, which is the one to replace.
+    /// Where the path leads. Deployments link `.env` to a shared file, which is the one to replace.
     pub real: PathBuf,
     pub exists: bool,
-    /// PHP may be able to read the old file only because everybody can, so the new one stays readable for all.
+    /// Whether everybody can read the old file. PHP may depend on that, so the new file stays readable for all.
     pub is_public: bool,
 }
 
@@ -25,7 +26,7 @@ impl Destination {
             .symlink_metadata()
             .is_err_and(|error| error.kind() == ErrorKind::NotFound)
         {
-            let folder = checked(Route::to(&path.with_file_name("."))?)?;
+            let folder = writable_target(Route::to(&path.with_file_name("."))?)?;
             return Ok(Destination {
                 real: folder.join(path.file_name().ok_or_else(not_regular)?),
                 exists: false,
@@ -35,7 +36,7 @@ impl Destination {
 
         let real = match Route::to(path) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Err(not_regular()),
-            route => checked(route?)?,
+            route => writable_target(route?)?,
         };
         let found = real.symlink_metadata()?;
         if !found.is_file() {
@@ -65,7 +66,9 @@ impl Destination {
     }
 }
 
-fn checked(route: Route) -> io::Result<PathBuf> {
+/// Returns the route's real path. Fails if a user's symbolic link has led out of its site to a place that this user
+/// cannot write to.
+fn writable_target(route: Route) -> io::Result<PathBuf> {
     let is_closed_to =
         |user: u32| effective_user_id() == 0 && Account::with_id(user).can_write(&route.real) != Some(true);
     match route.exits().into_iter().find(|exit| is_closed_to(exit.user)) {

@@ -1,4 +1,8 @@
-//! Finds an application's live copy, and directories that cover its later copies without a guess in PHP.
+//! Works out how an application is deployed, from the directory that an administrator has typed.
+//!
+//! Many deployments make a new *copy* of the application for each release, and switch a symbolic link such as `current`
+//! to it. This finds the live copy, and a directory or pattern whose link also covers the later copies, so that PHP
+//! need not guess which folders belong to the site.
 
 use std::io;
 use std::os::unix::fs::MetadataExt;
@@ -32,9 +36,14 @@ pub fn links_of(directories: &[PathBuf]) -> Links {
     Links::new(directories.iter().map(line).collect())
 }
 
-/// Returns the site around a folder of copies. Any user can make `/tmp/releases`, and does not get all of `/tmp` by that.
+/// Returns the site's top folder, which is the one above a folder such as `releases`. Any user can make
+/// `/tmp/releases`, and must not get all of `/tmp` by that.
 fn top_of(copies: &Path) -> &Path {
-    let is_open_to_all = |folder: &Path| folder.metadata().is_ok_and(|found| found.mode() & 0o002 != 0);
+    let is_open_to_all = |folder: &Path| {
+        folder
+            .metadata()
+            .is_ok_and(|metadata| metadata.mode() & 0o002 != 0)
+    };
     match copies.parent() {
         Some(top) if is_named_for_releases(copies) && !(is_open_to_all(top) && owner_of(top) == Some(0)) => {
             top
@@ -89,6 +98,8 @@ impl Layout {
         let folder_of_copies = target.parent().unwrap_or(&target);
         let holds_releases = is_named_for_releases(folder_of_copies);
 
+        // Another symbolic link than `current` gives no pattern. If deployments may switch it, no directory is safe to
+        // link.
         if !pointer.ends_with(CURRENT) {
             let may_be_switched =
                 folder_of_copies == top || holds_releases || after_switch(pointer, &target).is_some();
@@ -99,6 +110,7 @@ impl Layout {
             });
         }
 
+        // Behind `current`, the pattern has a `*` in the place of the live copy's name.
         let below_copy = application.iter().skip(target.iter().count());
         let pattern = folder_of_copies.join("*").iter().chain(below_copy).collect();
         if holds_releases {
@@ -109,6 +121,7 @@ impl Layout {
             });
         }
 
+        // The folder of copies has no telling name, so the pattern is safe only if no other application lies there.
         let own = copies(pointer);
         let is_neighbour =
             |folder: PathBuf| !folder.is_symlink() && is_application(&folder) && !own.contains(&folder);

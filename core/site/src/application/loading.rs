@@ -1,4 +1,8 @@
-//! Loads an application's dotenv files in the order of its library.
+//! Loads an application's dotenv files as its own library would, to learn which values it runs with.
+//!
+//! Laravel reads one file, which `APP_ENV` chooses. Symfony reads several in a fixed order, or only its *dump*: the
+//! file `.env.local.php`, into which `composer dump-env` compiles the others. A *reader* is the library whose syntax
+//! applies. `cfgstore_import` parses the lines, and this file decides which files it gets.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -16,7 +20,7 @@ use cfgstore_links::frameworks::{laravel, symfony};
 use super::sources::{Sources, has, installed_readers};
 use crate::access::{Refusal, SiteReader};
 
-/// This is far above an environment's limit, whose error says more.
+/// The largest file. This is far above an environment's limit, so that the user gets that limit's better error.
 const MAX_INPUT_BYTES: usize = 16 << 20;
 
 type Result<T> = std::result::Result<T, Error>;
@@ -40,9 +44,10 @@ pub fn values_from(
     let mut reading = Reading::new(&choices, &stored);
 
     if path.is_dir() {
-        load_directory(site, &mut reading, path, &sources.files)
-            .ok()?
-            .first()?;
+        let files = load_directory(site, &mut reading, path, &sources.files).ok()?;
+        if files.is_empty() {
+            return None;
+        }
     } else {
         let file = site.read_once(path, MAX_INPUT_BYTES).ok()?;
         load_file(site, &mut reading, path, &file.bytes).ok()?;
@@ -68,7 +73,7 @@ pub fn find_files(
     let mut reading = Reading::new(&choices, &stored);
     let mut files = load_directory(site, &mut reading, folder, &sources.files)?;
 
-    // The next dump is made from the files that this one hides.
+    // Only the dump was read, but the files that it hides count too, because the next dump is made from them.
     if files == [DUMP] && sources.files.is_empty() {
         let dumped_app_env = seen_app_env(&reading)?.map(|seen| seen.value());
         let hidden = dotenv::files(site, folder, dumped_app_env.as_deref());
@@ -108,7 +113,7 @@ pub fn load_directory(
     chosen: &[String],
 ) -> Result<Vec<String>> {
     let alternative = choose_reader(site, reading, folder);
-    let directory = Directory { site, folder };
+    let directory = DotenvDirectory { site, folder };
 
     let files = if !chosen.is_empty() {
         directory.load_existing(reading, chosen)?
@@ -135,7 +140,8 @@ pub fn load_file(site: &SiteReader, reading: &mut Reading<'_>, path: &Path, byte
     Ok(name_of(path))
 }
 
-/// Returns a second reader if the installed version of the library is unknown.
+/// Sets the reader by the installed packages, unless the user has chosen one. Returns a second possible reader if the
+/// library's version is unknown.
 fn choose_reader(site: &SiteReader, reading: &mut Reading<'_>, folder: &Path) -> Option<Reader> {
     if reading.reader.is_some() {
         return None;
@@ -145,6 +151,7 @@ fn choose_reader(site: &SiteReader, reading: &mut Reading<'_>, folder: &Path) ->
     readers.get(1).copied()
 }
 
+/// Fails if the `alternative` reader would give other values than the chosen one.
 fn check_agreement(reading: &Reading<'_>, alternative: Option<Reader>) -> Result<()> {
     if alternative.is_none() {
         return Ok(());
@@ -172,7 +179,7 @@ pub fn vault(values: &Values, application: &Path) -> BTreeSet<String> {
     let name_in = |file: PathBuf| {
         let (vault, rest) = file.file_stem()?.to_str()?.split_once('.')?;
         let (name, hash) = rest.rsplit_once('.')?;
-        // A pool may choose any of them with APP_RUNTIME_ENV.
+        // A pool of php-fpm may choose any vault with APP_RUNTIME_ENV, so only those for development are ruled out.
         let may_be_used = vault == app_env || !matches!(vault, "dev" | "test");
         (may_be_used && hash.bytes().all(|byte| byte.is_ascii_hexdigit())).then(|| name.to_owned())
     };
@@ -184,13 +191,13 @@ pub fn vault(values: &Values, application: &Path) -> BTreeSet<String> {
         .collect()
 }
 
-/// Each method returns the paths of the files that it has read.
-struct Directory<'a> {
+/// An application's directory. Each `load_` method returns the names of the files that it has read.
+struct DotenvDirectory<'a> {
     site: &'a SiteReader,
     folder: &'a Path,
 }
 
-impl Directory<'_> {
+impl DotenvDirectory<'_> {
     fn has(&self, file: &str) -> bool {
         has(self.folder, file)
     }
@@ -255,7 +262,8 @@ impl Directory<'_> {
             return self.load_as_symfony(reading);
         };
 
-        // A later dump may be stale, and has resolved its references without the stored values. So it only adds variables.
+        // After the first import, a dump may be stale, and has resolved its references without the stored values. So it
+        // counts only for the variables that the store lacks.
         dump.retain(|name, _| !reading.stored.contains_key(name));
         dump.append(&mut reading.given);
         reading.given = dump;
@@ -266,8 +274,10 @@ impl Directory<'_> {
         if is_first && (files.is_err() || reading.values().is_err()) {
             reading.lines.clear();
         }
+        // Keep only the lines of the variables that the dump or the store has.
         let all_lines = reading.lines.len();
-        let (given, stored) = (&reading.given, reading.stored);
+        let given = &reading.given;
+        let stored = reading.stored;
         reading
             .lines
             .retain(|line| given.contains_key(&line.name) || stored.contains_key(&line.name));
@@ -275,6 +285,7 @@ impl Directory<'_> {
             return Ok(vec![DUMP.to_owned()]);
         }
 
+        // In a later import, a line with references outranks its value in the dump.
         for line in reading
             .lines
             .iter()
@@ -292,6 +303,7 @@ impl Directory<'_> {
         }
     }
 
+    /// Loads `.env`, `.env.local`, and then the files for the `APP_ENV` that those have set.
     fn load_as_symfony(&self, reading: &mut Reading<'_>) -> Result<Vec<String>> {
         let mut files = self.load_existing(reading, &[symfony::base_dotenv(|file| self.has(file))])?;
         let first_app_env = seen_app_env(reading)?.map(|seen| seen.value());
@@ -303,7 +315,8 @@ impl Directory<'_> {
             files.extend(self.load_existing(reading, &[symfony::LOCAL])?);
         }
 
-        // A checkout lacks the file or the pool that chose the environment at the first import.
+        // The stored APP_ENV chooses the remaining files. A checkout may lack the file or the pool that set it at the
+        // first import.
         if let Some(stored) = reading.stored_app_env()
             && !reading.given.contains_key(APP_ENV)
             && seen_app_env(reading)?.is_none_or(|seen| seen.line.source != symfony::LOCAL)
@@ -314,6 +327,7 @@ impl Directory<'_> {
         }
 
         if let Some(app_env) = seen_app_env(reading)?.map(|seen| seen.value()) {
+            // A value that cannot be resolved here has a NUL in it.
             if app_env.contains('\0') {
                 let cause = cause!("APP_ENV depends on a command or on the machine");
                 return Err(invalid(cause.hint("give it with --app-env")));

@@ -20,6 +20,6 @@ pub use layout::{Layout, links_of};
 pub use loading::{find_files, load_directory, load_file, own_values, read_named, values_from, vault};
 pub use named::{NamedDirectory, directory_named};
 pub use outranking::{Outranking, outranking};
-pub use record::Site;
+pub use record::SiteRecord;
 pub use sources::{NoDotenv, Sources, has, name_of_reader};
 pub use surprises::{ImportWarning, Imported};

@@ -1,4 +1,5 @@
-//! The directory that an administrator has typed.
+//! Interprets a directory that an administrator has typed, either for a new link or to refer to an existing one. The
+//! site controls the symbolic links in it, and must not make the command act on another site.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -7,7 +8,7 @@ use cfgstore_client::{Error, ErrorKind, Message, cause};
 use cfgstore_links::deployment::{CURRENT, Directory, is_same_in_site};
 use cfgstore_links::resolve::Exit;
 
-/// Turns it into the directory of a link. `verb` says what the command would do with it.
+/// Returns the directory that a new link would get. `verb` says in an error what the command would do with it.
 pub fn directory_named(named: &Path, verb: &str) -> Result<Directory, Error> {
     Directory::named(named).map_err(|error| unusable(named, verb, &error))
 }
@@ -42,12 +43,13 @@ impl NamedDirectory {
         directory == self.typed || directory == self.place
     }
 
-    /// Returns whether both lead to the same folder, through no symbolic link that has left its site.
+    /// Returns whether it and `directory` lead to the same folder, through no symbolic link that has left its site.
     pub fn leads_to(&self, directory: &Path) -> bool {
         is_same_in_site(directory, &self.place)
             || (self.is_led_astray() && directory == self.typed.join(CURRENT))
     }
 
+    /// Returns whether the site has pointed a symbolic link, such as its `current`, out of its own folders.
     fn is_led_astray(&self) -> bool {
         Directory::named(&self.typed).is_err_and(|error| Exit::of(&error).is_some())
     }

@@ -1,5 +1,7 @@
-//! The other dotenv files beside one that is stored as a document. Stored variables are real ones, so they outrank all
-//! of these.
+//! Finds the grounds for a warning when one dotenv file is stored as a JSON document, as by `cfgctl apply`.
+//!
+//! The framework may prefer another file beside it, such as `.env.local`. Once stored, however, the variables are real
+//! environment variables, and outrank every file. So the application would silently get other values.
 
 use std::path::Path;
 
@@ -17,7 +19,8 @@ const UNUSED: [&str; 10] = [
 pub struct Outranking {
     /// The name of the stored file.
     pub stored: String,
-    /// Each name, with the variables that have other values there. A file that cannot be read has none.
+    /// The name of each such file, with the variables that have other values in it. A file that cannot be read has an
+    /// empty list.
     pub files: Vec<(String, Vec<String>)>,
 }
 
@@ -34,18 +37,18 @@ pub fn outranking(file: &Path, json: &[u8]) -> Option<Outranking> {
         let name = other.file_name()?.to_string_lossy().into_owned();
         let is_small_file = other
             .metadata()
-            .is_ok_and(|found| found.is_file() && found.len() <= MAX_DOCUMENT_BYTES as u64);
-        if !is_small_file
-            || !name
-                .strip_prefix(".env")
-                .is_some_and(|suffix| is_preferred(suffix, own_suffix))
-        {
+            .is_ok_and(|metadata| metadata.is_file() && metadata.len() <= MAX_DOCUMENT_BYTES as u64);
+        let wins = name
+            .strip_prefix(".env")
+            .is_some_and(|suffix| is_preferred(suffix, own_suffix));
+        if !is_small_file || !wins {
             continue;
         }
 
         match differing_names(&other, &variables) {
             Some(names) if names.is_empty() => {}
-            // It may belong to the web server's user, or refer to variables of the other files.
+            // A file that cannot be read counts too. It may belong to the web server's user, or refer to variables of
+            // the other files.
             names => files.push((name, names.unwrap_or_default())),
         }
     }
@@ -57,7 +60,8 @@ pub fn outranking(file: &Path, json: &[u8]) -> Option<Outranking> {
     })
 }
 
-/// Both are what follows `.env` in a name.
+/// Returns whether a framework prefers one file to the stored one. Each suffix is what follows `.env` in the file's
+/// name.
 fn is_preferred(suffix: &str, own_suffix: &str) -> bool {
     if !suffix.starts_with('.')
         || suffix == own_suffix

@@ -1,4 +1,5 @@
-//! Writes variables as the lines of a dotenv file.
+//! Writes stored variables as the lines of a dotenv file, for an export or to restore a site's files. Each library has
+//! its own *dialect* of that format, and not every dialect can express every value or reference.
 
 use std::collections::BTreeMap;
 
@@ -20,33 +21,45 @@ pub fn is_for_symfony(dialect: Dialect) -> bool {
     matches!(dialect, Dialect::Common | Dialect::Symfony)
 }
 
-/// Most readers know only the variables of earlier lines. The references have been resolved, so they have no cycle.
+/// Orders the names so that each comes after those that it refers to, because most readers know only the variables of
+/// earlier lines. The caller has resolved the references, so they have no cycle.
 pub fn targets_first(texts: &BTreeMap<String, Text>) -> Vec<&String> {
-    let (mut order, mut waiting) = (Vec::new(), Vec::from_iter(texts.keys()));
+    let mut order = Vec::new();
+    let mut waiting = Vec::from_iter(texts.keys());
     while !waiting.is_empty() {
         let unwritten = waiting.clone();
-        order.extend(waiting.extract_if(.., |name| {
-            texts[*name]
-                .uses()
-                .all(|it| unwritten.iter().all(|other| *other != it))
-        }));
+        let is_written = |target: &str| unwritten.iter().all(|name| *name != target);
+        order.extend(waiting.extract_if(.., |name| texts[*name].uses().all(is_written)));
     }
     order
 }
 
+/// Returns `None` if the dialect would not read one of the text's references as the store does.
 fn pieces(text: &Text, values: &BTreeMap<String, String>, dialect: Dialect) -> Option<Vec<Piece>> {
     let pieces = text.parts().iter().map(|part| match part {
         Part::Literal(text) => Some(Piece::Text(text.clone())),
-        Part::Reference { name, default } => {
-            let value = &values[name];
-            // Some versions of Symfony unescape what they have substituted, and they differ on when a default applies.
-            let suits_symfony = is_symfony_name(name) && !value.contains("\\\\") && !value.ends_with('\\');
-            let if_empty = match default.is_empty() {
-                true => IfEmpty::Nothing,
-                false => (!value.is_empty()).then(|| IfEmpty::Use(default.clone()))?,
-            };
-            (suits_symfony || !is_for_symfony(dialect)).then(|| Piece::Reference(name.clone(), if_empty))
-        }
+        Part::Reference { name, default } => reference(name, default, &values[name], dialect),
     });
     pieces.collect()
+}
+
+/// `value` is the present value of the variable `name`.
+fn reference(name: &str, default: &str, value: &str, dialect: Dialect) -> Option<Piece> {
+    // Some versions of Symfony unescape what they have substituted.
+    let suits_symfony = is_symfony_name(name) && !value.contains("\\\\") && !value.ends_with('\\');
+    if is_for_symfony(dialect) && !suits_symfony {
+        return None;
+    }
+    if default.is_empty() {
+        return Some(Piece::Reference(name.to_owned(), IfEmpty::Nothing));
+    }
+
+    // The libraries and their versions differ on when a default applies, so it is written only while it is not needed.
+    if value.is_empty() {
+        return None;
+    }
+    Some(Piece::Reference(
+        name.to_owned(),
+        IfEmpty::Use(default.to_owned()),
+    ))
 }

@@ -1,4 +1,5 @@
-//! What `env setup` has found out about a site, in a file beside the links. PHP never reads it.
+//! Remembers what `cfgctl env setup` has found out about each site, in a JSON file beside the file of links. `env
+//! clean`, `env unlink` and a repeated `env setup` use the record, and so need not guess again. PHP never reads it.
 
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind as IoErrorKind};
@@ -18,9 +19,9 @@ use super::named::NamedDirectory;
 use super::sources::Sources;
 use crate::access::{host_files, writer};
 
-/// Its users, tools and options are those of its links.
+/// The record of one site. It lacks the site's users, tools and options, which are in its links.
 #[derive(Clone, Serialize, Deserialize)]
-pub struct Site {
+pub struct SiteRecord {
     pub environment: String,
     /// The real path of the folder with the application or its releases.
     pub root: PathBuf,
@@ -28,13 +29,14 @@ pub struct Site {
     pub directories: Vec<PathBuf>,
     #[serde(with = "framework_as_key")]
     pub framework: Framework,
-    /// As for --reader.
+    /// The dotenv library that reads the files, by its word for --reader.
     pub reader: Option<String>,
     /// The dotenv files, below each copy of the application.
     pub files: Vec<String>,
-    /// Whether the framework chooses them by its `APP_ENV`.
+    /// Whether the framework chooses the files by its `APP_ENV`. Otherwise they are fixed.
     pub has_usual_files: bool,
-    /// Their real paths in the plan. No other symbolic link may lead a later command out of the site.
+    /// The real paths of the files when the site was moved. No other symbolic link may lead a later command out of the
+    /// site.
     pub real_files: Vec<PathBuf>,
     /// The users, tools and options that somebody has left out, as the words of a link.
     pub declined: BTreeSet<String>,
@@ -59,14 +61,14 @@ mod framework_as_key {
     }
 }
 
-/// An incompatible format gets another name.
+/// Returns the file of all records. If their format ever changes incompatibly, the file must get another name.
 fn path() -> PathBuf {
     let mut name = file::path().into_os_string();
     name.push(".sites");
     name.into()
 }
 
-fn read_all() -> Result<Vec<Site>, Error> {
+fn read_all() -> Result<Vec<SiteRecord>, Error> {
     let sites = match host_files::read(&path()) {
         Err(error) if error.kind() == IoErrorKind::NotFound => Ok(Vec::new()),
         Err(error) => Err(error),
@@ -79,9 +81,9 @@ fn read_all() -> Result<Vec<Site>, Error> {
     })
 }
 
-impl Site {
+impl SiteRecord {
     /// Finds the site to which a user refers with a directory.
-    pub fn find(directory: &Path) -> Result<Option<Site>, Error> {
+    pub fn find(directory: &Path) -> Result<Option<SiteRecord>, Error> {
         let named = NamedDirectory::of(directory);
         let mut all = read_all()?;
         if let Some(position) = all.iter().position(|site| site.is_exactly(&named)) {
@@ -98,9 +100,9 @@ impl Site {
         Ok(all.into_iter().find(|site| site.is_reached_by(&named)))
     }
 
-    /// Like [`Site::find`], if it still has one of these links.
-    pub fn find_linked(directory: &Path, links: &[Link]) -> Result<Option<Site>, Error> {
-        let site = Site::find(directory)?;
+    /// Like [`SiteRecord::find`], but only if the site still has one of these links.
+    pub fn find_linked(directory: &Path, links: &[Link]) -> Result<Option<SiteRecord>, Error> {
+        let site = SiteRecord::find(directory)?;
         Ok(site.filter(|site| links.iter().any(|link| site.has(link))))
     }
 
@@ -109,6 +111,7 @@ impl Site {
         own.any(|directory| named.is_exactly(directory))
     }
 
+    /// Returns whether the directory leads to this site through symbolic links.
     fn is_reached_by(&self, named: &NamedDirectory) -> bool {
         let is_live_copy_of = |directory: &Path| {
             named.place.is_symlink()
@@ -118,6 +121,7 @@ impl Site {
         is_same_in_site(&self.root, &named.typed) || self.directories.iter().any(is_meant)
     }
 
+    /// Returns whether the link is one of the site's.
     pub fn has(&self, link: &Link) -> bool {
         self.directories.contains(&link.directory)
     }
@@ -137,7 +141,8 @@ impl Site {
         }
     }
 
-    /// Returns the stored `APP_ENV` if the web server gives it to Laravel, which has loaded another file for that.
+    /// Returns the `stored` value of `APP_ENV` if the site is a Laravel that loads `.env.APP_ENV`. That shows that its
+    /// web server sets the variable, even without a link.
     pub fn app_env_from_outside<'a>(&self, stored: Option<&'a String>) -> Option<&'a String> {
         let has_own_file = |app_env: &&String| self.files.contains(&format!(".env.{app_env}"));
         stored.filter(|app_env| self.framework == Framework::Laravel && has_own_file(app_env))
@@ -162,23 +167,24 @@ impl Site {
         }))
     }
 
-    /// Asks for the cache of `cache-config` in one copy, unless that has been done.
+    /// Creates the empty file by which one copy of a Laravel application asks for the link's `cache-config`, unless it
+    /// exists.
     pub fn stamp(&self, copy: &Path) -> io::Result<()> {
         let (folder, name) = STAMP.rsplit_once('/').unwrap_or_default();
         writer::touch(&self.route_to(&copy.join(folder))?.real.join(name))
     }
 
-    /// The caller has locked the links.
+    /// Writes this record in the place of the site's earlier one. The caller has locked the links.
     pub fn save(&self) -> Result<(), Error> {
         self.replace_with(Some(self.clone()))
     }
 
-    /// The caller has locked the links.
+    /// Removes this record. The caller has locked the links.
     pub fn forget(&self) -> Result<(), Error> {
         self.replace_with(None)
     }
 
-    fn replace_with(&self, new: Option<Site>) -> Result<(), Error> {
+    fn replace_with(&self, new: Option<SiteRecord>) -> Result<(), Error> {
         let mut all = read_all()?;
         all.retain(|site| {
             !site

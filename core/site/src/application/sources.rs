@@ -1,4 +1,5 @@
-//! Decides with which library, and from which files, an application reads its variables.
+//! Decides with which dotenv library (the *reader*), and from which files, an application reads its variables. The
+//! libraries parse quotes and references differently, so an import must follow the right one.
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -38,7 +39,7 @@ impl Sources {
             (Dialect::Cakephp, _) => (Reader::Cakephp, dotenv.files),
             (_, Framework::Bedrock) if dotenv.files.len() > 1 => (Reader::Phpdotenv, dotenv.files),
             (_, Framework::Bedrock | Framework::Laravel) => (Reader::Phpdotenv, Vec::new()),
-            // The installed packages tell more.
+            // For the others, the import looks at the installed packages, which tell more than the framework.
             _ => return Sources::default(),
         };
         Sources {
@@ -57,7 +58,8 @@ pub(super) fn installed_readers(site: &SiteReader, application: &Path) -> Vec<Re
     if has(application, laravel::CONSOLE) || (has_phpdotenv && !requires("symfony/dotenv")) {
         vec![Reader::Phpdotenv]
     } else if mentions(site, application, SYMFONY_LIBRARY, "resolveLoadedVars") {
-        // This changed in patch releases of several branches, so the code tells more than the version.
+        // Symfony changed how it resolves references in patch releases of several branches, so its code tells more than
+        // its version.
         vec![Reader::Symfony]
     } else if has(application, SYMFONY_LIBRARY) {
         vec![Reader::SymfonyLegacy]
@@ -68,7 +70,8 @@ pub(super) fn installed_readers(site: &SiteReader, application: &Path) -> Vec<Re
     }
 }
 
-/// A file that this user cannot examine counts, so that reading it fails.
+/// Returns whether the application has a file. One that this user cannot examine counts, so that reading it fails with
+/// an error.
 pub fn has(application: &Path, file: &str) -> bool {
     match application.join(file).metadata() {
         Ok(found) => found.is_file(),
@@ -81,7 +84,7 @@ pub(super) fn mentions(site: &SiteReader, application: &Path, file: &str, word: 
     found.is_ok_and(|file| String::from_utf8_lossy(&file.bytes).contains(word))
 }
 
-/// Returns the word for it after --reader.
+/// Returns the word that stands for a reader after --reader.
 pub fn name_of_reader(reader: Reader) -> String {
     let value = reader.to_possible_value();
     value.map(|value| value.get_name().to_owned()).unwrap_or_default()
@@ -89,7 +92,7 @@ pub fn name_of_reader(reader: Reader) -> String {
 
 /// The likely reason why an application loads no dotenv file.
 pub enum NoDotenv {
-    /// The directory above has one.
+    /// The directory above has such a file.
     IsSubfolder,
     PlainWordpress,
     DisabledInCakephp,

@@ -1,4 +1,5 @@
-//! Signs that an application does not run with the values that an import has read.
+//! Looks for signs that an application does not really run with the values that an import has read from its files. It
+//! may have an older cache, load other files, or get its variables through Docker Compose.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -25,18 +26,19 @@ const RUNTIME_OPTIONS: [&str; 5] = [
 ];
 
 pub enum ImportWarning {
+    /// Laravel's cached configuration is older than the files.
     OldConfigCache,
+    /// Symfony's compiled `.env.local.php` is older than the files from which it was made.
     OldDump,
+    /// `composer.json` has this one of [`RUNTIME_OPTIONS`].
     RuntimeOption(&'static str),
     /// Laravel would prefer `.env.APP_ENV` under a link.
-    UnreadOwnFile {
-        app_env: String,
-    },
+    UnreadOwnFile { app_env: String },
+    /// These dotenv files exist, but were not read.
     UnreadFiles(Vec<String>),
-    RawEnvFile {
-        file: String,
-    },
-    /// `names` is empty if Compose cannot read the file at all.
+    /// Compose passes the file on with its quotes and comments.
+    RawEnvFile { file: String },
+    /// Compose reads other values from the file than PHP. `names` is empty if Compose cannot read it at all.
     ComposeDiffers {
         file: String,
         names: Vec<String>,
@@ -94,7 +96,7 @@ impl Imported<'_> {
             self.path
                 .join(file)
                 .metadata()
-                .and_then(|found| found.modified())
+                .and_then(|metadata| metadata.modified())
                 .ok()
         };
         let mut warnings = Vec::new();
@@ -129,14 +131,16 @@ impl Imported<'_> {
         (!unread.is_empty()).then_some(ImportWarning::UnreadFiles(unread))
     }
 
-    /// A container's variables outrank what its framework reads from the same file.
+    /// Warns of the imported files that Compose also gives to a container, if it reads them differently. A container's
+    /// variables outrank what its framework reads from the same file.
     pub fn compare_with_compose(&self) -> Vec<ImportWarning> {
         let folder = match self.path.parent() {
             Some(folder) if !self.path.is_dir() => folder,
             _ => self.path,
         };
 
-        // A project often keeps such a file in a folder such as docker/php.
+        // The Compose files may be up to two folders higher, because a project often keeps such a file in a folder like
+        // docker/php.
         let real = target_of(&folder.join(".")).unwrap_or_default();
         let projects = real.ancestors().take(3);
         let named = BTreeSet::from_iter(projects.flat_map(|project| compose::env_files(self.site, project)));
@@ -157,11 +161,12 @@ impl Imported<'_> {
             values_from(self.site, &folder.join(&file), None, &Sources { reader, files })
         };
         let is_compose_imported = self.reading.reader == Some(Reader::Compose);
-        let of_php = read(if is_compose_imported {
+        let reader_of_php = if is_compose_imported {
             None
         } else {
             self.reading.reader
-        })?;
+        };
+        let of_php = read(reader_of_php)?;
         if env_file.is_raw {
             return Some(ImportWarning::RawEnvFile { file });
         }

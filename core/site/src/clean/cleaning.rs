@@ -1,4 +1,7 @@
-//! The steps of `cfgctl env clean`: find the site, plan, look for what still needs the files, and write.
+//! The steps of `cfgctl env clean`, which removes the lines of stored variables from a linked site's dotenv files.
+//!
+//! [`Cleaning::plan`] decides which lines and caches can go. [`Cleaning::dependants`] looks for programs that would
+//! miss them, [`Cleaning::leftovers`] for files in which secrets remain, and [`Cleaning::apply`] writes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -14,9 +17,9 @@ use cfgstore_links::dotenv::{self, ReadText};
 use cfgstore_links::resolve::Exit;
 use cfgstore_links::{KEEP_CONFIG_CACHE, describe_unlisted_tools};
 
-use super::containers::Needs;
-use super::files::{Dotenv, SiteFiles, Spared, WHERE_VALUES_ARE};
-use super::known::Known;
+use super::containers::ContainerNeeds;
+use super::files::{DotenvFile, SiteFiles, SparedBecause, WHERE_VALUES_ARE};
+use super::known::KnownValues;
 use super::site::MovedSite;
 use crate::access::{Launcher, SiteReader, writer};
 use crate::application::compose;
@@ -27,35 +30,32 @@ use crate::link::{
 };
 use crate::php::{Obstacle, jobs};
 
-/// A shorter secret, such as `root`, is a part of other text by chance.
+/// A file's text is searched only for secrets of this length. A shorter one, such as `root`, occurs in other text by
+/// chance.
 const MIN_SEARCHED_BYTES: usize = 8;
 
 /// Something that still reads a site's files, or keeps its secrets.
 pub enum CleanFinding {
-    Leftover {
-        file: PathBuf,
-        names: Vec<String>,
-    },
+    /// A file that stays has the present values of these secrets.
+    Leftover { file: PathBuf, names: Vec<String> },
+    /// A running command has not got its variables from the link.
     Process(UsageFinding),
-    WithoutExtension {
-        directory: PathBuf,
-        obstacle: Obstacle,
-    },
+    /// A PHP that may run the site ignores links.
+    WithoutExtension { directory: PathBuf, obstacle: Obstacle },
     /// A PHP that ignores links, and that does not count for this site.
     OtherPhp(Obstacle),
+    /// A check of the link has found this.
     Link(Finding),
+    /// The link keeps this cache of Laravel's, which has the secrets.
     KeptCache(PathBuf),
-    /// Requests load it, although the link does not keep it.
+    /// Requests load this cache of Laravel's, although the link does not keep it.
     OwnCache(PathBuf),
-    ComposeReferences {
-        files: Vec<PathBuf>,
-        names: Vec<String>,
-    },
-    /// With another reader than Compose's, the Compose file may serve only developers.
-    EnvFile {
-        file: PathBuf,
-        is_read_by_compose: bool,
-    },
+    /// These Compose files take variables from a file that loses them.
+    ComposeReferences { files: Vec<PathBuf>, names: Vec<String> },
+    /// Compose gives this file to containers. If the site was imported with another reader than Compose's, the Compose
+    /// file may serve only developers.
+    EnvFile { file: PathBuf, is_read_by_compose: bool },
+    /// A cron job or a service reads the file itself.
     Job {
         job: PathBuf,
         file: PathBuf,
@@ -63,6 +63,7 @@ pub enum CleanFinding {
     },
 }
 
+/// What still reads the files.
 #[derive(Default)]
 pub struct Dependants {
     /// These would fail without the lines.
@@ -70,19 +71,19 @@ pub struct Dependants {
     pub warnings: Vec<CleanFinding>,
 }
 
-/// What would be removed.
+/// The plan of what to remove from one site.
 pub struct Cleaning<'a> {
     site: &'a MovedSite,
     reader: SiteReader,
     servers: HostServers,
     /// Whether a container engine has said what runs on this machine.
     has_engine: bool,
-    /// The real paths of the files from which those containers' projects are filled in.
+    /// The real paths of the dotenv files from which the Compose projects of those containers fill in `${NAME}`.
     dotenv_of_projects: Vec<PathBuf>,
-    known: Known,
+    known: KnownValues,
     copies: Vec<PathBuf>,
-    pub files: Vec<Dotenv>,
-    /// The new content of those that change, by their position.
+    pub files: Vec<DotenvFile>,
+    /// The new content of the files that change, by their index in `files`.
     contents: BTreeMap<usize, Vec<u8>>,
     /// Laravel's unused caches by their real paths, each with its copy.
     caches: BTreeMap<PathBuf, PathBuf>,
@@ -98,7 +99,7 @@ impl<'a> Cleaning<'a> {
         let servers = HostServers::find(Some(client.options()), timeout);
         let own_programs = servers.serving(link).programs.into_iter();
         let allowed = Vec::from_iter(own_programs.filter_map(|php| php.settings.get("env_allow").cloned()));
-        let known = Known::read(client, &site.environment, &allowed).await?;
+        let known = KnownValues::read(client, &site.environment, &allowed).await?;
 
         let reader = SiteReader::of_link(link);
         let site_files = SiteFiles {
@@ -117,6 +118,7 @@ impl<'a> Cleaning<'a> {
         let containers = containers(&Launcher::new(timeout));
         let files = site_files.examine(&copies, &known, containers.as_deref().unwrap_or_default());
 
+        // If requests load a cache despite the link, none is known to be unused.
         let mut caches = site_files.unused_caches(&copies, link);
         if site
             .links
@@ -154,13 +156,13 @@ impl<'a> Cleaning<'a> {
     /// Returns the files that stay whole because a container has them.
     pub fn left_for_containers(&self) -> Vec<String> {
         let files = self.files.iter();
-        let spared = files.filter(|file| matches!(file.spared, Some(Spared::ForContainer(_))));
+        let spared = files.filter(|file| matches!(file.spared, Some(SparedBecause::ForContainer(_))));
         spared.map(|file| file.real().display().to_string()).collect()
     }
 
     /// Finds the files that stay and have a present secret, such as an editor's backup.
     pub fn leftovers(&self) -> Vec<CleanFinding> {
-        let own_files = self.files.iter().map(Dotenv::real);
+        let own_files = self.files.iter().map(DotenvFile::real);
         let folders_of_files = own_files
             .filter_map(Path::parent)
             .filter(|folder| self.may_search(folder));
@@ -173,10 +175,12 @@ impl<'a> Cleaning<'a> {
         };
         let mut others = BTreeSet::from_iter(folders.flat_map(children));
         others.retain(|other| dotenv::is_dotenv(other) && !other.is_symlink() && !is_cleaned(other));
-        let shared = self
-            .files
-            .iter()
-            .filter(|file| matches!(file.spared, Some(Spared::NotOwn | Spared::ForContainer(_))));
+        let shared = self.files.iter().filter(|file| {
+            matches!(
+                file.spared,
+                Some(SparedBecause::NotOwn | SparedBecause::ForContainer(_))
+            )
+        });
         others.extend(shared.map(|file| file.real().to_owned()));
 
         let examine = |file: PathBuf| {
@@ -212,13 +216,15 @@ impl<'a> Cleaning<'a> {
         self.has_engine
     }
 
-    /// A site must not make root search another folder by pointing into it.
+    /// Returns whether to look for leftovers in a folder. A site must not make root search another folder by pointing
+    /// into it.
     fn may_search(&self, folder: &Path) -> bool {
-        let has_own_file = |file: &Dotenv| file.spared.is_none() && file.real().parent() == Some(folder);
+        let has_own_file = |file: &DotenvFile| file.spared.is_none() && file.real().parent() == Some(folder);
         self.site.record.contains(folder) || self.files.iter().any(has_own_file)
     }
 
-    /// The file may be malformed, and may have a secret in a comment or in an earlier line.
+    /// Returns the names of the secrets whose present values a file has. It also searches the text, because the file
+    /// may be malformed, or have a secret in a comment or in an earlier line.
     fn secrets_in(&self, file: &Path) -> Vec<String> {
         let text = self.reader.text_of(file);
         let parsed = dotenv::lines(&self.reader, &[file.into()], &dotenv::Values::new());
@@ -272,7 +278,8 @@ impl<'a> Cleaning<'a> {
 
     /// Finds the PHP programs that may run the site without its link.
     fn add_servers(&self, found: &mut Dependants) {
-        // A request is noted under the innermost link.
+        // Of the site's links, take the one with the latest request. The extension notes a request only under the
+        // innermost.
         let all = self.site.links.iter().map(|link| self.servers.serving(link));
         let age_of_request = |serving: &Serving<'_>| {
             serving
@@ -331,10 +338,11 @@ impl<'a> Cleaning<'a> {
         }
     }
 
-    /// A project without containers may be down for a moment, or run in a user's own engine.
-    fn compose_references(&self, dotenv: &Dotenv) -> Option<CleanFinding> {
+    /// Finds the removed variables that the site's Compose files use, although no container of theirs was found. The
+    /// project may be down for a moment, or run in a user's own engine.
+    fn compose_references(&self, dotenv: &DotenvFile) -> Option<CleanFinding> {
         self.copies.iter().find_map(|copy| {
-            let needs = Needs::guessed(dotenv.real(), copy, &self.reader);
+            let needs = ContainerNeeds::guessed(dotenv.real(), copy, &self.reader);
             let names = dotenv.removed().into_iter().filter(|name| needs.has(name));
             Some(CleanFinding::ComposeReferences {
                 names: any_of(names.map(String::from))?,
@@ -356,7 +364,8 @@ impl<'a> Cleaning<'a> {
 
         for (cache, copy) in &self.caches {
             let failed = |error| not_cleaned(cache, &error);
-            // The old cache has counted as the wish for a new one, which a rollback to this release needs too.
+            // The old cache was this release's way to ask for `cache-config`. A stamp takes its place, which a rollback
+            // to the release needs too.
             if self.site.links[0].caches_config() {
                 self.site.record.stamp(copy).map_err(failed)?;
             }
@@ -366,7 +375,8 @@ impl<'a> Cleaning<'a> {
     }
 }
 
-fn new_contents(files: &[Dotenv], environment: &Name) -> Result<BTreeMap<usize, Vec<u8>>, Error> {
+/// Returns the cleaned content of each file that loses a line, by its index.
+fn new_contents(files: &[DotenvFile], environment: &Name) -> Result<BTreeMap<usize, Vec<u8>>, Error> {
     let comment = format!("{WHERE_VALUES_ARE} See them with: cfgctl env list {environment}");
     let spared = files.iter().filter(|file| file.spared.is_some());
     let defaults = spared

@@ -1,28 +1,35 @@
-//! Finds what the containers of this machine take from a site's dotenv files. No link reaches them.
+//! Finds what the containers of this machine take from a site's dotenv files. No link reaches a container, so `cfgctl
+//! env clean` must leave those files or lines.
 
 use std::collections::BTreeSet;
 use std::path::Path;
 
 use crate::access::{SiteReader, target_of};
-use crate::application::Site;
-use crate::application::compose::{self, Use};
+use crate::application::SiteRecord;
+use crate::application::compose::{self, DotenvUse};
 use crate::application::containers::{Container, HostMount, Project};
 
-/// What needs one dotenv file.
+/// What containers take from one dotenv file.
 #[derive(Default)]
-pub(super) struct Needs {
-    /// A container that reads the whole file.
+pub(super) struct ContainerNeeds {
+    /// The name of a container that reads the whole file, through a mount or as an `env_file`.
     pub reader: Option<String>,
-    /// The words in the Compose files that are filled in from it.
+    /// The words in the Compose files whose `${NAME}` is filled in from this file.
     words: BTreeSet<String>,
 }
 
-impl Needs {
+impl ContainerNeeds {
     /// `file` is a real path.
-    pub fn of(file: &Path, containers: &[Container], site: &Site, reader: &SiteReader) -> Needs {
-        let mut needs = Needs::default();
+    pub fn of(
+        file: &Path,
+        containers: &[Container],
+        site: &SiteRecord,
+        reader: &SiteReader,
+    ) -> ContainerNeeds {
+        let mut needs = ContainerNeeds::default();
         for container in containers.iter().filter(|container| !container.has_environment) {
-            // One that mounts the whole disk, or more than the site just to read it, monitors it or backs it up.
+            // A container that mounts the whole disk, or a folder around the site just to read it, does not run the
+            // site. It monitors it or backs it up.
             let may_run_site = |mount: &HostMount| {
                 let is_around_site = file != mount.real && !site.contains(&mount.real);
                 !is_around_site || (mount.is_writable && mount.real.parent().is_some())
@@ -35,10 +42,13 @@ impl Needs {
 
         let mut seen = BTreeSet::<&Project>::new();
         for container in containers {
-            let Some(project) = container.project.as_ref().filter(|project| seen.insert(project)) else {
+            let Some(project) = &container.project else {
                 continue;
             };
-            let used = Use::of(reader, &project.folder, &project.compose_files);
+            if !seen.insert(project) {
+                continue;
+            }
+            let used = DotenvUse::of(reader, &project.folder, &project.compose_files);
             if used.env_files.iter().any(|env_file| env_file.path == file) {
                 needs.reader = Some(container.name.clone());
             }
@@ -50,10 +60,10 @@ impl Needs {
     }
 
     /// Guesses from the Compose files in a copy of the site, if no container belongs to them.
-    pub fn guessed(file: &Path, copy: &Path, reader: &SiteReader) -> Needs {
-        let mut needs = Needs::default();
+    pub fn guessed(file: &Path, copy: &Path, reader: &SiteReader) -> ContainerNeeds {
+        let mut needs = ContainerNeeds::default();
         if target_of(&copy.join(".env")).is_some_and(|dotenv| dotenv == file) {
-            needs.words = Use::of(reader, copy, &[]).words;
+            needs.words = DotenvUse::of(reader, copy, &[]).words;
         }
         needs
     }

@@ -1,4 +1,8 @@
-//! Decides which lines of a site's files can go, and what remains of each file.
+//! Decides for `cfgctl env clean` which lines of a site's dotenv files can go, and what remains of each file.
+//!
+//! A line goes only if the store has or had its value, and nothing but the linked PHP needs it. A whole file stays if
+//! git tracks it, or if it may belong to somebody else. Symfony's *dump* is `.env.local.php`, into which the other
+//! files are compiled. It is cleaned too.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
@@ -13,47 +17,55 @@ use cfgstore_links::frameworks::{Framework, codeigniter, laravel, symfony, wordp
 use cfgstore_links::resolve::Route;
 use cfgstore_links::{KEEP_CONFIG_CACHE, Link, Links};
 
-use super::containers::Needs;
+use super::containers::ContainerNeeds;
 use super::git::{Tracking, tracking};
-use super::known::Known;
+use super::known::KnownValues;
 use crate::access::{Account, SiteFile, SiteReader, is_in_other_site, owner_of, target_of};
 use crate::application::containers::Container;
-use crate::application::{Site, values_from};
+use crate::application::{SiteRecord, values_from};
 
 /// The start of the comment that a cleaned file gets.
 pub(super) const WHERE_VALUES_ARE: &str = "The other values are in cfgstore.";
 
 /// Why the lines of a name stay. They are listed in this order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Kept {
+pub enum KeptBecause {
+    /// Without `DB_CONNECTION`, a PHP that lacks the extension would silently use Laravel's default database.
     DatabaseDriver,
+    /// A program without the link must still know whether it runs in production.
     AppEnv,
     /// A remaining line refers to it.
     Referred,
+    /// The front end's build reads it.
     ForBuild,
+    /// A Compose project on this machine takes it from the file.
     ForCompose,
     /// In Symfony's dump, it has the value of a committed file.
     Default,
+    /// The store does not give the site this variable.
     Unstored,
+    /// The store has never had the line's value.
     UnknownValue,
 }
 
-impl Kept {
+impl KeptBecause {
     /// Returns whether such a line is more than an outranked default.
     fn has_effect(self) -> bool {
         matches!(
             self,
-            Kept::Unstored | Kept::ForBuild | Kept::ForCompose | Kept::Referred
+            KeptBecause::Unstored | KeptBecause::ForBuild | KeptBecause::ForCompose | KeptBecause::Referred
         )
     }
 }
 
 /// Why a whole file stays as it is.
-pub enum Spared {
+pub enum SparedBecause {
     Unreadable(io::Error),
     /// It is Symfony's file of defaults, in a deployment without `.git`.
     Committed,
+    /// Git tracks it.
     Tracked,
+    /// It lies in a repository whose index could not be examined.
     MayBeTracked,
     /// The site only points at it, and others may need it.
     NotOwn,
@@ -61,12 +73,13 @@ pub enum Spared {
     ForContainer(String),
 }
 
-pub struct Dotenv {
+/// One of a site's dotenv files, and what is to become of it.
+pub struct DotenvFile {
     /// Its bytes are empty if it cannot be read.
     pub(super) content: SiteFile,
-    pub spared: Option<Spared>,
-    /// Each name, with the reason why its lines stay.
-    pub names: BTreeMap<String, Option<Kept>>,
+    pub spared: Option<SparedBecause>,
+    /// Each variable in it, with the reason why its lines stay. With `None`, they go.
+    pub names: BTreeMap<String, Option<KeptBecause>>,
     /// `None` for Symfony's dump.
     dialect: Option<Dialect>,
     lines: Vec<(String, Vec<Piece>)>,
@@ -76,7 +89,7 @@ pub struct Dotenv {
 
 /// The files of one site.
 pub(super) struct SiteFiles<'a> {
-    pub site: &'a Site,
+    pub site: &'a SiteRecord,
     pub reader: &'a SiteReader,
     /// The users that its link names.
     pub users: BTreeSet<u32>,
@@ -86,10 +99,15 @@ pub(super) struct SiteFiles<'a> {
 
 impl SiteFiles<'_> {
     /// Returns the files of all copies, each once.
-    pub fn examine(&self, copies: &[PathBuf], known: &Known, containers: &[Container]) -> Vec<Dotenv> {
+    pub fn examine(
+        &self,
+        copies: &[PathBuf],
+        known: &KnownValues,
+        containers: &[Container],
+    ) -> Vec<DotenvFile> {
         let site = self.site;
         let dump = (site.framework == Framework::Symfony).then_some(DUMP);
-        let mut all: Vec<Dotenv> = Vec::new();
+        let mut all: Vec<DotenvFile> = Vec::new();
 
         for copy in copies {
             let values = values_from(self.reader, copy, known.present.get(APP_ENV), &site.sources())
@@ -104,10 +122,11 @@ impl SiteFiles<'_> {
                     continue;
                 };
 
-                let needs = Needs::of(&real, containers, site, self.reader);
-                // `clean` refuses for the files that it knows to be Compose's.
+                let needs = ContainerNeeds::of(&real, containers, site, self.reader);
+                // If the site was imported as a Compose project, a container is an obstacle for the whole command
+                // instead.
                 if file.spared.is_none() && site.reader() != Some(Reader::Compose) {
-                    file.spared = needs.reader.clone().map(Spared::ForContainer);
+                    file.spared = needs.reader.clone().map(SparedBecause::ForContainer);
                 }
                 file.judge(known, &needs, |variable| {
                     let seen = values
@@ -124,7 +143,7 @@ impl SiteFiles<'_> {
     }
 
     /// Reads one file of a copy, unless it is missing.
-    pub fn open(&self, copy: &Path, name: &str) -> Option<Dotenv> {
+    pub fn open(&self, copy: &Path, name: &str) -> Option<DotenvFile> {
         let path = copy.join(name);
         if path
             .metadata()
@@ -134,12 +153,12 @@ impl SiteFiles<'_> {
         }
 
         let real = target_of(&path).unwrap_or_else(|| path.clone());
-        let mut file = Dotenv::unread(real, (name != DUMP).then(|| dialect_of(self.site)));
+        let mut file = DotenvFile::unread(real, (name != DUMP).then(|| dialect_of(self.site)));
         let is_default =
             self.site.framework == Framework::Symfony && symfony::is_committed(name) && !path.is_symlink();
         file.spared = self
             .read(&mut file, &path, is_default)
-            .unwrap_or_else(|error| Some(Spared::Unreadable(error)));
+            .unwrap_or_else(|error| Some(SparedBecause::Unreadable(error)));
         if name == DUMP {
             let dumped = BTreeMap::from_iter(file.dumped().unwrap_or_default());
             file.defaults = self.committed_values(copy, dumped.get(APP_ENV));
@@ -147,6 +166,7 @@ impl SiteFiles<'_> {
         Some(file)
     }
 
+    /// Returns the defaults in those of Symfony's files that come with the application's code.
     fn committed_values(&self, copy: &Path, app_env: Option<&String>) -> BTreeMap<String, String> {
         let mut files = dotenv::files(self.reader, copy, app_env.map(String::as_str));
         files.retain(|file| {
@@ -178,7 +198,12 @@ impl SiteFiles<'_> {
     }
 
     /// Fills in a file's content, and says whether it must stay.
-    fn read(&self, file: &mut Dotenv, path: &Path, is_default: bool) -> io::Result<Option<Spared>> {
+    fn read(
+        &self,
+        file: &mut DotenvFile,
+        path: &Path,
+        is_default: bool,
+    ) -> io::Result<Option<SparedBecause>> {
         let route = self.site.route_to(path)?;
         let content = self.reader.read(path, MAX_FILE_BYTES)?;
         if content.real != route.real {
@@ -188,22 +213,25 @@ impl SiteFiles<'_> {
         file.lines = file.parse()?;
 
         if !self.may_change(&route) {
-            return Ok(Some(Spared::NotOwn));
+            return Ok(Some(SparedBecause::NotOwn));
         }
         Ok(match tracking(self.reader, &route.real) {
-            Tracking::NoRepository if is_default => Some(Spared::Committed),
+            Tracking::NoRepository if is_default => Some(SparedBecause::Committed),
             Tracking::NoRepository | Tracking::Untracked => None,
-            Tracking::Tracked => Some(Spared::Tracked),
-            Tracking::Unknown => Some(Spared::MayBeTracked),
+            Tracking::Tracked => Some(SparedBecause::Tracked),
+            Tracking::Unknown => Some(SparedBecause::MayBeTracked),
         })
     }
 
-    /// A site may point at any file that it can read, such as the `.env` of a careless neighbour. Root must not empty that.
+    /// Returns whether the file at the end of `route` is the site's own. A site may point at any file that it can read,
+    /// such as the `.env` of a careless neighbour, and root must not empty that.
     fn may_change(&self, route: &Route) -> bool {
         let real = &route.real;
         if self.site.contains(real) {
             return !self.is_of_inner_site(real);
         }
+
+        // Outside the site, a file counts if those who have pointed at it could change it themselves.
         let can_write = |user: u32| Account::with_id(user).can_write(real) != Some(false);
         if route.exits().iter().all(|exit| can_write(exit.user)) {
             return true;
@@ -215,6 +243,7 @@ impl SiteFiles<'_> {
         is_private && has_own_owner && !is_in_other_site(real, &self.site.root)
     }
 
+    /// Returns whether the file belongs to a site inside this one, which is linked to another environment.
     fn is_of_inner_site(&self, real: &Path) -> bool {
         self.links.covering(real).is_some_and(|place| {
             place.link.environment() != self.site.environment
@@ -223,7 +252,7 @@ impl SiteFiles<'_> {
     }
 }
 
-pub(super) fn dialect_of(site: &Site) -> Dialect {
+pub(super) fn dialect_of(site: &SiteRecord) -> Dialect {
     Reader::dialect(site.reader())
 }
 
@@ -248,16 +277,17 @@ pub(super) fn dump_of(
     )
 }
 
-/// A line that still has an effect needs those that it refers to, in any of the files.
-fn keep_targets(files: &mut [Dotenv]) {
+/// Keeps the lines to which a line that still has an effect refers, in any of the files, and those to which these
+/// refer.
+fn keep_targets(files: &mut [DotenvFile]) {
     loop {
-        let targets = BTreeSet::from_iter(files.iter().flat_map(Dotenv::needed_names));
+        let targets = BTreeSet::from_iter(files.iter().flat_map(DotenvFile::needed_names));
 
         let mut has_kept_more = false;
         let with_references = files.iter_mut().filter(|file| file.dialect.is_some());
         for (name, kept) in with_references.flat_map(|file| &mut file.names) {
-            if targets.contains(name) && !kept.is_some_and(Kept::has_effect) {
-                *kept = Some(Kept::Referred);
+            if targets.contains(name) && !kept.is_some_and(KeptBecause::has_effect) {
+                *kept = Some(KeptBecause::Referred);
                 has_kept_more = true;
             }
         }
@@ -267,9 +297,9 @@ fn keep_targets(files: &mut [Dotenv]) {
     }
 }
 
-impl Dotenv {
-    fn unread(real: PathBuf, dialect: Option<Dialect>) -> Dotenv {
-        Dotenv {
+impl DotenvFile {
+    fn unread(real: PathBuf, dialect: Option<Dialect>) -> DotenvFile {
+        DotenvFile {
             content: SiteFile {
                 real,
                 bytes: Vec::new(),
@@ -288,7 +318,7 @@ impl Dotenv {
 
     pub(super) fn check_readable(&self) -> io::Result<()> {
         match &self.spared {
-            Some(Spared::Unreadable(error)) => Err(io::Error::other(error.to_string())),
+            Some(SparedBecause::Unreadable(error)) => Err(io::Error::other(error.to_string())),
             _ => Ok(()),
         }
     }
@@ -298,7 +328,7 @@ impl Dotenv {
         Account::nobody().can_read(self.real()).unwrap_or_else(|| {
             self.real()
                 .metadata()
-                .is_ok_and(|found| found.mode() & 0o004 != 0)
+                .is_ok_and(|metadata| metadata.mode() & 0o004 != 0)
         })
     }
 
@@ -345,26 +375,27 @@ impl Dotenv {
         members.into_iter().map(text).collect()
     }
 
-    /// `seen` returns the value of a name, if the application has it from this file.
-    fn judge(&mut self, known: &Known, needs: &Needs, seen: impl Fn(&str) -> Option<String>) {
+    /// Decides for each variable whether its lines stay. `seen` returns a variable's resolved value, if the application
+    /// has it from this file.
+    fn judge(&mut self, known: &KnownValues, needs: &ContainerNeeds, seen: impl Fn(&str) -> Option<String>) {
         for (name, pieces) in &self.lines {
             let has_references = pieces.iter().any(|piece| matches!(piece, Piece::Reference(..)));
             let resolved = if has_references { seen(name) } else { None };
 
             let reason = if !known.present.contains_key(name) {
-                Some(Kept::Unstored)
+                Some(KeptBecause::Unstored)
             } else if laravel::is_for_build(name) {
-                Some(Kept::ForBuild)
+                Some(KeptBecause::ForBuild)
             } else if needs.has(name) {
-                Some(Kept::ForCompose)
+                Some(KeptBecause::ForCompose)
             } else if [APP_ENV, codeigniter::APP_ENV, wordpress::APP_ENV].contains(&name.as_str()) {
-                Some(Kept::AppEnv)
+                Some(KeptBecause::AppEnv)
             } else if name == "DB_CONNECTION" {
-                Some(Kept::DatabaseDriver)
+                Some(KeptBecause::DatabaseDriver)
             } else if self.is_default(name, pieces) {
-                Some(Kept::Default)
+                Some(KeptBecause::Default)
             } else if !known.has(name, pieces, resolved) {
-                Some(Kept::UnknownValue)
+                Some(KeptBecause::UnknownValue)
             } else {
                 None
             };
@@ -407,17 +438,22 @@ impl Dotenv {
             return Ok(self.cleaned_dump(comment, is_removed).into());
         };
 
+        // A comment lists the removed names that also have a line in a committed file. The search for ignored edits
+        // reads it, and so does not take those defaults for edits.
         let moved = Vec::from_iter(defaults.iter().copied().filter(|name| is_removed(name)));
         let second_comment = if moved.is_empty() {
             comment.to_owned()
         } else {
             format!("{MOVED} {}", moved.join(" "))
         };
+
+        // The first pass removes the lines. The second only adds the general comment.
         env_without(&self.content.bytes, dialect, is_removed, &second_comment)
             .and_then(|rest| env_without(&rest, dialect, |_| false, comment))
             .map_err(|error| io::Error::other(error.to_string()))
     }
 
+    /// In the dump, a removed variable returns to its committed default, if it has one.
     fn cleaned_dump(&self, comment: &str, is_removed: impl Fn(&str) -> bool) -> String {
         let mut remaining = Vec::new();
         for (name, value) in self.dumped().into_iter().flatten() {

@@ -1,7 +1,8 @@
-//! Asks git whether it tracks a file.
+//! Asks git whether it tracks a file. `cfgctl env clean` leaves such a file alone, because it belongs to the
+//! application's code.
 //!
-//! A repository's settings can name programs, and any part of it can be a pipe. So git never sees the site's repository.
-//! It gets a copy of the index in an empty one, and runs as nobody.
+//! A repository's settings can name programs to run, and any part of it can be a pipe that hangs. So git never sees the
+//! site's repository. It gets a copy of the index in an empty repository, and runs as `nobody`.
 
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -39,7 +40,7 @@ pub(super) fn tracking(site: &SiteReader, real: &Path) -> Tracking {
     let repository = Repository::at(site, top);
 
     match repository.index_files() {
-        // Nothing has been added to it yet.
+        // A repository to which nothing has been added has no index yet.
         Err(error) if error.kind() == ErrorKind::NotFound && repository.read("HEAD").is_ok() => {
             Tracking::Untracked
         }
@@ -61,7 +62,8 @@ pub(super) fn tracking(site: &SiteReader, real: &Path) -> Tracking {
 struct Repository<'a> {
     site: &'a SiteReader,
     folder: PathBuf,
-    /// In a work tree or a submodule, `.git` is a file that names the folder. This is its owner.
+    /// In a work tree or a submodule, `.git` is a file that names the folder. This is that file's owner, with whose
+    /// rights the folder is read.
     named_by: Option<u32>,
 }
 
@@ -97,7 +99,7 @@ impl<'a> Repository<'a> {
             file.file_name()
                 .is_some_and(|name| name.to_string_lossy().starts_with(SHARED_INDEX))
         });
-        shared.sort_by_key(|file| file.metadata().and_then(|found| found.modified()).ok());
+        shared.sort_by_key(|file| file.metadata().and_then(|metadata| metadata.modified()).ok());
 
         let newest = shared.iter().rev().take(MAX_SHARED_INDEXES);
         let names = newest
@@ -109,6 +111,7 @@ impl<'a> Repository<'a> {
     }
 }
 
+/// Runs `git ls-files` in a temporary repository with these index files. Returns `None` if git gives no answer.
 fn is_in_index(index_files: &[(String, Vec<u8>)], uses_sha256: bool, file: &Path) -> Option<bool> {
     let mut files: Vec<(&str, &[u8])> = vec![
         ("HEAD", b"ref: refs/heads/main\n"),

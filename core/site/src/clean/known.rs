@@ -1,4 +1,5 @@
-//! The values that the store has or had for each variable. A host's override is none of them.
+//! The values that the store has or had for each variable. `cfgctl env clean` removes only a line with such a value, so
+//! that no value is lost. An override on this host does not count, because the store has never had it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,17 +10,17 @@ use cfgstore_local::Source;
 
 use crate::host_server::{no_copy, with_source};
 
-pub(super) struct Known {
+pub(super) struct KnownValues {
     /// What all of the site's PHP gets from the store now.
     pub present: BTreeMap<String, String>,
     pub secrets: BTreeSet<String>,
-    /// Each name with a template.
+    /// The name and the text of every present or earlier value, both with its references and resolved.
     texts: BTreeSet<(String, String)>,
 }
 
-impl Known {
+impl KnownValues {
     /// `allowed` are the values of `cfgstore.env_allow` on this host.
-    pub async fn read(client: &Client, environment: &Name, allowed: &[String]) -> Result<Known, Error> {
+    pub async fn read(client: &Client, environment: &Name, allowed: &[String]) -> Result<KnownValues, Error> {
         let stored = client.variables(environment, 0).await?;
         let read = |source: &mut Source| {
             source
@@ -35,6 +36,7 @@ impl Known {
             ));
         }
 
+        // Collect the texts in the history and the present ones.
         let history = client
             .history(&HistoryQuery::of(Range::prefix(environment.folder())))
             .await?;
@@ -55,37 +57,38 @@ impl Known {
         }
 
         let mut present = on_host.resolve(|_, _| None)?;
-        // A dump has what the references gave at the import.
+        // Add the resolved values, both the present ones and the oldest. Symfony's compiled `.env.local.php` has what
+        // the references gave at the import.
         let resolved = resolve(environment, &oldest)
             .unwrap_or_default()
             .into_iter()
             .chain(present.values.clone());
         texts.extend(resolved.map(|(name, value)| (name, Text::literal(value).template())));
 
+        // Each PHP of the site may restrict the variables that it takes.
         for list in allowed {
             present.keep_allowed(list);
         }
-        Ok(Known {
+        Ok(KnownValues {
             present: present.values,
             secrets: present.secrets,
             texts,
         })
     }
 
-    /// Returns whether the store has had what a line says. `seen` is its value, if the application would use that line.
+    /// Returns whether the store has had what a line says, or the line is empty. `seen` is the line's resolved value, if
+    /// the application would use that line.
     pub fn has(&self, name: &str, pieces: &[Piece], seen: Option<String>) -> bool {
-        let part = |piece: &Piece| match piece {
+        let template_of = |piece: &Piece| match piece {
             Piece::Text(text) => Some(Text::literal(text).template()),
             Piece::Reference(target, IfEmpty::Nothing) => Some(format!("${{{target}}}")),
             _ => None,
         };
-        let templates = [
-            pieces.iter().map(part).collect(),
-            seen.map(|value| Text::literal(value).template()),
-        ];
-        templates
-            .into_iter()
-            .flatten()
-            .any(|template: String| template.is_empty() || self.texts.contains(&(name.to_owned(), template)))
+        let as_written: Option<String> = pieces.iter().map(template_of).collect();
+        let as_resolved = seen.map(|value| Text::literal(value).template());
+
+        let is_known =
+            |template: String| template.is_empty() || self.texts.contains(&(name.to_owned(), template));
+        as_written.is_some_and(is_known) || as_resolved.is_some_and(is_known)
     }
 }

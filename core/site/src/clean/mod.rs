@@ -1,4 +1,5 @@
-//! Removes the lines that a link has replaced from a site's files, and puts them back.
+//! Removes the lines that a link has replaced from a site's dotenv files (`cfgctl env clean`), and puts them back
+//! (`cfgctl env unlink --restore-files`).
 
 mod containers;
 mod git;
@@ -11,6 +12,6 @@ mod cleaning;
 mod restoring;
 
 pub use cleaning::{CleanFinding, Cleaning, Dependants};
-pub use files::{Dotenv, Kept, Spared};
+pub use files::{DotenvFile, KeptBecause, SparedBecause};
 pub use restoring::{Restored, RestoredFile, Restoring};
 pub use site::MovedSite;

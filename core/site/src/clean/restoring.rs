@@ -1,4 +1,8 @@
-//! Undoes `env clean`: writes the present values into a site's files. Its link outranks those, so the site notices nothing.
+//! Undoes `env clean`, for `cfgctl env unlink --restore-files`: writes the present values into a site's dotenv files.
+//!
+//! The link still outranks those files, so the site notices nothing yet. After each attempt, the files are read as the
+//! application would read them, until they give every value. Symfony's *dump* is `.env.local.php`, into which the other
+//! files are compiled.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -15,7 +19,7 @@ use cfgstore_links::frameworks::{Framework, symfony};
 use cfgstore_local::Source;
 use cfgstore_local::environment::Resolved;
 
-use super::files::{Dotenv, SiteFiles, dialect_of, dump_of, is_our_comment};
+use super::files::{DotenvFile, SiteFiles, dialect_of, dump_of, is_our_comment};
 use super::site::MovedSite;
 use crate::access::{Launcher, SiteReader, writer};
 use crate::application::printing::{line_for, targets_first};
@@ -45,16 +49,18 @@ pub type Restored = BTreeMap<PathBuf, RestoredFile>;
 /// Each attempt writes the variables for which the files still give another value.
 #[derive(Clone, Copy, PartialEq)]
 enum Attempt {
-    /// With their references, as the site had them before the move.
+    /// Writes the values with their references, as the site had them before the move.
     AsStored,
-    /// A reference may come before its target.
+    /// Writes them without references, because in the files a reference may come before its target.
     Resolved,
-    /// One of Symfony's committed files may outrank `.env.local`.
+    /// Writes them into the file that is loaded last, because one of Symfony's committed files may outrank
+    /// `.env.local`.
     InLastFile,
 }
 
 pub struct Restoring<'a> {
     site: &'a MovedSite,
+    /// The decrypted variables, with their references.
     texts: BTreeMap<String, Text>,
     /// What the files must give.
     pub variables: Resolved,
@@ -162,6 +168,7 @@ impl<'a> Restoring<'a> {
         }
     }
 
+    /// Makes the files of one copy of the application give all values.
     fn restore(&mut self, copy: &Path) -> Result<(), Error> {
         let names = self.file_names(copy);
         let has_dump = self.site.record.framework == Framework::Symfony && copy.join(DUMP).is_file();
@@ -246,13 +253,17 @@ impl<'a> Restoring<'a> {
         attempt: Attempt,
     ) -> Result<(), Error> {
         let mut files = self.changeable_files(copy, names)?;
+
+        // Create a file if none can take the values, or if Symfony needs its last one.
         let is_symfony = self.site.record.framework == Framework::Symfony;
-        let wanted = match attempt {
-            Attempt::InLastFile if is_symfony => names.last(),
-            _ if !files.is_empty() => None,
-            _ => names.iter().rfind(|name| !is_symfony || *name == symfony::LOCAL),
+        let to_create = if is_symfony && attempt == Attempt::InLastFile {
+            names.last()
+        } else if files.is_empty() {
+            names.iter().rfind(|name| !is_symfony || *name == symfony::LOCAL)
+        } else {
+            None
         };
-        if let Some(name) = wanted
+        if let Some(name) = to_create
             && !differing.is_empty()
             && copy.join(name).symlink_metadata().is_err()
         {
@@ -261,6 +272,8 @@ impl<'a> Restoring<'a> {
         }
 
         for (position, file) in files.iter().enumerate() {
+            // A differing variable is written wherever it has a line, and into its chosen file. Repeated lines become
+            // one.
             let belongs_here = |name: &String| {
                 let is_repeated = file.count_lines_of(name) > 1;
                 let is_target = || position == self.position_for(name, &files, attempt);
@@ -282,7 +295,7 @@ impl<'a> Restoring<'a> {
     }
 
     /// Returns the existing files that belong to this server, and not to git or to a neighbour.
-    fn changeable_files(&self, copy: &Path, names: &[String]) -> Result<Vec<Dotenv>, Error> {
+    fn changeable_files(&self, copy: &Path, names: &[String]) -> Result<Vec<DotenvFile>, Error> {
         let reader = self.reader();
         let site_files = self.site_files(&reader);
 
@@ -300,9 +313,9 @@ impl<'a> Restoring<'a> {
     }
 
     /// Chooses the file that must have a variable.
-    fn position_for(&self, name: &str, files: &[Dotenv], attempt: Attempt) -> usize {
+    fn position_for(&self, name: &str, files: &[DotenvFile], attempt: Attempt) -> usize {
         let last = files.len() - 1;
-        // It chooses the later files.
+        // APP_ENV chooses the later files, so it must be in the first.
         if name == APP_ENV {
             return 0;
         }
@@ -310,10 +323,13 @@ impl<'a> Restoring<'a> {
             return last;
         }
 
+        // A variable stays where it has a line. Otherwise a secret prefers a file that not everybody can read.
         let with_line = files.iter().rposition(|file| file.count_lines_of(name) > 0);
         let private = files.iter().rposition(|file| !file.is_public());
-        let for_secret = private.filter(|_| self.variables.secrets.contains(name));
-        with_line.or(for_secret).unwrap_or(last)
+        if self.variables.secrets.contains(name) {
+            return with_line.or(private).unwrap_or(last);
+        }
+        with_line.unwrap_or(last)
     }
 
     fn line_of(&self, name: &str, attempt: Attempt) -> Result<String, Error> {
@@ -332,7 +348,8 @@ impl<'a> Restoring<'a> {
         })
     }
 
-    /// The new file belongs to the owner of its folder. Symfony fails for whoever else cannot read it, even with a link.
+    /// Creates an empty dotenv file for the owner of its folder, and lets the site's other users read it. Symfony fails
+    /// for a user who cannot read the file, even with a link.
     fn create(&mut self, copy: &Path, name: &str) -> Result<(), Error> {
         let mut readers = named_users(self.link());
         if readers.is_empty() {
@@ -379,7 +396,7 @@ impl<'a> Restoring<'a> {
 
     fn replace(
         &mut self,
-        file: &Dotenv,
+        file: &DotenvFile,
         content: &[u8],
         names: impl Iterator<Item = String>,
     ) -> Result<(), Error> {

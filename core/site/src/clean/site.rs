@@ -1,4 +1,5 @@
-//! The linked site that a command names.
+//! Finds the linked site that `cfgctl env clean` or `env unlink --restore-files` names: its record from `env setup`,
+//! its links, and the copies of its application, such as releases.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -10,15 +11,15 @@ use cfgstore_links::file::readable_links;
 use cfgstore_links::{Link, Links, is_application};
 
 use crate::access::SiteReader;
-use crate::application::{Framework, Layout, Site, Sources, find_files, name_of_reader};
+use crate::application::{Framework, Layout, SiteRecord, Sources, find_files, name_of_reader};
 use crate::link::{any_of, links_named};
 
 pub struct MovedSite {
-    pub record: Site,
+    pub record: SiteRecord,
     pub environment: Name,
     /// All links of this host.
     pub all: Links,
-    /// There is at least one.
+    /// The site's own links, of which there is at least one.
     pub(super) links: Vec<Link>,
 }
 
@@ -26,7 +27,7 @@ impl MovedSite {
     /// Finds a site that `env setup` has linked.
     pub fn find(directory: &Path) -> Result<MovedSite, Error> {
         let all = Links::new(readable_links());
-        let record = Site::find(directory)?;
+        let record = SiteRecord::find(directory)?;
         let is_own = |link: &&Link| {
             record
                 .as_ref()
@@ -73,7 +74,8 @@ impl MovedSite {
             place.is_some_and(|place| self.links.contains(&place.link))
         };
 
-        // A pattern does not know which of its folders a link beside it points to.
+        // A link of a symbolic link such as `current` comes first, because a pattern does not know which of its folders
+        // is live.
         let mut links = Vec::from_iter(&self.links);
         links.sort_by_key(|link| !link.directory.is_symlink());
         let mut seen = BTreeSet::new();
@@ -82,14 +84,16 @@ impl MovedSite {
             .collect()
     }
 
-    /// The folder around the releases counts as a copy too, and may have no application.
+    /// Returns whether a copy has the application. The folder around the releases counts as a copy too, and may have
+    /// none.
     pub(super) fn has_application_in(&self, copy: &Path) -> bool {
         let has_files = self.record.files.iter().any(|name| copy.join(name).is_file());
         has_files || is_application(copy) || self.copies().len() == 1
     }
 }
 
-fn record_for(links: &[Link]) -> Result<Site, Error> {
+/// Works out the record that `env setup` would have made.
+fn record_for(links: &[Link]) -> Result<SiteRecord, Error> {
     let link = &links[0];
     let layout = Layout::of(&link.directory)?;
     let framework = Framework::of(&layout.application);
@@ -97,7 +101,7 @@ fn record_for(links: &[Link]) -> Result<Site, Error> {
     let reader = SiteReader::of_link(link);
     let sources = Sources::of(framework, &reader, &layout.application);
     let found = find_files(&reader, &layout.application, None, &sources)?;
-    Ok(Site {
+    Ok(SiteRecord {
         environment: link.environment().into(),
         root: layout.root,
         directories: links.iter().map(|link| link.directory.clone()).collect(),

@@ -1,4 +1,5 @@
-//! The answer. `docs/links.md` describes its fields, which are also those of the JSON.
+//! The answer of `cfgctl env explain`: whether a program gets an environment's variables, why, and from where it has
+//! each value. `docs/links.md` describes the fields, which are also those of the JSON.
 
 use std::fmt::Display;
 use std::path::PathBuf;
@@ -6,27 +7,31 @@ use std::path::PathBuf;
 use serde::{Serialize, Serializer};
 
 use crate::access::LaunchError;
-use crate::link::Note;
+use crate::link::ValueNote;
 use crate::php::Obstacle;
 
+/// What the program gets.
 #[derive(Clone, Copy, Default, PartialEq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Gets {
+    /// The variables of an environment.
     Variables,
     #[default]
     None,
-    /// The variables of `cfgstore.env`.
+    /// The variables in the JSON documents that PHP's setting `cfgstore.env` names.
     Documents,
     /// It is not PHP, and has the variables of a linked parent.
     Inherited,
+    /// PHP stops it.
     Fails,
-    /// An alias chooses the site, or the caller cannot tell whether PHP can read the environment.
+    /// The answer is open: a tool's alias chooses the site, or the caller cannot tell whether PHP can read the
+    /// environment.
     Unknown,
 }
 
 /// A link, and where it is written. It has no file if it comes from `cfgstore.environment`.
 #[derive(Serialize)]
-pub struct Origin {
+pub struct LinkOrigin {
     pub directory: String,
     pub environment: String,
     pub options: Vec<String>,
@@ -34,12 +39,14 @@ pub struct Origin {
     pub line: Option<usize>,
 }
 
+/// The lines of a dotenv file that have no effect, because the store has other values.
 #[derive(Serialize)]
-pub struct Ignored {
+pub struct IgnoredLines {
     pub file: String,
     pub names: Vec<String>,
 }
 
+/// The one variable that the user has asked about.
 #[derive(Serialize)]
 pub struct Variable {
     pub name: String,
@@ -47,6 +54,7 @@ pub struct Variable {
     pub sources: Vec<Source>,
 }
 
+/// A place that has a value for that variable, such as the shell, the environment or a file.
 #[derive(Serialize)]
 pub struct Source {
     pub source: String,
@@ -59,10 +67,13 @@ pub struct Source {
 pub enum Because {
     /// `cfgstore_links` has decided, and words its own reasons.
     Decided(String),
+    /// It runs under `cfgctl env run`.
     EnvRun,
     NoExtension(Obstacle),
+    /// It is not PHP, but a linked PHP has started it.
     HasLinkedParent,
     NotPhp,
+    /// The environment cannot be read, with this error.
     Unreadable(String),
 }
 
@@ -90,7 +101,7 @@ pub enum Remedy {
 
 /// What could not be found out, or may still happen.
 pub enum Remark {
-    Stored(Note),
+    Stored(ValueNote),
     /// The answer does not hold for this server.
     Exception(Obstacle),
     ServerSets {
@@ -126,24 +137,32 @@ pub enum Remark {
 #[derive(Default, Serialize)]
 pub struct Answer {
     pub program: String,
-    pub link: Option<Origin>,
+    pub link: Option<LinkOrigin>,
     pub outcome: Gets,
     /// The environment whose variables the program gets.
     pub environment: Option<String>,
     pub documents: Option<String>,
+    /// A fixed word for `because`, for programs.
     pub reason: &'static str,
     pub because: Because,
     /// Whether Laravel would use a configuration cache.
     pub allows_config_cache: bool,
     /// The state of `cache-config` for web requests.
     pub cache_config: Vec<cfgstore_config_cache::Report>,
+    /// The variables that it gets from the store.
     pub names: Vec<String>,
+    /// The stored variables for which the shell's value wins.
     pub from_shell: Vec<String>,
+    /// The dotenv files that the application loads.
     pub files: Vec<String>,
+    /// The variables that only those files have.
     pub from_files: Vec<String>,
-    pub ignored: Vec<Ignored>,
+    pub ignored: Vec<IgnoredLines>,
+    /// For a program without the environment: the stored variables for which its files have another value.
     pub differing: Vec<String>,
+    /// For a program without the environment: the stored variables that its files lack.
     pub missing: Vec<String>,
+    /// The variables for which the stored value or the files' value is unknown.
     pub not_compared: Vec<String>,
     pub variable: Option<Variable>,
     pub notes: Vec<Remark>,
@@ -151,6 +170,7 @@ pub struct Answer {
 }
 
 impl Answer {
+    /// Notes that the program gets this environment.
     pub(super) fn grant(&mut self, environment: &str) {
         self.outcome = Gets::Variables;
         self.environment = Some(environment.into());

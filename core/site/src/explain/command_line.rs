@@ -1,4 +1,5 @@
-//! Finds the PHP program and the script that a command line would start.
+//! Turns the command line in `cfgctl env explain -- COMMAND` into a question. It finds the PHP program, the script and
+//! the variables with which the command would start, but does not start it.
 
 use std::env;
 use std::ffi::OsStr;
@@ -35,7 +36,7 @@ const READ_BY_CFGCTL: [&str; 5] = [
 ];
 
 impl Question {
-    /// `line` is a command as somebody would type it in the working directory.
+    /// Builds the question for a command `line`, as somebody would type it in the working directory.
     pub fn of_command(line: &[String], timeout: Duration) -> Result<Question, Error> {
         let directory = env::current_dir()
             .map_err(|error| invalid(cause!("cannot use the working directory: {error}")))?;
@@ -49,6 +50,7 @@ impl Question {
         let path = find_started(program, &variables)?;
         let mut question = Question::of_other_program(&path, &directory, &variables);
 
+        // Put a script's interpreter before it, as the kernel would.
         let interpreter = interpreter(&path);
         let path_text = path.to_string_lossy();
         let before_script = interpreter
@@ -72,7 +74,8 @@ impl Question {
             return Ok(question);
         };
 
-        // A project's own wrapper, such as `bin/php`, is code of the application. FrankenPHP cannot be asked.
+        // Only an installed PHP is asked for its settings. A project's own wrapper, such as `bin/php`, is code of the
+        // application, and FrankenPHP cannot be asked.
         let php = find(php_name, &variables)?;
         let is_installed =
             start_of(&php).starts_with("\x7fELF") || find("php", &variables).is_ok_and(|usual| usual == php);
@@ -91,6 +94,7 @@ impl Question {
         Ok(question)
     }
 
+    /// Returns the question for a program that is not PHP.
     fn of_other_program(path: &Path, directory: &Path, variables: &Variables) -> Question {
         Question {
             subject: Subject::OtherProgram(Command {
@@ -189,7 +193,7 @@ fn find(program: &str, variables: &Variables) -> Result<PathBuf, Error> {
     }
 
     let found = candidates.into_iter().find(|file| file.is_file());
-    // A whole command in quotes may have a password among its arguments.
+    // The error has only the first word, because a whole command in quotes may have a password among its arguments.
     let name = program.split_whitespace().next().unwrap_or_default();
     found
         .and_then(|file| std::path::absolute(file).ok())
@@ -228,6 +232,7 @@ fn interpreter(script: &Path) -> String {
     }
 }
 
+/// Decides whether PHP would run a script, its built-in web server, or code without a file.
 fn subject(invocation: Invocation, directory: PathBuf, process: &Process) -> Result<Subject, Error> {
     Ok(match invocation.command {
         Some(command) if command.script.is_file() => Subject::Command(command),

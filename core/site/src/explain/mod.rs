@@ -1,4 +1,7 @@
-//! Collects the facts that PHP would have, and reports the decision of `cfgstore_links`. It runs nothing of a site.
+//! `cfgctl env explain`: says which variables a request or a command gets, and why.
+//!
+//! PHP's extension leaves that decision to `cfgstore_links`. This module collects the facts that PHP would have, asks
+//! the same code, and reports its decision. It runs no code of a site.
 
 mod answer;
 mod stored;
@@ -12,6 +15,6 @@ mod sources;
 mod command_line;
 mod verdict;
 
-pub use answer::{Answer, Because, Gets, Ignored, Origin, Remark, Remedy, Source, Variable};
+pub use answer::{Answer, Because, Gets, IgnoredLines, LinkOrigin, Remark, Remedy, Source, Variable};
 pub use question::{Question, Subject};
 pub use request::RequestOptions;

@@ -1,7 +1,7 @@
-//! Chooses the options with which PHP is asked for its settings.
+//! `cfgctl env explain -- php OPTIONS…` runs that PHP to learn its settings. This chooses which of the options it gets.
 //!
-//! An option can load a library, or name a server and a file to send it as a password. Root passes on none that a site
-//! has chosen, or that leads to a site's file.
+//! An option can load a library, or name a server and a file to send to it as a password. So root passes on none that a
+//! site has chosen, or that leads to a site's file.
 
 use std::path::Path;
 
@@ -13,14 +13,15 @@ const LOADING_SETTINGS: [&str; 3] = ["extension", "zend_extension", "extension_d
 
 #[derive(Default)]
 pub(super) struct PhpOptions {
+    /// The arguments for PHP.
     pub words: Vec<String>,
-    /// The names of those that might have changed the answer.
+    /// The names of the dropped options that might have changed the answer.
     pub left_out: Vec<String>,
 }
 
 impl PhpOptions {
-    /// `are_of_site` if they are in the first line of a script that root does not trust. PHP is asked in another
-    /// directory than the command's.
+    /// `are_of_site` says that the options are in the first line of a script that root does not trust. Relative paths
+    /// are resolved against the command's `directory`, because PHP is asked in another one.
     pub fn choose(options: &[(String, String)], are_of_site: bool, directory: &Path) -> PhpOptions {
         let mut chosen = PhpOptions::default();
         for (option, value) in options {
@@ -32,7 +33,7 @@ impl PhpOptions {
             }
         }
 
-        // It must preload no application.
+        // PHP must not preload an application, which would run its code.
         chosen.words.extend(["-d".into(), "opcache.preload=".into()]);
         chosen
     }

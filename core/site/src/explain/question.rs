@@ -1,4 +1,5 @@
-//! What the user has asked about.
+//! What `cfgctl env explain` is asked about: a web request or a command, with the PHP and the variables that it would
+//! have.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -15,12 +16,13 @@ pub enum Subject {
         is_built_in_server: bool,
     },
     Command(Command),
-    /// It is not PHP. Its script is the working directory, whose link the answer names.
+    /// A command that is not PHP. Its `script` is the working directory, whose link the answer names.
     OtherProgram(Command),
 }
 
 pub struct Question {
     pub subject: Subject,
+    /// The variables with which the program would start.
     pub process: Process,
     pub php: Php,
     /// The variables that the web server sets, by the place that sets them.
@@ -53,7 +55,7 @@ impl Question {
         }
     }
 
-    /// Leaves a command's arguments out, because one could be a password.
+    /// Returns how the answer names the program. It leaves a command's arguments out, because one could be a password.
     pub fn title(&self) -> String {
         let script = self.script().display();
         match &self.subject {

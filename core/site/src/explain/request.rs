@@ -1,4 +1,5 @@
-//! Finds the script and the web server of a site.
+//! Turns the directory in `cfgctl env explain DIR` into a question about a web request. It finds the site's front page,
+//! the server that would run it, and the variables that this server sets.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -19,13 +20,14 @@ pub struct RequestOptions<'a> {
     /// A site's directory, or one of its scripts.
     pub path: &'a Path,
     pub pool: Option<&'a str>,
-    /// The one that the web server passes with each request.
+    /// The `APP_ENV` that the web server passes with each request.
     pub app_env: Option<&'a String>,
 }
 
 impl Question {
     pub fn of_request(options: &RequestOptions<'_>, timeout: Duration) -> Result<Question, Error> {
         let script = script(options.path)?;
+
         let mut servers = Php::servers(options.pool, timeout);
         if let (Some(pool), []) = (options.pool, &servers[..]) {
             let message = cause!("found no running php-fpm with a pool named {pool}");

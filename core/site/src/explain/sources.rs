@@ -1,4 +1,6 @@
-//! Compares the environment with the other places from which a program can have a value.
+//! Completes the answer of `cfgctl env explain` with the places from which a program has its values. Besides the
+//! environment, these are the shell, the web server, the application's dotenv files, and Laravel's cached
+//! configuration.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -11,16 +13,16 @@ use cfgstore_links::frameworks::{app_env_options, laravel};
 use cfgstore_links::resolve::real_path;
 use cfgstore_links::{Decision, describe_unlisted_tools};
 
-use super::answer::{Answer, Gets, Ignored, Remark, Remedy, Source, Variable};
+use super::answer::{Answer, Gets, IgnoredLines, Remark, Remedy, Source, Variable};
 use super::question::{Question, Subject};
-use super::stored::Stored;
+use super::stored::StoredEnvironment;
 use crate::access::SiteReader;
 use crate::link::named_users;
 
 pub(super) struct Comparison<'a> {
     question: &'a Question,
     decision: &'a Decision,
-    stored: &'a Stored,
+    stored: &'a StoredEnvironment,
     site: SiteReader,
 }
 
@@ -28,12 +30,16 @@ pub(super) struct Comparison<'a> {
 #[derive(Default)]
 struct OwnSources {
     files: Vec<PathBuf>,
-    /// Laravel's, if it would use that.
+    /// Laravel's cached configuration, if it would use that.
     cache: Option<PathBuf>,
 }
 
 impl<'a> Comparison<'a> {
-    pub fn new(question: &'a Question, decision: &'a Decision, stored: &'a Stored) -> Comparison<'a> {
+    pub fn new(
+        question: &'a Question,
+        decision: &'a Decision,
+        stored: &'a StoredEnvironment,
+    ) -> Comparison<'a> {
         Comparison {
             question,
             decision,
@@ -42,7 +48,7 @@ impl<'a> Comparison<'a> {
         }
     }
 
-    /// With a `name`, it also lists the sources of that variable.
+    /// Adds the comparison to the answer. With a `name`, it also lists the sources of that variable.
     pub fn add_to(&self, answer: &mut Answer, name: Option<String>) {
         let has_variables = answer.environment.is_some();
         let OwnSources { files, cache } = match self.application() {
@@ -100,6 +106,7 @@ impl<'a> Comparison<'a> {
             .map(Path::to_owned)
     }
 
+    /// Finds the application's own sources. For a linked one, it also adds the lines and caches that the link affects.
     fn examine_application(&self, answer: &mut Answer, application: &Path) -> OwnSources {
         let has_variables = answer.environment.is_some();
         let app_env = match self.stored.app_env() {
@@ -137,6 +144,8 @@ impl<'a> Comparison<'a> {
             .value
     }
 
+    /// Adds the lines that the store outranks. If the application loads its files so that they overwrite variables,
+    /// that is noted instead.
     fn add_ignored_lines(&self, answer: &mut Answer, application: &Path) {
         let stored = self.stored;
         let overwriting = dotenv::overwriting(&self.site, application, |name| stored.names.contains(name));
@@ -144,7 +153,7 @@ impl<'a> Comparison<'a> {
             let files = dotenv::files(&self.site, application, stored.app_env());
             for (file, names) in dotenv::ignored(&self.site, &files, &stored.values, &stored.secrets) {
                 let file = file.display().to_string();
-                answer.ignored.push(Ignored { file, names });
+                answer.ignored.push(IgnoredLines { file, names });
             }
         }
         answer.notes.extend(
@@ -217,15 +226,16 @@ impl<'a> Comparison<'a> {
     /// For a program without the variables, says how its files differ from them.
     fn add_differences(&self, answer: &mut Answer, lines: &BTreeMap<String, Line>) {
         for name in &self.stored.names {
-            let values = lines
-                .get(name)
-                .map(|line| line.value.as_ref().zip(self.stored.values.get(name)));
-            let list = match values {
-                _ if self.of_shell(name).is_some() => &mut answer.from_shell,
-                None => &mut answer.missing,
-                Some(None) => &mut answer.not_compared,
-                Some(Some((own, stored))) if own != stored => &mut answer.differing,
-                Some(Some(_)) => continue,
+            let list = if self.of_shell(name).is_some() {
+                &mut answer.from_shell
+            } else if let Some(line) = lines.get(name) {
+                match (&line.value, self.stored.values.get(name)) {
+                    (Some(own), Some(stored)) if own == stored => continue,
+                    (Some(_), Some(_)) => &mut answer.differing,
+                    _ => &mut answer.not_compared,
+                }
+            } else {
+                &mut answer.missing
             };
             list.push(name.clone());
         }

@@ -1,4 +1,5 @@
-//! An environment as far as the caller can read it in this host's copy.
+//! Reads an environment for `cfgctl env explain` from this host's copy of the store, as far as the caller may. A user
+//! without the encryption key still learns the names and the plain values.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,12 +12,13 @@ use cfgstore_local::environment::Basis;
 use cfgstore_write_warnings::is_secret_variable;
 
 use crate::host_server::with_source;
-use crate::link::{Note, notes_of};
+use crate::link::{ValueNote, notes_of};
 
 #[derive(Default)]
-pub(super) struct Stored {
+pub(super) struct StoredEnvironment {
     pub names: BTreeSet<String>,
     pub secrets: BTreeSet<String>,
+    /// The variables that this host overrides.
     pub overridden: Vec<String>,
     /// The values that the caller can decrypt. They serve only for comparisons, and are never printed.
     pub values: Values,
@@ -25,47 +27,49 @@ pub(super) struct Stored {
     /// The stored names that PHP leaves out, because they are reserved or not allowed.
     pub left_out: Vec<String>,
     /// Says if the values are not simply those of the store.
-    pub notes: Vec<Note>,
-    pub obstacle: Option<Obstacle>,
+    pub notes: Vec<ValueNote>,
+    pub obstacle: Option<ReadFailure>,
 }
 
 /// Why PHP would not get the variables as the caller.
-pub(super) enum Obstacle {
+pub(super) enum ReadFailure {
     NoCopy,
-    /// Another user may have the permission or the key.
+    /// The caller is refused, but another user may have the permission or the key.
     Refused(Error),
-    /// Nobody gets them.
+    /// The environment fails for every user.
     Broken(Error),
 }
 
-impl Stored {
-    /// `allowed` is the value of `cfgstore.env_allow`.
-    pub fn read(store: Option<Options>, environment: &str, allowed: &str) -> Stored {
-        let read = move |source: &mut Source| {
-            let mut stored = Stored::default();
-            let error = match environment.parse::<Name>() {
-                Ok(name) => match source.basis_of(&name) {
-                    Err(error) if error.kind != ErrorKind::Internal => return None,
-                    basis => basis
-                        .and_then(|basis| stored.fill(source, &basis, &name, allowed))
-                        .err(),
-                },
-                Err(error) => Some(error.into()),
-            };
-            stored.obstacle = error.map(|error| match error.kind {
-                ErrorKind::Denied | ErrorKind::Sealed => Obstacle::Refused(error),
-                _ => Obstacle::Broken(error),
-            });
-            Some(stored)
-        };
-
+impl StoredEnvironment {
+    /// `allowed` is the value of PHP's setting `cfgstore.env_allow`, which limits the names.
+    pub fn read(store: Option<Options>, environment: &str, allowed: &str) -> StoredEnvironment {
+        let read = move |source: &mut Source| StoredEnvironment::read_source(source, environment, allowed);
         match store.and_then(|options| with_source(options, read)?) {
             Some(stored) => stored,
-            None => Stored {
-                obstacle: Some(Obstacle::NoCopy),
-                ..Stored::default()
+            None => StoredEnvironment {
+                obstacle: Some(ReadFailure::NoCopy),
+                ..StoredEnvironment::default()
             },
         }
+    }
+
+    /// Returns `None` if the host has no copy for the caller. After any other error, the result has what was read so far.
+    fn read_source(source: &mut Source, environment: &str, allowed: &str) -> Option<StoredEnvironment> {
+        let mut stored = StoredEnvironment::default();
+        let filled = match environment.parse::<Name>() {
+            Ok(name) => match source.basis_of(&name) {
+                Ok(basis) => stored.fill(source, &basis, &name, allowed),
+                Err(error) if error.kind == ErrorKind::Internal => Err(error),
+                Err(_) => return None,
+            },
+            Err(error) => Err(error.into()),
+        };
+
+        stored.obstacle = filled.err().map(|error| match error.kind {
+            ErrorKind::Denied | ErrorKind::Sealed => ReadFailure::Refused(error),
+            _ => ReadFailure::Broken(error),
+        });
+        Some(stored)
     }
 
     fn fill(
@@ -81,6 +85,7 @@ impl Stored {
         self.overridden.clone_from(&variables.overridden);
         self.notes = notes_of(environment, basis, &variables);
 
+        // First take what needs no key, which stays if the decryption below fails.
         for (name, stored) in variables.stored.clone() {
             if let environment::Stored::Plain(text) = stored {
                 self.values

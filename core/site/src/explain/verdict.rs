@@ -1,4 +1,7 @@
-//! Answers a question with the decision of `cfgstore_links`, and with what lies outside of that.
+//! Answers a question of `cfgctl env explain`.
+//!
+//! `cfgstore_links` decides as it would inside PHP's extension. This file then adds what that decision cannot know: the
+//! program may not be PHP, may lack the extension, or may be unable to read the environment.
 
 use cfgstore_client::{Error, Options};
 use cfgstore_links::frameworks::symfony;
@@ -8,10 +11,10 @@ use cfgstore_links::{
     file, tools,
 };
 
-use super::answer::{Answer, Because, Gets, Origin, Remark, Remedy};
+use super::answer::{Answer, Because, Gets, LinkOrigin, Remark, Remedy};
 use super::question::{Question, Subject};
 use super::sources::Comparison;
-use super::stored::{Obstacle, Stored};
+use super::stored::{ReadFailure, StoredEnvironment};
 use crate::access::host_files;
 use crate::php::knows_new_options;
 
@@ -28,10 +31,12 @@ impl Question {
         let stored = match environment {
             Some(environment) => {
                 let allowed = self.setting("env_allow").unwrap_or("*");
-                Stored::read(self.php.store.clone().or_else(store), environment, allowed)
+                StoredEnvironment::read(self.php.store.clone().or_else(store), environment, allowed)
             }
-            None => Stored::default(),
+            None => StoredEnvironment::default(),
         };
+
+        // A program that asks for another APP_ENV than the stored one, as a test does, does not get the variables.
         if stored.knows_app_env()
             && let Some(other) = decision.overruled_by(stored.app_env())
         {
@@ -63,15 +68,13 @@ impl Question {
             self.notes.push(Remark::LinksOutOfReach(file::path()));
         }
 
+        // An older extension ignores the tools that a link names.
         let mut setting = self.setting("environment").unwrap_or_default().to_owned();
         let has_tools =
             setting.contains(TOOL_PREFIX) || links.lines().iter().any(|link| link.tools().next().is_some());
         if has_tools
-            && let Some(version) = self
-                .php
-                .version
-                .clone()
-                .filter(|version| !knows_new_options(version))
+            && let Some(version) = self.php.version.clone()
+            && !knows_new_options(&version)
         {
             let lines = links.lines().iter().map(|link| Link {
                 directory: link.directory.clone(),
@@ -109,7 +112,8 @@ impl Question {
         })
     }
 
-    /// The decision holds only where the extension runs.
+    /// Begins the answer with the decision. That holds only where the extension runs, so other programs get another
+    /// reason.
     fn verdict(&self, decision: &Decision) -> Answer {
         let keeps_cache = decision
             .granted()
@@ -164,7 +168,9 @@ impl Question {
         true
     }
 
-    fn apply_obstacle(&self, answer: &mut Answer, obstacle: &Obstacle) {
+    /// Changes the answer because the caller could not read the environment. Only if the program has no more rights
+    /// than the caller does that show that it fails.
+    fn apply_obstacle(&self, answer: &mut Answer, obstacle: &ReadFailure) {
         let is_linked = answer.outcome == Gets::Variables && answer.reason != "env_run";
         // A command runs as the caller. A web server has a user of its own, but never more rights than root.
         let is_caller = self.has_shell() || cfgstore_os::effective_user_id() == 0;
@@ -175,12 +181,12 @@ impl Question {
         };
 
         match obstacle {
-            Obstacle::Broken(error) if is_linked => fail(error),
-            Obstacle::Refused(error) if is_linked && is_caller => fail(error),
-            Obstacle::Broken(error) | Obstacle::Refused(error) => {
+            ReadFailure::Broken(error) if is_linked => fail(error),
+            ReadFailure::Refused(error) if is_linked && is_caller => fail(error),
+            ReadFailure::Broken(error) | ReadFailure::Refused(error) => {
                 answer.notes.push(Remark::NotAllCompared(error.message.clone()));
             }
-            Obstacle::NoCopy => {
+            ReadFailure::NoCopy => {
                 if is_linked {
                     answer.outcome = Gets::Unknown;
                 }
@@ -214,7 +220,8 @@ fn without_tools(target: &str) -> String {
     Vec::from_iter(words).join(" ")
 }
 
-fn origin(link: &Link, links: &Links) -> Origin {
+/// Describes a link, with the line of the file in which it is written.
+fn origin(link: &Link, links: &Links) -> LinkOrigin {
     let text = host_files::links_text().unwrap_or_default();
     let has_link = |line: &str| Link::parse(line).is_some_and(|parsed| parsed.directory == link.directory);
     let index = if links.has_setting() {
@@ -223,7 +230,7 @@ fn origin(link: &Link, links: &Links) -> Origin {
         text.lines().position(has_link)
     };
 
-    Origin {
+    LinkOrigin {
         directory: link.directory.display().to_string(),
         environment: link.environment().into(),
         options: link.options().map(String::from).collect(),

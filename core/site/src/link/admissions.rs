@@ -1,4 +1,8 @@
-//! Gives the unix users that links name their environments, through the [list](SiteUsers) of this host's server.
+//! Gives the unix users that links name access to their environments, and takes it away again.
+//!
+//! This host's server keeps a separate mirror for each such user, with only that user's environments. It learns of them
+//! from a [list](SiteUsers) in its data directory. This file keeps that list in step with the links, and waits until
+//! the server obeys it.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -23,7 +27,8 @@ const POLL_PAUSE: Duration = Duration::from_millis(50);
 /// The server reads the list once a second.
 const READ_TIME: Duration = Duration::from_secs(2);
 
-/// The entries of the environments that one command links or unlinks. The lock of the links also guards the list.
+/// Changes the list's entries for the environments that one command links or unlinks. The lock of the links also guards
+/// the list.
 pub(super) struct Admissions {
     environments: BTreeSet<Name>,
     paths: HostPaths,
@@ -32,15 +37,15 @@ pub(super) struct Admissions {
     timeout: Duration,
 }
 
-/// The server's list, and the one that some links ask for.
-struct Lists {
+/// The server's present list, and the one that some links ask for.
+struct UserLists {
     present: SiteUsers,
     wanted: SiteUsers,
 }
 
 impl Admissions {
-    /// Returns `None` if none of these links has users. An interrupted or older `link` can leave users in the list that
-    /// no link names, so those count too if the command `removes` users.
+    /// Returns `None` if none of these links has users. An interrupted or older `link` command can leave users in the
+    /// list that no link names. If this command `removes` users, those count too.
     pub async fn of(store: &StoreAccess, links: &[Link], removes: bool) -> Result<Option<Admissions>> {
         let listed = match store.host_paths() {
             Some(paths) if removes => SiteUsers::read(&paths.site_users()).unwrap_or_default(),
@@ -112,8 +117,10 @@ impl Admissions {
             .unwrap_or_else(|error| vec![Finding::UserMayKeepAccess(error.message)])
     }
 
+    /// Removes the entries that `links` do not ask for, and the copies of their environments that were saved for those
+    /// users.
     async fn remove_unnamed(&self, links: &[Link]) -> Result<Vec<Finding>> {
-        let Lists { present, wanted } = self.lists(links)?;
+        let UserLists { present, wanted } = self.lists(links)?;
         self.apply(links).await?;
 
         let stays = |old: &SiteUser| {
@@ -143,7 +150,7 @@ impl Admissions {
         Ok(findings)
     }
 
-    fn lists(&self, links: &[Link]) -> Result<Lists> {
+    fn lists(&self, links: &[Link]) -> Result<UserLists> {
         let present =
             SiteUsers::read(&self.paths.site_users()).map_err(|error| self.failure("read", &error))?;
         let entries = Vec::from_iter(links.iter().flat_map(|link| self.entries_of(link, &present)));
@@ -166,9 +173,10 @@ impl Admissions {
                 )
             })?;
         }
-        Ok(Lists { present, wanted })
+        Ok(UserLists { present, wanted })
     }
 
+    /// Returns the entries that a link asks for, if its environment is one of this command's. Root needs none.
     fn entries_of(&self, link: &Link, present: &SiteUsers) -> Vec<SiteUser> {
         let environment = link.environment().parse().ok();
         let Some(environment) = environment.filter(|name| self.environments.contains(name)) else {
@@ -176,7 +184,8 @@ impl Admissions {
         };
 
         let entry = |(name, writes_variables): (&str, bool)| {
-            // A directory service that is down must not cost a user its access.
+            // If the name cannot be looked up, the listed id stays. A directory service that is down must not cost a
+            // user its access.
             let is_out_of_reach = |user: &&SiteUser| user.name == name && User::with_id(user.uid).is_none();
             let uid = User::id_of(name).or_else(|| Some(present.iter().find(is_out_of_reach)?.uid))?;
             (uid != 0).then(|| SiteUser {
@@ -189,11 +198,15 @@ impl Admissions {
         link.users().filter_map(entry).collect()
     }
 
-    /// Fails if `links` exceed a limit, or add a user while a member would not know its role.
+    /// Asks the cluster to enable the users of sites, if `links` add one. Fails if they exceed a limit, or if a member
+    /// is too old to know such a user's role.
     async fn prepare(&self, links: &[Link]) -> Result<()> {
-        let Lists { present, wanted } = self.lists(links)?;
+        let UserLists { present, wanted } = self.lists(links)?;
         let has_new = wanted.iter().any(|new| present.iter().all(|old| old != new));
-        let (true, Some(client)) = (has_new, &self.server) else {
+        if !has_new {
+            return Ok(());
+        }
+        let Some(client) = &self.server else {
             return Ok(());
         };
 
@@ -207,7 +220,7 @@ impl Admissions {
 
     /// Makes the list agree with `links`, and returns its digest if that has changed it.
     fn write(&self, links: &[Link]) -> Result<Option<u64>> {
-        let Lists { present, wanted } = self.lists(links)?;
+        let UserLists { present, wanted } = self.lists(links)?;
         if present == wanted {
             return Ok(None);
         }
@@ -245,7 +258,8 @@ impl Admissions {
         }
     }
 
-    /// Without authentication, a port serves every local user.
+    /// Finds out whether the store has a port and no authentication. It then serves every local user, whatever the list
+    /// says.
     pub async fn open_port(&self) -> Option<Finding> {
         if !self.paths.is_networked() || self.paths.has_joined() {
             return None;

@@ -1,4 +1,5 @@
-//! The files in an application's directory that matter to a new link.
+//! Examines an application's files before it is linked. [`examine`] finds what would keep the link from working, and
+//! [`leftovers`] the credentials that remain in the files, and whether they can be deleted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -18,6 +19,7 @@ use super::folders::live;
 use crate::access::{SiteReader, target_of};
 use crate::application::own_values;
 
+/// With these settings in a site's own files, its requests would use another store than the one that was checked.
 const STORE_SETTINGS: [&str; 3] = ["cfgstore.endpoints", "cfgstore.data_dir", "cfgstore.mirror_dir"];
 
 /// Finds what would keep the link from working in any copy.
@@ -32,6 +34,7 @@ pub(super) fn examine(site: &SiteReader, link: &Link, variables: &Resolved, verd
     }
 }
 
+/// Checks that the directory is not just the application's `public` folder, and reads the web server's files in it.
 fn examine_entry_points(site: &SiteReader, copy: &Path, verdict: &mut Verdict) {
     let has_console_above = [laravel::CONSOLE, symfony::CONSOLE]
         .iter()
@@ -79,7 +82,8 @@ pub(super) fn leftovers(site: &SiteReader, link: &Link, variables: &Resolved) ->
     }
 
     let files = DotenvFiles::of(site, link, variables);
-    // Symfony's dump resolves references without the stored secrets.
+    // `composer dump-env` compiles Symfony's files into a *dump*. It resolves references without the stored secrets,
+    // and so needs their lines.
     let needed_by_dump = referred_to(&files.dumped_lines, variables);
     let lacks_tools = live.is_some_and(|live| describe_unlisted_tools(&live, link).is_some());
 
@@ -89,8 +93,10 @@ pub(super) fn leftovers(site: &SiteReader, link: &Link, variables: &Resolved) ->
         real,
     } in files.by_real_path.into_values()
     {
-        let mut credentials = Credentials::in_file(site, &path, variables);
-        let (referred, unneeded) = (std::mem::take(&mut credentials.stored).into_iter())
+        let credentials = Credentials::in_file(site, &path, variables);
+        let (referred, unneeded): (Vec<_>, Vec<_>) = credentials
+            .stored
+            .into_iter()
             .partition(|name| needed_by_dump.contains(name));
         let deletion = if !is_loaded {
             Deletion::FileIsForOtherAppEnv
@@ -106,7 +112,7 @@ pub(super) fn leftovers(site: &SiteReader, link: &Link, variables: &Resolved) ->
             (credentials.differing, Deletion::OtherValue),
             (credentials.unstored, Deletion::NotStored),
         ] {
-            if !Vec::is_empty(&names) {
+            if !names.is_empty() {
                 let file = real.clone();
                 findings.push(Finding::StillHolds {
                     file,
@@ -130,6 +136,8 @@ pub(super) fn leftovers(site: &SiteReader, link: &Link, variables: &Resolved) ->
     findings
 }
 
+/// CodeIgniter prefers a line of `.env` to a stored value that is empty or 0. Returns whether it has a line for a
+/// stored variable.
 fn codeigniter_prefers_file(site: &SiteReader, application: &Path, variables: &Resolved) -> bool {
     let is_stored = |name: &String| name != codeigniter::APP_ENV && variables.values.contains_key(name);
     codeigniter::is_in_use(application) && assignments(site, &application.join(".env")).keys().any(is_stored)
@@ -192,7 +200,7 @@ impl Credentials {
     fn in_file(site: &SiteReader, file: &Path, variables: &Resolved) -> Credentials {
         let lines = assignments(site, file);
         let exact = own_values(site, file, None).unwrap_or_default();
-        // What a build puts into every page is no secret, and it needs these lines.
+        // What the front end's build puts into every page is no secret, and the build needs these lines.
         let is_public = |name: &String| {
             let mut for_build = lines.iter().filter(|(other, _)| is_for_build(other));
             for_build.any(|(other, value)| other == name || value.contains(&format!("${{{name}}}")))
@@ -228,8 +236,8 @@ fn is_credential(name: &str, value: &str, variables: &Resolved) -> bool {
     is_secret && !refers_to_secret && !["", "null"].contains(&value)
 }
 
-/// Returns the names to which lines that are not stored refer, also through other lines. The import's parser would
-/// refuse a malformed file.
+/// Returns the names to which the lines of unstored variables refer, also through other lines. This does not use the
+/// import's parser, which would refuse a malformed file.
 fn referred_to(lines: &[(String, String)], variables: &Resolved) -> BTreeSet<String> {
     let mut targets = BTreeSet::new();
     let mut waiting = Vec::from_iter(

@@ -1,4 +1,9 @@
-//! Tries links as the users of PHP, for `doctor` and before a link is made or removed.
+//! Checks whether this host's PHP would get the variables of some links. `doctor` does that for all links, and `cfgctl
+//! env link`, `unlink` and `clean` do it before they change anything.
+//!
+//! For each link, the check chooses the pools of php-fpm and the users that may run the site. It examines their
+//! settings, and tries the link in a *probe*: a process with the user and the settings of one of these programs. The
+//! result is a [`Verdict`] for each link.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -12,7 +17,7 @@ use cfgstore_write_warnings::is_recent;
 
 use super::finding::{Finding, Verdict, add_new, any_of};
 use super::folders::{inner_applications, live, live_laravel, real_folders};
-use super::trial::{Gets, Outcome, ProbeRequest, Trial, Tried};
+use super::trial::{ProbeRequest, ReceivedVariables, Trial, TrialOutcome, TriedLink};
 use super::users::{named_users, owner};
 use crate::access::{Account, Launcher, SiteReader};
 use crate::host_server::expected_place;
@@ -26,6 +31,7 @@ const MAX_EQUAL_POOLS: usize = 3;
 pub(crate) enum Depth {
     /// It only reads settings and files, because the link's users have no access to the store yet.
     Settings,
+    /// It also tries the links in probes.
     Probes,
 }
 
@@ -69,7 +75,7 @@ pub(super) struct LinkCheck<'a> {
     frankenphp: Vec<(Obstacle, Option<u32>)>,
     /// For each of the host's programs, the position of the first one that would give the same answers.
     first_equal: Vec<usize>,
-    /// Those of `--pool`.
+    /// The pools that `--pool` names.
     named_pools: &'a [String],
     /// Whether a command is about to rely on the link. `doctor` is more lenient.
     is_new: bool,
@@ -83,18 +89,25 @@ struct RunningServer<'a> {
     users: BTreeSet<u32>,
 }
 
-/// The position of its server, its name and a pool.
-type PoolOf<'a> = (usize, &'a String, &'a Pool);
+/// A pool that may serve a link.
+struct ChosenPool<'a> {
+    /// The index of its master in [`LinkCheck::servers`].
+    server: usize,
+    name: &'a String,
+    pool: &'a Pool,
+}
 
 /// The servers that count for one link.
-struct Choice<'a> {
+struct ChosenServers<'a> {
+    /// The users that the link names.
     users: BTreeSet<u32>,
-    pools: Vec<PoolOf<'a>>,
+    pools: Vec<ChosenPool<'a>>,
     /// Whether nobody has chosen pools, so that servers without pools count too.
     is_open: bool,
 }
 
-impl Choice<'_> {
+impl ChosenServers<'_> {
+    /// Returns whether a server without pools, such as Apache, counts if it runs as this user.
     fn admits_server_of(&self, user: u32) -> bool {
         self.is_open && (self.users.is_empty() || self.users.contains(&user))
     }
@@ -107,8 +120,8 @@ enum Candidate {
     PhpAs(u32),
 }
 
-/// What a program makes of a link. It is `None` if its probe has failed.
-type Answer = (Program, Option<Tried>);
+/// A program, and what it makes of a link. The latter is `None` if its probe has failed.
+type ProbeAnswer = (Program, Option<TriedLink>);
 
 impl<'a> LinkCheck<'a> {
     pub fn new(php: &'a HostPhp, named_pools: &'a [String], is_new: bool) -> LinkCheck<'a> {
@@ -141,7 +154,7 @@ impl<'a> LinkCheck<'a> {
             self.ask_programs(links, &choices, timeout, &mut answers);
         }
 
-        let judge = |((link, choice), answers): ((&Link, &Choice<'_>), Vec<Answer>)| {
+        let judge = |((link, choice), answers): ((&Link, &ChosenServers<'_>), Vec<ProbeAnswer>)| {
             let mut verdict = Verdict::default();
             self.examine_servers(link, choice, &mut verdict);
             examine_application(link, all, &mut verdict);
@@ -156,9 +169,9 @@ impl<'a> LinkCheck<'a> {
     fn ask_programs(
         &self,
         links: &[Link],
-        choices: &[Choice<'_>],
+        choices: &[ChosenServers<'_>],
         timeout: Duration,
-        answers: &mut [Vec<Answer>],
+        answers: &mut [Vec<ProbeAnswer>],
     ) {
         // Each link by its position, with the number of further pools for which the candidate stands.
         let mut links_of = BTreeMap::<Candidate, Vec<(usize, usize)>>::new();
@@ -183,7 +196,7 @@ impl<'a> LinkCheck<'a> {
             }
         }
 
-        let replies = probe::ask_all::<_, Vec<Option<Tried>>>(&requests, timeout);
+        let replies = probe::ask_all::<_, Vec<Option<TriedLink>>>(&requests, timeout);
         for ((request, own), reply) in requests.iter().zip(positions).zip(replies) {
             let mut results = reply.unwrap_or_default().into_iter();
             for (position, further) in own {
@@ -196,18 +209,25 @@ impl<'a> LinkCheck<'a> {
         }
     }
 
-    /// The pools of `--pool` outrank those that the link records, which count as long as one of them runs.
-    fn choice_for(&self, link: &Link) -> Choice<'a> {
+    /// Chooses the pools that may serve a link. Those of `--pool` come first. Next come those that the link records, as
+    /// long as one of them runs. Otherwise all pools of the link's users count.
+    fn choice_for(&self, link: &Link) -> ChosenServers<'a> {
         let users = named_users(link);
         let has_user = |pool: &Pool| users.is_empty() || pool.user().is_none_or(|user| users.contains(&user));
-        let is_among = |chosen: &[&str], (_, name, pool): &PoolOf<'_>| {
-            chosen.iter().any(|wanted| self.php.is_meant(wanted, name, pool))
+        let is_among = |words: &[&str], chosen: &ChosenPool<'_>| {
+            words
+                .iter()
+                .any(|wanted| self.php.is_meant(wanted, chosen.name, chosen.pool))
         };
 
         let mut pools = Vec::new();
         for (position, running) in self.servers.iter().enumerate() {
             let server: &'a Server = running.server;
-            pools.extend(server.pools.iter().map(|(name, pool)| (position, name, pool)));
+            pools.extend(server.pools.iter().map(|(name, pool)| ChosenPool {
+                server: position,
+                name,
+                pool,
+            }));
         }
 
         let named = Vec::from_iter(self.named_pools.iter().map(String::as_str));
@@ -215,19 +235,20 @@ impl<'a> LinkCheck<'a> {
         let folders = real_folders(link);
         let mut is_open = false;
         if !named.is_empty() {
-            pools.retain(|pool| is_among(&named, pool));
+            pools.retain(|chosen| is_among(&named, chosen));
         } else {
-            pools.retain(|(_, _, pool)| is_for_host() && has_user(pool));
-            if pools.iter().any(|pool| is_among(&recorded, pool)) {
-                pools.retain(|pool| is_among(&recorded, pool));
+            pools.retain(|chosen| is_for_host() && has_user(chosen.pool));
+            if pools.iter().any(|chosen| is_among(&recorded, chosen)) {
+                pools.retain(|chosen| is_among(&recorded, chosen));
             } else {
                 is_open = is_for_host();
-                if pools.iter().any(|(_, _, pool)| pool.can_reach(&folders)) {
-                    pools.retain(|(_, _, pool)| pool.can_reach(&folders));
+                // A pool that is confined to other folders serves another site, unless all are.
+                if pools.iter().any(|chosen| chosen.pool.can_reach(&folders)) {
+                    pools.retain(|chosen| chosen.pool.can_reach(&folders));
                 }
             }
         }
-        Choice {
+        ChosenServers {
             users,
             pools,
             is_open,
@@ -235,7 +256,7 @@ impl<'a> LinkCheck<'a> {
     }
 
     /// Returns the programs to try, each with the number of further pools for which it stands.
-    fn candidates_for(&self, link: &Link, choice: &Choice<'_>) -> BTreeMap<Candidate, usize> {
+    fn candidates_for(&self, link: &Link, choice: &ChosenServers<'_>) -> BTreeMap<Candidate, usize> {
         let mut candidates = BTreeMap::new();
         candidates.extend(
             self.command_line()
@@ -243,8 +264,8 @@ impl<'a> LinkCheck<'a> {
         );
 
         let mut equal_pools = BTreeMap::<usize, Vec<usize>>::new();
-        for (server, name, _) in &choice.pools {
-            if let Some(position) = self.program_of_pool(self.servers[*server].server, name) {
+        for chosen in &choice.pools {
+            if let Some(position) = self.program_of_pool(self.servers[chosen.server].server, chosen.name) {
                 equal_pools
                     .entry(self.first_equal[position])
                     .or_default()
@@ -263,6 +284,7 @@ impl<'a> LinkCheck<'a> {
             }
         }
 
+        // The site's users also run commands, such as cron jobs and deployments.
         let mut other_users = choice.users.clone();
         other_users.extend(owner(link));
         let of_servers = self.servers.iter().flat_map(|running| &running.users);
@@ -283,6 +305,7 @@ impl<'a> LinkCheck<'a> {
         self.php.programs.iter().position(is_own)
     }
 
+    /// Returns the program to imitate in a probe. Only root can try the command line as another user.
     fn program(&self, candidate: Candidate) -> Option<Program> {
         let user = match candidate {
             Candidate::Program(index) => return Some(self.php.programs[index].clone()),
@@ -300,12 +323,13 @@ impl<'a> LinkCheck<'a> {
         Some(program)
     }
 
-    fn examine_servers(&self, link: &Link, choice: &Choice<'_>, verdict: &mut Verdict) {
+    /// Adds what the settings of the chosen web servers show, without a probe.
+    fn examine_servers(&self, link: &Link, choice: &ChosenServers<'_>, verdict: &mut Verdict) {
         let users = &choice.users;
         let mut is_served = false;
         for (position, running) in self.servers.iter().enumerate() {
-            let own = choice.pools.iter().filter(|(server, _, _)| *server == position);
-            let pools = Vec::from_iter(own.map(|(_, name, pool)| (*name, *pool)));
+            let own = choice.pools.iter().filter(|chosen| chosen.server == position);
+            let pools = Vec::from_iter(own.map(|chosen| (chosen.name, chosen.pool)));
             if !pools.is_empty() || running.users.iter().any(|user| choice.admits_server_of(*user)) {
                 is_served = true;
                 self.examine_server(running, &pools, !users.is_empty(), verdict);
@@ -319,6 +343,7 @@ impl<'a> LinkCheck<'a> {
             }
         }
 
+        // The link names users, but no web server runs as one of them. That is fine for a site without pages.
         if !is_served && !users.is_empty() && !self.servers.is_empty() && is_for_host() {
             let has_index =
                 |application: &Path| document_roots(application).any(|root| root.join("index.php").is_file());
@@ -388,9 +413,10 @@ impl<'a> LinkCheck<'a> {
         }
     }
 
-    fn add_answers(&self, link: &Link, answers: Vec<Answer>, verdict: &mut Verdict) {
+    /// Turns the probes' answers into findings. A denial is judged apart if the link does not name the program's user.
+    fn add_answers(&self, link: &Link, answers: Vec<ProbeAnswer>, verdict: &mut Verdict) {
         let users = named_users(link);
-        let works = |tried: &Tried| matches!(tried.outcome, Outcome::Works(_));
+        let works = |tried: &TriedLink| matches!(tried.outcome, TrialOutcome::Works(_));
         let has_working_pool = answers
             .iter()
             .any(|(program, tried)| program.pool.is_some() && tried.as_ref().is_some_and(works));
@@ -406,12 +432,13 @@ impl<'a> LinkCheck<'a> {
                 continue;
             };
 
-            let is_denied = matches!(tried.outcome, Outcome::Fails { is_denied: true, .. });
-            let stranger =
-                (program.account.as_ref()).filter(|account| is_denied && !users.contains(&account.uid));
-            let Some(stranger) = stranger else {
-                self.add_answer(link, program.name, tried, verdict);
-                continue;
+            let is_denied = matches!(tried.outcome, TrialOutcome::Fails { is_denied: true, .. });
+            let stranger = match &program.account {
+                Some(account) if is_denied && !users.contains(&account.uid) => account,
+                _ => {
+                    self.add_answer(link, program.name, tried, verdict);
+                    continue;
+                }
             };
 
             let is_owner = owner(link) == Some(stranger.uid);
@@ -423,7 +450,8 @@ impl<'a> LinkCheck<'a> {
                         .map(|file| (program.name.clone(), file)),
                 );
             }
-            // The store keeps the pools of other sites out, as it should.
+            // For `doctor`, the denial is no fault if another pool works: the store keeps the pools of other sites out,
+            // as it should.
             if self.is_new || !has_working_pool || is_owner {
                 verdict.is_denied = true;
                 verdict.failing.push(Finding::NoAccess {
@@ -435,7 +463,7 @@ impl<'a> LinkCheck<'a> {
         }
     }
 
-    fn add_answer(&self, link: &Link, program: String, tried: Tried, verdict: &mut Verdict) {
+    fn add_answer(&self, link: &Link, program: String, tried: TriedLink, verdict: &mut Verdict) {
         verdict.unreadable.extend(
             tried
                 .unreadable
@@ -443,20 +471,23 @@ impl<'a> LinkCheck<'a> {
                 .map(|file| (program.clone(), file.clone())),
         );
         match tried.outcome {
-            Outcome::KeptOut => {}
-            Outcome::OutrankedBySetting { source } => {
+            TrialOutcome::KeptOut => {}
+            TrialOutcome::OutrankedBySetting { source } => {
                 verdict
                     .warnings
                     .push(Finding::OutrankedBySetting { program, source });
             }
-            Outcome::CannotReadLinks { file } => {
+            TrialOutcome::CannotReadLinks { file } => {
                 verdict.failing.push(Finding::CannotReadLinks { program, file })
             }
-            Outcome::HiddenPassword => verdict.warnings.push(Finding::HiddenPassword { program }),
-            Outcome::NoCopy => verdict.warnings.push(Finding::NoCopy { program }),
-            Outcome::Fails { error, .. } => verdict.failing.push(Finding::NoVariables { program, error }),
-            Outcome::Works(gets) => {
-                // Without the option, `link` has always succeeded here.
+            TrialOutcome::HiddenPassword => verdict.warnings.push(Finding::HiddenPassword { program }),
+            TrialOutcome::NoCopy => verdict.warnings.push(Finding::NoCopy { program }),
+            TrialOutcome::Fails { error, .. } => {
+                verdict.failing.push(Finding::NoVariables { program, error })
+            }
+            TrialOutcome::Works(gets) => {
+                // A closed file prevents only a new link with `cache-config`. Scripts may rely on any other `link`
+                // succeeding here.
                 let closed = closed_dotenv(link, &program, &tried.unreadable, &gets);
                 if self.is_new && link.caches_config() {
                     verdict.failing.extend(closed);
@@ -476,13 +507,15 @@ impl<'a> LinkCheck<'a> {
     }
 }
 
-/// Returns [`LinkCheck::first_equal`]. Otherwise the work would grow with the square of the sites of one user.
+/// Returns [`LinkCheck::first_equal`]. If every pool were tried with every link, the work would grow with the square of
+/// the number of one user's sites.
 fn first_equal_of(programs: &[Program]) -> Vec<usize> {
     let of_host = Selection::of_host();
 
     // Only an access rule can tell two pools of one user apart.
     let likeness = |program: &Program| {
-        let (name, account) = (program.pool.clone()?, program.account.as_ref()?);
+        let name = program.pool.clone()?;
+        let account = program.account.as_ref()?;
         let subject = Subject::Pool {
             name,
             uid: account.uid,
@@ -514,6 +547,8 @@ fn first_equal_of(programs: &[Program]) -> Vec<usize> {
     programs.iter().enumerate().map(position_of).collect()
 }
 
+/// Looks for code that overwrites the variables, for tools that the link does not name, and for other applications
+/// below it.
 fn examine_application(link: &Link, all: &Links, verdict: &mut Verdict) {
     if let Some(application) = live(&link.directory) {
         for found in dotenv::overwriting(&SiteReader::of_link(link), &application, |_| true) {
@@ -540,8 +575,15 @@ fn examine_application(link: &Link, all: &Links, verdict: &mut Verdict) {
     }
 }
 
-/// With Laravel's own cache, only the user of the deployments has had to read `.env`. Laravel ignores a closed one.
-fn closed_dotenv(link: &Link, program: &str, unreadable: &[String], gets: &Gets) -> Option<Finding> {
+/// Finds the variables that a Laravel would lose because the program cannot read its dotenv file, which Laravel
+/// silently ignores. With Laravel's own cache, which a link replaces, only the user of the deployments has had to read
+/// that file.
+fn closed_dotenv(
+    link: &Link,
+    program: &str,
+    unreadable: &[String],
+    gets: &ReceivedVariables,
+) -> Option<Finding> {
     if unreadable.is_empty() || link.has(KEEP_CONFIG_CACHE) {
         return None;
     }

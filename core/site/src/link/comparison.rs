@@ -1,4 +1,5 @@
-//! Compares what an application has today with what a new link gives it.
+//! Compares the values that an application has today with those that a new link would give it. A link outranks the web
+//! server's variables and all dotenv files, so each difference would change the running site.
 
 use std::collections::BTreeMap;
 
@@ -72,7 +73,8 @@ fn newest_values(site: &SiteReader, link: &Link, app_env: Option<&String>) -> Va
         .unwrap_or_default()
 }
 
-/// After a move, the files are often empty, and the application has had its values from the earlier link.
+/// Compares the values of a link that is replaced. After a move, the files are often empty, and the application has had
+/// its values from that link.
 pub(super) fn with_earlier_link(old: &Link, had: &Resolved, new: &Link, gets: &Resolved) -> Vec<Finding> {
     let changed = had
         .values
@@ -95,7 +97,8 @@ pub(super) fn with_earlier_link(old: &Link, had: &Resolved, new: &Link, gets: &R
     lost.into_iter().chain(replaced).collect()
 }
 
-/// A script may choose a dotenv file itself, such as a tenant's. The link outranks that one too.
+/// Compares the other dotenv files below the application. A script may load one itself, such as a tenant's, and the
+/// link outranks that one too.
 pub(super) fn with_other_files(
     site: &SiteReader,
     link: &Link,
@@ -110,7 +113,7 @@ pub(super) fn with_other_files(
         &application,
         variables.values.get(APP_ENV).map(String::as_str),
     );
-    // `with_files` reads what an import reads, and so misses Bedrock's `.env.local`.
+    // The usual files are left to `with_files`. That reads what an import reads, and so misses Bedrock's `.env.local`.
     usual.retain(|file| symfony::is_in_use(&application) || !file.ends_with(symfony::LOCAL));
     usual.extend([application.join(".env"), application.join(DUMP)]);
 

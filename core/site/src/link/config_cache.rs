@@ -1,4 +1,7 @@
-//! The caches of the option `cache-config`.
+//! Examines and tidies the caches of a link's option `cache-config`.
+//!
+//! Laravel's own `config:cache` freezes the values of the variables, so a link does not use it. With this option, PHP's
+//! extension keeps a cache of the configuration instead, and renews it when a variable changes.
 
 use std::path::PathBuf;
 
@@ -13,8 +16,9 @@ use crate::php::Program;
 
 /// The next step towards a fast Laravel.
 pub enum CacheAdvice {
+    /// The link lacks the option.
     AddOption,
-    /// No `config:cache` has run in this copy.
+    /// The link has the option, but it takes effect only once `config:cache` has run in this copy of the application.
     AskForCache(PathBuf),
 }
 
@@ -82,7 +86,7 @@ pub fn linked_caches(programs: &[Program]) -> Vec<LinkedCache> {
     all
 }
 
-/// Deletes the caches that only the earlier links used. No request would, and they hold the secrets.
+/// Deletes the caches that only the `earlier` links used. No request would use them again, and they hold the secrets.
 pub(super) fn remove_unused(earlier: &Links, present: &Links) {
     remove_for_all_users(|application, environment| {
         let is_used_by = |links: &Links| {

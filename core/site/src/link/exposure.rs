@@ -1,6 +1,8 @@
 //! Finds the unix users that run PHP on this host and can read another site's secrets, and the steps that end this.
 //!
-//! A user can read what the mirror that it would open has the keys for. [`LinkedSite::is_run_by`] says whose site it is.
+//! A program reads the store from a *mirror* in shared memory, beside which the server offers the encryption keys. A
+//! user whom a link names has a mirror with only its own sites. But a user may also reach a wider mirror, and then can
+//! read every environment whose keys that has. [`LinkedSite::is_run_by`] says which sites are the user's own.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::MetadataExt;
@@ -33,24 +35,26 @@ pub enum Ability {
 
 /// Why a user has that access.
 pub enum WayIn {
+    /// `cfgstored` runs as this user.
     RunsServer,
-    Rule {
-        rules: PathBuf,
-    },
+    /// An access rule in the file `rules` admits it.
+    Rule { rules: PathBuf },
+    /// It has the group that may use the server's main mirror.
     Group {
         gid: u32,
-        /// Otherwise only its running programs still have the group.
+        /// Whether the user database has it in that group. Otherwise only its running programs still have the group.
         is_member: bool,
-        /// With these it leaves the group, and keeps its own sites.
+        /// With these steps it leaves the group, and keeps its own sites.
         steps: Vec<ExposureStep>,
         own_environments: BTreeSet<String>,
     },
 }
 
 pub enum ExposureStep {
+    /// Name the user in this link.
     AddToLink(Link),
     LeaveGroup,
-    /// These masters of php-fpm then start new workers.
+    /// End the user's workers, so that these masters of php-fpm start new ones without the group.
     EndWorkers {
         masters: BTreeSet<u32>,
     },
@@ -86,8 +90,8 @@ impl LinkedSite<'_> {
         }
     }
 
-    /// A link without users does not say who runs the site. So every user counts that its files did not keep out, unless
-    /// the directory's owner has a pool of its own.
+    /// Returns whether the site is this user's own. A link without users does not say who runs the site. Every user
+    /// then counts whom its dotenv files did not keep out, unless the directory's owner has a pool of its own.
     fn is_run_by(&self, uid: u32, users: &PhpUsers) -> bool {
         if self.named.contains(&uid) || self.owner == Some(uid) {
             return true;
@@ -115,7 +119,8 @@ enum Admission {
 }
 
 impl HostServer {
-    /// `pool_users` are known from php-fpm's settings. An idle pool may have no process.
+    /// Returns the exposures of all sites. `pool_users` come from php-fpm's settings, because an idle pool may have no
+    /// process.
     pub fn exposures(&self, links: &[Link], pool_users: &BTreeSet<u32>) -> Vec<Exposure> {
         self.find_exposures(links, pool_users, None)
     }
@@ -181,10 +186,12 @@ impl HostServer {
         exposed.retain(|environment| readable.contains(environment));
         let serves_moved =
             user.serves_pages && moved.is_some_and(|name| own_environments.contains(name.as_str()));
-        let ability = match admission {
-            _ if !exposed.is_empty() => Ability::ReadsSecrets(exposed),
-            Admission::Group(_) if serves_moved => Ability::HasAllRights,
-            _ => return None,
+        let ability = if !exposed.is_empty() {
+            Ability::ReadsSecrets(exposed)
+        } else if serves_moved && matches!(admission, Admission::Group(_)) {
+            Ability::HasAllRights
+        } else {
+            return None;
         };
 
         let way_in = match admission {
@@ -206,7 +213,7 @@ impl HostServer {
         })
     }
 
-    /// Returns the mirrors that a user can open beside that of its own sites.
+    /// Returns the mirrors that a user can open besides that of its own sites, and what admits it to them.
     fn admission(&self, uid: u32, user: &PhpUser) -> Option<(Admission, Vec<PathBuf>)> {
         let reported = self.status.as_ref().map(|status| status.mirror_dir.clone());
         let main = Some(self.paths.mirror_link())
@@ -221,6 +228,7 @@ impl HostServer {
             return has_group.then(|| (Admission::Group(server.gid()), vec![main]));
         }
 
+        // Each access rule has its own mirror. A rule may name the user, one of its groups, or one of its pools.
         let mirror_of = |pool: Option<String>| {
             let groups = user.groups.iter().copied().collect();
             self.paths.rule_link_of(&host::Process { uid, groups, pool })

@@ -1,4 +1,5 @@
-//! Changes the file of links.
+//! Locks, reads and rewrites this host's file of links. Each of its lines gives an environment to the PHP scripts in
+//! one directory, and running PHP processes check the file regularly.
 
 use std::fs::File;
 use std::io;
@@ -10,7 +11,7 @@ use cfgstore_links::{Link, Links};
 
 use crate::access::host_files;
 
-/// Running processes obey the file after this time. Their clock is coarse.
+/// After this time, running processes have read the changed file. The margin allows for their coarse clock.
 const READ_TIME: Duration = Duration::from_millis(CHECK_EVERY_MS + 20);
 
 /// The file, while no other command can change it.
@@ -37,8 +38,8 @@ impl LinksFile {
         file::parse(&self.text)
     }
 
-    /// Keeps all other lines. Returns the links once running processes obey them, so that the next command may delete
-    /// a `.env` file.
+    /// Replaces the `old` links with the `new` ones, and keeps all other lines. Returns all links once running
+    /// processes obey them, so that the next command may delete a `.env` file.
     pub(super) fn replace(self, old: &[Link], new: &[Link]) -> Result<Links, Error> {
         let is_kept = |line: &&str| !Link::parse(line).is_some_and(|link| old.contains(&link));
         let kept = self.text.lines().filter(is_kept).map(String::from);

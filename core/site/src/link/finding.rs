@@ -1,4 +1,7 @@
-//! What a link means for an application and the programs of this host.
+//! The results of checking a link, which gives an environment's variables to the PHP scripts in a directory.
+//!
+//! The checks return each result as a [`Finding`], and sort them into a [`Verdict`]. `wording/link.rs` has the sentence
+//! for each finding, which is also its best explanation.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -9,8 +12,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::php::Obstacle;
 
-/// `program` and `server` are names for people, and `names` are those of variables. A variant with only a `String` has
-/// a sentence from a lower crate, which PHP's log shares.
+/// One fact about a link. `program` and `server` are names for people, and `names` are those of variables. The variants
+/// `Overwriting`, `UnlistedTools`, `Displaced` and `IgnoredLines` have a whole sentence from `cfgstore_links`, which
+/// PHP's log shares.
 #[derive(Clone, PartialEq)]
 pub enum Finding {
     // What a program gets.
@@ -49,7 +53,7 @@ pub enum Finding {
         file: String,
         names: Vec<String>,
     },
-    Note(Note),
+    Note(ValueNote),
 
     // This host's servers and its command line.
     Obstacle(Obstacle),
@@ -90,10 +94,11 @@ pub enum Finding {
     CoversOnlyTarget {
         symlink: PathBuf,
         environment: String,
-        /// It would cover the folders beside the target. `None` if those may be other sites.
+        /// A pattern that would cover the folders beside the target. `None` if those may be other sites.
         pattern: Option<PathBuf>,
     },
-    /// Several directories of one command. `other` is one whose files differ, unless only their links do.
+    /// The directories of one command may be different sites. `other` is one whose files differ, or `None` if only
+    /// their earlier links do.
     DifferentSites {
         other: Option<PathBuf>,
     },
@@ -213,7 +218,7 @@ pub enum Finding {
 
 /// A way in which a program's values may differ from the store's.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
-pub enum Note {
+pub enum ValueNote {
     SavedWhileLocked {
         environment: String,
     },
@@ -245,7 +250,9 @@ pub enum Deletion {
 /// The findings about one link.
 #[derive(Default)]
 pub struct Verdict {
+    /// The programs that get the variables.
     pub working: Vec<Finding>,
+    /// These prevent a change of the links, unless it is forced.
     pub failing: Vec<Finding>,
     pub warnings: Vec<Finding>,
     /// Each is a [`Finding::Note`].

@@ -1,4 +1,5 @@
-//! Searches the folders below a link.
+//! Finds the folders that a link covers: the live copy of its application, such as the current release, and any other
+//! applications below it, which would get its variables too.
 
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
@@ -8,7 +9,7 @@ use cfgstore_links::frameworks::laravel;
 use cfgstore_links::resolve::{Exit, real_path};
 use cfgstore_links::{Link, Links, dotenv, is_application};
 
-/// A search skips these folders, and reads at most so many others.
+/// A search skips these folders, which are large and hold no other site.
 const WITHOUT_APPLICATIONS: [&str; 6] = [".git", "node_modules", "storage", "tests", "var", "vendor"];
 const MAX_SEARCHED_FOLDERS: usize = 5_000;
 
@@ -33,7 +34,8 @@ pub(super) fn real_folders(link: &Link) -> Vec<PathBuf> {
         .collect()
 }
 
-/// A container's link names no directory, and its working directory is usually the application's.
+/// Returns the directory in which to look for a link's application. A container's link names none, but its working
+/// directory is usually the application's.
 pub(super) fn directory_of(link: &Link) -> &Path {
     if link.is_of_everything() {
         Path::new(".")
@@ -77,7 +79,7 @@ pub(super) fn search(roots: impl IntoIterator<Item = PathBuf>, mut visit: impl F
 pub(super) struct InnerApplications {
     /// These get the outer one's variables.
     pub covered: Vec<PathBuf>,
-    /// The link ends at these.
+    /// The link does not reach into these, so they keep their own files.
     pub spared: Vec<PathBuf>,
 }
 
@@ -110,7 +112,8 @@ pub(super) fn inner_applications(link: &Link, all: &Links) -> InnerApplications 
     inner
 }
 
-/// Returns the symbolic link of a site that the link does not follow.
+/// Returns the symbolic link, such as `current`, that leads out of a link's site. PHP does not follow it, so the link
+/// does not cover its target.
 pub fn exit_of(link: &Link) -> Option<Exit> {
     let fixed = fixed_part(&link.directory);
     let current = if is_pattern(&link.directory) {

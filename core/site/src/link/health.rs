@@ -1,4 +1,5 @@
-//! Examines the existing links, for `doctor`.
+//! Examines this host's existing links for `cfgctl doctor`: whether each site's PHP gets its variables, and whether a
+//! unix user has access that it should not have.
 
 use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt;
@@ -21,12 +22,12 @@ use crate::host_server::HostServer;
 use crate::php::{HostPhp, Program, is_for_host};
 
 pub enum LinkHealth {
-    /// A site's user is meant to fail at its neighbours' links.
+    /// The link names other users than the caller. A site's user is meant to fail at its neighbours' links.
     ForOtherUsers,
     Examined(Box<Verdict>),
 }
 
-/// Returns a result for each line.
+/// Returns a result for each link, in their order.
 pub fn examine_links(
     all: &Links,
     php: &HostPhp,
@@ -63,7 +64,7 @@ fn users_kept_from_files(link: &Link, php: &HostPhp) -> Vec<Finding> {
     // A file for root alone says nothing about who runs the site.
     let is_for_root = |file: &Path| {
         file.metadata()
-            .is_ok_and(|found| found.uid() == 0 && found.mode() & 0o077 == 0)
+            .is_ok_and(|metadata| metadata.uid() == 0 && metadata.mode() & 0o077 == 0)
     };
     files.dotenv.retain(|file| !is_for_root(file));
 
@@ -89,7 +90,8 @@ fn users_kept_from_files(link: &Link, php: &HostPhp) -> Vec<Finding> {
     users.filter_map(examine).collect()
 }
 
-/// Where links name their users, the other pools are meant to be kept out, unless their settings ask for the store.
+/// Marks the pools that the store is meant to refuse. Where links name their users, these are the pools of all other
+/// users, unless their settings ask for the store.
 pub fn mark_other_pools(programs: &mut [Program]) {
     let named = BTreeSet::from_iter(readable_links().iter().flat_map(named_users));
     if named.is_empty() {
@@ -106,11 +108,13 @@ pub fn mark_other_pools(programs: &mut [Program]) {
 
 /// An entry of the server's list of users that should not be there.
 pub enum ListedUser {
+    /// No link names it any more.
     WithoutLink(SiteUser),
     /// Its id belongs to another user now.
     Renumbered(SiteUser),
 }
 
+/// Compares the links with the list from which this host's server admits their users.
 pub fn stale_users(server: &HostServer, links: &[Link]) -> Vec<ListedUser> {
     let examine = |user: &SiteUser| {
         let mut own = links

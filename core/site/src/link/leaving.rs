@@ -1,4 +1,5 @@
-//! Checks that an application gets the same variables without its link.
+//! Checks for `cfgctl env unlink` that an application gets the same variables without its link. It then returns to its
+//! dotenv files, which may have been cleaned, or have old values.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -11,20 +12,21 @@ use cfgstore_links::{KEEP_CONFIG_CACHE, Link, Links, dotenv};
 use super::finding::{Finding, Verdict, any_of};
 use super::folders::exit_of;
 use crate::access::SiteReader;
-use crate::application::{Site, Sources, find_files, values_from};
+use crate::application::{SiteRecord, Sources, find_files, values_from};
 
 /// A link that is about to be removed.
 pub(super) struct Departure<'a> {
     pub link: &'a Link,
     /// The directory that the command has named.
     pub named: &'a Path,
-    pub record: Option<&'a Site>,
+    pub record: Option<&'a SiteRecord>,
     pub site: SiteReader,
+    /// The values that the link gives now.
     pub stored: &'a dotenv::Values,
 }
 
 impl Departure<'_> {
-    /// `others` are the links that remain, and `unreadable` is [`Verdict::unreadable`].
+    /// `others` are the links that remain, and `unreadable` has each program with a dotenv file that it may not read.
     pub fn examine(&self, others: &Links, unreadable: &[(String, String)]) -> Verdict {
         let mut verdict = Verdict::default();
         let Some(last) = copies(&self.link.directory).pop_last() else {
@@ -33,6 +35,8 @@ impl Departure<'_> {
                 .extend(exit_of(self.link).map(Finding::LeavesSite));
             return verdict;
         };
+
+        // If an outer link takes over, the files do not matter.
         if let Some(place) = others.covering(&last.join("index.php")) {
             if place.link.environment() != self.link.environment() {
                 verdict.failing.push(Finding::OuterLinkApplies {
@@ -58,10 +62,16 @@ impl Departure<'_> {
         verdict.failing.extend(self.changed_values(&copy, &own));
         verdict.failing.extend(closed_files(&copy, &own, unreadable));
 
+        // Caches may still have older values than the files.
         if copy.join(DUMP).is_file() {
             verdict.warnings.push(Finding::DumpInOpcache);
         }
-        let modified = |name: &str| copy.join(name).metadata().and_then(|found| found.modified()).ok();
+        let modified = |name: &str| {
+            copy.join(name)
+                .metadata()
+                .and_then(|metadata| metadata.modified())
+                .ok()
+        };
         let cached = modified(laravel::CONFIG_CACHE);
         if cached.is_some() && cached < modified(".env") && !self.link.has(KEEP_CONFIG_CACHE) {
             verdict.failing.push(Finding::OldConfigCache(copy));
@@ -88,7 +98,8 @@ impl Departure<'_> {
         values_from(&self.site, copy, app_env, &self.sources_of(copy))
     }
 
-    /// `env clean` has also removed the lines of earlier releases.
+    /// Finds the releases whose files lack values. `env clean` has also removed the lines of earlier releases, but works
+    /// only on a site with a record.
     fn lacking_releases(&self) -> Option<Finding> {
         self.record?;
         let lacks_values = |copy: &PathBuf| {
@@ -108,7 +119,8 @@ impl Departure<'_> {
         })
     }
 
-    /// In an unknown application, a new file could only end up on the web.
+    /// Returns whether the application is known to load dotenv files. In any other, a new file would be useless, and
+    /// could end up on the web.
     fn loads_files(&self, copy: &Path) -> bool {
         let has_recorded_files = self.record.is_some_and(|record| !record.files.is_empty());
         let has_files = || {
@@ -121,6 +133,7 @@ impl Departure<'_> {
     }
 }
 
+/// Finds the files that the application needs without its link, and that one of its programs cannot read.
 fn closed_files(copy: &Path, own: &Values, unreadable: &[(String, String)]) -> Vec<Finding> {
     let loaded = own.values().map(|seen| seen.line.source.as_str());
     let names = BTreeSet::from_iter(loaded.chain([".env", DUMP, cakephp::DOTENV]));

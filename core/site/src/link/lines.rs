@@ -1,4 +1,7 @@
-//! Turns the options of `cfgctl env link` into lines of the file.
+//! Turns the options of `cfgctl env link` into lines for the file of links.
+//!
+//! A line has a directory, an environment, and words for options, tools, users and pools. A command that repeats a link
+//! keeps that link's tools, users, pools and `cache-config`, unless it removes them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -25,7 +28,8 @@ pub struct NewLines {
     pub replaced: Vec<Link>,
 }
 
-/// A site that has led its `current` astray must not keep root from changing the users of its link.
+/// Returns the directory for a new line. A site may have pointed its `current` out of its folders. That must not keep
+/// root from changing the users of its existing link.
 fn directory_to_link(named: &Path, present: &[Link]) -> Result<Directory, Error> {
     directory_named(named, "link").or_else(|error| {
         let typed = NamedDirectory::of(named).typed;
@@ -106,7 +110,8 @@ impl NewLines {
             .find(|old| is_same_in_site(&old.directory, &new.directory))
     }
 
-    /// The innermost link decides. So a tool that is added to `shop` does not reach `shop/releases/*`.
+    /// Finds the inner links that lack a tool of the new ones. The innermost link decides, so a tool that is added to
+    /// `shop` does not reach `shop/releases/*`.
     pub(super) fn inner_without_tools(&self, all: &Links) -> Vec<Finding> {
         let hides_tool = |inner: &Link, new: &Link| {
             inner.directory.starts_with(&new.directory)
@@ -151,6 +156,7 @@ pub fn covered(link: &Link, all: &Links) -> Vec<PathBuf> {
         .collect()
 }
 
+/// Returns the tools of a new line. `repeated` are the lines that it replaces and that have the same environment.
 fn tools_of(options: &LinkOptions, repeated: &[&Link]) -> Result<BTreeSet<String>, Error> {
     let mut names = BTreeSet::from_iter(
         repeated
@@ -172,7 +178,8 @@ fn tools_of(options: &LinkOptions, repeated: &[&Link]) -> Result<BTreeSet<String
     Ok(names.into_iter().map(String::from).collect())
 }
 
-/// A new choice replaces the earlier one. A line must not hold only a part of it.
+/// Returns the pools of a new line. A new choice replaces the earlier one. If a line cannot hold one of the names, it
+/// gets none, because a part of the choice would mislead.
 fn pools_of<'a>(options: &'a LinkOptions, repeated: &[&'a Link]) -> BTreeSet<&'a str> {
     if options.pools.is_empty() {
         repeated.iter().flat_map(|link| link.pools()).collect()
@@ -183,6 +190,7 @@ fn pools_of<'a>(options: &'a LinkOptions, repeated: &[&'a Link]) -> BTreeSet<&'a
     }
 }
 
+/// Returns where Laravel keeps its own cache, if the line must say so because that is not the usual place.
 fn cache_file_of<'a>(options: &'a LinkOptions, repeated: &[&'a Link]) -> Option<&'a str> {
     let earlier = repeated.iter().find_map(|link| link.cache_file());
     let file = options.cache_file.as_deref().or(earlier)?;
@@ -215,7 +223,8 @@ fn users_of(options: &LinkOptions, repeated: &[&Link]) -> Result<BTreeMap<String
             return Err(invalid(message.hint("give only one of these options")));
         }
 
-        // The server takes another name for another user, and cuts off the first one's connections.
+        // A user is always written by the same name. The server would take another name for another user, and cut off
+        // the first one's connections.
         users.retain(|known, _| !is_same_user(known, name));
         users.insert(
             check_name(&User::name_of(uid)).unwrap_or_else(|_| name.clone()),

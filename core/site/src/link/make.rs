@@ -1,4 +1,8 @@
-//! Checks and writes new links.
+//! Makes new links, for `cfgctl env link` and `env setup`.
+//!
+//! With the file of links locked, it gives the links' unix users access to the environment, checks that the site would
+//! work, and only then writes the file. Afterwards it takes away the access that no link asks for, also if the check
+//! has failed.
 
 use cfgstore_client::{Error, ErrorKind, cause, shell_word};
 use cfgstore_common::listed;
@@ -19,9 +23,10 @@ use super::{application, comparison, config_cache, neighbours, saved};
 use crate::access::SiteReader;
 use crate::host_server::StoreAccess;
 
-/// The last check of `env setup`, which runs once the link's users have access. That command compares the files itself,
-/// and has its own advice for them. It returns other options if the application turns out to need those.
-pub type Proof<'a> = &'a dyn Fn(&Resolved) -> Result<Option<LinkOptions>, Error>;
+/// The last check of `env setup`, which runs once the link's users have access. It returns other options if the
+/// application turns out to need those. With this check, the files are not compared here, because `env setup` does that
+/// itself, and has its own advice for them.
+pub type FinalCheck<'a> = &'a dyn Fn(&Resolved) -> Result<Option<LinkOptions>, Error>;
 
 /// Links that are planned. No other command can change the file meanwhile.
 pub struct NewLinks<'a> {
@@ -31,8 +36,10 @@ pub struct NewLinks<'a> {
     lines: NewLines,
 }
 
-pub struct Made {
+/// Links that have been written.
+pub struct WrittenLinks {
     pub lines: NewLines,
+    /// All links of the host, after the change.
     pub all: Links,
     pub warnings: Vec<Finding>,
     /// The users that can read the secrets of other sites.
@@ -51,13 +58,14 @@ impl<'a> NewLinks<'a> {
         })
     }
 
-    /// `variables` are those of the environment. Without them, nothing is checked.
+    /// Checks and writes the links. `variables` are those of the environment. Without them, nothing is checked.
     pub async fn make(
         mut self,
         variables: Option<&Resolved>,
-        proof: Option<Proof<'_>>,
-    ) -> Result<Made, Refused> {
-        let (options, store) = (self.options, self.store);
+        proof: Option<FinalCheck<'_>>,
+    ) -> Result<WrittenLinks, Refused> {
+        let options = self.options;
+        let store = self.store;
         let changed = [&self.lines.new[..], &self.lines.replaced].concat();
         let admissions = Admissions::of(store, &changed, !options.removed_users.is_empty()).await?;
 
@@ -75,6 +83,7 @@ impl<'a> NewLinks<'a> {
             }
         };
 
+        // Whether or not the links were written, only the users that the file names now keep their access.
         let settled = match &admissions {
             Some(admissions) => admissions.settle().await,
             None => Vec::new(),
@@ -90,7 +99,7 @@ impl<'a> NewLinks<'a> {
             }
         };
 
-        let mut made = Made {
+        let mut made = WrittenLinks {
             warnings: [verdict.warnings, settled, lines.unremoved_users(options, &all)].concat(),
             exposures: Vec::new(),
             lines,
@@ -113,7 +122,7 @@ impl<'a> NewLinks<'a> {
         &mut self,
         admissions: Option<&Admissions>,
         variables: Option<&Resolved>,
-        proof: Option<Proof<'_>>,
+        proof: Option<FinalCheck<'_>>,
     ) -> Result<Verdict, Refused> {
         let mut verdict = Verdict::default();
         if let Some(admissions) = admissions {
@@ -173,6 +182,7 @@ struct Examination<'a> {
 }
 
 impl Examination<'_> {
+    /// Adds the findings about each new link to `verdict`.
     fn run(&self, variables: &Resolved, is_setup: bool, verdict: &mut Verdict) {
         let lines = self.lines;
         let kept = self.present.iter().filter(|link| !lines.replaced.contains(link));
@@ -221,7 +231,7 @@ impl Examination<'_> {
     }
 }
 
-impl Made {
+impl WrittenLinks {
     /// Removes what only the `earlier` links needed, and looks for what the new ones do not reach.
     fn tidy_up(&mut self, store: &StoreAccess, earlier: &Links, is_setup: bool) {
         config_cache::remove_unused(earlier, &self.all);
@@ -229,6 +239,7 @@ impl Made {
             .extend(saved::remove_unused(store, earlier, &self.all));
         self.warnings.extend(self.lines.inner_without_tools(&self.all));
 
+        // Commands that began before the link have no record of their values, so the server is told of them.
         let commands = running(&self.all);
         if let Some(options) = &store.options
             && let Some(usage) = HostUsage::find(options, &commands)
@@ -238,7 +249,7 @@ impl Made {
             self.warnings.push(Finding::CommandsNotListed(error.to_string()));
         }
 
-        // `env setup` names both at other steps.
+        // The remaining warnings are about earlier commands and overrides, which `env setup` names at other steps.
         if is_setup {
             return;
         }

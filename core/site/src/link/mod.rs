@@ -30,19 +30,19 @@ mod make;
 mod unlink;
 
 pub use config_cache::{CacheAdvice, LinkedCache, linked_caches};
-pub use edits::{Edit, edits_of};
+pub use edits::{IneffectiveEdit, edits_of};
 pub use exposure::{Ability, Exposure, ExposureStep, WayIn};
 pub use file::LinksFile;
-pub use finding::{Deletion, Finding, Note, Refused, Verdict};
+pub use finding::{Deletion, Finding, Refused, ValueNote, Verdict};
 pub(crate) use folders::exit_of;
 pub use health::{LinkHealth, ListedUser, examine_links, mark_other_pools, stale_users};
 pub use lines::{NewLines, covered};
-pub use make::{Made, NewLinks, Proof, foresee};
+pub use make::{FinalCheck, NewLinks, WrittenLinks, foresee};
 pub use options::LinkOptions;
 pub use running::{RunningCommand, not_following, running};
 pub use serving::{Hindrance, HostServers, SeenRequest, Serving, hindrances};
 pub use stored::{overrides_of, read};
-pub use trial::{ProbeRequest, Tried, variables_of};
+pub use trial::{ProbeRequest, TriedLink, variables_of};
 pub use unlink::{Unlinked, unlink};
 pub use usage::{HostUsage, environment_of};
 

@@ -1,4 +1,8 @@
-//! PHP tells an application's copies from its neighbours by their names. This checks that guess against their files.
+//! Checks that a new link covers all copies of its application, and no other site.
+//!
+//! A deployment keeps several copies, such as releases, and switches a symbolic link between them. PHP tells these from
+//! the application's neighbours only by the names of their folders. This checks that guess against their dotenv files:
+//! a copy has the same secrets and database, and a neighbour has others.
 
 use std::path::{Path, PathBuf};
 
@@ -19,7 +23,7 @@ use crate::application::own_values;
 const DATABASE_NAMES: [&str; 4] = ["DATABASE_URL", "DB_DATABASE", "DB_NAME", "DB_URL"];
 const DATE_DIGITS: usize = 8;
 
-/// What makes a folder a copy of the application.
+/// Tells by a folder's dotenv files whether it is a copy of the application.
 struct Likeness<'a> {
     site: &'a SiteReader,
     variables: &'a Resolved,
@@ -41,16 +45,17 @@ impl Likeness<'_> {
 
             // Two applications may well share a database's host.
             let is_of_database = name.starts_with("DB_") || name.starts_with("DATABASE_");
-            let tells = self.variables.secrets.contains(name)
+            let identifies_site = self.variables.secrets.contains(name)
                 || DATABASE_NAMES.contains(&name.as_str())
                 || (is_of_database && !is_same);
-            (tells && !["", "null"].contains(&value.as_str())).then_some(is_same)
+            (identifies_site && !["", "null"].contains(&value.as_str())).then_some(is_same)
         };
         let verdicts = self.variables.values.iter().filter_map(verdict_on);
         verdicts.reduce(|all, is_same| all && is_same)
     }
 }
 
+/// Finds the other sites that one link would cover, and the copies that it would miss.
 pub(super) fn examine(
     site: &SiteReader,
     link: &Link,
@@ -63,6 +68,9 @@ pub(super) fn examine(
         variables,
         live: Vec::new(),
     };
+
+    // The pointer is the symbolic link that deployments switch. Either the link's directory goes through it, or it is
+    // only near that directory.
     let followed = Pointer::of(&link.directory);
     let is_followed = followed.is_some();
     let Some(pointer) = followed.or_else(|| pointer_to(&link.directory)) else {
@@ -74,14 +82,14 @@ pub(super) fn examine(
         return;
     };
 
-    // Another copy may have only the committed defaults.
+    // The live copy's `.env` alone counts too, because another copy may have only the committed defaults.
     let live = [&target, &target.join(".env")].map(|path| own_values(site, path, None).unwrap_or_default());
     likeness.live = live.into();
     let applications = pointer
         .candidates()
         .map(|copy| PathBuf::from_iter(copy.iter().chain(&pointer.rest)));
     let others = Vec::from_iter(applications.filter(|folder| *folder != target));
-    let those =
+    let others_where =
         |is_meant: &dyn Fn(&Path) -> bool| any_of(others.iter().filter(|folder| is_meant(folder)).cloned());
 
     let is_foreign = |folder: &Path| {
@@ -91,27 +99,29 @@ pub(super) fn examine(
     };
     verdict
         .failing
-        .extend(those(&is_foreign).map(Finding::CoversForeignCopies));
+        .extend(others_where(&is_foreign).map(Finding::CoversForeignCopies));
 
     let symlink = pointer.symlink.clone();
     if !is_followed {
         let is_unlinked =
             |folder: &Path| all.covering(folder).is_none() && likeness.agrees(folder) == Some(true);
-        let unlinked = those(&is_unlinked).map(|folders| Finding::UnlinkedCopies { folders, symlink });
+        let unlinked = others_where(&is_unlinked).map(|folders| Finding::UnlinkedCopies { folders, symlink });
         return verdict.failing.extend(unlinked);
     }
 
-    // A link of the other copy does not suffice: after a switch, the present one would have none.
+    // The link itself must cover each copy. That another copy has its own link does not suffice: after a switch, the
+    // present copy would have none.
     let alone = Links::new(vec![link.clone()]);
     let is_missed = |folder: &Path| !covers(link, &alone, folder) && likeness.agrees(folder) == Some(true);
-    if let Some(folders) = those(&is_missed) {
+    if let Some(folders) = others_where(&is_missed) {
         verdict.failing.push(Finding::MissedCopies { folders, symlink });
     } else {
         verdict.warnings.extend(covers_only_target(link, all));
     }
 }
 
-/// A deployment runs commands in its next copy before it switches the symbolic link, and those would have no link.
+/// Warns if a link covers only the present target of its symbolic link. A deployment runs commands in its next copy
+/// before it switches to it, and those would have no variables.
 pub(crate) fn covers_only_target(link: &Link, all: &Links) -> Option<Finding> {
     let pointer = Pointer::of(&link.directory)?;
     let target = real_path(&pointer.application()).ok()?;
@@ -144,7 +154,8 @@ fn is_dated_release(folder: &Path, own: &[&Link]) -> bool {
     has_date && own.iter().any(is_beside_target)
 }
 
-/// `link .` in `current` names the present copy by its real path.
+/// Finds a `current` nearby that points at the directory. `cfgctl env link ENV .` inside `current` names the present
+/// copy by its real path, and so does not go through it.
 fn pointer_to(directory: &Path) -> Option<Pointer> {
     let mut above = directory.ancestors().take(3).map(|folder| folder.join(CURRENT));
     let symlink = above
@@ -155,14 +166,15 @@ fn pointer_to(directory: &Path) -> Option<Pointer> {
     })
 }
 
-/// Old releases have old values.
+/// Returns whether a folder is a release by its name. Other values then do not show another site, because old releases
+/// have old values.
 fn is_release(link: &Link, live: &Path, folder: &Path) -> bool {
     let matched = link.directory.iter().zip(folder).find(|(part, _)| *part == "*");
     let has_number = matched.is_some_and(|(_, name)| name.as_encoded_bytes().iter().any(u8::is_ascii_digit));
     has_number || live.iter().any(|part| part == RELEASES)
 }
 
-/// A `*` without a `current` beside it may cover other sites, as `/var/www/*` would.
+/// Finds the other sites that a pattern covers. A `*` without a `current` beside it may do that, as `/var/www/*` would.
 fn foreign_under_pattern(link: &Link, all: &Links, likeness: &Likeness<'_>) -> Option<Finding> {
     if !is_pattern(&link.directory) || is_named_for_releases(&fixed_part(&link.directory)) {
         return None;
@@ -174,7 +186,8 @@ fn foreign_under_pattern(link: &Link, all: &Links, likeness: &Likeness<'_>) -> O
     any_of(covered.filter(|copy| likeness.agrees(copy) == Some(false))).map(Finding::PatternCoversForeign)
 }
 
-/// A shell expands an unquoted `/var/www/*` to every site of the host. Copies of one application agree with each other.
+/// Checks that the directories of one command are copies of one application, and so agree with each other. A shell
+/// expands an unquoted `/var/www/*` to every site of the host.
 pub(super) fn examine_together(site: &SiteReader, lines: &NewLines, variables: &Resolved) -> Option<Finding> {
     let first = &lines.new[0];
     let earlier_environment = |link| {

@@ -1,4 +1,4 @@
-//! What an administrator asks of a link.
+//! What an administrator asks of a link, which gives an environment's variables to the PHP scripts in a directory.
 
 use std::path::PathBuf;
 
@@ -8,21 +8,28 @@ use cfgstore_client::environment::Name;
 #[derive(Clone)]
 pub struct LinkOptions {
     pub environment: Name,
-    /// There is at least one.
+    /// The directories to link, of which there is at least one.
     pub directories: Vec<PathBuf>,
+    /// The unix users that may read the variables.
     pub users: Vec<String>,
+    /// The unix users that may also change them.
     pub writers: Vec<String>,
     pub removed_users: Vec<String>,
+    /// Further command-line tools that get the variables, such as `wp`.
     pub tools: Vec<String>,
     pub removed_tools: Vec<String>,
-    /// The only pools to check. The link records them.
+    /// The only pools of php-fpm to check. The link records them.
     pub pools: Vec<String>,
+    /// Whether PHP's extension is to cache Laravel's configuration, and renew that after a change.
     pub cache_config: bool,
     pub no_cache_config: bool,
+    /// Whether Laravel keeps using its own cache, which follows no change.
     pub keep_config_cache: bool,
     /// Where the application has that cache, if a check has found out.
     pub cache_file: Option<String>,
+    /// Whether queue workers keep running after a change.
     pub no_restart: bool,
+    /// Whether the programs that PHP starts go without the variables.
     pub no_children: bool,
     /// Whether to link without any check and without a store.
     pub force: bool,

@@ -1,4 +1,5 @@
-//! The PHP commands that run under a link.
+//! Finds the running PHP commands, such as queue workers, that a link applies to. A command gets its variables when it
+//! starts, so it may need a restart after a new link or a change.
 
 use cfgstore_links::{
     Command, Facts, Link, Links, NO_RESTART, Process, Program, Reason, Role, decide, frameworks, process,
@@ -9,9 +10,11 @@ use crate::access::{self, Account};
 
 pub struct RunningCommand {
     pub link: Link,
-    /// For people.
+    /// How messages name it.
     pub name: String,
+    /// Whether it restarts by itself after a change.
     pub follows_changes: bool,
+    /// Its process id.
     pub id: u32,
     pub user: u32,
     pub role: Role,
@@ -31,8 +34,11 @@ pub fn running(links: &Links) -> Vec<RunningCommand> {
 
 fn command_of(running: &access::Process, links: &Links) -> Option<RunningCommand> {
     let id = running.id;
-    let command = Command::of_process(id)
-        .or_else(|| is_php_by_another_name(running).then(|| Command::of_php_process(id))?)?;
+    let command = match Command::of_process(id) {
+        Some(command) => command,
+        None if is_php_by_another_name(running) => Command::of_php_process(id)?,
+        None => return None,
+    };
     let process = Process::with_id(id).unwrap_or_default();
     let decision = decide(&Facts {
         program: Program::Command(&command),
@@ -44,7 +50,7 @@ fn command_of(running: &access::Process, links: &Links) -> Option<RunningCommand
 
     let place_of_script = links.covering(&command.script);
     let (place, role) = match decision.reason {
-        // It has stored variables too, although not through the link.
+        // A command under `cfgctl env run` has stored variables too, although not through the link.
         Reason::EnvRun(_) => (place_of_script.as_ref()?, Role::EnvRun),
         _ => (decision.granted()?, Role::of(&command, &process)),
     };
@@ -74,7 +80,8 @@ fn is_php_by_another_name(process: &access::Process) -> bool {
     words.contains(&"php") && !words.contains(&"fpm") && !words.contains(&"cgi")
 }
 
-/// Any user can give a process the command line of a site's worker. That of a neighbour has none of the site's values.
+/// Returns whether the process belongs to a user who has nothing to do with the site. Any user can give a process the
+/// command line of a site's worker, but such a process has none of the site's values.
 fn is_stranger(process: &access::Process, user: u32, link: &Link) -> bool {
     let users = named_users(link);
     if users.is_empty() || users.contains(&user) || user == 0 || owner(link) == Some(user) {
@@ -88,7 +95,7 @@ fn is_stranger(process: &access::Process, user: u32, link: &Link) -> bool {
     ValueFiles::of_link(link).is_some_and(|files| !files.are_open_to(&account))
 }
 
-/// Names those of a link that keep their variables after a change.
+/// Names the commands of a link that keep their old variables after a change.
 pub fn not_following(running: &[RunningCommand], link: &Link) -> Vec<String> {
     let found = running
         .iter()

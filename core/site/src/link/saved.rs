@@ -1,4 +1,7 @@
-//! Removes the saved copies that a change of the links leaves unused. The server does so too, but it may be stopped.
+//! Removes the saved copies that a change of the links leaves unused.
+//!
+//! A host saves each linked environment on disk, so that its sites outlast an outage. Once an environment has no link,
+//! its secrets should not stay there. The server removes the copy too, but it may be stopped.
 
 use cfgstore_client::environment::Name;
 use cfgstore_link_fallback::Folder;

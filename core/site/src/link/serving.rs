@@ -1,5 +1,8 @@
-//! Decides which of this host's PHP programs count for a link, by the administrator's choice and by the requests that
-//! the extension has seen.
+//! Decides which of this host's PHP programs may run a linked site.
+//!
+//! A PHP without the extension ignores links, and would run the site on its dotenv files. But a host often has such a
+//! PHP for other purposes, which should cause no alarm. So this goes by the users and pools that the administrator has
+//! chosen, and by the *notes* that the extension leaves about the requests that it has served.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -17,12 +20,15 @@ use super::users::named_users;
 use crate::host_server::with_source;
 use crate::php::{Obstacle, Php, other_servers};
 
-/// The web server may have been pointed at another PHP since an older request.
+/// A request rules out other servers only for this long, because the web server may have been pointed at another PHP
+/// since.
 const MAX_REQUEST_AGE: Duration = Duration::from_secs(60);
 
 /// This host's PHP, examined once for all links.
 pub struct HostServers {
+    /// php-fpm's pools, Apache, FrankenPHP and the command line.
     programs: Vec<Php>,
+    /// The servers whose settings cannot be read, such as php-cgi.
     of_other_kinds: Vec<Php>,
     notes: Vec<Note>,
 }
@@ -33,6 +39,7 @@ pub struct SeenRequest {
     /// The name of the pool or server that has answered it.
     pub server: String,
     pub age: Duration,
+    /// When it was answered, in milliseconds since the boot.
     boot_ms: u64,
 }
 
@@ -43,11 +50,12 @@ pub struct Serving<'a> {
     pub programs: Vec<&'a Php>,
     /// Why some of these ignore links.
     pub obstacles: BTreeSet<&'a Obstacle>,
-    /// The same for the other kinds.
+    /// Why servers of the other kinds that may run it ignore links.
     pub of_other_kinds: BTreeSet<&'a Obstacle>,
-    /// The same for servers of the site's users that do not count, because another one was chosen or has been seen.
+    /// The obstacles of servers that have one of the site's users but do not count, because another server was chosen
+    /// or has answered a request.
     pub ruled_out: BTreeSet<&'a Obstacle>,
-    /// The same for servers of other users, while no request has been seen.
+    /// The obstacles of other users' servers. They are listed only while nothing shows which server runs the site.
     pub of_other_users: BTreeSet<&'a Obstacle>,
     pub last_request: Option<SeenRequest>,
     /// A cache that requests load, although the link does not keep it.
@@ -63,6 +71,7 @@ impl HostServers {
         }
     }
 
+    /// Sorts the host's PHP programs by whether they may run the site of a link.
     pub fn serving(&self, link: &Link) -> Serving<'_> {
         let mut serving = Serving {
             last_request: self.last_request(link),
@@ -72,7 +81,8 @@ impl HostServers {
         let users = named_users(link);
         let has_user = |php: &Php| users.is_empty() || php.user.is_none_or(|user| users.contains(&user));
 
-        // Any user can give a pool of its own the chosen name.
+        // A pool that the link names must also have one of its users, because any user can give a pool of its own that
+        // name.
         let is_chosen = |php: &Php| has_user(php) && link.pools().any(|wanted| php.is_pool(wanted));
         let has_choice = self.programs.iter().any(is_chosen);
         let folders = real_folders(link);
@@ -80,7 +90,7 @@ impl HostServers {
         let has_pool_within_reach =
             (self.programs.iter()).any(|php| php.pool.is_some() && has_user(php) && is_within_reach(php));
 
-        // Once the server of the last request has gone, another one has taken over.
+        // The last request counts only while its server may still run. Once that has gone, another one has taken over.
         let may_have_answered =
             |php: &Php| php.obstacle.is_none() && has_user(php) && serving.ran_at_last_request(php);
         let is_still_served = self
@@ -97,7 +107,7 @@ impl HostServers {
                     serving.of_other_users.extend(&php.obstacle);
                 }
             } else if has_pool_within_reach && !is_within_reach(php) {
-                // PHP itself would refuse the site's scripts.
+                // This pool is confined to other folders, so PHP itself would refuse the site's scripts.
             } else if !is_chosen(php)
                 && ((is_server && has_choice) || (is_still_served && serving.was_passed_over(php)))
             {
@@ -110,7 +120,7 @@ impl HostServers {
             }
         }
 
-        // One master has the same obstacle in all its pools.
+        // All pools of one master have the same obstacle, which is not repeated if it counts already.
         let counted = serving.obstacles.clone();
         serving.ruled_out.retain(|obstacle| !counted.contains(obstacle));
         serving
@@ -183,7 +193,7 @@ pub enum Hindrance {
     BrokenFile(PathBuf),
 }
 
-/// Finds them without starting any program.
+/// Finds what keeps a change of the environment from this host's sites. It starts no program.
 pub fn hindrances(store: &Options, environment: &Name) -> Vec<Hindrance> {
     let mut links = readable_links();
     links.retain(|link| link.environment().trim_matches('/') == environment.as_str());

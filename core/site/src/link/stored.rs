@@ -1,4 +1,5 @@
-//! Reads an environment as a linked program does.
+//! Reads an environment from this host's copy of the store, exactly as a linked PHP would. The checks of links use this
+//! to see the same values, and to meet the same errors.
 
 use cfgstore_client::blocking::Mode;
 use cfgstore_client::environment::{Name, locked_environments};
@@ -8,7 +9,7 @@ use cfgstore_local::environment::{Basis, Resolved, Variables};
 use cfgstore_local::{SILENT_MS, Source};
 use cfgstore_write_warnings::is_recent;
 
-use super::finding::Note;
+use super::finding::ValueNote;
 use crate::host_server::with_source;
 
 /// Reads an environment as PHP does. It also demands the encryption key, which the first secret will need.
@@ -17,7 +18,7 @@ pub fn read(options: Options, name: &Name) -> Result<Resolved> {
 }
 
 /// Like [`read`], with the results of [`notes_of`].
-pub(super) fn read_with_notes(mut options: Options, name: &Name) -> Result<(Resolved, Vec<Note>)> {
+pub(super) fn read_with_notes(mut options: Options, name: &Name) -> Result<(Resolved, Vec<ValueNote>)> {
     if let Address::Members(members) = options.address {
         options.address = Address::Agent(members);
     }
@@ -26,13 +27,13 @@ pub(super) fn read_with_notes(mut options: Options, name: &Name) -> Result<(Reso
     std::thread::scope(|scope| scope.spawn(read).join().expect("reading does not panic"))
 }
 
-fn read_source(source: &mut Source, name: &Name) -> Result<(Resolved, Vec<Note>)> {
+fn read_source(source: &mut Source, name: &Name) -> Result<(Resolved, Vec<ValueNote>)> {
     let basis = source.basis_of(name)?;
     check_version(source)?;
 
     let variables = match source.variables_in(&basis, name) {
         Err(error) if error.kind == ErrorKind::Denied => return Err(not_granted(name)),
-        // The members offer no key that they have lost.
+        // Without a key, either the grant is missing, or the members have lost the key and so offer none.
         Ok(variables) if variables.keyring.is_none() => {
             return Err(locked(source, name)?.unwrap_or_else(|| not_granted(name)));
         }
@@ -42,6 +43,7 @@ fn read_source(source: &mut Source, name: &Name) -> Result<(Resolved, Vec<Note>)
     Ok((variables.resolve(|_, _| None)?, notes))
 }
 
+/// Fails if this host's server is running, and is too old for links.
 fn check_version(source: &mut Source) -> Result<()> {
     if source.heartbeat().silent_ms < SILENT_MS
         && let Ok(Some(agent)) = source.client(source.options().call_timeout)?.agent_status()
@@ -81,15 +83,15 @@ fn not_granted(name: &Name) -> Error {
 }
 
 /// Returns each way in which a program's values may differ from the store's.
-pub(crate) fn notes_of(name: &Name, basis: &Basis, variables: &Variables) -> Vec<Note> {
+pub(crate) fn notes_of(name: &Name, basis: &Basis, variables: &Variables) -> Vec<ValueNote> {
     let environment = name.to_string();
     let mut notes = Vec::new();
     if let Basis::Saved(saved) = basis {
         let environment = environment.clone();
         notes.push(match saved.stands_in {
-            Some(Lack::MasterKey) => Note::SavedWhileLocked { environment },
-            Some(Lack::Environment) => Note::FromEarlierStore { environment },
-            None => Note::Saved {
+            Some(Lack::MasterKey) => ValueNote::SavedWhileLocked { environment },
+            Some(Lack::Environment) => ValueNote::FromEarlierStore { environment },
+            None => ValueNote::Saved {
                 environment,
                 revision: saved.revision,
             },
@@ -97,13 +99,13 @@ pub(crate) fn notes_of(name: &Name, basis: &Basis, variables: &Variables) -> Vec
     }
     if !variables.overridden.is_empty() {
         let names = variables.overridden.clone();
-        notes.push(Note::Overridden { environment, names });
+        notes.push(ValueNote::Overridden { environment, names });
     }
     notes
 }
 
 /// Says whether this host overrides an environment. The overrides may be left from an earlier one of the same name.
-pub fn overrides_of(options: &Options, name: &Name) -> Option<Note> {
+pub fn overrides_of(options: &Options, name: &Name) -> Option<ValueNote> {
     let read = |source: &mut Source| {
         if source.overrides(name).ok()?.is_empty() {
             return None;
@@ -111,7 +113,7 @@ pub fn overrides_of(options: &Options, name: &Name) -> Option<Note> {
         let names = source
             .environment(name)
             .map(|(variables, _basis)| variables.overridden);
-        Some(Note::Overridden {
+        Some(ValueNote::Overridden {
             environment: name.to_string(),
             names: names.unwrap_or_default(),
         })

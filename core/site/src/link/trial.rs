@@ -1,4 +1,6 @@
-//! Tries a link inside a probe, which has the user and the settings of one program.
+//! Tries links inside a *probe*: a second `cfgctl` process, which has taken the user and the settings of one PHP
+//! program. The probe gets a [`ProbeRequest`], meets the same refusals as that program would, and answers with a
+//! [`TriedLink`] for each link.
 
 use std::path::Path;
 
@@ -11,7 +13,7 @@ use rustix::fs::{Access, access};
 use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 
-use super::finding::Note;
+use super::finding::ValueNote;
 use super::folders::{directory_of, live};
 use super::stored::read_with_notes;
 use crate::access::SiteReader;
@@ -23,51 +25,57 @@ use crate::php::{HIDDEN_PASSWORD, Program};
 pub struct ProbeRequest {
     #[serde(flatten)]
     pub program: Program,
-    /// With none, the probe examines the program's store.
+    /// The links to try. With none, the probe examines the program's store for `doctor`.
     #[serde(default)]
     pub(super) trials: Vec<Trial>,
 }
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct Trial {
+    /// The link, as a line of the file.
     pub line: String,
     /// The file of links.
     pub file: String,
+    /// Whether a command is about to rely on the link. An outage is then a failure, and an agent may be started.
     pub is_new: bool,
 }
 
 /// What one program makes of one link.
 #[derive(Serialize, Deserialize)]
-pub struct Tried {
-    pub(super) outcome: Outcome,
+pub struct TriedLink {
+    pub(super) outcome: TrialOutcome,
     /// The application's dotenv files that it may not read.
     pub(super) unreadable: Vec<String>,
 }
 
 #[derive(Serialize, Deserialize)]
-pub(super) enum Outcome {
+pub(super) enum TrialOutcome {
     /// It cannot enter the directory, so it does not run the site.
     KeptOut,
+    /// Its `cfgstore.env` or `cfgstore.environment` takes the place of every link.
     OutrankedBySetting {
         source: String,
     },
     CannotReadLinks {
         file: String,
     },
+    /// PHP does not show the password in its php.ini, so the probe cannot log in as it would.
     HiddenPassword,
+    /// The store is down, and the host has no copy for this program.
     NoCopy,
     Fails {
         error: String,
         is_denied: bool,
     },
-    Works(Gets),
+    Works(ReceivedVariables),
 }
 
+/// What a program gets from a link that works.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Gets {
+pub(super) struct ReceivedVariables {
     pub names: Vec<String>,
     pub app_env: Option<String>,
-    pub notes: Vec<Note>,
+    pub notes: Vec<ValueNote>,
     /// The sentences of [`dotenv::describe_ignored`].
     pub ignored: Vec<String>,
 }
@@ -84,7 +92,7 @@ impl ProbeRequest {
     }
 
     /// Tries each link with the rights of this process. `options` are those of the program's client.
-    pub fn try_links(&self, options: &Result<Options>) -> Vec<Option<Tried>> {
+    pub fn try_links(&self, options: &Result<Options>) -> Vec<Option<TriedLink>> {
         let try_one =
             |trial: &Trial| Some(trial.run(&self.program, &Link::parse(&trial.line)?, options.clone()));
         self.trials.iter().map(try_one).collect()
@@ -92,10 +100,10 @@ impl ProbeRequest {
 }
 
 impl Trial {
-    fn run(&self, program: &Program, link: &Link, options: Result<Options>) -> Tried {
+    fn run(&self, program: &Program, link: &Link, options: Result<Options>) -> TriedLink {
         if is_closed(&fixed_part(&link.directory), Access::EXEC_OK) {
-            return Tried {
-                outcome: Outcome::KeptOut,
+            return TriedLink {
+                outcome: TrialOutcome::KeptOut,
                 unreadable: Vec::new(),
             };
         }
@@ -108,36 +116,36 @@ impl Trial {
             .into_iter()
             .flat_map(|copy| children(&copy));
         let unreadable = files.filter(|file| is_dotenv(file) && is_closed(file, Access::READ_OK));
-        Tried {
+        TriedLink {
             unreadable: unreadable.map(|file| file.display().to_string()).collect(),
             outcome: self.outcome(program, link, options),
         }
     }
 
-    fn outcome(&self, program: &Program, link: &Link, options: Result<Options>) -> Outcome {
+    fn outcome(&self, program: &Program, link: &Link, options: Result<Options>) -> TrialOutcome {
         let mut outranking = ["env", "environment"].into_iter();
         if let Some(setting) = outranking.find(|name| program.setting(name).is_some()) {
             let source = program.settings[setting].source.clone();
-            return Outcome::OutrankedBySetting { source };
+            return TrialOutcome::OutrankedBySetting { source };
         }
         if is_closed(self.file.as_ref(), Access::READ_OK) {
-            return Outcome::CannotReadLinks {
+            return TrialOutcome::CannotReadLinks {
                 file: self.file.clone(),
             };
         }
         if program.setting("password") == Some(HIDDEN_PASSWORD) {
-            return Outcome::HiddenPassword;
+            return TrialOutcome::HiddenPassword;
         }
 
         match options.and_then(|options| variables_of(program, options, link.environment(), self.is_new)) {
-            Ok((variables, notes)) => Outcome::Works(Gets {
+            Ok((variables, notes)) => TrialOutcome::Works(ReceivedVariables {
                 names: variables.values.keys().cloned().collect(),
                 app_env: variables.values.get(APP_ENV).cloned(),
                 notes,
                 ignored: ignored_lines(link, &variables),
             }),
-            Err(error) if !self.is_new && is_outage(&error) => Outcome::NoCopy,
-            Err(error) => Outcome::Fails {
+            Err(error) if !self.is_new && is_outage(&error) => TrialOutcome::NoCopy,
+            Err(error) => TrialOutcome::Fails {
                 is_denied: error.kind == ErrorKind::Denied,
                 error: error.message,
             },
@@ -169,7 +177,7 @@ pub fn variables_of(
     mut options: Options,
     environment: &str,
     may_start: bool,
-) -> Result<(Resolved, Vec<Note>)> {
+) -> Result<(Resolved, Vec<ValueNote>)> {
     options.autostart &= may_start && (options.address != Address::Embedded || options.credentials.is_some());
     let (mut variables, notes) = read_with_notes(options, &environment.parse()?)?;
 

@@ -1,4 +1,7 @@
-//! Removes the links of one site.
+//! Removes the links of one site, for `cfgctl env unlink`.
+//!
+//! The site then returns to its dotenv files, so this first checks that they have the same values. Afterwards it takes
+//! the access from the site's unix users, and deletes the caches and saved copies that hold its secrets.
 
 use std::path::Path;
 
@@ -15,7 +18,7 @@ use super::stored::read;
 use super::usage::{HostUsage, environment_of};
 use super::{config_cache, saved};
 use crate::access::SiteReader;
-use crate::application::{NamedDirectory, Site};
+use crate::application::{NamedDirectory, SiteRecord};
 use crate::host_server::{StoreAccess, expected_place, is_outage};
 
 pub struct Unlinked {
@@ -26,8 +29,8 @@ pub struct Unlinked {
     pub warnings: Vec<Finding>,
 }
 
-/// Unless it `is_forced`, it first checks that the application's files have the stored values. If those have just been
-/// `restored` from this host's copy, that needs no server.
+/// Removes the links of the site in `directory`. Unless it `is_forced`, it first checks that the application's files
+/// have the stored values. If those have just been `restored` from this host's copy, that needs no server.
 pub async fn unlink(
     store: &StoreAccess,
     directory: &Path,
@@ -62,7 +65,7 @@ pub async fn unlink(
     let admissions = Admissions::of(store, std::slice::from_ref(&link), true).await;
     let remaining = file.replace(&removed, &[])?;
     if let Some(record) = &record {
-        // The record of a site without links has no effect.
+        // A failure does not matter, because the record of a site without links has no effect.
         let _ = LinksFile::lock().and_then(|_lock| record.forget());
     }
     match admissions {
@@ -71,7 +74,8 @@ pub async fn unlink(
         Err(error) => warnings.push(Finding::UsersKeepAccess(error.message)),
     }
 
-    // The site's users have the secrets in its files again, so there is no reason to change those.
+    // A user that loses its access usually gets the advice to change the secrets. After a restore it has them in the
+    // files anyway.
     if is_restored {
         warnings.retain(|warning| !matches!(warning, Finding::LostAccess { .. }));
     }
@@ -89,9 +93,9 @@ pub async fn unlink(
 }
 
 /// Returns the record of the site in a directory if it has one, and its links, of which there is at least one.
-pub(crate) fn links_named(directory: &Path, all: &Links) -> Result<(Option<Site>, Vec<Link>), Error> {
+pub(crate) fn links_named(directory: &Path, all: &Links) -> Result<(Option<SiteRecord>, Vec<Link>), Error> {
     let named = NamedDirectory::of(directory);
-    let record = Site::find_linked(directory, all.lines())?;
+    let record = SiteRecord::find_linked(directory, all.lines())?;
 
     let links = links_meant(&named, record.as_ref(), all.lines());
     if links.is_empty() {
@@ -102,8 +106,9 @@ pub(crate) fn links_named(directory: &Path, all: &Links) -> Result<(Option<Site>
     Ok((record, links))
 }
 
-/// A site can point its `current` at a neighbour. So a link counts by where it leads only if none has the very name.
-fn links_meant(named: &NamedDirectory, record: Option<&Site>, all: &[Link]) -> Vec<Link> {
+/// Returns the links that the user means. A site can point its `current` at a neighbour, so a link counts by where the
+/// directory leads only if none has the very name.
+fn links_meant(named: &NamedDirectory, record: Option<&SiteRecord>, all: &[Link]) -> Vec<Link> {
     let has_exact_link = record.is_some() || all.iter().any(|link| named.is_exactly(&link.directory));
     let is_meant = |link: &&Link| {
         if has_exact_link {
@@ -121,7 +126,7 @@ fn check_files(
     variables: &Resolved,
     named: &Path,
     removed: &[Link],
-    record: Option<&Site>,
+    record: Option<&SiteRecord>,
     all: &Links,
 ) -> Result<Vec<Finding>, Refused> {
     let others = Links::new(
@@ -156,7 +161,8 @@ fn check_files(
     })
 }
 
-/// Returns `None` if the link gives no variables, so that the application's requests fail already.
+/// Reads what the link gives now. Returns `None` if it gives nothing, because the application's requests then fail
+/// already.
 async fn present_variables(store: &StoreAccess, link: &Link) -> Result<Option<Resolved>, Error> {
     let Some((options, name)) = store.options.clone().zip(environment_of(link)) else {
         return Ok(None);
@@ -167,7 +173,7 @@ async fn present_variables(store: &StoreAccess, link: &Link) -> Result<Option<Re
     };
 
     match variables {
-        // The application outlasts an outage, on the host's copy.
+        // An outage is different: the application still runs, on the host's copy.
         Err(error) if is_outage(&error) => {
             Err(error.with_hint("--force unlinks without comparing the application's files, and --restore-files takes this host's last values"))
         }
@@ -175,7 +181,7 @@ async fn present_variables(store: &StoreAccess, link: &Link) -> Result<Option<Re
     }
 }
 
-/// Without its server, this host's copy may be old.
+/// Returns the error if this host's server does not answer. The host's copy may then be old.
 async fn server_outage(options: &Options) -> Result<Option<Error>, Error> {
     if expected_place(options).is_none() {
         return Ok(None);
@@ -187,7 +193,8 @@ async fn server_outage(options: &Options) -> Result<Option<Error>, Error> {
         .filter(is_outage))
 }
 
-/// Nothing reports these processes once their environment has lost its last link, and Swoole keeps its values through a reload.
+/// Finds the processes that keep the values of an environment which has lost its last link. Nothing reports them later,
+/// and Swoole keeps its values even through a reload.
 fn lasting_holders(store: &StoreAccess, removed: &Link, remaining: &Links) -> Option<Vec<Finding>> {
     if remaining
         .lines()

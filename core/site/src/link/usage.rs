@@ -1,4 +1,8 @@
-//! Which values this host's processes have. The server reads the same records, but cannot find a process without one.
+//! Finds the processes on this host that have old values of an environment, called *laggards*.
+//!
+//! A linked command keeps a *record* of the values with which it started. The server reads those records for `cfgctl
+//! env status`, and so does this file. Only this file, however, also finds the commands without a record, such as those
+//! that began before their link.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -21,14 +25,16 @@ use crate::access::{self, target_of};
 use crate::host_server::with_source;
 use crate::php::LoadedExtension;
 
-/// PHP has loaded its extensions by then.
+/// A PHP process of this age has loaded its extensions.
 const START_TIME: Duration = Duration::from_secs(1);
 
 pub struct HostUsage {
     options: Options,
+    /// The folder with the records.
     folder: PathBuf,
+    /// The records, and the commands that are known to have none.
     survey: Survey,
-    /// Those that the server does not know.
+    /// The commands without a record of which the server has not been told.
     unlisted: Vec<Earlier>,
 }
 
@@ -66,7 +72,7 @@ impl HostUsage {
         describe_all(name, &self.laggards(name, links))
     }
 
-    /// Returns those for which somebody must act.
+    /// Returns those of the [findings](Self::findings) that do not pass by themselves, so that somebody must act.
     pub fn lasting_findings(&self, name: &Name, links: &[Link]) -> Vec<UsageFinding> {
         let mut laggards = self.laggards(name, links);
         laggards.retain(|laggard| !goes_by_itself(laggard));
@@ -74,7 +80,10 @@ impl HostUsage {
     }
 
     fn laggards(&self, name: &Name, links: &[Link]) -> Vec<Laggard> {
-        let read = |source: &mut Source| Some(source.environment(name).ok()?.0.fingerprint());
+        let read = |source: &mut Source| {
+            let (variables, _basis) = source.environment(name).ok()?;
+            Some(variables.fingerprint())
+        };
         let Some(fingerprint) = with_source(self.options.clone(), read).flatten() else {
             return Vec::new();
         };
@@ -107,6 +116,7 @@ pub fn environment_of(link: &Link) -> Option<Name> {
     link.environment().parse().ok()
 }
 
+/// Returns values that no process has, so that every process of the environment counts as a laggard.
 fn no_values_of(name: &Name) -> Values {
     Values {
         tag: Tag::of(name),
@@ -119,16 +129,12 @@ fn describe_all(name: &Name, laggards: &[Laggard]) -> Vec<UsageFinding> {
 }
 
 fn age_of(path: &Path) -> Option<Duration> {
-    Some(
-        path.metadata()
-            .ok()?
-            .modified()
-            .ok()?
-            .elapsed()
-            .unwrap_or_default(),
-    )
+    let modified = path.metadata().ok()?.modified().ok()?;
+    Some(modified.elapsed().unwrap_or_default())
 }
 
+/// Returns the command if it should have a record and has none. `files_age` is the time since the file of links or that
+/// of the records last changed.
 fn unrecorded(command: &RunningCommand, survey: &Survey, files_age: Duration) -> Option<Earlier> {
     let tag = Tag::of(&environment_of(&command.link)?);
     let process = access::Process::find(command.id)?;
@@ -161,7 +167,11 @@ fn unrecorded(command: &RunningCommand, survey: &Survey, files_age: Duration) ->
 
 /// Returns whether a process is in a container, where the same path has another file of links.
 fn sees_other_links(process: &access::Process) -> Option<bool> {
-    let identity = |path: &Path| path.metadata().ok().map(|found| (found.dev(), found.ino()));
+    let identity = |path: &Path| {
+        path.metadata()
+            .ok()
+            .map(|metadata| (metadata.dev(), metadata.ino()))
+    };
     let root = process.entry("root");
     let links = target_of(&file::path())?;
     Some(root.exists() && identity(&root.join(links.strip_prefix("/").ok()?)) != identity(&links))

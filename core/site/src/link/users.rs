@@ -1,4 +1,5 @@
-//! The unix users of a site, and which of them can read its files.
+//! The unix users of a site, and which of them can read its dotenv files. Whoever can read those has the site's secrets
+//! already, so a link may give that user the same from the store.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -30,7 +31,7 @@ pub(crate) struct ValueFiles {
 }
 
 impl ValueFiles {
-    /// Returns those of a link's live copy.
+    /// Returns the files of a link's live copy.
     pub fn of_link(link: &Link) -> Option<ValueFiles> {
         let application = live_first(&link.directory).next()?;
         let files = dotenv::files(&SiteReader::of_link(link), &application, None);
@@ -60,7 +61,8 @@ impl ValueFiles {
             || account.can_read_any(entries.collect()) != Some(false)
     }
 
-    /// With a cache, the web server needs no dotenv file.
+    /// Returns whether the user can read Laravel's or Symfony's cache of the values. With that, the web server needs no
+    /// dotenv file.
     pub fn has_cache_for(&self, account: &Account) -> bool {
         let caches = [laravel::CONFIG_CACHE, symfony::DUMP].map(|name| self.application.join(name));
         let existing = Vec::from_iter(caches.into_iter().filter(|cache| Path::exists(cache)));

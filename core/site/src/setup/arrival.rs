@@ -1,4 +1,8 @@
-//! Finds out whether a changed variable reaches an application. Only the process of the check gets the changed value.
+//! Finds out for `cfgctl env setup` whether a later change of a variable would reach the application.
+//!
+//! An application may keep an old value in a cache or a file of its own, and would then fail after the rotation of a
+//! password. So the check loads its configuration with some values changed, and looks for them in the settings. Only
+//! the process of the check gets the changed values.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -9,14 +13,14 @@ use cfgstore_links::{Link, UNKNOWN_FILE};
 use cfgstore_local::environment::Resolved;
 use serde::Deserialize;
 
-use super::plan::Plan;
+use super::plan::MovePlan;
 use super::runner::{LoadFailure, Runner, answer_of};
 use crate::link::LinkOptions;
 
 const CODE: &str = include_str!("change.php");
 const LARAVEL: &str = include_str!("change_in_laravel.php");
 const SYMFONY: &str = include_str!("change_in_symfony.php");
-/// The check adds some letters to a value, which would give one of these another type.
+/// These values are not changed. The check appends some letters, which would give them another type.
 const KEYWORDS: [&str; 5] = ["", "empty", "false", "null", "true"];
 
 /// What becomes of a change.
@@ -58,7 +62,7 @@ struct Answer {
 }
 
 impl Arrival {
-    pub(super) fn find(plan: &Plan, runner: Runner<'_>, stored: &Resolved) -> Arrival {
+    pub(super) fn find(plan: &MovePlan, runner: Runner<'_>, stored: &Resolved) -> Arrival {
         let loader = if plan.site.framework == Framework::Laravel {
             LARAVEL
         } else {
@@ -125,8 +129,8 @@ impl Arrival {
     }
 }
 
-/// Returns the cache of a Laravel that obeys its variable.
-fn chosen_cache(plan: &Plan, stored: &Resolved) -> PathBuf {
+/// Returns the file of Laravel's own cache, for an application that obeys the variable which can move that file.
+fn chosen_cache(plan: &MovePlan, stored: &Resolved) -> PathBuf {
     let mut pools = plan.servers.own.iter().filter_map(|server| server.pool.as_ref());
     let of_pool = pools.find_map(|own| own.pool.variables().remove(laravel::CONFIG_CACHE_VARIABLE));
     let chosen = stored
@@ -137,7 +141,8 @@ fn chosen_cache(plan: &Plan, stored: &Resolved) -> PathBuf {
     chosen.unwrap_or_else(|| laravel::CONFIG_CACHE.into()).into()
 }
 
-/// Returns the secrets, for whose rotation a change matters most, or else the other texts.
+/// Chooses the variables to change: the secrets, for whose rotation a change matters most, or without any, the other
+/// texts. Numbers and keywords are left alone.
 fn names_to_change(stored: &Resolved) -> Vec<&str> {
     let is_text = |(name, value): &(&String, &String)| {
         let word = value.trim_matches(['(', ')']).to_ascii_lowercase();

@@ -1,4 +1,5 @@
-//! What a move leaves for the administrator to know or to do.
+//! Finds the warnings and the next steps that `cfgctl env setup` prints after it has moved a site's variables into the
+//! store. None of them prevents the move. `wording/setup.rs` has their sentences.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -15,54 +16,52 @@ use cfgstore_links::{CACHE_CONFIG, KEEP_CONFIG_CACHE, Link, Links, document_root
 use cfgstore_local::environment::Resolved;
 
 use super::options::SetupOptions;
-use super::plan::Plan;
+use super::plan::MovePlan;
 use crate::link::{HostUsage, any_of, running};
 use crate::php::mentions::{self, Mentions};
 use crate::php::{Obstacle, Php, other_servers};
 
 /// A warning about a move.
-pub enum Gap {
-    /// Two sites may share an environment on purpose, but a mistyped name would give away its secrets.
+pub enum MoveWarning {
+    /// The environment has other sites already. That may be on purpose, but a mistyped name would give away its
+    /// secrets.
     ServesOtherSites {
         environment: String,
         directories: Vec<PathBuf>,
     },
-    /// An environment may have got a few variables before the move, which then imports nothing.
-    Unstored {
-        environment: String,
-        names: Vec<String>,
-    },
-    /// `env copy` leaves the secrets empty, and Laravel answers no request without its key.
+    /// The site's files have variables that the environment lacks. If an environment has any variable before the move,
+    /// nothing is imported.
+    Unstored { environment: String, names: Vec<String> },
+    /// These secrets are empty, as after `env copy`. Laravel answers no request without its key.
     EmptySecrets(Vec<String>),
     /// Bedrock's loader leaves `$_SERVER` alone, because plugins write that array to logs. A link fills it.
     SecretsInServerArray(Vec<String>),
+    /// The file that turns on the link's `cache-config` could not be created.
     CacheIsOff(std::io::Error),
     /// The settings of a server mention stored variables with other values, which a link would outrank.
-    ServerMaySet {
-        place: String,
-        names: Vec<String>,
-    },
+    ServerMaySet { place: String, names: Vec<String> },
+    /// These settings of a web server could not be searched.
     UnreadSettings(Vec<PathBuf>),
-    /// A Laravel lacks this file.
+    /// A Laravel application lacks this file, which deployment tools expect.
     NoDotenv(PathBuf),
     /// php-fpm hides the variables that this pool keeps from its master.
-    HiddenVariables {
-        pool: String,
-    },
-    WorkerStaysDown {
-        file: PathBuf,
-        is_of_systemd: bool,
-    },
+    HiddenVariables { pool: String },
+    /// A queue worker exits after each change, and the service in this file would not start it again.
+    WorkerStaysDown { file: PathBuf, is_of_systemd: bool },
     /// A server whose settings nobody reads, and that ignores links.
     OtherServer(Obstacle),
 }
 
 pub enum NextStep {
+    /// Restart a process that has old values.
     Process(UsageFinding),
     /// The Composer package lacks this prefix.
     SetPrefix(String),
+    /// Consider the option `cache-config` for a Laravel application.
     CacheConfig,
+    /// Let Symfony's deployments import the defaults that change in git.
     ImportDefaults,
+    /// The directory has no application yet.
     RepeatAfterDeployment,
     SaveRecoveryKey,
     SaveBackup,
@@ -72,22 +71,23 @@ pub enum NextStep {
     },
 }
 
-impl Plan {
-    pub fn other_sites(&self) -> Option<Gap> {
+impl MovePlan {
+    /// Warns if the environment serves other sites already.
+    pub fn other_sites(&self) -> Option<MoveWarning> {
         if self.is_repeated() {
             return None;
         }
         let site = &self.site;
         let links = readable_links().into_iter();
         let others = links.filter(|link| link.environment() == site.environment && !site.has(link));
-        Some(Gap::ServesOtherSites {
+        Some(MoveWarning::ServesOtherSites {
             environment: site.environment.clone(),
             directories: any_of(others.map(|link| link.directory))?,
         })
     }
 
     /// Compares the site with the `stored` variables that it is about to get.
-    pub fn gaps(&self, stored: &Resolved) -> Vec<Gap> {
+    pub fn gaps(&self, stored: &Resolved) -> Vec<MoveWarning> {
         let mut gaps = Vec::new();
         if !self.site.is_importing {
             let is_unstored = |name: &String| {
@@ -95,55 +95,57 @@ impl Plan {
                     && !is_reserved(name, &[])
                     && !name.starts_with("SYMFONY_DOTENV_")
             };
-            if let Some(names) = any_of(
-                self.own_values()
-                    .unwrap_or_default()
-                    .into_keys()
-                    .filter(is_unstored),
-            ) {
+            let in_files = self.own_values().unwrap_or_default().into_keys();
+            if let Some(names) = any_of(in_files.filter(is_unstored)) {
                 let environment = self.site.environment.clone();
-                gaps.push(Gap::Unstored { environment, names });
+                gaps.push(MoveWarning::Unstored { environment, names });
             }
 
             let is_empty = |name: &&String| stored.values.get(*name).is_some_and(String::is_empty);
-            gaps.extend(any_of(stored.secrets.iter().filter(is_empty).cloned()).map(Gap::EmptySecrets));
+            gaps.extend(
+                any_of(stored.secrets.iter().filter(is_empty).cloned()).map(MoveWarning::EmptySecrets),
+            );
         }
         if self.site.framework == Framework::Laravel
             && self.site.files.is_empty()
             && is_application(&self.application)
         {
-            gaps.push(Gap::NoDotenv(self.application.join(".env")));
+            gaps.push(MoveWarning::NoDotenv(self.application.join(".env")));
         }
         if self.site.framework == Framework::Bedrock {
-            gaps.extend(any_of(stored.secrets.clone()).map(Gap::SecretsInServerArray));
+            gaps.extend(any_of(stored.secrets.clone()).map(MoveWarning::SecretsInServerArray));
         }
 
         if self.present.is_none() {
             gaps.extend(self.variables_of_servers(stored));
         }
         if !self.link.no_restart {
-            gaps.extend(self.unrestarted.iter().map(|worker| Gap::WorkerStaysDown {
-                file: worker.file.clone(),
-                is_of_systemd: worker.is_of_systemd,
-            }));
+            gaps.extend(
+                self.unrestarted
+                    .iter()
+                    .map(|worker| MoveWarning::WorkerStaysDown {
+                        file: worker.file.clone(),
+                        is_of_systemd: worker.is_of_systemd,
+                    }),
+            );
         }
         let is_of_site = |server: &Php| server.user.is_none_or(|user| self.users.contains_key(&user));
         let other_servers = other_servers::find().into_iter().filter(is_of_site);
         gaps.extend(
             other_servers
                 .filter_map(|server| server.obstacle)
-                .map(Gap::OtherServer),
+                .map(MoveWarning::OtherServer),
         );
         gaps
     }
 
-    /// Returns the folders and files in which [`Plan::gaps`] looks for the variables of a web server.
+    /// Returns the folders and files in which [`MovePlan::gaps`] looks for the variables of a web server.
     pub fn searched_settings(&self) -> Vec<PathBuf> {
         mentions::places().into_iter().collect()
     }
 
     /// Finds the stored variables that the site may get from its web server or its pool today.
-    fn variables_of_servers(&self, stored: &Resolved) -> Vec<Gap> {
+    fn variables_of_servers(&self, stored: &Resolved) -> Vec<MoveWarning> {
         let mut gaps = Vec::new();
         let mut places = mentions::places();
         places.extend(document_roots(&self.application).map(|root| root.join(".htaccess")));
@@ -153,12 +155,12 @@ impl Plan {
             let inherited = own.pool.inherited_names().into_iter();
             if let Some(names) = any_of(inherited.filter(|name| stored.values.contains_key(name))) {
                 let place = server.name.clone();
-                gaps.push(Gap::ServerMaySet { place, names });
+                gaps.push(MoveWarning::ServerMaySet { place, names });
             }
             if own.pool.keeps_masters_variables() {
                 places.extend(mentions::places_of_service(own.master));
                 let pool = server.name.clone();
-                gaps.push(Gap::HiddenVariables { pool });
+                gaps.push(MoveWarning::HiddenVariables { pool });
             }
         }
 
@@ -172,12 +174,12 @@ impl Plan {
                 .push(file.display().to_string());
         }
         for (names, files) in files_by_names {
-            gaps.push(Gap::ServerMaySet {
+            gaps.push(MoveWarning::ServerMaySet {
                 place: listed(files),
                 names: names.into_iter().collect(),
             });
         }
-        gaps.extend(any_of(found.unread).map(Gap::UnreadSettings));
+        gaps.extend(any_of(found.unread).map(MoveWarning::UnreadSettings));
         gaps
     }
 
@@ -194,14 +196,17 @@ impl Plan {
     }
 
     /// Asks for the cache of the live copy, if the new `link` has that option.
-    pub fn turn_on_cache(&self, link: &Link) -> Option<Gap> {
+    pub fn turn_on_cache(&self, link: &Link) -> Option<MoveWarning> {
         if !link.caches_config() {
             return None;
         }
-        self.site.stamp(&self.application).err().map(Gap::CacheIsOff)
+        self.site
+            .stamp(&self.application)
+            .err()
+            .map(MoveWarning::CacheIsOff)
     }
 
-    /// `all` are the links after the move.
+    /// Returns what the administrator should do now. `all` are the links after the move.
     pub fn next_steps(
         &self,
         options: &SetupOptions,
@@ -209,7 +214,8 @@ impl Plan {
         all: &Links,
         has_secrets: bool,
     ) -> Vec<NextStep> {
-        let (site, name) = (&self.site, &self.link.environment);
+        let site = &self.site;
+        let name = &self.link.environment;
         let mut steps = Vec::new();
         if let Some(usage) = HostUsage::find(store, &running(all)) {
             steps.extend(
@@ -251,6 +257,7 @@ impl Plan {
         steps
     }
 
+    /// Returns whether the application has cfgstore's Composer package, but has not told it which keys to read.
     fn lacks_prefix(&self) -> bool {
         let published = self.application.join("config/cfgstore.php");
         let has_package = self.application.join("vendor/cfgstore/cfgstore").is_dir();

@@ -1,4 +1,6 @@
-//! Plans and proves the move of a site. Only the link at its end changes what the site gets.
+//! `cfgctl env setup`, which *moves* a site: it imports the site's dotenv files into the store, and links its
+//! directory. This module plans the move, and proves that the application gets the same configuration. Only the link at
+//! the end changes what the site gets.
 
 mod options;
 mod users;
@@ -15,9 +17,9 @@ mod findings;
 mod proof;
 
 pub use arrival::Arrival;
-pub use findings::{Gap, NextStep};
-pub use options::{SetupOptions, StoreFacts};
-pub use plan::Plan;
-pub use proof::{Checked, Proof, Proven};
+pub use findings::{MoveWarning, NextStep};
+pub use options::{SetupOptions, StoreState};
+pub use plan::MovePlan;
+pub use proof::{ConfigProof, ProofResult, Proven};
 pub use runner::LoadFailure;
-pub use users::Task;
+pub use users::UserTask;

@@ -1,4 +1,6 @@
-//! Decides how a site is moved. It changes nothing, and runs no code of the application.
+//! Decides how `cfgctl env setup` moves a site's variables into the store: which dotenv files to import, which
+//! directories to link, and with which users, tools and options. Planning changes nothing, and runs no code of the
+//! application.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -13,38 +15,43 @@ use cfgstore_links::{
 };
 use cfgstore_os::{User, effective_user_id};
 
-use super::options::{SetupOptions, StoreFacts};
+use super::options::{SetupOptions, StoreState};
 use super::record::{FileSearch, new_site};
-use super::users::{Search, Servers, Users};
+use super::users::{Servers, UserSearch, Users};
 use crate::access::SiteReader;
-use crate::application::{Layout, NoDotenv, Site, values_from};
+use crate::application::{Layout, NoDotenv, SiteRecord, values_from};
 use crate::link::{LinkOptions, LinksFile, named_users};
 use crate::php::{Php, jobs, nginx};
 
-pub struct Plan {
-    pub site: Site,
+pub struct MovePlan {
+    /// The record that later commands use.
+    pub site: SiteRecord,
     /// The real path of the live copy.
     pub application: PathBuf,
-    /// It gives the import the very bytes that the plan has seen.
+    /// The reader remembers the files, and so gives the import the very bytes that the plan has seen.
     pub reader: SiteReader,
+    /// The `APP_ENV` that comes from outside the files: from the command, or from the site's pool.
     pub app_env: Option<String>,
     /// The link that the application has now.
     pub present: Option<Link>,
     pub servers: Servers,
+    /// The variables that nginx passes to the site.
     pub(super) nginx: Vec<nginx::Parameter>,
     pub(super) unrestarted: Vec<jobs::UnrestartedWorker>,
     pub users: Users,
+    /// The options of the new link.
     pub link: LinkOptions,
 }
 
-impl Plan {
-    pub fn new(options: &SetupOptions, store: &StoreFacts, timeout: Duration) -> Result<Plan, Error> {
+impl MovePlan {
+    pub fn new(options: &SetupOptions, store: &StoreState, timeout: Duration) -> Result<MovePlan, Error> {
         let layout = Layout::of(&options.directory)?;
-        let earlier = Site::find(&options.directory)?;
+        let earlier = SiteRecord::find(&options.directory)?;
         let present = present_link(options, &layout.application)?;
         let mut site = new_site(options, &layout, earlier.as_ref(), present.as_ref())?;
         let application = layout.application;
 
+        // The users that the command or the site's present link names are trusted from the start.
         let repeated = present
             .as_ref()
             .filter(|link| link.environment() == site.environment);
@@ -56,6 +63,7 @@ impl Plan {
                 .chain(linked_users.clone()),
         );
 
+        // Find the dotenv files.
         let reader = SiteReader::with_users(named.clone());
         let files = FileSearch {
             reader: &reader,
@@ -68,7 +76,8 @@ impl Plan {
             &sources,
         )?;
 
-        let search = Search::new(&site, &application, &options.directory, &named);
+        // Find the web servers, jobs and users that run the site.
+        let search = UserSearch::new(&site, &application, &options.directory, &named);
         let recorded_pools = Vec::from_iter(repeated.iter().flat_map(|link| link.pools()));
         let servers = find_servers(&search, &site, &options.link.pools, &recorded_pools, timeout)?;
         let nginx = nginx::parameters(|text| search.is_reached_from(text));
@@ -99,7 +108,7 @@ impl Plan {
         }
 
         site.is_importing |= store.is_empty;
-        Ok(Plan {
+        Ok(MovePlan {
             site,
             application,
             reader,
@@ -163,7 +172,8 @@ impl Plan {
             return Ok(false);
         }
 
-        // The files of a linked site may have lost their values.
+        // A site that is linked to another environment cannot be imported, because its files may have lost their
+        // values.
         if let Some(link) = &self.present
             && !link.is_of_everything()
             && self.site.has(link)
@@ -210,7 +220,7 @@ impl Plan {
 
     /// Records the finished move. The caller has locked the links.
     pub fn record_move(&self, hidden: Option<Vec<String>>) -> Result<(), Error> {
-        let site = Site {
+        let site = SiteRecord {
             is_importing: false,
             hidden: hidden.unwrap_or_else(|| self.site.hidden.clone()),
             ..self.site.clone()
@@ -219,6 +229,8 @@ impl Plan {
     }
 }
 
+/// Returns the link that covers the application now. Fails if that has another environment, unless it is to be
+/// replaced.
 fn present_link(options: &SetupOptions, application: &Path) -> Result<Option<Link>, Error> {
     let links = Links::new(readable_links());
     let Some(place) = links.covering(&application.join("index.php")) else {
@@ -237,14 +249,17 @@ fn present_link(options: &SetupOptions, application: &Path) -> Result<Option<Lin
     Ok(Some(link.clone()))
 }
 
-fn is_declined(site: &Site, user: u32) -> bool {
+/// Returns whether the administrator has left this user out, now or in an earlier run.
+fn is_declined(site: &SiteRecord, user: u32) -> bool {
     site.declined
         .contains(&format!("{USER_PREFIX}{}", User::name_of(user)))
 }
 
+/// Chooses the site's web servers: the pools that the command names, or else those that its link records, or else a
+/// guess.
 fn find_servers(
-    search: &Search<'_>,
-    site: &Site,
+    search: &UserSearch<'_>,
+    site: &SiteRecord,
     named_pools: &[String],
     recorded_pools: &[&str],
     timeout: Duration,
@@ -259,7 +274,7 @@ fn find_servers(
     let mut all = Php::servers(None, timeout);
     all.retain(|server| !server.user.is_some_and(|user| is_declined(site, user)));
 
-    // The recorded ones may be gone, as after an upgrade of PHP.
+    // The recorded pools may be gone, as after an upgrade of PHP.
     let mut recorded = all.clone();
     recorded.retain(|server| recorded_pools.iter().any(|wanted| server.is_pool(wanted)));
     let servers = search.named_servers(recorded);
@@ -273,7 +288,7 @@ fn find_servers(
 /// Completes what the administrator has `asked` with what the site has, and with the options of a `repeated` link.
 fn link_options(
     asked: &LinkOptions,
-    site: &Site,
+    site: &SiteRecord,
     application: &Path,
     repeated: Option<&Link>,
 ) -> LinkOptions {

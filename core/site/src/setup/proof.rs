@@ -1,4 +1,7 @@
-//! Compares what an application has today with what its link would give it.
+//! Proves for `cfgctl env setup` that a link would not change an application's configuration.
+//!
+//! For Laravel and Symfony, the proof runs the application's own code as its users, once as it is today and once with
+//! the link, and compares a hash of each setting. For other applications, it compares the dotenv files with the store.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,7 +19,7 @@ use serde::Deserialize;
 
 use super::arrival::Arrival;
 use super::options::SetupOptions;
-use super::plan::Plan;
+use super::plan::MovePlan;
 use super::runner::{Runner, answer_of, runners_of};
 
 const CODE: &str = include_str!("configuration.php");
@@ -35,40 +38,37 @@ struct Answer {
 
 /// What a proof has shown.
 #[derive(Default)]
-pub enum Checked {
+pub enum ProofResult {
     /// The application's code was not run.
     #[default]
     OnlyFiles,
-    Changed {
-        names: Vec<String>,
-        ran_on_cache: bool,
-    },
-    Same {
-        settings: usize,
-    },
-    /// The files have nothing to compare.
+    /// These settings or variables change, which the administrator has allowed.
+    Changed { names: Vec<String>, ran_on_cache: bool },
+    /// This many settings were compared, and are the same.
+    Same { settings: usize },
+    /// The configuration loads with the link. The files have no values of their own to compare.
     Loads,
 }
 
 #[derive(Default)]
 pub struct Proven {
-    pub checked: Checked,
+    pub checked: ProofResult,
     pub arrival: Arrival,
 }
 
 #[derive(Clone)]
-pub struct Proof<'a> {
-    plan: &'a Plan,
+pub struct ConfigProof<'a> {
+    plan: &'a MovePlan,
     allows_changes: bool,
     runners: Vec<Runner<'a>>,
     /// Whether the site has Laravel's own cache with the link too.
     keeps_cache: bool,
 }
 
-impl<'a> Proof<'a> {
-    pub fn new(plan: &'a Plan, options: &SetupOptions) -> Result<Proof<'a>, Error> {
+impl<'a> ConfigProof<'a> {
+    pub fn new(plan: &'a MovePlan, options: &SetupOptions) -> Result<ConfigProof<'a>, Error> {
         let can_load = matches!(plan.site.framework, Framework::Laravel | Framework::Symfony);
-        Ok(Proof {
+        Ok(ConfigProof {
             plan,
             allows_changes: options.allow_changes,
             keeps_cache: plan.link.keep_config_cache,
@@ -94,7 +94,7 @@ impl<'a> Proof<'a> {
             Some(runner) => Arrival::find(self.plan, *runner, stored),
             None => Arrival::NotTried,
         };
-        let knowing_cache = Proof {
+        let knowing_cache = ConfigProof {
             keeps_cache: self.keeps_cache || arrival.keeps_cache(),
             ..self.clone()
         };
@@ -104,15 +104,18 @@ impl<'a> Proof<'a> {
         })
     }
 
-    /// Returns why [`Proof::run`] would fail, as far as files show that.
+    /// Returns why [`ConfigProof::run`] would fail, as far as files show that.
     pub fn foresee(&self, stored: &Resolved) -> Option<Error> {
         self.compare_all(stored, &[]).err()
     }
 
-    fn compare_all(&self, stored: &Resolved, runners: &[Runner<'_>]) -> Result<Checked, Error> {
+    /// Compares nginx's variables, the files, and the settings that each of the `runners` loads.
+    fn compare_all(&self, stored: &Resolved, runners: &[Runner<'_>]) -> Result<ProofResult, Error> {
         let plan = self.plan;
         let own = plan.own_values().unwrap_or_default();
         let is_first_link = plan.present.is_none();
+
+        // An application that has no values of its own yet, as on a new host, has nothing that a link could change.
         let is_configured = plan.site.is_importing
             || !is_first_link
             || self.runs_on_cache()
@@ -141,20 +144,21 @@ impl<'a> Proof<'a> {
             if !self.allows_changes && (is_first_link || plan.is_repeated()) {
                 return Err(self.refusal(changed, !of_nginx.is_empty()));
             }
-            Ok(Checked::Changed {
+            Ok(ProofResult::Changed {
                 names: changed.into_iter().collect(),
                 ran_on_cache: self.runs_on_cache(),
             })
         } else if self.runners.is_empty() {
-            Ok(Checked::OnlyFiles)
+            Ok(ProofResult::OnlyFiles)
         } else if is_configured {
-            Ok(Checked::Same { settings })
+            Ok(ProofResult::Same { settings })
         } else {
-            Ok(Checked::Loads)
+            Ok(ProofResult::Loads)
         }
     }
 
-    /// Without a cache, Laravel's env() also works outside of config/, where no comparison of settings sees it.
+    /// Returns whether the files must be compared with the store. That is so if no code is run. It is also so for a
+    /// Laravel without a cache, whose env() works outside of config/ too, where no comparison of settings sees it.
     fn must_compare_files(&self) -> bool {
         let site = &self.plan.site;
         self.runners.is_empty()
@@ -178,23 +182,23 @@ impl<'a> Proof<'a> {
         )
     }
 
-    /// On a further host, the files often have only defaults.
+    /// Returns whether the files have real values for this site. On a further host, they often have only defaults.
     fn has_own_values(&self, own: &Values, stored: &Resolved) -> bool {
         own.iter().any(|(name, seen)| {
             let value = seen.value();
             let is_default =
                 self.plan.site.framework == Framework::Symfony && symfony::is_committed(&seen.line.source);
-            let tells = if stored.secrets.is_empty() {
+            let is_telling = if stored.secrets.is_empty() {
                 name != APP_ENV && stored.values.contains_key(name)
             } else {
                 stored.secrets.contains(name) || is_secret_variable(name, &Text::literal(&value))
             };
             let differs = stored.values.get(name).is_some_and(|stored| *stored != value);
-            (tells || differs) && !is_default && !["", "null"].contains(&value.as_str())
+            (is_telling || differs) && !is_default && !["", "null"].contains(&value.as_str())
         })
     }
 
-    /// Returns whether the link ends the use of a cache.
+    /// Returns whether the site runs on Laravel's own cache today, and would stop doing so with the link.
     fn runs_on_cache(&self) -> bool {
         let plan = self.plan;
         plan.application.join(laravel::CONFIG_CACHE).is_file()
@@ -302,7 +306,8 @@ impl<'a> Proof<'a> {
     }
 }
 
-/// CakePHP takes either all of its file or nothing.
+/// Fails unless the store has all variables of a CakePHP application's file. CakePHP takes either all of that file or
+/// nothing, and skips it once a certain variable is set.
 fn check_cakephp(own: &Values, stored: &Resolved) -> Result<(), Error> {
     let mut needed = BTreeSet::from_iter(own.keys().map(String::as_str));
     if !own.is_empty() {

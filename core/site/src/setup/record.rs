@@ -1,4 +1,5 @@
-//! Fills the record of a site: its directories, its files, and what the administrator has declined.
+//! Fills the record that `cfgctl env setup` keeps of a site: the directories to link, the dotenv files, and what the
+//! administrator has declined. A repeated command starts from the earlier record.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -12,23 +13,23 @@ use cfgstore_links::{CACHE_CONFIG, Link, TOOL_PREFIX, USER_PREFIX, dotenv};
 use super::options::SetupOptions;
 use crate::access::{Account, SiteReader, owner_of};
 use crate::application::{
-    Layout, Site, Sources, compose, directory_named, find_files, links_of, name_of_reader,
+    Layout, SiteRecord, Sources, compose, directory_named, find_files, links_of, name_of_reader,
 };
 
-/// `earlier` is the site's record so far, and `present` its link. The new record has no files yet.
+/// Returns the new record, which has no files yet. `earlier` is the site's record so far, and `present` its link.
 pub(super) fn new_site(
     options: &SetupOptions,
     layout: &Layout,
-    earlier: Option<&Site>,
+    earlier: Option<&SiteRecord>,
     present: Option<&Link>,
-) -> Result<Site, Error> {
+) -> Result<SiteRecord, Error> {
     let environment = options.link.environment.to_string();
     let recorded_framework = earlier
         .filter(|site| !site.files.is_empty())
         .map(|site| site.framework);
     let was_importing = earlier.is_some_and(|site| site.is_importing && site.environment == environment);
 
-    Ok(Site {
+    Ok(SiteRecord {
         environment,
         root: layout.root.clone(),
         directories: directories(options, layout, earlier, present)?,
@@ -44,10 +45,12 @@ pub(super) fn new_site(
     })
 }
 
+/// Returns the directories to link: those that the command names and those that the site has linked already, or else
+/// the one that its layout suggests.
 fn directories(
     options: &SetupOptions,
     layout: &Layout,
-    earlier: Option<&Site>,
+    earlier: Option<&SiteRecord>,
     present: Option<&Link>,
 ) -> Result<Vec<PathBuf>, Error> {
     let mut directories = Vec::new();
@@ -55,7 +58,8 @@ fn directories(
         directories.push(directory_named(named, "use")?.path);
     }
 
-    // Each present line of the site gets the new options, and goes with the others.
+    // The site's present links stay among them, so that each gets the new options, and is later removed with the
+    // others.
     let is_own = |link: &&Link| {
         is_same_in_site(&link.directory, &layout.root)
             || copies(&link.directory).contains(&layout.application)
@@ -84,7 +88,9 @@ fn directories(
     Ok(directories)
 }
 
-fn declined(options: &SetupOptions, earlier: Option<&Site>) -> BTreeSet<String> {
+/// Returns the users, tools and options that the administrator has left out, so that a repeated command does not
+/// propose them again.
+fn declined(options: &SetupOptions, earlier: Option<&SiteRecord>) -> BTreeSet<String> {
     let link = &options.link;
     let words =
         |prefix: &str, names: &[String]| Vec::from_iter(names.iter().map(|name| format!("{prefix}{name}")));
@@ -116,17 +122,18 @@ pub(super) struct FileSearch<'a> {
 }
 
 impl FileSearch<'_> {
-    /// The options outrank an `earlier` record, and that outranks what the framework suggests.
+    /// Chooses the dotenv library and the files. The options outrank an `earlier` record, and that outranks what the
+    /// framework suggests.
     pub fn sources(
         &self,
         options: &SetupOptions,
         framework: Framework,
-        earlier: Option<&Site>,
+        earlier: Option<&SiteRecord>,
     ) -> Result<Sources, Error> {
         let recorded = earlier.filter(|site| site.framework == framework && !site.files.is_empty());
         let mut sources = recorded.map_or_else(
             || Sources::of(framework, self.reader, self.application),
-            Site::sources,
+            SiteRecord::sources,
         );
         sources.reader = options.reader.or(sources.reader);
 
@@ -166,7 +173,12 @@ impl FileSearch<'_> {
     }
 
     /// Records the files that an import would read.
-    pub fn add_to(&self, site: &mut Site, app_env: Option<&String>, sources: &Sources) -> Result<(), Error> {
+    pub fn add_to(
+        &self,
+        site: &mut SiteRecord,
+        app_env: Option<&String>,
+        sources: &Sources,
+    ) -> Result<(), Error> {
         let found = find_files(self.reader, self.application, app_env, sources)?;
         let real_path = |file: &String| self.reader.origin_of(&self.application.join(file));
 
@@ -177,8 +189,9 @@ impl FileSearch<'_> {
         Ok(())
     }
 
-    /// A file outside the site must be one that its owner or a `named` user can read, whoever has made the symbolic link.
-    pub fn check_outer_files(&self, site: &Site, named: &BTreeSet<u32>) -> Result<(), Error> {
+    /// Fails if a dotenv file lies outside the site, and neither the application's owner nor a `named` user can read
+    /// it. That holds whoever has made the symbolic link.
+    pub fn check_outer_files(&self, site: &SiteRecord, named: &BTreeSet<u32>) -> Result<(), Error> {
         let users = Vec::from_iter(named.iter().copied().chain(owner_of(self.application)));
         let is_closed = |file: &&PathBuf| {
             !file.starts_with(&site.root)

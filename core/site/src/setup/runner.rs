@@ -1,4 +1,5 @@
-//! Runs an application's code for a check, as one of its users.
+//! Runs an application's code for the checks of `cfgctl env setup`, and chooses as which users. Root never runs a
+//! site's code, and a site must not get its code run as a neighbour's user.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,8 +11,8 @@ use cfgstore_os::{User, effective_user_id};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-use super::plan::Plan;
-use super::users::Task;
+use super::plan::MovePlan;
+use super::users::UserTask;
 use crate::access::owner_of;
 use crate::php::{Php, Script, ScriptError};
 
@@ -20,8 +21,11 @@ const TIME_LIMIT: Duration = Duration::from_secs(60);
 /// Why the application's configuration is unknown.
 pub enum LoadFailure {
     Script(ScriptError),
+    /// The script has ended without an answer.
     EndsScript,
+    /// The application has thrown an exception with this text.
     Throws(String),
+    /// PHP has not given the script the environment's variables.
     NotLinked,
 }
 
@@ -41,10 +45,11 @@ impl<'a> Runner<'a> {
         }
     }
 
-    /// `code` evaluates the framework's `loader`. An empty `environment` runs it without a link.
+    /// Prepares a script. Its `code` evaluates the framework's `loader`, which returns the configuration. With an empty
+    /// `environment`, it runs without a link.
     pub fn script(
         self,
-        plan: &'a Plan,
+        plan: &'a MovePlan,
         (code, loader): (&'a str, &str),
         environment: &'a str,
         mut variables: BTreeMap<String, String>,
@@ -68,7 +73,7 @@ impl<'a> Runner<'a> {
 
 /// What every script prints.
 #[derive(Deserialize)]
-struct Outcome {
+struct ScriptStatus {
     is_linked: bool,
     error: Option<String>,
 }
@@ -80,7 +85,7 @@ pub(super) fn answer_of<Answer: DeserializeOwned>(script: &Script<'_>) -> Result
         .lines()
         .rev()
         .filter_map(|line| line.strip_prefix("cfgstore: "));
-    let parse = |json| Some((json, serde_json::from_str::<Outcome>(json).ok()?));
+    let parse = |json| Some((json, serde_json::from_str::<ScriptStatus>(json).ok()?));
     let (json, outcome) = lines.find_map(parse).ok_or(LoadFailure::EndsScript)?;
 
     if let Some(error) = outcome.error {
@@ -92,7 +97,8 @@ pub(super) fn answer_of<Answer: DeserializeOwned>(script: &Script<'_>) -> Result
     serde_json::from_str(json).map_err(|_| LoadFailure::EndsScript)
 }
 
-pub(super) fn runners_of(plan: &Plan) -> Result<Vec<Runner<'_>>, Error> {
+/// Returns the site's web servers as whose users this command can run code, or else one other user of the site.
+pub(super) fn runners_of(plan: &MovePlan) -> Result<Vec<Runner<'_>>, Error> {
     let caller = effective_user_id();
     let can_become = |user: &u32| *user != 0 && (caller == 0 || *user == caller);
 
@@ -105,7 +111,8 @@ pub(super) fn runners_of(plan: &Plan) -> Result<Vec<Runner<'_>>, Error> {
     }
 
     let mut runners = Vec::new();
-    // Laravel's own cache is built by the deployment, whatever the pool allows.
+    // If the site keeps Laravel's own cache, no web server runs its configuration. The deployment builds that cache,
+    // whatever the pool allows.
     if !plan.link.keep_config_cache {
         for server in &plan.servers.runners {
             let user = server.user.filter(can_become);
@@ -119,10 +126,11 @@ pub(super) fn runners_of(plan: &Plan) -> Result<Vec<Runner<'_>>, Error> {
         return Ok(runners);
     }
 
+    // Prefer the application's owner, then its other users, and last the caller.
     let owner = owner_of(&plan.application).filter(|owner| plan.users.contains_key(owner));
     let runs_the_site = |user: &u32| {
         let mut tasks = plan.users[user].iter();
-        tasks.any(|task| !matches!(task, Task::Server(_)))
+        tasks.any(|task| !matches!(task, UserTask::Server(_)))
             || plan
                 .servers
                 .runners

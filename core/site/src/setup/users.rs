@@ -1,4 +1,7 @@
-//! Finds the unix users that run a site. Only one whom the kernel lets read its files today is proposed.
+//! Finds the web servers and unix users that run a site, whom `cfgctl env setup` then proposes for its link.
+//!
+//! The link gives these users the site's secrets, so only one whom the kernel lets read its dotenv files today is
+//! proposed. The bar is higher still for the users as whom the site's code is run in a check.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::MetadataExt;
@@ -11,7 +14,7 @@ use cfgstore_links::frameworks::{Framework, symfony};
 use cfgstore_links::resolve::real_path;
 
 use crate::access::{Account, owner_of, target_of};
-use crate::application::{Site, links_of};
+use crate::application::{SiteRecord, links_of};
 use crate::link::{ValueFiles, running};
 use crate::php::{Php, jobs};
 
@@ -19,7 +22,7 @@ const MAX_EXAMINED_FILES: usize = 200;
 
 /// What a user does for the site.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Task {
+pub enum UserTask {
     Cron,
     Deployments,
     /// The administrator has named it.
@@ -30,21 +33,23 @@ pub enum Task {
     Workers,
 }
 
-pub type Users = BTreeMap<u32, BTreeSet<Task>>;
+pub type Users = BTreeMap<u32, BTreeSet<UserTask>>;
 
 /// The web servers and pools that can read a site's values today.
 #[derive(Default)]
 pub struct Servers {
+    /// The servers that run the site.
     pub own: Vec<Php>,
     /// Those of `own` as whose user the site's code may be run.
     pub(super) runners: Vec<Php>,
     /// A file's group or access list admits these. They keep their access, but the site's code is not run as their user.
     pub admitted: Vec<Php>,
+    /// These can read the files too, but nothing shows that they run the site.
     pub left_out: Vec<Php>,
 }
 
-pub(super) struct Search<'a> {
-    site: &'a Site,
+pub(super) struct UserSearch<'a> {
+    site: &'a SiteRecord,
     files: ValueFiles,
     /// The path that was typed, which cron jobs may use too.
     typed: PathBuf,
@@ -52,9 +57,14 @@ pub(super) struct Search<'a> {
     named: &'a BTreeSet<u32>,
 }
 
-impl<'a> Search<'a> {
-    pub fn new(site: &'a Site, application: &Path, typed: &Path, named: &'a BTreeSet<u32>) -> Search<'a> {
-        Search {
+impl<'a> UserSearch<'a> {
+    pub fn new(
+        site: &'a SiteRecord,
+        application: &Path,
+        typed: &Path,
+        named: &'a BTreeSet<u32>,
+    ) -> UserSearch<'a> {
+        UserSearch {
             site,
             files: ValueFiles {
                 application: application.into(),
@@ -65,22 +75,26 @@ impl<'a> Search<'a> {
         }
     }
 
+    /// Returns whether a text, such as a cron job, has a path in the site.
     pub fn is_mentioned_in(&self, text: &str) -> bool {
         jobs::paths_in(text).any(|path| path.starts_with(&self.site.root) || path.starts_with(&self.typed))
     }
 
-    /// Like [`Search::is_mentioned_in`], also through a symbolic link. Any user may have made that, so it vouches for nobody.
+    /// Like [`UserSearch::is_mentioned_in`], but also through a symbolic link. Any user may have made that link, so this
+    /// must not be used to trust a user.
     pub fn is_reached_from(&self, text: &str) -> bool {
         let leads_here = |path: &Path| real_path(path).is_ok_and(|real| real.starts_with(&self.site.root));
         self.is_mentioned_in(text) || jobs::paths_in(text).any(leads_here)
     }
 
+    /// Returns whether the server's user can read the site's values today, or has been named.
     fn has_values(&self, server: &Php) -> bool {
         let account = server.account();
         account.is_some_and(|account| self.named.contains(&account.uid) || self.files.are_open_to(&account))
     }
 
-    /// Takes the pools that the administrator has named. Any user can give a pool of its own such a name.
+    /// Takes the pools that the administrator has named. Any user can give a pool of its own such a name, so one counts
+    /// only if root runs its master, or if it can read the site's values already.
     pub fn named_servers(&self, mut pools: Vec<Php>) -> Servers {
         let has_root_master = |php: &Php| php.pool.as_ref().is_some_and(|pool| pool.pool.has_root_master);
         pools.retain(|php| has_root_master(php) || self.has_values(php));
@@ -101,6 +115,8 @@ impl<'a> Search<'a> {
         };
         let is_admitted = |server: &Php| self.is_admitted_by_files(server);
 
+        // Go by the strongest sign that any server shows: the administrator's word or files that it owns, then a file's
+        // group or access list, and last that only one user remains.
         let mut servers = Servers::default();
         if all.iter().any(has_left_traces) {
             let others: Vec<Php>;
@@ -117,7 +133,8 @@ impl<'a> Search<'a> {
             return Err(Error::new(ErrorKind::InvalidArgument, message));
         }
 
-        // One user may have a pool for each of its domains.
+        // One user may have a pool for each of its domains. If one of them can reach the site, those that are confined
+        // to other folders are dropped.
         let folders = [
             self.site.root.clone(),
             self.typed.clone(),
@@ -207,7 +224,7 @@ impl<'a> Search<'a> {
             .filter(|real| real.starts_with(&self.site.root));
         let owners = own
             .filter_map(|real| real.symlink_metadata().ok())
-            .map(|found| found.uid());
+            .map(|metadata| metadata.uid());
         owners.filter(|owner| *owner != 0).collect()
     }
 
@@ -217,12 +234,15 @@ impl<'a> Search<'a> {
             return false;
         };
         self.site.real_files.iter().any(|file| {
-            let Ok(found) = file.metadata() else { return false };
-            let is_private = found.mode() & 0o004 == 0;
-            found.gid() == account.gid || (is_private && account.can_read(file) == Some(true))
+            let Ok(metadata) = file.metadata() else {
+                return false;
+            };
+            let is_private = metadata.mode() & 0o004 == 0;
+            metadata.gid() == account.gid || (is_private && account.can_read(file) == Some(true))
         })
     }
 
+    /// Returns the site's users, with what each does for it.
     pub fn users(&self, servers: &Servers) -> Users {
         let mut users = Users::new();
         for server in servers.own.iter().chain(&servers.admitted) {
@@ -230,7 +250,7 @@ impl<'a> Search<'a> {
                 users
                     .entry(user)
                     .or_default()
-                    .insert(Task::Server(server.name.clone()));
+                    .insert(UserTask::Server(server.name.clone()));
             }
         }
         for (user, task) in self.other_users() {
@@ -239,16 +259,18 @@ impl<'a> Search<'a> {
             }
         }
         for user in self.named {
-            users.entry(*user).or_insert_with(|| [Task::Named].into());
+            users.entry(*user).or_insert_with(|| [UserTask::Named].into());
         }
         users
     }
 
-    fn other_users(&self) -> BTreeSet<(u32, Task)> {
+    /// Returns the users that may run the site's commands: deployments, cron jobs and workers.
+    fn other_users(&self) -> BTreeSet<(u32, UserTask)> {
         let is_meant = |text: &str| self.is_mentioned_in(text);
         let mut found = BTreeSet::new();
-        let mut add =
-            |users: Vec<u32>, task: Task| found.extend(users.into_iter().map(|user| (user, task.clone())));
+        let mut add = |users: Vec<u32>, task: UserTask| {
+            found.extend(users.into_iter().map(|user| (user, task.clone())))
+        };
 
         let folders = [&self.files.application, &self.site.root];
         add(
@@ -256,20 +278,21 @@ impl<'a> Search<'a> {
                 .into_iter()
                 .filter_map(|folder| owner_of(folder))
                 .collect(),
-            Task::Deployments,
+            UserTask::Deployments,
         );
-        add(jobs::users_of_system_cron(is_meant), Task::Cron);
-        add(jobs::users_of_workers(is_meant), Task::Workers);
+        add(jobs::users_of_system_cron(is_meant), UserTask::Cron);
+        add(jobs::users_of_workers(is_meant), UserTask::Workers);
 
-        // Any user can start a command or have a crontab, so only the site's own files can vouch for it.
+        // Any user can start a command or have a crontab. Such a user counts only if the site has a file of its own,
+        // and not just committed defaults, whose permissions can vouch for it.
         let is_of_server =
             |file: &String| self.site.framework != Framework::Symfony || !symfony::is_committed(file);
         if self.site.files.iter().any(is_of_server) {
-            add(jobs::users_of_own_cron(is_meant), Task::Cron);
+            add(jobs::users_of_own_cron(is_meant), UserTask::Cron);
             let commands = running(&links_of(&self.site.directories));
             add(
                 commands.iter().map(|command| command.user).collect(),
-                Task::RunningCommands,
+                UserTask::RunningCommands,
             );
         }
         found

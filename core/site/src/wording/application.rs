@@ -1,4 +1,4 @@
-//! The files of an import.
+//! The sentences of the warnings about an application's dotenv files, which an import prints.
 
 use std::fmt::{self, Display, Formatter};
 

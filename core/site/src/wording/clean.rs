@@ -1,4 +1,4 @@
-//! Why lines stay in a site's files.
+//! The sentences of `cfgctl env clean`: why some lines or files stay, and what still reads them.
 
 use std::fmt::{self, Display, Formatter};
 
@@ -7,7 +7,7 @@ use cfgstore_link_usage::wording::OWN_CACHE_ADVICE;
 
 use super::php::without_extension;
 use super::{list, list_paths};
-use crate::clean::{CleanFinding, Cleaning, Kept, Spared};
+use crate::clean::{CleanFinding, Cleaning, KeptBecause, SparedBecause};
 use crate::php::jobs;
 
 /// Says what the checks of `clean` have seen, and where they have looked.
@@ -27,36 +27,36 @@ pub fn searched_by_clean(cleaning: &Cleaning<'_>) -> String {
     )
 }
 
-/// Continues "because".
-impl Display for Kept {
+/// The text follows the word "because".
+impl Display for KeptBecause {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
         out.write_str(match self {
-            Kept::DatabaseDriver => {
+            KeptBecause::DatabaseDriver => {
                 "a PHP without the extension would otherwise migrate Laravel's default SQLite file, and report success"
             }
-            Kept::AppEnv => "a program without the link must know where it runs",
-            Kept::Referred => "a remaining line refers to them",
-            Kept::ForBuild => "the front end's build reads them",
-            Kept::ForCompose => "a Compose project on this machine takes them from this file",
-            Kept::Default => "they are the defaults of the committed files, which Symfony does not read beside this one",
-            Kept::Unstored => "the store does not give them",
-            Kept::UnknownValue => "the store never had these values; it outranks them, so store or delete them yourself",
+            KeptBecause::AppEnv => "a program without the link must know where it runs",
+            KeptBecause::Referred => "a remaining line refers to them",
+            KeptBecause::ForBuild => "the front end's build reads them",
+            KeptBecause::ForCompose => "a Compose project on this machine takes them from this file",
+            KeptBecause::Default => "they are the defaults of the committed files, which Symfony does not read beside this one",
+            KeptBecause::Unstored => "the store does not give them",
+            KeptBecause::UnknownValue => "the store never had these values; it outranks them, so store or delete them yourself",
         })
     }
 }
 
-/// Continues "because".
-impl Display for Spared {
+/// The text follows the word "because".
+impl Display for SparedBecause {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
         match self {
-            Spared::Unreadable(error) => error.fmt(out),
-            Spared::Committed => out.write_str("it comes with the application's code"),
-            Spared::Tracked => out.write_str("git tracks it"),
-            Spared::MayBeTracked => out.write_str("`git ls-files` cannot tell whether git tracks it"),
-            Spared::NotOwn => out.write_str(
+            SparedBecause::Unreadable(error) => error.fmt(out),
+            SparedBecause::Committed => out.write_str("it comes with the application's code"),
+            SparedBecause::Tracked => out.write_str("git tracks it"),
+            SparedBecause::MayBeTracked => out.write_str("`git ls-files` cannot tell whether git tracks it"),
+            SparedBecause::NotOwn => out.write_str(
                 "it may belong to another site or program; if it does not, delete its lines yourself",
             ),
-            Spared::ForContainer(name) => write!(
+            SparedBecause::ForContainer(name) => write!(
                 out,
                 "the container {} has it, which the link does not reach; give that its variables as in docs/compose.md, or delete the lines yourself if it needs none",
                 printable(name)

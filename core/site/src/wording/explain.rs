@@ -1,4 +1,5 @@
-//! Why a program gets its variables.
+//! The sentences of `cfgctl env explain`: why a program gets its variables or not, how to change that, and what could
+//! not be found out.
 
 use std::fmt::{self, Display, Formatter};
 

@@ -1,4 +1,4 @@
-//! A user's access to the secrets of other sites.
+//! The sentences of the warning that a unix user can read the secrets of other sites, with the commands that end this.
 
 use std::fmt::{self, Display, Formatter};
 
@@ -28,7 +28,7 @@ impl Exposure {
         format!("the user {} runs PHP and {ability}, because {reason}", self.user)
     }
 
-    /// It may refer to [`Exposure::commands`].
+    /// Returns what to do. The text may announce the [`Exposure::commands`], which must then follow it.
     pub fn remedy(&self) -> String {
         match &self.way_in {
             WayIn::RunsServer => {
@@ -72,7 +72,7 @@ impl Exposure {
     }
 }
 
-/// Repeating a link removes these options unless the command has them.
+/// Returns the command that makes the same link again. It names the options that a repeated link would otherwise lose.
 fn repetition_of(link: &Link) -> String {
     let options = [KEEP_CONFIG_CACHE, NO_RESTART, NO_CHILDREN]
         .into_iter()

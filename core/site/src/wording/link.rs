@@ -1,4 +1,5 @@
-//! What a link means for an application.
+//! The sentences for the findings about links, which `cfgctl env link`, `unlink`, `status` and `doctor` print. Most
+//! name a problem, and after a semicolon what to do about it.
 
 use std::fmt::{self, Display, Formatter};
 use std::path::PathBuf;
@@ -11,7 +12,7 @@ use cfgstore_links::resolve::Exit;
 
 use super::php::{AS_ROOT, ENABLE};
 use super::{list, list_paths};
-use crate::link::{CacheAdvice, Deletion, Edit, Finding, Hindrance, Note, SeenRequest};
+use crate::link::{CacheAdvice, Deletion, Finding, Hindrance, IneffectiveEdit, SeenRequest, ValueNote};
 
 const LINK_EACH_COPY: &str =
     "link each copy by its real path, or deploy to releases/ beside a symlink named current";
@@ -23,6 +24,7 @@ impl Display for Finding {
 }
 
 #[rustfmt::skip]
+#[expect(clippy::too_many_lines, reason = "it is a table with one sentence for each finding")]
 fn sentence(finding: &Finding) -> String {
     use Finding::*;
 
@@ -224,25 +226,25 @@ fn cache_holds_credentials(files: &[PathBuf], is_kept: bool, caches_config: bool
     )
 }
 
-impl Display for Note {
+impl Display for ValueNote {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
         match self {
-            Note::SavedWhileLocked { environment } => write!(
+            ValueNote::SavedWhileLocked { environment } => write!(
                 out,
                 "the values come from this host's saved copy, because the secrets of {environment} are locked; run `cfgctl env unlock FILE`"
             ),
-            Note::FromEarlierStore { environment } => write!(
+            ValueNote::FromEarlierStore { environment } => write!(
                 out,
                 "the values are those of this host's earlier store, because the present one does not give it {environment}"
             ),
-            Note::Saved {
+            ValueNote::Saved {
                 environment,
                 revision,
             } => write!(
                 out,
                 "the values come from this host's saved copy of revision {revision}, until cfgstored serves {environment} again"
             ),
-            Note::Overridden { environment, names } => {
+            ValueNote::Overridden { environment, names } => {
                 let names = if names.is_empty() {
                     "some variables".into()
                 } else {
@@ -300,11 +302,11 @@ impl Display for SeenRequest {
     }
 }
 
-impl Edit {
+impl IneffectiveEdit {
     /// Returns the warning for `cfgctl env status`.
     pub fn describe(&self, environment: &str) -> UsageFinding {
         match self {
-            Edit::Ignored { file, names } => warning(
+            IneffectiveEdit::Ignored { file, names } => warning(
                 IGNORED_EDIT,
                 format!(
                     "these lines of {} are ignored, because {environment} has other values: {}",
@@ -316,7 +318,7 @@ impl Edit {
                     edit_advice(environment, &file.to_string_lossy())
                 ),
             ),
-            Edit::Hidden { site, names } => warning(
+            IneffectiveEdit::Hidden { site, names } => warning(
                 "hidden_change",
                 format!(
                     "a change of {} may not reach {}, which had that value from elsewhere when `env setup` tried one",
@@ -325,7 +327,7 @@ impl Edit {
                 ),
                 "correct that, and repeat `sudo cfgctl env setup` for the site",
             ),
-            Edit::NotCompared { file } => warning(
+            IneffectiveEdit::NotCompared { file } => warning(
                 "not_compared",
                 format!(
                     "{} was not compared with {environment}, because this user cannot read it",

@@ -1,4 +1,5 @@
-//! This host's PHP.
+//! The sentences about this host's PHP: what `cfgctl doctor` has found, why a program ignores links, and why one could
+//! not be run or examined.
 
 use std::fmt::{self, Display, Formatter};
 use std::path::Path;
@@ -189,7 +190,7 @@ pub fn without_extension(directory: &Path, obstacle: &Obstacle) -> UsageFinding 
     unknown("no_extension", message, &next_step)
 }
 
-/// The same for a PHP that has no effect on the verdict.
+/// Says that a PHP which is not known to serve the directory ignores links. This is only a warning.
 pub fn other_php(directory: &Path, obstacle: &Obstacle) -> UsageFinding {
     let message = format!(
         "{}, and is not known to run {}",
@@ -214,7 +215,7 @@ impl Display for Restart {
 }
 
 impl LaunchError {
-    /// Continues the name of the program.
+    /// Returns the text that follows the program's name.
     fn predicate(&self) -> String {
         match self {
             LaunchError::Untrusted(_) => "can be changed by another user".into(),
@@ -246,7 +247,7 @@ impl Display for LaunchError {
     }
 }
 
-/// Continues "the examination of PROGRAM".
+/// The text follows the words "the examination of PROGRAM".
 impl Display for ProbeError {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
         match self {

@@ -1,4 +1,4 @@
-//! The plan and the result of a move.
+//! The sentences of `cfgctl env setup`: what its checks have shown, its warnings, and the next steps.
 
 use std::fmt::{self, Display, Formatter};
 use std::path::Path;
@@ -8,35 +8,35 @@ use cfgstore_common::printable;
 use cfgstore_links::KEEP_CONFIG_CACHE;
 
 use super::{list, list_paths};
-use crate::setup::{Arrival, Checked, Gap, LoadFailure, NextStep, Task};
+use crate::setup::{Arrival, LoadFailure, MoveWarning, NextStep, ProofResult, UserTask};
 
-impl Display for Task {
+impl Display for UserTask {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
         out.write_str(match self {
-            Task::Cron => "cron",
-            Task::Deployments => "deployments",
-            Task::Named => "named",
-            Task::Server(name) => name,
-            Task::RunningCommands => "running commands",
-            Task::Workers => "workers",
+            UserTask::Cron => "cron",
+            UserTask::Deployments => "deployments",
+            UserTask::Named => "named",
+            UserTask::Server(name) => name,
+            UserTask::RunningCommands => "running commands",
+            UserTask::Workers => "workers",
         })
     }
 }
 
-impl Display for Checked {
+impl Display for ProofResult {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
         match self {
-            Checked::OnlyFiles => out.write_str(
+            ProofResult::OnlyFiles => out.write_str(
                 "Not checked: whether the application prefers real variables to its files. Request one of its pages.",
             ),
-            Checked::Changed { names, ran_on_cache: true } => write!(
+            ProofResult::Changed { names, ran_on_cache: true } => write!(
                 out,
                 "Unless a service provider sets them, the application now has other values for {}.",
                 list(names)
             ),
-            Checked::Changed { names, .. } => write!(out, "The application now has other values for {}.", list(names)),
-            Checked::Same { settings } => write!(out, "Checked: all {settings} settings are the same with the link."),
-            Checked::Loads => out.write_str(
+            ProofResult::Changed { names, .. } => write!(out, "The application now has other values for {}.", list(names)),
+            ProofResult::Same { settings } => write!(out, "Checked: all {settings} settings are the same with the link."),
+            ProofResult::Loads => out.write_str(
                 "Checked: the configuration loads with the link. The files have no secrets of their own to compare.",
             ),
         }
@@ -59,7 +59,7 @@ impl Display for Arrival {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
         const NOT_CHECKED: &str = "Not checked: whether a change arrives";
         const TRY: &str = "Try one before you rely on `cfgctl env status`.";
-        // The site has chosen these texts.
+        // The site has chosen these names and paths, so their control characters are escaped.
         let shown = |file: &Path| printable(&file.to_string_lossy()).into_owned();
 
         match self {
@@ -127,10 +127,10 @@ impl Display for LoadFailure {
     }
 }
 
-impl Display for Gap {
+impl Display for MoveWarning {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
         match self {
-            Gap::ServesOtherSites {
+            MoveWarning::ServesOtherSites {
                 environment,
                 directories,
             } => write!(
@@ -138,41 +138,41 @@ impl Display for Gap {
                 "{environment} already serves {}, whose secrets this site and its users get too; another application needs an environment of its own",
                 list_paths(directories)
             ),
-            Gap::Unstored { environment, names } => write!(
+            MoveWarning::Unstored { environment, names } => write!(
                 out,
                 "{environment} lacks {}, which stay in the files until you add them with `cfgctl env import`",
                 list(names)
             ),
-            Gap::EmptySecrets(names) => write!(
+            MoveWarning::EmptySecrets(names) => write!(
                 out,
                 "these secrets are empty, so the site may fail until you set them with `cfgctl env set`: {}",
                 list(names)
             ),
-            Gap::SecretsInServerArray(names) => write!(
+            MoveWarning::SecretsInServerArray(names) => write!(
                 out,
                 "unlike Bedrock, a link also puts the secrets into $_SERVER, which some plugins log; to keep them out, add this line to config/application.php: unset({});",
                 Vec::from_iter(names.iter().map(|name| format!("$_SERVER['{name}']"))).join(", ")
             ),
-            Gap::ServerMaySet { place, names } => write!(
+            MoveWarning::ServerMaySet { place, names } => write!(
                 out,
                 "{place} may also set {}, which the link outranks; if that concerns this site, store those values with `cfgctl env set`, and remove them there",
                 names.join(", ")
             ),
-            Gap::NoDotenv(file) => write!(
+            MoveWarning::NoDotenv(file) => write!(
                 out,
                 "{} is missing, which settings pages and deployment tools expect; create it as the site's user, with a line such as APP_ENV=production",
                 file.display()
             ),
-            Gap::UnreadSettings(files) => write!(
+            MoveWarning::UnreadSettings(files) => write!(
                 out,
                 "these settings of a web server could not be read, and the link outranks any variable that they set: {}",
                 list_paths(files)
             ),
-            Gap::HiddenVariables { pool } => write!(
+            MoveWarning::HiddenVariables { pool } => write!(
                 out,
                 "{pool} has clear_env=no, and php-fpm hides the variables of its master; the link outranks those, so compare them with the store"
             ),
-            Gap::WorkerStaysDown { file, is_of_systemd } => write!(
+            MoveWarning::WorkerStaysDown { file, is_of_systemd } => write!(
                 out,
                 "a queue worker exits after each change, and {} would not start it again; set {} there, or repeat this command with --no-restart",
                 file.display(),
@@ -182,10 +182,10 @@ impl Display for Gap {
                     "autorestart=true"
                 }
             ),
-            Gap::OtherServer(obstacle) => {
+            MoveWarning::OtherServer(obstacle) => {
                 write!(out, "if it serves this site, it stays on the files: {obstacle}")
             }
-            Gap::CacheIsOff(error) => write!(
+            MoveWarning::CacheIsOff(error) => write!(
                 out,
                 "the cache was not turned on: {error}; run `php artisan config:cache` as the site's user"
             ),

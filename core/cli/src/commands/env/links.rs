@@ -12,10 +12,10 @@ use cfgstore_join::{HOST_USER_PREFIX, pb};
 use cfgstore_links::deployment::is_pattern;
 use cfgstore_links::file::readable_links;
 use cfgstore_local::environment::Resolved;
-use cfgstore_site::application::Site;
+use cfgstore_site::application::SiteRecord;
 use cfgstore_site::clean::{MovedSite, Restoring};
 use cfgstore_site::link::{
-    self, CacheAdvice, Proof, HostServers, HostUsage, LinkOptions, LinksFile, NewLinks, Made,
+    self, CacheAdvice, FinalCheck, HostServers, HostUsage, LinkOptions, LinksFile, NewLinks, WrittenLinks,
 };
 use cfgstore_site::wording::without_extension;
 
@@ -52,7 +52,7 @@ async fn link(connection: &Connection, arguments: NewLink, output: &mut Output) 
     let present = readable_links();
     let mut directories = Vec::new();
     for named in &arguments.directories {
-        match Site::find_linked(named, &present)? {
+        match SiteRecord::find_linked(named, &present)? {
             Some(site) => directories.extend(site.directories),
             None => directories.push(named.clone()),
         }
@@ -104,9 +104,9 @@ async fn link(connection: &Connection, arguments: NewLink, output: &mut Output) 
 pub async fn make(
     connection: &Connection,
     options: &LinkOptions,
-    proof: Option<Proof<'_>>,
+    proof: Option<FinalCheck<'_>>,
     output: &mut Output,
-) -> Result<Made, Failure> {
+) -> Result<WrittenLinks, Failure> {
     let store = clients::store_access(connection);
     let links = NewLinks::plan(options, &store)?;
 

@@ -14,7 +14,7 @@ use cfgstore_local::environment::Resolved;
 use cfgstore_site::access::owner_of;
 use cfgstore_site::host_server::StoreAccess;
 use cfgstore_site::link::{self, LinkOptions, LinksFile, overrides_of};
-use cfgstore_site::setup::{Proof, Plan, SetupOptions, StoreFacts};
+use cfgstore_site::setup::{ConfigProof, MovePlan, SetupOptions, StoreState};
 
 use super::access::warn_of_inheritance;
 use super::import::{self, PreparedImport};
@@ -40,7 +40,7 @@ pub async fn run(connection: &Connection, arguments: &Setup, output: &mut Output
     let options = options_of(arguments);
 
     // Plan the move. The import is only a dry run so far.
-    let plan = Plan::new(&options, &store_state(client, &store, name).await?, store.timeout)?;
+    let plan = MovePlan::new(&options, &store_state(client, &store, name).await?, store.timeout)?;
     let mut import = None;
     let mut imported = Vec::new();
     if plan.needs_import(&options)? {
@@ -48,7 +48,7 @@ pub async fn run(connection: &Connection, arguments: &Setup, output: &mut Output
         imported = write(client, &plan, &prepared, true).await?;
         import = Some(prepared);
     }
-    let proof = Proof::new(&plan, &options)?;
+    let proof = ConfigProof::new(&plan, &options)?;
 
     print::plan(&plan, &imported, &proof.users(), output)?;
     warnings(plan.other_sites().as_slice());
@@ -104,8 +104,8 @@ pub async fn run(connection: &Connection, arguments: &Setup, output: &mut Output
 
 /// Prints what the real run would find before it asks PHP or runs the application.
 fn foresee(
-    plan: &Plan,
-    proof: &Proof<'_>,
+    plan: &MovePlan,
+    proof: &ConfigProof<'_>,
     imported: &[VariableResult],
     store: &StoreAccess,
     output: &mut Output,
@@ -170,7 +170,7 @@ fn options_of(arguments: &Setup) -> SetupOptions {
 }
 
 /// Returns what the plan must know of the store.
-async fn store_state(client: &Client, store: &StoreAccess, name: &Name) -> Result<StoreFacts, Failure> {
+async fn store_state(client: &Client, store: &StoreAccess, name: &Name) -> Result<StoreState, Failure> {
     let (is_empty, variables) = match client.variables(name, 0).await {
         Ok(variables) => (variables.is_empty(), variables),
         Err(error) if error.kind == ErrorKind::NotFound => (true, Default::default()),
@@ -179,7 +179,7 @@ async fn store_state(client: &Client, store: &StoreAccess, name: &Name) -> Resul
         Err(error) => return Err(error.into()),
     };
 
-    Ok(StoreFacts {
+    Ok(StoreState {
         user: store
             .host_server()
             .await
@@ -196,7 +196,7 @@ async fn prepare_import(
     client: &Client,
     connection: &Connection,
     arguments: &Setup,
-    plan: &Plan,
+    plan: &MovePlan,
     output: &Output,
 ) -> Result<PreparedImport, Failure> {
     let import = ImportVariables {
@@ -226,7 +226,7 @@ async fn prepare_import(
 /// Sends the import to the store, and returns what becomes of each variable.
 async fn write(
     client: &Client,
-    plan: &Plan,
+    plan: &MovePlan,
     import: &PreparedImport,
     dry_run: bool,
 ) -> Result<Vec<VariableResult>, Failure> {

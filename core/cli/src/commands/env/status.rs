@@ -27,7 +27,7 @@ use crate::steps::hosts::cell;
 use crate::time::seconds;
 use cfgstore_local::Source;
 use cfgstore_site::host_server::with_source;
-use cfgstore_site::link::{HostServers, HostUsage, Edit, edits_of, environment_of, running};
+use cfgstore_site::link::{HostServers, HostUsage, IneffectiveEdit, edits_of, environment_of, running};
 use cfgstore_site::wording::{other_php, without_extension};
 
 /// The pause between two questions to the cluster.
@@ -177,7 +177,7 @@ fn examine_own_host(connection: &Connection, name: &Name) -> Result<OwnHostFindi
             .extend(others.map(|obstacle| other_php(&link.directory, obstacle)));
 
         for edit in variables.iter().flat_map(|variables| edits_of(link, variables)) {
-            found.has_compared_files &= !matches!(edit, Edit::NotCompared { .. });
+            found.has_compared_files &= !matches!(edit, IneffectiveEdit::NotCompared { .. });
             let warning = edit.describe(name.as_str());
             if !found.warnings.contains(&warning) {
                 found.warnings.push(warning);

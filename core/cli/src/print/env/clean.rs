@@ -1,8 +1,9 @@
-//! What `cfgctl env clean` removes and keeps.
+//! Prints the plan of `cfgctl env clean`: for each of a site's dotenv files, which variables it loses, and which stay
+//! and why.
 
 use std::collections::BTreeMap;
 
-use cfgstore_site::clean::{Cleaning, Dotenv, Kept};
+use cfgstore_site::clean::{Cleaning, DotenvFile, KeptBecause};
 use cfgstore_site::wording::searched_by_clean;
 use serde_json::json;
 
@@ -20,7 +21,7 @@ pub fn plan(cleaning: &Cleaning<'_>, output: &mut Output) -> Result<(), Failure>
             .map(|cache| format!("{cache}\n  remove  this unused cache, which has the secrets")),
     );
 
-    let object = |file: &Dotenv| {
+    let object = |file: &DotenvFile| {
         json!({
             "file": file.real().to_string_lossy(),
             "removed": file.removed(),
@@ -32,8 +33,8 @@ pub fn plan(cleaning: &Cleaning<'_>, output: &mut Output) -> Result<(), Failure>
     output.print(lines.join("\n"), json!({"files": files, "caches": caches}))
 }
 
-fn kept_by_reason(file: &Dotenv) -> BTreeMap<Kept, Vec<&str>> {
-    let mut kept = BTreeMap::<Kept, Vec<&str>>::new();
+fn kept_by_reason(file: &DotenvFile) -> BTreeMap<KeptBecause, Vec<&str>> {
+    let mut kept = BTreeMap::<KeptBecause, Vec<&str>>::new();
     for (name, reason) in &file.names {
         if let Some(reason) = reason {
             kept.entry(*reason).or_default().push(name);
@@ -42,7 +43,7 @@ fn kept_by_reason(file: &Dotenv) -> BTreeMap<Kept, Vec<&str>> {
     kept
 }
 
-fn lines_of(file: &Dotenv) -> Vec<String> {
+fn lines_of(file: &DotenvFile) -> Vec<String> {
     let path = file.real().display();
     if let Some(reason) = &file.spared {
         return vec![format!("{path} stays, because {reason}")];

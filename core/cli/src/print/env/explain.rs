@@ -1,7 +1,8 @@
-//! The answer of `cfgctl env explain`.
+//! Prints the answer of `cfgctl env explain` as a table: the program, its link, whether it gets the variables, and from
+//! where it has its values.
 
 use cfgstore_common::listed;
-use cfgstore_site::explain::{Answer, Gets, Ignored, Origin, Source, Variable};
+use cfgstore_site::explain::{Answer, Gets, IgnoredLines, LinkOrigin, Source, Variable};
 
 use crate::failure::Failure;
 use crate::output::Output;
@@ -41,7 +42,7 @@ pub fn answer(answer: &Answer, output: &mut Output) -> Result<(), Failure> {
     Ok(output.table("", rows.into_iter().map(|(title, text)| [title.to_owned(), text]))?)
 }
 
-fn origin(origin: &Origin) -> String {
+fn origin(origin: &LinkOrigin) -> String {
     let target = format!("{} {}", origin.environment, origin.options.join(" "));
     match origin.file.as_ref().zip(origin.line) {
         Some((file, line)) => format!("{} = {}  ({file}:{line})", origin.directory, target.trim()),
@@ -62,6 +63,7 @@ fn outcome(answer: &Answer) -> String {
     }
 }
 
+/// Returns the rows that sort all variables by where they come from.
 fn rows_of_all(answer: &Answer) -> Vec<Row<'_>> {
     let files = answer.files.join(" and ");
     let mut rows = Vec::new();
@@ -81,7 +83,7 @@ fn rows_of_all(answer: &Answer) -> Vec<Row<'_>> {
             rows.push((title, format!("{}{rest}", listed(names.clone()))));
         }
     }
-    for Ignored { file, names } in &answer.ignored {
+    for IgnoredLines { file, names } in &answer.ignored {
         rows.push((
             "ignored",
             format!("{} in {file}, because the stored value differs", names.join(", ")),
@@ -90,6 +92,7 @@ fn rows_of_all(answer: &Answer) -> Vec<Row<'_>> {
     rows
 }
 
+/// Returns a row for each source of one variable. The first source wins.
 fn rows_of_variable<'a>(answer: &Answer, Variable { name, sources }: &'a Variable) -> Vec<Row<'a>> {
     if sources.is_empty() {
         return vec![(name, "none of the examined sources has it".into())];
@@ -109,10 +112,12 @@ fn rows_of_variable<'a>(answer: &Answer, Variable { name, sources }: &'a Variabl
             (None, None) => String::new(),
         };
         let title = if index == 0 { name.as_str() } else { "" };
-        let effect = match index {
-            _ if is_uncertain => "may be used",
-            0 => "used",
-            _ => "ignored",
+        let effect = if is_uncertain {
+            "may be used"
+        } else if index == 0 {
+            "used"
+        } else {
+            "ignored"
         };
         (
             title,

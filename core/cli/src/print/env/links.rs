@@ -1,4 +1,4 @@
-//! `cfgctl env link`, `unlink` and `links`.
+//! Prints the results of `cfgctl env link`, `unlink` and `links`, as text or as JSON.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -8,7 +8,7 @@ use cfgstore_join::pb::UsageFinding;
 use cfgstore_links::Link;
 use cfgstore_os::User;
 use cfgstore_site::clean::Restored;
-use cfgstore_site::link::{Made, Refused, Unlinked};
+use cfgstore_site::link::{Refused, Unlinked, WrittenLinks};
 use cfgstore_site::wording::list_paths;
 use serde_json::json;
 
@@ -18,9 +18,10 @@ use crate::output::Output;
 
 const NAMES_PER_LINE: usize = 5;
 
-/// `covered` has the copies that each new link covers. The text names them only with `names_copies`.
+/// Prints the new links. `covered` has the copies of the application, such as releases, that each of them covers. The
+/// text names these only with `names_copies`.
 pub fn linked(
-    made: &Made,
+    made: &WrittenLinks,
     covered: &[Vec<PathBuf>],
     names_copies: bool,
     output: &mut Output,
@@ -162,17 +163,13 @@ pub struct ListedLink<'a> {
 
 pub fn list(all: &[ListedLink<'_>], output: &mut Output) -> Result<(), Failure> {
     if output.is_json() {
-        let object = |ListedLink {
-                          link,
-                          not_following,
-                          findings,
-                      }: &ListedLink<'_>| {
+        let object = |listed: &ListedLink<'_>| {
             json!({
-                "directory": link.directory,
-                "environment": link.environment(),
-                "options": Vec::from_iter(link.options()),
-                "not_following": not_following,
-                "findings": Vec::from_iter(findings.iter().map(usage_json)),
+                "directory": listed.link.directory,
+                "environment": listed.link.environment(),
+                "options": Vec::from_iter(listed.link.options()),
+                "not_following": listed.not_following,
+                "findings": Vec::from_iter(listed.findings.iter().map(usage_json)),
             })
         };
         return Ok(output.json(&json!({"links": Vec::from_iter(all.iter().map(object))}))?);
@@ -184,18 +181,17 @@ pub fn list(all: &[ListedLink<'_>], output: &mut Output) -> Result<(), Failure> 
     }
 
     let head = ["DIRECTORY", "ENVIRONMENT", "OPTIONS", "RESTART AFTER A CHANGE"].map(String::from);
-    let row = |ListedLink {
-                   link, not_following, ..
-               }: &ListedLink<'_>| {
+    let row = |entry: &ListedLink<'_>| {
         [
-            link.directory.display().to_string(),
-            link.environment().into(),
-            Vec::from_iter(link.options()).join(" "),
-            listed(not_following.clone()),
+            entry.link.directory.display().to_string(),
+            entry.link.environment().into(),
+            Vec::from_iter(entry.link.options()).join(" "),
+            listed(entry.not_following.clone()),
         ]
     };
     output.table("", [head].into_iter().chain(all.iter().map(row)))?;
 
+    // Several links of one environment have the same findings, which are printed once.
     let mut paragraphs = BTreeSet::new();
     for ListedLink { link, findings, .. } in all {
         for UsageFinding {

@@ -1,4 +1,5 @@
-//! The plan and the result of `cfgctl env setup`.
+//! Prints the plan and the result of `cfgctl env setup`, which moves a site's variables from its dotenv files into the
+//! store.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -7,9 +8,9 @@ use cfgstore_client::Error;
 use cfgstore_client::environments::VariableResult;
 use cfgstore_common::listed;
 use cfgstore_os::User;
-use cfgstore_site::link::{Made, Verdict};
+use cfgstore_site::link::{Verdict, WrittenLinks};
 use cfgstore_site::php::jobs;
-use cfgstore_site::setup::{Gap, NextStep, Plan, Proven};
+use cfgstore_site::setup::{MovePlan, MoveWarning, NextStep, Proven};
 use cfgstore_site::wording::{list_paths, name_of_framework};
 use serde_json::json;
 
@@ -20,9 +21,9 @@ use crate::print::warnings;
 
 const WORDS_PER_LINE: usize = 5;
 
-/// `runners` are the users as whom the application's code will run.
+/// Prints what the move will do. `runners` are the users as whom the application's code will run for the check.
 pub fn plan(
-    plan: &Plan,
+    plan: &MovePlan,
     imported: &[VariableResult],
     runners: &BTreeSet<String>,
     output: &mut Output,
@@ -89,7 +90,8 @@ pub fn plan(
     Ok(output.table("", rows)?)
 }
 
-fn searched(plan: &Plan) -> Vec<String> {
+/// Says where the plan has looked for the site's jobs, and for variables that its web server sets.
+fn searched(plan: &MovePlan) -> Vec<String> {
     let places = plan.searched_settings();
     let of_servers = if places.is_empty() {
         "no web server's variables, because none has its settings in a usual place".into()
@@ -100,7 +102,7 @@ fn searched(plan: &Plan) -> Vec<String> {
 }
 
 /// Returns the name and the tasks of each user.
-fn users(plan: &Plan) -> Vec<(String, BTreeSet<String>)> {
+fn users(plan: &MovePlan) -> Vec<(String, BTreeSet<String>)> {
     let users = plan.users.iter();
     users
         .map(|(uid, tasks)| {
@@ -112,7 +114,7 @@ fn users(plan: &Plan) -> Vec<(String, BTreeSet<String>)> {
         .collect()
 }
 
-fn lines_of_users(plan: &Plan) -> Vec<String> {
+fn lines_of_users(plan: &MovePlan) -> Vec<String> {
     let describe = |(name, tasks)| format!("{name} ({})", Vec::from_iter(tasks).join(", "));
     let mut lines = Vec::from_iter(users(plan).into_iter().map(describe));
     if !lines.is_empty() {
@@ -121,7 +123,7 @@ fn lines_of_users(plan: &Plan) -> Vec<String> {
     lines
 }
 
-fn left_out(plan: &Plan) -> Vec<String> {
+fn left_out(plan: &MovePlan) -> Vec<String> {
     if plan.servers.left_out.is_empty() {
         return Vec::new();
     }
@@ -141,10 +143,10 @@ fn wrapped(words: &[&str]) -> Vec<String> {
 pub struct Foreseen {
     pub verdict: Verdict,
     pub refusal: Option<Error>,
-    pub gaps: Vec<Gap>,
+    pub gaps: Vec<MoveWarning>,
 }
 
-/// Without the environment's values, nothing was `foreseen`.
+/// Prints the end of a dry run. `foreseen` is `None` if this user cannot read the environment's values.
 pub fn foreseen(foreseen: Option<&Foreseen>, output: &mut Output) -> Result<(), Failure> {
     let mut unchecked = "whether PHP gets the variables, and what the application makes of them";
     if let Some(Foreseen {
@@ -173,16 +175,17 @@ pub fn foreseen(foreseen: Option<&Foreseen>, output: &mut Output) -> Result<(), 
     Ok(())
 }
 
+/// The result of a finished move.
 pub struct Moved {
-    pub made: Made,
+    pub made: WrittenLinks,
     pub proven: Proven,
-    pub gaps: Vec<Gap>,
+    pub gaps: Vec<MoveWarning>,
     /// The warnings about the application's other environments.
     pub of_siblings: Vec<String>,
     pub next_steps: Vec<NextStep>,
 }
 
-pub fn moved(plan: &Plan, moved: &Moved, output: &mut Output) -> Result<(), Failure> {
+pub fn moved(plan: &MovePlan, moved: &Moved, output: &mut Output) -> Result<(), Failure> {
     let all_warnings = [
         sentences(&moved.made.warnings),
         sentences(&moved.gaps),
@@ -197,7 +200,8 @@ pub fn moved(plan: &Plan, moved: &Moved, output: &mut Output) -> Result<(), Fail
     );
     steps.extend(sentences(&moved.next_steps));
 
-    let (checked, arrival) = (moved.proven.checked.to_string(), &moved.proven.arrival);
+    let checked = moved.proven.checked.to_string();
+    let arrival = &moved.proven.arrival;
     let mut text = format!(
         "\nLinked {} to {}. {checked}\n{arrival}",
         plan.site.root.display(),
