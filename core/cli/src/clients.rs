@@ -1,4 +1,7 @@
-//! Creates the client that the arguments describe.
+//! Creates the client through which a command reaches its store.
+//!
+//! The store is chosen by the command's connection options, or else by the host's settings file. Without endpoints it
+//! is the embedded store: a server for this host alone, which the first client starts in the data directory.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -19,12 +22,12 @@ use crate::time::seconds;
 
 /// Applies the host's settings file, unless the arguments choose a store.
 pub fn with_host_settings(mut connection: Connection) -> Result<Connection, Failure> {
-    let own = Selection {
+    let from_arguments = Selection {
         endpoints: connection.endpoints.clone(),
         data_dir: connection.data_dir,
         ..Selection::default()
     };
-    let selected = own.completed(Selection::of_host)?;
+    let selected = from_arguments.completed(Selection::of_host)?;
     if connection.endpoints.trim().is_empty() {
         // A command reads once, so it needs no agent, and some commands must reach each member.
         connection.endpoints = selected.endpoints.trim_start_matches("agent:").to_owned();
@@ -44,22 +47,37 @@ pub fn prefer_data_dir(connection: &mut Connection, matches: &ArgMatches) -> boo
     overrides
 }
 
-/// Returns whether --data-dir names an embedded store, rather than the directory of an agent for the endpoints.
+/// Returns whether --data-dir names an embedded store, when endpoints are set too. The directory may instead belong to
+/// this host's agent for those endpoints, and then both options mean the same store.
 fn names_other_store(connection: &Connection, starts_agent: bool) -> bool {
     let endpoints = connection.endpoints.trim();
-    let Some(dir) = connection.data_dir.as_ref().filter(|_| !endpoints.is_empty()) else {
-        return false;
-    };
-    let may_exist = |path: &Path| !matches!(path.try_exists(), Ok(false));
-    let socket = endpoints.strip_prefix("unix:").map(Path::new);
-    let mut entries = dir.read_dir().into_iter().flatten().flatten();
-    let has_agents = entries.any(|it| it.file_name().as_encoded_bytes().starts_with(AGENTS.as_bytes()));
-    if socket.is_some_and(|it| it.starts_with(dir)) || has_agents {
+    if endpoints.is_empty() {
         return false;
     }
-    // Every server leaves a lock file, but only a member has an identity.
-    role(dir).has_store
-        || !(starts_agent || endpoints.starts_with("agent:") || may_exist(&HostPaths::new(dir).lock()))
+    let Some(dir) = &connection.data_dir else {
+        return false;
+    };
+
+    let socket = endpoints.strip_prefix("unix:").map(Path::new);
+    let mut entries = dir.read_dir().into_iter().flatten().flatten();
+    let has_agents = entries.any(|entry| {
+        entry
+            .file_name()
+            .as_encoded_bytes()
+            .starts_with(AGENTS.as_bytes())
+    });
+    if socket.is_some_and(|socket| socket.starts_with(dir)) || has_agents {
+        return false;
+    }
+
+    // Every server leaves a lock file, but only a member has a store. A lock file alone is therefore an agent's.
+    if role(dir).has_store {
+        return true;
+    }
+    let may_exist = |path: &Path| !matches!(path.try_exists(), Ok(false));
+    let is_for_agent =
+        starts_agent || endpoints.starts_with("agent:") || may_exist(&HostPaths::new(dir).lock());
+    !is_for_agent
 }
 
 /// Creates a client for --endpoints. It starts the embedded store if necessary, unless --no-start is given.
@@ -88,7 +106,7 @@ pub fn connect_as_stored(connection: &Connection) -> Result<Client, Failure> {
     let keyring = keyring_source(connection)
         .ok()
         .flatten()
-        .map(|it| Arc::new(LiveKeyring::new(it)));
+        .map(|source| Arc::new(LiveKeyring::new(source)));
     Ok(client(connection, Options { keyring, ..options })?.as_stored())
 }
 
@@ -125,7 +143,7 @@ pub fn require_store(connection: &Connection) -> Result<(), Failure> {
     ))
 }
 
-/// Returns what the crate for sites needs of a connection.
+/// Returns the part of a connection that the crate `cfgstore_site` needs to reach the store.
 pub fn store_access(connection: &Connection) -> StoreAccess {
     StoreAccess {
         options: options(connection, false).ok(),
@@ -133,18 +151,21 @@ pub fn store_access(connection: &Connection) -> StoreAccess {
     }
 }
 
+/// Returns the client's options for the connection's endpoints. With `autostart`, the client may start a server.
 pub fn options(connection: &Connection, autostart: bool) -> Result<Options, Failure> {
     let security = security::of_endpoints(&connection.security)?;
     options_for(connection, &connection.endpoints, security, autostart)
 }
 
+/// Like [`options`], for another address with its TLS settings and credentials.
 pub fn options_for(
     connection: &Connection,
     address: &str,
     (tls, credentials): security::Resolved,
     autostart: bool,
 ) -> Result<Options, Failure> {
-    // An operator must still be able to examine and stop a store that was started by accident.
+    // A host can forbid the embedded store. That applies only to a client that could start it, because an operator must
+    // still be able to examine and stop a store that was started by accident.
     if autostart {
         RequireEndpoints::Auto.check(address, connection.data_dir.as_deref())?;
     }

@@ -18,8 +18,9 @@ use cfgstore_process::Shell;
 use clap::{Arg, Command, ValueEnum, ValueHint};
 use clap_complete::engine::{self, ArgValueCompleter, CompletionCandidate, PathCompleter, ValueCompleter};
 
-use words::Line;
+use words::CommandLine;
 
+/// Returns the script that a shell loads to complete `cfgctl`.
 pub fn script(shell: Shell) -> &'static str {
     match shell {
         Shell::Bash => include_str!("completion/bash.sh"),
@@ -31,7 +32,10 @@ pub fn script(shell: Shell) -> &'static str {
 /// If a completion script has started this process, prints the candidates and returns the exit code.
 pub fn complete_if_asked() -> Option<ExitCode> {
     let mut arguments = std::env::args_os().skip(1);
-    arguments.next().filter(|first| first == "--complete")?;
+    if arguments.next()? != "--complete" {
+        return None;
+    }
+
     let arguments: Result<Vec<_>, _> = arguments.map(OsString::into_string).collect();
     if let Ok([shell, before, after, replaced @ ..]) = arguments.as_deref()
         && let Ok(shell) = Shell::from_str(shell, false)
@@ -43,14 +47,16 @@ pub fn complete_if_asked() -> Option<ExitCode> {
     Some(ExitCode::SUCCESS)
 }
 
-/// `replaced` is the end of the line that bash replaces with a candidate.
+/// Returns the lines that the shell's script reads. `before` and `after` are the command line on either side of the
+/// cursor, and `replaced` is the end of `before` that bash replaces with a candidate.
 fn candidates(shell: Shell, before: &str, after: &str, replaced: &str) -> Vec<String> {
-    let line = Line::split(before);
+    let line = CommandLine::split(before);
     if line.has_expansion {
         return Vec::new();
     }
+
     let typed = line.words.last().map_or("", String::as_str);
-    let all_words = Line::split(&format!("{before}{after}")).words;
+    let all_words = CommandLine::split(&format!("{before}{after}")).words;
     let command = ids::attach(crate::arguments::command(), &all_words);
     let keys = ArgValueCompleter::new(move |typed: &OsStr| keys::complete(&all_words, typed));
     let found = engine::complete(
@@ -59,6 +65,7 @@ fn candidates(shell: Shell, before: &str, after: &str, replaced: &str) -> Vec<St
         line.words.len() - 1,
         std::env::current_dir().ok().as_deref(),
     );
+
     let format = |candidate: &CompletionCandidate| {
         let value = candidate.get_value().to_str()?;
         let rest = value.strip_prefix(typed)?;
@@ -103,6 +110,7 @@ fn with_completers(command: Command, keys: &ArgValueCompleter) -> Command {
         .mut_subcommands(|command| with_completers(command, keys))
 }
 
+/// Completes the name of a file in a value of the form `@FILE`.
 fn file_after_at_sign(typed: &OsStr) -> Vec<CompletionCandidate> {
     let path = typed.to_str().and_then(|typed| typed.strip_prefix('@'));
     let files = path.map(|path| PathCompleter::any().complete(path.as_ref()));

@@ -1,5 +1,10 @@
 //! Finds the saved contexts, and decides which login a command uses.
+//!
+//! A context is a named login to a remote cluster, which `cfgctl login` saves in a folder below
+//! `~/.config/cfgstore/contexts`. A CI job logs in with `$CFGSTORE_TOKEN` instead. A command without a login uses the
+//! store that its options name, or else this host's.
 
+use std::ffi::OsString;
 use std::fs;
 use std::path::PathBuf;
 
@@ -17,22 +22,30 @@ pub const LOCAL: &str = "local";
 /// The file with the name of the current context.
 pub const CURRENT: &str = ".current";
 
+/// The container image, in which a CI job may run, sets `$CFGSTORE_DATA_DIR` to this. So it is not a user's choice.
+const DATA_DIR_OF_IMAGE: &str = "/var/lib/cfgstore";
+
+/// Returns an environment variable, unless it is empty.
 fn variable(name: &str) -> Option<String> {
     Some(std::env::var_os(name)?.to_string_lossy().into_owned()).filter(|value| !value.is_empty())
 }
 
+/// Returns the name of an environment variable that chooses a store, and so takes precedence over the current context.
 pub fn overriding_variable() -> Option<String> {
-    let names = ["CONTEXT", "TOKEN", "ENDPOINTS", "DATA_DIR", "CONFIG"].map(|it| format!("CFGSTORE_{it}"));
+    let names =
+        ["CONTEXT", "TOKEN", "ENDPOINTS", "DATA_DIR", "CONFIG"].map(|suffix| format!("CFGSTORE_{suffix}"));
     names.into_iter().find(|name| variable(name).is_some())
 }
 
+/// Returns the directory that has a folder for each context.
 pub fn root() -> Result<PathBuf, Failure> {
-    let dir = |name| Some(PathBuf::from(std::env::var_os(name)?)).filter(|dir| dir.is_absolute());
-    let dir = dir("XDG_CONFIG_HOME").or_else(|| Some(dir("HOME")?.join(".config")));
+    let dir_in = |name| Some(PathBuf::from(std::env::var_os(name)?)).filter(|dir| dir.is_absolute());
+    let config_dir = dir_in("XDG_CONFIG_HOME").or_else(|| Some(dir_in("HOME")?.join(".config")));
     let missing = || Failure::invalid("contexts need $HOME; set CFGSTORE_TOKEN instead in CI".to_owned());
-    Ok(dir.ok_or_else(missing)?.join("cfgstore/contexts"))
+    Ok(config_dir.ok_or_else(missing)?.join("cfgstore/contexts"))
 }
 
+/// Returns the name of the context that commands use by default.
 pub fn current() -> Option<String> {
     let text = fs::read_to_string(root().ok()?.join(CURRENT)).ok()?;
     Some(text.trim().to_owned())
@@ -42,34 +55,69 @@ pub fn names() -> std::collections::BTreeSet<String> {
     let entries = root().into_iter().flat_map(fs::read_dir).flatten().flatten();
     let names = entries.flat_map(|entry| entry.file_name().into_string());
     names
-        .filter(|it| saved(it).is_ok())
+        .filter(|name| saved(name).is_ok())
         .chain([LOCAL.into()])
         .collect()
 }
 
 pub fn saved(name: &str) -> Result<Login, Failure> {
-    let (folder, name, token) = (Folder(root()?.join(name)), name.to_owned(), None);
-    if check_name(&name).is_err() || !folder.has_node() {
+    let folder = Folder(root()?.join(name));
+    if check_name(name).is_err() || !folder.has_node() {
         let message = format!("no login is saved as {name:?}; see `cfgctl context list` and `context use`");
         return Err(Failure::invalid(message));
     }
-    Ok(Login { folder, name, token })
+    Ok(Login {
+        folder,
+        name: name.to_owned(),
+        token: None,
+    })
 }
 
+/// What the user has said about the store, in options and environment variables.
+struct StoreChoice {
+    /// The context from --context or `$CFGSTORE_CONTEXT`.
+    context: Option<String>,
+    /// `$CFGSTORE_TOKEN`, unless --context overrides it.
+    token: Option<OsString>,
+    has_endpoints: bool,
+    /// Whether endpoints or a data directory name a store directly, without a login.
+    names_store: bool,
+}
+
+impl StoreChoice {
+    fn of(connection: &Connection) -> StoreChoice {
+        let token = if connection.context_name.is_none() {
+            std::env::var_os(TOKEN_VARIABLE)
+        } else {
+            None
+        };
+        let has_endpoints = !connection.endpoints.trim().is_empty();
+        let data_dir = variable("CFGSTORE_DATA_DIR").filter(|dir| dir != DATA_DIR_OF_IMAGE);
+        StoreChoice {
+            context: connection.context_name.clone().or(variable("CFGSTORE_CONTEXT")),
+            token,
+            has_endpoints,
+            names_store: has_endpoints || connection.data_dir.is_some() || data_dir.is_some(),
+        }
+    }
+
+    fn names_remote_context(&self) -> bool {
+        self.context.as_ref().is_some_and(|name| name != LOCAL)
+    }
+}
+
+/// Returns the login for a command and its subcommand, or `None` if the command runs without one.
 fn choose(connection: &Connection, command: [&str; 2]) -> Result<Option<Login>, Failure> {
-    let refuse = |message: &str| Err(Failure::invalid(message.to_owned()));
-    let named = connection.context_name.clone().or(variable("CFGSTORE_CONTEXT"));
-    let token = std::env::var_os(TOKEN_VARIABLE).filter(|_| connection.context_name.is_none());
-    let is_remote = named.as_ref().is_some_and(|name| name != LOCAL);
-    let has_endpoints = !connection.endpoints.trim().is_empty();
-    // The image, in which a CI job may run, sets this one.
-    let data_dir = variable("CFGSTORE_DATA_DIR").filter(|dir| dir != "/var/lib/cfgstore");
-    let has_store = has_endpoints || connection.data_dir.is_some() || data_dir.is_some();
+    let choice = StoreChoice::of(connection);
     match command {
         ["login", _] if connection.context_name.is_some() => refuse("name a new context with --name"),
+
+        // These commands ignore every login.
         ["doctor", _] if connection.context_name.is_none() => Ok(None),
         ["login" | "context" | "tls" | "completion", _] => Ok(None),
         ["cluster", "init"] | ["snapshot", "restore" | "status"] => Ok(None),
+
+        // These commands act on this host's files or server.
         ["join" | "leave" | "backup" | "stop" | "doctor" | "mirror", _]
         | ["ui", "enable" | "disable"]
         | ["env", "link" | "unlink" | "links" | "override"]
@@ -77,47 +125,83 @@ fn choose(connection: &Connection, command: [&str; 2]) -> Result<Option<Login>, 
         | [
             "service",
             "register" | "deregister" | "heartbeat" | "maintain" | "local",
-        ] => match is_remote || token.is_some() && ["backup", "service", "mirror"].contains(&command[0]) {
-            true => refuse(
-                "this command works only on this host; remove --context, $CFGSTORE_CONTEXT and $CFGSTORE_TOKEN",
-            ),
-            false if has_store || named.is_some() || command[0] == "join" => Ok(None),
-            false => {
-                let context = current().filter(|name| name != LOCAL && overriding_variable().is_none());
-                let context = context.map(|name| format!("the context {name:?}"));
-                let login = token.map(|_| format!("${TOKEN_VARIABLE}")).or(context);
-                login
-                    .inspect(|it| stderr::say(&format!("note: this command acts on this host, not on {it}")))
-                    .filter(|_| command[0] == "mirror")
-                    .map_or(Ok(None), |_| require_store(connection).map(|()| None))
-            }
-        },
-        _ if (has_store && (is_remote || token.is_some())) || (has_endpoints && named.is_some()) => refuse(
-            "two stores are named; use either a context or $CFGSTORE_TOKEN, or else --endpoints, --data-dir, \
-             $CFGSTORE_ENDPOINTS and $CFGSTORE_DATA_DIR",
-        ),
-        _ => match (named, token) {
-            (Some(_), Some(_)) => refuse("both $CFGSTORE_CONTEXT and $CFGSTORE_TOKEN are set; unset one"),
-            // An empty token is an error too: a job that lacks its secret must not deploy to a private store.
-            (None, Some(token)) => Login::of_token(token.as_encoded_bytes())
-                .map(Some)
-                .map_err(|error| Failure::from(error).explained(TOKEN_VARIABLE)),
-            (None, None) if has_store || overriding_variable().is_some() => Ok(None),
-            (named, None) => {
-                let name = named.or_else(current).filter(|name| name != LOCAL);
-                name.as_deref().map(saved).transpose()
-            }
-        },
+        ] => {
+            check_host_command(connection, command[0], &choice)?;
+            Ok(None)
+        }
+
+        _ => chosen_login(choice),
     }
 }
 
-/// Points `connection` at the login that a command and its subcommand use, if any, and keeps that current.
+/// For a command that works only on this host, refuses a login that the user has asked for, and mentions one that other
+/// commands would use by default.
+fn check_host_command(connection: &Connection, command: &str, choice: &StoreChoice) -> Result<(), Failure> {
+    let refuses_token = ["backup", "service", "mirror"].contains(&command);
+    if choice.names_remote_context() || (choice.token.is_some() && refuses_token) {
+        return refuse(
+            "this command works only on this host; remove --context, $CFGSTORE_CONTEXT and $CFGSTORE_TOKEN",
+        );
+    }
+    if choice.names_store || choice.context.is_some() || command == "join" {
+        return Ok(());
+    }
+
+    let default_context = current().filter(|name| name != LOCAL && overriding_variable().is_none());
+    let ignored_login = match (&choice.token, default_context) {
+        (Some(_), _) => format!("${TOKEN_VARIABLE}"),
+        (None, Some(name)) => format!("the context {name:?}"),
+        (None, None) => return Ok(()),
+    };
+    stderr::say(&format!(
+        "note: this command acts on this host, not on {ignored_login}"
+    ));
+
+    // `mirror` would start an empty store, which the user could take for that of the login.
+    if command == "mirror" {
+        require_store(connection)?;
+    }
+    Ok(())
+}
+
+/// Returns the login for a command that can work on any store. Fails if the user has named two stores.
+fn chosen_login(choice: StoreChoice) -> Result<Option<Login>, Failure> {
+    let names_login = choice.names_remote_context() || choice.token.is_some();
+    if (choice.names_store && names_login) || (choice.has_endpoints && choice.context.is_some()) {
+        return refuse(
+            "two stores are named; use either a context or $CFGSTORE_TOKEN, or else --endpoints, --data-dir, \
+             $CFGSTORE_ENDPOINTS and $CFGSTORE_DATA_DIR",
+        );
+    }
+
+    match (choice.context, choice.token) {
+        (Some(_), Some(_)) => refuse("both $CFGSTORE_CONTEXT and $CFGSTORE_TOKEN are set; unset one"),
+        // An empty token is an error too: a job that lacks its secret must not deploy to a private store.
+        (None, Some(token)) => Login::of_token(token.as_encoded_bytes())
+            .map(Some)
+            .map_err(|error| Failure::from(error).explained(TOKEN_VARIABLE)),
+        (None, None) if choice.names_store || overriding_variable().is_some() => Ok(None),
+        (context, None) => {
+            let name = context.or_else(current).filter(|name| name != LOCAL);
+            name.as_deref().map(saved).transpose()
+        }
+    }
+}
+
+fn refuse<T>(message: &str) -> Result<T, Failure> {
+    Err(Failure::invalid(message.to_owned()))
+}
+
+/// Points `connection` at the login that a command and its subcommand use, if any. A task then renews the login's
+/// certificate for as long as the command runs.
 pub async fn apply(connection: &mut Connection, command: [&str; 2]) -> Result<Option<Login>, Failure> {
     let login = choose(connection, command)?;
     if let Some(login) = &login {
         connection.endpoints = login.open(seconds(connection.timeout)).await?.urls();
         connection.security.of_context = Some(login.folder.tls());
-        // A pin costs a call for each connection, and leaves the retries to the caller.
+
+        // A pin lets a running command move to members that have joined since its start. Only `watch` gets one, because
+        // a pin costs a call for each connection, and leaves the retries to the caller.
         connection.pin = (command[0] == "watch").then(Default::default);
         tokio::spawn(login.clone().maintain(connection.pin.clone().unwrap_or_default()));
     }

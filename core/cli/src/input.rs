@@ -1,4 +1,4 @@
-//! Reads values from arguments, files and standard input.
+//! Reads values from arguments, files and standard input, and converts them to the bytes that a command stores.
 
 use std::ffi::OsStr;
 use std::fs::File;
@@ -59,17 +59,18 @@ impl Input {
             };
             Failure::invalid(cause!("cannot read {name}: {error}").hint(hint))
         })?;
+
+        let file_name = path.file_name().and_then(OsStr::to_str);
+        let format = file_name.and_then(single_document).map(|(_key, format)| format);
         Ok(Input {
             bytes,
-            format: path
-                .file_name()
-                .and_then(|name| Some(single_document(name.to_str()?)?.1)),
+            format,
             origin: Some(name),
             is_secret: false,
         })
     }
 
-    /// Keeps the content out of syntax errors.
+    /// Marks the value as a secret, which keeps its content out of syntax errors.
     pub fn secret(self, is_secret: bool) -> Input {
         Input { is_secret, ..self }
     }
@@ -86,17 +87,16 @@ impl Input {
             Some(ValueFormat::Text) => self.text()?.into_bytes(),
             Some(ValueFormat::Document(format)) => {
                 let value = self.document(format)?;
-                let (json, file) = (
-                    value.to_json().into_bytes(),
-                    self.origin.as_deref().unwrap_or_default(),
-                );
-                let warning = format.warning(&self.bytes, &value).map(|why| self.about(&why));
-                let warning = outranking(Path::new(file), &json)
-                    .map(|found| found.to_string())
-                    .or(warning);
-                return Ok((json, warning));
+                let json = value.to_json().into_bytes();
+                let file = self.origin.as_deref().unwrap_or_default();
+                let format_warning = format.warning(&self.bytes, &value).map(|why| self.about(&why));
+                // A `.env` file beside this one may override its variables, which matters more than the format.
+                let outranked = outranking(Path::new(file), &json).map(|finding| finding.to_string());
+                return Ok((json, outranked.or(format_warning)));
             }
             None if is_json(&self.bytes) => self.bytes,
+
+            // JSON in another encoding, such as UTF-16, is converted. Anything else is stored byte for byte.
             None => match self.text() {
                 Ok(text) if is_json(text.as_bytes()) => text.into_bytes(),
                 text => {
@@ -115,12 +115,15 @@ impl Input {
             .map_or(&self.bytes[..], String::as_bytes)
             .trim_ascii_start();
         let looks_like_json = matches!(start, [b'{' | b'[', ..]);
-        if let Some(origin) = self.origin.as_ref().filter(|_| self.bytes.is_empty()) {
+        if let Some(origin) = &self.origin
+            && self.bytes.is_empty()
+        {
             return Some(format!(
                 "{origin} was empty, and so is the value now; --format json refuses that, and `cfgctl rollback KEY \
                  --to REVISION` undoes it"
             ));
         }
+
         match self.format.or(looks_like_json.then_some(Format::Json)) {
             Some(Format::Json) => {
                 let error = Format::Json.parse(&self.bytes).err()?;
@@ -134,7 +137,8 @@ impl Input {
                  --format raw if you mean the text",
                 format.extension()
             )),
-            None if self.origin.is_none() || text?.as_bytes() == self.bytes => None,
+            // A literal, a binary file and plain UTF-8 with LF are all stored as the user expects.
+            None if self.origin.is_none() || text.is_none_or(|text| text.as_bytes() == self.bytes) => None,
             None => Some(format!(
                 "the value was {verb} byte for byte, {}; add --format text for plain UTF-8 with LF, or --format raw \
                  if you mean these bytes",
@@ -146,7 +150,7 @@ impl Input {
         }
     }
 
-    /// Returns the text of a file however it was saved. A literal stays as it is.
+    /// Returns the text of a file, whatever its encoding and line ends are. A literal stays as it is.
     pub fn text(&self) -> Result<String, Failure> {
         match (&self.origin, std::str::from_utf8(&self.bytes)) {
             (None, Ok(literal)) => Ok(literal.to_owned()),
@@ -178,7 +182,7 @@ impl Input {
     }
 }
 
-/// For a secret, this gives only the position.
+/// Words a syntax error in a file. For a secret, it gives only the position.
 pub fn describe(error: &ParseError, file: &[u8], is_secret: bool) -> String {
     if is_secret {
         error.describe_secret(file)
@@ -207,7 +211,7 @@ pub fn read_file(path: &Path, max_bytes: usize) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Returns the key and the format of a file with this name.
+/// Returns the key and the format of a file with this name: `db.yaml` has the key `db`, and `.env` has the key `env`.
 pub fn document(name: &str) -> Option<(&str, Format)> {
     let (stem, extension) = name.rsplit_once('.')?;
     let format = Format::of_extension(extension)?;
@@ -222,7 +226,7 @@ pub fn single_document(name: &str) -> Option<(&str, Format)> {
     document(if name.starts_with(".env.") { ".env" } else { name })
 }
 
-/// Reads a token that is given like a value.
+/// Reads a token from an argument, which may be a literal, `@file` or `-`, as for a value.
 pub fn token(argument: &str) -> Result<cfgstore_join::Token, Failure> {
     Ok(cfgstore_join::Token::parse(
         &Input::of_argument(argument.as_ref())?.bytes,

@@ -1,20 +1,49 @@
-//! What `cfgctl` can find out on a host that has joined with a token.
+//! Examines a host that has joined a cluster with a token, to explain why it no longer follows that cluster.
+//!
+//! Such a host has a folder with its certificate and the members' addresses. It is either a member, which holds a
+//! replica of the store, or an application host, whose agent only follows the members.
 
 use cfgstore_client::{Address, AgentStatus, Client, Error, ErrorKind};
 use cfgstore_join::{Folder, Node, enroll, pb};
 use tokio::task::JoinSet;
 
+/// How long a member may take to answer.
 const PATIENCE: std::time::Duration = std::time::Duration::from_secs(3);
 pub const ON_A_MEMBER: &str = "run `sudo cfgctl cluster status` on a member";
 
+/// This host, if it has joined a cluster.
 pub struct Joined {
-    /// Only root and the server's user can read it.
+    /// The folder with the host's identity. Only root and the server's user can read it.
     pub folder: Folder,
     agent: AgentStatus,
 }
 
+/// Why an application host does not follow its cluster.
+enum Disconnection {
+    /// This user cannot read the host's identity, so only the agent's last error is known.
+    Unexamined {
+        agent_error: String,
+    },
+    /// The cluster has removed the host.
+    Removed(Node),
+    /// The cluster was restored from a backup that does not know the host.
+    RestoredWithout(Node),
+    /// The host and the members do not accept each other's certificates.
+    HandshakeFailed {
+        node: Node,
+        error: String,
+    },
+    /// The member at this address answers, but cannot write.
+    NoQuorum {
+        member: String,
+    },
+    Unreachable {
+        error: String,
+    },
+}
+
 impl Joined {
-    /// Returns `None` unless the client uses the socket of such a host.
+    /// Returns `None` unless the client uses the local socket of a host that has joined.
     pub async fn of(client: &Client) -> Option<Joined> {
         if !matches!(client.options().address, Address::Embedded | Address::Unix(_)) {
             return None;
@@ -30,60 +59,37 @@ impl Joined {
 
     /// Returns why an application host does not follow its cluster, and what to do.
     pub async fn disconnection(&self) -> Option<(String, String)> {
+        Some(self.diagnose().await?.message_and_remedy())
+    }
+
+    async fn diagnose(&self) -> Option<Disconnection> {
         if self.is_member() || self.agent.last_error.is_empty() || self.agent.publish_failed {
             return None;
         }
-        let cut_off = |why: &str| format!("this host is cut off from its cluster ({why})");
         let Ok(node) = self.folder.node() else {
-            let remedy = "`sudo cfgctl cluster status` shows whether it was removed";
-            return Some((cut_off(&self.agent.last_error), remedy.to_owned()));
+            let agent_error = self.agent.last_error.clone();
+            return Some(Disconnection::Unexamined { agent_error });
         };
-        // A refused handshake gives no reason, but a refused renewal does.
+
+        // The agent only sees a refused handshake, which gives no reason. A refused renewal of the certificate does.
         let endpoints = node.endpoints();
         let check = enroll::check_as_of(&self.folder, &endpoints, node.cluster_id, 0);
-        let checked = tokio::time::timeout(PATIENCE, check).await;
-        let silence = Error::new(ErrorKind::Timeout, &*self.agent.last_error);
-        let error = checked.unwrap_or(Err(silence)).err()?;
-        let create = match node.address {
-            Some(_) => "`cfgctl token create member`",
-            None => "`cfgctl token create`",
+        let error = match tokio::time::timeout(PATIENCE, check).await {
+            Ok(Ok(_)) => return None,
+            Ok(Err(error)) => error,
+            Err(_elapsed) => Error::new(ErrorKind::Timeout, &*self.agent.last_error),
         };
-        let rejoin = &format!("{create} on a member prints the `cfgctl join` command that adds it again");
+
         Some(match error.kind {
-            ErrorKind::Denied => (
-                format!("this host, {}, was removed from its cluster", node.name),
-                rejoin.to_owned(),
-            ),
-            ErrorKind::NotFound => (
-                format!(
-                    "the cluster was restored without this host, {}, which serves old values until it joins again",
-                    node.name
-                ),
-                rejoin.to_owned(),
-            ),
-            ErrorKind::Tls => (
-                cut_off(&error.message),
-                format!(
-                    "after a restore from before `rotate-ca`, run `cfgctl cluster remove {}` on a member, and `cfgctl join \
-                     --set-aside` here with a new token",
-                    node.name
-                ),
-            ),
+            ErrorKind::Denied => Disconnection::Removed(node),
+            ErrorKind::NotFound => Disconnection::RestoredWithout(node),
+            ErrorKind::Tls => Disconnection::HandshakeFailed {
+                node,
+                error: error.message,
+            },
             _ => match self.member_without_leader(&node).await {
-                Some(member) => (
-                    format!(
-                        "this host reaches the member at {member}, but that has no leader, because it has lost its quorum"
-                    ),
-                    format!(
-                        "start the missing members; to find them, {ON_A_MEMBER}. If they are gone for good, see docs/lost-cluster.md"
-                    ),
-                ),
-                None => (
-                    cut_off(&error.message),
-                    format!(
-                        "check the network, and {ON_A_MEMBER}; if the cluster has other addresses now, run `cfgctl join TOKEN --keep-rights` here"
-                    ),
-                ),
+                Some(member) => Disconnection::NoQuorum { member },
+                None => Disconnection::Unreachable { error: error.message },
             },
         })
     }
@@ -107,4 +113,58 @@ impl Joined {
         }
         answers.into_iter().map(|(endpoint, _)| endpoint).min()
     }
+}
+
+impl Disconnection {
+    fn message_and_remedy(&self) -> (String, String) {
+        let cut_off = |why: &str| format!("this host is cut off from its cluster ({why})");
+        match self {
+            Disconnection::Unexamined { agent_error } => (
+                cut_off(agent_error),
+                "`sudo cfgctl cluster status` shows whether it was removed".to_owned(),
+            ),
+            Disconnection::Removed(node) => (
+                format!("this host, {}, was removed from its cluster", node.name),
+                how_to_rejoin(node),
+            ),
+            Disconnection::RestoredWithout(node) => (
+                format!(
+                    "the cluster was restored without this host, {}, which serves old values until it joins again",
+                    node.name
+                ),
+                how_to_rejoin(node),
+            ),
+            Disconnection::HandshakeFailed { node, error } => (
+                cut_off(error),
+                format!(
+                    "after a restore from before `rotate-ca`, run `cfgctl cluster remove {}` on a member, and `cfgctl join \
+                     --set-aside` here with a new token",
+                    node.name
+                ),
+            ),
+            Disconnection::NoQuorum { member } => (
+                format!(
+                    "this host reaches the member at {member}, but that has no leader, because it has lost its quorum"
+                ),
+                format!(
+                    "start the missing members; to find them, {ON_A_MEMBER}. If they are gone for good, see docs/lost-cluster.md"
+                ),
+            ),
+            Disconnection::Unreachable { error } => (
+                cut_off(error),
+                format!(
+                    "check the network, and {ON_A_MEMBER}; if the cluster has other addresses now, run `cfgctl join TOKEN --keep-rights` here"
+                ),
+            ),
+        }
+    }
+}
+
+fn how_to_rejoin(node: &Node) -> String {
+    // Only a member has an address.
+    let create = match node.address {
+        Some(_) => "`cfgctl token create member`",
+        None => "`cfgctl token create`",
+    };
+    format!("{create} on a member prints the `cfgctl join` command that adds it again")
 }

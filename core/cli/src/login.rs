@@ -1,4 +1,8 @@
-//! Keeps the certificate of a saved context, or of `$CFGSTORE_TOKEN`, current.
+//! Keeps the certificate of a login current.
+//!
+//! A login is a folder with a client certificate, which a cluster has issued in exchange for a user token. A person
+//! saves one as a context with `cfgctl login`. A CI job sets `$CFGSTORE_TOKEN`, and its commands log in by themselves in
+//! a temporary folder. Each renewal also fetches the cluster's present members and CAs.
 
 use std::fs::{self, File};
 use std::os::unix::fs::MetadataExt;
@@ -12,15 +16,18 @@ use tokio::time::{sleep, timeout};
 pub const TOKEN_VARIABLE: &str = "CFGSTORE_TOKEN";
 /// How often a person's commands ask for new members and CAs.
 const PERIOD: Duration = Duration::from_secs(300);
-/// For long commands, and for CI jobs, which the cluster may forget after a minute.
+/// The same period for long commands, and for CI jobs, which the cluster may forget after a minute.
 const SHORT_PERIOD: Duration = Duration::from_secs(20);
+
+/// How long a command waits for its first login, at least.
+const FIRST_LOGIN_PATIENCE: Duration = Duration::from_secs(60);
 
 #[derive(Clone)]
 pub struct Login {
     pub folder: Folder,
-    /// The context's name, or the variable's.
+    /// The name of the context, or `CFGSTORE_TOKEN`.
     pub name: String,
-    /// Set for a CI job, which logs in by itself.
+    /// Only a CI job keeps its token, with which it can log in again by itself.
     pub token: Option<Token>,
 }
 
@@ -37,6 +44,7 @@ pub fn digest(token: &Token) -> Result<String> {
     }
 }
 
+/// Gets a user's certificate from a cluster, and saves it in `folder`. The cluster soon forgets an ephemeral login.
 pub async fn join(cluster: &enroll::Cluster, folder: &Folder, is_ephemeral: bool) -> Result<Node> {
     let wish = Node {
         kind: Kind::User,
@@ -46,6 +54,7 @@ pub async fn join(cluster: &enroll::Cluster, folder: &Folder, is_ephemeral: bool
     cluster.join(folder, wish, false, &Default::default()).await
 }
 
+/// Waits until no other command changes the login in `dir`. Dropping the file releases the lock.
 pub async fn lock(dir: &Path) -> Result<File> {
     let file = File::create(dir.join(".lock")).map_err(cannot_write(dir))?;
     while !cfgstore_os::try_lock(&file).map_err(cannot_write(dir))? {
@@ -55,72 +64,107 @@ pub async fn lock(dir: &Path) -> Result<File> {
 }
 
 impl Login {
-    /// Returns the identity that all of this user's commands with the token share.
+    /// Returns the login that all of this unix user's commands with the token share.
     pub fn of_token(text: &[u8]) -> Result<Login> {
-        let (token, user) = (Token::parse(text)?, cfgstore_os::effective_user_id());
-        let dir = Some(cfgstore_os::scratch_dir()).filter(|dir| dir.is_absolute());
-        let mut dir = dir.unwrap_or_else(|| PathBuf::from("/tmp"));
+        let token = Token::parse(text)?;
+        let user = cfgstore_os::effective_user_id();
+        let scratch_dir = Some(cfgstore_os::scratch_dir()).filter(|dir| dir.is_absolute());
+        let mut dir = scratch_dir.unwrap_or_else(|| PathBuf::from("/tmp"));
         dir.push(format!("cfgctl-{user}-{}", digest(&token)?));
-        let found = cfgstore_os::create_dirs(&dir, 0o700).and_then(|()| dir.symlink_metadata());
-        if !found.is_ok_and(|it| it.is_dir() && it.uid() == user && it.mode() & 0o077 == 0) {
+
+        // The directory will hold a private key, and another user could have created it first.
+        let metadata = cfgstore_os::create_dirs(&dir, 0o700).and_then(|()| dir.symlink_metadata());
+        let is_private = metadata.is_ok_and(|metadata| {
+            metadata.is_dir() && metadata.uid() == user && metadata.mode() & 0o077 == 0
+        });
+        if !is_private {
             let message = format!("cannot use {dir:?} as a private directory; set TMPDIR to one of your own");
             return Err(Error::new(ErrorKind::Denied, message));
         }
-        let (folder, name, token) = (Folder(dir), TOKEN_VARIABLE.to_owned(), Some(token));
-        Ok(Login { folder, name, token })
+
+        Ok(Login {
+            folder: Folder(dir),
+            name: TOKEN_VARIABLE.to_owned(),
+            token: Some(token),
+        })
     }
 
-    /// Prepares the files for a command.
+    /// Renews the login if that is due, and returns its record, which has the members' addresses.
     pub async fn open(&self, patience: Duration) -> Result<Node> {
-        let period = self.token.as_ref().map_or(PERIOD, |_| SHORT_PERIOD);
+        let period = if self.token.is_some() {
+            SHORT_PERIOD
+        } else {
+            PERIOD
+        };
         self.refresh(period, patience).await?;
         self.folder.node()
     }
 
-    /// Renews unless that was tried within `period`. An outage is no error, because the certificate may still work.
+    /// Renews the login, unless that was tried within `period`. An outage is no error, because the certificate may still
+    /// work.
     pub async fn refresh(&self, period: Duration, patience: Duration) -> Result<()> {
-        let (folder, stamp) = (&self.folder, self.folder.0.join(".checked"));
-        let age = || stamp.metadata().ok()?.modified().ok()?.elapsed().ok();
-        // A cleaner of /tmp removes single files.
-        let is_whole =
-            || ["node.json", "node.key", "ca.crt"].map(|it| folder.0.join(it).exists()) == [true; 3];
-        let is_fresh = || age().is_some_and(|age| age < period) && !is_half_over(&folder.certificate());
-        let has_ended = || {
-            folder
-                .node()
-                .is_ok_and(|it| (1..=cfgstore_join::now()).contains(&it.ends))
-        };
-        if is_whole() && is_fresh() && !has_ended() {
+        let stamp = self.folder.0.join(".checked");
+        let stamp_age = || stamp.metadata().ok()?.modified().ok()?.elapsed().ok();
+        let is_fresh =
+            || stamp_age().is_some_and(|age| age < period) && !is_half_over(&self.folder.certificate());
+        if self.has_all_files() && is_fresh() && !self.has_ended() {
             return Ok(());
         }
-        let renew = async {
-            let _turn = lock(&folder.0).await?;
-            let renewed = enroll::renew(folder).await;
-            match (&renewed, &self.token) {
-                (Err(error), Some(token)) if error.kind == ErrorKind::NotFound || !is_whole() => {
-                    join(&enroll::discover(token).await?, folder, true).await
-                }
-                _ => renewed,
-            }
-        };
+
         // Without the first login, the command cannot run at all.
-        let patience = patience.max(Duration::from_secs(if is_whole() { 0 } else { 60 }));
+        let patience = if self.has_all_files() {
+            patience
+        } else {
+            patience.max(FIRST_LOGIN_PATIENCE)
+        };
         let late = Error::new(ErrorKind::Timeout, "the cluster did not answer in time");
-        if let Err(error) = timeout(patience, renew).await.unwrap_or(Err(late)) {
-            if enroll::is_unregistered(&error) || !is_whole() {
+        if let Err(error) = timeout(patience, self.renew()).await.unwrap_or(Err(late)) {
+            if enroll::is_unregistered(&error) || !self.has_all_files() {
                 return Err(self.explain(error));
             }
-            // A member that hangs must not use up the time of every attempt.
-            if let Some(mut node) = folder.node().ok().filter(|node| node.members.len() > 1) {
-                node.members.rotate_left(1);
-                let _ = folder.save_node(&node);
-            }
+            self.try_next_member_first();
         }
+
         // A context may be mounted read-only.
         let _ = fs::write(&stamp, "\n");
         Ok(())
     }
 
+    /// Returns `false` before the first login, and after a cleaner of /tmp has removed single files.
+    fn has_all_files(&self) -> bool {
+        ["node.json", "node.key", "ca.crt"].map(|name| self.folder.0.join(name).exists()) == [true; 3]
+    }
+
+    fn has_ended(&self) -> bool {
+        // A login without an end has the time 0.
+        self.folder
+            .node()
+            .is_ok_and(|node| (1..=cfgstore_join::now()).contains(&node.ends))
+    }
+
+    /// Renews the certificate. A CI job logs in again if the cluster has forgotten it, or if its files are missing.
+    async fn renew(&self) -> Result<Node> {
+        let _turn = lock(&self.folder.0).await?;
+        let renewed = enroll::renew(&self.folder).await;
+        match (&renewed, &self.token) {
+            (Err(error), Some(token)) if error.kind == ErrorKind::NotFound || !self.has_all_files() => {
+                join(&enroll::discover(token).await?, &self.folder, true).await
+            }
+            _ => renewed,
+        }
+    }
+
+    /// Reorders the members after a failure, so that one which hangs does not use up the time of every attempt.
+    fn try_next_member_first(&self) {
+        if let Ok(mut node) = self.folder.node()
+            && node.members.len() > 1
+        {
+            node.members.rotate_left(1);
+            let _ = self.folder.save_node(&node);
+        }
+    }
+
+    /// Words a failed renewal, with the way to a new login if this one has ended.
     fn explain(&self, error: Error) -> Error {
         let name = &self.name;
         let message = match error.kind {
@@ -141,17 +185,25 @@ impl Login {
         Error::new(ErrorKind::Denied, message)
     }
 
-    /// Runs beside a command, whose next connection reads the new files and may use the members in `pin`.
+    /// Renews the login for as long as a command runs. The command's next connection reads the new files, and may use
+    /// the members that this puts in `pin`.
     pub async fn maintain(self, pin: ClusterPin) {
         let mut has_ended = false;
         loop {
             sleep(Duration::from_secs(if has_ended { 20 } else { 2 })).await;
-            let error = self.refresh(SHORT_PERIOD, SHORT_PERIOD).await.err();
-            if let (false, Some(error)) = (std::mem::replace(&mut has_ended, error.is_some()), error) {
+
+            let refreshed = self.refresh(SHORT_PERIOD, SHORT_PERIOD).await;
+            // Only the first of several failures in a row is reported.
+            if let Err(error) = &refreshed
+                && !has_ended
+            {
                 crate::stderr::say(&format!("warning: {}", error.cause_first()));
             }
-            if let Ok(Address::Members(all)) = self.folder.node().and_then(|it| Address::parse(&it.urls())) {
-                pin.set_members(all);
+            has_ended = refreshed.is_err();
+
+            let address = self.folder.node().and_then(|node| Address::parse(&node.urls()));
+            if let Ok(Address::Members(members)) = address {
+                pin.set_members(members);
             }
         }
     }

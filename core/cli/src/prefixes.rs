@@ -24,7 +24,7 @@ pub fn check_prefix(operation: &str, prefix: &str) -> Result<(), Failure> {
     )))
 }
 
-/// No client may write these keys, so a copy would fail at the first of them.
+/// Returns whether only the server may write a key. A copy must skip such keys, or it would fail at the first of them.
 pub fn is_server_key(key: &[u8]) -> bool {
     Namespace::of(key).is_some_and(|namespace| namespace.writers == Writers::Server)
 }

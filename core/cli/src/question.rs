@@ -1,9 +1,12 @@
-//! Questions at a terminal. `ssh -tt` and `docker exec -t` give a command a terminal at which nobody may sit.
+//! Asks the user to confirm something at a terminal.
+//!
+//! A terminal does not prove that somebody is there: `ssh -tt` and `docker exec -t` give one to scripts too. So a
+//! question waits without limit only if an interactive shell has started the command.
 
 use std::fs;
 use std::io::{self, IsTerminal};
 
-use cfgstore_client::{Error, ErrorKind};
+use cfgstore_client::{Error, ErrorKind, cause};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 /// How long a question waits, unless an interactive shell has started the command.
@@ -19,13 +22,17 @@ pub fn leads_terminal() -> bool {
     is_interactive() && crate::sys::leads_foreground_job()
 }
 
-/// Returns whether somebody may have typed this command. If a script is fed to a shell, its next line is no answer.
+/// Returns whether somebody may have typed this command.
 pub fn is_typed_at_shell() -> bool {
-    let is_fed = || {
-        rustix::io::ioctl_fionread(io::stdin()).is_ok_and(|bytes| bytes > "yes\n".len() as u64)
-            && is_child_of_interactive_shell() == Some(true)
-    };
-    leads_terminal() && !is_fed()
+    leads_terminal() && !is_script_fed_to_shell()
+}
+
+/// Returns whether an interactive shell has more input waiting than an answer. A script was then pasted or piped into
+/// it, and a question would take the script's next line as its answer.
+fn is_script_fed_to_shell() -> bool {
+    let waiting_bytes = rustix::io::ioctl_fionread(io::stdin());
+    waiting_bytes.is_ok_and(|bytes| bytes > "yes\n".len() as u64)
+        && is_child_of_interactive_shell() == Some(true)
 }
 
 /// Fails unless the user agrees.
@@ -35,15 +42,14 @@ pub fn confirm(question: &str) -> Result<(), Error> {
 
 /// Fails unless the user agrees, or has done so with --yes.
 pub fn confirm_unless(is_agreed: bool, question: &str) -> Result<(), Error> {
-    match is_agreed {
-        true => Ok(()),
-        false if is_interactive() => confirm(question),
-        false => Err(Error::new(
-            cfgstore_client::ErrorKind::InvalidArgument,
-            cfgstore_client::cause!("nothing was changed, because no terminal can confirm this")
-                .hint("add --yes"),
-        )),
+    if is_agreed {
+        return Ok(());
     }
+    if !is_interactive() {
+        let message = cause!("nothing was changed, because no terminal can confirm this").hint("add --yes");
+        return Err(Error::new(ErrorKind::InvalidArgument, message));
+    }
+    confirm(question)
 }
 
 /// Fails if the user declines to go on despite a warning. With nobody there, the command goes on, as in a script.
@@ -51,6 +57,7 @@ pub fn confirm_warning(question: &str) -> Result<(), Error> {
     ask(question, true)
 }
 
+/// Fails unless the answer is yes. `goes_on_alone` decides what it means if nobody answers in time.
 fn ask(question: &str, goes_on_alone: bool) -> Result<(), Error> {
     let is_attended = is_child_of_interactive_shell().unwrap_or(false);
     if !is_attended {
@@ -61,6 +68,7 @@ fn ask(question: &str, goes_on_alone: bool) -> Result<(), Error> {
     }
     // Scripts for `expect` wait for this end of the line, so it stays even where silence means yes.
     eprint!("{question} [y/N] ");
+
     let patience = Timespec {
         tv_sec: PATIENCE_SECS,
         tv_nsec: 0,
@@ -72,6 +80,7 @@ fn ask(question: &str, goes_on_alone: bool) -> Result<(), Error> {
     } else {
         io::stdin().lines().next()
     };
+
     let agrees = match answer {
         Some(answer) => matches!(&*answer.unwrap_or_default().trim().to_lowercase(), "y" | "yes"),
         None => {
@@ -79,12 +88,14 @@ fn ask(question: &str, goes_on_alone: bool) -> Result<(), Error> {
             goes_on_alone && is_silent
         }
     };
-    agrees
-        .then_some(())
-        .ok_or_else(|| Error::new(ErrorKind::Canceled, "nothing is written"))
+    if !agrees {
+        return Err(Error::new(ErrorKind::Canceled, "nothing is written"));
+    }
+    Ok(())
 }
 
-/// A shell is interactive if it was given neither a script nor a command.
+/// Returns whether the parent process is an interactive shell: one that was given neither a script nor a command.
+/// Programs such as `sudo` are skipped. Returns `None` if `/proc` does not tell.
 fn is_child_of_interactive_shell() -> Option<bool> {
     let mut process = std::process::id();
     loop {
@@ -92,10 +103,15 @@ fn is_child_of_interactive_shell() -> Option<bool> {
         let command = fs::read_to_string(format!("/proc/{process}/cmdline")).ok()?;
         let mut words = command.split_terminator('\0');
         let program = words.next()?.rsplit('/').next()?;
-        if !["sudo", "doas", "su", "runuser"].contains(&program) {
-            let mut words = words.take_while(|it| !["--rcfile", "--init-file"].contains(it));
-            let is_plain_option = |it: &str| it.starts_with("--") || it.starts_with('-') && !it.contains('c');
-            return Some((program.ends_with("sh") || program == "nu") && words.all(is_plain_option));
+        if ["sudo", "doas", "su", "runuser"].contains(&program) {
+            continue;
         }
+
+        // The file after --rcfile is no script. An option with `c`, as in `sh -ec`, is followed by a command.
+        let mut arguments = words.take_while(|word| !["--rcfile", "--init-file"].contains(word));
+        let is_plain_option =
+            |word: &str| word.starts_with("--") || (word.starts_with('-') && !word.contains('c'));
+        let is_shell = program.ends_with("sh") || program == "nu";
+        return Some(is_shell && arguments.all(is_plain_option));
     }
 }

@@ -1,4 +1,5 @@
-//! The process that holds a data directory's lock, as `/proc` shows it.
+//! Finds the server of a data directory in `/proc`, as the process that holds the directory's lock, and tells whether
+//! its program has been upgraded since it started.
 //!
 //! The process id in the lock file is not used: it outlives the server, and may be that of another container.
 
@@ -12,7 +13,7 @@ use cfgstore_client::AgentStatus;
 use cfgstore_client::host::HostPaths;
 pub use cfgstore_site::access::Process;
 
-/// `/proc/locks` can omit a line while other locks change.
+/// How often `/proc/locks` is read, because it can omit a line while other locks change.
 const TABLE_READINGS: u32 = 5;
 
 /// Returns the process that has an exclusive `flock` on `file`, if this process can see it.
@@ -20,15 +21,7 @@ pub fn locking(file: &File) -> io::Result<Option<Process>> {
     let wanted = name_in_lock_table(file)?;
     for _ in 0..TABLE_READINGS {
         let table = fs::read_to_string("/proc/locks")?;
-        let mut holders =
-            table
-                .lines()
-                .filter_map(|line| match line.split_whitespace().collect::<Vec<_>>()[..] {
-                    [_, "FLOCK", _, "WRITE", id, locked, ..] if locked == wanted => {
-                        Process::find(id.parse().ok()?)
-                    }
-                    _ => None,
-                });
+        let mut holders = table.lines().filter_map(|line| exclusive_holder(line, &wanted));
         if let Some(first) = holders.next() {
             // The subvolumes of btrfs have the same device and inode numbers, so this can be ambiguous.
             return Ok(holders.all(|other| other == first).then_some(first));
@@ -37,24 +30,35 @@ pub fn locking(file: &File) -> io::Result<Option<Process>> {
     Ok(None)
 }
 
-/// Returns the path of its program if that file was removed or replaced since the start.
+/// Returns the process in a line of `/proc/locks`, if that line is an exclusive `flock` on the wanted file.
+fn exclusive_holder(line: &str, wanted: &str) -> Option<Process> {
+    match line.split_whitespace().collect::<Vec<_>>()[..] {
+        [_, "FLOCK", _, "WRITE", id, locked, ..] if locked == wanted => Process::find(id.parse().ok()?),
+        _ => None,
+    }
+}
+
+/// Returns the path of a process's program if that file was removed or replaced since the start.
 fn replaced_program(process: &Process) -> Option<PathBuf> {
     let proc = PathBuf::from(format!("/proc/{}", process.id));
     let arguments = fs::read(proc.join("cmdline")).ok()?;
     let started_as = std::str::from_utf8(arguments.split(|&byte| byte == 0).next()?).ok()?;
+
     let Ok(program) = fs::read_link(proc.join("exe")) else {
-        // In a container, even root may not see the program of another user's process.
+        // In a container, even root may not see the program of another user's process. The times must then decide.
         let changed_secs = fs::metadata(started_as).ok()?.ctime();
-        return (started_as.starts_with('/') && changed_secs > start_unix_secs(process)? + 1)
-            .then(|| started_as.into());
+        let is_newer = started_as.starts_with('/') && changed_secs > start_unix_secs(process)? + 1;
+        return is_newer.then(|| started_as.into());
     };
     if let Some(path) = program.to_str()?.strip_suffix(" (deleted)") {
         return Some(path.into());
     }
+
     // An installation can also rename the old file, or change a symbolic link.
-    let id = |path: &Path| path.metadata().ok().map(|file| (file.dev(), file.ino()));
-    let installed = id(&proc.join("root").join(started_as.strip_prefix('/')?))?;
-    (installed != id(&proc.join("exe"))?).then(|| started_as.into())
+    let file_id = |path: &Path| path.metadata().ok().map(|file| (file.dev(), file.ino()));
+    let installed = file_id(&proc.join("root").join(started_as.strip_prefix('/')?))?;
+    let running = file_id(&proc.join("exe"))?;
+    (installed != running).then(|| started_as.into())
 }
 
 fn start_unix_secs(process: &Process) -> Option<i64> {
@@ -67,12 +71,14 @@ fn start_unix_secs(process: &Process) -> Option<i64> {
     Some(boot_secs + i64::try_from(process.start_ticks / cfgstore_os::clock_ticks_per_sec()).ok()?)
 }
 
-/// Returns `MAJOR:MINOR:INODE`. The device is that of the mount, which `stat` does not report on btrfs and
-/// overlayfs.
+/// Returns the `MAJOR:MINOR:INODE` by which `/proc/locks` names a file. The device is that of the mount, which `stat`
+/// does not report on btrfs and overlayfs.
 fn name_in_lock_table(file: &File) -> io::Result<String> {
     let info = fs::read_to_string(format!("/proc/self/fdinfo/{}", file.as_raw_fd()))?;
     let mounts = fs::read("/proc/self/mountinfo")?;
-    let (mounts, found) = (String::from_utf8_lossy(&mounts), file.metadata()?);
+    let mounts = String::from_utf8_lossy(&mounts);
+    let metadata = file.metadata()?;
+
     let mount_device = || -> Option<(u32, u32)> {
         let id = info.lines().find_map(|line| line.strip_prefix("mnt_id:"))?.trim();
         let mount = mounts.lines().find(|line| line.split(' ').next() == Some(id))?;
@@ -80,16 +86,17 @@ fn name_in_lock_table(file: &File) -> io::Result<String> {
         Some((major.parse().ok()?, minor.parse().ok()?))
     };
     // A process in a chroot does not see the mount that contains its root.
-    let (major, minor) = mount_device().unwrap_or((libc::major(found.dev()), libc::minor(found.dev())));
-    Ok(format!("{major:02x}:{minor:02x}:{}", found.ino()))
+    let (major, minor) = mount_device().unwrap_or((libc::major(metadata.dev()), libc::minor(metadata.dev())));
+    Ok(format!("{major:02x}:{minor:02x}:{}", metadata.ino()))
 }
 
 /// Returns a warning if the server that reported `agent` runs a program that is no longer installed.
 pub fn outdated_warning(agent: &AgentStatus) -> Option<String> {
-    // The server's user could have replaced it with a pipe.
+    // The server's user could have replaced the lock file with a pipe, whose opening would block.
     let mut options = File::options();
     options.read(true).custom_flags(libc::O_NONBLOCK);
     let lock = options.open(HostPaths::new(&agent.data_dir).lock()).ok()?;
+
     let process = locking(&lock).ok()?;
     let process = process.filter(|process| process.id == agent.pid && is_server(process))?;
     Some(format!(

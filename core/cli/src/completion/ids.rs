@@ -1,4 +1,5 @@
-//! Asks the store for the ids of the change sets to which a command applies.
+//! Shell completion of the id in commands such as `cfgctl change approve ID`. It asks the store for the change sets
+//! (proposed writes) that are in a state to which the command applies.
 
 use std::ffi::OsStr;
 
@@ -16,21 +17,25 @@ const MAX_IDS: usize = 100;
 
 /// Attaches the completion to the subcommands of `change` and `release`. `words` is the whole command line.
 pub fn attach(program: Command, words: &[String]) -> Command {
-    let attach = |group: &str, command: Command| {
-        let (words, states) = (words.to_vec(), states(group, command.get_name()));
+    let attach_ids = |group: &str, command: Command| {
+        let words = words.to_vec();
+        let states = applicable_states(group, command.get_name());
         let ids = ArgValueCompleter::new(move |_: &OsStr| complete(&words, states));
-        command.mut_args(|argument| match argument.get_id() == "id" {
-            true => argument.add(ids.clone()),
-            false => argument,
+        command.mut_args(|argument| {
+            if argument.get_id() == "id" {
+                argument.add(ids.clone())
+            } else {
+                argument
+            }
         })
     };
     program.mut_subcommands(|group| match group.get_name().to_owned().as_str() {
-        name @ ("change" | "release") => group.mut_subcommands(|command| attach(name, command)),
+        name @ ("change" | "release") => group.mut_subcommands(|command| attach_ids(name, command)),
         _ => group,
     })
 }
 
-fn states(group: &str, command: &str) -> &'static [ChangeSetState] {
+fn applicable_states(group: &str, command: &str) -> &'static [ChangeSetState] {
     match (group, command) {
         ("change", "show") => &[Open, Releasing],
         ("change", "revert" | "amend" | "extend") => &[Published],

@@ -1,4 +1,4 @@
-//! Asks the store for the keys and folders that continue a word.
+//! Shell completion of keys. It asks the store for the keys and folders that continue the word at the cursor.
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
@@ -21,7 +21,8 @@ pub fn complete(words: &[String], typed: &OsStr) -> Vec<CompletionCandidate> {
         return Vec::new();
     };
     let names = page.entries.iter().map(|entry| OsStr::from_bytes(&entry.name));
-    // The word itself keeps a shell from inserting a beginning that only the names of the first page share.
+    // If there are more pages, the typed word is a candidate too. A shell would otherwise insert a beginning that only
+    // the names of the first page share.
     let unchanged = (!page.cursor.is_empty()).then_some(typed);
     names.chain(unchanged).map(CompletionCandidate::new).collect()
 }

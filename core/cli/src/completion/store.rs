@@ -1,4 +1,5 @@
-//! Asks the store that an incomplete command line selects.
+//! Makes a call for shell completion, to the store that the incomplete command line selects with options such as
+//! --endpoints or --context. Every failure only means that there are no candidates.
 
 use std::sync::mpsc;
 use std::time::Duration;
@@ -8,7 +9,7 @@ use clap::{Args, Command, FromArgMatches};
 
 use crate::arguments::Connection;
 
-/// The shell is frozen while it waits.
+/// How long the store may take. It is short, because the shell is frozen while it waits.
 const PATIENCE: Duration = Duration::from_millis(700);
 
 /// Returns nothing if the store that `words` select does not respond in time.
@@ -16,13 +17,14 @@ pub fn ask<T: Send + 'static>(
     words: &[String],
     call: impl AsyncFnOnce(&Client) -> Result<T> + Send + 'static,
 ) -> Option<T> {
-    let (words, (sender, receiver)) = (words.to_vec(), mpsc::channel());
+    let words = words.to_vec();
+    let (sender, receiver) = mpsc::channel();
     // A timeout of the client would not cover a file or a name lookup that blocks. The thread ends with the process.
-    let _ = std::thread::Builder::new().spawn(move || sender.send(run(&words, call)));
+    let _ = std::thread::Builder::new().spawn(move || sender.send(connect_and_call(&words, call)));
     receiver.recv_timeout(PATIENCE).ok()?
 }
 
-fn run<T>(words: &[String], call: impl AsyncFnOnce(&Client) -> Result<T>) -> Option<T> {
+fn connect_and_call<T>(words: &[String], call: impl AsyncFnOnce(&Client) -> Result<T>) -> Option<T> {
     let mut connection = connection(words)?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -30,17 +32,19 @@ fn run<T>(words: &[String], call: impl AsyncFnOnce(&Client) -> Result<T>) -> Opt
         .ok()?;
     // The scripts redirect standard input, so no password is requested.
     runtime.block_on(async {
-        crate::contexts::apply(&mut connection, ["", ""]).await.ok()?;
+        let no_command = ["", ""];
+        crate::contexts::apply(&mut connection, no_command).await.ok()?;
         let connection = crate::clients::with_host_settings(connection).ok()?;
-        call(&crate::clients::connect_running(&connection).ok()?)
-            .await
-            .ok()
+        let client = crate::clients::connect_running(&connection).ok()?;
+        call(&client).await.ok()
     })
 }
 
 /// Parses the connection options of a command line whose other parts may be incomplete.
 fn connection(words: &[String]) -> Option<Connection> {
     let command = Connection::augment_args(Command::new("cfgctl")).no_binary_name(true);
+
+    // clap would refuse the whole line, so it gets only the options that it knows from `Connection`.
     let mut options = Vec::new();
     let mut words = words.iter().take_while(|word| *word != "--");
     while let Some(word) = words.next() {
@@ -50,11 +54,12 @@ fn connection(words: &[String]) -> Option<Connection> {
         let (name, value) = flag
             .split_once('=')
             .map_or((flag, None), |(name, value)| (name, Some(value)));
-        let mut known = command.get_arguments();
-        match known.find(|it| {
-            it.get_long_and_visible_aliases()
+        let known_option = command.get_arguments().find(|option| {
+            option
+                .get_long_and_visible_aliases()
                 .is_some_and(|names| names.contains(&name))
-        }) {
+        });
+        match known_option {
             Some(option) if option.get_action().takes_values() => {
                 let value = value.or_else(|| words.next().map(String::as_str))?;
                 options.push(format!("--{name}={}", with_home(value)));
@@ -63,14 +68,17 @@ fn connection(words: &[String]) -> Option<Connection> {
             None => {}
         }
     }
-    // These are the attributes of `flag eval`.
+
+    // `flag eval` has its own --context, whose JSON value holds attributes and names no store.
     options.retain(|option| !option.starts_with("--context={"));
+
     let matches = command.try_get_matches_from(options).ok()?;
     let mut connection = Connection::from_arg_matches(&matches).ok()?;
     crate::clients::prefer_data_dir(&mut connection, &matches);
     Some(connection)
 }
 
+/// Expands a leading `~/`, as the shell would do when it runs the command.
 fn with_home(value: &str) -> String {
     match (value.strip_prefix("~/"), std::env::var("HOME")) {
         (Some(path), Ok(home)) => format!("{home}/{path}"),

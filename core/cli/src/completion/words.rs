@@ -3,8 +3,9 @@
 use std::iter::Peekable;
 use std::str::Chars;
 
+/// A command line up to the cursor, with the state of its quoting there.
 #[derive(Debug, Default)]
-pub struct Line {
+pub struct CommandLine {
     /// The words without their quoting. The last one is unfinished, and may be empty.
     pub words: Vec<String>,
     /// The last word has a substitution whose result is unknown.
@@ -13,9 +14,11 @@ pub struct Line {
     ends_with_backslash: bool,
 }
 
-impl Line {
-    pub fn split(text: &str) -> Line {
-        let (mut line, mut word) = (Line::default(), None::<String>);
+impl CommandLine {
+    pub fn split(text: &str) -> CommandLine {
+        let mut line = CommandLine::default();
+        // This is `None` between two words.
+        let mut word: Option<String> = None;
         let mut characters = text.chars().peekable();
         while let Some(character) = characters.next() {
             if line.open_quote.is_none() && character.is_ascii_whitespace() {
@@ -23,6 +26,7 @@ impl Line {
                 line.has_expansion = false;
                 continue;
             }
+
             let word = word.get_or_insert_default();
             match (character, line.open_quote) {
                 (_, Some(quote)) if character == quote => line.open_quote = None,
@@ -48,11 +52,11 @@ impl Line {
     /// Returns `end`, which is the end of this line, followed by `text` in the quoting of bash. Returns `None` if the
     /// open quotation cannot hold the text.
     pub fn continued(&self, end: &str, text: &str) -> Option<String> {
-        let mut result = match self.ends_with_backslash {
-            true => end.strip_suffix('\\')?,
-            false => end,
-        }
-        .to_owned();
+        let mut result = if self.ends_with_backslash {
+            end.strip_suffix('\\')?.to_owned()
+        } else {
+            end.to_owned()
+        };
         for character in text.chars() {
             let is_plain =
                 !character.is_ascii() || character.is_alphanumeric() || "/._-+,%@".contains(character);
@@ -71,8 +75,8 @@ impl Line {
 /// Reads `NAME` or `{NAME}`, and returns the value of that environment variable, as for `--data-dir $HOME/store`.
 fn variable(characters: &mut Peekable<Chars<'_>>) -> Option<String> {
     let has_braces = characters.next_if_eq(&'{').is_some();
-    let name = std::iter::from_fn(|| characters.next_if(|&it| it.is_ascii_alphanumeric() || it == '_'));
-    let name: String = name.collect();
+    let is_in_name = |character: &char| character.is_ascii_alphanumeric() || *character == '_';
+    let name: String = std::iter::from_fn(|| characters.next_if(is_in_name)).collect();
     if has_braces {
         characters.next_if_eq(&'}')?;
     }

@@ -1,4 +1,5 @@
-//! What the first process of a container needs. That process has only one thread.
+//! The system calls with which `cfgctl entrypoint` acts as the first process of a container: it waits for signals, reaps
+//! orphans, and hands the terminal to its children. That process has only one thread.
 
 use std::ffi::{CString, c_int};
 use std::io;
@@ -19,19 +20,18 @@ pub fn become_init() {
     let _ = set_child_subreaper(Some(getpid()));
 }
 
+/// Waits for any signal, and returns its number. Returns `None` after the timeout.
 pub fn next_signal(timeout: Duration) -> Option<c_int> {
     // SAFETY: both structs consist of integers, and the signal's details are optional.
-    unsafe {
-        let (mut all, mut limit): (_, libc::timespec) = std::mem::zeroed();
-        libc::sigfillset(&raw mut all);
-        (limit.tv_sec, limit.tv_nsec) = (timeout.as_secs() as _, timeout.subsec_nanos().into());
-        Some(libc::sigtimedwait(
-            &raw const all,
-            std::ptr::null_mut(),
-            &raw const limit,
-        ))
-        .filter(|it| *it > 0)
-    }
+    let number = unsafe {
+        let mut all_signals: libc::sigset_t = std::mem::zeroed();
+        libc::sigfillset(&raw mut all_signals);
+        let mut limit: libc::timespec = std::mem::zeroed();
+        limit.tv_sec = timeout.as_secs() as _;
+        limit.tv_nsec = timeout.subsec_nanos().into();
+        libc::sigtimedwait(&raw const all_signals, std::ptr::null_mut(), &raw const limit)
+    };
+    (number > 0).then_some(number)
 }
 
 /// Returns a child that has exited. It continues those that Ctrl-Z has suspended, because no shell would.
@@ -53,8 +53,8 @@ pub fn reap() -> Option<(u32, ExitStatus)> {
     }
 }
 
-/// Starts a child in its own process group. If that has this process's terminal as its input, it takes it over, so that
-/// Ctrl-C arrives once.
+/// Starts a child in its own process group. If the child's standard input is this process's terminal, its group takes the
+/// terminal over, so that Ctrl-C reaches it only once.
 pub fn spawn(command: &mut Command) -> io::Result<u32> {
     // SAFETY: the closure makes only async-signal-safe calls, and zeros are an empty set.
     unsafe {
