@@ -1,4 +1,8 @@
-//! `cfgctl change`.
+//! `cfgctl change` lists, shows and decides change sets.
+//!
+//! A change set is a stored proposal to change several keys. Others review it, and its publication writes the keys in one
+//! revision, now or at a scheduled time. With a period it is temporary: its old values return at the period's end. Its
+//! timelines give each key's values after every pending start and end, and an approval covers those too.
 
 use bytes::Bytes;
 use cfgstore_client::seal::is_managed;
@@ -8,7 +12,7 @@ use crate::arguments::{ChangeSetCommand, Connection, Step, Wait};
 use crate::clients::{connect_as_stored, connect_with_keyring};
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::print::change_set::json::{Details, Summary};
+use crate::print::change_set::json::{ChangeSetDetails, ChangeSetSummary};
 use crate::print::change_set::text;
 use crate::print::secrets::for_log;
 use crate::question::{confirm, confirm_warning, is_typed_at_shell, leads_terminal};
@@ -24,11 +28,13 @@ pub async fn run(
     command: ChangeSetCommand,
     output: &mut Output,
 ) -> Result<(), Failure> {
-    // The environment may name a keyring, and the output may go to a log.
+    // Only --reveal decrypts. A variable may name a keyring without the user's knowing, and the output may go to a log.
     let client = &match command {
         ChangeSetCommand::Show { reveal: true, .. } => connect_with_keyring(connection)?,
         _ => connect_as_stored(connection)?,
     };
+
+    // Each step that does not return early yields the change set in its new state.
     let set = match command {
         ChangeSetCommand::List {
             all,
@@ -71,25 +77,7 @@ pub async fn run(
                 release: release.then(|| plan.into()),
             };
             let period = (merge || from_permanent || until.is_some()).then(|| period_of(at, until));
-            warn_before_schedule(client, id, schedule.at_unix_ms, period, !output.is_json()).await?;
-            let scheduled = match period {
-                Some(period) => {
-                    client
-                        .set_period_from(id, period, schedule.grace_ms, from_permanent)
-                        .await
-                }
-                None => client.schedule(id, schedule).await,
-            };
-            match scheduled {
-                Ok(set) if output.is_json() => set,
-                Ok(set) => {
-                    output.line(&text::heading(&set))?;
-                    return Ok(text::timelines(client, &set, false)
-                        .iter()
-                        .try_for_each(|line| output.line(line))?);
-                }
-                Err(error) => return Err(explain_refusal(client, id, error, output).await),
-            }
+            return set_schedule(client, id, schedule, period, from_permanent, output).await;
         }
         ChangeSetCommand::Revert {
             step,
@@ -97,17 +85,14 @@ pub async fn run(
             dry_run,
             strict,
         } => {
-            let mut preview = client.revert(step.id, &step.comment, propose, true).await?;
+            let preview = client.revert(step.id, &step.comment, propose, true).await?;
             let mut check = proposal::check(client, &preview, strict);
-            check.temporary = ended_sales(client, step.id, &preview).await?;
+            check.temporary = ended_temporary_sets(client, step.id, &preview).await?;
             check.report().await?;
             if dry_run {
-                let warnings = warnings(client, &preview).await;
-                for it in preview.differences.iter_mut().filter(|_| !output.is_json()) {
-                    it.change = for_log(client, b"", &it.change);
-                }
-                return Ok(print(client, &preview, false, warnings, output)?);
+                return Ok(print_dry_run(client, preview, output).await?);
             }
+
             text::warn_of_timelines(client, &preview);
             let is_direct = !propose && preview.requirements.is_empty();
             ask(&preview.warnings, is_direct && !output.is_json())?;
@@ -122,7 +107,7 @@ pub async fn run(
             propose,
             strict,
         } => {
-            // The change set that it amends is no reason to refuse.
+            // An amendment is meant to change the keys of a running change set, so that deserves no warning.
             let check = check::Check {
                 is_amendment: true,
                 ..proposal::check(client, &client.change_set(with).await?, strict)
@@ -139,69 +124,136 @@ pub async fn run(
             yes,
             values,
         } => {
-            let set = preview(client, step.id, 0, false).await?;
-            if let Some(set) = &set {
-                proposal::warn(client, set).await;
-            }
-            let seen = match (at, &set) {
-                (Some(at), _) => Some(period_of(at, until)),
-                (None, Some(set)) => confirm_period(set, yes, output)?,
-                (None, None) => None,
-            };
-            // Values that were merely printed may differ from those that the reviewer saw in `change show`.
-            let confirmed = set.filter(|it| yes || at.is_none() && it.period.is_some() && it.amends == 0);
-            let digest = values
-                .or(confirmed.map(|it| it.timelines_digest))
-                .unwrap_or_default();
-            let set = client
-                .approve_values(step.id, seen, &digest, &step.comment)
-                .await?;
-            let mut steps = set.timelines.iter().flat_map(|it| &it.steps);
-            if digest.is_empty() && steps.any(|it| it.outcome() == TimelineOutcome::HeldBack) {
-                stderr::hint(&format!(
-                    "a start stays held back; if you want its result, approve again with --values {}",
-                    set.timelines_digest
-                ));
-            }
-            set
+            let stated_period = at.map(|at| period_of(at, until));
+            approve(client, &step, stated_period, values, yes, output).await?
         }
         ChangeSetCommand::Reject(step) => client.reject(step.id, &step.comment).await?,
         ChangeSetCommand::Discard(step) => client.discard(step.id, &step.comment).await?,
     };
-    match output.is_json() {
-        true => Ok(output.json(&Summary::of(&set))?),
-        false => Ok(output.line(&text::heading(&set))?),
+
+    if output.is_json() {
+        output.json(&ChangeSetSummary::of(&set))?;
+    } else {
+        output.line(&text::heading(&set))?;
     }
+    Ok(())
+}
+
+/// Schedules a change set. With a period, only its changed fields are set, and they may be restored later.
+async fn set_schedule(
+    client: &Client,
+    id: i64,
+    schedule: Schedule,
+    period: Option<Period>,
+    from_permanent: bool,
+    output: &mut Output,
+) -> Result<(), Failure> {
+    warn_before_schedule(client, id, schedule.at_unix_ms, period, !output.is_json()).await?;
+
+    let scheduled = match period {
+        Some(period) => {
+            client
+                .set_period_from(id, period, schedule.grace_ms, from_permanent)
+                .await
+        }
+        None => client.schedule(id, schedule).await,
+    };
+    let set = match scheduled {
+        Ok(set) => set,
+        Err(error) => return Err(explain_refusal(client, id, error, output).await),
+    };
+
+    if output.is_json() {
+        return Ok(output.json(&ChangeSetSummary::of(&set))?);
+    }
+    output.line(&text::heading(&set))?;
+    for line in text::timelines(client, &set, false) {
+        output.line(&line)?;
+    }
+    Ok(())
+}
+
+/// Prints what a revert would do. The text hides likely secrets, because it may go to a log.
+async fn print_dry_run(client: &Client, mut preview: ChangeSet, output: &mut Output) -> std::io::Result<()> {
+    let warnings = warnings(client, &preview).await;
+    if !output.is_json() {
+        for proposed in &mut preview.differences {
+            proposed.change = for_log(client, b"", &proposed.change);
+        }
+    }
+    print(client, &preview, false, warnings, output)
+}
+
+/// Approves a change set, and tells the server which period and which values over time the reviewer has agreed to.
+/// `stated_digest` identifies the values that `change show` has printed.
+async fn approve(
+    client: &Client,
+    step: &Step,
+    stated_period: Option<Period>,
+    stated_digest: Option<String>,
+    yes: bool,
+    output: &Output,
+) -> Result<ChangeSet, Failure> {
+    let previewed = preview(client, step.id, 0, false).await?;
+    if let Some(set) = &previewed {
+        proposal::warn(client, set).await;
+    }
+    let agreed_period = match (stated_period, &previewed) {
+        (Some(period), _) => Some(period),
+        (None, Some(set)) => confirm_period(set, yes, output)?,
+        (None, None) => None,
+    };
+
+    // The values that were just printed may differ from those that the reviewer saw in `change show`. So they count
+    // only with --yes, or if `confirm_period` has asked.
+    let was_asked = |set: &ChangeSet| stated_period.is_none() && set.period.is_some() && set.amends == 0;
+    let confirmed = previewed.filter(|set| yes || was_asked(set));
+    let digest = stated_digest
+        .or(confirmed.map(|set| set.timelines_digest))
+        .unwrap_or_default();
+    let approved = client
+        .approve_values(step.id, agreed_period, &digest, &step.comment)
+        .await?;
+
+    let mut steps = approved.timelines.iter().flat_map(|timeline| &timeline.steps);
+    if digest.is_empty() && steps.any(|step| step.outcome() == TimelineOutcome::HeldBack) {
+        stderr::hint(&format!(
+            "a start stays held back; if you want its result, approve again with --values {}",
+            approved.timelines_digest
+        ));
+    }
+    Ok(approved)
 }
 
 /// Returns the temporary change sets whose values a revert would bring back after their end.
-async fn ended_sales(client: &Client, id: i64, revert: &ChangeSet) -> Result<Vec<(i64, Bytes)>, Failure> {
+async fn ended_temporary_sets(
+    client: &Client,
+    id: i64,
+    revert: &ChangeSet,
+) -> Result<Vec<(i64, Bytes)>, Failure> {
+    // The revert restores the values from just before the publication, when some temporary change sets may have run.
     let reverted = client.change_set(id).await?;
-    let is_restored = |sale: &KeyDifference| {
-        let mut changes = revert.differences.iter().map(|it| &it.change);
-        changes.any(|it| {
-            it.key == sale.key
-                && cfgstore_promotion::overlap(&it.key, [it, sale].map(|it| [&it.before, &it.after]))
+    let is_restored = |temporary: &KeyDifference| {
+        let mut changes = revert.differences.iter().map(|proposed| &proposed.change);
+        changes.any(|change| {
+            let both = [
+                [&change.before, &change.after],
+                [&temporary.before, &temporary.after],
+            ];
+            change.key == temporary.key && cfgstore_promotion::overlap(&change.key, both)
         })
     };
-    let mut sales = check::temporary(
-        client,
-        &Range::prefix(&revert.prefix),
-        reverted.revision - 1,
-        is_restored,
-    )
-    .await;
-    let pending = Vec::from_iter(
-        revert
-            .timelines
-            .iter()
-            .flat_map(|it| &it.steps)
-            .map(|it| it.change_set),
-    );
-    sales.retain(|(sale, _)| ![id, reverted.amends].contains(sale) && !pending.contains(sale));
-    Ok(sales)
+    let keys = Range::prefix(&revert.prefix);
+    let mut sets = check::temporary(client, &keys, reverted.revision - 1, is_restored).await;
+
+    // A change set that still has a step in the timelines has not ended.
+    let steps = revert.timelines.iter().flat_map(|timeline| &timeline.steps);
+    let pending = Vec::from_iter(steps.map(|step| step.change_set));
+    sets.retain(|(set_id, _)| ![id, reverted.amends].contains(set_id) && !pending.contains(set_id));
+    Ok(sets)
 }
 
+/// Gives a running temporary change set the values of the change set `values_from`, unless that is 0, or a new end.
 async fn amend(
     client: &Client,
     step: &Step,
@@ -266,6 +318,7 @@ fn ask(warnings: &[String], may_ask: bool) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Warns of other scheduled changes of the same keys, and of approvals that a new period would void.
 async fn warn_before_schedule(
     client: &Client,
     id: i64,
@@ -277,13 +330,17 @@ async fn warn_before_schedule(
         return Ok(());
     };
     check::print(&warnings(client, &set).await);
+
     let mut warnings = set.warnings;
-    let mut steps = set.timelines.iter().flat_map(|it| &it.steps);
-    let all_merge = period.is_some() && steps.all(|it| it.merges || it.change_set == id);
-    if let Some(last) = warnings.last_mut().filter(|_| !all_merge) {
+    let mut steps = set.timelines.iter().flat_map(|timeline| &timeline.steps);
+    let all_merge = period.is_some() && steps.all(|step| step.merges || step.change_set == id);
+    if !all_merge && let Some(last) = warnings.last_mut() {
         *last += " To run both, schedule each with --merge.";
     }
-    let is_approved = set.requirements.iter().any(|it| !it.approved_by.is_empty());
+    let is_approved = set
+        .requirements
+        .iter()
+        .any(|requirement| !requirement.approved_by.is_empty());
     if is_approved && period.is_some() && period != set.period {
         warnings.push(format!(
             "The approvals of change set {id} do not cover this schedule, so it needs new ones."
@@ -304,6 +361,8 @@ async fn list(
         Some(keys) => client.change_sets_of(keys, states, None).await?,
         None => client.change_sets(states, limit.map_or(0, usize::from)).await?,
     };
+
+    // A published change set is still of interest while it awaits its end.
     if !all {
         let running = match &keys {
             Some(keys) => client.change_sets_of(keys, states, Some(i64::MAX)).await?,
@@ -313,44 +372,62 @@ async fn list(
         sets.sort_by_key(|set| -set.id);
     }
     sets.truncate(limit.map_or(usize::MAX, usize::from));
+
     if output.is_json() {
-        let sets = Vec::from_iter(sets.iter().map(Summary::of));
+        let sets = Vec::from_iter(sets.iter().map(ChangeSetSummary::of));
         return Ok(output.json(&serde_json::json!({ "change_sets": sets }))?);
     }
     Ok(text::list(&sets, output)?)
 }
 
 async fn show(client: &Client, id: i64, reveal: bool, output: &mut Output) -> Result<(), Failure> {
+    // The server decrypts the secrets of environments, so --reveal needs no keyring for those.
     let stored = client.as_stored().change_set(id).await;
-    let changes = stored.iter().flat_map(|it| &it.differences).map(|it| &it.change);
-    let has_managed = changes
-        .flat_map(|it| [&it.before, &it.after])
-        .flatten()
-        .any(|it| is_managed(it));
-    if reveal && client.options().keyring.is_none() && !has_managed {
+    if reveal && client.options().keyring.is_none() && !stored.as_ref().is_ok_and(has_managed_secret) {
         return Err(Failure::invalid(
             "--reveal needs a keyring: use --keyring FILE, or set $CFGSTORE_KEYRING".to_owned(),
         ));
     }
+
+    // The warnings are about the values as they are stored.
     let mut set = stored?;
     let warnings = warnings(client, &set).await;
     if reveal {
-        set = client.change_set(id).await?;
-        for KeyDifference {
+        set = read_decrypted(client, id).await?;
+    }
+    print(client, &set, reveal, warnings, output)?;
+
+    // A value that could not be decrypted fails the command, after all else has been printed.
+    let unopened = set
+        .differences
+        .into_iter()
+        .find_map(|proposed| proposed.change.unopened);
+    unopened.map_or(Ok(()), |error| Err((*error).into()))
+}
+
+fn has_managed_secret(set: &ChangeSet) -> bool {
+    let changes = set.differences.iter().map(|proposed| &proposed.change);
+    let mut values = changes
+        .flat_map(|change| [&change.before, &change.after])
+        .flatten();
+    values.any(|value| is_managed(value))
+}
+
+/// Reads a change set through the client's keyring, and has the server decrypt the secrets of environments in it.
+async fn read_decrypted(client: &Client, id: i64) -> Result<ChangeSet, Failure> {
+    let mut set = client.change_set(id).await?;
+    for proposed in &mut set.differences {
+        let KeyDifference {
             key, before, after, ..
-        } in set.differences.iter_mut().map(|it| &mut it.change)
-        {
-            for value in [before, after].into_iter().flatten() {
-                let plain = sealed::reveal(client, [(&*key, &*value)].into_iter())
-                    .await?
-                    .remove(key);
-                *value = plain.unwrap_or(value.clone());
+        } = &mut proposed.change;
+        for value in [before, after].into_iter().flatten() {
+            let mut revealed = sealed::reveal(client, [(&*key, &*value)].into_iter()).await?;
+            if let Some(plaintext) = revealed.remove(key) {
+                *value = plaintext;
             }
         }
     }
-    print(client, &set, reveal, warnings, output)?;
-    let unopened = set.differences.into_iter().find_map(|it| it.change.unopened);
-    unopened.map_or(Ok(()), |error| Err((*error).into()))
+    Ok(set)
 }
 
 fn print(
@@ -361,9 +438,10 @@ fn print(
     output: &mut Output,
 ) -> std::io::Result<()> {
     warnings.extend(set.warnings.iter().cloned());
-    match output.is_json() {
-        true => output.json(&Details::of(set, warnings)),
-        false => text::details(client, set, reveals, &warnings, output),
+    if output.is_json() {
+        output.json(&ChangeSetDetails::of(set, warnings))
+    } else {
+        text::details(client, set, reveals, &warnings, output)
     }
 }
 
@@ -374,13 +452,15 @@ async fn publish(
     wait: &Wait,
     output: &mut Output,
 ) -> Result<(), Failure> {
-    // A time in the past means now, whatever this host's clock says. An emergency does not wait for a preview.
+    // The preview is for the time 1, because a time in the past means now, whatever this host's clock says. An emergency
+    // does not wait for a preview.
     if emergency.is_none()
         && let Some(set) = preview(client, id, 1, false).await?
     {
         proposal::warn(client, &set).await;
         ask(&set.warnings, !output.is_json())?;
     }
+
     let mut waiter = None;
     if wait.wait {
         let ChangeSet { keys, prefix, .. } = client.change_set(id).await?;
@@ -391,6 +471,7 @@ async fn publish(
         };
         waiter = Waiter::prepare(client, &range, wait).await?;
     }
+
     match client.publish(id, emergency.as_deref()).await {
         Ok(set) => {
             if emergency.is_some() {

@@ -4,41 +4,52 @@ mod lock;
 mod locks;
 mod set;
 
+use std::ffi::OsString;
 use std::io::{self, IsTerminal};
 use std::process::ExitCode;
+use std::time::Duration;
 
 use cfgstore_client::{Client, DeleteOptions, PutOptions, Range, Txn, Watch, WatchOptions};
 use cfgstore_write_warnings::Kind;
 
-use crate::arguments::{Intent, KeysCommand};
+use crate::arguments::{Intent, KeysCommand, ValueFormat, Wait};
 use crate::clients::seals;
 use crate::failure::Failure;
 use crate::input::Input;
 use crate::output::Output;
 use crate::steps::check::{Check, refuse_if};
-use crate::steps::paths::{self, Shape};
+use crate::steps::paths::{self, ValueShape};
 use crate::steps::wait::{Waiter, report_written};
 use crate::steps::{hints, proposal};
 use crate::time::seconds;
 
 /// Returns the warnings about which `put`, `set` and `unset` ask at a terminal.
 fn questions(yes: bool, output: &Output) -> &'static [Kind] {
-    match yes || output.is_json() {
-        true => &[],
-        false => &[
-            Kind::ChangedType,
-            Kind::InvalidFlag,
-            Kind::RefusedVariable,
-            Kind::BreaksSchedule,
-        ],
+    if yes || output.is_json() {
+        return &[];
     }
+    &[
+        Kind::ChangedType,
+        Kind::InvalidFlag,
+        Kind::RefusedVariable,
+        Kind::BreaksSchedule,
+    ]
+}
+
+/// The arguments of `cfgctl put`.
+struct PutArguments {
+    key: String,
+    value: OsString,
+    format: Option<ValueFormat>,
+    /// The revision that the key must have. With 0, it must not exist.
+    if_revision: Option<i64>,
+    ttl: Option<Duration>,
+    yes: bool,
+    intent: Intent,
+    wait: Wait,
 }
 
 pub async fn run(client: &Client, command: KeysCommand, output: &mut Output) -> Result<ExitCode, Failure> {
-    let put_argument = match &command {
-        KeysCommand::Put { value, .. } if !output.is_json() => Some(value.clone()),
-        _ => None,
-    };
     match command {
         KeysCommand::Get {
             key,
@@ -85,16 +96,21 @@ pub async fn run(client: &Client, command: KeysCommand, output: &mut Output) -> 
             from,
             ..
         } => {
-            let shape = format.map_or(if raw { Shape::Raw } else { Shape::Stored }, Shape::File);
+            let shape = match format {
+                Some(format) => ValueShape::File(format),
+                None if raw => ValueShape::Raw,
+                None => ValueShape::Stored,
+            };
             return paths::get(client, &key, exact, rev.unwrap_or(0), &from, shape, output).await;
         }
+
         KeysCommand::Set {
             mut target,
             value,
             text,
         } => {
             let value = Input::of_argument(&value)?.text()?;
-            // It is not the user who changes the type here.
+            // Such a number is stored as a string. The user has not chosen that change of type, so there is no question.
             target.yes |= set::is_beyond_floats(&value);
             let json = set::as_json(value, text)?;
             return set::write(client, target, Some(json), output).await;
@@ -108,88 +124,27 @@ pub async fn run(client: &Client, command: KeysCommand, output: &mut Output) -> 
             if_absent,
             ttl,
             yes,
-            intent:
-                Intent {
-                    comment,
-                    proposes,
-                    strict,
-                },
+            intent,
             wait,
         } => {
-            let verb = if strict {
-                "read"
-            } else if proposes {
-                "proposed"
-            } else {
-                "stored"
-            };
-            let (value, warning) = Input::of_argument(&value)?
-                .secret(seals(client, &key))
-                .into_stored(format, verb)?;
-            refuse_if(strict, warning.as_slice())?;
-            let if_revision = if if_absent { Some(0) } else { if_revision };
-            let warn = |output: &mut Output| {
-                if let Some(warning) = warning {
-                    output.warn(&format!("warning: {warning}"));
-                }
-                if let Some(argument) = &put_argument {
-                    hints::about_value(argument);
-                }
-            };
-            let txn = conditional(&key, if_revision).put(&key, value.clone());
-            let mut check = Check::of_txn(client, &txn, strict)?.named(&key);
-            if proposes {
-                return proposal::propose(check, &txn, &comment, output)
-                    .await
-                    .inspect(|_| warn(output));
-            }
-            let waiter = Waiter::prepare(client, &Range::key(&key), &wait).await?;
-            let options = PutOptions {
-                if_revision,
-                comment,
+            let arguments = PutArguments {
+                key,
+                value,
+                format,
+                if_revision: if if_absent { Some(0) } else { if_revision },
                 ttl: ttl.map(seconds),
-                ..PutOptions::default()
+                yes,
+                intent,
+                wait,
             };
-            check.writes[0].expires = ttl.is_some();
-            check.asks_about = questions(yes, output);
-            let revision = check.write_at_once(client.put(&key, value, &options)).await?;
-            warn(output);
-            report_written(revision, waiter, output).await?;
+            return put(client, arguments, output).await;
         }
         KeysCommand::Del {
             key,
             if_revision,
-            intent:
-                Intent {
-                    comment,
-                    proposes,
-                    strict,
-                },
-        } => {
-            let txn = conditional(&key, if_revision).delete(&key);
-            let check = Check::of_txn(client, &txn, strict)?.named(&key);
-            if proposes {
-                return proposal::propose(check, &txn, &comment, output).await;
-            }
-            let options = DeleteOptions { if_revision, comment };
-            let mut existed = false;
-            let revision = check
-                .write_at_once(async {
-                    let deleted = client.delete(&key, &options).await?;
-                    existed = deleted.deleted;
-                    Ok(deleted.revision)
-                })
-                .await?;
-            if !existed {
-                // Scripts delete keys that may be absent, and must not wait for a search each time.
-                if !key.ends_with('/') && !io::stderr().is_terminal() {
-                    return Err(Failure::not_found(&key));
-                }
-                let advice = "`del` takes one key, and `cfgctl apply -f EMPTY_DIR --prefix PREFIX --prune --yes` deletes many";
-                return Ok(hints::report(client, Failure::not_found(&key), &key, advice, output).await);
-            }
-            output.written(revision)?;
-        }
+            intent,
+        } => return delete(client, &key, if_revision, intent, output).await,
+
         KeysCommand::Watch {
             key,
             prefix,
@@ -202,22 +157,7 @@ pub async fn run(client: &Client, command: KeysCommand, output: &mut Output) -> 
                 WatchOptions::key(&key)
             };
             let watch = client.watch(options.from_revision(from_revision.unwrap_or(0)))?;
-            let is_json = output.is_json();
-            // The hint must not delay the start of the watch, which would miss changes.
-            let hint = async {
-                if !is_json && !prefix {
-                    hints::about_watched(client, &key).await;
-                }
-                if !is_json {
-                    paths::hint_if_watch_of_field(client, &key).await;
-                }
-                std::future::pending().await
-            };
-            tokio::select! {
-                biased;
-                printed = print_changes(watch, max_changes.unwrap_or(u64::MAX), output) => printed?,
-                () = hint => {}
-            }
+            print_watch(client, watch, &key, prefix, max_changes, output).await?;
         }
         KeysCommand::Lock {
             name,
@@ -236,19 +176,133 @@ pub async fn run(client: &Client, command: KeysCommand, output: &mut Output) -> 
     Ok(ExitCode::SUCCESS)
 }
 
+async fn put(client: &Client, arguments: PutArguments, output: &mut Output) -> Result<ExitCode, Failure> {
+    let PutArguments {
+        key,
+        value: argument,
+        format,
+        if_revision,
+        ttl,
+        yes,
+        intent,
+        wait,
+    } = arguments;
+
+    // A warning says what has happened to the value. With --strict, any warning keeps it from being written.
+    let verb = if intent.strict {
+        "read"
+    } else if intent.proposes {
+        "proposed"
+    } else {
+        "stored"
+    };
+    let input = Input::of_argument(&argument)?.secret(seals(client, &key));
+    let (value, warning) = input.into_stored(format, verb)?;
+    refuse_if(intent.strict, warning.as_slice())?;
+    let warn_of_input = |output: &mut Output| {
+        if let Some(warning) = warning {
+            output.warn(&format!("warning: {warning}"));
+        }
+        if !output.is_json() {
+            hints::about_value(&argument);
+        }
+    };
+
+    let txn = conditional(&key, if_revision).put(&key, value.clone());
+    let mut check = Check::of_txn(client, &txn, intent.strict)?.named(&key);
+    if intent.proposes {
+        let code = proposal::propose(check, &txn, &intent.comment, output).await?;
+        warn_of_input(output);
+        return Ok(code);
+    }
+
+    let waiter = Waiter::prepare(client, &Range::key(&key), &wait).await?;
+    let options = PutOptions {
+        if_revision,
+        comment: intent.comment,
+        ttl,
+        ..PutOptions::default()
+    };
+    check.writes[0].expires = ttl.is_some();
+    check.asks_about = questions(yes, output);
+    let revision = check.write_at_once(client.put(&key, value, &options)).await?;
+    warn_of_input(output);
+    report_written(revision, waiter, output).await?;
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn delete(
+    client: &Client,
+    key: &str,
+    if_revision: Option<i64>,
+    intent: Intent,
+    output: &mut Output,
+) -> Result<ExitCode, Failure> {
+    let txn = conditional(key, if_revision).delete(key);
+    let check = Check::of_txn(client, &txn, intent.strict)?.named(key);
+    if intent.proposes {
+        return proposal::propose(check, &txn, &intent.comment, output).await;
+    }
+
+    let options = DeleteOptions {
+        if_revision,
+        comment: intent.comment,
+    };
+    let mut existed = false;
+    let deletion = async {
+        let deleted = client.delete(key, &options).await?;
+        existed = deleted.deleted;
+        Ok(deleted.revision)
+    };
+    let revision = check.write_at_once(deletion).await?;
+    if existed {
+        output.written(revision)?;
+        return Ok(ExitCode::SUCCESS);
+    }
+
+    // Scripts delete keys that may be absent, and must not wait for a search for hints each time.
+    if !key.ends_with('/') && !io::stderr().is_terminal() {
+        return Err(Failure::not_found(key));
+    }
+    let advice =
+        "`del` takes one key, and `cfgctl apply -f EMPTY_DIR --prefix PREFIX --prune --yes` deletes many";
+    Ok(hints::report(client, Failure::not_found(key), key, advice, output).await)
+}
+
+/// Prints the changes of a watch. Hints about its key are looked up meanwhile, because a later start would miss changes.
+async fn print_watch(
+    client: &Client,
+    watch: Watch,
+    key: &str,
+    is_prefix: bool,
+    max_changes: Option<u64>,
+    output: &mut Output,
+) -> Result<(), Failure> {
+    let is_json = output.is_json();
+    let hint = async {
+        if !is_json && !is_prefix {
+            hints::about_watched(client, key).await;
+        }
+        if !is_json {
+            paths::hint_if_watch_of_field(client, key).await;
+        }
+        std::future::pending().await
+    };
+    tokio::select! {
+        biased;
+        printed = print_changes(watch, max_changes.unwrap_or(u64::MAX), output) => printed,
+        () = hint => Ok(()),
+    }
+}
+
 fn conditional(key: &str, if_revision: Option<i64>) -> Txn {
     if_revision.map_or_else(Txn::new, |revision| Txn::new().if_revision(key, revision))
 }
 
 async fn print_changes(mut watch: Watch, mut left: u64, output: &mut Output) -> Result<(), Failure> {
     while left > 0 {
-        for change in watch
-            .next()
-            .await?
-            .changes
-            .iter()
-            .take(left.try_into().unwrap_or(usize::MAX))
-        {
+        let batch = watch.next().await?;
+        for change in batch.changes.iter().take(left.try_into().unwrap_or(usize::MAX)) {
             output.change(change)?;
             left -= 1;
         }

@@ -1,16 +1,19 @@
-//! `cfgctl release`.
+//! `cfgctl release` starts and controls the gradual release of a change set.
+//!
+//! A release gives the new values to more readers in each step. The server's judge compares their requests with those of
+//! the other readers, and then advances or withdraws the release.
 
 mod follow;
 mod text;
 
 use cfgstore_client::{
-    ChangeSet, ChangeSetState, Client, ErrorKind, ReleasePlan, Result as Called, TimelineStepKind,
+    ChangeSet, ChangeSetState, Client, ErrorKind, ReleasePlan, Result as CallResult, TimelineStepKind,
 };
 
 use crate::arguments::{Follow, ReleaseCommand};
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::print::change_set::json::Summary;
+use crate::print::change_set::json::ChangeSetSummary;
 use crate::retry;
 use crate::steps::proposal::{explain_refusal, warn};
 use follow::Follower;
@@ -25,10 +28,14 @@ pub async fn run(client: &Client, command: ReleaseCommand, output: &mut Output) 
             return status(client, id, &follow, output).await;
         }
         ReleaseCommand::Advance { id, step } => advance(client, id, step).await?,
-        ReleaseCommand::Pause { id } => settled(async || client.pause_release(id, false).await).await?,
-        ReleaseCommand::Resume { id } => settled(async || client.pause_release(id, true).await).await?,
+        ReleaseCommand::Pause { id } => {
+            repeat_if_unsure(async || client.pause_release(id, false).await).await?
+        }
+        ReleaseCommand::Resume { id } => {
+            repeat_if_unsure(async || client.pause_release(id, true).await).await?
+        }
         ReleaseCommand::Withdraw { id, reason } => {
-            settled(async || client.withdraw_release(id, &reason).await).await?
+            repeat_if_unsure(async || client.withdraw_release(id, &reason).await).await?
         }
     };
     report(&set, output)
@@ -36,7 +43,7 @@ pub async fn run(client: &Client, command: ReleaseCommand, output: &mut Output) 
 
 /// Repeats a call whose outcome is unknown, as after an election. Its first error stays if that does not help, because
 /// only that one says that the call may have taken effect.
-async fn settled(call: impl AsyncFn() -> Called<ChangeSet>) -> Called<ChangeSet> {
+async fn repeat_if_unsure(call: impl AsyncFn() -> CallResult<ChangeSet>) -> CallResult<ChangeSet> {
     match call().await {
         Err(error) if error.maybe_committed => retry::idempotent(call).await.or(Err(error)),
         result => result,
@@ -50,10 +57,11 @@ async fn start(
     follow: &Follow,
     output: &mut Output,
 ) -> Result<(), Failure> {
+    // Preview the change set as of now, for which any time in the past stands.
     if let Ok(set) = client.change_set_at(id, 1, false).await {
         warn(client, &set).await;
-        let mut steps = set.timelines.iter().flat_map(|it| &it.steps);
-        if let Some(start) = steps.find(|it| it.kind() == TimelineStepKind::Start) {
+        let mut steps = set.timelines.iter().flat_map(|timeline| &timeline.steps);
+        if let Some(start) = steps.find(|step| step.kind() == TimelineStepKind::Start) {
             output.warn(&format!(
                 "warning: change set {} cannot start at {} if this release is still running then",
                 start.change_set,
@@ -61,13 +69,15 @@ async fn start(
             ));
         }
     }
-    let set = match settled(async || client.start_release(id, plan.clone()).await).await {
+
+    let set = match repeat_if_unsure(async || client.start_release(id, plan.clone()).await).await {
         Ok(set) => set,
         Err(error) => return Err(explain_refusal(client, id, error, output).await),
     };
-    match follow.is_set {
-        true => Follower::new(client, id, follow).run(Some(set), output).await,
-        false => report(&set, output),
+    if follow.is_set {
+        Follower::new(client, id, follow).run(Some(set), output).await
+    } else {
+        report(&set, output)
     }
 }
 
@@ -76,19 +86,19 @@ async fn status(client: &Client, id: i64, follow: &Follow, output: &mut Output) 
         return Follower::new(client, id, follow).run(None, output).await;
     }
     let set = client.release_status(id).await?;
-    match output.is_json() {
-        true => Ok(output.json(&Summary::of(&set))?),
-        false => Ok(text::details(&set, output)?),
+    if output.is_json() {
+        return Ok(output.json(&ChangeSetSummary::of(&set))?);
     }
+    Ok(text::details(&set, output)?)
 }
 
 async fn advance(client: &Client, id: i64, step: Option<u32>) -> Result<ChangeSet, Failure> {
-    // With the number, neither a repetition nor a decision of the judge at the same moment skips a step.
+    // The call names the step that it leaves. So neither a repetition nor a decision of the judge at the same moment skips one.
     let step = match step {
         Some(step) => step,
         None => (client.release_status(id).await?.release).map_or(0, |release| release.steps.len() as u32),
     };
-    match settled(async || client.advance_release(id, step).await).await {
+    match repeat_if_unsure(async || client.advance_release(id, step).await).await {
         Ok(set) => Ok(set),
         Err(error) if error.maybe_committed => Err(Failure::from(error).with_hint(format!(
             "`cfgctl release advance {id} --step {step}` is safe to repeat"
@@ -107,7 +117,7 @@ async fn list(client: &Client, output: &mut Output) -> Result<(), Failure> {
         *set = client.release_status(set.id).await?;
     }
     if output.is_json() {
-        let sets = Vec::from_iter(sets.iter().map(Summary::of));
+        let sets = Vec::from_iter(sets.iter().map(ChangeSetSummary::of));
         return Ok(output.json(&serde_json::json!({ "releases": sets }))?);
     }
     if sets.is_empty() {
@@ -118,8 +128,8 @@ async fn list(client: &Client, output: &mut Output) -> Result<(), Failure> {
 }
 
 fn report(set: &ChangeSet, output: &mut Output) -> Result<(), Failure> {
-    match output.is_json() {
-        true => Ok(output.json(&Summary::of(set))?),
-        false => Ok(output.line(&text::heading(set))?),
+    if output.is_json() {
+        return Ok(output.json(&ChangeSetSummary::of(set))?);
     }
+    Ok(output.line(&text::heading(set))?)
 }

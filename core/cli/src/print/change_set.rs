@@ -1,4 +1,4 @@
-//! Change sets as text and as JSON.
+//! Shows change sets as text and as JSON. A change set is a stored proposal to change several keys, with its reviews.
 
 pub mod json;
 mod release_json;

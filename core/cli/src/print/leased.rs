@@ -1,4 +1,4 @@
-//! Warnings about keys with a lease, which neither a file nor the history can hold.
+//! Warns of keys with a lease. Such a key expires, and neither a file nor the history records its lease.
 
 use cfgstore_client::KeyValue;
 

@@ -1,4 +1,5 @@
-//! What `snapshot restore` and `backup restore` share.
+//! The warnings that `snapshot restore` and `backup restore` share. Each says what a restored store loses or brings
+//! back, and what the operator should do about it.
 
 use std::collections::BTreeSet;
 
@@ -28,14 +29,16 @@ pub fn warn_of_keys(restore: &cfgstore_backup::Restore, output: &mut Output) {
     }
 }
 
-/// The present store may be lost, so nobody can tell which of the backup's users were deleted since.
+/// Warns that the backup's users return. The present store may be lost, so nobody can tell which of them were deleted
+/// since the backup.
 pub fn warn_of_users(restore: &cfgstore_backup::Restore, output: &mut Output) {
     let state = restore.loaded.store.state();
     let names = state.auth().users().map(|(name, _)| name.to_string());
     let (hosts, people): (Vec<_>, Vec<_>) = names
-        .filter(|it| it != "root")
-        .partition(|it| it.starts_with(HOST_USER_PREFIX));
-    // Every joined cluster has the users of its own members.
+        .filter(|name| name != "root")
+        .partition(|name| name.starts_with(HOST_USER_PREFIX));
+
+    // Every joined cluster has the users of its own members, so those alone deserve no warning.
     if !people.is_empty() {
         output.warn(&format!(
             "warning: this brings back the backup's users ({}) with their logins, rights and tokens; afterwards, repeat \
@@ -45,7 +48,8 @@ pub fn warn_of_users(restore: &cfgstore_backup::Restore, output: &mut Output) {
     }
 }
 
-/// A new machine cannot compare the backup with what the sites run on. Only their hosts know that.
+/// Warns that sites return to the backup's variables. A restore on a new machine cannot compare these with the values
+/// on which the sites run, because only the sites' hosts know those.
 pub fn warn_of_unseen_hosts(restore: &cfgstore_backup::Restore, output: &mut Output) {
     let names = environments(restore);
     if !names.is_empty() {
@@ -57,7 +61,8 @@ pub fn warn_of_unseen_hosts(restore: &cfgstore_backup::Restore, output: &mut Out
     }
 }
 
-/// A restore may ask nothing, so its warnings must also help whoever reads them afterwards.
+/// Says how to get the newer values back. A restore may ask nothing, so its warnings must also help whoever reads them
+/// afterwards.
 pub fn way_back() -> String {
     Machine::this().fit(&format!(
         "Afterwards, a host that links them has its newer values for {} days: `sudo cfgctl env export ENV --before-restore` \
@@ -84,10 +89,11 @@ pub fn warn_of_unheard(restore: &cfgstore_backup::Restore, first: &Node, output:
     }
 }
 
-/// A new machine may also replace one that served sites. Containers get their links from the entrypoint.
+/// Warns that a backup has no links, which give an environment's variables to a site's directory. That matters if this
+/// machine replaces one that served sites. Containers get their links from the entrypoint.
 pub fn warn_of_lost_links(restore: &cfgstore_backup::Restore, output: &mut Output) {
     let names = environments(restore);
-    let has_no_links = file::read(&file::path()).is_ok_and(|it| file::parse(&it).is_empty());
+    let has_no_links = file::read(&file::path()).is_ok_and(|links| file::parse(&links).is_empty());
     if !names.is_empty() && has_no_links && matches!(Machine::this(), Machine::Host) {
         output.warn(&format!(
             "warning: a backup has no links; if this machine serves a site of {names}, run `sudo cfgctl env setup ENV DIR` for it afterwards"
@@ -95,6 +101,7 @@ pub fn warn_of_lost_links(restore: &cfgstore_backup::Restore, output: &mut Outpu
     }
 }
 
+/// Lists the backup's environments, each of which holds one application's variables.
 fn environments(restore: &cfgstore_backup::Restore) -> String {
     let state = restore.loaded.store.state();
     listed(state.environments().map(ToString::to_string))

@@ -1,4 +1,4 @@
-//! Rules of protection, and violations of schemas.
+//! Shows the two things that can refuse a write: a rule that protects a prefix, and the violation of a schema.
 
 use cfgstore_client::{ProtectionRule, Violation};
 use cfgstore_common::printable;
@@ -6,16 +6,22 @@ use serde_json::{Value, json};
 
 use crate::value::to_line;
 
+/// Says in one line what a write below the rule's prefix needs.
 pub fn rule_line(rule: &ProtectionRule) -> String {
-    let (prefix, role) = (to_line(&rule.prefix), &rule.role);
-    let (least, release) = match rule.require_release {
-        true if rule.compare_responses => (
+    let prefix = to_line(&rule.prefix);
+    let role = &rule.role;
+    // A rule without approvals names its `least` demand. Any other adds the `release` to its approvals.
+    let (least, release) = if !rule.require_release {
+        ("a change set", "")
+    } else if rule.compare_responses {
+        (
             "a release that compares responses",
             ", and a release that compares responses",
-        ),
-        true => ("a release", ", and a release"),
-        false => ("a change set", ""),
+        )
+    } else {
+        ("a release", ", and a release")
     };
+
     let demand = match rule.approvals {
         0 => format!("{prefix} needs {least}, but no approval"),
         1 => format!("{prefix} needs 1 approval by the role {role:?}{release}"),

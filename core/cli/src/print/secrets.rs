@@ -1,4 +1,7 @@
-//! Keeps secrets out of differences. Only a command that was asked for a value may print it.
+//! Keeps secrets out of differences and of the history. Only a command that was asked for a value may print it.
+//!
+//! A sealed value is stored encrypted, in a JSON envelope with the member `$sealed`. Other versions of the same key may
+//! hold the same secret as plaintext, and this module replaces those.
 
 use std::collections::HashMap;
 
@@ -13,18 +16,22 @@ pub const HIDDEN: Bytes = Bytes::from_static(br#"{"$sealed":true}"#);
 /// Stands for a secret that is stored unencrypted. Text output shows it as `<hidden plaintext>`.
 pub const HIDDEN_PLAINTEXT: &[u8] = br#"{"$sealed":false}"#;
 
-/// Only an exact envelope counts. Otherwise a member `$sealed` could hide a document from its reviewer.
+/// Returns whether a value is sealed. Only an exact envelope counts, because a proposal could otherwise hide a document
+/// from its reviewer by adding a member `$sealed`.
 pub fn is_sealed(value: &[u8]) -> bool {
     is_envelope(value) && Value::of_stored(value).is_ok_and(|value| value.is_sealed())
 }
 
+/// Returns whether a value is neither sealed nor the placeholder of a redacted one.
+fn is_readable(value: &[u8]) -> bool {
+    !is_sealed(value) && !is_placeholder(value)
+}
+
 /// Hides the other versions of a key if one is sealed. After `keys reseal`, for example, they are the same secret.
 pub fn masked<const N: usize>(versions: [&Option<Bytes>; N]) -> [Option<Bytes>; N] {
-    let is_secret = versions.into_iter().flatten().any(|it| is_sealed(it));
+    let is_secret = versions.into_iter().flatten().any(|value| is_sealed(value));
     versions.map(|version| match version {
-        Some(value) if is_secret && !is_sealed(value) && !is_placeholder(value) => {
-            Some(HIDDEN_PLAINTEXT.into())
-        }
+        Some(value) if is_secret && is_readable(value) => Some(HIDDEN_PLAINTEXT.into()),
         other => other.clone(),
     })
 }
@@ -40,32 +47,33 @@ pub fn masked_difference(difference: &KeyDifference) -> KeyDifference {
 
 /// Hides the plaintext of the keys that the keyring covers, and of those that a later one of these changes seals.
 pub fn mask_history(changes: &mut [HistoryChange], keyring: Option<&Keyring>) {
+    // Find the last revision at which each key had a sealed value.
     let mut last_sealed = HashMap::new();
     for change in &*changes {
-        if change
-            .previous_value
-            .iter()
-            .chain([&change.value])
-            .any(|it| is_sealed(it))
-        {
+        let mut values = change.previous_value.iter().chain([&change.value]);
+        if values.any(|value| is_sealed(value)) {
             let revision = last_sealed.entry(change.key.clone()).or_insert(0);
             *revision = change.revision.max(*revision);
         }
     }
+
     for change in changes {
-        let is_secret = keyring.is_some_and(|it| it.covers(&change.key))
-            || last_sealed
-                .get(&change.key)
-                .is_some_and(|&last| change.revision <= last);
+        let is_covered = keyring.is_some_and(|keyring| keyring.covers(&change.key));
+        let is_sealed_later = last_sealed
+            .get(&change.key)
+            .is_some_and(|&last| change.revision <= last);
+        if !is_covered && !is_sealed_later {
+            continue;
+        }
         for value in change.previous_value.iter_mut().chain([&mut change.value]) {
-            if is_secret && !is_sealed(value) && !is_placeholder(value) {
+            if is_readable(value) {
                 *value = HIDDEN_PLAINTEXT.into();
             }
         }
     }
 }
 
-/// Returns a difference as a writing command prints it, since that output often goes to a log.
+/// Hides whatever looks like a secret in a difference that a writing command prints, since that output often goes to a log.
 pub fn for_log(client: &Client, prefix: &[u8], difference: &KeyDifference) -> KeyDifference {
     cfgstore_write_warnings::without_likely_secrets(
         prefix,

@@ -1,4 +1,6 @@
-//! Prints differences as text: one line per key, followed by one line per changed path.
+//! Prints differences as text: one line per key, followed by one line per changed path in its document.
+//!
+//! Long values are cut, and sealed (encrypted) ones are shown as `<sealed>`.
 
 use std::collections::HashMap;
 use std::io::{self, IsTerminal};
@@ -48,14 +50,14 @@ impl Style {
 
     /// Formats the change of a value so that its first difference is visible.
     fn pair(&self, before: String, after: String) -> String {
-        let common = before
+        let common_chars = before
             .chars()
             .zip(after.chars())
             .take_while(|(old, new)| old == new)
             .count();
-        let is_hidden = !self.is_unabridged && common >= MAX_SHOWN && before != after;
-        let excerpt = |text: String| match text.char_indices().nth(common.saturating_sub(CONTEXT)) {
-            Some((at, _)) if is_hidden => format!("…{}", truncate(&text[at..])),
+        let would_cut_difference = !self.is_unabridged && common_chars >= MAX_SHOWN && before != after;
+        let excerpt = |text: String| match text.char_indices().nth(common_chars.saturating_sub(CONTEXT)) {
+            Some((at, _)) if would_cut_difference => format!("…{}", truncate(&text[at..])),
             _ => self.abridged(text),
         };
         format!("{} → {}", excerpt(before), excerpt(after))
@@ -77,20 +79,24 @@ impl Style {
         }
     }
 
-    /// Returns the two documents, unless their paths would show a seal, or hide a change of the format or order.
+    /// Returns the old and the new document, if the change can be shown path by path.
     fn documents(&self, difference: &KeyDifference) -> Option<(Value, Value)> {
-        let needs_whole = |(old, new): &(Value, Value)| old == new || is_reordered(old, new);
-        let is_redacted = difference
-            .before
-            .iter()
-            .chain(&difference.after)
-            .any(|it| is_placeholder(it));
-        difference
-            .documents()
-            .filter(|(old, new)| !old.is_sealed() && !new.is_sealed() && !is_redacted)
-            .filter(|both| !(self.is_unabridged && needs_whole(both)))
+        let (old, new) = difference.documents()?;
+
+        // The paths would show the inside of an envelope, or of the placeholder for a redacted value.
+        let mut values = difference.before.iter().chain(&difference.after);
+        let is_redacted = values.any(|value| is_placeholder(value));
+        if old.is_sealed() || new.is_sealed() || is_redacted {
+            return None;
+        }
+        // The paths would hide a change of the format or of the order.
+        if self.is_unabridged && (old == new || is_reordered(&old, &new)) {
+            return None;
+        }
+        Some((old, new))
     }
 
+    /// Prints a line with a mark: `+` in green, `-` in red, and `~` in yellow.
     fn line(&self, output: &mut Output, indent: &str, mark: char, text: &str) -> io::Result<()> {
         let colour = match mark {
             '+' => 32,
@@ -109,8 +115,8 @@ impl Style {
         self.change_below(output, b"", difference)
     }
 
-    /// Like [`Style::change`], for a key that is named without its prefix. A flag is described in words, and its
-    /// values follow only if those leave something out.
+    /// Like [`Style::change`], for a key that is named without its prefix. The change of a feature flag is described in
+    /// words, and its values follow only if the words leave something out.
     pub fn change_below(
         &self,
         output: &mut Output,
@@ -118,10 +124,12 @@ impl Style {
         difference: &KeyDifference,
     ) -> io::Result<()> {
         let difference = &masked_difference(difference);
-        let (before, after) = (difference.before.as_deref(), difference.after.as_deref());
+        let before = difference.before.as_deref();
+        let after = difference.after.as_deref();
         let Some(flag) = FlagChange::of(&[prefix, &difference.key].concat(), before, after) else {
             return self.values(output, difference);
         };
+
         let mark = match difference.kind() {
             DifferenceKind::Added => '+',
             DifferenceKind::Changed => '~',
@@ -173,6 +181,7 @@ impl Style {
         self.line(output, "", '~', &text)
     }
 
+    /// Prints each path in which two documents differ. A change of the whole value stays on the key's line.
     fn paths(&self, output: &mut Output, key: &str, old: &Value, new: &Value) -> io::Result<()> {
         let differences = diff(old, new);
         if let [only] = &differences[..]
@@ -186,6 +195,7 @@ impl Style {
                 &format!("{key}: {}", self.pair(self.value(old), self.value(new))),
             );
         }
+
         self.line(output, "", '~', key)?;
         for difference in differences {
             let path = printable(&difference.path);
@@ -211,7 +221,7 @@ impl Style {
     }
 }
 
-/// Returns whether some object has the members that it keeps in another order.
+/// Returns whether some object has changed the order of the members that are in both versions.
 fn is_reordered(old: &Value, new: &Value) -> bool {
     match (old, new) {
         (Value::Array(old), Value::Array(new)) => {
@@ -219,13 +229,12 @@ fn is_reordered(old: &Value, new: &Value) -> bool {
         }
         (Value::Object(old), Value::Object(new)) => {
             let positions: HashMap<_, _> = new.iter().enumerate().map(|(at, (name, _))| (name, at)).collect();
-            let kept = old
+            // Each member that remains has its new position and its old value here, in the old order.
+            let mut kept = old
                 .iter()
                 .filter_map(|(name, value)| Some((*positions.get(name)?, value)));
-            !kept.clone().is_sorted_by_key(|(at, _)| at)
-                || kept
-                    .into_iter()
-                    .any(|(at, value)| is_reordered(value, &new[at].1))
+            let is_in_order = kept.clone().is_sorted_by_key(|(at, _)| at);
+            !is_in_order || kept.any(|(at, old_value)| is_reordered(old_value, &new[at].1))
         }
         _ => false,
     }
@@ -245,6 +254,7 @@ fn whole_bytes(bytes: &[u8]) -> String {
     Value::of_stored(bytes).map_or_else(|_| to_line(bytes), |value| whole(&value))
 }
 
+/// Formats a value without cutting it. A sealed variable shows only the names of the variables that it refers to.
 fn whole(value: &Value) -> String {
     match value.to_json() {
         json if json.as_bytes() == HIDDEN_PLAINTEXT => "<hidden plaintext>".to_owned(),

@@ -1,4 +1,4 @@
-//! How commands show tokens.
+//! Shows what a cluster records about a token, with which a host joins or a user logs in. The secret is not part of it.
 
 use cfgstore_join::pb::TokenInfo;
 use serde_json::{Value, json};

@@ -1,10 +1,14 @@
 //! How every writing command ends: it checks the write, asks or refuses, writes, and prints the warnings.
+//!
+//! The crate `cfgstore_write_warnings` finds likely mistakes by comparing the new values with the store. This module
+//! gives it the reads that it needs, and decides what a warning does. Normally it is only printed. With --strict it
+//! prevents the write, and some kinds make a user at a terminal confirm.
 
 use std::collections::HashMap;
 
 use bytes::Bytes;
 use cfgstore_client::seal::is_envelope;
-use cfgstore_client::{Client, Error, ErrorKind, KeyDifference, Range, Txn};
+use cfgstore_client::{Client, Error, ErrorKind, KeyDifference, Range, Timeline, Txn};
 use cfgstore_proto::cfgstore::v1::IdentityResponse;
 use cfgstore_proto::etcdserverpb::{RangeRequest, RangeResponse};
 use cfgstore_write_warnings::{Edit, Facts, Kind, Store, Warning, Write, check};
@@ -14,19 +18,21 @@ use crate::failure::is_outage;
 pub use crate::print::warnings as print;
 use crate::question::{confirm_warning, is_typed_at_shell};
 
+/// The writes of one command, and how their warnings are treated.
 pub struct Check<'a> {
     pub client: &'a Client,
     pub writes: Vec<Write>,
-    /// Any warning prevents the write.
+    /// Whether --strict was given, so that a warning prevents the write.
     pub is_strict: bool,
-    /// The warnings that the user of a terminal confirms. A released command must not gain one.
+    /// The kinds of warnings that the user of a terminal must confirm. A released command must not gain a question.
     pub asks_about: &'a [Kind],
-    /// The server reports the schedules of a change set itself.
+    /// Whether the writes are proposed as a change set. The server then reports the keys' scheduled changes itself.
     pub is_change_set: bool,
-    /// It is meant to change a scheduled key.
+    /// Whether the writes are meant to change a scheduled key, so that its schedule deserves no warning.
     pub is_amendment: bool,
-    /// The temporary change sets whose values the writes copy, each with one such key.
+    /// The ids of the temporary change sets whose values the writes copy, each with one such key.
     pub temporary: Vec<(i64, Bytes)>,
+    /// The latest writes of each key, newest first, if the new values come from files that may undo them.
     pub edits: HashMap<Bytes, Vec<Edit>>,
 }
 
@@ -48,10 +54,11 @@ impl<'a> Check<'a> {
     pub fn of_txn(client: &'a Client, txn: &Txn, is_strict: bool) -> Result<Check<'a>, Error> {
         let writes = txn.values().map(|(key, value, expires)| {
             let keyring = client.options().keyring.as_ref();
-            let sealed = keyring
-                .zip(value)
-                .map(|(keyring, value)| keyring.seal(key, value));
-            let value = sealed.transpose()?.flatten().map(Bytes::from).or(value.cloned());
+            let sealed = match (keyring, value) {
+                (Some(keyring), Some(value)) => keyring.seal(key, value)?,
+                _ => None,
+            };
+            let value = sealed.map(Bytes::from).or(value.cloned());
             Ok(Write {
                 expires,
                 ..Write::new(key, value)
@@ -70,19 +77,19 @@ impl<'a> Check<'a> {
         changes: impl IntoIterator<Item = &'d KeyDifference>,
         is_strict: bool,
     ) -> Check<'a> {
-        let write = |it: &KeyDifference| Write {
+        let write = |change: &KeyDifference| Write {
             is_from_store: true,
-            base: it.before.clone(),
-            ..Write::new(&it.key, it.after.clone())
+            base: change.before.clone(),
+            ..Write::new(&change.key, change.after.clone())
         };
         Check::new(client, changes.into_iter().map(write).collect(), is_strict)
     }
 
     /// Notes the key or path that the user has named.
     pub fn named(mut self, argument: &str) -> Check<'a> {
-        self.writes
-            .iter_mut()
-            .for_each(|it| it.argument = Some(argument.to_owned()));
+        for write in &mut self.writes {
+            write.argument = Some(argument.to_owned());
+        }
         self
     }
 
@@ -92,14 +99,15 @@ impl<'a> Check<'a> {
             Err(error) if self.may_stop() => return Err(error.into()),
             warnings => warnings.unwrap_or_default(),
         };
-        refuse_if(
-            self.is_strict && warnings.iter().any(|it| it.kind.is_strict()),
-            &warnings,
-        )?;
-        let has_question =
-            warnings.iter().any(|it| self.asks_about.contains(&it.kind)) && is_typed_at_shell();
+        let has_strict_warning = warnings.iter().any(|warning| warning.kind.is_strict());
+        refuse_if(self.is_strict && has_strict_warning, &warnings)?;
+
+        let has_question = warnings
+            .iter()
+            .any(|warning| self.asks_about.contains(&warning.kind))
+            && is_typed_at_shell();
         if !has_question {
-            // They would only distract from the cause of a failure.
+            // The warnings follow only a successful write, because they would distract from the cause of a failure.
             return write.await.inspect(|_| print(&warnings));
         }
         print(&warnings);
@@ -120,7 +128,7 @@ impl<'a> Check<'a> {
 
     /// Returns whether a warning could prevent the write. Otherwise a failed check only costs the warnings.
     fn may_stop(&self) -> bool {
-        self.is_strict || !self.asks_about.is_empty() && is_typed_at_shell()
+        self.is_strict || (!self.asks_about.is_empty() && is_typed_at_shell())
     }
 
     /// Ends like [`Check::write`], for a dry run or a caller that asks its own question.
@@ -133,29 +141,45 @@ impl<'a> Check<'a> {
         if self.writes.is_empty() {
             return Ok(Vec::new());
         }
-        let timelines = async {
-            if self.is_change_set && !self.is_strict || self.is_amendment {
-                return Ok(None);
-            }
-            if revision != 0 {
-                let keys = Vec::from_iter(self.writes.iter().map(|it| it.key.clone()));
-                return unless_refused(self.client.pending_steps(keys.into_iter()).await);
-            }
-            let values = Vec::from_iter(self.writes.iter().map(|it| (it.key.clone(), it.value.clone())));
-            unless_refused(self.client.as_stored().timelines(&values).await)
-        };
-        let (mut facts, timelines) = tokio::try_join!(Facts::read(self, &self.writes, revision), timelines)?;
-        (facts.timelines, facts.edits) = (timelines.unwrap_or_default(), self.edits.clone());
+
+        let (mut facts, timelines) = tokio::try_join!(
+            Facts::read(self, &self.writes, revision),
+            self.timelines(revision)
+        )?;
+        facts.timelines = timelines.unwrap_or_default();
+        facts.edits = self.edits.clone();
         facts.is_change_set = self.is_change_set;
         facts.temporary = self.temporary.clone();
-        // A rollback of plain values must not wait for a keyring that a program supplies.
-        let needs_keyring = self
-            .writes
-            .iter()
-            .any(|it| !it.is_from_store || it.value.as_deref().is_some_and(is_envelope))
-            || !facts.timelines.is_empty();
-        let keyring = needs_keyring.then(|| keyring_of(self.client)).flatten();
+
+        // Loading a keyring may run a program that supplies it. A rollback of plain values must not wait for that.
+        let may_be_secret =
+            |write: &Write| !write.is_from_store || write.value.as_deref().is_some_and(is_envelope);
+        let needs_keyring = self.writes.iter().any(may_be_secret) || !facts.timelines.is_empty();
+        let keyring = if needs_keyring {
+            keyring_of(self.client)
+        } else {
+            None
+        };
         Ok(check(&self.writes, &facts, keyring.as_deref()))
+    }
+
+    /// Asks the server how scheduled change sets will change the written keys later.
+    async fn timelines(&self, revision: i64) -> Result<Option<Vec<Timeline>>, Error> {
+        if (self.is_change_set && !self.is_strict) || self.is_amendment {
+            return Ok(None);
+        }
+
+        let is_already_written = revision != 0;
+        if is_already_written {
+            let keys = Vec::from_iter(self.writes.iter().map(|write| write.key.clone()));
+            return unless_refused(self.client.pending_steps(keys.into_iter()).await);
+        }
+        let values = Vec::from_iter(
+            self.writes
+                .iter()
+                .map(|write| (write.key.clone(), write.value.clone())),
+        );
+        unless_refused(self.client.as_stored().timelines(&values).await)
     }
 }
 
@@ -179,11 +203,16 @@ impl Store for Check<'_> {
 
     async fn schemas(&self) -> Result<Option<Vec<(String, Bytes)>>, Error> {
         let schemas = unless_refused(self.client.schemas().await)?;
-        Ok(schemas.map(|all| all.into_iter().map(|it| (it.pattern, it.schema)).collect()))
+        Ok(schemas.map(|all| {
+            all.into_iter()
+                .map(|stored| (stored.pattern, stored.schema))
+                .collect()
+        }))
     }
 }
 
-/// Returns the temporary change sets that ran at a revision, each with a key in the range that `is_copied`.
+/// Returns the ids of the temporary change sets that ran at a revision, each with one of its keys that `is_copied`.
+/// A temporary change set restores the old values at its end, which a copy of its values would outlast.
 pub async fn temporary(
     client: &Client,
     keys: &Range,
@@ -193,12 +222,13 @@ pub async fn temporary(
     let mut changes = temporary_changes(client, keys, Some(revision))
         .await
         .unwrap_or_default();
-    changes.retain(|it| is_copied(&it.1));
-    changes.dedup_by_key(|it| it.0);
+    changes.retain(|(_, change)| is_copied(change));
+    changes.dedup_by_key(|(id, _)| *id);
     changes.into_iter().map(|(id, change)| (id, change.key)).collect()
 }
 
-/// Returns the changes of the temporary change sets that ran at a revision, or else await their end, each with its id.
+/// Returns the changes of the temporary change sets that ran at a revision, each with the id of its set. Without a
+/// revision, it takes the sets that still await their end.
 pub async fn temporary_changes(
     client: &Client,
     keys: &Range,
@@ -210,18 +240,18 @@ pub async fn temporary_changes(
             .await,
     )?;
     let mut changes = Vec::new();
-    for set in running
-        .iter()
-        .flatten()
-        .filter(|it| revision.is_some() || it.awaits_end)
-    {
+    for set in running.iter().flatten() {
+        if revision.is_none() && !set.awaits_end {
+            continue;
+        }
         let differences = client.change_set(set.id).await?.differences;
-        changes.extend(differences.into_iter().map(|it| (set.id, it.change)));
+        changes.extend(differences.into_iter().map(|proposed| (set.id, proposed.change)));
     }
     Ok(changes)
 }
 
-/// Keeps only the error of an outage. A user may write what it cannot read, and a write explains its own refusal.
+/// Turns every failure of a read into `None`, except an outage. A user may write what it cannot read, and a write explains
+/// its own refusal.
 pub fn unless_refused<T>(read: Result<T, Error>) -> Result<Option<T>, Error> {
     match read {
         Err(error) if is_outage(&error) => Err(error),
@@ -229,7 +259,7 @@ pub fn unless_refused<T>(read: Result<T, Error>) -> Result<Option<T>, Error> {
     }
 }
 
-/// Applies --strict, also to the warnings about how a file was read.
+/// Prints the warnings and fails, if --strict was given and there are any. They may also be about how a file was read.
 pub fn refuse_if(is_strict: bool, warnings: &[impl std::fmt::Display]) -> Result<(), Error> {
     if !is_strict || warnings.is_empty() {
         return Ok(());

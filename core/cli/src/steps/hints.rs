@@ -1,4 +1,4 @@
-//! Hints after a near miss.
+//! Hints for a user who has named a key, a prefix or a field that does not exist, such as "did you mean …?".
 //!
 //! A hint follows the command's own message on standard error, and never changes its result. It rests on listings,
 //! which omit what the caller may not read and so cause no denials. With `--json` there are none, as programs parse
@@ -48,16 +48,18 @@ pub async fn report_empty(client: &Client, prefix: &str, output: &Output) -> Exi
     code
 }
 
-/// Prints what a missing key may have been meant to be.
+/// Prints what a missing key may have been meant to be. `for_prefix` says what to do if it is a prefix.
 pub async fn about_key(client: &Client, key: &str, for_prefix: &str) {
-    let (mut search, folder) = (suggestions(client), as_folder(key));
-    bounded(client, async {
+    let mut search = suggestions(client);
+    let folder = as_folder(key);
+    within_timeout(client, async {
         if search.has_keys(&folder).await {
             name_folder(&folder, for_prefix);
         } else if let Some(meant) = search.similar(key).await.filter(|meant| meant != key) {
-            match meant.ends_with('/') {
-                true => name_folder(&meant, for_prefix),
-                false => hint(&format!("did you mean {meant:?}?")),
+            if meant.ends_with('/') {
+                name_folder(&meant, for_prefix);
+            } else {
+                hint(&format!("did you mean {meant:?}?"));
             }
         } else if key.ends_with('/') {
             hint(&format!(
@@ -87,14 +89,15 @@ pub async fn about_unmatched(client: &Client, name: &str, output: &mut Output) {
 
 /// Returns a hint that names a similar key or folder.
 pub async fn did_you_mean(client: &Client, name: &str) -> Option<String> {
-    let meant = bounded(client, suggestions(client).similar(name)).await??;
+    let meant = within_timeout(client, suggestions(client).similar(name)).await??;
     (meant != name).then(|| format!("did you mean {meant:?}?"))
 }
 
 /// Prints a hint if a layer such as `/shop` was probably meant to be `/shop/`, and returns whether it did.
 pub async fn about_layers(client: &Client, layers: &[&str]) -> bool {
-    let (mut search, mut is_printed) = (suggestions(client), false);
-    bounded(client, async {
+    let mut search = suggestions(client);
+    let mut is_printed = false;
+    within_timeout(client, async {
         for layer in layers.iter().filter(|layer| is_open_ended(layer)) {
             let folder = as_folder(layer);
             if search.has_keys(&folder).await {
@@ -111,7 +114,7 @@ pub async fn about_layers(client: &Client, layers: &[&str]) -> bool {
 
 /// Prints a hint if the new key of `cp` or `mv` is named like a folder that has keys.
 pub async fn about_folder(client: &Client, folder: &str) {
-    bounded(client, async {
+    within_timeout(client, async {
         if suggestions(client).has_keys(folder).await {
             hint(&format!(
                 "the new key is beside the folder {folder:?}, not in it; to put it there, end the target with /"
@@ -123,15 +126,17 @@ pub async fn about_folder(client: &Client, folder: &str) {
 
 /// Prints a hint if a watched name is no key but a prefix. A key that is still to come is no mistake.
 pub async fn about_watched(client: &Client, key: &str) {
-    let (mut search, folder) = (suggestions(client), as_folder(key));
-    bounded(client, async {
-        if search
-            .first(key)
-            .await
-            .is_none_or(|first| first.as_deref() == Some(key))
-        {
+    let mut search = suggestions(client);
+    let folder = as_folder(key);
+    within_timeout(client, async {
+        // There is nothing to say if the listing fails, or if the key exists.
+        let Some(first_name) = search.first(key).await else {
+            return;
+        };
+        if first_name.as_deref() == Some(key) {
             return;
         }
+
         if search.has_keys(&folder).await {
             name_folder(&folder, "add --prefix to watch them");
         } else if key.ends_with('/') {
@@ -146,7 +151,8 @@ pub fn about_path(key: &str, document: &[u8], path: &[u8]) {
     let Ok(document) = Value::of_stored(document) else {
         return;
     };
-    let (mut place, mut value) = (key.to_owned(), &document);
+    let mut place = key.to_owned();
+    let mut value = &document;
     for segment in path::segments(path) {
         let name = String::from_utf8_lossy(&segment);
         value = match value {
@@ -155,7 +161,7 @@ pub fn about_path(key: &str, document: &[u8], path: &[u8]) {
                 None => {
                     return hint(&format!(
                         "{place:?} has no field {name:?}; {}",
-                        instead(&name, members)
+                        suggest_member(&name, members)
                     ));
                 }
             },
@@ -174,11 +180,13 @@ pub fn about_path(key: &str, document: &[u8], path: &[u8]) {
     }
 }
 
-fn instead(name: &str, members: &[(String, Value)]) -> String {
+/// Names the member that is closest to a missing one, or else lists the members.
+fn suggest_member(name: &str, members: &[(String, Value)]) -> String {
     let names = || members.iter().map(|(name, _)| name.as_str());
     if let Some(meant) = closest(name, names()) {
         return format!("did you mean {meant:?}?");
     }
+
     let shown: Vec<String> = names()
         .take(MAX_SHOWN_MEMBERS)
         .map(|name| format!("\"{name:.60}\""))
@@ -204,13 +212,14 @@ pub fn about_value(argument: &OsStr) {
     }
 }
 
-/// The hints of one command take at most one `--timeout`.
-async fn bounded<T>(client: &Client, hints: impl Future<Output = T>) -> Option<T> {
+/// Gives up the search for hints after one `--timeout`.
+async fn within_timeout<T>(client: &Client, hints: impl Future<Output = T>) -> Option<T> {
     tokio::time::timeout(client.options().call_timeout, hints)
         .await
         .ok()
 }
 
+/// Returns a search for similar names, which lists the store one folder at a time.
 fn suggestions(client: &Client) -> Suggestions<impl AsyncFnMut(&str, u32) -> Option<Vec<String>>> {
     Suggestions::new(PAGE_NAMES, async move |prefix: &str, limit| {
         let request = ListKeysRequest {

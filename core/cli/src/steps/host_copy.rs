@@ -1,4 +1,5 @@
-//! Reads this host's mirror as an application does, for use while the store is unreachable.
+//! Reads this host's mirror as an application does, for use while the store is unreachable. The mirror is the host's
+//! read-only copy of the keys, in shared memory.
 
 use std::sync::Arc;
 
@@ -14,6 +15,7 @@ use crate::value::to_line;
 
 pub struct HostCopy {
     snapshot: Arc<Snapshot>,
+    /// The time since the store last confirmed the copy, or `u64::MAX` if that is unknown.
     stale_ms: u64,
     keyring: Option<Arc<LiveKeyring>>,
 }
@@ -21,7 +23,7 @@ pub struct HostCopy {
 impl HostCopy {
     /// Returns `None` if the host has no copy that these options may read.
     pub fn open(options: Options) -> Option<HostCopy> {
-        HostCopy::open_and(options, |_| ()).map(|it| it.0)
+        HostCopy::open_and(options, |_| ()).map(|(copy, ())| copy)
     }
 
     /// Like [`HostCopy::open`], and also returns what `read` takes from the mirror.
@@ -29,7 +31,8 @@ impl HostCopy {
         options: Options,
         read: impl FnOnce(&mut Source) -> T + Send,
     ) -> Option<(HostCopy, T)> {
-        let (timeout, keyring) = (options.call_timeout, options.keyring.clone());
+        let timeout = options.call_timeout;
+        let keyring = options.keyring.clone();
         with_source(options, |source| {
             let stale_ms = source.advance(0, MinRevision::default(), timeout).ok()?.stale_ms;
             let copy = HostCopy {
@@ -58,24 +61,27 @@ impl HostCopy {
 
     /// Returns all keys below a prefix, or with `is_exact` only the key of that name, decrypted.
     pub fn read(&self, prefix: &[u8], is_exact: bool) -> Result<Vec<KeyValue>, Error> {
-        if !(self.snapshot.covers_prefix(prefix) || is_exact && self.snapshot.covers(prefix)) {
+        // A user's mirror has only the keys that the user may read, so a missing key proves nothing elsewhere.
+        let is_covered = self.snapshot.covers_prefix(prefix) || (is_exact && self.snapshot.covers(prefix));
+        if !is_covered {
             let message = cause!(
                 "the store is unreachable, and this user may not read all keys below {} in this host's copy",
                 to_line(prefix)
             );
             return Err(Error::new(ErrorKind::Denied, message));
         }
+
         let mut found = Vec::new();
         for entry in self.snapshot.iter_prefix(prefix) {
             let entry = entry.map_err(|error| from_mirror(&error))?;
-            if is_reserved(entry.key) || is_exact && entry.key != prefix {
+            if is_reserved(entry.key) || (is_exact && entry.key != prefix) {
                 continue;
             }
-            let (plain, unopened) = match self
+            let opened = self
                 .keyring
                 .as_ref()
-                .map(|ring| ring.open(entry.key, entry.value))
-            {
+                .map(|keyring| keyring.open(entry.key, entry.value));
+            let (plain, unopened) = match opened {
                 Some(Ok(plain)) => (plain, None),
                 Some(Err(error)) => (None, Some(Box::new(error.into()))),
                 None => (None, None),

@@ -1,4 +1,4 @@
-//! Finds the hosts, and describes one.
+//! Finds the hosts that keep a copy of the store's keys, and describes how current each one is.
 
 use cfgstore_client::fleet::{Fleet, Host};
 use cfgstore_client::health::HostState;
@@ -18,7 +18,8 @@ pub async fn discover(client: &Client, keys: &Range) -> Result<Fleet, Failure> {
         })
 }
 
-/// Returns the members' verdict, except that only a host which has reported `revision` is current.
+/// Returns a host's state with respect to `revision`. It is the members' verdict, except that only a host which has
+/// reported that revision is current. If the members gave no verdict, it is derived from the host's report.
 pub fn state(host: &Host, revision: i64) -> HostState {
     match host.state {
         None if host.is_stopped => HostState::Stopped,
@@ -50,7 +51,7 @@ pub fn to_json(host: &Host, revision: i64) -> serde_json::Value {
     })
 }
 
-/// Hosts choose their own names, so these are shortened and must not control the terminal.
+/// Formats text for a table. Hosts choose their own names, so these are shortened and must not control the terminal.
 pub fn cell(text: &str) -> String {
     const MAX_CHARS: usize = 200;
     if text.is_empty() {

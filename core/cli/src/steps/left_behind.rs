@@ -1,4 +1,5 @@
-//! The access and the knowledge that outlast a deleted user. etcd and older servers know of none.
+//! Warns of the access and the knowledge that outlast a deleted user: tokens, invitations, revealed secrets and shared
+//! passwords. etcd and older servers record none of these, so a failed call counts as an empty list.
 
 use std::collections::BTreeSet;
 
@@ -13,13 +14,14 @@ fn is_shared(author: &str) -> bool {
     author.is_empty() || is_user(author, "root") || author.starts_with("unix:")
 }
 
+/// Returns whether a recorded author is `user`, with or without details after a slash.
 fn is_user(author: &str, user: &str) -> bool {
     author
         .strip_prefix(user)
-        .is_some_and(|it| it.is_empty() || it.starts_with('/'))
+        .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
-/// Returns a warning for each.
+/// Returns a warning for each thing that the user may have left behind.
 pub async fn left_behind(client: &Client, user: &str, was_administrator: bool) -> Vec<String> {
     [
         tokens(client, user).await,
@@ -30,7 +32,7 @@ pub async fn left_behind(client: &Client, user: &str, was_administrator: bool) -
     .concat()
 }
 
-/// Nothing records who has created a user, or has seen its password.
+/// Warns of all passwords, because nothing records who has created a user, or has seen its password.
 fn passwords(user: &str) -> String {
     format!(
         "{user} was an administrator, and may know other passwords, such as that of the console's first user; review `cfgctl user list`, \
@@ -44,10 +46,11 @@ async fn tokens(client: &Client, user: &str) -> Vec<String> {
         .await
         .unwrap_or_default()
         .tokens;
-    // The logins from a user's token outlast its expiry.
-    tokens.retain(|it| it.user != user && (it.expires > now() || it.uses > 0));
-    let mut left = Vec::new();
-    let mut of_anybody = Vec::new();
+    // An expired token still matters if it was used, because the logins from it outlast its expiry.
+    tokens.retain(|token| token.user != user && (token.expires > now() || token.uses > 0));
+
+    let mut warnings = Vec::new();
+    let mut of_unknown_creator = Vec::new();
     for token in tokens {
         let id = &token.id;
         if is_user(&token.creator, user) {
@@ -57,21 +60,22 @@ async fn tokens(client: &Client, user: &str) -> Vec<String> {
                 }
                 _ => "",
             };
-            left.push(format!(
+            warnings.push(format!(
                 "{user} created the {} token {id}; end it with `cfgctl token revoke {id}`{used}",
                 token.kind
             ));
         } else if is_shared(&token.creator) {
-            of_anybody.push(token.id);
+            of_unknown_creator.push(token.id);
         }
     }
-    if !of_anybody.is_empty() {
-        left.push(format!(
+
+    if !of_unknown_creator.is_empty() {
+        warnings.push(format!(
             "{user} may have created these tokens, whose creator is unknown or used sudo: {}; review them in `cfgctl token list`",
-            listed(of_anybody)
+            listed(of_unknown_creator)
         ));
     }
-    left
+    warnings
 }
 
 async fn invitations(client: &Client, user: &str) -> Vec<String> {
@@ -79,25 +83,31 @@ async fn invitations(client: &Client, user: &str) -> Vec<String> {
         .invitations(&pb::ListInvitationsRequest {})
         .await
         .unwrap_or_default();
-    let mut left = Vec::new();
-    let mut of_anybody = Vec::new();
-    for invitation in found.invitations.into_iter().filter(|it| it.state == "open") {
+
+    let mut warnings = Vec::new();
+    let mut of_unknown_creator = Vec::new();
+    for invitation in found
+        .invitations
+        .into_iter()
+        .filter(|invitation| invitation.state == "open")
+    {
         if is_user(&invitation.invited_by, user) {
-            left.push(format!(
+            warnings.push(format!(
                 "{user} has the link of an open invitation; end it with `cfgctl invite revoke {}`",
                 quoted(invitation.user)
             ));
         } else if is_shared(&invitation.invited_by) && invitation.user != user {
-            of_anybody.push(invitation.user);
+            of_unknown_creator.push(invitation.user);
         }
     }
-    if !of_anybody.is_empty() {
-        left.push(format!(
+
+    if !of_unknown_creator.is_empty() {
+        warnings.push(format!(
             "with sudo, {user} may have created the open invitations of {}; review them in `cfgctl invite list`",
-            listed(of_anybody)
+            listed(of_unknown_creator)
         ));
     }
-    left
+    warnings
 }
 
 async fn reveals(client: &Client, user: &str) -> Vec<String> {
@@ -106,19 +116,22 @@ async fn reveals(client: &Client, user: &str) -> Vec<String> {
         person: user.to_owned(),
     };
     let revealed = client.reveals(&request).await.unwrap_or_default().reveals;
-    let mut environments = BTreeSet::from_iter(revealed.into_iter().map(|it| it.environment));
-    let mut left = Vec::new();
+    let mut environments = BTreeSet::from_iter(revealed.into_iter().map(|reveal| reveal.environment));
+
+    let mut warnings = Vec::new();
+
+    // A record without an environment stands for the recovery key.
     if environments.remove("") {
-        left.push(format!(
+        warnings.push(format!(
             "{user} has saved the recovery key; replace it with `cfgctl env rotate --master FILE`"
         ));
     }
     if !environments.is_empty() {
-        left.push(format!(
+        warnings.push(format!(
             "{user} has revealed secrets of {}; change those that `cfgctl env access --reveals --person {}` lists",
             listed(environments),
             quoted(user)
         ));
     }
-    left
+    warnings
 }

@@ -1,4 +1,7 @@
-//! The calls that change the role of this host's server.
+//! Administers this host's own server through its unix socket and its data directory.
+//!
+//! Commands such as `join`, `leave` and `cluster create` change the server's role: a store of its own, a member of a
+//! cluster, or an agent that follows one. The server restarts itself for that, so the calls here wait and retry.
 
 use std::fs::File;
 use std::os::unix::fs::MetadataExt;
@@ -18,7 +21,7 @@ use crate::clients;
 use crate::failure::Failure;
 use cfgstore_site::access::Account;
 
-/// A new member may have to receive a large store.
+/// The shortest timeout of a call. It is long, because a new member may have to receive a large store.
 const TIMEOUT: Duration = Duration::from_secs(120);
 const POLL: Duration = Duration::from_millis(50);
 const MAX_RETRIES: usize = 200;
@@ -27,7 +30,7 @@ fn is_restart(error: &Error) -> bool {
     error.code == Some(ErrorCode::Disconnected)
 }
 
-/// The socket and the method would only hide the cause.
+/// Removes the socket and the method from an error's message, where they would only hide the cause.
 fn without_preamble(error: Error) -> Error {
     let mut message = match error.kind {
         ErrorKind::Unsupported => cause!("the running cfgstored is too old").hint("upgrade and restart it"),
@@ -37,6 +40,7 @@ fn without_preamble(error: Error) -> Error {
     Error::new(error.kind, message)
 }
 
+/// Returns a function that words an I/O error about `path`.
 pub fn failed(path: &Path) -> impl Fn(std::io::Error) -> Failure {
     move |error| Failure::invalid(cause!("cannot use {}", path.display()).because(error.to_string()))
 }
@@ -49,12 +53,19 @@ pub fn host_paths(connection: &Connection) -> Result<HostPaths, Failure> {
     })
 }
 
-/// Root becomes the store's user, whose files and links it must not touch as root.
+/// If root runs the command, switches to the unix user who owns the store. That user controls the files and symbolic links
+/// in the data directory, so root must not touch them with its own rights.
 pub fn become_owner(connection: &Connection) -> Result<HostPaths, Failure> {
     let paths = host_paths(connection)?;
     let files = [paths.data_dir().metadata(), paths.lock().symlink_metadata()];
-    let owner = files.iter().flatten().map(|it| it.uid()).find(|uid| *uid != 0);
-    if let (0, Some(owner)) = (cfgstore_os::effective_user_id(), owner) {
+    let owner = files
+        .iter()
+        .flatten()
+        .map(|metadata| metadata.uid())
+        .find(|uid| *uid != 0);
+    if cfgstore_os::effective_user_id() == 0
+        && let Some(owner) = owner
+    {
         trust::check(paths.data_dir()).map_err(|error| Failure::invalid(error.to_string()))?;
         let account = Account::with_id(owner);
         account.assume().map_err(failed(paths.data_dir()))?;
@@ -62,6 +73,7 @@ pub fn become_owner(connection: &Connection) -> Result<HostPaths, Failure> {
     Ok(paths)
 }
 
+/// Locks a file until the result is dropped. Fails with the message `if_taken` if another process holds the lock.
 pub fn lock(path: &Path, if_taken: &str) -> Result<File, Failure> {
     let file = File::open(path).map_err(failed(path))?;
     match cfgstore_os::try_lock(&file) {
@@ -99,7 +111,8 @@ impl LocalServer {
                     .to_owned(),
             ));
         }
-        // A server that is down is reported after the usual time.
+
+        // The first call has the usual timeout, so that a server that is down is reported soon.
         LocalServer(Client::new(options.clone())?).role().await?;
         Ok(LocalServer(Client::new(Options {
             call_timeout: options.call_timeout.max(TIMEOUT),
@@ -111,10 +124,12 @@ impl LocalServer {
         self.call("role", &serde_json::Map::new()).await
     }
 
-    /// Every such call is safe to repeat.
+    /// Calls the server's method `local/NAME`, and repeats that while the server restarts. Every such call is safe to repeat.
     pub async fn call<T: DeserializeOwned>(&self, name: &str, request: &impl Serialize) -> Result<T, Error> {
         let body = serde_json::json!(request).to_string();
-        let (method, body) = (format!("local/{name}"), bytes::Bytes::from(body));
+        let body = bytes::Bytes::from(body);
+        let method = format!("local/{name}");
+
         let mut retries = 0..MAX_RETRIES;
         let answer = loop {
             match self.0.call_json(method.as_bytes(), body.clone()).await {
@@ -129,6 +144,7 @@ impl LocalServer {
     /// Makes a call, and waits until the server works in its new role.
     pub async fn switch(&self, name: &str, request: &impl Serialize) -> Result<(Role, Changed), Failure> {
         let changed = self.call(name, request).await?;
+
         let deadline = Instant::now() + self.0.options().call_timeout;
         while Instant::now() < deadline {
             match self.role().await {

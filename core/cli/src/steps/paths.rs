@@ -1,4 +1,7 @@
-//! Paths and layers on the command line: the value that a name selects, and the warnings about names that are paths.
+//! Resolves the names in commands such as `cfgctl get`, and warns of a path where only a whole key can stand.
+//!
+//! A name is a key, or a key followed by a path into its JSON document, as in `/shop/db.pool.size`. It may be looked up
+//! in several layers. These are prefixes, of which the first that has the key wins, unless their documents are merged.
 
 use std::process::ExitCode;
 
@@ -17,33 +20,30 @@ use crate::value::{self, to_line};
 
 /// Fails if a name that is no key is a path, for a command that takes only keys.
 pub async fn refuse_path(client: &Client, name: &str) -> Result<(), Failure> {
-    match Reader::new(client, &[], false, 0)?.find(name).await {
-        Ok(Some(document)) if document.path.is_some() && document.selected().is_some() => {
-            Err(Failure::invalid(
-                cause!(
-                    "{name:?} is a path in the key {}, and this command takes whole keys",
-                    to_line(&document.layers[0].1.key)
-                )
-                .hint("name that key, or use `cfgctl set`"),
-            ))
-        }
+    match NameReader::new(client, &[], false, 0)?.find(name).await {
+        Ok(Some(document)) if document.has_selected_field() => Err(Failure::invalid(
+            cause!(
+                "{name:?} is a path in the key {}, and this command takes whole keys",
+                to_line(&document.top_entry().key)
+            )
+            .hint("name that key, or use `cfgctl set`"),
+        )),
         _ => Ok(()),
     }
 }
 
 /// Prints a hint if a watched name is a field of a document, and no key begins with it.
 pub async fn hint_if_watch_of_field(client: &Client, name: &str) {
-    let Ok(mut reader) = Reader::new(client, &[], false, 0) else {
+    let Ok(mut reader) = NameReader::new(client, &[], false, 0) else {
         return;
     };
     if path::parent(name.as_bytes()).is_some()
         && let Ok(Some(document)) = reader.find(name).await
-        && document.path.is_some()
-        && document.selected().is_some()
+        && document.has_selected_field()
         && let Ok(first) = client.range(&Range::prefix(name).limit(1).keys_only()).await
         && first.kvs.is_empty()
     {
-        let key = to_line(&document.layers[0].1.key);
+        let key = to_line(&document.top_entry().key);
         stderr::hint(&format!(
             "this watches whole keys, and {name:?} is a field; watch {key} instead"
         ));
@@ -54,10 +54,10 @@ pub async fn hint_if_watch_of_field(client: &Client, name: &str) {
 /// Without a client, it is unknown whether the name selects a key.
 pub async fn warn_if_field(client: Option<&Client>, name: &[u8], output: &mut Output) {
     let name = name.strip_suffix(b"*").unwrap_or(name);
-    let Some((document, _)) = cfgstore_write_warnings::documents(name)
-        .last()
-        .filter(|_| !output.is_json())
-    else {
+    if output.is_json() {
+        return;
+    }
+    let Some((document, _)) = cfgstore_write_warnings::documents(name).last() else {
         return;
     };
     if let Some(client) = client {
@@ -66,30 +66,56 @@ pub async fn warn_if_field(client: Option<&Client>, name: &[u8], output: &mut Ou
             return;
         }
     }
+
     let [name, document] = [name, document].map(to_line);
     output.warn(&format!(
         "warning: this covers only whole keys; if {name} is a field of a document such as {document}, name the document"
     ));
 }
 
+/// A line of `get --explain`: one leaf of a value, and the layer that it comes from.
 #[derive(Serialize)]
-struct Origin<'a> {
+struct LeafOrigin<'a> {
     path: String,
     layer: &'a str,
     value: Box<serde_json::value::RawValue>,
 }
 
+/// A key as one layer has it.
+struct LayerEntry<'a> {
+    prefix: &'a str,
+    entry: KeyValue,
+}
+
 /// The key that a name selects.
-pub struct Document<'a> {
-    /// The key in each layer that counts, with that layer's prefix. There is at least one.
-    layers: Vec<(&'a str, KeyValue)>,
+pub struct SelectedDocument<'a> {
+    /// The key in each layer that counts. There is at least one.
+    layers: Vec<LayerEntry<'a>>,
     /// The value that these layers give together.
     value: Bytes,
     /// The rest of the name, unless the name is the key.
     path: Option<&'a [u8]>,
 }
 
-impl Document<'_> {
+/// The result of looking for one key in all layers.
+enum Lookup<'a> {
+    Found(SelectedDocument<'a>),
+    Missing,
+    /// No readable layer has the key, but this error has refused the read of another layer.
+    Denied(Error),
+}
+
+impl SelectedDocument<'_> {
+    /// Returns the key in the layer that takes precedence.
+    fn top_entry(&self) -> &KeyValue {
+        &self.layers[0].entry
+    }
+
+    /// Returns whether the name is a path, and the document has a field there.
+    fn has_selected_field(&self) -> bool {
+        self.path.is_some() && self.selected().is_some()
+    }
+
     fn at_path<'v>(&self, value: &'v [u8]) -> Option<&'v [u8]> {
         self.path.map_or(Some(value), |path| json::find(value, path))
     }
@@ -98,21 +124,26 @@ impl Document<'_> {
     pub fn is_variable_with_json(&self) -> bool {
         let text = self
             .selected()
-            .and_then(|it| serde_json::from_slice::<String>(it).ok());
+            .and_then(|value| serde_json::from_slice::<String>(value).ok());
         self.path.is_some()
-            && self.layers[0].1.key.ends_with(b"/env")
-            && text.is_some_and(|it| it.starts_with(['[', '{']) && crate::input::is_json(it.as_bytes()))
+            && self.top_entry().key.ends_with(b"/env")
+            && text.is_some_and(|text| text.starts_with(['[', '{']) && crate::input::is_json(text.as_bytes()))
     }
 
+    /// Returns the part of the value that the name selects.
     fn selected(&self) -> Option<&[u8]> {
         self.at_path(&self.value)
     }
 
-    /// Returns `name` with its last dots escaped, if only that exists, as it does in a `.properties` file.
+    /// For a path that selects nothing, returns `name` with its last dots escaped, if a field has those dots in its own
+    /// name. The fields from a `.properties` file do.
     pub fn with_dots_in_name(&self, name: &str) -> Option<String> {
-        let path = str::from_utf8(self.path?)
-            .ok()
-            .filter(|_| self.selected().is_none())?;
+        let path = str::from_utf8(self.path?).ok()?;
+        if self.selected().is_some() {
+            return None;
+        }
+
+        // Try each segment as the start of the field's name.
         let starts = [0]
             .into_iter()
             .chain(path.match_indices('.').map(|(at, _)| at + 1));
@@ -124,29 +155,29 @@ impl Document<'_> {
 }
 
 /// Resolves names as the libraries do, with all reads at one revision.
-pub struct Reader<'a> {
+pub struct NameReader<'a> {
     client: &'a Client,
     prefixes: Vec<&'a str>,
     layers: Layers,
-    /// 0 until the first read has chosen one.
+    /// The revision of all reads. It is 0 until the first read has chosen one.
     revision: i64,
     /// Why the document at the start of the name could not be examined.
     obstacle: Option<Error>,
 }
 
-impl<'a> Reader<'a> {
+impl<'a> NameReader<'a> {
     pub fn new(
         client: &'a Client,
         layers: &'a [String],
         merge: bool,
         revision: i64,
-    ) -> Result<Reader<'a>, Error> {
+    ) -> Result<NameReader<'a>, Error> {
         let mut prefixes: Vec<&str> = layers.iter().map(String::as_str).collect();
         if prefixes.is_empty() {
             prefixes.push("");
         }
         let layers = Layers::new(prefixes.iter().map(|&prefix| prefix.into()).collect(), merge)?;
-        Ok(Reader {
+        Ok(NameReader {
             client,
             prefixes,
             layers,
@@ -157,34 +188,41 @@ impl<'a> Reader<'a> {
 
     /// Returns the longest key at the start of a name. A key that the caller may not read is skipped, unless
     /// another layer has it.
-    ///
-    /// Scripts rely on the exit code for a missing or refused key, so a shorter key changes it only if it has the path.
-    pub async fn find(&mut self, name: &'a str) -> Result<Option<Document<'a>>, Error> {
-        let (mut found, denial) = self.read(name.as_bytes(), None).await?;
+    pub async fn find(&mut self, name: &'a str) -> Result<Option<SelectedDocument<'a>>, Error> {
+        let denial = match self.read(name.as_bytes(), None).await? {
+            Lookup::Found(document) => return Ok(Some(document)),
+            Lookup::Missing => None,
+            Lookup::Denied(denial) => Some(denial),
+        };
+
+        // The whole name is no readable key, so try each shorter key with the rest of the name as its path.
+        let mut found = None;
         for (key, path) in path::documents(name.as_bytes()) {
             if found.is_some() || self.obstacle.is_some() {
                 break;
             }
             match self.read(key, Some(path)).await {
+                Ok(Lookup::Found(document)) => found = Some(document),
+                Ok(Lookup::Missing | Lookup::Denied(_)) => {}
                 Err(error) if matches!(error.kind, ErrorKind::Denied | ErrorKind::Sealed) => {
                     self.obstacle = Some(error);
                 }
-                read => found = read?.0,
+                Err(error) => return Err(error),
             }
         }
+
+        // Scripts rely on the exit code for a refused key, so a shorter key changes it only if it has the path.
         match denial {
-            Some(denial) if found.as_ref().and_then(Document::selected).is_none() => Err(denial),
+            Some(denial) if found.as_ref().and_then(SelectedDocument::selected).is_none() => Err(denial),
             _ => Ok(found),
         }
     }
 
-    /// Returns a key in the layers that count, or else the first refusal of a layer, if any.
-    async fn read(
-        &mut self,
-        key: &[u8],
-        path: Option<&'a [u8]>,
-    ) -> Result<(Option<Document<'a>>, Option<Error>), Error> {
-        let (mut found, mut denial) = (Vec::new(), None);
+    /// Looks for a key in all layers. Fails if one layer has the key and another is refused, because the value could then
+    /// be wrong.
+    async fn read(&mut self, key: &[u8], path: Option<&'a [u8]>) -> Result<Lookup<'a>, Error> {
+        let mut layers = Vec::new();
+        let mut denial = None;
         for &prefix in &self.prefixes {
             let range = Range::key([prefix.as_bytes(), key].concat()).revision(self.revision);
             let mut read = match self.client.range(&range).await {
@@ -197,36 +235,35 @@ impl<'a> Reader<'a> {
             if self.revision == 0 {
                 self.revision = read.revision;
             }
-            if let Some(kv) = read
-                .kvs
-                .pop()
-                .filter(|_| found.is_empty() || self.layers.merges())
-            {
-                if let Some(error) = kv.unopened {
+
+            let layer_counts = layers.is_empty() || self.layers.merges();
+            if layer_counts && let Some(entry) = read.kvs.pop() {
+                if let Some(error) = entry.unopened {
                     return Err(*error);
                 }
-                found.push((prefix, kv));
+                layers.push(LayerEntry { prefix, entry });
             }
         }
-        let value = self.layers.combine(found.iter().map(|(_, kv)| &kv.value[..]));
+
+        let value = self
+            .layers
+            .combine(layers.iter().map(|layer| &layer.entry.value[..]));
         match (value.map(|value| Bytes::from(value.into_owned())), denial) {
-            (None, denial) => Ok((None, denial)),
+            (None, None) => Ok(Lookup::Missing),
+            (None, Some(denial)) => Ok(Lookup::Denied(denial)),
             (Some(_), Some(denial)) => Err(denial),
-            (Some(value), None) => {
-                let layers = found;
-                Ok((Some(Document { layers, value, path }), None))
-            }
+            (Some(value), None) => Ok(Lookup::Found(SelectedDocument { layers, value, path })),
         }
     }
 
-    /// Hints end up in logs, so they must not reveal the names inside a secret. A keyring also decrypts keys outside
-    /// its patterns, so only the stored value tells.
-    async fn may_be_secret(&self, document: &Document<'_>) -> bool {
+    /// Returns whether a document may have been decrypted. Hints end up in logs, so they must not reveal the names inside a
+    /// secret. A keyring also decrypts keys outside its patterns, so only the stored value tells.
+    async fn may_be_secret(&self, document: &SelectedDocument<'_>) -> bool {
         if self.client.options().keyring.is_none() {
             return false;
         }
-        for (_, kv) in &document.layers {
-            let range = Range::key(&kv.key).revision(self.revision);
+        for layer in &document.layers {
+            let range = Range::key(&layer.entry.key).revision(self.revision);
             let stored = steps::sealed::read(self.client, &range).await;
             if !stored.is_ok_and(|(_, envelopes)| envelopes.is_empty()) {
                 return true;
@@ -235,8 +272,8 @@ impl<'a> Reader<'a> {
         false
     }
 
-    /// Explains why [`Reader::find`] has found no value for a name.
-    pub async fn hint(&self, name: &str, found: Option<Document<'_>>, for_prefix: &str) {
+    /// Explains why [`NameReader::find`] has found no value for a name.
+    pub async fn hint(&self, name: &str, found: Option<SelectedDocument<'_>>, for_prefix: &str) {
         if let Some(error) = &self.obstacle {
             stderr::hint(&format!(
                 "it may be a path into a key that cannot be read: {}",
@@ -253,7 +290,7 @@ impl<'a> Reader<'a> {
             && let Some(path) = document.path
         {
             if !self.may_be_secret(&document).await {
-                let key = String::from_utf8_lossy(&document.layers[0].1.key);
+                let key = String::from_utf8_lossy(&document.top_entry().key);
                 hints::about_path(&key, &document.value, path);
             }
         } else if name.starts_with('/') || !hints::about_layers(self.client, &self.prefixes).await {
@@ -264,19 +301,19 @@ impl<'a> Reader<'a> {
 
 /// How `get` prints a value as text.
 #[derive(Clone, Copy)]
-pub enum Shape {
+pub enum ValueShape {
     Stored,
     /// A JSON string loses its quotes and escapes.
     Raw,
     File(Format),
 }
 
-impl Shape {
-    fn of(self, name: &str, value: &[u8]) -> Result<Bytes, Failure> {
+impl ValueShape {
+    fn apply(self, name: &str, value: &[u8]) -> Result<Bytes, Failure> {
         let bad = |why: String| Failure::invalid(format!("{name:?} can't be converted: {why}"));
         Ok(match (self, serde_json::from_slice::<String>(value)) {
-            (Shape::Raw, Ok(text)) => text.into(),
-            (Shape::File(format), _) => {
+            (ValueShape::Raw, Ok(text)) => text.into(),
+            (ValueShape::File(format), _) => {
                 let value = Value::of_stored(value).map_err(|error| bad(error.to_string()))?;
                 let text = format.print(&value).map_err(|error| bad(error.to_string()))?;
                 text.strip_suffix('\n').unwrap_or(&text).to_owned().into()
@@ -293,30 +330,34 @@ pub async fn get(
     is_exact: bool,
     revision: i64,
     from: &InLayers,
-    shape: Shape,
+    shape: ValueShape,
     output: &mut Output,
 ) -> Result<ExitCode, Failure> {
-    let mut reader = Reader::new(client, &from.layers, from.merge, revision)?;
-    let found = match is_exact {
-        true => match reader.read(name.as_bytes(), None).await? {
-            (_, Some(denial)) => return Err(denial.into()),
-            (found, None) => found,
-        },
-        false => reader.find(name).await?,
+    let mut reader = NameReader::new(client, &from.layers, from.merge, revision)?;
+    let found = if is_exact {
+        match reader.read(name.as_bytes(), None).await? {
+            Lookup::Found(document) => Some(document),
+            Lookup::Missing => None,
+            Lookup::Denied(denial) => return Err(denial.into()),
+        }
+    } else {
+        reader.find(name).await?
     };
-    // A script would take "does not exist" as the cue for its default.
+
+    // A path into a sealed value is an error. A script would take "does not exist" as the cue for its default.
     if let Some(document) = &found
         && document.path.is_some()
         && sealed::hides(&document.value, document.selected())
     {
-        return Err(Error::needs_keyring(&document.layers[0].1.key).into());
+        return Err(Error::needs_keyring(&document.top_entry().key).into());
     }
+
     let at_path = found
         .as_ref()
         .and_then(|document| Some((document, document.selected()?)));
     let Some((document, value)) = at_path else {
         let code = Failure::not_found(name).report(output.is_json());
-        // The search for similar keys reads the present.
+        // The search for similar keys reads the present, so it cannot explain a miss at an earlier revision.
         if !output.is_json() && (found.is_some() || reader.obstacle.is_some() || revision == 0) {
             reader
                 .hint(name, found, "`cfgctl get --prefix PREFIX` prints them")
@@ -324,15 +365,20 @@ pub async fn get(
         }
         return Ok(code);
     };
+
     if from.explain {
         explain(name, document, value, output)?;
     } else {
-        let shape = if output.is_json() { Shape::Stored } else { shape };
-        let value = shape.of(name, value)?;
+        let shape = if output.is_json() {
+            ValueShape::Stored
+        } else {
+            shape
+        };
+        let value = shape.apply(name, value)?;
         output.value(
             &KeyValue {
                 value,
-                ..document.layers[0].1.clone()
+                ..document.top_entry().clone()
             },
             false,
         )?;
@@ -340,25 +386,31 @@ pub async fn get(
     Ok(ExitCode::SUCCESS)
 }
 
-fn explain(name: &str, document: &Document<'_>, value: &[u8], output: &mut Output) -> Result<(), Failure> {
+/// Prints each leaf of `value`, with the first layer that has it.
+fn explain(
+    name: &str,
+    document: &SelectedDocument<'_>,
+    value: &[u8],
+    output: &mut Output,
+) -> Result<(), Failure> {
     let value = Value::of_stored(value)
         .map_err(|error| Failure::invalid(format!("cannot explain the value: {error}")))?;
-    // In an object, the empty path belongs to a member without a name.
-    let is_whole = !matches!(&value, Value::Object(members) if !members.is_empty());
+    // The empty path means the whole value, except in an object, where it belongs to a member without a name.
+    let has_members = matches!(&value, Value::Object(members) if !members.is_empty());
+
     for (path, leaf) in leaves(&value) {
-        let has_leaf = |(_, kv): &&(&str, KeyValue)| {
-            let part = document.at_path(&kv.value);
-            part.is_some_and(|part| {
-                (is_whole && path.is_empty()) || json::find(part, path.as_bytes()).is_some()
-            })
+        let is_whole_value = path.is_empty() && !has_members;
+        let has_leaf = |layer: &&LayerEntry<'_>| {
+            let part = document.at_path(&layer.entry.value);
+            part.is_some_and(|part| is_whole_value || json::find(part, path.as_bytes()).is_some())
         };
-        let origin = Origin {
-            layer: document
-                .layers
-                .iter()
-                .find(has_leaf)
-                .unwrap_or(&document.layers[0])
-                .0,
+        let layer = document
+            .layers
+            .iter()
+            .find(has_leaf)
+            .unwrap_or(&document.layers[0]);
+        let origin = LeafOrigin {
+            layer: layer.prefix,
             value: value::to_json(leaf.to_json().as_bytes()).0,
             path: if path.is_empty() {
                 name.to_owned()
@@ -366,6 +418,7 @@ fn explain(name: &str, document: &Document<'_>, value: &[u8], output: &mut Outpu
                 format!("{name}.{path}")
             },
         };
+
         if output.is_json() {
             output.json(&origin)?;
         } else {

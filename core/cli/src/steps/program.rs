@@ -17,6 +17,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::restart::{Environment, supervise};
 use crate::arguments::Running;
 use crate::failure::Failure;
+use crate::login::TOKEN_VARIABLE;
 use crate::output::Output;
 use crate::value::to_line;
 use crate::{stderr, sys};
@@ -28,19 +29,21 @@ const RETRY_PAUSE: Duration = Duration::from_secs(2);
 
 pub struct Program<'a> {
     pub client: &'a Client,
-    /// Its command is not empty.
+    /// The command line, which is not empty, and the options for restarts.
     pub running: &'a Running,
     /// Variables for cfgstore's own clients in the program.
     pub settings: Vec<(&'static str, OsString)>,
     /// This process's variables that the program must not inherit.
     pub withheld: Vec<OsString>,
+    /// The keys whose changes may change the variables.
     pub watched: Vec<WatchOptions>,
-    /// It is called before each start.
+    /// This function is called before each start.
     pub starting: &'a dyn Fn(&Environment),
 }
 
 impl Program<'_> {
-    /// Replaces this process, or with --watch calls `read` after each change. An error means that nothing was started.
+    /// Replaces this process with the program. With --watch, it runs the program as a child instead, calls `read` after each
+    /// change, and restarts the program if its variables differ. An error means that nothing was started.
     pub async fn run(
         &self,
         first: Environment,
@@ -53,9 +56,11 @@ impl Program<'_> {
                 command.env_remove(name);
             }
             command.envs(self.settings.iter().cloned());
-            // With an empty token, a nested cfgctl fails instead of using another store.
-            let token = crate::login::TOKEN_VARIABLE;
-            command.envs(std::env::var_os(token).map(|_| (token, "")));
+            // The program does not inherit a CI job's token. The variable stays, empty, so that a nested cfgctl fails
+            // instead of using another store.
+            if std::env::var_os(TOKEN_VARIABLE).is_some() {
+                command.env(TOKEN_VARIABLE, "");
+            }
             command.envs(
                 environment
                     .iter()
@@ -96,33 +101,7 @@ async fn follow(
 ) -> Infallible {
     let mut reported = String::new();
     loop {
-        let ended: Result<(), Failure> = async {
-            // The read follows the opening, so no change is lost between them.
-            let mut watches = Vec::new();
-            for options in &program.watched {
-                let mut watch = program.client.watch(options.clone())?;
-                watch.opened().await?;
-                watches.push(watch);
-            }
-            loop {
-                let newest = read().await?;
-                if *sender.borrow() != newest {
-                    sender.send_replace(newest);
-                }
-                reported.clear();
-                match next_change(&mut watches).await {
-                    // After a restore or a compaction, the next round reads the current state.
-                    Err(error) if error.kind == ErrorKind::Compacted => return Ok(()),
-                    changed => changed?,
-                }
-                let deadline = Instant::now() + GATHER_TIME;
-                while Instant::now() < deadline
-                    && let Ok(Ok(())) = timeout_at(deadline, next_change(&mut watches)).await
-                {
-                }
-            }
-        }
-        .await;
+        let ended = follow_until_problem(program, &read, sender, &mut reported).await;
         if let Err(problem) = ended
             && reported != problem.message()
         {
@@ -135,9 +114,49 @@ async fn follow(
     }
 }
 
+/// Watches the keys, and sends the variables after each change. A successful read clears the `reported` problem.
+/// Returns `Ok` if the watches must merely be opened again.
+async fn follow_until_problem(
+    program: &Program<'_>,
+    read: &impl AsyncFn() -> Result<Environment, Failure>,
+    sender: &watch::Sender<Environment>,
+    reported: &mut String,
+) -> Result<(), Failure> {
+    // The watches are opened before the first read, so no change is lost between them.
+    let mut watches = Vec::new();
+    for options in &program.watched {
+        let mut watch = program.client.watch(options.clone())?;
+        watch.opened().await?;
+        watches.push(watch);
+    }
+
+    loop {
+        let newest = read().await?;
+        if *sender.borrow() != newest {
+            sender.send_replace(newest);
+        }
+        reported.clear();
+
+        match next_change(&mut watches).await {
+            // After a restore or a compaction, the next round reads the current state.
+            Err(error) if error.kind == ErrorKind::Compacted => return Ok(()),
+            changed => changed?,
+        }
+
+        // Wait a moment for further writes, so that they cause only one restart.
+        let deadline = Instant::now() + GATHER_TIME;
+        while Instant::now() < deadline
+            && let Ok(Ok(())) = timeout_at(deadline, next_change(&mut watches)).await
+        {}
+    }
+}
+
+/// Waits for an event of any of the watches.
 async fn next_change(watches: &mut [Watch]) -> Result<(), Error> {
     poll_fn(|context| {
-        let mut polls = watches.iter_mut().map(|it| it.poll_next(context).map_ok(drop));
+        let mut polls = watches
+            .iter_mut()
+            .map(|watch| watch.poll_next(context).map_ok(drop));
         polls.find(Poll::is_ready).unwrap_or(Poll::Pending)
     })
     .await

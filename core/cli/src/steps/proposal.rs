@@ -1,4 +1,6 @@
-//! `--propose` of the commands that write, and the refusal of a publication.
+//! The steps that commands share when they deal with a change set: a stored proposal that others review before it is
+//! published. A writing command creates one with `--propose`. Reviewers get warnings about its values, and a refused
+//! publication is explained.
 
 use std::process::ExitCode;
 
@@ -8,7 +10,7 @@ use cfgstore_write_warnings::Kind;
 
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::print::change_set::json::Details;
+use crate::print::change_set::json::ChangeSetDetails;
 use crate::print::change_set::text;
 use crate::stderr;
 use crate::steps::check::Check;
@@ -16,10 +18,10 @@ use crate::steps::check::Check;
 /// The states of a change set that may still be published.
 pub const UNDECIDED: &[ChangeSetState] = &[ChangeSetState::Open, ChangeSetState::Releasing];
 
-/// One page of a listing.
+/// How many change sets are searched for a duplicate. This is one page of a listing.
 const RECENT_SETS: usize = 100;
 
-/// Ends a command with `--propose`.
+/// Checks a transaction, and stores it as a change set instead of writing it.
 pub async fn propose(
     mut check: Check<'_>,
     txn: &Txn,
@@ -31,7 +33,7 @@ pub async fn propose(
     report_proposed(check.client, &set, output).await
 }
 
-/// Prints the id and no value, because the client may have opened sealed ones.
+/// Prints the warnings and the id of a new change set. It prints no value, because the client may have decrypted secrets.
 pub async fn report_proposed(
     client: &Client,
     set: &ChangeSet,
@@ -48,6 +50,7 @@ pub async fn report_proposed(
             "warning: the schemas refuse its publication:\n{violations}"
         ));
     }
+
     let json =
         serde_json::json!({ "change_set": set.id, "keys": set.keys, "violations": set.violations.count });
     output.print(format!("change set {}", set.id), json)?;
@@ -56,17 +59,24 @@ pub async fn report_proposed(
 
 /// Returns the check of a stored change set, whose values must not be decrypted.
 pub fn check<'a>(client: &'a Client, set: &ChangeSet, is_strict: bool) -> Check<'a> {
-    let changes = set.differences.iter().filter(|_| UNDECIDED.contains(&set.state));
+    // The values of a decided change set will not be written any more.
+    let pending = if UNDECIDED.contains(&set.state) {
+        &set.differences[..]
+    } else {
+        &[]
+    };
     Check {
         is_change_set: true,
-        ..Check::of_stored(client, changes.map(|it| &it.change), is_strict)
+        ..Check::of_stored(client, pending.iter().map(|proposed| &proposed.change), is_strict)
     }
 }
 
-/// Returns the warnings about its values for a reviewer, who need not have the keyring.
+/// Returns the warnings about a change set's values for a reviewer, who need not have the keyring.
 pub async fn warnings(client: &Client, set: &ChangeSet) -> Vec<String> {
     let warnings = check(client, set, false).warnings(0).await.unwrap_or_default();
-    let warnings = warnings.iter().filter(|it| it.kind != Kind::UnverifiedSecret);
+    let warnings = warnings
+        .iter()
+        .filter(|warning| warning.kind != Kind::UnverifiedSecret);
     let mut warnings = Vec::from_iter(warnings.map(ToString::to_string));
 
     let has_variables =
@@ -84,18 +94,18 @@ pub async fn warnings(client: &Client, set: &ChangeSet) -> Vec<String> {
     warnings
 }
 
-/// Prints those warnings and the values over time, before a step.
+/// Prints the warnings about a change set and its values over time, before a step such as its approval.
 pub async fn warn(client: &Client, set: &ChangeSet) {
     super::check::print(&warnings(client, set).await);
     text::warn_of_timelines(client, set);
 }
 
-/// A proposal whose response was lost may have been stored.
+/// Points out an earlier change set that looks the same. A proposal whose response was lost may have been stored.
 async fn hint_if_repeated(client: &Client, set: &ChangeSet) {
     let recent = client.change_sets(&[ChangeSetState::Open], RECENT_SETS).await;
-    let is_twin = |it: &&ChangeSet| {
-        it.id < set.id
-            && (&it.author.user, &it.description, &it.prefix, it.keys)
+    let is_twin = |other: &&ChangeSet| {
+        other.id < set.id
+            && (&other.author.user, &other.description, &other.prefix, other.keys)
                 == (&set.author.user, &set.description, &set.prefix, set.keys)
     };
     if let Some(ChangeSet { id, .. }) = recent.iter().flatten().find(is_twin) {
@@ -118,9 +128,10 @@ pub async fn explain_refusal(client: &Client, id: i64, error: Error, output: &mu
         && let Ok(set) = client.change_set(id).await
     {
         // A closed output must not turn the refusal into a success.
-        let _ = match output.is_json() {
-            true => output.json(&Details::of(&set, Vec::new())),
-            false => text::conflicts(client, &set, output),
+        let _ = if output.is_json() {
+            output.json(&ChangeSetDetails::of(&set, Vec::new()))
+        } else {
+            text::conflicts(client, &set, output)
         };
     }
     error.into()

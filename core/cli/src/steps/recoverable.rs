@@ -1,4 +1,7 @@
-//! Whether an environment would survive the loss of its store.
+//! Finds out whether an environment (an application's variables) would survive the loss of its store.
+//!
+//! That takes a backup with the present values. If there are secrets, it also takes a saved recovery key, without which
+//! nobody can decrypt them from the backup.
 
 use std::fs::File;
 use std::os::unix::fs::OpenOptionsExt;
@@ -24,7 +27,8 @@ use crate::{clients, stderr};
 const MAX_WAIT: Duration = Duration::from_secs(20);
 const POLL: Duration = Duration::from_millis(250);
 
-/// Nobody can see a copy that was made by hand, so this is only advice.
+/// A remark for a store whose backups are not copied elsewhere. Nobody can see a copy that was made by hand, so this is only
+/// advice.
 pub const BACKUPS_STAY_HERE: &str = "the recovery key restores secrets such as APP_KEY only from a backup of the store, and no command copies those to another machine";
 
 pub enum Recoverable {
@@ -41,17 +45,21 @@ pub async fn check(connection: &Connection, environment: &Name) -> Result<Recove
     if !matches!(address, Address::Embedded | Address::Unix(_)) {
         return Ok(on_member_only(environment));
     }
-    let (server, request) = (LocalServer::connect(connection).await?, json!({}));
+    let server = LocalServer::connect(connection).await?;
+    let request = json!({});
     let mut overview: Overview = server.call("backups", &request).await?;
     if overview.cluster_id == 0 {
         return Ok(on_member_only(environment));
     }
-    let variables = server.0.variables(environment, 0).await?;
+
+    let client = &server.0;
+    let variables = client.variables(environment, 0).await?;
     if variables.values().any(Stored::is_secret)
-        && let Some(problem) = key_problem(&server.0).await?
+        && let Some(problem) = recovery_key_problem(client).await?
     {
         return Ok(Recoverable::No(problem));
     }
+
     let mut is_saved = has_backup(&overview, environment, &variables)?;
     if !is_saved && overview.expects_backup {
         stderr::say("note: waiting for the backup of the new values");
@@ -65,6 +73,7 @@ pub async fn check(connection: &Connection, environment: &Name) -> Result<Recove
     if is_saved {
         return Ok(Recoverable::Yes);
     }
+
     let dir = overview.backup_dir.display();
     let message = cause!("{dir} has no current backup of the variables of {environment}");
     Ok(Recoverable::No(message.hint("run `sudo cfgctl backup create`")))
@@ -110,16 +119,18 @@ fn on_member_only(environment: &Name) -> Recoverable {
     ))
 }
 
-async fn key_problem(client: &Client) -> Result<Option<Message>, Failure> {
-    // The status of anybody else lacks these warnings.
+/// Returns why the recovery key might not restore the secrets.
+async fn recovery_key_problem(client: &Client) -> Result<Option<Message>, Failure> {
+    // The server tells only an administrator about the recovery key.
     if !client.identity().await?.root {
         let message = cause!("only an administrator can tell whether the recovery key is saved");
         return Ok(Some(
             message.hint("repeat the command with sudo, or as a user with the root role"),
         ));
     }
+
     let warnings = client.status().await?.warnings;
-    Ok(warnings.into_iter().find_map(|it| match it.code? {
+    Ok(warnings.into_iter().find_map(|warning| match warning.code? {
         ErrorCode::RecoveryKeyUnsaved => Some(
             cause!("the recovery key is not saved, and no backup restores secrets without it")
                 .hint("run `sudo cfgctl env recovery-key recovery.key`"),
@@ -132,22 +143,24 @@ async fn key_problem(client: &Client) -> Result<Option<Message>, Failure> {
     }))
 }
 
-/// Looks into the newest backup of this store that is intact.
+/// Returns whether the newest intact backup of this store has all of these variables, with the same values.
 fn has_backup(overview: &Overview, environment: &Name, variables: &Variables) -> Result<bool, Failure> {
-    let (dir, store) = (&overview.backup_dir, format!("{:x}", overview.cluster_id));
+    let dir = &overview.backup_dir;
+    let store_id = format!("{:x}", overview.cluster_id);
     let mut backups = list(dir).map_err(failed(dir))?;
-    backups.retain(|it| it.store == store);
-    let Some(backup) = backups.iter().find_map(|it| load(&it.file)) else {
+    backups.retain(|backup| backup.store == store_id);
+    let Some(newest) = backups.iter().find_map(|backup| load(&backup.file)) else {
         return Ok(false);
     };
-    let state = backup.store.state();
+
+    let state = newest.store.state();
     Ok(variables.iter().all(|(name, present)| {
-        let saved = state.get(environment.key(name).as_bytes());
-        saved.is_some_and(|it| Stored::parse(it.value()).is_ok_and(|it| it == *present))
+        let entry = state.get(environment.key(name).as_bytes());
+        entry.is_some_and(|entry| Stored::parse(entry.value()).is_ok_and(|saved| saved == *present))
     }))
 }
 
-/// The directory belongs to the store's user, so root follows no link in it, and waits for no pipe.
+/// Loads a backup. Its directory belongs to the store's user, so root follows no link in it, and waits for no pipe.
 fn load(path: &Path) -> Option<Loaded> {
     let mut options = File::options();
     options

@@ -13,14 +13,17 @@ use tokio::time::{sleep, timeout};
 use crate::stderr::say;
 use crate::sys;
 
-/// No event tells that a process group has become empty.
+/// How often a process group is checked, because no event tells that it has become empty.
 const GROUP_POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// These signals end the program and this process.
 const STOP_SIGNALS: [c_int; 3] = [SIGINT, SIGQUIT, SIGTERM];
-const OTHER_SIGNALS: [c_int; 4] = [SIGHUP, SIGUSR1, SIGUSR2, SIGWINCH];
+/// These signals are passed on to the program.
+const FORWARDED_SIGNALS: [c_int; 4] = [SIGHUP, SIGUSR1, SIGUSR2, SIGWINCH];
 
 pub type Environment = BTreeMap<String, Vec<u8>>;
 
-/// Returns the program's status once it has ended by itself, or after a signal to this process.
+/// Runs the program, and restarts it whenever `wanted` has other variables. Returns the program's status once it has
+/// ended by itself, or after a signal to this process.
 pub async fn supervise(
     command: impl Fn(&Environment) -> Command,
     mut wanted: Receiver<Environment>,
@@ -32,9 +35,12 @@ pub async fn supervise(
             .map(|&number| Signal::new(number))
             .collect::<io::Result<Vec<_>>>()
     };
-    // Once there is a handler, the program no longer inherits this.
+
+    // Under `nohup`, the program must ignore SIGHUP too. It no longer inherits that once this process has a handler.
     let ignores_hangup = sys::ignores_hangup();
-    let (mut stops, mut others) = (listen(&STOP_SIGNALS)?, listen(&OTHER_SIGNALS)?);
+    let mut stops = listen(&STOP_SIGNALS)?;
+    let mut forwarded = listen(&FORWARDED_SIGNALS)?;
+
     let start = |environment: &Environment| {
         let mut command = command(environment);
         sys::terminate_with_parent(&mut command);
@@ -44,8 +50,9 @@ pub async fn supervise(
         }
         Child::spawn(&mut command)
     };
-    let mut running = wanted.borrow_and_update().clone();
-    let mut child = start(&running)?;
+    let mut in_use = wanted.borrow_and_update().clone();
+    let mut child = start(&in_use)?;
+
     loop {
         let id = child
             .id()
@@ -54,19 +61,22 @@ pub async fn supervise(
             biased;
             at = Signal::first_of(&mut stops) => return stop(&mut child, id, STOP_SIGNALS[at], stop_timeout).await,
             _ = child.wait() => return stop(&mut child, id, SIGTERM, stop_timeout).await,
-            at = Signal::first_of(&mut others) => sys::send_signal(id, OTHER_SIGNALS[at]),
-            Ok(()) = wanted.changed() => if *wanted.borrow() != running {
+            at = Signal::first_of(&mut forwarded) => sys::send_signal(id, FORWARDED_SIGNALS[at]),
+            Ok(()) = wanted.changed() => if *wanted.borrow() != in_use {
                 say("the variables have changed; restarting the program");
                 let status = stop(&mut child, id, SIGTERM, stop_timeout).await?;
+
+                // A signal to stop may have arrived while the program was ending.
                 if timeout(Duration::ZERO, Signal::first_of(&mut stops)).await.is_ok() {
                     return Ok(status);
                 }
+
                 let newest = wanted.borrow_and_update().clone();
                 match start(&newest) {
-                    Ok(started) => (child, running) = (started, newest),
+                    Ok(started) => (child, in_use) = (started, newest),
                     Err(error) => {
                         say(&format!("warning: using the previous variables, because the start failed: {error}"));
-                        child = start(&running)?;
+                        child = start(&in_use)?;
                     }
                 }
             },

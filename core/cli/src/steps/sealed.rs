@@ -1,4 +1,7 @@
-//! A read for commands that work on plaintexts, but must remember which keys were sealed.
+//! Reads sealed (encrypted) values for commands that work on plaintexts, but must remember which keys were sealed.
+//!
+//! A client decrypts most of them with its own keyring. The secrets of an environment are managed instead: only the
+//! server can decrypt them.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -17,10 +20,11 @@ pub type Envelopes = HashMap<Bytes, Bytes>;
 /// Reads a range, and decrypts what the keyring can.
 pub async fn read(client: &Client, range: &Range) -> Result<(RangeResult, Envelopes), Error> {
     let keyring = client.options().keyring.as_ref();
-    let (mut found, mut envelopes) = (client.as_stored().range(range).await?, Envelopes::new());
+    let mut found = client.as_stored().range(range).await?;
+    let mut envelopes = Envelopes::new();
     for kv in found.kvs.iter_mut().filter(|kv| is_envelope(&kv.value)) {
         envelopes.insert(kv.key.clone(), kv.value.clone());
-        match keyring.map_or(Ok(None), |it| it.open(&kv.key, &kv.value)) {
+        match keyring.map_or(Ok(None), |keyring| keyring.open(&kv.key, &kv.value)) {
             Ok(Some(plaintext)) => kv.value = plaintext.into(),
             Ok(None) => {}
             Err(error) => kv.unopened = Some(Box::new(error.into())),
@@ -34,16 +38,20 @@ pub async fn reveal(
     client: &Client,
     entries: impl Iterator<Item = (&Bytes, &Bytes)>,
 ) -> Result<HashMap<Bytes, Bytes>, Error> {
-    let (mut secrets, mut revealed) = (BTreeMap::<_, Variables>::new(), HashMap::new());
-    for (key, value) in entries.filter(|it| is_managed(it.1)) {
+    // The server reveals the secrets of one environment in each call.
+    let mut secrets = BTreeMap::<Name, Variables>::new();
+    for (key, value) in entries.filter(|(_, value)| is_managed(value)) {
         if let Some((environment, name)) = Name::of_key(key) {
             let name = check_name(name)?;
+            let secret = Stored::parse(value).map_err(|error| error.of(name))?;
             secrets
                 .entry(environment)
                 .or_default()
-                .insert(name.to_owned(), Stored::parse(value).map_err(|it| it.of(name))?);
+                .insert(name.to_owned(), secret);
         }
     }
+
+    let mut revealed = HashMap::new();
     for (environment, variables) in secrets {
         for (name, text) in client.reveal(&environment, variables).await? {
             revealed.insert(environment.key(&name).into(), Stored::Plain(text).encode().into());
@@ -69,9 +77,16 @@ pub fn check_opened(kv: &KeyValue) -> Result<(), Error> {
 /// Returns whether a key that is about to be edited is a secret. Fails if the keyring would decrypt it, but write it
 /// back as plaintext.
 pub async fn check_editable(client: &Client, key: &str) -> Result<bool, Error> {
-    let is_secret = seals(client, key);
-    if is_secret || client.options().keyring.is_none() || read(client, &Range::key(key)).await?.1.is_empty() {
-        return Ok(is_secret);
+    if seals(client, key) {
+        return Ok(true);
+    }
+    if client.options().keyring.is_none() {
+        return Ok(false);
+    }
+
+    let (_, envelopes) = read(client, &Range::key(key)).await?;
+    if envelopes.is_empty() {
+        return Ok(false);
     }
     let message = format!("key {key:?} is sealed; change it with a keyring whose patterns cover it");
     Err(Error::new(ErrorKind::Sealed, message))

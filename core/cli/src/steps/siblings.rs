@@ -1,4 +1,4 @@
-//! What an environment shares with the others of its application.
+//! Warns if two environments of one application, such as `shop/staging` and `shop/prod`, use the same Redis or database.
 
 use cfgstore_client::Client;
 use cfgstore_client::environment::Name;
@@ -23,16 +23,23 @@ pub async fn warnings_with(
     source: Option<&Name>,
 ) -> Vec<String> {
     let (all, identity) = tokio::join!(client.environments(), client.identity());
+    let names = all
+        .iter()
+        .flatten()
+        .filter_map(|listed| listed.name.parse::<Name>().ok());
+
     let mut warnings = Vec::new();
-    for other in all.iter().flatten().filter_map(|it| it.name.parse::<Name>().ok()) {
+    for other in names {
+        if !are_siblings(environment, &other) && source != Some(&other) {
+            continue;
+        }
         let read = RangeRequest {
             key: other.folder().into(),
             range_end: prefix_range_end(other.folder().as_bytes()),
             ..RangeRequest::default()
         };
-        // A refused read would appear in the audit log.
-        if (are_siblings(environment, &other) || source == Some(&other))
-            && may_read(identity.as_ref().ok(), &read)
+        // The permission is checked first, because a refused read would appear in the audit log.
+        if may_read(identity.as_ref().ok(), &read)
             && let Ok(theirs) = client.variables(&other, 0).await
         {
             warnings.extend(shared_data((environment, variables), (&other, &theirs)));

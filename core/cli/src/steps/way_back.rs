@@ -1,4 +1,5 @@
-//! Says when a command has ended the way back to an earlier version, by raising the store's feature level.
+//! Warns when a command has made a downgrade impossible. The first use of a newer feature raises the store's feature
+//! level, and earlier versions of cfgstore then cannot open the store.
 
 use std::time::Duration;
 
@@ -7,7 +8,7 @@ use cfgstore_store::FeatureLevel;
 
 use crate::stderr;
 
-/// The command must work as before if the store does not answer this.
+/// How long the store's status may take. Without an answer, the command works as usual, and only the warning is missing.
 const PATIENCE: Duration = Duration::from_secs(2);
 
 /// Runs a step, and warns if it has made a later version necessary.
@@ -27,6 +28,7 @@ pub async fn watch<T>(client: &Client, step: impl Future<Output = T>) -> T {
     result
 }
 
+/// Returns the oldest version of cfgstore that can open the store.
 async fn oldest_version(client: &Client) -> Option<String> {
     let status = tokio::time::timeout(PATIENCE, client.status()).await;
     status.ok()?.ok()?.oldest_version

@@ -1,7 +1,10 @@
 //! Notices that a command has used an empty store in place of the one that its user means.
+//!
+//! Without endpoints, a client starts a store in its data directory if none runs there. So a wrong or emptied directory
+//! causes no error, and the keys merely seem to be missing.
 
-use std::fs;
 use std::path::PathBuf;
+use std::{fmt, fs};
 
 use cfgstore_client::Address;
 use cfgstore_client::host::{HostPaths, default_data_dir};
@@ -19,57 +22,104 @@ const WITHOUT_STORE: [&str; 4] = ["completion", "context", "login", "tls"];
 const REJOIN: &str =
     "if it was a member, run `cfgctl cluster remove NAME` on another one, and `cfgctl join TOKEN` here";
 
-/// Returns the data directory of the server that is a container's command.
-pub fn of_main_server() -> Option<PathBuf> {
-    let of_process = || {
-        let mut first = Process::find(1)?;
-        if ["docker-init", "tini", "catatonit"].contains(&&*first.name) {
-            let all = fs::read_to_string("/proc/1/task/1/children").ok()?;
-            first = Process::find(all.split(' ').next()?.parse().ok()?)?;
-        }
-        let files = (first.name == "cfgstored").then(|| PathBuf::from(format!("/proc/{}/fd", first.id)))?;
-        let lock = children(&files)
-            .flat_map(fs::read_link)
-            .find(|it| it.ends_with(LOCK))?;
-        lock.parent().map(PathBuf::from)
-    };
-    of_process()
-        .or_else(|| Some(std::env::var_os("ETCD_DATA_DIR")?.into()))
-        .filter(|it| HostPaths::new(it).socket().exists())
+/// The signs of a wrong store.
+enum WrongStore {
+    /// The command has used one data directory, but the container's server runs in another.
+    OtherDirectory { used: PathBuf, of_server: PathBuf },
+    /// The server waits to create or join a cluster.
+    AwaitsCluster { has_earlier_backups: bool },
+    /// The store started without data, although it has backups of an earlier one.
+    StartedEmpty,
 }
 
-/// Returns the cause and its remedy.
+/// Returns the data directory of the server that is a container's command, if that server has its socket there.
+pub fn of_main_server() -> Option<PathBuf> {
+    data_dir_of_first_process()
+        .or_else(|| Some(std::env::var_os("ETCD_DATA_DIR")?.into()))
+        .filter(|dir| HostPaths::new(dir).socket().exists())
+}
+
+/// If process 1 is the server, or a minimal init that has started it, returns the directory of its open lock file.
+fn data_dir_of_first_process() -> Option<PathBuf> {
+    let mut process = Process::find(1)?;
+    if ["docker-init", "tini", "catatonit"].contains(&&*process.name) {
+        let child_ids = fs::read_to_string("/proc/1/task/1/children").ok()?;
+        process = Process::find(child_ids.split(' ').next()?.parse().ok()?)?;
+    }
+    if process.name != "cfgstored" {
+        return None;
+    }
+
+    let descriptors = PathBuf::from(format!("/proc/{}/fd", process.id));
+    let lock = children(&descriptors)
+        .flat_map(fs::read_link)
+        .find(|file| file.ends_with(LOCK))?;
+    lock.parent().map(PathBuf::from)
+}
+
+/// If the command seems to have used a wrong store, returns the cause and its remedy.
 pub fn describe(connection: Connection, command: &str) -> Option<String> {
+    Some(detect(connection, command)?.to_string())
+}
+
+fn detect(connection: Connection, command: &str) -> Option<WrongStore> {
     let connection = clients::with_host_settings(connection).ok()?;
     let endpoints = connection.endpoints.trim();
-    // `clients::options` could ask for a password.
-    let dir = &match Address::parse(endpoints)
-        .ok()
-        .filter(|_| !WITHOUT_STORE.contains(&command))?
-    {
+    // The address is parsed here, because `clients::options` could ask for a password.
+    let address = Address::parse(endpoints).ok()?;
+    if WITHOUT_STORE.contains(&command) {
+        return None;
+    }
+    let dir = match address {
         Address::Embedded => connection.data_dir.clone().unwrap_or_else(default_data_dir),
         Address::Unix(socket) => socket.with_file_name(""),
         _ => return None,
     };
+
     let is_chosen = connection.data_dir.is_some() || !endpoints.is_empty();
-    if !is_chosen && let Some(main) = of_main_server().filter(|it| !is_same(it, dir)) {
-        Some(format!(
-            "this command uses {}, but the running server has another data directory; set CFGSTORE_DATA_DIR={} for both",
-            dir.display(),
-            quoted(main)
-        ))
-    } else if ABOUT_THE_SERVER.contains(&command) {
+    if !is_chosen
+        && let Some(of_server) = of_main_server()
+        && !is_same(&of_server, &dir)
+    {
+        return Some(WrongStore::OtherDirectory { used: dir, of_server });
+    }
+
+    if ABOUT_THE_SERVER.contains(&command) {
         None
     } else if dir.join(AWAITS_CLUSTER).exists() {
-        let otherwise = if dir.join(STARTED_EMPTY).exists() {
-            "If no member is left, run `cfgctl backup restore`, because it has backups of an earlier store"
-        } else {
-            "`cfgctl cluster create` begins a new cluster"
-        };
-        Some(format!(
-            "this server belongs to no cluster, and has none of its data; {REJOIN}. {otherwise}"
-        ))
+        let has_earlier_backups = dir.join(STARTED_EMPTY).exists();
+        Some(WrongStore::AwaitsCluster { has_earlier_backups })
+    } else if dir.join(STARTED_EMPTY).exists() {
+        Some(WrongStore::StartedEmpty)
     } else {
-        dir.join(STARTED_EMPTY).exists().then(|| format!("this store started empty beside the backups of an earlier one, so its data may be lost; {REJOIN}. Otherwise see `cfgctl status`, and run `cfgctl backup restore`"))
+        None
+    }
+}
+
+impl fmt::Display for WrongStore {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            WrongStore::OtherDirectory { used, of_server } => write!(
+                f,
+                "this command uses {}, but the running server has another data directory; set CFGSTORE_DATA_DIR={} for both",
+                used.display(),
+                quoted(of_server)
+            ),
+            WrongStore::AwaitsCluster { has_earlier_backups } => {
+                let otherwise = if *has_earlier_backups {
+                    "If no member is left, run `cfgctl backup restore`, because it has backups of an earlier store"
+                } else {
+                    "`cfgctl cluster create` begins a new cluster"
+                };
+                write!(
+                    f,
+                    "this server belongs to no cluster, and has none of its data; {REJOIN}. {otherwise}"
+                )
+            }
+            WrongStore::StartedEmpty => write!(
+                f,
+                "this store started empty beside the backups of an earlier one, so its data may be lost; {REJOIN}. Otherwise see `cfgctl status`, and run `cfgctl backup restore`"
+            ),
+        }
     }
 }

@@ -1,4 +1,4 @@
-//! `cfgctl set` and `cfgctl unset`.
+//! `cfgctl set` and `cfgctl unset` change one field in a key's JSON document, which a path such as `/shop/db.port` names.
 
 use std::process::ExitCode;
 
@@ -8,7 +8,7 @@ use crate::arguments::{Intent, PathWrite};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::steps::check::Check;
-use crate::steps::paths::Reader;
+use crate::steps::paths::NameReader;
 use crate::steps::proposal;
 use crate::value;
 
@@ -29,10 +29,11 @@ pub async fn write(
             strict,
         },
     } = target;
-    // The write itself reports whatever hinders this read.
+
+    // Refuse a path that seems to mean a field with dots in its name. The write itself reports whatever hinders this read.
     if json.is_some()
         && path.matches('.').count() > 1
-        && let Ok(Some(document)) = Reader::new(client, &[], false, 0)?.find(&path).await
+        && let Ok(Some(document)) = NameReader::new(client, &[], false, 0)?.find(&path).await
         && let Some(meant) = document.with_dots_in_name(&path)
     {
         return Err(Failure::invalid(format!(
@@ -40,14 +41,16 @@ pub async fn write(
              '{meant}'"
         )));
     }
-    // As a list or an object, the variable would disappear.
+
+    // A variable whose text is JSON gets the new JSON as text too. As a list or an object, it would no longer be a variable.
     if let Some(value @ [b'[' | b'{', ..]) = json.as_deref().map(<[u8]>::trim_ascii)
         && path.contains("/env.")
-        && let Ok(Some(document)) = Reader::new(client, &[], false, 0)?.find(&path).await
+        && let Ok(Some(document)) = NameReader::new(client, &[], false, 0)?.find(&path).await
         && document.is_variable_with_json()
     {
         json = Some(as_json(String::from_utf8_lossy(value).into_owned(), true)?);
     }
+
     let options = PathOptions { if_revision, comment };
     let prepare = async {
         let txn = client
@@ -59,23 +62,23 @@ pub async fn write(
         let (check, txn) = prepare.await?;
         return proposal::propose(check, &txn, &options.comment, output).await;
     }
+
     let write = async {
         let (mut check, txn) = prepare.await?;
         check.asks_about = super::questions(yes, output);
-        // After a conflict, `write_path` would write a document that was not checked.
-        match strict {
-            true => Ok(check.write(client.txn(txn)).await?.revision),
-            false => {
-                check
-                    .write(client.write_path(b"", path.as_bytes(), json.as_deref(), &options))
-                    .await
-            }
+        if strict {
+            // After a conflict, `write_path` would try again with a document that was not checked.
+            Ok(check.write(client.txn(txn)).await?.revision)
+        } else {
+            check
+                .write(client.write_path(b"", path.as_bytes(), json.as_deref(), &options))
+                .await
         }
     };
     match write.await {
         Err(error) if error.kind == ErrorKind::NotFound => {
             let code = Failure::from(error).report(output.is_json());
-            let mut reader = Reader::new(client, &[], false, 0)?;
+            let mut reader = NameReader::new(client, &[], false, 0)?;
             if !output.is_json()
                 && let Ok(found) = reader.find(&path).await
             {
@@ -90,29 +93,26 @@ pub async fn write(
     }
 }
 
-/// Readers take other text for a string, so it becomes one. A broken document is more likely a mistake.
+/// Converts an argument to JSON. Text that is not JSON becomes a string, as readers would take it, and `is_text` forces
+/// that. What looks like a broken document is refused, because it is more likely a mistake.
 pub fn as_json(value: String, is_text: bool) -> Result<Vec<u8>, Failure> {
-    if let Some(error) = value::json_error(value.as_bytes()).filter(|_| !is_text) {
+    if !is_text && let Some(error) = value::json_error(value.as_bytes()) {
         return Err(Failure::invalid(format!(
             "the value is not valid JSON: {error}; put a string in double quotes"
         )));
     }
-    match is_text || is_beyond_floats(&value) || !crate::input::is_json(value.as_bytes()) {
-        true => Ok(serde_json::Value::String(value).to_string().into()),
-        false => Ok(value.into()),
+    if is_text || is_beyond_floats(&value) || !crate::input::is_json(value.as_bytes()) {
+        return Ok(serde_json::Value::String(value).to_string().into());
     }
+    Ok(value.into())
 }
 
-/// A commit hash such as 12e4567 or 0e12345 is valid JSON, but no reader can hold that number.
+/// Returns whether a value is a JSON number that no reader can hold. A commit hash such as 12e4567 or 0e12345 is one.
 pub fn is_beyond_floats(value: &str) -> bool {
     let Ok(number) = value.trim().parse::<f64>() else {
         return false;
     };
-    let exponent = value
-        .trim()
-        .split_once(['e', 'E'])
-        .unwrap_or_default()
-        .1
-        .trim_start_matches(['+', '-']);
-    crate::input::is_json(value.as_bytes()) && (number.is_infinite() || number == 0.0 && exponent.len() > 2)
+    let (_, exponent) = value.trim().split_once(['e', 'E']).unwrap_or_default();
+    let is_zero_with_long_exponent = number == 0.0 && exponent.trim_start_matches(['+', '-']).len() > 2;
+    crate::input::is_json(value.as_bytes()) && (number.is_infinite() || is_zero_with_long_exponent)
 }

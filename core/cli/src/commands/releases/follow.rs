@@ -1,4 +1,5 @@
-//! `--follow`, whose exit code tells a pipeline how a release has ended.
+//! `--follow` of `cfgctl release` prints the progress of a gradual release until it ends. The exit code tells a pipeline
+//! whether the change was published.
 
 use std::io;
 use std::time::{Duration, Instant};
@@ -12,20 +13,29 @@ use crate::arguments::Follow;
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::print::author::author_text;
-use crate::print::change_set::json::Summary;
+use crate::print::change_set::json::ChangeSetSummary;
 use crate::print::change_set::text::position;
 use crate::signals::Signals;
 use crate::time::{now, utc};
 
-/// Counts and verdicts are no keys, so there is nothing to watch.
+/// How often the release is read. Its counts and verdicts are not keys, so they cannot be watched.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 pub struct Follower<'a> {
     client: &'a Client,
     id: i64,
     give_up_after: Duration,
-    /// The number of recorded steps that have been printed, and the verdict and the reason after them, without its numbers.
-    printed: (usize, ReleaseVerdict, String),
+    printed: ReleaseNews,
+}
+
+/// The part of a release's state whose change deserves a new line.
+#[derive(Default, PartialEq)]
+struct ReleaseNews {
+    /// The number of events that the change set has recorded.
+    events: usize,
+    verdict: ReleaseVerdict,
+    /// The reason for the verdict without its numbers, which change all the time.
+    reason_words: String,
 }
 
 impl<'a> Follower<'a> {
@@ -40,7 +50,8 @@ impl<'a> Follower<'a> {
 
     /// Succeeds only if the change set is published. `started` is the response to the start of the release.
     pub async fn run(mut self, started: Option<ChangeSet>, output: &mut Output) -> Result<(), Failure> {
-        let (id, mut signals) = (self.id, Signals::new()?);
+        let id = self.id;
+        let mut signals = Signals::new()?;
         tokio::select! {
             ended = self.until_end(started, output) => ended,
             signal = signals.next() => Err(Failure::interrupted(
@@ -84,7 +95,8 @@ impl<'a> Follower<'a> {
 
     /// Reads the release, and outlasts an election or a restart.
     async fn read(&self, output: &mut Output) -> Result<ChangeSet, Failure> {
-        let (began, mut has_warned) = (Instant::now(), false);
+        let began = Instant::now();
+        let mut has_warned = false;
         loop {
             let error = match self.client.release_status(self.id).await {
                 Err(error) if error.retryable() => error,
@@ -94,28 +106,38 @@ impl<'a> Follower<'a> {
                 let context = format!("release {} may still run, but its state is unknown", self.id);
                 return Err(Failure::from(error).explained(&context));
             }
-            if !std::mem::replace(&mut has_warned, true) && !output.is_json() {
+            if !has_warned && !output.is_json() {
                 output.warn(&format!("warning: trying again, because {}", error.cause_first()));
             }
+
+            has_warned = true;
             sleep(POLL_INTERVAL).await;
         }
     }
 
     fn print_news(&mut self, set: &ChangeSet, output: &mut Output) -> io::Result<()> {
         let verdict = set.release.as_ref().map(|release| release.verdict());
-        let words = text::reason(set).replace(|c: char| c.is_ascii_digit() || c == '.', "");
-        let latest = (set.reviews.len(), verdict.unwrap_or_default(), words);
+        let latest = ReleaseNews {
+            events: set.reviews.len(),
+            verdict: verdict.unwrap_or_default(),
+            reason_words: text::reason(set).replace(
+                |character: char| character.is_ascii_digit() || character == '.',
+                "",
+            ),
+        };
         let before = std::mem::replace(&mut self.printed, latest);
         if before == self.printed {
             return Ok(());
         }
         if output.is_json() {
-            return output.json(&Summary::of(set));
+            return output.json(&ChangeSetSummary::of(set));
         }
+
         // The record also has the steps that began and ended between two reads.
-        let steps = set.reviews.iter().skip(before.0);
+        let steps = set.reviews.iter().skip(before.events);
         for step in steps.filter(|step| step.kind != NotificationKind::Approved) {
-            let (time, author) = (utc(step.time_unix_ms), author_text(&step.author));
+            let time = utc(step.time_unix_ms);
+            let author = author_text(&step.author);
             // The error with which the command ends has the reason of a withdrawal.
             let comment = if step.kind == NotificationKind::Withdrawn {
                 ""
@@ -123,13 +145,16 @@ impl<'a> Follower<'a> {
                 &step.comment
             };
             let colon = if comment.is_empty() { "" } else { ": " };
-            let (kind, comment) = (step.kind.name(), printable(comment));
+            let kind = step.kind.name();
+            let comment = printable(comment);
             output.line(&format!("{time}  {kind} by {author}{colon}{comment}"))?;
         }
+
         if set.state != ChangeSetState::Releasing {
             return output.line(&text::heading(set));
         }
-        let (position, reason) = (position(set), printable(text::reason(set)));
+        let position = position(set);
+        let reason = printable(text::reason(set));
         output.line(&format!("{}  {position}: {reason}", utc(now())))
     }
 }

@@ -1,4 +1,5 @@
-//! Releases as text. A reason may be a user's text, so it is escaped.
+//! Shows a gradual release as text. Each of its steps compares the requests of the canary, which has the new values, with
+//! a baseline. A reason may be a user's text, so it is escaped.
 
 use std::io;
 
@@ -12,7 +13,7 @@ use crate::output::Output;
 use crate::print::change_set::text::{keys_text, position, title};
 use crate::time::{duration_text, utc};
 
-/// Returns the judge's sentence, or why the release has ended.
+/// Returns the reason for the server's verdict, or why the release has ended.
 pub fn reason(set: &ChangeSet) -> &str {
     set.release.as_ref().map_or("", |release| &release.reason)
 }
@@ -47,6 +48,7 @@ pub fn details(set: &ChangeSet, output: &mut Output) -> io::Result<()> {
     };
     output.line(&printable(&release.reason))?;
     output.line("")?;
+
     let plan = release.plan.clone().unwrap_or_default();
     let row = |(index, target): (usize, &String)| {
         let begun = release.steps.get(index);

@@ -1,4 +1,6 @@
-//! Change sets as JSON.
+//! The JSON form of a change set (a stored proposal to change several keys), which scripts read with --json.
+//!
+//! If one version of a key is sealed, that is, encrypted, the plaintext of its other versions is hidden.
 
 use cfgstore_client::{
     ChangeSet, Period, ProposedChange, Requirement, Review, Schedule, Timeline, Violation,
@@ -14,8 +16,9 @@ use crate::print::secrets::{is_sealed, masked};
 use crate::time::utc;
 use crate::value::to_json;
 
+/// A change set without its values, as in a listing.
 #[derive(Serialize)]
-pub struct Summary<'a> {
+pub struct ChangeSetSummary<'a> {
     id: i64,
     state: String,
     description: &'a str,
@@ -36,33 +39,35 @@ pub struct Summary<'a> {
     amends: Option<i64>,
 }
 
+/// A change set with its values and all findings about them.
 #[derive(Serialize)]
-pub struct Details<'a> {
+pub struct ChangeSetDetails<'a> {
     #[serde(flatten)]
-    summary: Summary<'a>,
-    changes: Vec<Change>,
+    summary: ChangeSetSummary<'a>,
+    changes: Vec<JsonChange>,
     violations: Vec<Value>,
     violation_count: u64,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     warnings: Vec<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    as_proposed: Vec<Change>,
+    as_proposed: Vec<JsonChange>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    timelines: Vec<Values>,
+    timelines: Vec<JsonTimeline>,
     #[serde(skip_serializing_if = "str::is_empty")]
     timelines_digest: &'a str,
 }
 
+/// A key's value now, and after each scheduled start or end of a change set.
 #[derive(Serialize)]
-struct Values {
+struct JsonTimeline {
     key: String,
     now: Option<Box<RawValue>>,
-    steps: Vec<Step>,
+    steps: Vec<JsonTimelineStep>,
     is_cut: bool,
 }
 
 #[derive(Serialize)]
-struct Step {
+struct JsonTimelineStep {
     kind: String,
     change_set: i64,
     time: Option<String>,
@@ -70,37 +75,43 @@ struct Step {
     value: Option<Box<RawValue>>,
 }
 
-fn values(timeline: &Timeline) -> Values {
-    let mut versions = timeline.steps.iter().map(|it| &it.value);
-    let sealed = versions
-        .find(|it| it.as_deref().is_some_and(is_sealed))
+fn timeline_json(timeline: &Timeline) -> JsonTimeline {
+    // Each value is masked beside a sealed version of the key, if there is any.
+    let mut versions = timeline.steps.iter().map(|step| &step.value);
+    let sealed_version = versions
+        .find(|version| version.as_deref().is_some_and(is_sealed))
         .unwrap_or(&timeline.now);
-    let json = |value| masked([value, sealed])[0].as_ref().map(|it| to_json(it).0);
-    let steps = timeline.steps.iter().map(|it| Step {
-        kind: it.kind().as_str_name().to_lowercase(),
-        change_set: it.change_set,
-        time: (it.at_unix_ms != 0).then(|| utc(it.at_unix_ms)),
-        outcome: it.outcome().as_str_name().to_lowercase(),
-        value: json(&it.value),
+    let masked_json = |value| {
+        let [shown, _] = masked([value, sealed_version]);
+        shown.map(|shown| to_json(&shown).0)
+    };
+
+    let steps = timeline.steps.iter().map(|step| JsonTimelineStep {
+        kind: step.kind().as_str_name().to_lowercase(),
+        change_set: step.change_set,
+        time: (step.at_unix_ms != 0).then(|| utc(step.at_unix_ms)),
+        outcome: step.outcome().as_str_name().to_lowercase(),
+        value: masked_json(&step.value),
     });
-    Values {
+    JsonTimeline {
         key: String::from_utf8_lossy(&timeline.key).into_owned(),
-        now: json(&timeline.now),
+        now: masked_json(&timeline.now),
         steps: steps.collect(),
         is_cut: timeline.is_cut,
     }
 }
 
+/// The proposed change of one key. It is in conflict if the key has changed since the proposal.
 #[derive(Serialize)]
-struct Change {
+struct JsonChange {
     #[serde(flatten)]
     difference: JsonDifference,
     conflict: bool,
     current: Option<Box<RawValue>>,
 }
 
-impl Summary<'_> {
-    pub fn of(set: &ChangeSet) -> Summary<'_> {
+impl ChangeSetSummary<'_> {
+    pub fn of(set: &ChangeSet) -> ChangeSetSummary<'_> {
         let review = |review: &Review| {
             json!({
                 "kind": review.kind.name(),
@@ -132,7 +143,8 @@ impl Summary<'_> {
                 "end_unix_ms": end_unix_ms,
             })
         };
-        Summary {
+
+        ChangeSetSummary {
             id: set.id,
             state: super::state_name(set),
             description: &set.description,
@@ -154,11 +166,11 @@ impl Summary<'_> {
     }
 }
 
-impl Details<'_> {
-    pub fn of(set: &ChangeSet, warnings: Vec<String>) -> Details<'_> {
+impl ChangeSetDetails<'_> {
+    pub fn of(set: &ChangeSet, warnings: Vec<String>) -> ChangeSetDetails<'_> {
         let change = |proposed: &ProposedChange| {
             let [current, ..] = masked([&proposed.current, &proposed.change.before, &proposed.change.after]);
-            Change {
+            JsonChange {
                 difference: JsonDifference::of(&proposed.change),
                 conflict: proposed.conflict,
                 current: current.map(|value| to_json(&value).0),
@@ -171,14 +183,15 @@ impl Details<'_> {
                 "message": violation.message,
             })
         };
-        Details {
-            summary: Summary::of(set),
+
+        ChangeSetDetails {
+            summary: ChangeSetSummary::of(set),
             changes: set.differences.iter().map(change).collect(),
             violations: set.violations.list.iter().map(violation).collect(),
             violation_count: set.violations.count,
             warnings,
             as_proposed: set.as_proposed.iter().map(change).collect(),
-            timelines: set.timelines.iter().map(values).collect(),
+            timelines: set.timelines.iter().map(timeline_json).collect(),
             timelines_digest: &set.timelines_digest,
         }
     }

@@ -1,4 +1,5 @@
-//! A release as JSON.
+//! The JSON form of a gradual release, which gives a change set to more readers in each step. The readers with the new
+//! values are the canary, and their requests are compared with those of the stable rest.
 
 use cfgstore_client::{ReleasePlan, ReleaseProgress, ReleaseStep, ReleaseVerdict, RequestCounts};
 use serde_json::{Value, json};
@@ -36,6 +37,7 @@ pub fn of(release: &ReleaseProgress) -> Value {
             "stable": counts(step.stable),
         })
     };
+
     let verdict = Some(release.verdict()).filter(|verdict| *verdict != ReleaseVerdict::None);
     json!({
         "plan": plan(&release.plan.clone().unwrap_or_default()),

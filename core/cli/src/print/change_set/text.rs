@@ -1,11 +1,16 @@
-//! Change sets as text. What users have written is escaped, so that it cannot imitate a line with an approval.
+//! Shows a change set (a stored proposal to change several keys) as text, for listings and for its reviewers.
+//!
+//! What users have written is escaped, so that it cannot imitate a line with an approval. A change set may have a
+//! period, after which its old values return. Its timelines give each key's values after every pending start and end.
 
 use std::collections::BTreeSet;
 use std::io;
 
+use bytes::Bytes;
 use cfgstore_client::paths::json;
 use cfgstore_client::{
-    ChangeSet, ChangeSetState, Client, KeyDifference, NotificationKind, ProposedChange, TimelineOutcome,
+    ChangeSet, ChangeSetState, Client, KeyDifference, NotificationKind, ProposedChange, Requirement,
+    TimelineOutcome,
 };
 use cfgstore_common::{person, printable};
 use cfgstore_documents::{Format, Value, diff};
@@ -18,90 +23,127 @@ use crate::print::show::{Style, shown_bytes};
 use crate::time::utc;
 use crate::value::to_line;
 
-/// Each row searches three documents.
+/// The most paths that a conflict shows. Each row costs a search in three documents.
 const MAX_CONFLICT_ROWS: usize = 100;
 
+/// Returns the state with its qualifications, such as `open, needs approval, until …`.
 fn status(set: &ChangeSet) -> String {
     if set.state == ChangeSetState::Releasing {
         return format!("releasing, {}", position(set));
     }
-    let mut rules = set.requirements.iter();
-    let obstacle = match () {
-        () if set
-            .reviews
-            .iter()
-            .any(|it| it.kind == NotificationKind::Emergency) =>
-        {
-            " in an emergency"
+    super::state_name(set) + readiness(set) + &schedule_note(set) + &end_note(set)
+}
+
+/// Returns the most important fact about whether a change set can be published.
+fn readiness(set: &ChangeSet) -> &'static str {
+    let is_emergency = set
+        .reviews
+        .iter()
+        .any(|review| review.kind == NotificationKind::Emergency);
+    let lacks_approval =
+        |requirement: &Requirement| requirement.approved_by.len() < requirement.rule.approvals as usize;
+
+    if is_emergency {
+        " in an emergency"
+    } else if set.conflicts > 0 {
+        ", in conflict"
+    } else if set.violations.count > 0 {
+        ", violates a schema"
+    } else if set.requirements.iter().any(lacks_approval) {
+        ", needs approval"
+    } else if is_held_back(set) {
+        ", held back"
+    } else if set
+        .requirements
+        .iter()
+        .any(|requirement| requirement.rule.approvals > 0)
+    {
+        ", approved"
+    } else {
+        ""
+    }
+}
+
+fn schedule_note(set: &ChangeSet) -> String {
+    match &set.schedule {
+        Some(schedule) if schedule.release.is_some() => {
+            format!(", to be released at {}", utc(schedule.at_unix_ms))
         }
-        () if set.conflicts > 0 => ", in conflict",
-        () if set.violations.count > 0 => ", violates a schema",
-        () if rules.any(|it| it.approved_by.len() < it.rule.approvals as usize) => ", needs approval",
-        () if is_held_back(set) => ", held back",
-        () if set.requirements.iter().any(|it| it.rule.approvals > 0) => ", approved",
-        () => "",
-    };
-    let time = match (&set.schedule, set.reviews.last()) {
-        (Some(it), _) if it.release.is_some() => format!(", to be released at {}", utc(it.at_unix_ms)),
-        (Some(it), _) => format!(", to be published at {}", utc(it.at_unix_ms)),
-        (None, Some(last)) if last.kind == NotificationKind::Missed && set.state == ChangeSetState::Open => {
+        Some(schedule) => format!(", to be published at {}", utc(schedule.at_unix_ms)),
+        None if has_just_missed(set) && set.state == ChangeSetState::Open => {
             ", missed its schedule".to_owned()
         }
-        (None, _) => String::new(),
-    };
-    super::state_name(set) + obstacle + &time + &end(set)
+        None => String::new(),
+    }
 }
 
-/// A listing has no timelines, so it knows only of a start whose time has come.
+/// Returns whether the last event of a change set is that it has missed its time.
+fn has_just_missed(set: &ChangeSet) -> bool {
+    set.reviews
+        .last()
+        .is_some_and(|review| review.kind == NotificationKind::Missed)
+}
+
+/// Returns whether the scheduled start cannot happen. A listing has no timelines, so it knows this only of a start whose
+/// time has come.
 fn is_held_back(set: &ChangeSet) -> bool {
-    let mut steps = set.timelines.iter().flat_map(|it| &it.steps);
-    steps.any(|it| it.change_set == set.id && it.outcome() == TimelineOutcome::HeldBack)
-        || set.schedule.is_some()
-            && set
-                .reviews
-                .last()
-                .is_some_and(|it| it.kind == NotificationKind::Missed)
+    let mut steps = set.timelines.iter().flat_map(|timeline| &timeline.steps);
+    let is_foreseen =
+        steps.any(|step| step.change_set == set.id && step.outcome() == TimelineOutcome::HeldBack);
+    is_foreseen || (set.schedule.is_some() && has_just_missed(set))
 }
 
-/// Returns the lines with the values over time.
+/// Returns the lines with each key's values over time. Secrets are hidden unless `reveals` is set.
 pub fn timelines(client: &Client, set: &ChangeSet, reveals: bool) -> Vec<String> {
-    let keyring = set
-        .timelines
-        .first()
-        .and_then(|_| crate::clients::keyring_of(client));
-    let proposed = |key: &[u8]| {
-        let found = set.differences.binary_search_by(|it| it.change.key[..].cmp(key));
-        set.differences[found.ok()?].change.after.as_deref()
+    if set.timelines.is_empty() {
+        return Vec::new();
+    }
+    let keyring = crate::clients::keyring_of(client);
+    let proposed_value = |key: &[u8]| {
+        let index = set
+            .differences
+            .binary_search_by(|proposed| proposed.change.key[..].cmp(key));
+        set.differences[index.ok()?].change.after.as_deref()
     };
-    let mut lines = Vec::from_iter(set.timelines.iter().flat_map(|it| {
-        cfgstore_write_warnings::over_time(it, proposed(&it.key), keyring.as_deref(), reveals)
+    let mut lines = Vec::from_iter(set.timelines.iter().flat_map(|timeline| {
+        cfgstore_write_warnings::over_time(
+            timeline,
+            proposed_value(&timeline.key),
+            keyring.as_deref(),
+            reveals,
+        )
     }));
-    let edited = set
+
+    // The id 0 means no change set. A dry run has it too, and so cannot amend another.
+    let overwritten = set
         .timelines
         .iter()
-        .map(|it| it.edits_temporary)
+        .map(|timeline| timeline.edits_temporary)
         .find(|id| *id != 0);
-    lines.extend(edited.filter(|_| set.id != 0).map(|id| format!(
-        "this overwrites a temporary value of change set {id}; to correct that only until its end, run `cfgctl change amend {id} --with {}`", set.id
-    )));
+    if let Some(id) = overwritten
+        && set.id != 0
+    {
+        lines.push(format!(
+            "this overwrites a temporary value of change set {id}; to correct that only until its end, run `cfgctl change amend {id} --with {}`",
+            set.id
+        ));
+    }
     lines
 }
 
-/// Prints them beside the result of a step, which scripts read.
+/// Prints the values over time on standard error, because scripts read the command's result on standard output.
 pub fn warn_of_timelines(client: &Client, set: &ChangeSet) {
-    timelines(client, set, false)
-        .iter()
-        .for_each(|line| crate::stderr::say(line));
+    for line in timelines(client, set, false) {
+        crate::stderr::say(&line);
+    }
 }
 
-fn end(set: &ChangeSet) -> String {
-    let Some(time) = set
-        .period
-        .filter(|it| it.end_unix_ms != 0)
-        .map(|it| utc(it.end_unix_ms))
-    else {
+/// Says when a temporary change set ends, or how it has ended.
+fn end_note(set: &ChangeSet) -> String {
+    let Some(period) = set.period.filter(|period| period.end_unix_ms != 0) else {
         return String::new();
     };
+    let time = utc(period.end_unix_ms);
     match set.reviews.last().map(|last| last.kind) {
         Some(NotificationKind::Ended) => ", ended".to_owned(),
         Some(NotificationKind::Conflict) => ", ended with a conflict".to_owned(),
@@ -110,9 +152,12 @@ fn end(set: &ChangeSet) -> String {
     }
 }
 
-/// Says what an approval covers besides the values.
+/// Describes the period of an open change set, which an approval covers besides the values.
 pub fn period(set: &ChangeSet) -> Option<String> {
-    let period = set.period.filter(|_| set.state == ChangeSetState::Open)?;
+    if set.state != ChangeSetState::Open {
+        return None;
+    }
+    let period = set.period?;
     if set.amends != 0 {
         return Some(format!(
             "replaces change set {} when it is published, and restores the values from before both at {}",
@@ -120,6 +165,7 @@ pub fn period(set: &ChangeSet) -> Option<String> {
             utc(period.end_unix_ms)
         ));
     }
+
     let end = match period.end_unix_ms {
         0 => "with no end".to_owned(),
         end => format!("and restores them at {}", utc(end)),
@@ -137,7 +183,7 @@ pub fn heading(set: &ChangeSet) -> String {
             "change set {}: published as revision {}{}",
             set.id,
             set.revision,
-            end(set)
+            end_note(set)
         ),
         _ => format!("change set {}: {}", set.id, status(set)),
     }
@@ -169,6 +215,7 @@ pub fn list(sets: &[ChangeSet], output: &mut Output) -> io::Result<()> {
     output.table("", rows)
 }
 
+/// Prints all that a reviewer needs.
 pub fn details(
     client: &Client,
     set: &ChangeSet,
@@ -180,7 +227,38 @@ pub fn details(
     for line in set.description.lines() {
         output.line(&format!("> {}", printable(line)))?;
     }
-    let step = |name: &str, time_unix_ms, author, comment: &str| {
+    print_reviews(set, output)?;
+    if let Some(period) = period(set) {
+        output.line(&format!("it {period}"))?;
+    }
+    print_requirements(set, output)?;
+    output.line("")?;
+
+    print_changes(set, output)?;
+    for line in timelines(client, set, reveals) {
+        output.line(&line)?;
+    }
+    let awaits_review = set.id != 0 && set.state == ChangeSetState::Open;
+    let depends_on_time = set.period.is_some() || !set.timelines.is_empty();
+    if awaits_review && depends_on_time && !set.timelines_digest.is_empty() {
+        output.line(&format!(
+            "to approve exactly these values, add --values {}",
+            set.timelines_digest
+        ))?;
+    }
+
+    for warning in warnings {
+        output.line(&format!("warning: {warning}"))?;
+    }
+    for line in violations(set) {
+        output.line(&line)?;
+    }
+    conflicts(client, set, output)
+}
+
+/// Prints a table of the proposal and each later event.
+fn print_reviews(set: &ChangeSet, output: &mut Output) -> io::Result<()> {
+    let row = |name: &str, time_unix_ms, author, comment: &str| {
         [
             name.to_owned(),
             utc(time_unix_ms),
@@ -188,15 +266,20 @@ pub fn details(
             comment.to_owned(),
         ]
     };
-    let reviews = set
-        .reviews
-        .iter()
-        .map(|it| step(it.kind.name(), it.time_unix_ms, &it.author, &it.comment));
-    let proposal = step("proposed", set.time_unix_ms, &set.author, "");
-    output.table("", [proposal].into_iter().chain(reviews))?;
-    if let Some(period) = period(set) {
-        output.line(&format!("it {period}"))?;
-    }
+    let proposal = row("proposed", set.time_unix_ms, &set.author, "");
+    let reviews = set.reviews.iter().map(|review| {
+        row(
+            review.kind.name(),
+            review.time_unix_ms,
+            &review.author,
+            &review.comment,
+        )
+    });
+    output.table("", [proposal].into_iter().chain(reviews))
+}
+
+/// Prints each rule that protects the keys, and who has approved under it.
+fn print_requirements(set: &ChangeSet, output: &mut Output) -> io::Result<()> {
     for requirement in &set.requirements {
         let mut line = rule_line(&requirement.rule);
         if !requirement.approved_by.is_empty() {
@@ -205,115 +288,125 @@ pub fn details(
         }
         output.line(&line)?;
     }
-    output.line("")?;
+    Ok(())
+}
+
+fn print_changes(set: &ChangeSet, output: &mut Output) -> io::Result<()> {
     // A reviewer must see all that is approved.
     let style = Style::of_stdout().unabridged();
+    let is_json = |value: &[u8]| Format::Json.parse(value).is_ok();
     for difference in &set.differences {
         let change = &difference.change;
         let mut shown = change.clone();
+        // If the key has been sealed since the proposal, the proposal's plaintexts are secrets too.
         if difference.conflict {
             [shown.before, _, shown.after] = masked([&change.before, &difference.current, &change.after]);
         }
         style.change(output, &shown)?;
+
         if change.before == change.after {
             output.line("    the value stays the same")?;
         }
-        let is_json = |value: Option<&[u8]>| value.map(|value| Format::Json.parse(value).is_ok());
-        if is_json(change.before.as_deref()) == Some(true) && is_json(change.after.as_deref()) == Some(false)
+        if let (Some(before), Some(after)) = (&change.before, &change.after)
+            && is_json(before)
+            && !is_json(after)
         {
             output.line("    warning: the new value is not JSON, so programs read it as a string")?;
         }
     }
+
     if !set.as_proposed.is_empty() {
         output.line("as proposed, before it was merged:")?;
-        set.as_proposed
-            .iter()
-            .try_for_each(|it| style.change(output, &it.change))?;
-    }
-    timelines(client, set, reveals)
-        .iter()
-        .try_for_each(|line| output.line(line))?;
-    if set.id != 0
-        && set.state == ChangeSetState::Open
-        && !set.timelines_digest.is_empty()
-        && (set.period.is_some() || !set.timelines.is_empty())
-    {
-        output.line(&format!(
-            "to approve exactly these values, add --values {}",
-            set.timelines_digest
-        ))?;
-    }
-    for warning in warnings {
-        output.line(&format!("warning: {warning}"))?;
-    }
-    violations(set).iter().try_for_each(|line| output.line(line))?;
-    conflicts(client, set, output)
-}
-
-/// Adds the name under which a person from single sign-on has approved.
-fn approver(set: &ChangeSet, user: &str) -> String {
-    let approvals = set
-        .reviews
-        .iter()
-        .filter(|it| it.kind == NotificationKind::Approved);
-    let mut authors = approvals.map(|it| it.author.user.as_str());
-    let author = authors.rfind(|author| person::split(author).is_some_and(|(own, _)| own == user));
-    author.map_or(user.into(), person::readable).into_owned()
-}
-
-pub fn violations(set: &ChangeSet) -> Vec<String> {
-    let listed = set.violations.list.iter();
-    let more = set.violations.count.saturating_sub(listed.len() as u64);
-    listed
-        .map(|it| format!("violation in {}: {}", to_line(&it.key), violation_line(it)))
-        .chain((more > 0).then(|| format!("and {more} more violations")))
-        .collect()
-}
-
-/// Prints the three values of each key that has changed since the proposal.
-pub fn conflicts(client: &Client, set: &ChangeSet, output: &mut Output) -> io::Result<()> {
-    for ProposedChange { change, current, .. } in set.differences.iter().filter(|it| it.conflict) {
-        output.line(&format!("conflict in {}:", to_line(&change.key)))?;
-        let sides = masked([&change.before, current, &change.after]);
-        let sides = sides.clone().map(|after| {
-            let before = sides[0].clone();
-            for_log(
-                client,
-                b"",
-                &KeyDifference {
-                    before,
-                    after,
-                    ..change.clone()
-                },
-            )
-            .after
-        });
-        let sides = sides.each_ref().map(Option::as_deref);
-        let row = |name: &str, values: [Option<&[u8]>; 3]| {
-            let [base, current, proposed] = values.map(|it| it.map_or("(absent)".to_owned(), shown_bytes));
-            [name.to_owned(), base, current, proposed]
-        };
-        let mut rows = vec![["PATH", "BASE", "CURRENT", "PROPOSED"].map(str::to_owned)];
-        let paths = differing_paths(sides);
-        if paths.is_empty() {
-            rows.push(row("(value)", sides));
-        }
-        for path in paths.iter().take(MAX_CONFLICT_ROWS) {
-            rows.push(match path.as_str() {
-                "" => row("(value)", sides),
-                path => row(path, sides.map(|side| json::find(side?, path.as_bytes()))),
-            });
-        }
-        let is_cut = rows.iter().flatten().any(|cell| cell.ends_with('…'));
-        output.table("    ", rows)?;
-        if is_cut || paths.len() > MAX_CONFLICT_ROWS {
-            output.line("    this is an excerpt; --json prints the whole values")?;
+        for proposed in &set.as_proposed {
+            style.change(output, &proposed.change)?;
         }
     }
     Ok(())
 }
 
-/// Returns nothing unless all three values are documents that are not sealed.
+/// Returns the name of a user who has approved. For a person from single sign-on, it adds the name that the approval
+/// has recorded.
+fn approver(set: &ChangeSet, user: &str) -> String {
+    let approvals = set
+        .reviews
+        .iter()
+        .filter(|review| review.kind == NotificationKind::Approved);
+    let mut authors = approvals.map(|review| review.author.user.as_str());
+    let author =
+        authors.rfind(|author| person::split(author).is_some_and(|(user_name, _)| user_name == user));
+    author.map_or(user.into(), person::readable).into_owned()
+}
+
+/// Returns a line for each violation of a schema that the server has listed, and one that counts the others.
+pub fn violations(set: &ChangeSet) -> Vec<String> {
+    let listed = set.violations.list.iter();
+    let more = set.violations.count.saturating_sub(listed.len() as u64);
+    listed
+        .map(|violation| {
+            format!(
+                "violation in {}: {}",
+                to_line(&violation.key),
+                violation_line(violation)
+            )
+        })
+        .chain((more > 0).then(|| format!("and {more} more violations")))
+        .collect()
+}
+
+/// Prints a table for each key that has changed since the proposal. It compares three sides: the value on which the
+/// proposal was based, the current value, and the proposed one.
+pub fn conflicts(client: &Client, set: &ChangeSet, output: &mut Output) -> io::Result<()> {
+    for proposed in set.differences.iter().filter(|proposed| proposed.conflict) {
+        output.line(&format!("conflict in {}:", to_line(&proposed.change.key)))?;
+        let sides = sides_without_secrets(client, proposed);
+        print_conflict_table(sides.each_ref().map(Option::as_deref), output)?;
+    }
+    Ok(())
+}
+
+/// Returns the base, the current and the proposed value. Each is hidden as in a logged change from the base to it.
+fn sides_without_secrets(client: &Client, proposed: &ProposedChange) -> [Option<Bytes>; 3] {
+    let ProposedChange { change, current, .. } = proposed;
+    let sides = masked([&change.before, current, &change.after]);
+    let base = sides[0].clone();
+    sides.map(|side| {
+        let from_base = KeyDifference {
+            before: base.clone(),
+            after: side,
+            ..change.clone()
+        };
+        for_log(client, b"", &from_base).after
+    })
+}
+
+/// Prints a row for each path in which the sides differ, or one row with the whole values.
+fn print_conflict_table(sides: [Option<&[u8]>; 3], output: &mut Output) -> io::Result<()> {
+    let row = |name: &str, values: [Option<&[u8]>; 3]| {
+        let [base, current, proposed] = values.map(|value| value.map_or("(absent)".to_owned(), shown_bytes));
+        [name.to_owned(), base, current, proposed]
+    };
+    let mut rows = vec![["PATH", "BASE", "CURRENT", "PROPOSED"].map(str::to_owned)];
+    let paths = differing_paths(sides);
+    if paths.is_empty() {
+        rows.push(row("(value)", sides));
+    }
+    for path in paths.iter().take(MAX_CONFLICT_ROWS) {
+        rows.push(match path.as_str() {
+            "" => row("(value)", sides),
+            path => row(path, sides.map(|side| json::find(side?, path.as_bytes()))),
+        });
+    }
+
+    let is_cut = rows.iter().flatten().any(|cell| cell.ends_with('…'));
+    output.table("    ", rows)?;
+    if is_cut || paths.len() > MAX_CONFLICT_ROWS {
+        output.line("    this is an excerpt; --json prints the whole values")?;
+    }
+    Ok(())
+}
+
+/// Returns the paths in which the current or the proposed value differs from the base. There are none unless all three
+/// are documents that are not sealed.
 fn differing_paths(sides: [Option<&[u8]>; 3]) -> BTreeSet<String> {
     let documents = sides.map(|side| Value::of_stored(side?).ok().filter(|value| !value.is_sealed()));
     let [Some(base), Some(current), Some(proposed)] = &documents else {
@@ -323,7 +416,7 @@ fn differing_paths(sides: [Option<&[u8]>; 3]) -> BTreeSet<String> {
     differences.map(|difference| difference.path).collect()
 }
 
-/// Returns a text such as `step 2 of 4 (10%), paused`.
+/// Returns how far the gradual release of a change set has come, such as `step 2 of 4 (10%), paused`.
 pub fn position(set: &ChangeSet) -> String {
     let Some(release) = &set.release else {
         return String::new();
