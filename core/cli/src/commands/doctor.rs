@@ -1,7 +1,8 @@
 //! `cfgctl doctor`: examines this host, and starts and changes nothing.
 //!
 //! The command first collects the settings of cfgctl, PHP and Python. It then examines the store of each one in a
-//! [probe](cfgstore_site::php::probe). That for cfgctl is a thread.
+//! [probe](cfgstore_site::php::probe): a process with that program's user and environment, which may hang without
+//! stopping the rest. The probe for cfgctl itself is only a thread.
 
 mod cluster;
 mod environment;
@@ -31,7 +32,7 @@ use crate::failure::Failure;
 use crate::output::Output;
 use crate::progress::Progress;
 use crate::time::seconds;
-use finding::{Check, Report, Store};
+use finding::{Check, ProgramStore, Report};
 
 pub async fn run(
     connection: &Connection,
@@ -43,6 +44,7 @@ pub async fn run(
         probe::run(connection, output).await?;
         return Ok(ExitCode::SUCCESS);
     }
+
     // A prompt for the password must come before the spinner, and has no time limit.
     let options = io::stdin()
         .is_terminal()
@@ -70,7 +72,9 @@ fn examine(connection: &Connection, options: Option<Result<Options, String>>) ->
         sites::examine_privacy(server, &php, &mut own);
     }
     report.extend(own);
-    others.into_iter().for_each(|other| report.extend(other));
+    for other in others {
+        report.extend(other);
+    }
 
     sites::examine_links(&php, own_options.try_recv().ok().as_ref(), timeout, &mut report);
     sites::examine_caches(&php, &mut report);
@@ -79,7 +83,7 @@ fn examine(connection: &Connection, options: Option<Result<Options, String>>) ->
     report
 }
 
-/// Python is among the programs of the result.
+/// Finds the host's PHP programs, and adds Python to them if it has the module. It also reports their versions.
 fn find_programs(timeout: Duration, report: &mut Report) -> HostPhp {
     let launcher = Launcher::new(timeout);
     let everything = Scope {
@@ -106,7 +110,7 @@ fn find_programs(timeout: Duration, report: &mut Report) -> HostPhp {
     php
 }
 
-/// Returns receivers for the options of cfgctl, if they are valid, and for its report.
+/// Starts the probe for cfgctl. Returns receivers for its options, if they are valid, and for its report.
 fn start_own_probe(
     connection: Connection,
     options: Option<Result<Options, String>>,
@@ -146,12 +150,13 @@ fn failed_probe(program: &str, why: &str) -> Report {
     report
 }
 
+/// Warns if the programs use different stores.
 fn compare_stores(report: &mut Report) {
     // Different addresses can lead to one cluster.
-    let is_same = |one: &Store, other: &Store| {
+    let is_same = |one: &ProgramStore, other: &ProgramStore| {
         one.name == other.name || (one.cluster_id.is_some() && one.cluster_id == other.cluster_id)
     };
-    let mut groups: Vec<Vec<&Store>> = Vec::new();
+    let mut groups: Vec<Vec<&ProgramStore>> = Vec::new();
     for store in &report.stores {
         match groups
             .iter_mut()
@@ -161,8 +166,9 @@ fn compare_stores(report: &mut Report) {
             None => groups.push(vec![store]),
         }
     }
+
     if groups.len() > 1 {
-        let describe = |group: &Vec<&Store>| {
+        let describe = |group: &Vec<&ProgramStore>| {
             let programs: Vec<&str> = group.iter().map(|store| store.program.as_str()).collect();
             format!("{} ({})", group[0].name, programs.join(", "))
         };

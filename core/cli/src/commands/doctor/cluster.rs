@@ -1,9 +1,10 @@
-//! The verdict on a store's health, and whether a program can reach its members.
+//! The part of `cfgctl doctor` that reports a store's health, and whether a program can reach the store's members.
 
 use std::time::Duration;
 
 use cfgstore_client::health::{self, Finding, INIT_AUTH, NodeState, RENEW, Topic};
 use cfgstore_client::{Address, Client, Error, ErrorCode, ErrorKind, Member, Options, Status};
+use cfgstore_join::pb::ClusterStatus;
 use tokio::task::JoinSet;
 
 use super::finding::{Check, Level, Report};
@@ -15,18 +16,15 @@ const START_MEMBERS: &str =
 const SECURE: &str = "turn on TLS and users, and then restart each member with ETCD_SECURE=true; see \"Close an \
     existing cluster\" in docs/manual-cluster.md";
 
-/// Returns the id of the cluster if it answers, or 0 if the answers lack it.
+/// Examines a store with a program's options. Returns the id of the cluster if it answers, or 0 if the answers lack it.
 pub async fn examine(program: &str, store: &str, mut options: Options, report: &mut Report) -> Option<u64> {
+    // Doctor starts nothing, not even an agent.
     options.autostart = false;
     if let Address::Agent(members) = options.address {
         options.address = Address::Members(members);
     }
+
     let mut has_joined = false;
-    let login = match (&options.credentials, &options.address) {
-        (Some(_), _) => "check its user and password, and the roles of that user",
-        (None, Address::Members(_)) => "give it a user and a password file, or a client certificate",
-        (None, _) => "give it a rule with --local-access, whose roles must exist",
-    };
     if let Ok(client) = Client::new(options.clone())
         && let Some(joined) = Joined::of(&client).await
     {
@@ -36,66 +34,111 @@ pub async fn examine(program: &str, store: &str, mut options: Options, report: &
         }
         has_joined = true;
     }
-    let answer = async {
-        let client = Client::new(options)?;
-        let status = tokio::select! {
-            status = client.status() => status?,
-            Some(error) = refusal_of_closed(client.options()) => return Err(error),
-        };
-        Ok::<_, Error>((status, find(&client).await?, client))
-    };
-    let (status, verdict, client) = match answer.await {
+
+    let login_remedy = login_remedy(&options);
+    let StoreAnswer {
+        client,
+        status,
+        verdict,
+    } = match ask_store(options).await {
         Ok(answer) => answer,
         Err(error) => {
-            let (check, remedy) = match error.kind {
-                _ if error.code == Some(ErrorCode::CertificateExpired) => (Check::Certificates, RENEW),
-                ErrorKind::Tls => (
-                    Check::Certificates,
-                    "check the authority, and the certificates of both sides",
-                ),
-                ErrorKind::Unauthenticated | ErrorKind::Denied => (Check::Permissions, login),
-                _ if error.code == Some(ErrorCode::AuthDisabled) => (Check::Cluster, INIT_AUTH),
-                ErrorKind::InvalidArgument => (Check::Cluster, "correct that setting"),
-                _ => (Check::Cluster, START_MEMBERS),
-            };
-            report.problem(
-                check,
-                format!("{program} cannot use {store}: {}", error.cause_first()),
-                remedy,
-            );
+            let (check, remedy) = check_and_remedy(&error, login_remedy);
+            let message = format!("{program} cannot use {store}: {}", error.cause_first());
+            report.problem(check, message, remedy);
             return None;
         }
     };
+
     let known = &verdict.findings;
-    if status.leader_id != 0 && known.iter().all(|it| it.topic != Topic::Leader.name()) {
+    if status.leader_id != 0 && known.iter().all(|finding| finding.topic != Topic::Leader.name()) {
         let message = format!("{store} has a leader (revision {})", status.revision);
         report.ok(Check::Cluster, message);
     }
-    known.iter().for_each(|it| show(store, it.clone(), report));
-    // The host's programs have no certificate for the members, and need none.
-    if has_joined {
-        for member in verdict
-            .members
-            .iter()
-            .filter(|it| it.state == NodeState::Up.name())
-        {
-            report.ok(Check::Cluster, format!("member {} is up", member.name));
-            report.version(&format!("member {}", member.name), &member.version);
-        }
-        return Some(client.cluster_id());
+    for finding in known {
+        report_finding(store, finding.clone(), report);
     }
-    // The ports of a closed cluster would only repeat its warning.
+
+    if has_joined {
+        // The programs of a joined host have no certificate for the members, and need none. So the verdict must do.
+        for member in &verdict.members {
+            if member.state == NodeState::Up.name() {
+                report.ok(Check::Cluster, format!("member {} is up", member.name));
+                report.version(&format!("member {}", member.name), &member.version);
+            }
+        }
+    } else {
+        examine_servers(&client, store, &status, known, report).await;
+    }
+    Some(client.cluster_id())
+}
+
+struct StoreAnswer {
+    client: Client,
+    /// The status of the one server that has answered.
+    status: Status,
+    /// The verdict on the whole cluster.
+    verdict: ClusterStatus,
+}
+
+async fn ask_store(options: Options) -> Result<StoreAnswer, Error> {
+    let client = Client::new(options)?;
+    let status = tokio::select! {
+        status = client.status() => status?,
+        Some(error) = refusal_of_closed(client.options()) => return Err(error),
+    };
+    let verdict = find(&client).await?;
+    Ok(StoreAnswer {
+        client,
+        status,
+        verdict,
+    })
+}
+
+/// Says what to do if the store refuses a program with these options.
+fn login_remedy(options: &Options) -> &'static str {
+    match (&options.credentials, &options.address) {
+        (Some(_), _) => "check its user and password, and the roles of that user",
+        (None, Address::Members(_)) => "give it a user and a password file, or a client certificate",
+        (None, _) => "give it a rule with --local-access, whose roles must exist",
+    }
+}
+
+fn check_and_remedy(error: &Error, login_remedy: &'static str) -> (Check, &'static str) {
+    match error.kind {
+        _ if error.code == Some(ErrorCode::CertificateExpired) => (Check::Certificates, RENEW),
+        ErrorKind::Tls => (
+            Check::Certificates,
+            "check the authority, and the certificates of both sides",
+        ),
+        ErrorKind::Unauthenticated | ErrorKind::Denied => (Check::Permissions, login_remedy),
+        _ if error.code == Some(ErrorCode::AuthDisabled) => (Check::Cluster, INIT_AUTH),
+        ErrorKind::InvalidArgument => (Check::Cluster, "correct that setting"),
+        _ => (Check::Cluster, START_MEMBERS),
+    }
+}
+
+/// Asks each member if that can show more, and otherwise reports the warnings in `status`. The findings of the verdict
+/// are `known`, and are not repeated.
+async fn examine_servers(
+    client: &Client,
+    store: &str,
+    status: &Status,
+    known: &[Finding],
+    report: &mut Report,
+) {
+    // A closed cluster refuses clients until `auth init`, so its ports would only repeat that warning.
     let is_closed = status
         .warnings
         .iter()
-        .any(|it| it.code == Some(ErrorCode::AuthDisabled));
+        .any(|warning| warning.code == Some(ErrorCode::AuthDisabled));
     match client.members().await {
         Ok(list) if !is_closed && (list.members.len() > 1 || status.agent.is_none()) => {
-            examine_members(&client, list.members, known, report).await;
+            examine_members(client, list.members, known, report).await;
         }
-        Ok(_) => report_warnings(store, &status, known, report),
+        Ok(_) => report_warnings(store, status, known, report),
         Err(error) => {
-            report_warnings(store, &status, known, report);
+            report_warnings(store, status, known, report);
             let message = format!("the members of {store} are unknown ({})", error.message);
             report.unexamined(
                 Check::Cluster,
@@ -104,7 +147,6 @@ pub async fn examine(program: &str, store: &str, mut options: Options, report: &
             );
         }
     }
-    Some(client.cluster_id())
 }
 
 /// Finds out early that an agent's members wait for `auth init`. A client retries that error until its timeout.
@@ -124,6 +166,7 @@ async fn refusal_of_closed(options: &Options) -> Option<Error> {
     }
 }
 
+/// Asks all members at once for their status and metrics, and reports them in the order of their names.
 async fn examine_members(client: &Client, members: Vec<Member>, known: &[Finding], report: &mut Report) {
     let mut calls = JoinSet::new();
     for member in members {
@@ -140,6 +183,7 @@ async fn examine_members(client: &Client, members: Vec<Member>, known: &[Finding
     }
     let mut answers = calls.join_all().await;
     answers.sort_by_key(|(member, _)| member.name.clone());
+
     for (member, answer) in answers {
         let name = match member.name.as_str() {
             "" => format!("member {:x}", member.id),
@@ -149,23 +193,14 @@ async fn examine_members(client: &Client, members: Vec<Member>, known: &[Finding
             Ok((status, metrics)) => {
                 report.ok(Check::Cluster, format!("{name} answers at {}", status.endpoint));
                 report_warnings(&name, &status, known, report);
-                let lacks_flag = |page: &str| page.lines().any(|line| line == "cfgstore_secure 0");
-                if metrics.as_deref().is_some_and(lacks_flag)
+                if metrics.as_deref().is_some_and(lacks_secure_flag)
                     && member.client_urls.iter().any(|url| is_remote(url))
                 {
                     let message =
                         format!("{name} runs without --secure, so it is open whenever authentication is off");
                     report.warning(Check::Cluster, message, SECURE);
                 }
-                // The status has only the version of etcd's API.
-                match metrics.as_deref().and_then(version_in) {
-                    Some(version) => report.version(&name, version),
-                    None => report.unexamined(
-                        Check::Versions,
-                        format!("{name} does not show a version of cfgstore"),
-                        "run `cfgstored --version` on its host, unless it is an etcd",
-                    ),
-                }
+                report_version(&name, metrics.as_deref(), report);
             }
             // A program that uses the host's socket needs no certificate and no password.
             Err(error)
@@ -193,6 +228,22 @@ async fn examine_members(client: &Client, members: Vec<Member>, known: &[Finding
     }
 }
 
+/// Reports the version in a member's metrics. Its status has only the version of etcd's API.
+fn report_version(name: &str, metrics: Option<&str>, report: &mut Report) {
+    match metrics.and_then(version_in) {
+        Some(version) => report.version(name, version),
+        None => report.unexamined(
+            Check::Versions,
+            format!("{name} does not show a version of cfgstore"),
+            "run `cfgstored --version` on its host, unless it is an etcd",
+        ),
+    }
+}
+
+fn lacks_secure_flag(metrics: &str) -> bool {
+    metrics.lines().any(|line| line == "cfgstore_secure 0")
+}
+
 /// Returns whether other hosts can use a URL.
 fn is_remote(url: &str) -> bool {
     let own = ["://127.", "://[::1]:", "://localhost:"];
@@ -210,16 +261,18 @@ fn version_in(metrics: &str) -> Option<&str> {
 fn report_warnings(server: &str, status: &Status, known: &[Finding], report: &mut Report) {
     for warning in &status.warnings {
         let found = health::of_warning(warning.code, format!("{server}: {}", warning.message));
-        let is_stall = |it: &Finding| it.topic == Topic::Stall.name();
-        let repeats =
-            |it: &Finding| it.message.contains(&warning.message) || is_stall(it) && is_stall(&found);
+        let is_stall = |finding: &Finding| finding.topic == Topic::Stall.name();
+        let repeats = |finding: &Finding| {
+            finding.message.contains(&warning.message) || (is_stall(finding) && is_stall(&found))
+        };
         if !known.iter().any(repeats) {
-            show(server, found, report);
+            report_finding(server, found, report);
         }
     }
 }
 
-fn show(store: &str, finding: Finding, report: &mut Report) {
+/// Adds a finding of the cluster to the report, unless it is mere advice.
+fn report_finding(store: &str, finding: Finding, report: &mut Report) {
     let level = match health::Level::of(&finding.level) {
         Some(health::Level::Problem) => Level::Problem,
         Some(health::Level::Warning) => Level::Warning,
@@ -231,7 +284,7 @@ fn show(store: &str, finding: Finding, report: &mut Report) {
         Some(Topic::Leader) => (Check::Cluster, format!("{store} has no leader, so writes fail")),
         _ => (Check::Cluster, finding.message),
     };
-    let remedy = Some(&*finding.remedy).filter(|it| !it.is_empty());
+    let remedy = Some(&*finding.remedy).filter(|remedy| !remedy.is_empty());
     report.add(
         level,
         check,

@@ -1,4 +1,7 @@
-//! The names of the variables that PHP gets through `cfgstore.env` or `cfgstore.environment`.
+//! The part of `cfgctl doctor` that checks whether a PHP program gets the environment variables that its settings ask for.
+//!
+//! `cfgstore.env` names keys whose documents hold the variables, and `cfgstore.environment` names a declared environment.
+//! The report has the variables' names, and never their values.
 
 use std::sync::Arc;
 
@@ -10,11 +13,12 @@ use super::finding::{Check, Report};
 use crate::failure::is_outage;
 use cfgstore_site::php::Program;
 
-/// `options` is `None` if the store has not answered.
+/// Reads the variables as the program would. `options` is `None` if the store has not answered.
 pub async fn examine(program: &Program, options: Option<Options>, report: &mut Report) {
-    let (name, Some(keys)) = (&program.name, program.setting("env")) else {
+    let Some(keys) = program.setting("env") else {
         return examine_declared(program, options, report);
     };
+    let name = &program.name;
     let unknown = format!("{name} gets its variables from {keys}, which doctor cannot read");
     let Some(mut options) = options else {
         return report.unexamined(
@@ -23,21 +27,25 @@ pub async fn examine(program: &Program, options: Option<Options>, report: &mut R
             "run `sudo cfgctl doctor` while the store runs",
         );
     };
+
+    // Doctor starts nothing, not even an agent.
     options.autostart = false;
     if let Address::Agent(members) = options.address {
         options.address = Address::Members(members);
     }
-    // Doctor runs no keyring command, and lacks the variables of php-fpm's master.
+
+    // Only a keyring in a file is used. Doctor runs no keyring command, and lacks the variables of php-fpm's master.
     let keyring = program.setting("keyring");
     if let Some(Ok(file @ Source::File(_))) = keyring.map(|setting| Source::parse(setting.as_ref())) {
         options.keyring = Some(Arc::new(LiveKeyring::new(file)));
     }
     let lacks_keyring = keyring.is_some() && options.keyring.is_none();
+
     let allowed = program
         .settings
         .get("env_allow")
         .map_or("*", |setting| &setting.value);
-    match names(options, keys, allowed).await {
+    match read_names(options, keys, allowed).await {
         Ok((names, left_out)) => {
             report.ok(
                 Check::Php,
@@ -66,18 +74,20 @@ pub async fn examine(program: &Program, options: Option<Options>, report: &mut R
     }
 }
 
+/// Examines the setting `cfgstore.environment`, if the program has it.
 fn examine_declared(program: &Program, options: Option<Options>, report: &mut Report) {
-    let name = program.setting("environment").and_then(|it| it.split(' ').next());
-    match name
-        .zip(options)
-        .map(|(name, options)| cfgstore_site::link::variables_of(program, options, name, false).map(|_| name))
-    {
-        None => {}
-        Some(Ok(name)) => report.ok(
+    let name = program
+        .setting("environment")
+        .and_then(|setting| setting.split(' ').next());
+    let (Some(name), Some(options)) = (name, options) else {
+        return;
+    };
+    match cfgstore_site::link::variables_of(program, options, name, false) {
+        Ok(_) => report.ok(
             Check::Php,
             format!("{} gets the variables of {name}", program.name),
         ),
-        Some(Err(error)) => report.problem(
+        Err(error) => report.problem(
             Check::Php,
             format!("{} cannot get its variables: {}", program.name, error.message),
             &format!("correct that, or {}", program.settings["environment"].source),
@@ -85,8 +95,10 @@ fn examine_declared(program: &Program, options: Option<Options>, report: &mut Re
     }
 }
 
-async fn names(options: Options, keys: &str, allowed: &str) -> Result<(Vec<String>, Vec<Problem>)> {
-    let (client, mut variables) = (Client::new(options)?, Variables::default());
+/// Returns the names of the variables that PHP takes from the keys, and the problems of those that it leaves out.
+async fn read_names(options: Options, keys: &str, allowed: &str) -> Result<(Vec<String>, Vec<Problem>)> {
+    let client = Client::new(options)?;
+    let mut variables = Variables::default();
     for (position, key) in php::items(keys).enumerate() {
         let found = client.get(key).await?.ok_or_else(|| php::missing(key))?;
         variables.add_for_php(position, key, &found.value)?;

@@ -1,4 +1,5 @@
-//! A program's keyring, password file and certificates.
+//! The part of `cfgctl doctor` that checks a program's keyring, password file and certificates. It runs as that program's
+//! user, so it sees whether the program can read them.
 
 use std::ffi::OsStr;
 use std::fs::File;
@@ -23,8 +24,12 @@ pub fn examine_keyring(program: &str, setting: Option<&OsStr>, report: &mut Repo
         return;
     };
     let loaded = match Source::parse(setting) {
-        Ok(Source::File(file)) if !check_readable(program, "keyring", &file, report) => return,
-        Ok(source @ Source::File(_)) => source.load(),
+        Ok(Source::File(file)) => {
+            if !check_readable(program, "keyring", &file, report) {
+                return;
+            }
+            Source::File(file).load()
+        }
         Ok(_) => {
             let message = format!("the keyring of {program} comes from a command or a variable");
             return report.unexamined(
@@ -46,6 +51,7 @@ pub fn examine_keyring(program: &str, setting: Option<&OsStr>, report: &mut Repo
 }
 
 /// Warns of sealed values that a program can read but not decrypt. Only this host knows its programs' keyrings.
+/// `setting` names the program's keyring. The result only serves to give up early.
 pub async fn examine_sealed(
     program: &Program,
     setting: Option<&OsStr>,
@@ -53,26 +59,36 @@ pub async fn examine_sealed(
     report: &mut Report,
 ) -> Option<()> {
     const USUAL: &str = "/etc/cfgstore/keys.json";
-    let keyring = match setting.filter(|it| !it.is_empty()).map(Source::parse) {
+    let keyring = match setting.filter(|setting| !setting.is_empty()).map(Source::parse) {
         Some(Ok(Source::File(file))) if file.is_file() => Some(Source::File(file).load().ok()?),
-        // Programs other than PHP get their keyring as an argument, so it is enough that the host has one.
+        // The program has no keyring. One other than PHP has no settings, and gets its keyring as an argument, so for
+        // that it is enough that the host has one.
         None if !program.settings.is_empty() || !Path::new(USUAL).exists() => None,
         _ => return None,
     };
+
     let client = Client::new(Options {
         autostart: false,
         ..options.clone()
     });
     let agent = client.ok()?.agent_status().await.ok()??;
     let mirror = Reader::open(&agent.mirror_dir).ok()?.snapshot().ok()?;
-    // A keyring need not open the secrets of other applications.
-    let lacks = |key, id| keyring.as_ref().is_none_or(|it| it.covers(key) && !it.has(id));
+
+    // A keyring need not open the secrets of other applications, nor those that the server manages.
+    let cannot_decrypt = |key, id| {
+        keyring
+            .as_ref()
+            .is_none_or(|keyring| keyring.covers(key) && !keyring.has(id))
+    };
     let mut entries = mirror
         .iter()
         .map_while(Result::ok)
-        .filter(|it| !is_managed(it.value));
-    let closed = entries.find(|it| key_id_of(it.value).is_some_and(|id| lacks(it.key, id)))?;
-    let (name, key) = (&program.name, String::from_utf8_lossy(closed.key));
+        .filter(|entry| !is_managed(entry.value));
+    let example =
+        entries.find(|entry| key_id_of(entry.value).is_some_and(|id| cannot_decrypt(entry.key, id)))?;
+
+    let name = &program.name;
+    let key = String::from_utf8_lossy(example.key);
     let remedy = format!(
         "if it needs them, copy the current keyring here, run `sudo install -D -g www-data -m 0640 keys.json {USUAL}`, \
          set `cfgstore.keyring={USUAL}` in php.ini, and reload php-fpm"
@@ -98,13 +114,22 @@ pub fn examine_credentials(program: &str, options: &Options, report: &mut Report
         ("certificate", tls.cert_file.as_ref()),
         ("private key", tls.key_file.as_ref()),
     ];
+
     let mut are_readable = true;
     for (what, file) in files {
-        are_readable &= file.is_none_or(|file| check_readable(program, what, file, report));
+        if let Some(file) = file {
+            are_readable &= check_readable(program, what, file, report);
+        }
     }
-    are_readable && (tls.ca_file.is_none() && tls.cert_file.is_none() || examine_certificates(tls, report))
+    if !are_readable {
+        return false;
+    }
+
+    let has_certificates = tls.ca_file.is_some() || tls.cert_file.is_some();
+    !has_certificates || examine_certificates(tls, report)
 }
 
+/// Returns whether this process can read a file, and reports why not. `what` says what the file is for.
 fn check_readable(program: &str, what: &str, file: &Path, report: &mut Report) -> bool {
     let name = file.display();
     let opened = match file.metadata() {
@@ -117,6 +142,7 @@ fn check_readable(program: &str, what: &str, file: &Path, report: &mut Report) -
         _ => File::open(file),
     };
     let Err(error) = opened else { return true };
+
     let remedy = match error.kind() {
         // Another user could replace the file with a symbolic link, which these commands follow.
         ErrorKind::PermissionDenied if !is_fixed_by_root(file) => {
@@ -137,6 +163,7 @@ fn check_readable(program: &str, what: &str, file: &Path, report: &mut Report) -
     false
 }
 
+/// Reports when the certificates expire. Returns `false` if they cannot be loaded.
 fn examine_certificates(tls: &TlsOptions, report: &mut Report) -> bool {
     let expiries = match Connector::new(tls) {
         Ok(connector) => connector.expiries(),
@@ -145,6 +172,7 @@ fn examine_certificates(tls: &TlsOptions, report: &mut Report) -> bool {
             return false;
         }
     };
+
     let now = SystemTime::now();
     for (file, expiry) in [
         (&tls.cert_file, expiries.identity),

@@ -1,4 +1,6 @@
-//! The results of an examination, and their output.
+//! The report of `cfgctl doctor`, and its output.
+//!
+//! Each program on the host is examined by a probe, which sends its own report as JSON. These are merged into one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
@@ -12,7 +14,7 @@ use crate::output::Output;
 use cfgstore_site::host_server::HostServer;
 use cfgstore_site::wording::{Advice, Severity, Topic};
 
-/// The topics, in the order of the output.
+/// What a finding is about. The findings are printed in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Check {
@@ -51,7 +53,7 @@ struct Finding {
 
 /// The store that a program uses.
 #[derive(Serialize, Deserialize)]
-pub struct Store {
+pub struct ProgramStore {
     pub program: String,
     pub name: String,
     pub cluster_id: Option<u64>,
@@ -61,10 +63,10 @@ pub struct Store {
 #[derive(Default, Serialize, Deserialize)]
 pub struct Report {
     findings: Vec<Finding>,
-    pub stores: Vec<Store>,
+    pub stores: Vec<ProgramStore>,
     /// The version of each part.
     pub versions: BTreeMap<String, String>,
-    /// What the probe for cfgctl has found.
+    /// This host's server, if the probe for cfgctl has found one.
     #[serde(skip)]
     pub local_server: Option<HostServer>,
 }
@@ -128,8 +130,8 @@ impl Report {
         self.add(level, check, advice.message, &advice.remedy);
     }
 
-    /// Marks the report on a program whose settings its own user has chosen. They could make it quote any text, and
-    /// advise a command on any path.
+    /// Removes the remedies and commands from the report on a program whose settings its own user has chosen. Those
+    /// settings could make the report quote any text, and advise root to run a command on any path.
     pub fn distrust(&mut self, program: &str) {
         for finding in &mut self.findings {
             finding.commands.clear();
@@ -148,18 +150,11 @@ impl Report {
 
     /// Adds the report of a probe, without the findings that another probe has already made.
     pub fn extend(&mut self, other: Report) {
-        // Probes measure at different moments, so measurements are in a final parenthesis, which is not compared.
         let key = |finding: &Finding| {
-            let measured = finding
-                .message
-                .rsplit_once(" (")
-                .filter(|_| finding.message.ends_with(')'));
             (
                 finding.level,
                 finding.check,
-                measured
-                    .map_or(&finding.message[..], |(subject, _)| subject)
-                    .to_owned(),
+                finding.without_measurements().to_owned(),
             )
         };
         let known: BTreeSet<_> = self.findings.iter().map(key).collect();
@@ -176,6 +171,7 @@ impl Report {
         self.findings.sort_by_key(|finding| finding.check);
         let count = |level| self.findings.iter().filter(|found| found.level == level).count();
         let [problems, warnings, unexamined] = [Level::Problem, Level::Warning, Level::Unexamined].map(count);
+
         let printed = if output.is_json() {
             output.json(&json!({
                 "findings": self.findings,
@@ -190,7 +186,8 @@ impl Report {
             ));
             output.line(&lines.join("\n"))
         };
-        // A closed output would count as a success.
+
+        // A problem comes before an error of printing, because a closed output ends a command successfully.
         if problems > 0 {
             return Ok(ExitCode::FAILURE);
         }
@@ -200,16 +197,28 @@ impl Report {
 }
 
 impl Finding {
+    /// Returns the message without a final parenthesis. Measurements belong there, because they differ between probes that
+    /// find the same thing at different moments.
+    fn without_measurements(&self) -> &str {
+        match self.message.rsplit_once(" (") {
+            Some((subject, _)) if self.message.ends_with(')') => subject,
+            _ => &self.message,
+        }
+    }
+
     fn line(&self) -> String {
-        let [level, check] =
-            [format!("{:?}", self.level), format!("{:?}", self.check)].map(|name| name.to_lowercase());
+        let level = format!("{:?}", self.level).to_lowercase();
+        let check = format!("{:?}", self.check).to_lowercase();
         let remedy = self.remedy.as_ref().map(|remedy| format!(" -> {remedy}"));
         let line = format!(
             "{level:<10} {check:<12} {}{}",
             self.message,
             remedy.unwrap_or_default()
         );
-        let commands = self.commands.iter().map(|it| format!("\n    {}", printable(it)));
+        let commands = self
+            .commands
+            .iter()
+            .map(|command| format!("\n    {}", printable(command)));
         printable(&line).into_owned() + &String::from_iter(commands)
     }
 }

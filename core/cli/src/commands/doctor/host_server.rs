@@ -1,12 +1,14 @@
-//! The server that a program uses on this host: its socket, its process, its mirror and its space.
+//! The part of `cfgctl doctor` that examines the server which a program uses on this host: its socket, its process, its
+//! mirror and its free space. The mirror is the copy of the keys in shared memory, from which programs read.
 
 use std::fs::{self, File};
 use std::io::ErrorKind;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use cfgstore_client::host::{self, HostPaths, SHARED_MEMORY, explain_denial};
-use cfgstore_client::{Address, AgentStatus, Client, Options, trust};
+use cfgstore_client::{Address, AgentStatus, Client, Error, Options, trust};
 use cfgstore_mirror::{ReadError, Reader};
 use tokio::net::UnixStream;
 
@@ -38,7 +40,8 @@ pub fn paths(options: &Options) -> HostPaths {
 
 /// Returns whether the server answers.
 pub async fn examine(program: &Program, options: &Options, report: &mut Report) -> bool {
-    let (name, mut paths) = (&program.name, paths(options));
+    let name = &program.name;
+    let mut paths = paths(options);
     let socket = match &options.address {
         Address::Members(_) => return false,
         Address::Unix(socket) => socket.clone(),
@@ -57,6 +60,7 @@ pub async fn examine(program: &Program, options: &Options, report: &mut Report) 
         let message = "cfgstored.service is disabled, so its settings do not apply".to_owned();
         report.warning(Check::Service, message, service::ENABLE);
     }
+
     let server = match UnixStream::connect(&socket).await.map_err(|error| error.kind()) {
         Err(ErrorKind::PermissionDenied) => {
             let message = format!("{name} may not use {}", socket.display());
@@ -76,33 +80,10 @@ pub async fn examine(program: &Program, options: &Options, report: &mut Report) 
             }
             return false;
         }
-        // The kernel names the process even if it hangs. An application that runs a member must not be killed.
-        stream => stream
-            .ok()
-            .and_then(|stream| Process::find(stream.peer_cred().ok()?.pid()?.try_into().ok()?))
-            .filter(is_server),
+        stream => stream.ok().and_then(|stream| server_behind(&stream)),
     };
-    let status = async {
-        let address = Address::Unix(socket.clone());
-        let client = Client::new(Options {
-            address,
-            autostart: false,
-            ..options.clone()
-        })?;
-        let status = client.agent_status().await?;
-        // The server refuses other users this call, and records that.
-        let is_owner = socket.metadata().is_ok_and(|it| {
-            [0, std::os::unix::fs::MetadataExt::uid(&it)].contains(&cfgstore_os::effective_user_id())
-        });
-        if is_owner
-            && let Ok(role) = LocalServer(client).role().await
-            && let Some((cause, remedy)) = role.ignored_variables
-        {
-            report.warning(Check::Server, cause, &remedy);
-        }
-        Ok::<_, cfgstore_client::Error>(status)
-    };
-    let status = status.await;
+
+    let status = ask_status(&socket, options, report).await;
     let read_log = |paths: &HostPaths| service::read_log(server.as_ref(), paths);
     match &status {
         // The server tells a process without access only the reason. A login may still admit it.
@@ -125,19 +106,9 @@ pub async fn examine(program: &Program, options: &Options, report: &mut Report) 
             report_refusal(name, &error.message, report);
             return false;
         }
-        Err(error) => report.problem(
-            Check::Server,
-            format!(
-                "the server at {} does not answer ({})",
-                socket.display(),
-                error.message
-            ),
-            &match server.as_ref().map(|server| server.id) {
-                Some(pid) => format!("{}; if it stays so, run `kill -9 {pid}`", read_log(&paths)),
-                None => read_log(&paths),
-            },
-        ),
+        Err(error) => report_silence(&socket, error, server.as_ref(), &read_log(&paths), report),
     }
+
     let agent = status.ok().flatten();
     let mirror_dir = agent.as_ref().map(|agent| agent.mirror_dir.as_path());
     let link = mirror_of(options, &paths, mirror_dir);
@@ -151,6 +122,58 @@ pub async fn examine(program: &Program, options: &Options, report: &mut Report) 
     agent.is_some()
 }
 
+/// Returns the server at the other end of a socket. The kernel names the process even if it hangs. An application that
+/// runs a member in its own process is left out, because the user must not be told to kill it.
+fn server_behind(stream: &UnixStream) -> Option<Process> {
+    let pid = stream.peer_cred().ok()?.pid()?;
+    Process::find(pid.try_into().ok()?).filter(is_server)
+}
+
+/// Asks the server for its status, and reports any environment variables that it ignores.
+async fn ask_status(
+    socket: &Path,
+    options: &Options,
+    report: &mut Report,
+) -> Result<Option<AgentStatus>, Error> {
+    let client = Client::new(Options {
+        address: Address::Unix(socket.to_owned()),
+        autostart: false,
+        ..options.clone()
+    })?;
+    let status = client.agent_status().await?;
+
+    // Only root and the server's user may ask for its role. The server refuses others, and records that.
+    let may_ask_role = socket
+        .metadata()
+        .is_ok_and(|metadata| [0, metadata.uid()].contains(&cfgstore_os::effective_user_id()));
+    if may_ask_role
+        && let Ok(role) = LocalServer(client).role().await
+        && let Some((cause, remedy)) = role.ignored_variables
+    {
+        report.warning(Check::Server, cause, &remedy);
+    }
+    Ok(status)
+}
+
+fn report_silence(
+    socket: &Path,
+    error: &Error,
+    server: Option<&Process>,
+    read_log: &str,
+    report: &mut Report,
+) {
+    let message = format!(
+        "the server at {} does not answer ({})",
+        socket.display(),
+        error.message
+    );
+    let remedy = match server.map(|server| server.id) {
+        Some(pid) => format!("{read_log}; if it stays so, run `kill -9 {pid}`"),
+        None => read_log.to_owned(),
+    };
+    report.problem(Check::Server, message, &remedy);
+}
+
 fn report_refusal(program: &str, why: &str, report: &mut Report) {
     let message = format!("the server refuses {program}: {why}");
     report.problem(
@@ -160,6 +183,7 @@ fn report_refusal(program: &str, why: &str, report: &mut Report) {
     );
 }
 
+/// Examines a server that has answered. `read_log` is the remedy that says how to read its log.
 fn examine_process(agent: &AgentStatus, paths: &HostPaths, read_log: &str, report: &mut Report) {
     let dir = paths.data_dir().display();
     report.ok(Check::Server, format!("process {} serves {dir}", agent.pid));
@@ -180,6 +204,7 @@ fn examine_process(agent: &AgentStatus, paths: &HostPaths, read_log: &str, repor
         );
         report.warning(Check::Versions, warning, &remedy);
     }
+
     // The reported id may be that of another container, so the holder of the lock comes first.
     let process = match File::open(paths.lock()) {
         Ok(lock) => server_process::locking(&lock).ok().flatten(),
@@ -201,12 +226,14 @@ fn examine_process(agent: &AgentStatus, paths: &HostPaths, read_log: &str, repor
     }
 }
 
-/// Returns the mirror that a reader opens. Without a link, that is the one which the server has `reported`.
+/// Returns the mirror that a reader opens, usually through a symbolic link. If that link is missing, it is the directory
+/// that the server has `reported`.
 fn mirror_of(options: &Options, paths: &HostPaths, reported: Option<&Path>) -> PathBuf {
-    let configured = options
-        .mirror_dir
-        .clone()
-        .filter(|_| !options.has_private_agent());
+    let configured = if options.has_private_agent() {
+        None
+    } else {
+        options.mirror_dir.clone()
+    };
     let link = paths
         .own_link(configured.as_deref())
         .or(configured)
@@ -217,7 +244,7 @@ fn mirror_of(options: &Options, paths: &HostPaths, reported: Option<&Path>) -> P
     }
 }
 
-/// Returns the size of the mirror, or 0 if that is unknown.
+/// Checks that the program can read its mirror, and that this is current. Returns its size, or 0 if that is unknown.
 fn examine_mirror(
     program: &Program,
     options: &Options,
@@ -238,10 +265,11 @@ fn examine_mirror(
         }
         return 0;
     }
+
     let opened = Reader::open(link).and_then(|mut reader| Ok((reader.snapshot()?, reader.heartbeat_age())));
     let (snapshot, age) = match opened {
         Ok(opened) => opened,
-        // cfgctl reads from the server.
+        // cfgctl needs no mirror, because it reads from the server.
         Err(_) if program.is_cfgctl() => return 0,
         Err(ReadError::Denied { path }) => {
             let message = format!("{name} may not read the mirror {}", path.display());
@@ -257,95 +285,136 @@ fn examine_mirror(
         Check::Permissions,
         format!("{name} may use the socket and the mirror"),
     );
+
     let limit = program
         .setting("stale_after")
         .and_then(|secs| Duration::try_from_secs_f64(secs.parse().ok()?).ok())
         .filter(|limit| !limit.is_zero())
         .unwrap_or(STALE_AFTER);
-    let (mirror, revision) = (link.display(), snapshot.revision());
-    let remedy = format!("make the server and its members reachable; {read_log}");
-    let is_updated = agent.is_some_and(|agent| agent.last_error.is_empty());
-    match age {
-        _ if agent.is_some_and(|agent| agent.publish_failed) => {
-            let message =
-                format!("{mirror} is stale (revision {revision}, and changes cannot be written to it)");
-            report.problem(Check::Mirror, message, read_log);
+    let freshness = Freshness::of(age, limit, agent);
+    report_freshness(freshness, link, snapshot.revision(), read_log, report);
+    snapshot.size_bytes()
+}
+
+/// How current a mirror is. Its age is the time since a member last confirmed it.
+enum Freshness {
+    Current,
+    /// The mirror is young enough, but its server is silent or reports an error.
+    Doubtful {
+        age: Duration,
+    },
+    Stale {
+        age: Duration,
+    },
+    NeverConfirmed,
+    /// The server cannot write changes to the mirror.
+    Unwritable,
+}
+
+impl Freshness {
+    fn of(age: Option<Duration>, limit: Duration, agent: Option<&AgentStatus>) -> Freshness {
+        if agent.is_some_and(|agent| agent.publish_failed) {
+            return Freshness::Unwritable;
         }
-        Some(age) if age <= limit && !is_updated => {
+        let is_updated = agent.is_some_and(|agent| agent.last_error.is_empty());
+        match age {
+            None => Freshness::NeverConfirmed,
+            Some(age) if age > limit => Freshness::Stale { age },
+            Some(age) if !is_updated => Freshness::Doubtful { age },
+            Some(_) => Freshness::Current,
+        }
+    }
+}
+
+fn report_freshness(freshness: Freshness, link: &Path, revision: i64, read_log: &str, report: &mut Report) {
+    let mirror = link.display();
+    let remedy = format!("make the server and its members reachable; {read_log}");
+    match freshness {
+        Freshness::Current => {
+            report.ok(
+                Check::Mirror,
+                format!("{mirror} is current (revision {revision})"),
+            );
+        }
+        Freshness::Doubtful { age } => {
             let message = format!(
                 "{mirror} may be out of date (revision {revision}, confirmed {} s ago)",
                 age.as_secs()
             );
             report.warning(Check::Mirror, message, &remedy);
         }
-        Some(age) if age <= limit => {
-            report.ok(
-                Check::Mirror,
-                format!("{mirror} is current (revision {revision})"),
-            );
-        }
-        Some(age) => {
+        Freshness::Stale { age } => {
             let message = format!(
                 "{mirror} is stale (revision {revision}, confirmed {} s ago)",
                 age.as_secs()
             );
             report.problem(Check::Mirror, message, &remedy);
         }
-        None => {
+        Freshness::NeverConfirmed => {
             let message = format!("{mirror} is stale (revision {revision}, not confirmed by a member)");
             report.problem(Check::Mirror, message, &remedy);
         }
+        Freshness::Unwritable => {
+            let message =
+                format!("{mirror} is stale (revision {revision}, and changes cannot be written to it)");
+            report.problem(Check::Mirror, message, read_log);
+        }
     }
-    snapshot.size_bytes()
 }
 
-/// A new generation of the mirror, and a new snapshot on disk, are written before the old ones are removed.
+/// Checks the free space for the mirror and for the data directory. Each needs room for another copy of the store,
+/// because a new generation of the mirror, and a new snapshot on disk, are written before the old ones are removed.
 fn examine_space(paths: &HostPaths, mirror_dir: Option<&Path>, mirror_bytes: u64, report: &mut Report) {
-    let mirror_dir = mirror_dir.filter(|dir| dir.is_absolute() && !dir.starts_with(SHARED_MEMORY));
-    let enlarge =
-        "remove files, or run `mount -o remount,size=1G /dev/shm` as root; a container needs --shm-size";
-    let places = [
-        (
-            mirror_dir.unwrap_or(Path::new(SHARED_MEMORY)),
-            MIN_FREE_BYTES,
-            mirror_dir.map_or(enlarge, |_| "free space there"),
-        ),
-        (
-            paths.data_dir(),
-            DISK_RESERVE_BYTES,
-            "free space on that disk, or enlarge it",
-        ),
-    ];
-    let is_chosen = mirror_dir.is_some_and(|dir| !dir.starts_with(paths.data_dir()));
-    let fault = host::shared_memory_fault().filter(|_| !is_chosen);
-    if let Some(fault) = &fault {
-        report.warning(Check::Space, fault.clone(), host::SHARED_MEMORY_REMEDY);
+    let dir_on_disk = mirror_dir.filter(|dir| dir.is_absolute() && !dir.starts_with(SHARED_MEMORY));
+    // A fault of the shared memory does not matter if the user has chosen another place for the mirror.
+    let is_chosen = dir_on_disk.is_some_and(|dir| !dir.starts_with(paths.data_dir()));
+    let for_mirror = mirror_bytes + MIN_FREE_BYTES;
+    if let Some(fault) = host::shared_memory_fault()
+        && !is_chosen
+    {
+        report.warning(Check::Space, fault, host::SHARED_MEMORY_REMEDY);
+    } else if let Some(dir) = dir_on_disk {
+        examine_free_space(dir, for_mirror, "free space there", report);
+    } else {
+        let enlarge =
+            "remove files, or run `mount -o remount,size=1G /dev/shm` as root; a container needs --shm-size";
+        examine_free_space(Path::new(SHARED_MEMORY), for_mirror, enlarge, report);
     }
-    for (dir, reserve_bytes, remedy) in places.into_iter().skip(fault.is_some().into()) {
-        let existing = dir
-            .ancestors()
-            .find(|dir| fs::metadata(dir).is_ok())
-            .unwrap_or(Path::new("."));
-        let (name, needed) = (dir.display(), mirror_bytes + reserve_bytes);
-        match rustix::fs::statvfs(existing).map(|system| cfgstore_os::free_bytes(&system)) {
-            Ok(Some(free)) if free < needed * RESERVE_FACTOR => {
-                let level = if free < needed {
-                    Level::Problem
-                } else {
-                    Level::Warning
-                };
-                let (free, wanted) = (human_bytes(free), human_bytes(needed * RESERVE_FACTOR));
-                let message = format!("{name} is short of space ({free} free, {wanted} recommended)");
-                report.add(level, Check::Space, message, remedy);
-            }
-            Ok(free) => {
-                let free = free.map_or_else(
-                    || "no limit".to_owned(),
-                    |free| format!("{} free", human_bytes(free)),
-                );
-                report.ok(Check::Space, format!("{name} has enough space ({free})"));
-            }
-            Err(error) => report.unexamined(Check::Space, format!("{name}: {error}"), "check it with `df`"),
+
+    let for_data = mirror_bytes + DISK_RESERVE_BYTES;
+    examine_free_space(
+        paths.data_dir(),
+        for_data,
+        "free space on that disk, or enlarge it",
+        report,
+    );
+}
+
+fn examine_free_space(dir: &Path, needed: u64, remedy: &str, report: &mut Report) {
+    let name = dir.display();
+    let existing = dir
+        .ancestors()
+        .find(|dir| fs::metadata(dir).is_ok())
+        .unwrap_or(Path::new("."));
+    match rustix::fs::statvfs(existing).map(|system| cfgstore_os::free_bytes(&system)) {
+        Ok(Some(free)) if free < needed * RESERVE_FACTOR => {
+            let level = if free < needed {
+                Level::Problem
+            } else {
+                Level::Warning
+            };
+            let free = human_bytes(free);
+            let wanted = human_bytes(needed * RESERVE_FACTOR);
+            let message = format!("{name} is short of space ({free} free, {wanted} recommended)");
+            report.add(level, Check::Space, message, remedy);
         }
+        Ok(free) => {
+            let free = free.map_or_else(
+                || "no limit".to_owned(),
+                |free| format!("{} free", human_bytes(free)),
+            );
+            report.ok(Check::Space, format!("{name} has enough space ({free})"));
+        }
+        Err(error) => report.unexamined(Check::Space, format!("{name}: {error}"), "check it with `df`"),
     }
 }

@@ -1,4 +1,7 @@
-//! Examines the store of one program, in a process that has the user and the environment of that program.
+//! The probe of `cfgctl doctor`, which examines the store of one program, such as a php-fpm pool.
+//!
+//! What a program can read and reach depends on its user and its environment. So doctor starts `cfgctl doctor --probe` for
+//! each one, which imitates the program, and answers with a report in JSON.
 
 use std::path::Path;
 use std::{env, io};
@@ -9,7 +12,7 @@ use cfgstore_site::php::probe::{Imitation, imitate};
 use rustix::fs::{Access, access};
 use rustix::io::Errno;
 
-use super::finding::{Check, Report, Store};
+use super::finding::{Check, ProgramStore, Report};
 use super::{cluster, environment, files, host_server};
 use crate::arguments::Connection;
 use crate::clients::with_host_settings;
@@ -21,7 +24,8 @@ use cfgstore_site::host_server::HostServer;
 use cfgstore_site::php::{HIDDEN_PASSWORD, Program};
 use cfgstore_site::wording::AS_ROOT;
 
-/// Examines the program that standard input describes, or tries links as that program.
+/// Examines the program that standard input describes. If the request has trials, it instead tries whether that program
+/// gets the variables of some links.
 pub async fn run(connection: &Connection, output: &mut Output) -> Result<(), Failure> {
     let request: ProbeRequest = serde_json::from_reader(io::stdin().lock())
         .map_err(|_| Failure::invalid("--probe is for cfgctl's own use: leave it out".to_owned()))?;
@@ -67,7 +71,8 @@ pub async fn examine(
     options: Result<Options, String>,
     is_its_user: bool,
 ) -> Report {
-    let (name, mut report) = (&program.name, Report::default());
+    let name = &program.name;
+    let mut report = Report::default();
     let mut options = match options {
         Ok(options) => options,
         Err(why) => {
@@ -85,16 +90,11 @@ pub async fn examine(
         Check::Store,
         format!(
             "{name} uses {store}, by {}",
-            reason(&program, connection, &options)
+            deciding_setting(&program, connection, &options)
         ),
     );
 
-    if options.address == Address::Embedded
-        && !program.is_cfgctl()
-        && options.require_endpoints.max(RequireEndpoints::of_environment()) != RequireEndpoints::Off
-        && !options.host_paths().is_networked()
-        && Selection::of_host().is_ok_and(|it| !it.endpoints.is_empty())
-    {
+    if ignores_host_endpoints(&program, &options) {
         let message =
             format!("{name} has its own data directory, so it ignores the endpoints in the settings file");
         let remedy =
@@ -114,36 +114,12 @@ pub async fn examine(
             format!("{name} has no access to the store, and no link names its user"),
         );
     } else if check_visible(&program, &options, &mut report) {
-        let keyring = if program.is_cfgctl() {
-            connection.keyring.as_deref()
-        } else {
-            program.setting("keyring").map(AsRef::as_ref)
-        };
-        files::examine_keyring(name, keyring, &mut report);
-        if files::examine_credentials(name, &options, &mut report) {
-            let is_running = host_server::examine(&program, &options, &mut report).await;
-            if program.setting("password") == Some(HIDDEN_PASSWORD) {
-                let message = format!("php.ini hides the password of {name}, so its login cannot be tried");
-                report.unexamined(Check::Cluster, message, "use cfgstore.password_file");
-            } else if is_running || matches!(options.address, Address::Members(_) | Address::Agent(_)) {
-                cluster_id = cluster::examine(name, &store, options.clone(), &mut report).await;
-            }
-            if is_running && program.is_cfgctl() {
-                report.local_server = HostServer::of(&options).await;
-                if cluster_id.is_some()
-                    && let Ok(client) = cfgstore_client::Client::new(options.clone())
-                    && backups_stay_here(&client).await
-                {
-                    report.unexamined(Check::Cluster, BACKUPS_STAY_HERE.into(), &advice_on_backups());
-                }
-            }
-            if is_running {
-                files::examine_sealed(&program, keyring, &options, &mut report).await;
-            }
-        }
+        cluster_id = examine_access(&program, connection, &options, &store, &mut report).await;
     }
-    environment::examine(&program, cluster_id.map(|_| options), &mut report).await;
-    report.stores.push(Store {
+
+    let has_answered = cluster_id.is_some();
+    environment::examine(&program, has_answered.then_some(options), &mut report).await;
+    report.stores.push(ProgramStore {
         program: program.name,
         name: store,
         cluster_id: cluster_id.filter(|id| *id != 0),
@@ -151,8 +127,61 @@ pub async fn examine(
     report
 }
 
+/// Returns whether a program uses a private store, probably by mistake, although the host's settings name a cluster.
+fn ignores_host_endpoints(program: &Program, options: &Options) -> bool {
+    options.address == Address::Embedded
+        && !program.is_cfgctl()
+        && options.require_endpoints.max(RequireEndpoints::of_environment()) != RequireEndpoints::Off
+        && !options.host_paths().is_networked()
+        && Selection::of_host().is_ok_and(|selection| !selection.endpoints.is_empty())
+}
+
+/// Follows a program's way to its store: its files, this host's server, and the cluster. Returns the id of the cluster
+/// if that answers, or 0 if the answers lack it.
+async fn examine_access(
+    program: &Program,
+    connection: &Connection,
+    options: &Options,
+    store: &str,
+    report: &mut Report,
+) -> Option<u64> {
+    let name = &program.name;
+    let keyring = if program.is_cfgctl() {
+        connection.keyring.as_deref()
+    } else {
+        program.setting("keyring").map(AsRef::as_ref)
+    };
+    files::examine_keyring(name, keyring, report);
+    if !files::examine_credentials(name, options, report) {
+        return None;
+    }
+
+    let is_running = host_server::examine(program, options, report).await;
+    let mut cluster_id = None;
+    if program.setting("password") == Some(HIDDEN_PASSWORD) {
+        let message = format!("php.ini hides the password of {name}, so its login cannot be tried");
+        report.unexamined(Check::Cluster, message, "use cfgstore.password_file");
+    } else if is_running || matches!(options.address, Address::Members(_) | Address::Agent(_)) {
+        cluster_id = cluster::examine(name, store, options.clone(), report).await;
+    }
+
+    if is_running && program.is_cfgctl() {
+        report.local_server = HostServer::of(options).await;
+        if cluster_id.is_some()
+            && let Ok(client) = cfgstore_client::Client::new(options.clone())
+            && backups_stay_here(&client).await
+        {
+            report.unexamined(Check::Cluster, BACKUPS_STAY_HERE.into(), &advice_on_backups());
+        }
+    }
+    if is_running {
+        files::examine_sealed(program, keyring, options, report).await;
+    }
+    cluster_id
+}
+
 /// Names the setting that has chosen a program's store.
-fn reason(program: &Program, connection: &Connection, options: &Options) -> String {
+fn deciding_setting(program: &Program, connection: &Connection, options: &Options) -> String {
     let variable = |name| env::var(name).ok().filter(|value| !value.is_empty());
     let of_php = ["endpoints", "data_dir"]
         .into_iter()
@@ -161,12 +190,12 @@ fn reason(program: &Program, connection: &Connection, options: &Options) -> Stri
         program.settings[name].source.clone()
     } else if program.is_cfgctl() && !connection.endpoints.trim().is_empty() {
         let is_variable = variable("CFGSTORE_ENDPOINTS").as_ref() == Some(&connection.endpoints);
-        if is_variable {
+        let setting = if is_variable {
             "$CFGSTORE_ENDPOINTS"
         } else {
             "--endpoints"
-        }
-        .to_owned()
+        };
+        setting.to_owned()
     } else if connection.data_dir.is_some() {
         "--data-dir".to_owned()
     } else if options

@@ -1,4 +1,4 @@
-//! The Python module.
+//! The part of `cfgctl doctor` that finds out whether Python has the module `cfgstore`, and can import it.
 
 use std::path::Path;
 
@@ -46,7 +46,7 @@ fn ask(python: &Path, code: &str, launcher: &Launcher) -> Result<String, LaunchE
         .map(|text| text.trim().to_owned())
 }
 
-/// Returns the file of the module, if this user may load it.
+/// Returns the file of the module, if there is one. Fails if it is not safe for this user to load: doctor often runs as root.
 fn locate(python: &Path, launcher: &Launcher) -> Result<Option<String>, LaunchError> {
     let file = ask(python, LOCATE, launcher)?;
     if !file.is_empty() {

@@ -1,4 +1,7 @@
-//! What systemd does to cfgstored: control groups and `RemoveIPC=`.
+//! The part of `cfgctl doctor` that checks how cfgstored was started, and what systemd may do to it.
+//!
+//! A server that a client has started belongs to that client's service, such as php-fpm, and dies with its restart. And
+//! with `RemoveIPC=`, logind deletes the shared memory of a user who logs out.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -38,11 +41,17 @@ pub fn is_left_disabled(paths: &HostPaths) -> bool {
 /// Says where to read a server's log. Only one that a client has started writes it to its data directory.
 pub fn read_log(server: Option<&Process>, paths: &HostPaths) -> String {
     let stderr = server.and_then(|server| fs::read_link(format!("/proc/{}/fd/2", server.id)).ok());
-    let unit =
-        (server.and_then(service_of)).or_else(|| paths.belongs_to_service().then(|| "cfgstored".to_owned()));
-    // Only the server's user can see its descriptors.
+    let unit = match server.and_then(service_of) {
+        None if paths.belongs_to_service() => Some("cfgstored".to_owned()),
+        unit => unit,
+    };
+
+    // Only the server's user can see its descriptors. For others, a server without its own unit probably has a log file.
     let has_own_unit = unit.as_ref().is_some_and(|unit| unit.starts_with("cfgstore"));
-    let file = stderr.or_else(|| (!has_own_unit).then(|| paths.log()));
+    let file = match stderr {
+        None if !has_own_unit => Some(paths.log()),
+        file => file,
+    };
     match (file.filter(|file| file.is_file()), unit) {
         (Some(file), _) => format!("look for the cause with `tail {}`", quoted(file)),
         (None, Some(unit)) => format!("look for the cause with `journalctl -u {}`", quoted(unit)),
@@ -57,7 +66,8 @@ fn has_variable(server: &Process, name: &str) -> std::io::Result<bool> {
     Ok((variables.split(|&byte| byte == 0)).any(|variable| variable.starts_with(name.as_bytes())))
 }
 
-/// Repeats the warning that the server has logged, if the client that started it asked for that.
+/// Warns if a client has started a private store by default, where it may have meant a cluster. The server has logged
+/// the same warning, if that client asked for it.
 pub fn examine_endpoints(server: &Process, data_dir: &Path, report: &mut Report) {
     let has_joined = cfgstore_client::host::HostPaths::new(data_dir).has_joined();
     if matches!(has_variable(server, PRIVATE_BY_DEFAULT), Ok(true)) && !has_joined {
@@ -75,6 +85,7 @@ pub fn examine_endpoints(server: &Process, data_dir: &Path, report: &mut Report)
     }
 }
 
+/// Warns if the server runs inside another program's service.
 pub fn examine_control_group(server: &Process, data_dir: &Path, report: &mut Report) {
     let name = format!("cfgstored (process {})", server.id);
     let Some(unit) = service_of(server) else {
@@ -82,30 +93,26 @@ pub fn examine_control_group(server: &Process, data_dir: &Path, report: &mut Rep
     };
     let is_started_by_client = has_variable(server, STARTED_BY_CLIENT);
     let is_other_service = OTHER_SERVICES.iter().any(|prefix| unit.starts_with(prefix));
-    if !is_other_service && !matches!(is_started_by_client, Ok(true)) {
-        return if is_started_by_client.is_ok() || unit.starts_with("cfgstore") {
-            report.ok(Check::Service, format!("{name} runs as {unit}"))
-        } else {
-            let message =
-                format!("{name} runs in {unit}, and only its user can see whether a client started it");
-            report.unexamined(
-                Check::Service,
-                message,
-                &format!(
-                    "check that `systemctl status {}` shows it as the main process",
-                    quoted(&unit)
-                ),
-            )
-        };
+
+    if is_other_service || matches!(is_started_by_client, Ok(true)) {
+        let remedy = format!(
+            "run it as a service of its own: `cfgctl stop --data-dir {}`, and `systemctl enable --now cfgstored` (for an \
+             agent, cfgstore-agent) with that data directory",
+            quoted(data_dir)
+        );
+        let message =
+            format!("{name} runs in the control group of {unit}, so a restart of that service kills it");
+        report.warning(Check::Service, message, &remedy);
+    } else if is_started_by_client.is_ok() || unit.starts_with("cfgstore") {
+        report.ok(Check::Service, format!("{name} runs as {unit}"));
+    } else {
+        let message = format!("{name} runs in {unit}, and only its user can see whether a client started it");
+        let remedy = format!(
+            "check that `systemctl status {}` shows it as the main process",
+            quoted(&unit)
+        );
+        report.unexamined(Check::Service, message, &remedy);
     }
-    let remedy = format!(
-        "run it as a service of its own: `cfgctl stop --data-dir {}`, and `systemctl enable --now cfgstored` (for an \
-         agent, cfgstore-agent) with that data directory",
-        quoted(data_dir)
-    );
-    let message =
-        format!("{name} runs in the control group of {unit}, so a restart of that service kills it");
-    report.warning(Check::Service, message, &remedy);
 }
 
 /// Warns if logind deletes the mirror at the end of its owner's last session.
@@ -131,6 +138,7 @@ pub fn examine_remove_ipc(server: &Process, mirror_dir: &Path, report: &mut Repo
     }
 }
 
+/// Reads logind's settings in its own order. The last `RemoveIPC=` counts, and the default is yes.
 fn removes_ipc() -> bool {
     let matches = |pattern: &str| glob(Path::new(pattern)).unwrap_or_default();
     let mut files: Vec<PathBuf> = ["/usr/lib", "/run", "/etc"]
@@ -139,6 +147,7 @@ fn removes_ipc() -> bool {
         .collect();
     files.sort_by_key(|file| file.file_name().map(ToOwned::to_owned));
     files.insert(0, "/etc/systemd/logind.conf".into());
+
     let texts: Vec<String> = files.iter().flat_map(fs::read_to_string).collect();
     let mut settings = texts
         .iter()

@@ -1,4 +1,5 @@
-//! Reports on the links of this host: whether they work, keep their sites private, and have their caches.
+//! The part of `cfgctl doctor` that reports on this host's links. A link gives the variables of an environment to the PHP
+//! scripts in a site's directory. Each link must work, and keep its variables from the users of other sites.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -16,20 +17,21 @@ use super::finding::{Check, Level, Report};
 
 const IF_CONCERNED: &str = "correct that if it concerns this application";
 
+/// Reports whether each link works, and whether the running processes have its current values.
 pub fn examine_links(php: &HostPhp, options: Option<&Options>, timeout: Duration, report: &mut Report) {
-    let all = match LinksFile::read() {
-        Ok(all) if all.is_empty() => return,
-        Ok(all) => all,
-        // A closed directory may hold only the keys of a member.
+    let links = match LinksFile::read() {
+        Ok(links) if links.is_empty() => return,
+        Ok(links) => links,
+        // This user may not enter the file's directory, which may have no links, but only the keys of a member.
         Err(_) if !file::path().exists() => return,
         Err(error) => return report.problem(Check::Php, error.message, "until then, every PHP script fails"),
     };
 
-    let commands = link::running(&all);
-    for (link, health) in all
+    let commands = link::running(&links);
+    for (link, health) in links
         .lines()
         .iter()
-        .zip(link::examine_links(&all, php, &commands, timeout))
+        .zip(link::examine_links(&links, php, &commands, timeout))
     {
         match health {
             LinkHealth::Examined(verdict) => add_verdict(link, &verdict, report),
@@ -43,8 +45,8 @@ pub fn examine_links(php: &HostPhp, options: Option<&Options>, timeout: Duration
     let Some(usage) = options.and_then(|options| HostUsage::find(options, &commands)) else {
         return;
     };
-    for name in BTreeSet::from_iter(all.lines().iter().filter_map(environment_of)) {
-        for finding in usage.findings(&name, all.lines()) {
+    for name in BTreeSet::from_iter(links.lines().iter().filter_map(environment_of)) {
+        for finding in usage.findings(&name, links.lines()) {
             report.warning(
                 Check::Php,
                 format!("{name}: {}", finding.message),
@@ -78,6 +80,7 @@ fn add_verdict(link: &Link, verdict: &Verdict, report: &mut Report) {
     }
 }
 
+/// Warns of unix users who can read an environment that is not meant for them.
 pub fn examine_privacy(server: &HostServer, php: &HostPhp, report: &mut Report) {
     let links = file::readable_links();
     for exposure in server.exposures(&links, &php.pool_users()) {
@@ -125,13 +128,14 @@ pub fn examine_privacy(server: &HostServer, php: &HostPhp, report: &mut Report) 
     }
 }
 
+/// Reports on the cached configuration of linked Laravel sites. It belongs in memory, because a file would hold the secrets.
 pub fn examine_caches(php: &HostPhp, report: &mut Report) {
     let caches = link::linked_caches(&php.programs);
     if caches.is_empty() {
         return;
     }
 
-    // Web servers use the cache, and the command line asks for it.
+    // Both need an extension that knows the cache: web servers use it, and the command line asks for it.
     let old_servers = php.servers.iter().filter(|server| server.lacks_new_options());
     let old_command_line = php.version.iter().filter(|version| !knows_new_options(version));
     for name in old_servers

@@ -1,4 +1,5 @@
-//! Whether a program could start its server, which is not running.
+//! The part of `cfgctl doctor` that runs if a program's server is not running. That is fine if the program's first call
+//! would start the server, so this looks for whatever would prevent that.
 
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom};
@@ -16,11 +17,15 @@ use crate::value::quoted;
 use cfgstore_site::access::{Account, is_fixed_by_root};
 use cfgstore_site::php::Program;
 
+/// How much of the end of the log is searched for its last line.
 const LOG_END_BYTES: u64 = 4096;
 
 pub fn examine(program: &Program, options: &Options, paths: &HostPaths, report: &mut Report) {
-    let (name, dir) = (&program.name, paths.data_dir());
+    let name = &program.name;
+    let dir = paths.data_dir();
     let absent = format!("no server runs in {}", dir.display());
+
+    // In these three cases, the program does not try to start a server.
     if paths.belongs_to_service() {
         let remedy = "`journalctl -eu cfgstored` says why it does not start; if it was only stopped, run `systemctl start cfgstored`";
         return report.problem(
@@ -48,41 +53,19 @@ pub fn examine(program: &Program, options: &Options, paths: &HostPaths, report: 
             &remedy,
         );
     }
+
+    // The server needs to write to its data directory, or to create it.
     let dir = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
     let existing = dir.ancestors().find(|dir| dir.exists()).unwrap_or(&dir);
     if let Err(error) = access(existing, Access::WRITE_OK | Access::EXEC_OK) {
-        let user = quoted(Account::with_id(effective_user_id()).name);
-        // A pool falls back to its home directory only while the host has no store.
-        let is_fallback = program
-            .account
-            .as_ref()
-            .and_then(|account| account.home.as_ref())
-            .is_some_and(|home| {
-                options.data_dir.is_none() && dir == Path::new(home).join(".local/share/cfgstore")
-            });
-        let wanted = if is_fallback {
-            Path::new("/var/lib/cfgstore")
-        } else {
-            &dir
-        };
-        let remedy = if service::is_left_disabled(&HostPaths::new(wanted)) {
-            service::ENABLE.to_owned()
-        } else if !is_fixed_by_root(wanted) {
-            format!("start the server as the directory's owner, or let the user {user} write to it")
-        } else if existing == dir {
-            format!(
-                "start the server as the directory's owner, or run `chown -R {user}: {}` as root",
-                quoted(&dir)
-            )
-        } else {
-            format!("run `install -d -m 750 -o {user} {}` as root", quoted(wanted))
-        };
+        let remedy = remedy_for_unwritable(program, options, &dir, existing);
         let message = format!(
             "{absent}, and {name} cannot write to {} to start one: {error}",
             existing.display()
         );
         return report.problem(Check::Permissions, message, &remedy);
     }
+
     if options.address == Address::Embedded
         && !program.is_cfgctl()
         && options.require_endpoints.warns(paths.data_dir())
@@ -104,7 +87,37 @@ pub fn examine(program: &Program, options: &Options, paths: &HostPaths, report: 
     }
 }
 
-/// Only Raft knows whether a directory belongs to a cluster, so this goes by the traces of the last start.
+/// Says how to let the program start a server in `dir`, whose nearest `existing` ancestor it cannot write to.
+fn remedy_for_unwritable(program: &Program, options: &Options, dir: &Path, existing: &Path) -> String {
+    let user = quoted(Account::with_id(effective_user_id()).name);
+
+    // A php-fpm pool falls back to its home directory only while the host has no store, so the remedy is to create that.
+    let home = program.account.as_ref().and_then(|account| account.home.as_ref());
+    let is_fallback = options.data_dir.is_none()
+        && home.is_some_and(|home| dir == Path::new(home).join(".local/share/cfgstore"));
+    let wanted = if is_fallback {
+        Path::new("/var/lib/cfgstore")
+    } else {
+        dir
+    };
+
+    if service::is_left_disabled(&HostPaths::new(wanted)) {
+        service::ENABLE.to_owned()
+    } else if !is_fixed_by_root(wanted) {
+        // Another user could redirect this path, so root gets no command to run on it.
+        format!("start the server as the directory's owner, or let the user {user} write to it")
+    } else if existing == dir {
+        format!(
+            "start the server as the directory's owner, or run `chown -R {user}: {}` as root",
+            quoted(dir)
+        )
+    } else {
+        format!("run `install -d -m 750 -o {user} {}` as root", quoted(wanted))
+    }
+}
+
+/// Judges by the traces of the last start whether the next would work. A client cannot start a member of a cluster, but
+/// only Raft knows whether a directory belongs to one.
 fn examine_last_start(absent: &str, paths: &HostPaths, report: &mut Report) {
     let modified = |file: &Path| file.metadata().and_then(|found| found.modified()).ok();
     // Each server writes the lock file at its start, and one that a client has started then writes the log.
@@ -116,7 +129,9 @@ fn examine_last_start(absent: &str, paths: &HostPaths, report: &mut Report) {
             format!("{absent}, and its last one was not started by a client"),
             "start its service; a client starts only the store of a single host, and no member of a cluster",
         );
-    } else if let Some(error) = final_error(&paths.log()).filter(|_| is_started_by_client) {
+    } else if let Some(error) = final_error(&paths.log())
+        && is_started_by_client
+    {
         report.problem(
             Check::Server,
             format!("{absent}, and the last one failed ({error})"),
@@ -130,7 +145,8 @@ fn examine_last_start(absent: &str, paths: &HostPaths, report: &mut Report) {
 /// Returns the message with which the server exited, if the log ends with one.
 fn final_error(log: &Path) -> Option<String> {
     let length = log.metadata().ok().filter(|found| found.is_file())?.len();
-    let (mut file, mut end) = (File::open(log).ok()?, Vec::new());
+    let mut file = File::open(log).ok()?;
+    let mut end = Vec::new();
     file.seek(SeekFrom::Start(length.saturating_sub(LOG_END_BYTES)))
         .ok()?;
     file.take(LOG_END_BYTES).read_to_end(&mut end).ok()?;

@@ -1,4 +1,5 @@
-//! The versions of the parts.
+//! The part of `cfgctl doctor` that checks whether all parts of cfgstore, such as the servers and the PHP extension, have
+//! the same version.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -12,7 +13,8 @@ use cfgstore_site::wording::NOT_ASKED;
 
 const REINSTALL: &str = "install one version of all parts, and then restart the servers and php-fpm";
 
-/// Asks each cfgstored that a program would start. Only these and cfgctl also name their commit.
+/// Asks each cfgstored that a program would start for its version. Only cfgstored and cfgctl also name their commit, so
+/// only their commits are compared.
 pub fn examine_installed(programs: &[Program], launcher: &Launcher, report: &mut Report) {
     let own = cfgstore_process::version!();
     report.version("cfgctl", cfgstore_client::VERSION);
@@ -39,10 +41,13 @@ pub fn examine_installed(programs: &[Program], launcher: &Launcher, report: &mut
                 continue;
             }
         };
+
+        // The output is `cfgstored VERSION (COMMIT)`, and the build is all that follows the name.
         let line = text.lines().next().and_then(|line| line.split_once(' '));
         let build = line.map_or("unknown", |(_, build)| build);
         let version = build.split_once(' ').map_or(build, |(version, _)| version);
         report.version(&name, version);
+
         let has_commit = |build: &str| build.ends_with(')') && !build.ends_with("(unknown commit)");
         if version == cfgstore_client::VERSION && build != own && has_commit(build) && has_commit(own) {
             let message = format!("the commits differ: {name} is {build}, and cfgctl is {own}");
@@ -51,6 +56,7 @@ pub fn examine_installed(programs: &[Program], launcher: &Launcher, report: &mut
     }
 }
 
+/// Reports whether all versions in the report are the same.
 pub fn compare(report: &mut Report) {
     let mut parts: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for (part, version) in &report.versions {
