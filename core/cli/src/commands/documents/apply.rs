@@ -1,10 +1,13 @@
-//! `cfgctl apply`.
+//! `cfgctl apply` makes the keys below a prefix equal to the files in a directory, in one revision.
+//!
+//! It reads the files and the store, plans the changes, and writes or proposes them. With --prune, it also deletes the
+//! keys that have no file. With --base, it writes only what has changed since an earlier version of the files.
 
 use std::process::ExitCode;
 
 use cfgstore_client::environment::without_variables;
 use cfgstore_client::seal::is_envelope;
-use cfgstore_client::{Client, KeyDifference, KeyValue, Message, Range, cause};
+use cfgstore_client::{Client, KeyDifference, KeyValue, Message, Range, RangeResult, cause};
 use cfgstore_common::printable;
 use cfgstore_documents::Value;
 use cfgstore_site::application::outranking;
@@ -12,8 +15,8 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::live_edits;
-use super::plan::Plan;
-use super::source::{self, Reading, Source, shown};
+use super::plan::ApplyPlan;
+use super::source::{self, ParseOptions, SourceFiles, shown};
 use crate::arguments::Apply;
 use crate::clients::seals;
 use crate::failure::Failure;
@@ -26,12 +29,12 @@ use crate::print::show::Style;
 use crate::progress::Progress;
 use crate::steps::check::{Check, refuse_if};
 use crate::steps::proposal;
-use crate::steps::sealed;
+use crate::steps::sealed::{self, Envelopes};
 use crate::steps::wait::Waiter;
 use crate::value::to_line;
 
 #[derive(Serialize)]
-struct Report {
+struct JsonReport {
     revision: i64,
     dry_run: bool,
     changes: Vec<JsonDifference>,
@@ -44,69 +47,28 @@ pub async fn run(client: &Client, arguments: &Apply, output: &mut Output) -> Res
     if arguments.prune {
         check_prefix("--prune", &arguments.prefix)?;
     }
-    let is_secret = |name: &str| seals(client, format!("{}{name}", arguments.prefix));
-    let reading = Reading {
-        is_secret: &is_secret,
-        skips_code: arguments.skip_code,
-    };
-    let mut source = source::read(&arguments.directory, &reading, output)?;
-    if arguments.prune && !source.is_complete {
-        return Err(Failure::invalid(
-            "--prune needs a directory, because it would delete every key but that of this one file"
-                .to_owned(),
-        ));
-    }
-    let base = arguments
-        .base
-        .as_ref()
-        .map(|it| source::read(it, &reading, output))
-        .transpose()?;
-    source.warnings.extend(
-        source
-            .documents
-            .values()
-            .filter_map(|it| outranking(&it.file, &it.value))
-            .map(|found| found.to_string()),
-    );
+    let (mut source, base) = read_files(client, arguments, output)?;
+
+    // Compare the files with the store.
     let range = Range::prefix(&arguments.prefix);
     let waiter = Waiter::prepare(client, &range, &arguments.wait).await?;
     let progress = Progress::spinner(output, "Reading the store");
     let (mut stored, envelopes) = sealed::read(client, &range).await?;
-    // --prune leaves variables alone, unless a file is meant for one.
-    let mut is_ordinary = without_variables();
-    let has_file = |key: &[u8]| {
-        str::from_utf8(&key[arguments.prefix.len()..]).is_ok_and(|it| source.documents.contains_key(it))
-    };
-    stored
-        .kvs
-        .retain(|kv| is_ordinary(&kv.key, &kv.value) || has_file(&kv.key));
+    ignore_variables(&mut stored, &arguments.prefix, &source);
     match &base {
-        Some(base) => {
-            live_edits::keep(
-                client,
-                &arguments.prefix,
-                arguments.prune,
-                base,
-                &mut source,
-                &stored.kvs,
-                &envelopes,
-            )
-            .await?
-        }
+        Some(base) => live_edits::keep(client, arguments, base, &mut source, &stored.kvs, &envelopes).await?,
         None => reconcile(client, arguments, &mut source, &stored.kvs).await?,
     }
-    let plan = Plan::new(arguments, &source, &stored.kvs, &envelopes);
+    let plan = ApplyPlan::new(arguments, &source, &stored.kvs, &envelopes);
     let differences = Vec::from_iter(plan.changes.iter().map(|change| change.masked(client)));
     drop(progress);
-    for key in stored.kvs.iter().map(|kv| &kv.key) {
-        let is_unchanged = plan.changes.binary_search_by_key(&key, |it| &it.key).is_err();
-        if is_unchanged && seals(client, key) && !envelopes.contains_key(key) {
-            let key = to_line(key);
-            output.warn(&format!("warning: {key} is still stored in plaintext; encrypt it with `cfgctl keys reseal` and this keyring"));
-        }
-    }
+    warn_of_unsealed(client, &plan, &stored.kvs, &envelopes, output);
+
+    // Look for reasons not to write. A dry run shows its changes first, and mentions a refusal of --prune at its end.
     let refusal = prune_refusal(arguments, &plan, &stored.kvs);
-    if let Some(why) = refusal.as_ref().filter(|_| !arguments.dry_run) {
+    if let Some(why) = &refusal
+        && !arguments.dry_run
+    {
         return Err(Failure::invalid(
             cause!("nothing is written").because(why.clone()),
         ));
@@ -120,6 +82,7 @@ pub async fn run(client: &Client, arguments: &Apply, output: &mut Output) -> Res
     if base.is_none() && !plan.changes.is_empty() && !stored.kvs.is_empty() {
         check.edits = live_edits::read(client, &plan).await;
     }
+
     if arguments.intent.proposes {
         warn(arguments, &source, &plan, output);
         if !plan.changes.is_empty() {
@@ -129,6 +92,7 @@ pub async fn run(client: &Client, arguments: &Apply, output: &mut Output) -> Res
         output.print("nothing differs, so nothing is proposed".to_owned(), json)?;
         return Ok(ExitCode::SUCCESS);
     }
+
     let revision = if plan.changes.is_empty() {
         stored.revision
     } else {
@@ -137,6 +101,7 @@ pub async fn run(client: &Client, arguments: &Apply, output: &mut Output) -> Res
             .write(plan.commit(client, arguments, stored.revision))
             .await?
     };
+
     warn(arguments, &source, &plan, output);
     // A closed output ends the command successfully, so it must not skip the wait.
     let printed = report(client, arguments, &source, &differences, revision, output);
@@ -144,7 +109,9 @@ pub async fn run(client: &Client, arguments: &Apply, output: &mut Output) -> Res
         waiter.wait(revision, output).await?;
     }
     printed?;
-    if let Some(why) = refusal.filter(|_| !output.is_json()) {
+    if let Some(why) = refusal
+        && !output.is_json()
+    {
         output.warn(&why.to_string());
     }
     let differs = arguments.dry_run && !plan.changes.is_empty();
@@ -155,45 +122,127 @@ pub async fn run(client: &Client, arguments: &Apply, output: &mut Output) -> Res
     })
 }
 
-/// Handles files that may hold only a part of their key: PHP with skipped code, and those like `.env.local`.
+/// Returns the files to apply, and their earlier version if --base names one.
+fn read_files(
+    client: &Client,
+    arguments: &Apply,
+    output: &Output,
+) -> Result<(SourceFiles, Option<SourceFiles>), Failure> {
+    let is_secret = |name: &str| seals(client, format!("{}{name}", arguments.prefix));
+    let options = ParseOptions {
+        is_secret: &is_secret,
+        skips_code: arguments.skip_code,
+    };
+    let mut source = source::read(&arguments.directory, &options, output)?;
+    if arguments.prune && !source.is_complete {
+        return Err(Failure::invalid(
+            "--prune needs a directory, because it would delete every key but that of this one file"
+                .to_owned(),
+        ));
+    }
+    let base = match &arguments.base {
+        Some(path) => Some(source::read(path, &options, output)?),
+        None => None,
+    };
+
+    // An application may prefer another `.env` file to the one that is applied.
+    for document in source.documents.values() {
+        if let Some(finding) = outranking(&document.file, &document.value) {
+            source.warnings.push(finding.to_string());
+        }
+    }
+    Ok((source, base))
+}
+
+/// Removes the variables of environments from what was read, so that --prune leaves them alone. One for which there is a
+/// file stays.
+fn ignore_variables(stored: &mut RangeResult, prefix: &str, source: &SourceFiles) {
+    let mut is_ordinary = without_variables();
+    let has_file = |key: &[u8]| {
+        str::from_utf8(&key[prefix.len()..]).is_ok_and(|name| source.documents.contains_key(name))
+    };
+    stored
+        .kvs
+        .retain(|kv| is_ordinary(&kv.key, &kv.value) || has_file(&kv.key));
+}
+
+/// Warns of the plaintext keys that the keyring would seal, but that are not written because they equal their files.
+fn warn_of_unsealed(
+    client: &Client,
+    plan: &ApplyPlan<'_>,
+    stored: &[KeyValue],
+    envelopes: &Envelopes,
+    output: &mut Output,
+) {
+    for key in stored.iter().map(|kv| &kv.key) {
+        let is_unchanged = plan
+            .changes
+            .binary_search_by_key(&key, |change| &change.key)
+            .is_err();
+        if is_unchanged && seals(client, key) && !envelopes.contains_key(key) {
+            let key = to_line(key);
+            output.warn(&format!(
+                "warning: {key} is still stored in plaintext; encrypt it with `cfgctl keys reseal` and this keyring"
+            ));
+        }
+    }
+}
+
+/// Handles files that may hold only a part of their key. A PHP file whose code was skipped keeps the stored settings that
+/// it lacks. A file such as `.env.local` replaces its key, with a warning if that loses variables.
 async fn reconcile(
     client: &Client,
     arguments: &Apply,
-    source: &mut Source,
+    source: &mut SourceFiles,
     stored: &[KeyValue],
 ) -> Result<(), Failure> {
-    let partial = Vec::from_iter(source.omissions.iter().filter(|(_, it)| !it.code.is_empty()));
+    let partial_files = Vec::from_iter(
+        source
+            .omissions
+            .iter()
+            .filter(|(_, omissions)| !omissions.code.is_empty()),
+    );
     for (name, document) in &mut source.documents {
-        let (key, file) = (format!("{}{name}", arguments.prefix), &document.file);
-        let is_partial = partial.iter().any(|(it, _)| it == file);
-        let is_variant = name == "env"
+        let key = format!("{}{name}", arguments.prefix);
+        let file = &document.file;
+        let Ok(at) = stored.binary_search_by_key(&key.as_bytes(), |kv| &kv.key) else {
+            continue;
+        };
+        let kv = &stored[at];
+
+        let is_partial = partial_files.iter().any(|(partial_file, _)| partial_file == file);
+        let is_dotenv_variant = name == "env"
             && file
                 .file_name()
-                .is_some_and(|it| it.as_encoded_bytes().starts_with(b".env."));
-        let kv = match stored.binary_search_by_key(&key.as_bytes(), |kv| &kv.key) {
-            Ok(at) if is_partial || is_variant && !is_envelope(&stored[at].value) => &stored[at],
-            _ => continue,
-        };
+                .is_some_and(|file_name| file_name.as_encoded_bytes().starts_with(b".env."));
         if is_partial {
             sealed::check_opened(kv)?;
             sealed::check_editable(client, &key).await?;
+        } else if !is_dotenv_variant || is_envelope(&kv.value) {
+            continue;
         }
-        if let [Ok(old), Ok(mut new)] = [&kv.value, &document.value].map(|it| Value::of_stored(it))
-            && let count @ 1.. = add_missing(old, &mut new)
-        {
-            let (key, file) = (printable(&key), shown(file));
-            source.warnings.push(if is_partial {
-                document.value = new.to_json().into();
-                format!(
-                    "{key} keeps {count} of its settings that {file} does not supply; `cfgctl unset` \
-                     removes one"
-                )
-            } else {
-                format!(
-                    "{file} replaces all of {key}, and removes {count} of its variables; to change only \
-                     some, use `cfgctl set`"
-                )
-            });
+
+        let (Ok(old), Ok(mut new)) = (Value::of_stored(&kv.value), Value::of_stored(&document.value)) else {
+            continue;
+        };
+        let count = add_missing(old, &mut new);
+        if count == 0 {
+            continue;
+        }
+
+        let key = printable(&key);
+        let file = shown(file);
+        if is_partial {
+            document.value = new.to_json().into();
+            source.warnings.push(format!(
+                "{key} keeps {count} of its settings that {file} does not supply; `cfgctl unset` \
+                 removes one"
+            ));
+        } else {
+            source.warnings.push(format!(
+                "{file} replaces all of {key}, and removes {count} of its variables; to change only \
+                 some, use `cfgctl set`"
+            ));
         }
     }
     Ok(())
@@ -222,8 +271,9 @@ fn lacks_slash(arguments: &Apply) -> bool {
 }
 
 /// Returns why the plan's deletions suggest a wrong prefix, or an empty or wrong directory.
-fn prune_refusal(arguments: &Apply, plan: &Plan<'_>, stored: &[KeyValue]) -> Option<Message> {
-    let (prefix, deleted) = (&arguments.prefix, plan.deleted().count());
+fn prune_refusal(arguments: &Apply, plan: &ApplyPlan<'_>, stored: &[KeyValue]) -> Option<Message> {
+    let prefix = &arguments.prefix;
+    let deleted = plan.deleted().count();
     let last = plan.deleted().last()?;
     if lacks_slash(arguments) {
         let hint = format!(
@@ -239,34 +289,42 @@ fn prune_refusal(arguments: &Apply, plan: &Plan<'_>, stored: &[KeyValue]) -> Opt
             .hint(hint),
         );
     }
+
     let unleased = stored.iter().filter(|kv| kv.lease == 0).count();
-    (!arguments.yes && deleted + plan.kept.len() + plan.without_file == unleased).then(|| {
-        cause!(
-            "--prune deletes all {deleted} keys with the prefix {prefix:?}, because {} has no file \
-             for any of them",
-            shown(&arguments.directory)
-        )
-        .hint("add --yes to confirm")
-    })
+    let no_key_has_file = deleted + plan.kept.len() + plan.without_file == unleased;
+    if arguments.yes || !no_key_has_file {
+        return None;
+    }
+    let message = cause!(
+        "--prune deletes all {deleted} keys with the prefix {prefix:?}, because {} has no file \
+         for any of them",
+        shown(&arguments.directory)
+    );
+    Some(message.hint("add --yes to confirm"))
 }
 
 /// Returns the warnings about the arguments and the files.
-fn input_warnings(arguments: &Apply, source: &Source, plan: &Plan<'_>) -> Vec<String> {
+fn input_warnings(arguments: &Apply, source: &SourceFiles, plan: &ApplyPlan<'_>) -> Vec<String> {
     let mut warnings = source.warnings.clone();
-    if let Some(key) = source.documents.keys().next().filter(|_| lacks_slash(arguments)) {
-        let (prefix, key) = (printable(&arguments.prefix), printable(key));
+    if lacks_slash(arguments)
+        && let Some(key) = source.documents.keys().next()
+    {
+        let prefix = printable(&arguments.prefix);
+        let key = printable(key);
         warnings.push(format!(
             "the prefix does not end with /, so a key is {prefix}{key} and not {prefix}/{key}; add the \
              slash, or --exact-prefix if you mean this"
         ));
     }
-    let documents = plan.changes.iter().filter_map(|change| change.document);
-    warnings
-        .extend(documents.filter_map(|it| Some(format!("{}: {}", shown(&it.file), it.warning.as_ref()?))));
+    for document in plan.changes.iter().filter_map(|change| change.document) {
+        if let Some(warning) = &document.warning {
+            warnings.push(format!("{}: {warning}", shown(&document.file)));
+        }
+    }
     warnings
 }
 
-fn warn(arguments: &Apply, source: &Source, plan: &Plan<'_>, output: &mut Output) {
+fn warn(arguments: &Apply, source: &SourceFiles, plan: &ApplyPlan<'_>, output: &mut Output) {
     for warning in input_warnings(arguments, source, plan) {
         output.warn(&format!("warning: {warning}"));
     }
@@ -276,41 +334,47 @@ fn warn(arguments: &Apply, source: &Source, plan: &Plan<'_>, output: &mut Output
         kept,
         output,
     );
+
     // The JSON report of a write lists the skipped files.
     if !output.is_json() || arguments.intent.proposes {
-        for skipped in &source.skipped {
+        warn_of_skipped(source, plan, output);
+    }
+}
+
+/// Names the files, and the parts of files, that were not read.
+fn warn_of_skipped(source: &SourceFiles, plan: &ApplyPlan<'_>, output: &mut Output) {
+    for skipped in &source.skipped {
+        output.warn(&format!(
+            "skipped {}: {}",
+            shown(&skipped.file),
+            printable(&skipped.why)
+        ));
+    }
+    for (file, omissions) in &source.omissions {
+        for code in &omissions.code {
             output.warn(&format!(
-                "skipped {}: {}",
-                shown(&skipped.file),
-                printable(&skipped.why)
+                "{}: skipped {code}: {}",
+                shown(file),
+                printable(&code.reason)
             ));
         }
-        for (file, omissions) in &source.omissions {
-            for code in &omissions.code {
-                output.warn(&format!(
-                    "{}: skipped {code}: {}",
-                    shown(file),
-                    printable(&code.reason)
-                ));
-            }
-            if !omissions.paths.is_empty() {
-                output.warn(&format!(
-                    "{}: left out {}",
-                    shown(file),
-                    printable(&omissions.paths.join(", "))
-                ));
-            }
+        if !omissions.paths.is_empty() {
+            output.warn(&format!(
+                "{}: left out {}",
+                shown(file),
+                printable(&omissions.paths.join(", "))
+            ));
         }
-        for kv in &plan.kept {
-            output.warn(&format!("kept {}, because its file is skipped", to_line(&kv.key)));
-        }
+    }
+    for kv in &plan.kept {
+        output.warn(&format!("kept {}, because its file is skipped", to_line(&kv.key)));
     }
 }
 
 fn report(
     client: &Client,
     arguments: &Apply,
-    source: &Source,
+    source: &SourceFiles,
     differences: &[KeyDifference],
     revision: i64,
     output: &mut Output,
@@ -325,7 +389,7 @@ fn report(
             let lines = omissions.code.iter().map(|code| json!({ "first": code.line, "last": code.last_line, "reason": code.reason }));
             json!({ "file": file.to_string_lossy(), "lines": Vec::from_iter(lines), "left_out": omissions.paths })
         });
-        output.json(&Report {
+        output.json(&JsonReport {
             skipped_code: skipped_code.collect(),
             revision,
             dry_run: arguments.dry_run,
@@ -336,18 +400,22 @@ fn report(
         })?;
         return Ok(());
     }
+
     let style = Style::of_stdout();
     for difference in differences {
         style.change(output, &for_log(client, b"", difference))?;
     }
     let counts = counts(differences);
-    output.line(&match () {
-        () if differences.is_empty() => format!(
+    let summary = if differences.is_empty() {
+        format!(
             "nothing differs: {} keys at revision {revision}",
             source.documents.len()
-        ),
-        () if arguments.dry_run => format!("dry run, nothing is written: {counts}"),
-        () => format!("revision {revision}: {counts}"),
-    })?;
+        )
+    } else if arguments.dry_run {
+        format!("dry run, nothing is written: {counts}")
+    } else {
+        format!("revision {revision}: {counts}")
+    };
+    output.line(&summary)?;
     Ok(())
 }

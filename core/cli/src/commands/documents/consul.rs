@@ -9,7 +9,7 @@ use cfgstore_documents::Value;
 
 const MEMBERS: [&str; 5] = ["key", "flags", "value", "namespace", "partition"];
 
-pub struct Export {
+pub struct ConsulExport {
     /// The values, byte for byte, by their keys.
     pub values: BTreeMap<String, Bytes>,
     pub warning: Option<String>,
@@ -31,8 +31,8 @@ fn parts(entry: &Value) -> Option<(&str, &str, &str)> {
     let member = |name: &str| {
         members
             .iter()
-            .find(|member| member.0 == name)
-            .map(|member| &member.1)
+            .find(|(member_name, _)| member_name == name)
+            .map(|(_, value)| value)
     };
     let is_known = members.iter().all(|(name, _)| MEMBERS.contains(&name.as_str()));
     match (member("key")?, member("flags")?, member("value")?) {
@@ -43,8 +43,9 @@ fn parts(entry: &Value) -> Option<(&str, &str, &str)> {
     }
 }
 
-pub fn read(entries: Vec<Value>) -> Result<Export, String> {
-    let (mut values, mut flagged) = (BTreeMap::new(), Vec::new());
+pub fn read(entries: Vec<Value>) -> Result<ConsulExport, String> {
+    let mut values = BTreeMap::new();
+    let mut flagged = Vec::new();
     for (key, flags, value) in entries.iter().filter_map(parts) {
         // Consul's interface stores a folder as an empty key that ends in a slash.
         if key.ends_with('/') && value.is_empty() {
@@ -62,11 +63,12 @@ pub fn read(entries: Vec<Value>) -> Result<Export, String> {
             flagged.push(key);
         }
     }
+
     let warning = flagged.first().map(|first| {
         format!(
             "Consul's flags are not stored; {} keys have some, such as {first:?}",
             flagged.len()
         )
     });
-    Ok(Export { values, warning })
+    Ok(ConsulExport { values, warning })
 }

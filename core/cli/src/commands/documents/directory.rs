@@ -1,4 +1,4 @@
-//! Finds the documents in a directory tree, and their keys.
+//! Finds the files that `cfgctl apply` reads in a directory tree. A file's key is its path without the extension.
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirEntry};
@@ -15,16 +15,17 @@ pub const EXTENSIONS: &str = ".json, .yaml, .yml, .ini, .env, .php, .toml or .pr
 /// in existing folders into keys.
 pub const RAW_EXTENSION: &str = "cfgstore-raw";
 
+/// Returns the key of a file with the name `KEY.cfgstore-raw`.
 pub fn raw_key(name: &str) -> Option<&str> {
     name.strip_suffix(RAW_EXTENSION)?.strip_suffix('.')
 }
 
 /// The files of a directory.
 #[derive(Debug, Default)]
-pub struct Listing {
+pub struct DirectoryListing {
     /// The documents' files by their keys. A raw file has no format.
     pub files: BTreeMap<String, (PathBuf, Option<Format>)>,
-    pub skipped: Vec<Skipped>,
+    pub skipped: Vec<SkippedFile>,
     /// The hidden folders, as prefixes of keys. They are not read, and their keys are never pruned.
     pub hidden_folders: Vec<String>,
     /// Files and directories that stop the run, each with the cause.
@@ -33,15 +34,15 @@ pub struct Listing {
 
 /// A file that is not read.
 #[derive(Debug)]
-pub struct Skipped {
+pub struct SkippedFile {
     pub file: PathBuf,
     pub why: String,
     /// The keys that its author may have meant. They are never pruned.
     pub keys: Vec<String>,
 }
 
-pub fn list(root: &Path) -> Listing {
-    let mut listing = Listing::default();
+pub fn list(root: &Path) -> DirectoryListing {
+    let mut listing = DirectoryListing::default();
     match fs::canonicalize(root) {
         Ok(real_root) => listing.scan(&real_root, root, ""),
         Err(error) => listing.problems.push((root.to_owned(), error.to_string())),
@@ -49,14 +50,16 @@ pub fn list(root: &Path) -> Listing {
     listing
 }
 
-impl Listing {
-    /// The system's limit on the length of a path bounds the recursion.
+impl DirectoryListing {
+    /// Adds all entries of `dir`, whose keys begin with `key`. The system's limit on the length of a path bounds the recursion.
     fn scan(&mut self, real_root: &Path, dir: &Path, key: &str) {
         let mut entries = match fs::read_dir(dir).and_then(Iterator::collect::<Result<Vec<_>, _>>) {
             Ok(entries) => entries,
             Err(error) => return self.problems.push((dir.to_owned(), error.to_string())),
         };
-        entries.sort_by_cached_key(|entry| (yields(&entry.path()), entry.file_name()));
+
+        // A file that gives way to another with the same key is added after that one.
+        entries.sort_by_cached_key(|entry| (gives_way(&entry.path()), entry.file_name()));
         for entry in entries {
             if let Err(why) = self.add(real_root, &entry, key) {
                 self.problems.push((entry.path(), why));
@@ -64,30 +67,16 @@ impl Listing {
         }
     }
 
+    /// Adds a file or a subdirectory, or returns why it stops the run.
     fn add(&mut self, real_root: &Path, entry: &DirEntry, dir_key: &str) -> Result<(), String> {
-        let (path, name) = (entry.path(), entry.file_name());
+        let path = entry.path();
+        let name = entry.file_name();
         let name = name.to_str().ok_or("the name is not UTF-8; rename it")?;
-        if let Some(visible) = name.strip_prefix('.').filter(|_| name != ".env") {
-            // Folders such as .git and files such as .gitignore are no documents, and get no message.
-            let environment = name.strip_prefix(".env.");
-            if path.is_dir() {
-                self.hidden_folders.push(format!("{dir_key}{name}/"));
-            } else if environment.is_some() || document(name).is_some() {
-                let why = match environment {
-                    Some(_) => {
-                        "it is hidden; to write it to the key env of its environment's prefix, name it after -f"
-                    }
-                    None => "it is hidden",
-                };
-                self.skip(
-                    path,
-                    why.to_owned(),
-                    dir_key,
-                    &[name, visible, environment.unwrap_or(name)],
-                );
-            }
+        if name.starts_with('.') && name != ".env" {
+            self.add_hidden(path, name, dir_key);
             return Ok(());
         }
+
         let is_link = entry.file_type().map_err(|error| error.to_string())?.is_symlink();
         if is_link && !fs::canonicalize(&path).is_ok_and(|real| real.starts_with(real_root)) {
             return Err("the link leads out of the directory, or is broken".to_owned());
@@ -101,6 +90,34 @@ impl Listing {
         } else if !metadata.is_file() {
             return Err("neither a file nor a directory".to_owned());
         }
+        self.add_file(path, name, dir_key)
+    }
+
+    /// Notes a hidden entry. Folders such as .git and files such as .gitignore are no documents, and get no message.
+    fn add_hidden(&mut self, path: PathBuf, name: &str, dir_key: &str) {
+        if path.is_dir() {
+            self.hidden_folders.push(format!("{dir_key}{name}/"));
+            return;
+        }
+        let environment = name.strip_prefix(".env.");
+        let why = if environment.is_some() {
+            "it is hidden; to write it to the key env of its environment's prefix, name it after -f"
+        } else if document(name).is_some() {
+            "it is hidden"
+        } else {
+            return;
+        };
+        let without_dot = &name[1..];
+        self.skip(
+            path,
+            why.to_owned(),
+            dir_key,
+            &[name, without_dot, environment.unwrap_or(name)],
+        );
+    }
+
+    /// Adds a regular file under its key. Fails if another file has that key, and neither gives way.
+    fn add_file(&mut self, path: PathBuf, name: &str, dir_key: &str) -> Result<(), String> {
         let parsed = document(name).map(|(stem, format)| (stem, Some(format)));
         let Some((stem, format)) = parsed.or(raw_key(name).map(|stem| (stem, None))) else {
             self.skip(path, format!("not {EXTENSIONS}"), dir_key, &[name]);
@@ -111,15 +128,17 @@ impl Listing {
             self.files.insert(key, (path, format));
             return Ok(());
         };
+
         let why = format!("{} also maps to the key {key:?}; keep one of them", shown(other));
-        if !yields(&path) || yields(other) {
+        if !gives_way(&path) || gives_way(other) {
             return Err(why);
         }
         self.skip(path, why, dir_key, &[]);
         Ok(())
     }
 
-    /// Skips a file. Its keys are its names, also without any number of extensions, as for `db.json.txt`.
+    /// Skips a file. The keys that its author may have meant are the `names`, also without any number of extensions: for
+    /// `db.json.txt`, these are `db`, `db.json` and `db.json.txt`.
     fn skip(&mut self, file: PathBuf, why: String, dir_key: &str, names: &[&str]) {
         let stems = names.iter().flat_map(|name| {
             let ends = name.match_indices('.').map(|(at, _)| at).chain([name.len()]);
@@ -127,13 +146,13 @@ impl Listing {
                 .map(move |end| format!("{dir_key}{}", &name[..end]))
         });
         let keys = stems.collect();
-        self.skipped.push(Skipped { file, why, keys });
+        self.skipped.push(SkippedFile { file, why, keys });
     }
 }
 
-/// Returns whether a file gives way to another one with its key. Every release applies a folder that has
-/// `db.json` beside `db.toml` or `db.JSON`, and reads the first.
-fn yields(file: &Path) -> bool {
+/// Returns whether a file gives way to another one with its key. Every release of cfgstore accepts a folder that has
+/// `db.json` beside `db.toml` or `db.JSON`, and reads `db.json`.
+fn gives_way(file: &Path) -> bool {
     let extension = file.extension().and_then(|extension| extension.to_str());
     extension.is_some_and(|extension| {
         !["json", "yaml", "yml", "ini", "env", "php", RAW_EXTENSION].contains(&extension)

@@ -1,4 +1,5 @@
-//! `cfgctl export`.
+//! `cfgctl export` writes the keys below a prefix to files, which `cfgctl apply` can read again. With --dotenv, it writes
+//! only the key `env`, as a `.env` file.
 
 use std::fs;
 use std::io;
@@ -25,6 +26,12 @@ use crate::steps::hints;
 use crate::steps::sealed::check_opened;
 use crate::value::{quoted, to_line};
 
+struct ExportedFile {
+    /// The path below the destination directory.
+    path: String,
+    content: Vec<u8>,
+}
+
 pub async fn run(client: &Client, arguments: &Export, output: &mut Output) -> Result<ExitCode, Failure> {
     let (dir, dotenv_name) = destination(arguments)?;
     let dotenv_key = arguments
@@ -37,124 +44,30 @@ pub async fn run(client: &Client, arguments: &Export, output: &mut Output) -> Re
     let progress = Progress::spinner(output, "Reading the store");
     let mut found = client.range(&range).await?;
     drop(progress);
-    let mut is_ordinary = without_variables();
-    for kv in found.kvs.extract_if(.., |kv| !is_ordinary(&kv.key, &kv.value)) {
-        if let Some((environment, [])) = Name::of_key(&kv.key) {
-            output.warn(&format!(
-                "skipped the variables of {environment}, which `cfgctl env export {environment}` prints"
-            ));
-        }
-    }
-    // Applied again, a key would never expire, and an instance would outlive its host.
-    let is_omitted = |kv: &mut KeyValue| {
-        kv.lease != 0 && (!arguments.include_leased || Instance::read(&kv.key, &kv.value).is_some())
-    };
-    let omitted = Vec::from_iter(found.kvs.extract_if(.., is_omitted));
-    let what = match arguments.include_leased {
-        true => "service instances are not exported",
-        false => "without --include-leased, keys with a lease are not exported",
-    };
-    leased::warn(what, &omitted, output);
+
+    skip_variables(&mut found.kvs, output);
+    skip_leased(&mut found.kvs, arguments.include_leased, output);
     if let Some(key) = &dotenv_key {
         // An application could do nothing with the encrypted form.
         check_opened(found.kvs.first().ok_or_else(|| Failure::not_found(key))?)?;
-        let below = client
-            .range(&Range::prefix(closed(&arguments.prefix)).keys_only())
-            .await;
-        for other in below
-            .iter()
-            .flat_map(|it| &it.kvs)
-            .filter(|it| it.key.ends_with(b"/env") && it.key != *key)
-        {
-            output.warn(&format!(
-                "warning: the file lacks the variables in {}; export that key too, or move both to `cfgctl env`",
-                to_line(&other.key)
-            ));
-        }
+        warn_of_other_dotenvs(client, &arguments.prefix, key, output).await;
     }
-    let is_list = |kv: &mut KeyValue| is_promotion_list(&kv.key, &kv.value);
-    for list in found.kvs.extract_if(.., is_list) {
-        let key = to_line(&list.key);
-        output.warn(&format!("skipped {key}, the list of what is not promoted"));
-    }
-    let progress = Progress::items(output, "Converting", Some(found.kvs.len() as u64));
-    let format = if arguments.dotenv {
-        Format::Env
-    } else {
-        arguments.format
-    };
-    let mut names = Names::default();
-    let mut files = Vec::new();
-    // Convert all keys first, so that an invalid one fails the export before any file is written.
-    for kv in &found.kvs {
-        let bad =
-            |what: String| Failure::invalid(format!("key {:?} can't be exported: {what}", to_line(&kv.key)));
-        let is_binary = !arguments.dotenv && str::from_utf8(&kv.value).is_err();
-        let path = match &kv.key[arguments.prefix.len()..] {
-            _ if arguments.dotenv => Ok(dotenv_name.to_owned()),
-            [] => Err("it is the prefix itself; `cfgctl get KEY --format FORMAT` prints one key".to_owned()),
-            [b'/', ..] => Err(format!(
-                "write --prefix {}",
-                quoted(format!("{}/", arguments.prefix))
-            )),
-            rest if is_binary => names.file_of(rest, RAW_EXTENSION),
-            rest => names.file_of(rest, format.extension()),
-        };
-        let path = path.map_err(bad)?;
-        let content = match Value::of_stored(&kv.value) {
-            _ if is_binary && kv.value.len() <= MAX_DOCUMENT_BYTES => kv.value.to_vec(),
-            Ok(value) if arguments.dotenv => text_of(&with_strings(value), format).map_err(bad)?.into_bytes(),
-            Ok(value) => text_of(&value, format).map_err(bad)?.into_bytes(),
-            Err(error) => return Err(bad(error.to_string())),
-        };
-        files.push((path, content));
-        progress.advance(1);
-    }
-    drop(progress);
-    let is_text = |kv: &&KeyValue| str::from_utf8(&kv.value).is_ok() && !is_json(&kv.value);
-    if let Some(kv) = found.kvs.iter().find(is_text).filter(|_| !output.is_json()) {
-        output.warn(&format!(
-            "warning: plain text, such as that of {}, is exported as a string; applied to a new key, it gets JSON's \
-             quotes, which clients that read bytes will see",
-            to_line(&kv.key)
-        ));
-    }
-    let progress = Progress::items(output, "Writing files", Some(files.len() as u64));
-    cfgstore_os::create_dirs(dir, 0o777).map_err(|error| unwritable(dir, &error))?;
+    skip_promotion_lists(&mut found.kvs, output);
+
+    // All keys are converted first, so that an invalid one fails the export before any file is written.
+    let files = convert(&found.kvs, arguments, dotenv_name, output)?;
+    warn_of_plain_text(&found.kvs, output);
+
     // With a keyring, any file may hold a decrypted secret. A .env file usually has passwords anyway.
-    let is_new_dotenv = arguments.dotenv && !dir.join(dotenv_name).exists();
-    let mode = if is_new_dotenv || client.options().keyring.is_some() {
-        0o600
-    } else {
-        0o666
-    };
-    let paths = files
-        .iter()
-        .map(|(path, _)| prepare(dir, path).map_err(|error| unwritable(&dir.join(path), &error)));
-    let paths = paths.collect::<Result<Vec<_>, _>>()?;
-    let owners = Vec::from_iter(paths.iter().map(|path| private_owner(path)));
-    let contents = paths
-        .iter()
-        .zip(&files)
-        .map(|(path, (_, text))| (path.as_path(), &text[..], mode));
-    cfgstore_os::write_files(contents.inspect(|_| progress.advance(1)))
-        .map_err(|(path, error)| unwritable(path, &error))?;
-    drop(progress);
-    for (path, old) in paths.iter().zip(owners) {
-        if let Some((user, group)) = old
-            && private_owner(path) != old
-        {
-            output.warn(&format!(
-                "warning: {} no longer belongs to {user}:{group}; check that its readers still have access",
-                path.display()
-            ));
-        }
-    }
-    if client.options().keyring.is_some() && !files.is_empty() && !arguments.dotenv && !output.is_json() {
+    let has_keyring = client.options().keyring.is_some();
+    let is_private = has_keyring || (arguments.dotenv && !dir.join(dotenv_name).exists());
+    write(dir, &files, if is_private { 0o600 } else { 0o666 }, output)?;
+    if has_keyring && !files.is_empty() && !arguments.dotenv && !output.is_json() {
         output.warn(
             "note: the files have the keyring's secrets in plaintext; without a keyring, they stay encrypted",
         );
     }
+
     let revision = arguments.revision.unwrap_or(found.revision);
     let text = format!(
         "{} files in {} at revision {revision}",
@@ -166,6 +79,143 @@ pub async fn run(client: &Client, arguments: &Export, output: &mut Output) -> Re
         hints::about_prefix(client, &arguments.prefix).await;
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Drops the variables of environments, which have their own command.
+fn skip_variables(kvs: &mut Vec<KeyValue>, output: &mut Output) {
+    let mut is_ordinary = without_variables();
+    for kv in kvs.extract_if(.., |kv| !is_ordinary(&kv.key, &kv.value)) {
+        if let Some((environment, [])) = Name::of_key(&kv.key) {
+            output.warn(&format!(
+                "skipped the variables of {environment}, which `cfgctl env export {environment}` prints"
+            ));
+        }
+    }
+}
+
+/// Drops the keys with a lease, which would never expire if they were applied again. --include-leased keeps them, except
+/// for the instances of services, which would outlive their hosts.
+fn skip_leased(kvs: &mut Vec<KeyValue>, include_leased: bool, output: &mut Output) {
+    let is_omitted = |kv: &mut KeyValue| {
+        kv.lease != 0 && (!include_leased || Instance::read(&kv.key, &kv.value).is_some())
+    };
+    let omitted = Vec::from_iter(kvs.extract_if(.., is_omitted));
+    let what = if include_leased {
+        "service instances are not exported"
+    } else {
+        "without --include-leased, keys with a lease are not exported"
+    };
+    leased::warn(what, &omitted, output);
+}
+
+fn skip_promotion_lists(kvs: &mut Vec<KeyValue>, output: &mut Output) {
+    for list in kvs.extract_if(.., |kv| is_promotion_list(&kv.key, &kv.value)) {
+        let key = to_line(&list.key);
+        output.warn(&format!("skipped {key}, the list of what is not promoted"));
+    }
+}
+
+/// Warns of further keys named `env` below the prefix, whose variables the `.env` file will lack.
+async fn warn_of_other_dotenvs(client: &Client, prefix: &str, exported_key: &str, output: &mut Output) {
+    let Ok(below) = client.range(&Range::prefix(closed(prefix)).keys_only()).await else {
+        return;
+    };
+    for kv in &below.kvs {
+        if kv.key.ends_with(b"/env") && kv.key != exported_key {
+            output.warn(&format!(
+                "warning: the file lacks the variables in {}; export that key too, or move both to `cfgctl env`",
+                to_line(&kv.key)
+            ));
+        }
+    }
+}
+
+fn warn_of_plain_text(kvs: &[KeyValue], output: &mut Output) {
+    let is_text = |kv: &&KeyValue| str::from_utf8(&kv.value).is_ok() && !is_json(&kv.value);
+    if !output.is_json()
+        && let Some(kv) = kvs.iter().find(is_text)
+    {
+        output.warn(&format!(
+            "warning: plain text, such as that of {}, is exported as a string; applied to a new key, it gets JSON's \
+             quotes, which clients that read bytes will see",
+            to_line(&kv.key)
+        ));
+    }
+}
+
+/// Returns the name and the content of each key's file. A value that is not UTF-8 becomes a raw file.
+fn convert(
+    kvs: &[KeyValue],
+    arguments: &Export,
+    dotenv_name: &str,
+    output: &Output,
+) -> Result<Vec<ExportedFile>, Failure> {
+    let progress = Progress::items(output, "Converting", Some(kvs.len() as u64));
+    let format = if arguments.dotenv {
+        Format::Env
+    } else {
+        arguments.format
+    };
+    let mut names = Names::default();
+    let mut files = Vec::new();
+    for kv in kvs {
+        let bad =
+            |what: String| Failure::invalid(format!("key {:?} can't be exported: {what}", to_line(&kv.key)));
+        let is_binary = !arguments.dotenv && str::from_utf8(&kv.value).is_err();
+
+        let path = match &kv.key[arguments.prefix.len()..] {
+            _ if arguments.dotenv => Ok(dotenv_name.to_owned()),
+            [] => Err("it is the prefix itself; `cfgctl get KEY --format FORMAT` prints one key".to_owned()),
+            [b'/', ..] => Err(format!(
+                "write --prefix {}",
+                quoted(format!("{}/", arguments.prefix))
+            )),
+            rest if is_binary => names.file_of(rest, RAW_EXTENSION),
+            rest => names.file_of(rest, format.extension()),
+        };
+        let path = path.map_err(bad)?;
+
+        let content = match Value::of_stored(&kv.value) {
+            _ if is_binary && kv.value.len() <= MAX_DOCUMENT_BYTES => kv.value.to_vec(),
+            Ok(value) if arguments.dotenv => text_of(&with_strings(value), format).map_err(bad)?.into_bytes(),
+            Ok(value) => text_of(&value, format).map_err(bad)?.into_bytes(),
+            Err(error) => return Err(bad(error.to_string())),
+        };
+        files.push(ExportedFile { path, content });
+        progress.advance(1);
+    }
+    Ok(files)
+}
+
+/// Writes the files into `dir`. Replacing a private file can change its owner, which gets a warning.
+fn write(dir: &Path, files: &[ExportedFile], mode: u32, output: &mut Output) -> Result<(), Failure> {
+    let progress = Progress::items(output, "Writing files", Some(files.len() as u64));
+    cfgstore_os::create_dirs(dir, 0o777).map_err(|error| unwritable(dir, &error))?;
+    let paths = files
+        .iter()
+        .map(|file| prepare(dir, &file.path).map_err(|error| unwritable(&dir.join(&file.path), &error)));
+    let paths = paths.collect::<Result<Vec<_>, _>>()?;
+    let old_owners = Vec::from_iter(paths.iter().map(|path| private_owner(path)));
+
+    let contents = paths
+        .iter()
+        .zip(files)
+        .map(|(path, file)| (path.as_path(), &file.content[..], mode));
+    cfgstore_os::write_files(contents.inspect(|_| progress.advance(1)))
+        .map_err(|(path, error)| unwritable(path, &error))?;
+    drop(progress);
+
+    for (path, old_owner) in paths.iter().zip(old_owners) {
+        if let Some((user, group)) = old_owner
+            && private_owner(path) != old_owner
+        {
+            output.warn(&format!(
+                "warning: {} no longer belongs to {user}:{group}; check that its readers still have access",
+                path.display()
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Prints a value as a file that is small enough for `apply`. Indentation can multiply the size.
@@ -203,14 +253,21 @@ fn with_strings(mut document: Value) -> Value {
 /// Returns the directory to write to, and the file name for `--dotenv`.
 fn destination(arguments: &Export) -> Result<(&Path, &str), Failure> {
     let path = arguments.directory.as_path();
-    let name = path.file_name().and_then(|it| it.to_str()).unwrap_or_default();
-    if !arguments.dotenv || path.is_dir() || !matches!(single_document(name), Some((_, Format::Env))) {
-        return check_dir(path, arguments.force).map(|()| (path, ".env"));
+    let name = path
+        .file_name()
+        .and_then(|name| name.to_str())
+        .unwrap_or_default();
+    let names_file =
+        arguments.dotenv && !path.is_dir() && matches!(single_document(name), Some((_, Format::Env)));
+    if !names_file {
+        check_dir(path, arguments.force)?;
+        return Ok((path, ".env"));
     }
+
     if path.exists() && !arguments.force {
         return Err(unwritable(path, &io::Error::other("it exists; add --force")));
     }
-    let parent = path.parent().filter(|it| !it.as_os_str().is_empty());
+    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
     Ok((parent.unwrap_or(Path::new(".")), name))
 }
 

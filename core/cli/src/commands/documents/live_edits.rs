@@ -1,43 +1,47 @@
-//! What people have changed in the store since the files were last applied. `apply` warns before it undoes that, and
-//! with --base keeps it.
+//! Protects live edits: what people have changed in the store since `cfgctl apply` last wrote the files there.
+//!
+//! Normally `apply` only warns before it undoes such an edit. With --base, it knows the earlier version of the files, and
+//! merges their changes into the stored values instead.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap};
 
 use bytes::Bytes;
 use cfgstore_client::seal::is_envelope;
-use cfgstore_client::{ChangeKind, Client, Error, ErrorKind, HistoryChange, HistoryQuery, KeyValue, Range};
+use cfgstore_client::{
+    ChangeKind, Client, Error, ErrorKind, HistoryChange, HistoryQuery, KeyDifference, KeyValue, Range, cause,
+};
 use cfgstore_common::{listed, printable};
 use cfgstore_documents::Value;
 use cfgstore_promotion::{overlap, replay};
 use cfgstore_write_warnings::Edit;
 
-use super::plan::Plan;
-use super::source::Source;
+use super::plan::ApplyPlan;
+use super::source::SourceFiles;
+use crate::arguments::Apply;
 use crate::failure::Failure;
 use crate::print::author::author_text;
 use crate::steps::check::temporary_changes;
-use crate::steps::sealed::Envelopes;
+use crate::steps::sealed::{Envelopes, check_opened};
 
 /// Each key costs a call, so only the most recently changed ones are examined.
 const MAX_KEYS: usize = 100;
 const MAX_EDITS_PER_KEY: u64 = 20;
 
 /// Returns the latest writes of the keys that the plan changes. A failed read only costs warnings.
-pub async fn read(client: &Client, plan: &Plan<'_>) -> HashMap<Bytes, Vec<Edit>> {
-    let mut edits = HashMap::new();
+pub async fn read(client: &Client, plan: &ApplyPlan<'_>) -> HashMap<Bytes, Vec<Edit>> {
     let mut changes = Vec::from_iter(&plan.changes);
-    changes.sort_by_key(|it| Reverse(it.before.map(|kv| kv.mod_revision)));
+    changes.sort_by_key(|change| Reverse(change.before.map(|kv| kv.mod_revision)));
+
     let user = client.identity().await.unwrap_or_default().user;
-    let edit = |it: HistoryChange| Edit {
-        revision: it.revision,
-        author: author_text(&it.author),
-        is_own: match it.author.user.is_empty() || user.is_empty() {
-            true => (it.author.client != client.options().client_name).then_some(false),
-            false => Some(it.author.user == user),
-        },
-        value: (it.kind == ChangeKind::Put).then_some(it.value),
+    let edit = |write: HistoryChange| Edit {
+        revision: write.revision,
+        author: author_text(&write.author),
+        is_own: is_own(&write, &user, client),
+        value: (write.kind == ChangeKind::Put).then_some(write.value),
     };
+
+    let mut edits = HashMap::new();
     for change in changes.into_iter().take(MAX_KEYS) {
         let query = HistoryQuery {
             newest_first: true,
@@ -52,125 +56,180 @@ pub async fn read(client: &Client, plan: &Plan<'_>) -> HashMap<Bytes, Vec<Edit>>
     edits
 }
 
-/// Reduces `source` to what has changed since `base`, merged into the stored values. Fails if the store has another
-/// change of the same field.
+/// Returns whether a write came from the caller, or `None` if that is unknown. Without users, it is only certain that a
+/// write from another program did not.
+fn is_own(write: &HistoryChange, user: &str, client: &Client) -> Option<bool> {
+    if !write.author.user.is_empty() && !user.is_empty() {
+        Some(write.author.user == user)
+    } else if write.author.client != client.options().client_name {
+        Some(false)
+    } else {
+        None
+    }
+}
+
+/// Replaces each document of `source` by the stored value, with the changes that its file has had since `base`. Fails if
+/// the store has another change of the same field.
 pub async fn keep(
     client: &Client,
-    prefix: &str,
-    prunes: bool,
-    base: &Source,
-    source: &mut Source,
+    arguments: &Apply,
+    base: &SourceFiles,
+    source: &mut SourceFiles,
     stored: &[KeyValue],
     envelopes: &Envelopes,
 ) -> Result<(), Failure> {
+    let prefix = arguments.prefix.as_str();
     if stored.is_empty() && !base.documents.is_empty() {
-        let cause = cfgstore_client::cause!(
-            "nothing is written: no key has the prefix {prefix:?}, so the base was not applied there"
-        );
-        return Err(Failure::invalid(
-            cause.hint("check the prefix, or leave out --base for a first import"),
-        ));
+        return Err(base_not_applied(prefix));
     }
     let temporary = temporary_changes(client, &Range::prefix(prefix), None).await?;
-    let (mut conflicts, mut kept, mut removed) = (Vec::new(), Vec::new(), BTreeSet::new());
+
+    let mut conflicts = Vec::new();
+    let mut edited_keys = Vec::new();
+    let mut removed = BTreeSet::new();
     for name in BTreeSet::from_iter(base.documents.keys().chain(source.documents.keys()).cloned()) {
+        // Each key has three versions: the `old` file, the `new` file, and the `live` value in the store.
         let key = format!("{prefix}{name}");
-        let [old, new] = [base, &*source].map(|it| Some(it.documents.get(&name)?.value.clone()));
-        let (found, envelope) = (
-            stored.binary_search_by_key(&key.as_bytes(), |kv| &kv.key),
-            envelopes.get(key.as_bytes()),
-        );
-        // An exported secret is compared in its sealed form, and formatting alone is no edit.
-        let is_exported = old.iter().chain(&new).any(|it| is_envelope(it));
-        let live = envelope
-            .filter(|_| is_exported)
-            .or(found.ok().map(|at| &stored[at].value))
-            .map(|live| {
-                let compact = Value::of_stored(live).ok().map(|it| Bytes::from(it.to_json()));
-                compact
-                    .filter(|it| old.iter().chain(&new).any(|file| file == it))
-                    .unwrap_or(live.clone())
-            });
-        if new.is_none() && !prunes {
+        let old = base.documents.get(&name).map(|document| document.value.clone());
+        let new = source.documents.get(&name).map(|document| document.value.clone());
+        if new.is_none() && !arguments.prune {
             continue;
         }
-        if let (Ok(at), false) = (found, old == new || is_exported) {
-            crate::steps::sealed::check_opened(&stored[at])?;
+        let kv = stored
+            .binary_search_by_key(&key.as_bytes(), |kv| &kv.key)
+            .ok()
+            .map(|at| &stored[at]);
+        let envelope = envelopes.get(key.as_bytes());
+
+        // A secret that was exported without a keyring is compared in its sealed form. Any other needs its plaintext.
+        let is_sealed_in_file = old.iter().chain(&new).any(|value| is_envelope(value));
+        let live = match envelope {
+            Some(envelope) if is_sealed_in_file => Some(envelope),
+            _ => kv.map(|kv| &kv.value),
+        };
+        let live = live.map(|live| formatted_like_files(live, &old, &new));
+        if let Some(kv) = kv
+            && old != new
+            && !is_sealed_in_file
+        {
+            check_opened(kv)?;
         }
-        // A temporary value is no edit to keep, and its end would undo a file that agrees with it.
-        let sale = temporary
-            .iter()
-            .find(|(_, it)| it.key == key && overlap(&it.key, [[&old, &new], [&it.before, &it.after]]));
-        if let Some((id, _)) = sale {
-            let cause = cfgstore_client::cause!(
-                "nothing is written, because the files change a field of {} that change set {id} has set for a while",
-                printable(&key)
-            );
-            let hint = format!("apply again after its end, or end it now with `cfgctl change revert {id}`");
-            return Err(Error::new(ErrorKind::Conflict, cause.hint(&hint)).into());
+
+        // The value of a temporary change set is no edit to keep, and its end would undo a file that agrees with it.
+        let touches_same_field = |change: &KeyDifference| {
+            change.key == key && overlap(&change.key, [[&old, &new], [&change.before, &change.after]])
+        };
+        if let Some((id, _)) = temporary.iter().find(|(_, change)| touches_same_field(change)) {
+            return Err(temporary_field_changed(&key, *id));
         }
-        let old = with_agreed_text(&old, &new, &live)
-            .filter(|_| name.rsplit('/').next() == Some("env"))
-            .or(old);
+
+        let is_dotenv = name.rsplit('/').next() == Some("env");
+        let old = if is_dotenv {
+            with_agreed_text(&old, &new, &live).or(old)
+        } else {
+            old
+        };
         let merged = replay(key.as_bytes(), [&old, &new], &live, false);
-        conflicts.extend(
-            merged
-                .conflicts
-                .iter()
-                .map(|path| match path.is_empty() || envelope.is_some() {
-                    true => key.clone(),
-                    false => format!("{key}.{path}"),
-                }),
-        );
-        kept.extend((merged.value != new).then(|| key.clone()));
+        for path in &merged.conflicts {
+            // The paths inside a secret are a part of it.
+            let names_only_key = path.is_empty() || envelope.is_some();
+            conflicts.push(if names_only_key {
+                key.clone()
+            } else {
+                format!("{key}.{path}")
+            });
+        }
+        if merged.value != new {
+            edited_keys.push(key.clone());
+        }
         match (merged.value, source.documents.get_mut(&name)) {
             (Some(value), Some(document)) => document.value = value,
             (None, Some(_)) => drop(source.documents.remove(&name)),
             (_, None) => drop(removed.insert(Bytes::from(key))),
         }
     }
+
     conflicts.dedup();
     if !conflicts.is_empty() {
-        let names = listed(conflicts);
-        let cause = cfgstore_client::cause!(
-            "nothing is written, because both the files and the store have changed {}",
-            printable(&names)
-        );
-        let hint =
-            "`cfgctl history KEY` names the author. Make the file and the store agree there, and apply again";
-        return Err(Failure::from(Error::new(ErrorKind::Conflict, cause)).with_hint(hint));
+        return Err(both_changed(conflicts));
     }
-    if !kept.is_empty() {
-        let names = listed(kept);
-        crate::stderr::above_bars(|| {
-            crate::stderr::say(&format!(
-                "edits in the store are kept, so these keys differ from their files: {}",
-                printable(&names)
-            ))
-        });
+    if !edited_keys.is_empty() {
+        mention_kept_edits(edited_keys);
     }
     source.removed = Some(removed);
     Ok(())
 }
 
-/// Returns the base with the stored variables that spell what the files do. `set` stores 30, and a dotenv file "30".
+/// Returns a stored value as compact JSON if it then equals a version of its file, because formatting alone is no edit.
+fn formatted_like_files(live: &Bytes, old: &Option<Bytes>, new: &Option<Bytes>) -> Bytes {
+    let compact = Value::of_stored(live)
+        .ok()
+        .map(|value| Bytes::from(value.to_json()));
+    match compact {
+        Some(compact) if old.iter().chain(new).any(|file| *file == compact) => compact,
+        _ => live.clone(),
+    }
+}
+
+/// Returns the base of a `.env` file, with the stored form of each variable that differs from a file only in its type.
+/// `cfgctl set` stores the number 30 where the file gives the string "30", and that is no edit.
 fn with_agreed_text(old: &Option<Bytes>, new: &Option<Bytes>, live: &Option<Bytes>) -> Option<Bytes> {
     let [
         Some(Value::Object(mut old)),
         Some(Value::Object(new)),
         Some(Value::Object(live)),
-    ] = [old, new, live].map(|it| Value::of_stored(it.as_ref()?).ok())
+    ] = [old, new, live].map(|version| Value::of_stored(version.as_ref()?).ok())
     else {
         return None;
     };
+
     for (name, value) in live {
-        let as_text = (name, Value::String(value.to_json()));
-        if !matches!(value, Value::String(_)) && (new.contains(&as_text) || old.contains(&as_text)) {
-            match old.iter_mut().find(|it| it.0 == as_text.0) {
-                Some(member) => member.1 = value,
-                None => old.push((as_text.0, value)),
+        if matches!(value, Value::String(_)) {
+            continue;
+        }
+        let as_in_file = (name.clone(), Value::String(value.to_json()));
+        if new.contains(&as_in_file) || old.contains(&as_in_file) {
+            match old.iter_mut().find(|(old_name, _)| *old_name == name) {
+                Some((_, old_value)) => *old_value = value,
+                None => old.push((name, value)),
             }
         }
     }
     Some(Value::Object(old).to_json().into())
+}
+
+fn base_not_applied(prefix: &str) -> Failure {
+    let cause =
+        cause!("nothing is written: no key has the prefix {prefix:?}, so the base was not applied there");
+    Failure::invalid(cause.hint("check the prefix, or leave out --base for a first import"))
+}
+
+fn temporary_field_changed(key: &str, id: i64) -> Failure {
+    let cause = cause!(
+        "nothing is written, because the files change a field of {} that change set {id} has set for a while",
+        printable(key)
+    );
+    let hint = format!("apply again after its end, or end it now with `cfgctl change revert {id}`");
+    Error::new(ErrorKind::Conflict, cause.hint(&hint)).into()
+}
+
+fn both_changed(conflicts: Vec<String>) -> Failure {
+    let names = listed(conflicts);
+    let cause = cause!(
+        "nothing is written, because both the files and the store have changed {}",
+        printable(&names)
+    );
+    let hint =
+        "`cfgctl history KEY` names the author. Make the file and the store agree there, and apply again";
+    Failure::from(Error::new(ErrorKind::Conflict, cause)).with_hint(hint)
+}
+
+fn mention_kept_edits(keys: Vec<String>) {
+    let names = listed(keys);
+    crate::stderr::above_bars(|| {
+        crate::stderr::say(&format!(
+            "edits in the store are kept, so these keys differ from their files: {}",
+            printable(&names)
+        ))
+    });
 }

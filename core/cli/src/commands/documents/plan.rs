@@ -1,4 +1,4 @@
-//! Compares files with stored keys, and writes the difference in one revision.
+//! The plan of `cfgctl apply`: it compares files with stored keys, and writes the difference in one revision.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -7,7 +7,7 @@ use cfgstore_client::seal::is_envelope;
 use cfgstore_client::{Client, Error, ErrorCode, ErrorKind, KeyDifference, KeyValue, Txn};
 use cfgstore_documents::Value;
 
-use super::source::{Document, Source, shown};
+use super::source::{FileDocument, SourceFiles, shown};
 use crate::arguments::Apply;
 use crate::clients::seals;
 use crate::failure::Failure;
@@ -20,22 +20,26 @@ use crate::steps::sealed::Envelopes;
 const ENTRY_BYTES: usize = 24;
 
 /// A key whose stored value differs from its file.
-pub struct Change<'a> {
+pub struct PlannedChange<'a> {
     pub key: Bytes,
     pub before: Option<&'a KeyValue>,
     pub after: Option<Bytes>,
-    pub document: Option<&'a Document>,
+    pub document: Option<&'a FileDocument>,
     was_sealed: bool,
 }
 
-impl Change<'_> {
-    /// Returns the difference as it may be printed.
+impl PlannedChange<'_> {
+    /// Returns the difference as it may be printed. If either side is sealed, both are hidden.
     pub fn masked(&self, client: &Client) -> KeyDifference {
         let is_sealed = seals(client, &self.key) || self.after.as_deref().is_some_and(is_envelope);
-        let mask = |value: &Bytes, is_encrypted| match is_encrypted {
-            true => HIDDEN,
-            false if self.was_sealed || is_sealed => HIDDEN_PLAINTEXT.into(),
-            false => value.clone(),
+        let mask = |value: &Bytes, is_encrypted| {
+            if is_encrypted {
+                HIDDEN
+            } else if self.was_sealed || is_sealed {
+                HIDDEN_PLAINTEXT.into()
+            } else {
+                value.clone()
+            }
         };
         KeyDifference {
             key: self.key.clone(),
@@ -48,82 +52,110 @@ impl Change<'_> {
 
 /// The changes that are needed, in the order of their keys.
 #[derive(Default)]
-pub struct Plan<'a> {
-    pub changes: Vec<Change<'a>>,
+pub struct ApplyPlan<'a> {
+    pub changes: Vec<PlannedChange<'a>>,
     /// Keys without a document that are not pruned, because their file is skipped.
     pub kept: Vec<&'a KeyValue>,
     /// The number of keys that never had a file, such as lists of what is not promoted. They are not pruned.
     pub without_file: usize,
     /// Keys with a lease that already have the value of their file, and so keep the lease.
     pub expiring: Vec<&'a KeyValue>,
-    /// The values of all keys that remain.
+    /// The values of all keys that remain. A request that prunes lists them, and the server deletes the others.
     wanted: BTreeMap<Bytes, Bytes>,
 }
 
-impl<'a> Plan<'a> {
+impl<'a> ApplyPlan<'a> {
     pub fn new(
         arguments: &Apply,
-        source: &'a Source,
+        source: &'a SourceFiles,
         stored: &'a [KeyValue],
         envelopes: &Envelopes,
-    ) -> Plan<'a> {
-        // A keyring may decrypt a key that it would not seal again.
-        let unchanged = |kv: &KeyValue| envelopes.get(&kv.key).unwrap_or(&kv.value).clone();
-        let whole = |key: &String| Bytes::from(format!("{}{key}", arguments.prefix));
-        let mut left: HashMap<&[u8], &KeyValue> = stored.iter().map(|kv| (&kv.key[..], kv)).collect();
-        let mut plan = Plan::default();
-        for (key, document) in &source.documents {
-            let key = whole(key);
-            let before = left.remove(&key[..]);
-            // A difference in formatting alone is not a change.
-            let same = before.filter(|kv| {
-                kv.value == document.value
-                    || unchanged(kv) == document.value
-                    || Value::of_stored(&kv.value).is_ok_and(|value| value.to_json() == document.value)
-            });
+    ) -> ApplyPlan<'a> {
+        let mut plan = ApplyPlan::default();
+        let mut unmatched: HashMap<&[u8], &KeyValue> = stored.iter().map(|kv| (&kv.key[..], kv)).collect();
+        for (name, document) in &source.documents {
+            let key = full_key(&arguments.prefix, name);
+            let before = unmatched.remove(&key[..]);
+            plan.add_document(key, document, before, envelopes);
+        }
+
+        if arguments.prune {
+            // Keys with a lease are not configuration, and the server never prunes them.
+            let prunable = stored
+                .iter()
+                .filter(|kv| kv.lease == 0 && unmatched.contains_key(&kv.key[..]));
+            plan.prune(prunable, &arguments.prefix, source, envelopes);
+            plan.changes.sort_by(|a, b| a.key.cmp(&b.key));
+        }
+        plan
+    }
+
+    /// Plans the write of a document, unless its key already has that value.
+    fn add_document(
+        &mut self,
+        key: Bytes,
+        document: &'a FileDocument,
+        before: Option<&'a KeyValue>,
+        envelopes: &Envelopes,
+    ) {
+        // A difference in formatting alone is not a change.
+        let equals_file = |kv: &KeyValue| {
+            kv.value == document.value
+                || as_stored(kv, envelopes) == document.value
+                || Value::of_stored(&kv.value).is_ok_and(|value| value.to_json() == document.value)
+        };
+        match before.filter(|kv| equals_file(kv)) {
             // The server would drop the lease of a key in the request.
-            if let Some(kv) = same.filter(|kv| kv.lease != 0) {
-                plan.expiring.push(kv);
-                continue;
+            Some(kv) if kv.lease != 0 => self.expiring.push(kv),
+            Some(kv) => {
+                self.wanted.insert(key, as_stored(kv, envelopes));
             }
-            let value = same.map_or(document.value.clone(), unchanged);
-            if same.is_none() {
-                plan.changes.push(Change {
+            None => {
+                self.changes.push(PlannedChange {
                     key: key.clone(),
                     before,
-                    after: Some(value.clone()),
+                    after: Some(document.value.clone()),
                     document: Some(document),
                     was_sealed: envelopes.contains_key(&key),
                 });
+                self.wanted.insert(key, document.value.clone());
             }
-            plan.wanted.insert(key, value);
         }
-        if !arguments.prune {
-            return plan;
-        }
-        let skipped: HashSet<Bytes> = source
+    }
+
+    /// Plans the deletion of keys that have no document, except for those that never had one or whose file is skipped.
+    fn prune(
+        &mut self,
+        prunable: impl Iterator<Item = &'a KeyValue>,
+        prefix: &str,
+        source: &SourceFiles,
+        envelopes: &Envelopes,
+    ) {
+        let skipped_names = source
             .skipped
             .iter()
             .flat_map(|file| &file.keys)
-            .chain(&source.hidden_folders)
-            .map(whole)
-            .collect();
-        // Keys with a lease are not configuration, and the server never prunes them.
-        for kv in stored
-            .iter()
-            .filter(|kv| kv.lease == 0 && left.contains_key(&kv.key[..]))
-        {
-            let mut folders = (0..kv.key.len()).filter(|&at| kv.key[at] == b'/');
-            if is_promotion_list(&kv.key, &kv.value)
-                || source.removed.as_ref().is_some_and(|it| !it.contains(&kv.key))
-            {
-                plan.wanted.insert(kv.key.clone(), unchanged(kv));
-                plan.without_file += 1;
-            } else if skipped.contains(&kv.key) || folders.any(|at| skipped.contains(&kv.key[..=at])) {
-                plan.wanted.insert(kv.key.clone(), unchanged(kv));
-                plan.kept.push(kv);
+            .chain(&source.hidden_folders);
+        let skipped: HashSet<Bytes> = skipped_names.map(|name| full_key(prefix, name)).collect();
+        let is_skipped = |key: &[u8]| {
+            let mut slashes = (0..key.len()).filter(|&at| key[at] == b'/');
+            skipped.contains(key) || slashes.any(|at| skipped.contains(&key[..=at]))
+        };
+
+        for kv in prunable {
+            let never_had_file = is_promotion_list(&kv.key, &kv.value)
+                || source
+                    .removed
+                    .as_ref()
+                    .is_some_and(|removed| !removed.contains(&kv.key));
+            if never_had_file {
+                self.wanted.insert(kv.key.clone(), as_stored(kv, envelopes));
+                self.without_file += 1;
+            } else if is_skipped(&kv.key) {
+                self.wanted.insert(kv.key.clone(), as_stored(kv, envelopes));
+                self.kept.push(kv);
             } else {
-                plan.changes.push(Change {
+                self.changes.push(PlannedChange {
                     key: kv.key.clone(),
                     before: Some(kv),
                     after: None,
@@ -132,8 +164,6 @@ impl<'a> Plan<'a> {
                 });
             }
         }
-        plan.changes.sort_by(|a, b| a.key.cmp(&b.key));
-        plan
     }
 
     pub fn deleted(&self) -> impl Iterator<Item = &Bytes> {
@@ -188,6 +218,7 @@ impl<'a> Plan<'a> {
             request.entries.len(),
             human_bytes(bytes as u64)
         );
+
         let files = (self.changes.iter())
             .filter_map(|change| Some((change.after.as_ref()?.len(), &change.document?.file)));
         if let Some((size, file)) = files.max() {
@@ -197,6 +228,7 @@ impl<'a> Plan<'a> {
                 human_bytes(size as u64)
             );
         }
+
         why += "; ";
         if error.kind == ErrorKind::TooLarge {
             // Sealing makes a value a third longer.
@@ -238,6 +270,16 @@ impl<'a> Plan<'a> {
             Err(error) => Err(error.into()),
         }
     }
+}
+
+fn full_key(prefix: &str, name: &str) -> Bytes {
+    Bytes::from(format!("{prefix}{name}"))
+}
+
+/// Returns a value in the form in which it is stored. A key that stays must be sent like that, because a keyring may
+/// decrypt a key that it would not seal again.
+fn as_stored(kv: &KeyValue, envelopes: &Envelopes) -> Bytes {
+    envelopes.get(&kv.key).unwrap_or(&kv.value).clone()
 }
 
 /// Returns whether the server refused a request for its bytes or for its number of entries.

@@ -1,4 +1,5 @@
-//! The documents that `apply` reads from a directory, a file or standard input.
+//! Reads and parses the files of `cfgctl apply`, from a directory, a single file or standard input. Each becomes the JSON
+//! document for one key, except that an export from Consul holds many keys.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -9,7 +10,7 @@ use cfgstore_common::printable;
 use cfgstore_documents::{Budget, Format, MAX_DOCUMENT_BYTES, Omissions, ParseError, Value};
 
 use super::consul;
-use super::directory::{self, Listing, Skipped};
+use super::directory::{self, DirectoryListing, SkippedFile};
 use crate::failure::Failure;
 use crate::input;
 use crate::output::Output;
@@ -19,13 +20,14 @@ use crate::progress::Progress;
 const MAX_TOTAL_BYTES: usize = 256 << 20;
 
 /// How files are parsed.
-pub struct Reading<'a> {
+pub struct ParseOptions<'a> {
     /// Tells whether a key, without the prefix, is to be sealed.
     pub is_secret: &'a dyn Fn(&str) -> bool,
+    /// Whether to take only the literal settings of a PHP file, instead of refusing its code.
     pub skips_code: bool,
 }
 
-impl Reading<'_> {
+impl ParseOptions<'_> {
     fn parse(
         &self,
         key: &str,
@@ -46,6 +48,7 @@ impl Reading<'_> {
         Ok((value, omissions))
     }
 
+    /// Words a syntax error, and recommends --skip-code if that would help.
     fn describe(&self, key: &str, format: Format, bytes: &[u8], error: &ParseError) -> String {
         let mut text = input::describe(error, bytes, (self.is_secret)(key));
         if !self.skips_code
@@ -64,12 +67,13 @@ impl Reading<'_> {
 
 /// What `apply` has read.
 #[derive(Debug, Default)]
-pub struct Source {
+pub struct SourceFiles {
     /// The documents by their keys, without the prefix.
-    pub documents: BTreeMap<String, Document>,
-    pub skipped: Vec<Skipped>,
+    pub documents: BTreeMap<String, FileDocument>,
+    pub skipped: Vec<SkippedFile>,
     /// What `--skip-code` has left out of each file.
     pub omissions: Vec<(PathBuf, Omissions)>,
+    /// The folders that were not read, as prefixes of keys.
     pub hidden_folders: Vec<String>,
     pub warnings: Vec<String>,
     /// Whether the source stands for everything below the prefix, so that other keys may be pruned.
@@ -79,7 +83,7 @@ pub struct Source {
 }
 
 #[derive(Debug)]
-pub struct Document {
+pub struct FileDocument {
     pub file: PathBuf,
     /// The value as it is stored. A parsed value would need many times the memory.
     pub value: Bytes,
@@ -88,107 +92,134 @@ pub struct Document {
 }
 
 /// Reads every document, or fails with the problems of all files.
-pub fn read(path: &Path, reading: &Reading, output: &Output) -> Result<Source, Failure> {
+pub fn read(path: &Path, options: &ParseOptions, output: &Output) -> Result<SourceFiles, Failure> {
     if path == Path::new("-") || !path.metadata().is_ok_and(|metadata| metadata.is_dir()) {
-        return read_single(path, reading);
+        return read_single(path, options);
     }
     let listing = {
         let _progress = Progress::spinner(output, "Listing files");
         directory::list(path)
     };
     let progress = Progress::items(output, "Reading files", Some(listing.files.len() as u64));
-    read_listed(listing, reading, MAX_TOTAL_BYTES, || progress.advance(1))
+    read_listed(listing, options, MAX_TOTAL_BYTES, || progress.advance(1))
 }
 
 fn read_listed(
-    listing: Listing,
-    reading: &Reading,
+    listing: DirectoryListing,
+    options: &ParseOptions,
     max_bytes: usize,
     mut on_file: impl FnMut(),
-) -> Result<Source, Failure> {
-    let Listing {
+) -> Result<SourceFiles, Failure> {
+    let DirectoryListing {
         files,
         skipped,
         hidden_folders,
         mut problems,
     } = listing;
-    let mut source = Source {
+    let mut source = SourceFiles {
         skipped,
         hidden_folders,
         is_complete: true,
-        ..Source::default()
+        ..SourceFiles::default()
     };
-    let (mut budget, mut total_bytes) = (Budget::default(), 0);
+
+    let mut limits = RunLimits::default();
     for (key, (file, format)) in files {
         on_file();
-        let parsed = read_bytes(&file).and_then(|bytes| {
-            let Some(format) = format else {
-                total_bytes += bytes.len();
-                return Ok((false, bytes, None));
-            };
-            let parsed = reading.parse(&key, format, &bytes, &mut budget);
-            let value = parsed.map(|(value, omissions)| {
-                source.omissions.push((file.clone(), omissions));
-                (
-                    consul::is_export(&value),
-                    value.to_json().into_bytes(),
-                    format.warning(&bytes, &value),
-                )
-            });
-            total_bytes += bytes
-                .len()
-                .max(value.as_ref().map_or(0, |(_, json, _)| json.len()));
-            value.map_err(|error| reading.describe(&key, format, &bytes, &error))
-        });
-        match parsed {
-            _ if total_bytes > max_bytes => {
-                let why =
-                    format!("the files have more than {max_bytes} bytes; apply one subfolder at a time");
-                problems.push((file, why));
-                break;
-            }
-            Ok((is_export, json, warning)) => {
-                if is_export {
-                    source.warnings.push(format!(
-                        "{} looks like the output of `consul kv export`, but is read as one document; for its \
-                         keys, name the file itself after -f",
-                        shown(&file)
-                    ));
-                }
-                let value = json.into();
-                source.documents.insert(key, Document { file, value, warning });
-            }
-            Err(why) => problems.push((file, why)),
+        let added = source.add_file(key, &file, format, options, &mut limits);
+        if limits.total_bytes > max_bytes {
+            let why = format!("the files have more than {max_bytes} bytes; apply one subfolder at a time");
+            problems.push((file, why));
+            break;
+        }
+        if let Err(why) = added {
+            problems.push((file, why));
         }
     }
+
+    if problems.is_empty() {
+        return Ok(source);
+    }
     problems.sort();
+    if let [(file, why)] = &problems[..] {
+        return Err(Failure::invalid(problem(file, why)));
+    }
     let lines = Vec::from_iter(problems.iter().map(|(file, why)| problem(file, why).to_string()));
-    Err(Failure::invalid(match &problems[..] {
-        [] => return Ok(source),
-        [(file, why)] => problem(file, why),
-        _ => cause!(
-            "nothing is written, because {} files have errors:\n{}",
-            lines.len(),
-            lines.join("\n")
-        ),
-    }))
+    Err(Failure::invalid(cause!(
+        "nothing is written, because {} files have errors:\n{}",
+        lines.len(),
+        lines.join("\n")
+    )))
+}
+
+/// What all files of a run have used up together.
+#[derive(Default)]
+struct RunLimits {
+    parsing: Budget,
+    /// Each file counts with its own size or that of its JSON, whichever is larger.
+    total_bytes: usize,
+}
+
+impl SourceFiles {
+    /// Reads one file of a directory, or returns its problem. A file without a format is taken byte for byte.
+    fn add_file(
+        &mut self,
+        key: String,
+        file: &Path,
+        format: Option<Format>,
+        options: &ParseOptions,
+        limits: &mut RunLimits,
+    ) -> Result<(), String> {
+        let bytes = read_bytes(file)?;
+        limits.total_bytes += bytes.len();
+        let document = |value: Vec<u8>, warning| FileDocument {
+            file: file.to_owned(),
+            value: value.into(),
+            warning,
+        };
+        let Some(format) = format else {
+            self.documents.insert(key, document(bytes, None));
+            return Ok(());
+        };
+
+        let (value, omissions) = options
+            .parse(&key, format, &bytes, &mut limits.parsing)
+            .map_err(|error| options.describe(&key, format, &bytes, &error))?;
+        let json = value.to_json().into_bytes();
+        limits.total_bytes += json.len().saturating_sub(bytes.len());
+
+        self.omissions.push((file.to_owned(), omissions));
+        if consul::is_export(&value) {
+            self.warnings.push(format!(
+                "{} looks like the output of `consul kv export`, but is read as one document; for its \
+                 keys, name the file itself after -f",
+                shown(file)
+            ));
+        }
+        self.documents
+            .insert(key, document(json, format.warning(&bytes, &value)));
+        Ok(())
+    }
 }
 
 /// Reads one file: the keys of an export from Consul, or one document.
-fn read_single(path: &Path, reading: &Reading) -> Result<Source, Failure> {
+fn read_single(path: &Path, options: &ParseOptions) -> Result<SourceFiles, Failure> {
     let bad = |why: &str| Failure::invalid(problem(path, why));
     let bytes = read_bytes(path).map_err(|why| bad(&why))?;
+
+    // A file whose name gives no key and no format may still be an export from Consul, which is JSON.
     let named = path
         .file_name()
         .and_then(|name| input::single_document(name.to_str()?));
-    let mut source = Source::default();
     let (key, format) = named.unwrap_or(("", Format::Json));
-    let parsed = reading.parse(key, format, &bytes, &mut Budget::default());
+    let mut source = SourceFiles::default();
+    let parsed = options.parse(key, format, &bytes, &mut Budget::default());
     let parsed = parsed.map(|(value, omissions)| {
         source.omissions.push((path.to_owned(), omissions));
         value
     });
-    let document = |value: Bytes, warning| Document {
+
+    let document = |value: Bytes, warning| FileDocument {
         file: path.to_owned(),
         value,
         warning,
@@ -202,6 +233,7 @@ fn read_single(path: &Path, reading: &Reading) -> Result<Source, Failure> {
             .insert(key.to_owned(), document(bytes.into(), None));
         return Ok(source);
     }
+
     match (parsed, named) {
         (Ok(Value::Array(entries)), _) if consul::are_entries(&entries) => {
             let export = consul::read(entries).map_err(|why| bad(&why))?;
@@ -218,7 +250,7 @@ fn read_single(path: &Path, reading: &Reading) -> Result<Source, Failure> {
                 .documents
                 .insert(key.to_owned(), document(value.to_json().into(), warning));
         }
-        (Err(error), Some(_)) => return Err(bad(&reading.describe(key, format, &bytes, &error))),
+        (Err(error), Some(_)) => return Err(bad(&options.describe(key, format, &bytes, &error))),
         (parsed, None) => {
             let cause = parsed.err().map(|error| format!(" ({error})"));
             return Err(bad(&format!(
@@ -255,11 +287,11 @@ mod tests {
         for (path, text) in [("b.json", "[1]"), ("c.json", "2"), ("d.txt", "none")] {
             std::fs::write(dir.path().join(path), text).unwrap();
         }
-        let reading = Reading {
+        let options = ParseOptions {
             is_secret: &|_| false,
             skips_code: false,
         };
-        let read = |max_bytes| read_listed(directory::list(dir.path()), &reading, max_bytes, || ());
+        let read = |max_bytes| read_listed(directory::list(dir.path()), &options, max_bytes, || ());
         assert_eq!(read(4).unwrap().documents.keys().collect::<Vec<_>>(), ["b", "c"]);
         assert!(format!("{:?}", read(3).unwrap_err()).contains("c.json: the files have more than 3 bytes"));
     }
