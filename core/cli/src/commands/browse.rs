@@ -1,4 +1,6 @@
-//! The commands that find keys.
+//! The commands that find keys: `ls`, `tree`, `search`, and `completion`, which prints a shell's script.
+//!
+//! The store has no directories. A folder is a prefix that ends in a slash.
 
 mod list;
 mod search;
@@ -24,12 +26,13 @@ pub async fn run(
     match command {
         BrowseCommand::Ls { prefix, long } => {
             let with_sizes = long || output.is_json();
-            let found = list::read(&connect(connection)?, prefix.as_bytes(), 1, with_sizes).await?;
-            found.print(output, |found| list::lines(&found.entries, long))?;
+            let listing = list::read(&connect(connection)?, prefix.as_bytes(), 1, with_sizes).await?;
+            listing.print(output, |listing| list::lines(&listing.entries, long))?;
         }
         BrowseCommand::Tree { prefix, depth } => {
-            let found = list::read(&connect(connection)?, prefix.as_bytes(), depth, output.is_json()).await?;
-            found.print(output, tree::lines)?;
+            let listing =
+                list::read(&connect(connection)?, prefix.as_bytes(), depth, output.is_json()).await?;
+            listing.print(output, tree::lines)?;
         }
         BrowseCommand::Search(search) => return search::run(&connect(connection)?, search, output).await,
         BrowseCommand::Completion { shell } => output.line(completion::script(shell).trim_end())?,

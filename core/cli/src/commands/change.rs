@@ -1,4 +1,5 @@
-//! The commands that edit, copy and use keys.
+//! Dispatches the commands that edit, copy and use keys: `edit`, `cp`, `mv` and `exec`. The command `cfgctl change` is
+//! in `change_sets.rs`.
 
 mod copy;
 mod draft;

@@ -11,15 +11,20 @@ use crate::output::{Output, human_bytes};
 use crate::steps::hints;
 
 /// The content of a folder.
-pub struct Found {
-    /// With its last slash, or empty for the top level.
+pub struct FolderListing {
+    /// The folder's name with its last slash. It is empty for the top level.
     pub folder: Bytes,
-    /// Sorted by name. The first may be the key that has the folder's name without the slash.
+    /// The entries, sorted by name. One with a `key_count` is a subfolder. The first may be the key that has the folder's name without the slash.
     pub entries: Vec<KeyEntry>,
 }
 
-impl Found {
-    pub fn print(&self, output: &mut Output, lines: impl Fn(&Found) -> Vec<String>) -> Result<(), Failure> {
+impl FolderListing {
+    /// Prints the listing as JSON, or else as the text that `lines` makes of it.
+    pub fn print(
+        &self,
+        output: &mut Output,
+        lines: impl Fn(&FolderListing) -> Vec<String>,
+    ) -> Result<(), Failure> {
         if output.is_json() {
             output.json(&json!({ "entries": Value::from_iter(self.entries.iter().map(json_of_entry)) }))?;
         } else if !self.entries.is_empty() {
@@ -30,26 +35,42 @@ impl Found {
 }
 
 /// Reads `depth` levels below a name that the user gave. Fails if the name is neither a key nor a folder.
-pub async fn read(client: &Client, name: &[u8], depth: u32, with_sizes: bool) -> Result<Found, Failure> {
-    let (mut folder, mut entries) = (Bytes::copy_from_slice(name), Vec::new());
-    if !name.is_empty() && !name.ends_with(b"/") {
+pub async fn read(
+    client: &Client,
+    name: &[u8],
+    depth: u32,
+    with_sizes: bool,
+) -> Result<FolderListing, Failure> {
+    if name.is_empty() {
+        return read_top_level(client, depth, with_sizes).await;
+    }
+
+    let mut folder = Bytes::copy_from_slice(name);
+    let mut entries = Vec::new();
+    // A name without a last slash may be both a key and a folder.
+    if !name.ends_with(b"/") {
         let first = first_entry(client, name, with_sizes).await?;
         entries.extend(first.filter(|entry| entry.name == name));
         folder = [name, b"/"].concat().into();
     }
-    if name.is_empty() {
-        // A first slash is not a level of its own, or the top level of most stores would consist of `/`.
-        entries = all_pages(client, b"/", depth, with_sizes).await?;
-        let others = all_pages(client, b"", depth, with_sizes).await?;
-        entries.extend(others.into_iter().filter(|entry| !entry.name.starts_with(b"/")));
-        entries.sort_by(|a, b| a.name.cmp(&b.name));
-        return Ok(Found { folder, entries });
-    }
+
     entries.extend(all_pages(client, &folder, depth, with_sizes).await?);
     if entries.is_empty() {
         return Err(absent(client, name).await);
     }
-    Ok(Found { folder, entries })
+    Ok(FolderListing { folder, entries })
+}
+
+/// Reads the top level. A first slash is not a level of its own, or the top level of most stores would consist of `/`.
+async fn read_top_level(client: &Client, depth: u32, with_sizes: bool) -> Result<FolderListing, Failure> {
+    let mut entries = all_pages(client, b"/", depth, with_sizes).await?;
+    let others = all_pages(client, b"", depth, with_sizes).await?;
+    entries.extend(others.into_iter().filter(|entry| !entry.name.starts_with(b"/")));
+    entries.sort_by(|a, b| a.name.cmp(&b.name));
+    Ok(FolderListing {
+        folder: Bytes::new(),
+        entries,
+    })
 }
 
 async fn all_pages(
@@ -70,7 +91,8 @@ async fn all_pages(
         if page.cursor.is_empty() {
             return Ok(entries);
         }
-        // The caller reads the keys that begin with a slash separately.
+
+        // `read_top_level` reads the keys that begin with a slash separately. `0` is the byte that follows `/`.
         let skips_root = prefix.is_empty() && page.cursor.starts_with(b"/");
         request.cursor = if skips_root {
             Bytes::from_static(b"0")
@@ -93,10 +115,12 @@ async fn first_entry(client: &Client, prefix: &[u8], with_sizes: bool) -> Result
 async fn absent(client: &Client, name: &[u8]) -> Failure {
     let failure = |message| Failure::from(Error::new(ErrorKind::NotFound, message));
     let message = cause!("\"{}\" is not a key or a folder that you may read", shown(name));
-    let other = name
+
+    // The user may have typed only the beginning of a name, or have added or omitted its first slash.
+    let with_other_start = name
         .strip_prefix(b"/")
         .map_or_else(|| [b"/", name].concat(), <[u8]>::to_vec);
-    for prefix in [name, &other] {
+    for prefix in [name, &with_other_start] {
         if let Ok(Some(entry)) = first_entry(client, prefix, false).await {
             let similar = if prefix.ends_with(b"/") {
                 prefix
@@ -106,6 +130,7 @@ async fn absent(client: &Client, name: &[u8]) -> Failure {
             return failure(cause!("{message}").hint(format!("did you mean \"{}\"?", shown(similar))));
         }
     }
+
     match hints::did_you_mean(client, &String::from_utf8_lossy(name)).await {
         Some(question) => failure(message).with_hint(question),
         None => failure(message),
@@ -115,8 +140,10 @@ async fn absent(client: &Client, name: &[u8]) -> Failure {
 pub fn lines(entries: &[KeyEntry], long: bool) -> Vec<String> {
     let line = |entry: &KeyEntry| {
         let name = shown(&entry.name);
+        if !long {
+            return name;
+        }
         let (size, revision) = match entry.key_count {
-            _ if !long => return name,
             0 => (
                 human_bytes(entry.size_bytes),
                 format!("rev {}", entry.mod_revision),

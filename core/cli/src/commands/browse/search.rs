@@ -1,4 +1,7 @@
-//! `cfgctl search`.
+//! `cfgctl search` finds a text in the names and values of keys.
+//!
+//! The server searches page by page. With --schemas, this command also finds the keys whose schema has the text in a
+//! label (a title or a description), and merges them into those pages in the order of the keys.
 
 use std::collections::BTreeMap;
 use std::os::unix::ffi::OsStringExt;
@@ -16,8 +19,15 @@ use crate::arguments::Search;
 use crate::failure::Failure;
 use crate::output::Output;
 
-/// The matches by their keys, each with the label of its schema if that contains the text.
-type Matches = BTreeMap<Bytes, (KeyMatch, Option<Label>)>;
+/// A key that the search has found.
+#[derive(Default)]
+struct SearchHit {
+    found: KeyMatch,
+    /// The label in the key's schema, if that contains the text.
+    label: Option<Label>,
+}
+
+type HitsByKey = BTreeMap<Bytes, SearchHit>;
 
 pub async fn run(client: &Client, search: Search, output: &mut Output) -> Result<ExitCode, Failure> {
     let scope = match (search.names_only, search.values_only) {
@@ -33,67 +43,92 @@ pub async fn run(client: &Client, search: Search, output: &mut Output) -> Result
         ..SearchKeysRequest::default()
     };
     let limit = if search.limit == 0 { u32::MAX } else { search.limit };
-    let mut described = match search.schemas {
-        true => in_schemas(client, &request, limit as usize).await?,
-        false => Matches::new(),
+    let mut schema_hits = if search.schemas {
+        in_schemas(client, &request, limit as usize).await?
+    } else {
+        HitsByKey::new()
     };
-    let (mut count, mut in_json, mut store) = (0, Vec::new(), None);
+
+    let mut count = 0;
+    let mut hits_as_json = Vec::new();
+    let mut first_cluster_id = None;
     let more = loop {
         // One further match shows whether the limit hides any.
         request.limit = (limit - count).saturating_add(1);
         let page = client.search_keys(&request).await?;
         let cluster_id = page.header.map(|header| header.cluster_id);
-        if *store.get_or_insert(cluster_id) != cluster_id {
+        if *first_cluster_id.get_or_insert(cluster_id) != cluster_id {
             return Err(Failure::unreachable(
                 "the store was replaced during the search; repeat the command".to_owned(),
             ));
         }
-        let later = match page.cursor.is_empty() {
-            true => Matches::new(),
-            false => described.split_off(&page.cursor),
-        };
-        let mut matches = std::mem::replace(&mut described, later);
+
+        let mut hits = take_before(&mut schema_hits, &page.cursor);
         for found in page.matches {
-            let entry = matches.entry(found.key.clone()).or_default();
-            entry.0 = found;
+            let hit = hits.entry(found.key.clone()).or_default();
+            hit.found = found;
         }
-        let more = matches.len() > (limit - count) as usize;
-        let matches = Vec::from_iter(matches.into_values().take((limit - count) as usize));
-        count += matches.len() as u32;
+        let room = (limit - count) as usize;
+        let more = hits.len() > room;
+        let hits = Vec::from_iter(hits.into_values().take(room));
+        count += hits.len() as u32;
+
+        // Text is printed page by page, but JSON is one document.
         if output.is_json() {
-            in_json.extend(matches.iter().map(json_of_match));
-        } else if !matches.is_empty() {
-            output.line(&Vec::from_iter(matches.iter().map(line)).join("\n"))?;
+            hits_as_json.extend(hits.iter().map(json_of_hit));
+        } else if !hits.is_empty() {
+            output.line(&Vec::from_iter(hits.iter().map(line)).join("\n"))?;
         }
-        (request.cursor, request.revision) = (page.cursor, page.revision);
+
+        request.cursor = page.cursor;
+        request.revision = page.revision;
         if more || request.cursor.is_empty() {
             break more;
         }
     };
+
     if output.is_json() {
-        output.json(&json!({ "revision": request.revision, "more": more, "matches": in_json }))?;
+        output.json(&json!({ "revision": request.revision, "more": more, "matches":  hits_as_json }))?;
     } else if more {
         let shown = count_of_keys(count.into());
         output.warn(&format!(
             "stopped after {shown}, and more match; --limit 0 prints all"
         ));
     }
-    Ok(ExitCode::from(u8::from(count == 0)))
+    Ok(if count == 0 {
+        ExitCode::FAILURE
+    } else {
+        ExitCode::SUCCESS
+    })
+}
+
+/// Removes and returns the hits that belong to the page which ends at `cursor`. The last page has an empty cursor.
+fn take_before(hits: &mut HitsByKey, cursor: &Bytes) -> HitsByKey {
+    let later = if cursor.is_empty() {
+        HitsByKey::new()
+    } else {
+        hits.split_off(cursor)
+    };
+    std::mem::replace(hits, later)
 }
 
 /// Finds the readable keys whose schema has the text in a label. Of each schema, it finds enough to exceed `limit`.
-async fn in_schemas(client: &Client, search: &SearchKeysRequest, limit: usize) -> Result<Matches, Failure> {
-    let mut matches = Matches::new();
+async fn in_schemas(client: &Client, search: &SearchKeysRequest, limit: usize) -> Result<HitsByKey, Failure> {
+    let mut hits = HitsByKey::new();
     for bound in client.schemas().await? {
         let Some(label) = find_label(&bound.schema, &search.text, search.case_sensitive) else {
             continue;
         };
+
+        // A schema applies to one key, or with `*` to a prefix. Its keys overlap with the searched ones only if one of the
+        // two prefixes continues the other, and the longer one, which sorts last, then selects the overlap.
         let start = bound.pattern.trim_end_matches('*').as_bytes();
         let is_one_key = start.len() == bound.pattern.len();
         let prefix = start.max(&search.prefix[..]);
         if !prefix.starts_with(start.min(&search.prefix[..])) {
             continue;
         }
+
         let mut request = ListKeysRequest {
             prefix: Bytes::copy_from_slice(prefix),
             depth: u32::MAX,
@@ -107,14 +142,15 @@ async fn in_schemas(client: &Client, search: &SearchKeysRequest, limit: usize) -
             for entry in page
                 .entries
                 .into_iter()
-                .filter(|it| !is_one_key || it.name == start)
+                .filter(|entry| !is_one_key || entry.name == start)
             {
                 let found = KeyMatch {
                     key: entry.name.clone(),
                     mod_revision: entry.mod_revision,
                     ..KeyMatch::default()
                 };
-                matches.insert(entry.name, (found, Some(label.clone())));
+                let label = Some(label.clone());
+                hits.insert(entry.name, SearchHit { found, label });
             }
             request.cursor = page.cursor;
             if is_one_key || count > limit || request.cursor.is_empty() {
@@ -122,10 +158,10 @@ async fn in_schemas(client: &Client, search: &SearchKeysRequest, limit: usize) -
             }
         }
     }
-    Ok(matches)
+    Ok(hits)
 }
 
-fn line((found, label): &(KeyMatch, Option<Label>)) -> String {
+fn line(SearchHit { found, label }: &SearchHit) -> String {
     let key = shown(&found.key);
     if let Some(Label { path, text }) = label {
         let gap = if path.is_empty() { "" } else { " " };
@@ -142,7 +178,7 @@ fn line((found, label): &(KeyMatch, Option<Label>)) -> String {
     }
 }
 
-fn json_of_match((found, label): &(KeyMatch, Option<Label>)) -> Value {
+fn json_of_hit(SearchHit { found, label }: &SearchHit) -> Value {
     let mut json = json_of_key(&found.key);
     json["revision"] = found.mod_revision.into();
     json["in_name"] = found.in_name.into();

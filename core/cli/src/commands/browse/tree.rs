@@ -1,14 +1,18 @@
-//! Draws the entries of a folder as a tree.
+//! Draws the entries of a folder as a tree, for `cfgctl tree`.
+//!
+//! The entries are sorted and have their full names. Throughout, `start` is the position in these names at which the
+//! level that is being drawn begins.
 
 use cfgstore_client::browse::KeyEntry;
 
-use super::list::Found;
+use super::list::FolderListing;
 use super::{count_of_keys, shown};
 
-pub fn lines(found: &Found) -> Vec<String> {
-    let Found { folder, entries } = found;
-    let (key, inside) = entries.split_at(entries.partition_point(|entry| entry.name < folder));
-    let mut lines = Vec::from_iter(key.iter().map(|key| shown(&key.name)));
+pub fn lines(listing: &FolderListing) -> Vec<String> {
+    let FolderListing { folder, entries } = listing;
+    // A key may have the folder's name without the slash, and then sorts before the folder's content.
+    let (namesake, inside) = entries.split_at(entries.partition_point(|entry| entry.name < folder));
+    let mut lines = Vec::from_iter(namesake.iter().map(|key| shown(&key.name)));
     if folder.is_empty() {
         // The top level has no line from which branches could start.
         for child in children(inside, 0) {
@@ -49,7 +53,7 @@ fn draw_content(entries: &[KeyEntry], start: usize, indent: &str, lines: &mut Ve
     }
 }
 
-/// Draws a key, or a folder with its content.
+/// Draws a key, or a folder with its content. `branch` precedes its own line, and `indent` the lines of its content.
 fn draw(entries: &[KeyEntry], start: usize, branch: &str, indent: &str, lines: &mut Vec<String>) {
     let name = to_level(&entries[0], start);
     let label = match &name[start..] {
@@ -58,6 +62,7 @@ fn draw(entries: &[KeyEntry], start: usize, branch: &str, indent: &str, lines: &
         label => shown(label),
     };
     match entries {
+        // This folder is below the requested depth, so only the number of its keys is known.
         [only] if only.name == name && only.key_count > 0 => {
             lines.push(format!("{branch}{label} ({})", count_of_keys(only.key_count)));
         }

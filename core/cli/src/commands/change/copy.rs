@@ -1,8 +1,8 @@
-//! `cfgctl cp` and `cfgctl mv`.
+//! `cfgctl cp` and `cfgctl mv` copy or move one key, or all keys below a prefix, in one transaction.
 
 use std::process::ExitCode;
 
-use cfgstore_client::{Client, Range, Transfer, TransferredKey};
+use cfgstore_client::{Client, KeyDifference, Range, Transfer, TransferredKey};
 use serde_json::json;
 
 use crate::arguments::SourceAndTarget;
@@ -19,13 +19,16 @@ pub async fn run(
     moves: bool,
     output: &mut Output,
 ) -> Result<ExitCode, Failure> {
-    let (mut source, mut target) = (arguments.source, arguments.target);
+    let mut source = arguments.source;
+    let mut target = arguments.target;
     if arguments.prefix {
-        (source, target) = (closed(&source), closed(&target));
+        source = closed(&source);
+        target = closed(&target);
     } else if target.ends_with('/') {
+        // As with files, a key keeps its name in a target folder.
         target.extend(source.rsplit('/').next());
     }
-    let folder = format!("{target}/");
+    let target_as_folder = format!("{target}/");
     let transfer = Transfer {
         source: source.clone().into(),
         target: target.into(),
@@ -35,34 +38,37 @@ pub async fn run(
         dry_run: arguments.dry_run,
         comment: arguments.intent.comment,
     };
-    // --strict writes only what it has checked.
-    let since = match arguments.intent.strict {
-        true => client.range(&Range::key(&source).keys_only()).await?.revision,
-        false => i64::MAX,
+
+    // --strict writes only what it has checked, so the keys must not change after this revision.
+    let unchanged_since = if arguments.intent.strict {
+        client.range(&Range::key(&source).keys_only()).await?.revision
+    } else {
+        i64::MAX
     };
     let txn = client.transfer_txn(&transfer).await?;
     if txn.is_empty() {
         return report_missing(client, &source, arguments.prefix, output).await;
     }
+
     let mut check = Check::of_txn(client, &txn, arguments.intent.strict)?.named(&source);
     let sources = if arguments.prefix {
         Range::prefix(&source)
     } else {
         Range::key(&source)
     };
-    check.temporary = temporary(client, &sources, i64::MAX, |it| {
-        it.key.starts_with(source.as_bytes())
-    })
-    .await;
+    let is_copied = |change: &KeyDifference| change.key.starts_with(source.as_bytes());
+    check.temporary = temporary(client, &sources, i64::MAX, is_copied).await;
     if arguments.intent.proposes {
         return proposal::propose(check, &txn, &transfer.comment, output).await;
     }
+
     let done = check
-        .write(client.transfer_if_unchanged(&transfer, since))
+        .write(client.transfer_if_unchanged(&transfer, unchanged_since))
         .await?;
     if done.keys.is_empty() {
         return report_missing(client, &source, arguments.prefix, output).await;
     }
+
     if output.is_json() {
         let entry = |key: &TransferredKey| {
             let [source, target] = [&key.source, &key.target].map(|name| String::from_utf8_lossy(name));
@@ -73,26 +79,44 @@ pub async fn run(
         return Ok(ExitCode::SUCCESS);
     }
     if !arguments.prefix && !done.keys[0].replaced {
-        hints::about_folder(client, &folder).await;
+        hints::about_folder(client, &target_as_folder).await;
     }
-    for key in &done.keys {
+    print_text(&transfer, &done.keys, done.revision, output)?;
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Prints a line for each key, and one with their number.
+fn print_text(
+    transfer: &Transfer,
+    keys: &[TransferredKey],
+    revision: i64,
+    output: &mut Output,
+) -> std::io::Result<()> {
+    for key in keys {
         let replaced = if key.replaced { " (replaced)" } else { "" };
         let expires = if key.lease == 0 {
             ""
         } else {
             " (expires with the source's lease)"
         };
-        let (source, target) = (to_line(&key.source), to_line(&key.target));
+        let source = to_line(&key.source);
+        let target = to_line(&key.target);
         output.line(&format!("{source} → {target}{replaced}{expires}"))?;
     }
-    let count = format!("{} {}", done.keys.len(), if moves { "moved" } else { "copied" });
-    output.line(&match transfer.dry_run {
-        true => format!("dry run, nothing is written: {count}"),
-        false => format!("revision {}: {count}", done.revision),
-    })?;
-    Ok(ExitCode::SUCCESS)
+
+    let count = format!(
+        "{} {}",
+        keys.len(),
+        if transfer.moves { "moved" } else { "copied" }
+    );
+    if transfer.dry_run {
+        output.line(&format!("dry run, nothing is written: {count}"))
+    } else {
+        output.line(&format!("revision {revision}: {count}"))
+    }
 }
 
+/// Reports that the source has no keys, with hints at what it may have been meant to be.
 async fn report_missing(
     client: &Client,
     source: &str,

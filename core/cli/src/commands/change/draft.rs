@@ -1,4 +1,4 @@
-//! The files of an edit.
+//! The temporary files of `cfgctl edit`, which hold the user's text until it is written to the store.
 //!
 //! They have a private directory, so that an editor's swap and backup files are private too, and are removed with
 //! them. Nothing removes the directory implicitly, so an edit survives even a crash.
@@ -52,6 +52,7 @@ impl Draft {
             .prefix(DIRECTORY_PREFIX)
             .permissions(Permissions::from_mode(0o700));
         let directory = builder.tempdir().map_err(failed)?;
+
         let mut draft = Draft::at(directory.path(), key, format);
         draft.write(&directory.path().join(KEY), key.as_bytes())?;
         if is_sealed {
@@ -59,15 +60,24 @@ impl Draft {
             draft.is_sealed = true;
         }
         draft.replace(&format.print(base.as_deref()), base)?;
+
+        // From here on, the directory outlives this process.
         drop(directory.keep());
         Ok(draft)
     }
 
+    /// Describes the draft in a directory, without its base.
     fn at(directory: &Path, key: &str, format: EditFormat) -> Draft {
-        let name = key.rsplit('/').next().unwrap_or_default().chars().take(60);
-        let name: String = name
-            .map(|c| if c.is_ascii_alphanumeric() { c } else { '_' })
-            .collect();
+        // The file is named after the key's last segment.
+        let last_segment = key.rsplit('/').next().unwrap_or_default();
+        let harmless = |character: char| {
+            if character.is_ascii_alphanumeric() {
+                character
+            } else {
+                '_'
+            }
+        };
+        let name: String = last_segment.chars().take(60).map(harmless).collect();
         let name = if name.is_empty() { "value" } else { &name };
         Draft {
             directory: directory.to_owned(),
@@ -87,6 +97,8 @@ impl Draft {
         if !is_ours || fs::read(directory.join(KEY)).ok()? != key.as_bytes() {
             return None;
         }
+
+        // The extension of the file that exists tells the format.
         let mut drafts = EditFormat::value_variants()
             .iter()
             .map(|&format| Draft::at(directory, key, format));
@@ -193,7 +205,7 @@ fn failure(verb: &str, path: &Path, error: &io::Error) -> Failure {
     ))
 }
 
-/// Returns this process's command line for a shell, with `--resume` and without a password.
+/// Returns this process's command line for a shell, with `--resume` for this file and without a password.
 pub fn resuming_command(file: &Path) -> String {
     let mut arguments = std::env::args_os();
     let mut words: Vec<OsString> = Vec::new();
@@ -206,6 +218,8 @@ pub fn resuming_command(file: &Path) -> String {
         };
         match option {
             "--" => after_options.extend(std::iter::once(argument).chain(&mut arguments)),
+
+            // These options are dropped with their values, except for the name in `--user NAME:PASSWORD`.
             "--resume" | "--password" | "--user" => {
                 let value: OsString = value.or_else(|| arguments.next()).unwrap_or_default();
                 if option == "--user" {
@@ -216,6 +230,7 @@ pub fn resuming_command(file: &Path) -> String {
             _ => words.push(argument),
         }
     }
+
     words.extend(["--resume".into(), file.into()]);
     let words: Vec<String> = words.iter().chain(&after_options).map(quoted).collect();
     words.join(" ")

@@ -1,4 +1,7 @@
-//! `cfgctl edit`.
+//! `cfgctl edit` opens a key's value in the user's editor, and writes the result.
+//!
+//! The text is in a draft on disk, which is kept if it cannot be written, so that `--resume` can continue with it. If
+//! somebody else changes the key meanwhile, that change is merged into the draft.
 //!
 //! A concurrent change is recognised by the value and not by the revision. So a kept edit can be continued after
 //! a compaction or a restore, and a write that only renews a key's time to live is no conflict.
@@ -17,7 +20,7 @@ use cfgstore_write_warnings::Write;
 
 use super::draft::{Draft, resuming_command};
 use super::editor::{Answer, Editor, ask};
-use super::merge::Lines;
+use super::merge::LineComparison;
 use crate::arguments::{Connection, Edit, EditFormat};
 use crate::clients::connect_with_keyring;
 use crate::failure::Failure;
@@ -33,7 +36,7 @@ use crate::steps::{hints, paths, proposal};
 use crate::value::to_line;
 
 /// How a round of editing ends, unless it fails.
-enum Outcome {
+enum EditOutcome {
     Written(i64),
     Proposed(Box<ChangeSet>),
     /// Nothing is written, for this reason, and nothing is to be kept.
@@ -42,12 +45,13 @@ enum Outcome {
     Interrupted(libc::c_int),
 }
 
-struct Key<'a> {
+/// The key that is being edited, and how it is to be written.
+struct EditedKey<'a> {
     name: &'a str,
     comment: &'a str,
     proposes: bool,
     is_strict: bool,
-    /// It decrypts nothing, so that it shows whether a value is sealed.
+    /// This client decrypts nothing, so that it shows whether a value is sealed.
     client: Client,
 }
 
@@ -64,13 +68,14 @@ pub async fn run(
         return Err(Failure::invalid(message));
     }
     let editor = Editor::of_environment()?;
-    let key = Key {
+    let key = EditedKey {
         name: &arguments.key,
         comment: checked_comment(arguments.intent.comment.as_bytes())?,
         proposes: arguments.intent.proposes,
         is_strict: arguments.intent.strict,
         client: connect_with_keyring(connection)?.as_stored(),
     };
+
     let stored = key.read().await?.map(|kv| kv.value);
     if stored.is_none() && arguments.resume.is_none() {
         paths::refuse_path(&key.client, key.name).await?;
@@ -79,8 +84,55 @@ pub async fn run(
             hints::about_key(&key.client, key.name, "`edit` takes one of them").await;
         }
     }
+
     let mut signals = Signals::new()?;
-    let mut draft = match &arguments.resume {
+    let mut draft = open_draft(&key, arguments, stored, output)?;
+    let code = loop {
+        let outcome = match editor.run(&draft.file, &mut signals).await {
+            Ok(None) => tokio::select! {
+                biased;
+                number = signals.next() => Ok(EditOutcome::Interrupted(number)),
+                outcome = review(&key, &mut draft, output) => outcome,
+            },
+            Ok(Some(number)) => Ok(EditOutcome::Interrupted(number)),
+            Err(failure) => Err(failure),
+        };
+        match outcome {
+            Ok(EditOutcome::EditAgain) => {}
+            Ok(EditOutcome::Written(revision)) => {
+                let removed = draft.remove();
+                output.written(revision)?;
+                return removed.map(|()| ExitCode::SUCCESS);
+            }
+            Ok(EditOutcome::Proposed(set)) => {
+                let removed = draft.remove();
+                return removed.and(proposal::report_proposed(&key.client, &set, output).await);
+            }
+            Ok(EditOutcome::Dropped(why)) => {
+                draft.remove()?;
+                output.print(
+                    format!("nothing is written: {why}"),
+                    serde_json::json!({ "revision": null }),
+                )?;
+                return Ok(ExitCode::SUCCESS);
+            }
+            Ok(EditOutcome::Interrupted(number)) => {
+                break Ok(ExitCode::from(128u8.saturating_add(number as u8)));
+            }
+            Err(failure) => break Err(failure),
+        }
+    };
+    keep_draft(&key, &draft, code, output)
+}
+
+/// Opens the draft that --resume names, or creates one from the stored value.
+fn open_draft(
+    key: &EditedKey<'_>,
+    arguments: &Edit,
+    stored: Option<Bytes>,
+    output: &Output,
+) -> Result<Draft, Failure> {
+    let draft = match &arguments.resume {
         Some(file) => Draft::resume(key.name, file)?,
         None => {
             let format = arguments
@@ -89,54 +141,38 @@ pub async fn run(
             Draft::create(key.name, stored, format, key.is_sealed())?
         }
     };
-    // A key that is new, or was deleted meanwhile, has no stored seal that would show this.
+
+    // A draft of a secret must not be written as plaintext. If the key is new, or was deleted meanwhile, only the draft
+    // shows that it is a secret.
     if draft.is_sealed && !key.is_sealed() {
         return Err(key.needs_keyring().into());
     }
-    for file in draft.others(key.name).iter().filter(|_| !output.is_json()) {
-        say(&format!(
-            "another edit of this key is unfinished: {}",
-            resuming_command(file)
-        ));
-    }
-    let code = loop {
-        let outcome = match editor.run(&draft.file, &mut signals).await {
-            Ok(None) => tokio::select! {
-                biased;
-                number = signals.next() => Ok(Outcome::Interrupted(number)),
-                outcome = review(&key, &mut draft, output) => outcome,
-            },
-            Ok(Some(number)) => Ok(Outcome::Interrupted(number)),
-            Err(failure) => Err(failure),
-        };
-        match outcome {
-            Ok(Outcome::EditAgain) => {}
-            Ok(Outcome::Written(revision)) => {
-                let removed = draft.remove();
-                output.written(revision)?;
-                return removed.map(|()| ExitCode::SUCCESS);
-            }
-            Ok(Outcome::Proposed(set)) => {
-                let removed = draft.remove();
-                return removed.and(proposal::report_proposed(&key.client, &set, output).await);
-            }
-            Ok(Outcome::Dropped(why)) => {
-                draft.remove()?;
-                output.print(
-                    format!("nothing is written: {why}"),
-                    serde_json::json!({ "revision": null }),
-                )?;
-                return Ok(ExitCode::SUCCESS);
-            }
-            Ok(Outcome::Interrupted(number)) => break Ok(ExitCode::from(128u8.saturating_add(number as u8))),
-            Err(failure) => break Err(failure),
+
+    let unfinished = draft.others(key.name);
+    if !output.is_json() {
+        for file in &unfinished {
+            say(&format!(
+                "another edit of this key is unfinished: {}",
+                resuming_command(file)
+            ));
         }
-    };
+    }
+    Ok(draft)
+}
+
+/// Ends an edit that has failed or was interrupted. It keeps the draft, unless that holds no work, and says how to go on.
+fn keep_draft(
+    key: &EditedKey<'_>,
+    draft: &Draft,
+    code: Result<ExitCode, Failure>,
+    output: &Output,
+) -> Result<ExitCode, Failure> {
     // This comes before any message, because the terminal may have hung up.
     if draft.is_unchanged() && !draft.has_files_of_editor() {
         draft.remove()?;
         return code;
     }
+
     let code = code.unwrap_or_else(|failure| failure.report(output.is_json()));
     say(&format!("your edit is kept in {}", draft.file.display()));
     if key.is_sealed() {
@@ -149,21 +185,26 @@ pub async fn run(
     Ok(code)
 }
 
-/// Checks the text that the editor has left, and writes it.
-async fn review(key: &Key<'_>, draft: &mut Draft, output: &mut Output) -> Result<Outcome, Failure> {
+/// Checks the text that the editor has left, and writes it. It starts over whenever the key has changed meanwhile.
+async fn review(key: &EditedKey<'_>, draft: &mut Draft, output: &mut Output) -> Result<EditOutcome, Failure> {
     loop {
         let file = draft.read()?;
         if draft.is_unchanged() {
-            return Ok(Outcome::Dropped("the value is unchanged"));
+            return Ok(EditOutcome::Dropped("the value is unchanged"));
         }
         if draft.format.is_emptied(&file) {
-            return Ok(Outcome::Dropped("the file is empty; `cfgctl del` deletes a key"));
+            return Ok(EditOutcome::Dropped(
+                "the file is empty; `cfgctl del` deletes a key",
+            ));
         }
+
+        // Without a user, a syntax error may go to a log, and must not quote a secret.
         let is_secret = key.is_sealed() && !is_interactive();
         let value = match draft.format.parse(&file, draft.base.as_deref(), is_secret) {
             Ok(value) => value,
             Err(failure) => return offer_editor(failure, output).await,
         };
+
         let format = draft.format;
         let is_stored = |stored: Option<&[u8]>| {
             stored == Some(&value)
@@ -172,36 +213,23 @@ async fn review(key: &Key<'_>, draft: &mut Draft, output: &mut Output) -> Result
                     .is_some_and(|document| document.to_json() == value)
         };
         if is_stored(draft.base.as_deref()) {
-            return Ok(Outcome::Dropped("the value is unchanged"));
+            return Ok(EditOutcome::Dropped("the value is unchanged"));
         }
+
         let current = key.read().await?;
         let stored = current.as_ref().map(|kv| kv.value.clone());
         if is_stored(stored.as_deref()) {
-            return Ok(Outcome::Dropped("the key has this value already"));
+            return Ok(EditOutcome::Dropped("the key has this value already"));
         }
         if stored != draft.base {
-            let verb = if stored.is_some() { "changed" } else { "deleted" };
-            if !output.is_json() {
-                say(&format!(
-                    "key {:?} was {verb} while you were editing it:",
-                    key.name
-                ));
-                show(key, format, draft.base.clone(), stored.clone(), output)?;
+            match merge_concurrent_change(key, draft, &value, stored, output).await? {
+                Some(outcome) => return Ok(outcome),
+                None => continue,
             }
-            let is_merged = rebase(key.name, draft, &value, stored)?;
-            if is_merged && is_interactive() {
-                say("the changes do not overlap, so your edit now includes that one");
-                continue;
-            }
-            let state = match is_merged {
-                true => "the file now has both changes",
-                false => "the changes overlap, so the file now has both versions",
-            };
-            let message = format!("not written: key {:?} was {verb} meanwhile; {state}", key.name);
-            return offer_editor(Error::new(ErrorKind::Conflict, message).into(), output).await;
         }
+
         let sealed = key.sealed(&value)?;
-        match key.check(sealed.clone()).await {
+        match key.dry_run(sealed.clone()).await {
             Err(error) if is_about_value(&error) => return offer_editor(error.into(), output).await,
             checked => checked?,
         }
@@ -215,26 +243,18 @@ async fn review(key: &Key<'_>, draft: &mut Draft, output: &mut Output) -> Result
             ..Check::new(&key.client, vec![write], key.is_strict)
         };
         check.report().await?;
+
         if is_interactive() {
-            let answers = [
-                ("yes", Answer::Write),
-                ("edit", Answer::Edit),
-                ("no", Answer::Keep),
-                ("discard", Answer::Discard),
-            ];
-            let verb = if key.proposes { "Propose" } else { "Write" };
-            let question = format!("{verb} this? [y]es, [e]dit again, [n]ot now, [d]iscard:");
-            match ask(&question, &answers).await {
-                Answer::Write => {}
-                answer => {
-                    return outcome_of(
-                        answer,
-                        Error::new(ErrorKind::Canceled, "nothing is written").into(),
-                    );
-                }
+            let answer = ask_whether_to_write(key).await;
+            if answer != Answer::Write {
+                return outcome_of(
+                    answer,
+                    Error::new(ErrorKind::Canceled, "nothing is written").into(),
+                );
             }
         }
         match key.write(sealed, current.as_ref()).await {
+            // The key has changed since it was read above, so the next round merges that change.
             Err(error) if error.kind == ErrorKind::Conflict => {}
             Err(error) if is_about_value(&error) => return offer_editor(error.into(), output).await,
             written => return Ok(written?),
@@ -242,11 +262,59 @@ async fn review(key: &Key<'_>, draft: &mut Draft, output: &mut Output) -> Result
     }
 }
 
+/// Merges somebody else's change into the draft. Returns `None` if the review can go on with the merged text.
+async fn merge_concurrent_change(
+    key: &EditedKey<'_>,
+    draft: &mut Draft,
+    edited: &[u8],
+    stored: Option<Bytes>,
+    output: &mut Output,
+) -> Result<Option<EditOutcome>, Failure> {
+    let verb = if stored.is_some() { "changed" } else { "deleted" };
+    if !output.is_json() {
+        say(&format!(
+            "key {:?} was {verb} while you were editing it:",
+            key.name
+        ));
+        show(key, draft.format, draft.base.clone(), stored.clone(), output)?;
+    }
+
+    // A merged value is written only if a user will see it first.
+    let is_merged = rebase(key.name, draft, edited, stored)?;
+    if is_merged && is_interactive() {
+        say("the changes do not overlap, so your edit now includes that one");
+        return Ok(None);
+    }
+
+    let state = if is_merged {
+        "the file now has both changes"
+    } else {
+        "the changes overlap, so the file now has both versions"
+    };
+    let message = format!("not written: key {:?} was {verb} meanwhile; {state}", key.name);
+    let conflict = Error::new(ErrorKind::Conflict, message);
+    offer_editor(conflict.into(), output).await.map(Some)
+}
+
+async fn ask_whether_to_write(key: &EditedKey<'_>) -> Answer {
+    let answers = [
+        ("yes", Answer::Write),
+        ("edit", Answer::Edit),
+        ("no", Answer::Keep),
+        ("discard", Answer::Discard),
+    ];
+    let verb = if key.proposes { "Propose" } else { "Write" };
+    let question = format!("{verb} this? [y]es, [e]dit again, [n]ot now, [d]iscard:");
+    ask(&question, &answers).await
+}
+
+/// Returns whether a change of the text could cure an error.
 fn is_about_value(error: &Error) -> bool {
     matches!(error.kind, ErrorKind::SchemaViolation | ErrorKind::TooLarge)
 }
 
-async fn offer_editor(failure: Failure, output: &Output) -> Result<Outcome, Failure> {
+/// Reports a failure, and asks whether the user wants to edit again. Without a terminal, it only fails.
+async fn offer_editor(failure: Failure, output: &Output) -> Result<EditOutcome, Failure> {
     if !is_interactive() {
         return Err(failure);
     }
@@ -262,11 +330,11 @@ async fn offer_editor(failure: Failure, output: &Output) -> Result<Outcome, Fail
     outcome_of(answer, failure)
 }
 
-fn outcome_of(answer: Answer, failure: Failure) -> Result<Outcome, Failure> {
+fn outcome_of(answer: Answer, failure: Failure) -> Result<EditOutcome, Failure> {
     match answer {
-        Answer::Edit => Ok(Outcome::EditAgain),
-        Answer::Discard => Ok(Outcome::Dropped("the edit is discarded")),
-        Answer::HungUp => Ok(Outcome::Interrupted(libc::SIGHUP)),
+        Answer::Edit => Ok(EditOutcome::EditAgain),
+        Answer::Discard => Ok(EditOutcome::Dropped("the edit is discarded")),
+        Answer::HungUp => Ok(EditOutcome::Interrupted(libc::SIGHUP)),
         Answer::Write | Answer::Keep => Err(failure),
     }
 }
@@ -275,31 +343,30 @@ fn outcome_of(answer: Answer, failure: Failure) -> Result<Outcome, Failure> {
 fn rebase(key: &str, draft: &mut Draft, mine: &[u8], stored: Option<Bytes>) -> Result<bool, Failure> {
     let format = draft.format;
     let sides = [draft.base.as_deref(), Some(mine), stored.as_deref()];
+    // Documents are merged field by field. That gives two versions, which differ only where the changes overlap.
     let [mine, theirs] = match sides.map(|side| format.document(side)) {
         [base, mine @ Some(_), theirs @ Some(_)] if !mixes_flags(key, sides) => {
-            merge(base.as_ref(), mine.as_ref(), theirs.as_ref()).map(|merged| {
-                format.print(
-                    merged
-                        .map(|merged| merged.to_json())
-                        .as_deref()
-                        .map(str::as_bytes),
-                )
+            merge(base.as_ref(), mine.as_ref(), theirs.as_ref()).map(|version| {
+                let json = version.map(|document| document.to_json());
+                format.print(json.as_deref().map(str::as_bytes))
             })
         }
         _ => [Some(mine), stored.as_deref()].map(|side| format.print(side)),
     };
+
     let is_merged = mine == theirs;
     let text = if is_merged {
         mine
     } else {
-        Lines::of([&mine, &theirs]).with_markers()
+        LineComparison::of([&mine, &theirs]).with_markers()
     };
     draft.replace(&text, stored)?;
     Ok(is_merged)
 }
 
+/// Prints a change of the key: as JSON, line by line for a text, or path by path for a document.
 fn show(
-    key: &Key<'_>,
+    key: &EditedKey<'_>,
     format: EditFormat,
     before: Option<Bytes>,
     after: Option<Bytes>,
@@ -318,6 +385,7 @@ fn show(
     if !is_interactive() {
         difference = secrets::for_log(&key.client, b"", &difference);
     }
+
     if output.is_json() {
         say(&serde_json::to_string(&JsonDifference::of(&difference)).unwrap_or_default());
     } else if let (EditFormat::Text, Some(before), Some(after)) =
@@ -325,7 +393,10 @@ fn show(
     {
         output.line(&format!("~ {}", to_line(&difference.key)))?;
         let [before, after] = [before, after].map(|text| String::from_utf8_lossy(text));
-        for (mark, lines) in ['-', '+'].into_iter().zip(Lines::of([&before, &after]).different) {
+        for (mark, lines) in ['-', '+']
+            .into_iter()
+            .zip(LineComparison::of([&before, &after]).different)
+        {
             for line in lines {
                 output.line(&format!("    {mark} {}", printable(line)))?;
             }
@@ -336,7 +407,7 @@ fn show(
     Ok(())
 }
 
-impl Key<'_> {
+impl EditedKey<'_> {
     fn is_sealed(&self) -> bool {
         crate::clients::seals(&self.client, self.name)
     }
@@ -371,21 +442,17 @@ impl Key<'_> {
         Ok(Some(kv))
     }
 
+    /// Returns the value as it is to be stored, which is encrypted if the keyring covers the key.
     fn sealed(&self, value: &Bytes) -> Result<Bytes, Error> {
-        let sealed = self
-            .client
-            .options()
-            .keyring
-            .as_ref()
-            .map(|keyring| keyring.seal(self.name.as_bytes(), value));
-        Ok(sealed
-            .transpose()?
-            .flatten()
-            .map_or_else(|| value.clone(), Bytes::from))
+        let envelope = match &self.client.options().keyring {
+            Some(keyring) => keyring.seal(self.name.as_bytes(), value)?,
+            None => None,
+        };
+        Ok(envelope.map_or_else(|| value.clone(), Bytes::from))
     }
 
     /// Asks the store whether it would take the value. etcd cannot tell, and has no schemas.
-    async fn check(&self, value: Bytes) -> Result<(), Error> {
+    async fn dry_run(&self, value: Bytes) -> Result<(), Error> {
         let apply = Apply {
             entries: vec![(self.name.into(), value)],
             dry_run: true,
@@ -398,13 +465,13 @@ impl Key<'_> {
     }
 
     /// Replaces `current`, or proposes that. The key keeps its lease, and so the time at which it expires.
-    async fn write(&self, value: Bytes, current: Option<&KeyValue>) -> Result<Outcome, Error> {
+    async fn write(&self, value: Bytes, current: Option<&KeyValue>) -> Result<EditOutcome, Error> {
         let (revision, lease) = current.map_or((0, 0), |kv| (kv.mod_revision, kv.lease));
         if self.proposes {
             let txn = Txn::new()
                 .if_revision(self.name, revision)
                 .put_with_lease(self.name, value, lease);
-            return Ok(Outcome::Proposed(
+            return Ok(EditOutcome::Proposed(
                 self.client.propose(&txn, self.comment).await?.into(),
             ));
         }
@@ -417,6 +484,6 @@ impl Key<'_> {
         self.client
             .put(self.name, value, &options)
             .await
-            .map(Outcome::Written)
+            .map(EditOutcome::Written)
     }
 }

@@ -1,4 +1,4 @@
-//! The user's side of an edit: the editor, and questions on the terminal.
+//! The user's side of `cfgctl edit`: it runs the editor, and asks on the terminal what to do with the result.
 
 use std::ffi::OsString;
 use std::io::{self, IsTerminal, Write};
@@ -31,22 +31,29 @@ impl Editor {
         }
     }
 
-    /// Waits until the user has edited the file. Returns the signal that has ended the edit instead, if any.
-    pub async fn run(&self, file: &Path, signals: &mut Signals) -> Result<Option<libc::c_int>, Failure> {
-        let failed = |why: String| Failure::new(&format!("the editor {:?} failed: {why}", self.0));
-        // As in git, the variable is a part of a shell command. A shell that stayed between the two processes would
-        // die of a Ctrl-C that the editor handles, and would not pass signals on. So a simple command replaces it.
+    /// Returns the shell command that opens `file`. As in git, the variable is a part of that command.
+    fn command(&self, file: &Path) -> Command {
+        // A shell that stayed between the two processes would die of a Ctrl-C that the editor handles, and would not pass
+        // signals on. So a simple command replaces the shell, and for any other the shell ignores Ctrl-C.
         let text = self.0.to_string_lossy();
-        let is_simple = !text.contains([';', '&', '|', '(', '\n'])
-            && text
-                .split_whitespace()
-                .next()
-                .is_some_and(|first| !first.contains('='));
+        let begins_with_program = text
+            .split_whitespace()
+            .next()
+            .is_some_and(|first| !first.contains('='));
+        let is_simple = begins_with_program && !text.contains([';', '&', '|', '(', '\n']);
+
         let mut script = OsString::from(if is_simple { "exec " } else { "trap : INT; " });
         script.push(&self.0);
         script.push(r#" "$@""#);
         let mut command = Command::new("/bin/sh");
         command.arg("-c").arg(script).arg("sh").arg(file);
+        command
+    }
+
+    /// Waits until the user has edited the file. Returns the signal that has ended the edit instead, if any.
+    pub async fn run(&self, file: &Path, signals: &mut Signals) -> Result<Option<libc::c_int>, Failure> {
+        let failed = |why: String| Failure::new(&format!("the editor {:?} failed: {why}", self.0));
+        let mut command = self.command(file);
         let mut child = Child::spawn(&mut command).map_err(|error| failed(error.to_string()))?;
         loop {
             tokio::select! {
@@ -95,6 +102,7 @@ pub async fn ask(question: &str, answers: &[(&str, Answer)]) -> Answer {
                 Answer::HungUp
             };
         };
+
         let line = line.trim().to_lowercase();
         let is_typed = |word: &str| word == line || word.get(..1) == Some(&line);
         if let Some((_, answer)) = answers.iter().find(|(word, _)| is_typed(word)) {

@@ -1,4 +1,7 @@
-//! `cfgctl exec`.
+//! `cfgctl exec` runs a program with keys of the store as its environment variables.
+//!
+//! The variables come from the keys below some prefixes, or from some documents. Either list is a list of layers, in
+//! which the first takes precedence. While the store is unreachable, this host's copy of the keys is used.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -25,19 +28,38 @@ use crate::steps::sealed::check_opened;
 use crate::value::to_line;
 
 /// Where the variables come from: `--prefix` or `--env`.
-enum Source {
+enum VariableSource {
     Prefixes(Layers),
     Documents(Vec<Vec<u8>>),
 }
 
-impl Source {
-    /// Returns the keys or prefixes, and whether they are exact keys.
-    fn names(&self) -> (&[Vec<u8>], bool) {
+impl VariableSource {
+    /// Returns the prefix or the key of each layer.
+    fn names(&self) -> &[Vec<u8>] {
         match self {
-            Source::Prefixes(layers) => (layers.prefixes(), false),
-            Source::Documents(keys) => (keys, true),
+            VariableSource::Prefixes(layers) => layers.prefixes(),
+            VariableSource::Documents(keys) => keys,
         }
     }
+
+    fn has_exact_keys(&self) -> bool {
+        matches!(self, VariableSource::Documents(_))
+    }
+}
+
+/// A key, with the position of the layer that has it.
+struct LayeredKey {
+    layer: usize,
+    kv: KeyValue,
+}
+
+/// The keys from which the variables are made.
+#[derive(Default)]
+struct SourceKeys {
+    /// For each name below the prefixes, the keys that count. The one that takes precedence comes first.
+    by_name: BTreeMap<Vec<u8>, Vec<LayeredKey>>,
+    /// The environments below the prefixes. Their variables are skipped, because they belong to `cfgctl env run`.
+    skipped: Vec<Name>,
 }
 
 pub async fn run(
@@ -45,56 +67,33 @@ pub async fn run(
     arguments: &Exec,
     output: &mut Output,
 ) -> Result<ExitCode, Failure> {
-    let (client, running) = (&connect_with_keyring(connection)?, &arguments.running);
+    let client = &connect_with_keyring(connection)?;
+    let running = &arguments.running;
     let prefixes: Vec<String> = arguments.prefix.iter().map(|prefix| closed(prefix)).collect();
     let layers = prefixes.iter().map(|prefix| prefix.clone().into_bytes());
     let source = match &arguments.env[..] {
-        [] => Source::Prefixes(Layers::new(layers.collect(), arguments.merge).map_err(Error::from)?),
-        keys => Source::Documents(keys.iter().map(|key| key.trim_ascii().into()).collect()),
+        [] => VariableSource::Prefixes(Layers::new(layers.collect(), arguments.merge).map_err(Error::from)?),
+        keys => VariableSource::Documents(keys.iter().map(|key| key.trim_ascii().into()).collect()),
     };
-    let (revision, keys, skipped) = match read(client, &source).await {
+
+    let (revision, keys) = match read(client, &source).await {
         Err(error) if !running.fresh && is_outage(&error) => read_host_copy(client, &source, error, output)?,
         read => read?,
     };
-    for name in skipped {
-        output.warn(&format!(
-            "skipped the variables of {name}, which `cfgctl env run {name}` passes on"
-        ));
-    }
-    let is_layer = |key: &[u8]| {
-        prefixes
-            .iter()
-            .any(|it| key.strip_suffix(DOTENV_KEY) == Some(it.as_bytes()))
-    };
-    for (_, found) in keys.iter().filter(|it| {
-        it.0.ends_with(b"/env") && it.1[0].1.value.starts_with(b"{") && !is_layer(&it.1[0].1.key)
-    }) {
-        output.warn(&format!(
-            "warning: the variables in {} arrive with its path before their names; list it after --env, or move to `cfgctl env`",
-            to_line(&found[0].1.key)
-        ));
-    }
+    warn_of_surprises(&keys, &prefixes, output);
     // This is more likely a wrong prefix than a program without settings.
-    if keys.is_empty() {
+    if keys.by_name.is_empty() {
         return Ok(hints::report_empty(client, &prefixes[0], output).await);
     }
-    let variables = variables(&source, &keys, arguments, "nothing is run")?;
+    let variables = to_variables(&source, &keys, arguments, "nothing is run")?;
     if running.dry_run {
-        if output.is_json() {
-            let entry =
-                |(name, variable): (&String, &Variable)| json!({ "name": name, "from": variable.origin });
-            let variables: Vec<_> = variables.iter().map(entry).collect();
-            output.json(&json!({ "revision": revision, "variables": variables }))?;
-        } else {
-            variables
-                .keys()
-                .try_for_each(|name| output.line(&printable(name)))?;
-        }
+        print_names(&variables, revision, output)?;
         return Ok(ExitCode::SUCCESS);
     }
+
     let watched = match &source {
-        Source::Prefixes(layers) => vec![WatchOptions::prefix("").in_layers(layers)],
-        Source::Documents(keys) => keys.iter().map(WatchOptions::key).collect(),
+        VariableSource::Prefixes(layers) => vec![WatchOptions::prefix("").in_layers(layers)],
+        VariableSource::Documents(keys) => keys.iter().map(WatchOptions::key).collect(),
     };
     let program = Program {
         withheld: Vec::new(),
@@ -108,22 +107,56 @@ pub async fn run(
         },
         watched,
     };
-    let newest = async || {
-        let (_, keys, _) = read(client, &source).await?;
-        if keys.is_empty() {
+    let read_again = async || {
+        let (_revision, keys) = read(client, &source).await?;
+        if keys.by_name.is_empty() {
             return Err(Failure::invalid("no key is left below the prefix".to_owned()));
         }
-        Ok(environment(&self::variables(
-            &source,
-            &keys,
-            arguments,
-            "the change is refused",
-        )?))
+        let newest = to_variables(&source, &keys, arguments, "the change is refused")?;
+        Ok(environment(&newest))
     };
-    match program.run(environment(&variables), newest).await {
+
+    match program.run(environment(&variables), read_again).await {
         Err(error) if error.kind() == io::ErrorKind::ArgumentListTooLong => Err(too_large(&variables)),
         ended => Ok(ended.unwrap_or_else(|error| report_start(&program.running.command[0], &error, output))),
     }
+}
+
+/// Warns of variables that the program will not get, or will get under other names than the user may expect.
+fn warn_of_surprises(keys: &SourceKeys, prefixes: &[String], output: &mut Output) {
+    for name in &keys.skipped {
+        output.warn(&format!(
+            "skipped the variables of {name}, which `cfgctl env run {name}` passes on"
+        ));
+    }
+
+    // The document of a .env file supplies its variables unchanged only if it is directly below a prefix.
+    let is_directly_below_prefix = |key: &[u8]| {
+        prefixes
+            .iter()
+            .any(|prefix| key.strip_suffix(DOTENV_KEY) == Some(prefix.as_bytes()))
+    };
+    for (name, found) in &keys.by_name {
+        let kv = &found[0].kv;
+        if name.ends_with(b"/env") && kv.value.starts_with(b"{") && !is_directly_below_prefix(&kv.key) {
+            output.warn(&format!(
+                "warning: the variables in {} arrive with its path before their names; list it after --env, or move to `cfgctl env`",
+                to_line(&kv.key)
+            ));
+        }
+    }
+}
+
+/// Prints the result of a dry run, which has no values.
+fn print_names(variables: &BTreeMap<String, Variable>, revision: i64, output: &mut Output) -> io::Result<()> {
+    if output.is_json() {
+        let entry = |(name, variable): (&String, &Variable)| json!({ "name": name, "from": variable.origin });
+        let variables: Vec<_> = variables.iter().map(entry).collect();
+        return output.json(&json!({ "revision": revision, "variables": variables }));
+    }
+    variables
+        .keys()
+        .try_for_each(|name| output.line(&printable(name)))
 }
 
 /// Names the keyring to PHP, which may run in another directory.
@@ -137,30 +170,33 @@ fn keyring_location(connection: &Connection) -> Result<OsString, Failure> {
     }
 }
 
-fn variables(
-    source: &Source,
-    keys: &Keys,
+/// Converts the keys to variables, and checks those. `consequence` tells the user what follows from a refusal.
+fn to_variables(
+    source: &VariableSource,
+    keys: &SourceKeys,
     arguments: &Exec,
     consequence: &str,
 ) -> Result<BTreeMap<String, Variable>, Failure> {
     let mut variables = Variables::default();
-    for (name, found) in keys {
-        found.iter().try_for_each(|(_, kv)| check_opened(kv))?;
-        let Source::Prefixes(layers) = source else {
-            for (position, kv) in found {
-                variables.add_for_php(*position, &to_line(&kv.key), &kv.value)?;
+    for (name, found) in &keys.by_name {
+        found.iter().try_for_each(|key| check_opened(&key.kv))?;
+        let VariableSource::Prefixes(layers) = source else {
+            for LayeredKey { layer, kv } in found {
+                variables.add_for_php(*layer, &to_line(&kv.key), &kv.value)?;
             }
             continue;
         };
         if name == DOTENV_KEY && !layers.merges() {
-            for (layer, kv) in found {
+            for LayeredKey { layer, kv } in found {
                 variables.add(*layer, &kv.key, name, &kv.value)?;
             }
-        } else if let Some(value) = layers.combine(found.iter().map(|(_, kv)| &kv.value[..])) {
-            let (layer, kv) = &found[0];
+        } else if let Some(value) = layers.combine(found.iter().map(|key| &key.kv.value[..])) {
+            let LayeredKey { layer, kv } = &found[0];
             variables.add(*layer, &kv.key, name, &value)?;
         }
     }
+
+    // A variable such as LD_PRELOAD needs the user's consent.
     let refusal = |name: &str| {
         (runs_code(name) && !arguments.allow.iter().any(|allowed| allowed == name)).then(|| {
             format!("which lets whoever writes the key run code here; accept that with --allow {name}")
@@ -178,74 +214,86 @@ fn environment(variables: &BTreeMap<String, Variable>) -> Environment {
         .collect()
 }
 
-/// For each name below the prefixes, the keys that count, with the positions of their layers.
-type Keys = BTreeMap<Vec<u8>, Vec<(usize, KeyValue)>>;
-
-/// Reads all layers at one revision. Also returns the environments whose variables are skipped.
-async fn read(client: &Client, source: &Source) -> Result<(i64, Keys, Vec<Name>), Error> {
-    let (mut revision, mut found) = (0, Vec::new());
-    let (names, is_exact) = source.names();
-    for name in names {
-        let range = if is_exact { Range::key } else { Range::prefix };
+/// Reads all layers at one revision, and returns that too.
+async fn read(client: &Client, source: &VariableSource) -> Result<(i64, SourceKeys), Error> {
+    let mut revision = 0;
+    let mut found = Vec::new();
+    for name in source.names() {
+        let range = if source.has_exact_keys() {
+            Range::key
+        } else {
+            Range::prefix
+        };
         let read = client.range(&range(name).revision(revision)).await?;
         if revision == 0 {
             revision = read.revision;
         }
         found.push(read.kvs);
     }
-    by_name(source, found).map(|(keys, skipped)| (revision, keys, skipped))
+    Ok((revision, group_by_name(source, found)?))
 }
 
-/// Fails with `outage` if the host has no copy of the keys.
+/// Like [`read`], from this host's copy. Fails with `outage` if the host has no copy of the keys.
 fn read_host_copy(
     client: &Client,
-    source: &Source,
+    source: &VariableSource,
     outage: Error,
     output: &mut Output,
-) -> Result<(i64, Keys, Vec<Name>), Error> {
+) -> Result<(i64, SourceKeys), Error> {
     let Some(copy) = HostCopy::open(client.options().clone()) else {
         return Err(outage);
     };
-    let (names, is_exact) = source.names();
-    let found = names.iter().map(|name| copy.read(name, is_exact));
-    let (keys, skipped) = by_name(source, found.collect::<Result<_, _>>()?).unwrap_or_default();
-    if keys.is_empty() {
+    let found = source
+        .names()
+        .iter()
+        .map(|name| copy.read(name, source.has_exact_keys()));
+    let keys = group_by_name(source, found.collect::<Result<_, _>>()?).unwrap_or_default();
+    if keys.by_name.is_empty() {
         return Err(outage);
     }
     copy.warn(&outage, output);
-    Ok((copy.revision(), keys, skipped))
+    Ok((copy.revision(), keys))
 }
 
-fn by_name(source: &Source, of_layers: Vec<Vec<KeyValue>>) -> Result<(Keys, Vec<Name>), Error> {
-    let (names, is_exact) = source.names();
-    let merges = matches!(source, Source::Prefixes(layers) if layers.merges());
-    let (mut keys, mut skipped) = (Keys::new(), Vec::new());
-    for (layer, (prefix, kvs)) in names.iter().zip(of_layers).enumerate() {
+/// Groups the keys of all layers by their names below the prefixes, and drops those that supply no variables.
+fn group_by_name(source: &VariableSource, of_layers: Vec<Vec<KeyValue>>) -> Result<SourceKeys, Error> {
+    let is_exact = source.has_exact_keys();
+    let merges = matches!(source, VariableSource::Prefixes(layers) if layers.merges());
+    let mut keys = SourceKeys::default();
+    for (layer, (prefix, kvs)) in source.names().iter().zip(of_layers).enumerate() {
         if is_exact && kvs.is_empty() {
             return Err(php::missing(&to_line(prefix)));
         }
+
         let mut is_ordinary = without_variables();
         for kv in kvs {
             if !is_ordinary(&kv.key, &kv.value) {
-                skipped.extend(Name::of_key(&kv.key).filter(|it| it.1.is_empty()).map(|it| it.0));
+                // Each environment is noted once, at the key that declares it.
+                if let Some((environment, variable)) = Name::of_key(&kv.key)
+                    && variable.is_empty()
+                {
+                    keys.skipped.push(environment);
+                }
                 continue;
             }
+            if is_promotion_list(&kv.key, &kv.value) {
+                continue;
+            }
+
+            // A document that --env names counts as the .env file of its layer.
             let name = if is_exact {
                 DOTENV_KEY
             } else {
                 &kv.key[prefix.len()..]
             };
-            if is_promotion_list(&kv.key, &kv.value) {
-                continue;
-            }
-            let found = keys.entry(name.to_vec()).or_default();
-            // As with several .env files, one hides only the variables that it sets.
+            let found = keys.by_name.entry(name.to_vec()).or_default();
+            // An earlier layer hides the key, unless values are merged. A .env file hides only the variables that it sets.
             if found.is_empty() || merges || name == DOTENV_KEY {
-                found.push((layer, kv));
+                found.push(LayeredKey { layer, kv });
             }
         }
     }
-    Ok((keys, skipped))
+    Ok(keys)
 }
 
 fn too_large(variables: &BTreeMap<String, Variable>) -> Failure {

@@ -1,32 +1,31 @@
-//! Shows two versions of a text with conflict markers.
+//! Compares two versions of a text for `cfgctl edit`, and writes both into one text with conflict markers.
 
 pub const MINE: &str = "<<<<<<< your edit";
 pub const THEIRS: &str = ">>>>>>> the store";
 
 /// Two texts as the lines that both begin with, the lines of each that follow, and the lines that both end with.
-pub struct Lines<'a> {
+pub struct LineComparison<'a> {
     start: Vec<&'a str>,
     pub different: [Vec<&'a str>; 2],
     end: Vec<&'a str>,
 }
 
-impl<'a> Lines<'a> {
-    pub fn of(texts: [&'a str; 2]) -> Lines<'a> {
-        let [mut a, mut b] = texts.map(|text| text.split_terminator('\n').collect::<Vec<_>>());
-        let same = a.iter().zip(&b).take_while(|(a, b)| a == b).count();
-        b.drain(..same);
-        let start = a.drain(..same).collect();
-        let same = a
-            .iter()
-            .rev()
-            .zip(b.iter().rev())
-            .take_while(|(a, b)| a == b)
-            .count();
-        b.truncate(b.len() - same);
-        let end = a.split_off(a.len() - same);
-        Lines {
+impl<'a> LineComparison<'a> {
+    pub fn of(texts: [&'a str; 2]) -> LineComparison<'a> {
+        let [mut first, mut second] = texts.map(|text| text.split_terminator('\n').collect::<Vec<_>>());
+
+        let same_at_start = first.iter().zip(&second).take_while(|(a, b)| a == b).count();
+        second.drain(..same_at_start);
+        let start = first.drain(..same_at_start).collect();
+
+        let from_end = first.iter().rev().zip(second.iter().rev());
+        let same_at_end = from_end.take_while(|(a, b)| a == b).count();
+        second.truncate(second.len() - same_at_end);
+        let end = first.split_off(first.len() - same_at_end);
+
+        LineComparison {
             start,
-            different: [a, b],
+            different: [first, second],
             end,
         }
     }
@@ -54,7 +53,7 @@ mod tests {
 
     #[test]
     fn only_the_different_lines_are_marked() {
-        let marked = Lines::of(["a\nb\na\n", "a\na\n"]).with_markers();
+        let marked = LineComparison::of(["a\nb\na\n", "a\na\n"]).with_markers();
         assert_eq!(marked, format!("a\n{MINE}\nb\n=======\n{THEIRS}\na\n"));
     }
 }

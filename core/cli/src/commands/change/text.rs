@@ -1,4 +1,5 @@
-//! Converts between a value and the text in the editor.
+//! Converts between a stored value and the text in the editor of `cfgctl edit`. A JSON value is edited as JSON or YAML,
+//! and any other as plain text.
 
 use bytes::Bytes;
 use cfgstore_client::documents::{Format, Value};
@@ -12,9 +13,10 @@ use crate::input::describe;
 impl EditFormat {
     /// Returns the format in which a value is edited by default.
     pub fn of_value(value: Option<&[u8]>) -> EditFormat {
-        match value.is_none_or(is_json) {
-            true => EditFormat::Json,
-            false => EditFormat::Text,
+        if value.is_none_or(is_json) {
+            EditFormat::Json
+        } else {
+            EditFormat::Text
         }
     }
 
@@ -32,7 +34,11 @@ impl EditFormat {
 
     /// Returns a value as a document, unless it is to be edited as it is stored.
     pub fn document(self, value: Option<&[u8]>) -> Option<Value> {
-        Value::of_stored(value.filter(|value| self != EditFormat::Text && is_json(value))?).ok()
+        let value = value?;
+        if self == EditFormat::Text || !is_json(value) {
+            return None;
+        }
+        Value::of_stored(value).ok()
     }
 
     /// Returns the text for a value. A missing key has the empty text.
@@ -65,16 +71,22 @@ impl EditFormat {
                 index + 1
             )));
         }
+
         if let Some(format) = self.of_documents() {
             let document = format
                 .parse(file)
                 .map_err(|error| Failure::invalid(describe(&error, file, is_secret)))?;
             return Ok(document.to_json().into());
         }
-        // A text keeps its own line ends and byte order mark, but gets none from the editor.
+
+        // Decoding has removed any byte order mark and CR. That undoes what the editor has added, but a value that had
+        // them before keeps them.
         let base = base.unwrap_or_default();
-        let is_clean = decode(base).is_ok_and(|clean| clean.as_bytes() == base);
-        let mut text = str::from_utf8(file).ok().filter(|_| !is_clean).unwrap_or(&text);
+        let was_clean = decode(base).is_ok_and(|clean| clean.as_bytes() == base);
+        let mut text = match str::from_utf8(file) {
+            Ok(as_saved) if !was_clean => as_saved,
+            _ => &text,
+        };
         if !base.ends_with(b"\n") {
             text = text.strip_suffix('\n').unwrap_or(text);
         }
