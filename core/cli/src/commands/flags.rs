@@ -1,4 +1,7 @@
-//! `cfgctl flag`.
+//! `cfgctl flag` manages feature flags.
+//!
+//! A flag is a key such as `/shop/flags/checkout`, whose value is a definition in the format of flagd: its variants, and a
+//! rule that chooses one for a user. If the key is sealed, no message may quote that definition.
 
 mod edit;
 mod file;
@@ -30,36 +33,42 @@ pub async fn run(client: &Client, command: FlagCommand, output: &mut Output) -> 
         FlagCommand::Import { file, prefix, intent } => {
             return file::import(client, &file, &folder(&prefix), intent, output).await;
         }
-        FlagCommand::Export { prefix } => file::export(&stored(client, &prefix).await?, output)?,
-        FlagCommand::List { prefix } => list(&stored(client, &prefix).await?, output)?,
+        FlagCommand::Export { prefix } => file::export(&read_flags(client, &prefix).await?, output)?,
+        FlagCommand::List { prefix } => list(&read_flags(client, &prefix).await?, output)?,
         FlagCommand::Eval {
             key,
             attributes,
             id,
             context,
         } => {
-            let mut context =
-                parse_context(context.as_bytes()).map_err(|fault| Failure::invalid(fault.to_string()))?;
-            let members = context.as_object_mut();
-            let members =
-                members.ok_or_else(|| Failure::invalid("--context must be a JSON object".to_owned()))?;
-            for attribute in &attributes {
-                let (path, value) = assignment(attribute, "country=DE; name the user with --for")?;
-                if value.as_str().is_some_and(|text| text.starts_with('[')) {
-                    warn([format!(
-                        "{path} is taken as a string; write a list as '{path}=[\"a\",\"b\"]'"
-                    )]);
-                }
-                set_attribute(members, path, value);
-            }
-            members.extend(id.map(|id| ("targetingKey".to_owned(), id.into())));
+            let context = evaluation_context(&context, &attributes, id)?;
             evaluate(client, &key, &context, output).await?;
         }
     }
     Ok(ExitCode::SUCCESS)
 }
 
-/// Returns the prefix of an application's flags. People also name that itself, or leave out the last slash.
+/// Returns the attributes of the user for `flag eval`: those in the JSON object, then each `NAME=VALUE`, then the id.
+fn evaluation_context(json: &str, attributes: &[String], id: Option<String>) -> Result<Value, Failure> {
+    let mut context = parse_context(json.as_bytes()).map_err(|fault| Failure::invalid(fault.to_string()))?;
+    let Some(members) = context.as_object_mut() else {
+        return Err(Failure::invalid("--context must be a JSON object".to_owned()));
+    };
+    for attribute in attributes {
+        let (path, value) = assignment(attribute, "country=DE; name the user with --for")?;
+        if value.as_str().is_some_and(|text| text.starts_with('[')) {
+            warn([format!(
+                "{path} is taken as a string; write a list as '{path}=[\"a\",\"b\"]'"
+            )]);
+        }
+        set_attribute(members, path, value);
+    }
+    members.extend(id.map(|id| ("targetingKey".to_owned(), id.into())));
+    Ok(context)
+}
+
+/// Returns the folder of an application's flags, such as `/shop/flags/` for `/shop/`. People may also name that folder
+/// itself, or leave out the last slash.
 fn folder(prefix: &str) -> String {
     match prefix.trim_end_matches('/') {
         _ if prefix.is_empty() => FOLDER.to_owned(),
@@ -99,24 +108,23 @@ fn warn(warnings: impl IntoIterator<Item = impl Display>) {
     }
 }
 
-/// A warning may quote the rule or its users.
+/// Replaces a warning about a sealed flag, because it may quote the rule or its users.
 fn masked(warning: String, is_secret: bool) -> String {
-    match is_secret {
-        true => format!(
-            "{}; check it with `cfgctl flag eval`",
-            cfgstore_write_warnings::SEALED_RULE
-        ),
-        false => warning,
+    if !is_secret {
+        return warning;
     }
+    format!(
+        "{}; check it with `cfgctl flag eval`",
+        cfgstore_write_warnings::SEALED_RULE
+    )
 }
 
-/// Both the place and the cause may quote the definition.
+/// Says why a flag is invalid. For a sealed flag it gives neither the place nor the cause, which may quote the definition.
 fn problem(invalid: &Invalid, is_secret: bool) -> String {
-    match is_secret {
-        true => {
-            "the flag or its change is invalid; the details are hidden, because the flag is sealed".to_owned()
-        }
-        false => invalid.to_string(),
+    if is_secret {
+        "the flag or its change is invalid; the details are hidden, because the flag is sealed".to_owned()
+    } else {
+        invalid.to_string()
     }
 }
 
@@ -146,14 +154,14 @@ async fn nearest_rule(client: &Client, key: &str) -> Result<Option<ProtectionRul
 }
 
 /// A flag in the store.
-struct Stored {
+struct StoredFlag {
     name: String,
     definition: Vec<u8>,
-    /// Why readers get their defaults.
+    /// Why the flag is unusable, so that readers get their defaults.
     problem: Option<String>,
 }
 
-async fn stored(client: &Client, prefix: &str) -> Result<Vec<Stored>, Failure> {
+async fn read_flags(client: &Client, prefix: &str) -> Result<Vec<StoredFlag>, Failure> {
     let folder = folder(prefix);
     let mut found = client.range(&Range::prefix(folder.as_bytes())).await?;
     found.kvs.retain(|kv| !is_promotion_list(&kv.key, &kv.value));
@@ -163,28 +171,25 @@ async fn stored(client: &Client, prefix: &str) -> Result<Vec<Stored>, Failure> {
             printable(&folder)
         ));
     }
+
     let read = |kv: KeyValue| {
         let name = &kv.key[folder.len()..];
-        let invalid = || {
-            Some(problem(
-                &Flag::compile(name, &kv.value).err()?,
-                seals(client, &kv.key),
-            ))
+        let problem = match &kv.unopened {
+            Some(error) => Some(error.message.clone()),
+            None => Flag::compile(name, &kv.value)
+                .err()
+                .map(|invalid| problem(&invalid, seals(client, &kv.key))),
         };
-        Stored {
+        StoredFlag {
             name: String::from_utf8_lossy(name).into_owned(),
-            problem: kv
-                .unopened
-                .as_ref()
-                .map(|error| error.message.clone())
-                .or_else(invalid),
+            problem,
             definition: kv.value.to_vec(),
         }
     };
     Ok(found.kvs.into_iter().map(read).collect())
 }
 
-fn list(flags: &[Stored], output: &mut Output) -> Result<(), Failure> {
+fn list(flags: &[StoredFlag], output: &mut Output) -> Result<(), Failure> {
     let rows = flags.iter().map(|flag| {
         let (state, detail) = match (&flag.problem, summary(&flag.definition)) {
             (Some(problem), _) => ("invalid", problem.clone()),
@@ -201,11 +206,14 @@ fn list(flags: &[Stored], output: &mut Output) -> Result<(), Failure> {
     Ok(output.table("", rows)?)
 }
 
+/// Prints the value that a flag has for a user, and the steps of its rule that lead there.
 async fn evaluate(client: &Client, key: &str, context: &Value, output: &mut Output) -> Result<(), Failure> {
-    let (name, stored) = (name_of(key)?, existing(client, key).await?);
+    let name = name_of(key)?;
+    let stored = existing(client, key).await?;
     let flag = Flag::compile(name.as_bytes(), &stored.value)
         .map_err(|invalid| refusal(key, &invalid, seals(client, key)))?;
     warn(flag.warnings(context));
+
     let (outcome, steps) = flag.explain(context, cfgstore_os::now_unix_ms);
     let mut json: Value = serde_json::from_str(&outcome.to_json("null")).unwrap_or_default();
     let value = match outcome.variant {
@@ -219,6 +227,7 @@ async fn evaluate(client: &Client, key: &str, context: &Value, output: &mut Outp
         Reason::Disabled => "the flag is off",
         Reason::Error(fault) => &fault.message,
     };
+
     let lines =
         std::iter::once(format!("{value}: {why}")).chain(steps.iter().map(|step| format!("  {step}")));
     let text = Vec::from_iter(lines.map(|line| printable(&line).into_owned())).join("\n");

@@ -1,4 +1,7 @@
-//! `cfgctl compare` and `cfgctl promote`.
+//! `cfgctl compare` shows how the keys below two prefixes differ, such as those of staging and production.
+//! `cfgctl promote` proposes a change set that copies the differences from the source to the target.
+//!
+//! The crate `cfgstore_promotion` finds the differences. The source may be in another cluster.
 
 mod report;
 mod sides;
@@ -16,7 +19,7 @@ use cfgstore_promotion::{Budget, Plan, Reason, Request, is_same, undo};
 use cfgstore_releases::Candidate;
 use cfgstore_write_warnings::carried_data;
 
-use crate::arguments::{Connection, Promote, PromoteCommand};
+use crate::arguments::{Connection, Environments, Promote, PromoteCommand};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::steps::check::{self, Check};
@@ -37,16 +40,8 @@ pub async fn run(
         PromoteCommand::Compare(environments) => environments,
         PromoteCommand::Promote(promote) => &mut promote.environments,
     };
-    if let Some(name) = &environments.from_context {
-        let (login, patience) = (
-            crate::contexts::saved(name)?,
-            crate::time::seconds(connection.timeout),
-        );
-        login.refresh(std::time::Duration::ZERO, patience).await?;
-        environments.from_endpoints = Some(login.folder.node()?.urls());
-        let (tls, own) = (&mut environments.source_security.tls, login.folder.tls());
-        (tls.from_cacert, tls.from_cert, tls.from_key) = (own.ca_file, own.cert_file, own.key_file);
-    }
+    use_source_context(connection, environments).await?;
+
     let sides = Sides::read(connection, environments).await?;
     let target = &sides.target;
     let mut plan = Plan::new(&Request {
@@ -62,59 +57,97 @@ pub async fn run(
         output.warn(&format!("warning: {warning}"));
     }
     warn_of_ends(&sides, output).await;
+
     let mut outcome = "";
     if let PromoteCommand::Promote(arguments) = &command {
-        for row in plan.keys.iter_mut().flat_map(|key| &mut key.rows) {
-            row.skipped = row.skipped.or(match (&row.before, &row.after) {
-                (_, None) if !arguments.prune => Some(NOT_PRUNED),
-                (Some(_), _) if arguments.missing => Some(EXISTS),
-                _ => None,
-            });
+        skip_unrequested(&mut plan, arguments);
+        if let Some(set) = propose(&plan, &sides, arguments).await? {
+            return report_proposed(&plan, &sides, &set, output).await;
         }
-        let txn = txn(&plan, target).await?;
-        refuse_frozen(target, &plan).await?;
-        let client = Client::new(Options {
-            keyring: target.keyring.clone(),
-            ..target.client.options().clone()
-        })?;
-        let mut check = Check::of_txn(&client, &txn, arguments.strict)?;
-        let source = &sides.source;
-        check::print(&carried_data(&plan, &source.content, &target.content, UNLIMITED));
-        let is_copied = |KeyDifference { key, .. }: &KeyDifference| {
-            plan.changed()
-                .any(|it| it.key.get(target.prefix.len()..) == key.strip_prefix(source.prefix.as_bytes()))
-        };
-        check.temporary = check::temporary(
-            &source.client,
-            &Range::prefix(&source.prefix),
-            source.revision,
-            is_copied,
-        )
-        .await;
-        if !arguments.dry_run && plan.changed().next().is_some() {
-            check.is_change_set = true;
-            let proposed = check
-                .write(client.propose(&txn, &description(arguments, &sides, &check.temporary)))
-                .await;
-            return report_proposed(&plan, &sides, &proposed.map_err(explain)?, output).await;
-        }
-        check.report().await?;
         outcome = "nothing is proposed: ";
     }
     report::print(&plan, &sides, None, outcome, output)?;
-    Ok(ExitCode::from(u8::from(plan.changed().next().is_some())))
+    let differs = plan.changed().next().is_some();
+    Ok(if differs {
+        ExitCode::FAILURE
+    } else {
+        ExitCode::SUCCESS
+    })
 }
 
-/// A value that the target has only for a while looks as if it were promoted already.
+/// With --from-context, sets the source's addresses and TLS files to those of that saved login.
+async fn use_source_context(connection: &Connection, environments: &mut Environments) -> Result<(), Failure> {
+    let Some(name) = &environments.from_context else {
+        return Ok(());
+    };
+    let login = crate::contexts::saved(name)?;
+    let patience = crate::time::seconds(connection.timeout);
+    login.refresh(std::time::Duration::ZERO, patience).await?;
+
+    environments.from_endpoints = Some(login.folder.node()?.urls());
+    let of_login = login.folder.tls();
+    let tls = &mut environments.source_security.tls;
+    tls.from_cacert = of_login.ca_file;
+    tls.from_cert = of_login.cert_file;
+    tls.from_key = of_login.key_file;
+    Ok(())
+}
+
+/// Skips deletions unless --prune is given, and with --missing all that exists in the target.
+fn skip_unrequested(plan: &mut Plan, arguments: &Promote) {
+    for row in plan.keys.iter_mut().flat_map(|key| &mut key.rows) {
+        row.skipped = row.skipped.or(match (&row.before, &row.after) {
+            (_, None) if !arguments.prune => Some(NOT_PRUNED),
+            (Some(_), _) if arguments.missing => Some(EXISTS),
+            _ => None,
+        });
+    }
+}
+
+/// Checks the plan's writes, and proposes them. Returns `None` for a dry run, or if nothing differs.
+async fn propose(plan: &Plan, sides: &Sides, arguments: &Promote) -> Result<Option<ChangeSet>, Failure> {
+    let Sides { source, target } = sides;
+    let txn = txn(plan, target).await?;
+    refuse_frozen(target, plan).await?;
+
+    // Unlike the client that has read the target, this one seals what it writes.
+    let client = Client::new(Options {
+        keyring: target.keyring.clone(),
+        ..target.client.options().clone()
+    })?;
+    let mut check = Check::of_txn(&client, &txn, arguments.strict)?;
+    check::print(&carried_data(plan, &source.content, &target.content, UNLIMITED));
+    let is_copied = |change: &KeyDifference| {
+        let name = change.key.strip_prefix(source.prefix.as_bytes());
+        plan.changed()
+            .any(|written| written.key.get(target.prefix.len()..) == name)
+    };
+    let source_keys = Range::prefix(&source.prefix);
+    check.temporary = check::temporary(&source.client, &source_keys, source.revision, is_copied).await;
+
+    if arguments.dry_run || plan.changed().next().is_none() {
+        check.report().await?;
+        return Ok(None);
+    }
+    check.is_change_set = true;
+    let description = description(arguments, sides, &check.temporary);
+    let proposed = check.write(client.propose(&txn, &description)).await;
+    Ok(Some(proposed.map_err(explain)?))
+}
+
+/// Warns if the target has a value of the source only through a temporary change set. That value looks as if it were promoted
+/// already, but the change set's end will undo it.
 async fn warn_of_ends(Sides { source, target, .. }: &Sides, output: &mut Output) {
-    let is_in_source = |KeyDifference {
-                            key, before, after, ..
-                        }: &KeyDifference| {
-        let name = key.strip_prefix(target.prefix.as_bytes());
+    let is_in_source = |change: &KeyDifference| {
+        let name = change.key.strip_prefix(target.prefix.as_bytes());
         let entries = &source.content.entries;
-        let found = entries.binary_search_by_key(&name, |it| it.key.get(source.prefix.len()..));
-        let value = found.ok().map(|at| entries[at].value.clone());
-        value.is_some() && !is_same(&undo(key, [before, after], &value).value, &value)
+        let Ok(at) = entries.binary_search_by_key(&name, |entry| entry.key.get(source.prefix.len()..)) else {
+            return false;
+        };
+        // The source has the temporary value if undoing the change would alter the source's value too.
+        let value = Some(entries[at].value.clone());
+        let undone = undo(&change.key, [&change.before, &change.after], &value);
+        !is_same(&undone.value, &value)
     };
     let keys = Range::prefix(&target.prefix);
     for (id, key) in check::temporary(&target.client, &keys, target.revision, is_in_source).await {
@@ -125,7 +158,7 @@ async fn warn_of_ends(Sides { source, target, .. }: &Sides, output: &mut Output)
     }
 }
 
-/// Returns the writes, on the condition that their keys and the lists are still as they were read.
+/// Returns the writes, on the condition that their keys, and the lists of what is not promoted, are still as they were read.
 async fn txn(plan: &Plan, target: &Side) -> Result<Txn, Failure> {
     let mut txn = Txn::new();
     for (key, revision) in &plan.lists {
@@ -136,6 +169,7 @@ async fn txn(plan: &Plan, target: &Side) -> Result<Txn, Failure> {
         txn = txn.if_revision(&key.key, key.revision);
         writes.insert(key.key.clone(), key.merged(UNLIMITED)?);
     }
+
     target.encrypt(&mut writes, plan).await?;
     for (key, value) in writes {
         txn = match value {
@@ -150,18 +184,19 @@ fn description(arguments: &Promote, sides: &Sides, temporary: &[(i64, Bytes)]) -
     let comment = arguments.comment.as_deref().unwrap_or_default().trim();
     let cluster = arguments.environments.from_endpoints.as_ref();
     let cluster = cluster.map_or(String::new(), |endpoints| format!(" of {endpoints}"));
-    let (prefix, revision) = (&sides.source.prefix, sides.source.revision);
+    let Side { prefix, revision, .. } = &sides.source;
     let mut text = format!("{comment}\n\nPromoted from {prefix}{cluster} at revision {revision}.");
     // A reviewer sees only the target, and may not be able to read the source.
     if !temporary.is_empty() {
-        let ids = listed(temporary.iter().map(|it| it.0.to_string()));
+        let ids = listed(temporary.iter().map(|(id, _)| id.to_string()));
         text +=
             &format!(" The source had temporary values (change set {ids}), and a copy of them has no end.");
     }
     text
 }
 
-/// Such a change set could be proposed, but the release would hold it up and then outdate it.
+/// Fails if a gradual release is changing one of the keys. Such a change set could be proposed, but the release would hold it
+/// up and then outdate it. A release keeps its new value for a key, the candidate, below `CANARY_PREFIX`.
 async fn refuse_frozen(target: &Side, plan: &Plan) -> Result<(), Failure> {
     let range = Range::prefix([CANARY_PREFIX, target.prefix.as_bytes()].concat());
     let candidates = match target.client.range(&range).await {
@@ -196,7 +231,8 @@ fn explain(error: Error) -> Failure {
     error.into()
 }
 
-/// Prints only after the proposal, because a closed output ends the command successfully.
+/// Prints the differences and the new change set. Nothing is printed before the proposal, because a closed output ends the
+/// command successfully.
 async fn report_proposed(
     plan: &Plan,
     sides: &Sides,

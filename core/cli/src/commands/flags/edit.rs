@@ -1,9 +1,12 @@
-//! `cfgctl flag init`, `set`, `enable` and `disable`.
+//! `cfgctl flag init`, `set`, `enable` and `disable` create or change one feature flag.
+//!
+//! Most flags have a simple form: a list of users, some conditions and a percentage. Options edit that form, and --file
+//! replaces the whole definition. Turning a flag off is a kill switch for incidents, so as little as possible hinders it.
 
 use std::process::ExitCode;
 
 use cfgstore_client::paths::{edit, json};
-use cfgstore_client::{Client, ErrorKind, Txn, cause};
+use cfgstore_client::{Client, Error, ErrorKind, Txn, cause};
 use cfgstore_common::printable;
 use cfgstore_flags::{Flag, Form, Invalid, audience, summary, switch};
 use cfgstore_write_warnings::Kind;
@@ -25,28 +28,72 @@ pub async fn run(
     is_new: bool,
     output: &mut Output,
 ) -> Result<ExitCode, Failure> {
-    let (key, name) = (&edit.key, name_of(&edit.key)?);
+    let key = &edit.key;
+    let name = name_of(key)?;
     let is_secret = if is_new {
         seals(client, key)
     } else {
         sealed::check_editable(client, key).await?
     };
-    let (revision, lease, mut definition) = match is_new {
-        true => (0, 0, Form::NEW.to_vec()),
-        false if !(edit.on || edit.off || changes_more(&edit)) => {
-            return Err(Failure::invalid(
-                "name a change, such as --on, --off or --percentage 10%".to_owned(),
-            ));
-        }
-        false => (existing(client, key).await).map(|kv| (kv.mod_revision, kv.lease, kv.value.to_vec()))?,
+    if !is_new && !edit.on && !edit.off && !changes_more(&edit) {
+        return Err(Failure::invalid(
+            "name a change, such as --on, --off or --percentage 10%".to_owned(),
+        ));
+    }
+
+    let (revision, lease, before) = if is_new {
+        (0, 0, Form::NEW.to_vec())
+    } else {
+        let kv = existing(client, key).await?;
+        (kv.mod_revision, kv.lease, kv.value.to_vec())
     };
-    let before = definition.clone();
-    if let Some(file) = &edit.file {
-        definition = Input::of_file(file)?
+    let definition = match &edit.file {
+        Some(file) => Input::of_file(file)?
             .secret(is_secret)
             .any_document()?
-            .into_bytes();
+            .into_bytes(),
+        None => before.clone(),
+    };
+    let definition = set_variants(&edit, definition)?;
+    let definition =
+        apply(&edit, name, definition, is_new).map_err(|invalid| refusal(key, &invalid, is_secret))?;
+    let state = describe_state(&edit, &definition, is_secret);
+    warn_of_likely_mistakes(&edit, &definition, is_secret);
+
+    // When a temporary change set ends, it takes a write that left the flag off and unchanged for a kill switch. So such a
+    // write is left out, unless the user has asked for --off.
+    let (is_on, _) = summary(&definition);
+    let is_idle = !(is_new || edit.off || edit.intent.proposes || is_on)
+        && cfgstore_promotion::is_same(&Some(before.into()), &Some(definition.clone().into()))
+        && has_scheduled_changes(client, key).await;
+    let mut txn = Txn::new().if_revision(key, revision);
+    if !is_idle {
+        txn = txn.put_with_lease(key, definition, lease);
     }
+    let mut check = Check::of_txn(client, &txn, edit.intent.strict)?;
+    if edit.intent.proposes {
+        stderr::hint(&printable(&format!("once this is published, {name} is {state}")));
+        return proposal::propose(check, &txn, &edit.intent.comment, output).await;
+    }
+
+    if !edit.yes && !output.is_json() {
+        check.asks_about = questions(&edit, is_new);
+    }
+    let write = async { Ok(client.txn(txn.comment(&edit.intent.comment)).await?.revision) };
+    let revision = match check.write_at_once(write).await {
+        Ok(revision) => revision,
+        Err(error) => return Err(with_hint(client, error, &edit, is_new).await),
+    };
+    let text = printable(&format!("revision {revision}: {name} is {state}")).into_owned();
+    output.print(
+        text,
+        json!({ "revision": revision, "name": name, "state": state }),
+    )?;
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Sets the value of each variant that a `--variant NAME=VALUE` names.
+fn set_variants(edit: &FlagEdit, mut definition: Vec<u8>) -> Result<Vec<u8>, Failure> {
     for variant in &edit.variant {
         let (name, value) = assignment(variant, "on=blue")?;
         let path = format!("variants.{}", name.replace('\\', r"\\").replace('.', r"\."));
@@ -57,78 +104,72 @@ pub async fn run(
             ));
         }
         let edited = edit::set(&definition, path.as_bytes(), value.to_string().as_bytes());
-        definition = edited
-            .map_err(|error| Failure::invalid(cause!("{}", printable(key)).because(error.to_string())))?;
+        definition = edited.map_err(|error| {
+            Failure::invalid(cause!("{}", printable(&edit.key)).because(error.to_string()))
+        })?;
     }
-    let definition =
-        apply(&edit, name, definition, is_new).map_err(|invalid| refusal(key, &invalid, is_secret))?;
-    let state = match summary(&definition) {
+    Ok(definition)
+}
+
+/// Says whether the flag is on, and for whom.
+fn describe_state(edit: &FlagEdit, definition: &[u8], is_secret: bool) -> String {
+    match summary(definition) {
         (true, _) if is_secret => "on; its rule is sealed".to_owned(),
         (false, _) if is_secret => "off; its rule is sealed".to_owned(),
         (false, audience) if !edit.is_switch => format!("off; --on turns it on {audience}"),
-        _ => audience(&definition),
-    };
-    if Form::read(&definition).is_some_and(|form| form.share == Some(0.0) && !form.conditions.is_empty()) {
+        _ => audience(definition),
+    }
+}
+
+fn warn_of_likely_mistakes(edit: &FlagEdit, definition: &[u8], is_secret: bool) {
+    if Form::read(definition).is_some_and(|form| form.share == Some(0.0) && !form.conditions.is_empty()) {
         stderr::hint(
             "the percentage is 0%, so nobody gets the flag through its conditions; raise it with --percentage",
         );
     }
     let masked = |warning| masked(warning, is_secret);
-    warn(
-        edit.when
-            .iter()
-            .flat_map(|when| when.warnings.clone())
-            .map(masked),
-    );
+    let of_conditions = edit.when.iter().flat_map(|when| when.warnings.clone());
+    warn(of_conditions.map(masked));
     warn(Form::warning_of_users(&ids(&edit.add_user)).map(masked));
-    // A pending end would take a write that leaves a flag off and unchanged for a kill switch.
-    let is_idle = !(is_new || edit.off || edit.intent.proposes || summary(&definition).0)
-        && cfgstore_promotion::is_same(&Some(before.into()), &Some(definition.clone().into()))
-        && client
-            .pending_steps([key.clone().into()].into_iter())
-            .await
-            .is_ok_and(|it| !it.is_empty());
-    let mut txn = Txn::new().if_revision(key, revision);
-    if !is_idle {
-        txn = txn.put_with_lease(key, definition, lease);
-    }
-    let mut check = Check::of_txn(client, &txn, edit.intent.strict)?;
-    if edit.intent.proposes {
-        stderr::hint(&printable(&format!("once this is published, {name} is {state}")));
-        return proposal::propose(check, &txn, &edit.intent.comment, output).await;
-    }
-    // A kill switch must wait neither for the warnings nor for an answer.
-    check.asks_about = match edit.off {
-        _ if edit.yes || output.is_json() => &[],
-        true if changes_more(&edit) => &[Kind::FlagAudience],
-        true => &[],
-        false if is_new => &[Kind::BreaksSchedule],
-        false => &[Kind::FlagAudience, Kind::BreaksSchedule],
-    };
-    let write = async { Ok(client.txn(txn.comment(&edit.intent.comment)).await?.revision) };
-    let revision = match check.write_at_once(write).await {
-        Err(error) if is_new && error.kind == ErrorKind::Conflict => {
-            return Err(Failure::from(error).with_hint("to change an existing flag, use `cfgctl flag set`"));
-        }
-        Err(error) if edit.off && matches!(error.kind, ErrorKind::Protected | ErrorKind::Denied) => {
-            return Err(match nearest_rule(client, key).await {
-                Ok(Some(rule)) if rule.may_kill_flags => {
-                    Failure::from(error).with_hint("to turn it off without a review, use `cfgctl flag kill`")
-                }
-                _ => error.into(),
-            });
-        }
-        written => written?,
-    };
-    let text = printable(&format!("revision {revision}: {name} is {state}")).into_owned();
-    output.print(
-        text,
-        json!({ "revision": revision, "name": name, "state": state }),
-    )?;
-    Ok(ExitCode::SUCCESS)
 }
 
-/// Returns whether the edit is more than a switch.
+async fn has_scheduled_changes(client: &Client, key: &str) -> bool {
+    let timelines = client.pending_steps([key.to_owned().into()].into_iter()).await;
+    timelines.is_ok_and(|timelines| !timelines.is_empty())
+}
+
+/// Returns the warnings that the user of a terminal must confirm.
+fn questions(edit: &FlagEdit, is_new: bool) -> &'static [Kind] {
+    if edit.off {
+        // A pure kill switch must wait neither for the warnings nor for an answer.
+        if changes_more(edit) {
+            &[Kind::FlagAudience]
+        } else {
+            &[]
+        }
+    } else if is_new {
+        &[Kind::BreaksSchedule]
+    } else {
+        &[Kind::FlagAudience, Kind::BreaksSchedule]
+    }
+}
+
+/// Adds the command that would work to the error of a write.
+async fn with_hint(client: &Client, error: Error, edit: &FlagEdit, is_new: bool) -> Failure {
+    if is_new && error.kind == ErrorKind::Conflict {
+        return Failure::from(error).with_hint("to change an existing flag, use `cfgctl flag set`");
+    }
+    if edit.off
+        && matches!(error.kind, ErrorKind::Protected | ErrorKind::Denied)
+        && let Ok(Some(rule)) = nearest_rule(client, &edit.key).await
+        && rule.may_kill_flags
+    {
+        return Failure::from(error).with_hint("to turn it off without a review, use `cfgctl flag kill`");
+    }
+    error.into()
+}
+
+/// Returns whether the edit does more than turn the flag on or off.
 fn changes_more(edit: &FlagEdit) -> bool {
     changes_form(edit) || edit.file.is_some() || !edit.variant.is_empty()
 }
@@ -138,13 +179,17 @@ fn changes_form(edit: &FlagEdit) -> bool {
         || edit.add_user.len() + edit.remove_user.len() + edit.when.len() + edit.remove_when.len() > 0
 }
 
+/// Applies the options for the form and for the switch to a definition, and checks the result.
 fn apply(edit: &FlagEdit, name: &str, mut definition: Vec<u8>, is_new: bool) -> Result<Vec<u8>, Invalid> {
     if changes_form(edit) {
-        definition = change(Form::read(&definition), edit)?.write(&definition)?;
+        definition = change_form(Form::read(&definition), edit)?.write(&definition)?;
     }
-    if edit.on || edit.off || is_new && edit.file.is_none() && changes_form(edit) {
+    // A new flag is turned on if the options give it an audience.
+    let starts_with_audience = is_new && edit.file.is_none() && changes_form(edit);
+    if edit.on || edit.off || starts_with_audience {
         definition = switch(&definition, !edit.off)?;
     }
+
     let flag = Flag::compile(name.as_bytes(), &definition)?;
     // A mistake that another client has written must not stand in the way of turning the flag off.
     if !edit.off || changes_more(edit) {
@@ -153,14 +198,15 @@ fn apply(edit: &FlagEdit, name: &str, mut definition: Vec<u8>, is_new: bool) -> 
     Ok(definition)
 }
 
-fn change(form: Option<Form>, edit: &FlagEdit) -> Result<Form, Invalid> {
+fn change_form(form: Option<Form>, edit: &FlagEdit) -> Result<Form, Invalid> {
     let invalid = |cause| Invalid {
         place: String::new(),
         cause,
     };
-    let own = "this flag has a custom rule or custom variants; change it with --file";
-    let mut form = form.ok_or_else(|| invalid(own.to_owned()))?;
-    // A stored id may contain line breaks, and must be removable.
+    let custom = "this flag has a custom rule or custom variants; change it with --file";
+    let mut form = form.ok_or_else(|| invalid(custom.to_owned()))?;
+
+    // An argument is split into lines, unless it is a stored id. That may contain line breaks, and must be removable.
     let (mut removed, lists): (Vec<_>, Vec<_>) = edit
         .remove_user
         .iter()
@@ -174,17 +220,16 @@ fn change(form: Option<Form>, edit: &FlagEdit) -> Result<Form, Invalid> {
         }
     }
     for attribute in &edit.remove_when {
-        if form
+        let matching = form
             .conditions
-            .extract_if(.., |condition| condition.attribute == *attribute)
-            .count()
-            == 0
-        {
+            .extract_if(.., |condition| condition.attribute == *attribute);
+        if matching.count() == 0 {
             return Err(invalid(format!(
                 "it has no condition on the attribute {attribute}"
             )));
         }
     }
+
     add(&mut form.users, &ids(&edit.add_user));
     let stored = form.conditions.clone();
     for new in edit.when.iter().flat_map(|when| &when.all) {
@@ -200,7 +245,7 @@ fn change(form: Option<Form>, edit: &FlagEdit) -> Result<Form, Invalid> {
     Ok(form)
 }
 
-/// An argument may be the content of a file, with its byte order mark and one id on each line.
+/// Returns the ids of users in some arguments. Each may be the content of a file, with a byte order mark and one id on each line.
 fn ids(arguments: &[String]) -> Vec<String> {
     let lines = arguments
         .iter()

@@ -1,4 +1,6 @@
-//! `cfgctl flag import` and `cfgctl flag export`, which use the files of flagd.
+//! `cfgctl flag import` and `cfgctl flag export` convert between feature flags in the store and a file of flagd.
+//!
+//! The flags of such a file may share rules and metadata. In the store, each flag is one key that stands alone.
 
 use std::collections::{BTreeMap, HashSet};
 use std::path::Path;
@@ -9,7 +11,7 @@ use cfgstore_common::printable;
 use cfgstore_flags::{FOLDER, Flag, Invalid, MAX_DEFINITION_BYTES};
 use serde_json::{Map, Value, json};
 
-use super::{Stored, refusal, warn};
+use super::{StoredFlag, refusal, warn};
 use crate::arguments::Intent;
 use crate::clients::seals;
 use crate::failure::Failure;
@@ -34,7 +36,9 @@ pub async fn import(
     let file: Value =
         serde_json::from_str(&input.any_document()?).map_err(|error| input.invalid(&error.to_string()))?;
     let flags = by_name(&file["flags"]).map_err(|cause| input.invalid(&cause))?;
-    let (mut apply, mut has_split) = (Apply::default(), false);
+
+    let mut apply = Apply::default();
+    let mut has_split = false;
     for (name, flag) in &flags {
         let is_secret = seals(client, format!("{folder}{name}"));
         let (definition, flag) =
@@ -44,11 +48,16 @@ pub async fn import(
             .entries
             .push((format!("{folder}{name}").into_bytes(), definition.into()));
     }
-    warn(has_split.then_some(
-        "flagd's evaluators from before October 2026 bucket users differently; if you migrate from one, each \
-        \"fractional\" keeps its percentages, but chooses other users",
-    ));
-    (apply.comment, apply.dry_run) = (intent.comment, true);
+    if has_split {
+        warn([
+            "flagd's evaluators from before October 2026 bucket users differently; if you migrate from one, each \
+             \"fractional\" keeps its percentages, but chooses other users",
+        ]);
+    }
+
+    // A dry run shows which flags differ. Only those are checked, or proposed.
+    apply.comment = intent.comment;
+    apply.dry_run = true;
     let preview = client.apply(&apply).await?;
     let changed = HashSet::<&[u8]>::from_iter(preview.changes.iter().map(|change| &change.key[..]));
     let entries = apply.entries.iter().filter(|(key, _)| changed.contains(&key[..]));
@@ -57,13 +66,14 @@ pub async fn import(
     if intent.proposes && !txn.is_empty() {
         return proposal::propose(check, &txn, &apply.comment, output).await;
     }
+
+    // With --propose, this is reached only if nothing differs, and nothing may be written.
     apply.dry_run = intent.proposes;
     let applied = check.write(client.apply(&apply)).await?;
-    let (revision, changed, all) = (
-        applied.revision,
-        applied.changes.len() as u64 + applied.unlisted,
-        flags.len(),
-    );
+
+    let revision = applied.revision;
+    let changed = applied.changes.len() as u64 + applied.unlisted;
+    let all = flags.len();
     let text = format!(
         "revision {revision}: {changed} of {all} flags changed below {}",
         printable(folder)
@@ -75,7 +85,7 @@ pub async fn import(
     Ok(ExitCode::SUCCESS)
 }
 
-/// flagd takes an object of flags, or a list in which each has its `key`.
+/// Returns a file's flags by their names. flagd takes an object of flags, or a list in which each has its `key`.
 fn by_name(flags: &Value) -> Result<Map<String, Value>, String> {
     let mut named = flags.as_object().cloned().unwrap_or_default();
     for (index, flag) in flags.as_array().into_iter().flatten().enumerate() {
@@ -91,13 +101,13 @@ fn by_name(flags: &Value) -> Result<Map<String, Value>, String> {
             ));
         }
     }
-    match named.is_empty() {
-        true => Err("it has no flags; expected {\"flags\": {\"NAME\": {…}}}".to_owned()),
-        false => Ok(named),
+    if named.is_empty() {
+        return Err("it has no flags; expected {\"flags\": {\"NAME\": {…}}}".to_owned());
     }
+    Ok(named)
 }
 
-/// Returns the definition with what it shares with the other flags of its file.
+/// Copies into a flag what it shares with the other flags of its file. Returns its definition and its compiled form.
 fn standalone(name: &str, mut flag: Value, file: &Value) -> Result<(String, Flag), Invalid> {
     let invalid = |place: &str, cause| Invalid {
         place: place.to_owned(),
@@ -109,6 +119,7 @@ fn standalone(name: &str, mut flag: Value, file: &Value) -> Result<(String, Flag
             format!("the name of a flag must not be empty, or contain {FOLDER}"),
         ));
     }
+
     if let Some(rule) = flag.get_mut("targeting") {
         let mut budget_bytes = MAX_DEFINITION_BYTES;
         expand(rule, &file["$evaluators"], &mut budget_bytes, 0)
@@ -121,12 +132,14 @@ fn standalone(name: &str, mut flag: Value, file: &Value) -> Result<(String, Flag
             own.entry(key).or_insert_with(|| value.clone());
         }
     }
+
     let definition = flag.to_string();
     let flag = Flag::compile(name.as_bytes(), definition.as_bytes())?;
     flag.check()?;
     Ok((definition, flag))
 }
 
+/// Replaces each `{"$ref": NAME}` in a rule by the shared rule of that name. The copies must fit into `budget_bytes`.
 fn expand(
     rule: &mut Value,
     evaluators: &Value,
@@ -137,10 +150,9 @@ fn expand(
     if depth > MAX_NESTING {
         return Err(too_large());
     }
-    if let Some(name) = rule["$ref"]
-        .as_str()
-        .filter(|_| rule.as_object().is_some_and(|all| all.len() == 1))
-    {
+
+    let has_one_member = rule.as_object().is_some_and(|members| members.len() == 1);
+    if has_one_member && let Some(name) = rule["$ref"].as_str() {
         let shared = evaluators
             .get(name)
             .ok_or_else(|| format!("$evaluators has no \"{name}\""))?;
@@ -150,6 +162,7 @@ fn expand(
         *rule = shared.clone();
         return expand(rule, evaluators, budget_bytes, depth + 1);
     }
+
     let deeper = |part| expand(part, evaluators, budget_bytes, depth + 1);
     match rule {
         Value::Array(items) => items.iter_mut().try_for_each(deeper),
@@ -158,7 +171,7 @@ fn expand(
     }
 }
 
-pub fn export(stored: &[Stored], output: &mut Output) -> Result<(), Failure> {
+pub fn export(stored: &[StoredFlag], output: &mut Output) -> Result<(), Failure> {
     if let Some((name, problem)) = stored
         .iter()
         .find_map(|flag| Some((&flag.name, flag.problem.as_ref()?)))

@@ -1,4 +1,5 @@
-//! `cfgctl flag kill`.
+//! `cfgctl flag kill` turns a feature flag off at once. Below a protected prefix, the server does that without a review
+//! if the rule allows it, and records it as a change set.
 
 use std::process::ExitCode;
 
@@ -29,13 +30,15 @@ pub async fn run(
         disable.intent.comment = comment;
         return edit::run(client, disable, false, output).await;
     }
+
     let killed = client.kill_flag(key.as_bytes(), &comment).await?;
-    let (revision, shown) = (killed.header.unwrap_or_default().revision, printable(name));
+    let revision = killed.header.unwrap_or_default().revision;
+    let shown = printable(name);
     let mut lines = vec![match killed.change_set {
         0 => format!("{shown} is already off"),
         id => format!("revision {revision}: {shown} is off (change set {id})"),
     }];
-    lines.extend(killed.effects.iter().map(|it| printable(it).into_owned()));
+    lines.extend(killed.effects.iter().map(|effect| printable(effect).into_owned()));
     let json = json!({
         "revision": revision,
         "name": name,

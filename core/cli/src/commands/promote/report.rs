@@ -1,4 +1,4 @@
-//! Prints a comparison as text or JSON.
+//! Prints the differences that `cfgctl compare` and `cfgctl promote` have found, as text or JSON.
 
 use bytes::Bytes;
 use cfgstore_client::{ChangeSet, KeyDifference};
@@ -15,48 +15,66 @@ use crate::print::show::Style;
 use crate::value::to_line;
 
 #[derive(Serialize)]
-struct Report {
+struct JsonReport {
     changes: Vec<JsonDifference>,
     #[serde(flatten)]
     rest: Value,
 }
 
-/// Returns the changes and the skipped differences, named as `--only` takes them. Every value that is printed comes
-/// from here. A secret has one change without values, because the names in it are a part of the secret.
-fn lines(plan: &Plan, sides: &Sides) -> (Vec<KeyDifference>, Vec<(Bytes, Reason)>) {
-    let (mut changes, mut skipped) = (Vec::new(), Vec::new());
-    for key in &plan.keys {
-        let whole = key.key.slice(sides.target.prefix.len()..);
-        let (first_change, first_skipped) = (changes.len(), skipped.len());
-        for row in &key.rows {
-            let name = match key.is_secret {
-                true => whole.clone(),
-                false => row.name(&whole),
-            };
-            let stays = row.after.is_some() || !row.path.is_empty();
-            let [before, after] = match row.skipped {
-                Some(reason) => {
-                    if !key.is_secret || !skipped[first_skipped..].contains(&(name.clone(), reason)) {
-                        skipped.push((name, reason));
-                    }
-                    continue;
-                }
-                None if !key.is_secret => [row.before.clone(), row.after.clone()],
-                None if changes.len() > first_change => continue,
-                None => [key.revision != 0, stays].map(|exists| exists.then_some(HIDDEN)),
-            };
-            changes.push(KeyDifference {
-                key: name,
-                before,
-                after,
-                unopened: None,
-            });
-        }
-    }
-    (changes, skipped)
+/// The differences as they are printed. They are named as `--only` takes them.
+#[derive(Default)]
+struct ShownDifferences {
+    changes: Vec<KeyDifference>,
+    skipped: Vec<(Bytes, Reason)>,
 }
 
-/// `outcome` begins the last line of text.
+/// Every value that is printed comes from here. The plan has a row for each field that differs. A secret gets only one change,
+/// without values, because the names of its fields are a part of the secret.
+fn shown_differences(plan: &Plan, sides: &Sides) -> ShownDifferences {
+    let mut shown = ShownDifferences::default();
+    for key in &plan.keys {
+        let key_name = key.key.slice(sides.target.prefix.len()..);
+        let mut changes = Vec::new();
+        let mut skipped = Vec::new();
+        for row in &key.rows {
+            let name = if key.is_secret {
+                key_name.clone()
+            } else {
+                row.name(&key_name)
+            };
+            if let Some(reason) = row.skipped {
+                let is_repeated = key.is_secret && skipped.contains(&(name.clone(), reason));
+                if !is_repeated {
+                    skipped.push((name, reason));
+                }
+            } else if !key.is_secret {
+                changes.push(difference(name, row.before.clone(), row.after.clone()));
+            } else if changes.is_empty() {
+                let existed = key.revision != 0;
+                let stays = row.after.is_some() || !row.path.is_empty();
+                changes.push(difference(
+                    name,
+                    existed.then_some(HIDDEN),
+                    stays.then_some(HIDDEN),
+                ));
+            }
+        }
+        shown.changes.extend(changes);
+        shown.skipped.extend(skipped);
+    }
+    shown
+}
+
+fn difference(key: Bytes, before: Option<Bytes>, after: Option<Bytes>) -> KeyDifference {
+    KeyDifference {
+        key,
+        before,
+        after,
+        unopened: None,
+    }
+}
+
+/// Prints the differences. `set` is the change set that proposes them, and `outcome` begins the last line of text.
 pub fn print(
     plan: &Plan,
     sides: &Sides,
@@ -64,30 +82,32 @@ pub fn print(
     outcome: &str,
     output: &mut Output,
 ) -> Result<(), Failure> {
-    let (changes, skipped) = lines(plan, sides);
-    let sides = [&sides.source, &sides.target];
+    let ShownDifferences { changes, skipped } = shown_differences(plan, sides);
+    let both_sides = [&sides.source, &sides.target];
     if output.is_json() {
-        let [source, target] = sides.map(|it| json!({ "prefix": it.prefix, "revision": it.revision }));
-        let skip =
-            |(name, why): &(Bytes, Reason)| json!({ "key": String::from_utf8_lossy(name), "reason": why.0 });
+        let [source, target] =
+            both_sides.map(|side| json!({ "prefix": side.prefix, "revision": side.revision }));
+        let skip = |(name, Reason(code, _)): &(Bytes, Reason)| json!({ "key": String::from_utf8_lossy(name), "reason": code });
         let rest = json!({
             "source": source, "target": target, "skipped": Vec::from_iter(skipped.iter().map(skip)),
             "change_set": set.map(|set| set.id), "keys": plan.changed().count(),
             "violations": set.map_or(0, |set| set.violations.count),
         });
         let changes = changes.iter().map(JsonDifference::of).collect();
-        return Ok(output.json(&Report { changes, rest })?);
+        return Ok(output.json(&JsonReport { changes, rest })?);
     }
-    let [from, to] = sides.map(|it| format!("{} at revision {}", it.prefix, it.revision));
+
+    let [from, to] = both_sides.map(|side| format!("{} at revision {}", side.prefix, side.revision));
     output.line(&format!("from {from} to {to}"))?;
     let style = Style::of_stdout();
     for change in &changes {
-        let prefix = sides[1].prefix.as_ref();
-        style.change_below(output, prefix, &for_log(&sides[1].client, prefix, change))?;
+        let prefix = sides.target.prefix.as_ref();
+        style.change_below(output, prefix, &for_log(&sides.target.client, prefix, change))?;
     }
     for (name, Reason(_, why)) in &skipped {
         output.line(&format!("skipped {}: it {why}", to_line(name)))?;
     }
-    let (counts, skipped) = (counts(&changes), skipped.len());
+    let counts = counts(&changes);
+    let skipped = skipped.len();
     Ok(output.line(&format!("{outcome}{counts}, {skipped} skipped"))?)
 }

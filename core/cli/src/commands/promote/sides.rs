@@ -1,10 +1,11 @@
-//! Reads the source and the target, each at one revision.
+//! The two sides of `cfgctl compare` and `cfgctl promote`: the keys below the source's prefix and below the target's, each
+//! read at one revision. They may be in different clusters, with different keyrings.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use cfgstore_client::environment::{Stored, check_name};
+use cfgstore_client::environment::{Name, Stored, check_name};
 use cfgstore_client::environments::{ResultKind, Secrecy, VariableWrite, WriteVariablesRequest};
 use cfgstore_client::seal::is_managed;
 use cfgstore_client::{Client, Error, ErrorKind, KeyValue, LiveKeyring, Range};
@@ -25,7 +26,7 @@ pub struct Sides {
 }
 
 pub struct Side {
-    /// It decrypts nothing, so that a sealed value is still known as one when it has been read.
+    /// This client decrypts nothing, so that a sealed value is still known as one when it has been read.
     pub client: Client,
     pub keyring: Keyring,
     pub prefix: String,
@@ -53,6 +54,7 @@ impl Sides {
                 ..connection.clone()
             })?,
         };
+
         let client = connect_as_stored(connection)?;
         let security = security::of_source(&arguments.source_security)?;
         let source_client = match &arguments.from_endpoints {
@@ -63,22 +65,26 @@ impl Sides {
                 return Err(Failure::invalid(message.to_owned()));
             }
         };
+
+        // The prefixes are checked before the reads, and again once it is known whether both are in one store.
         let [from, to] = [&arguments.source, &arguments.target].map(|prefix| closed(prefix));
         check_prefixes(from.as_bytes(), to.as_bytes(), false)?;
         let mut source = Side::read("source", source_client, source_keyring, from.clone()).await?;
         let mut target = Side::read("target", client, keyring, to.clone()).await?;
         // Clusters with the same names and addresses of members have the same id, and usually the same prefixes.
         let is_one_store =
-            arguments.from_endpoints.is_none() || from != to && source.cluster_id == target.cluster_id;
+            arguments.from_endpoints.is_none() || (from != to && source.cluster_id == target.cluster_id);
         check_prefixes(from.as_bytes(), to.as_bytes(), is_one_store)?;
+
+        // The server decrypts the secrets of environments. Any others need a keyring.
         if arguments.secrets {
-            let has_secrets = |side: &Side| side.content.entries.iter().any(|it| is_managed(&it.value));
+            let has_secrets = |side: &Side| side.content.entries.iter().any(|entry| is_managed(&entry.value));
             if target.keyring.is_none() && !has_secrets(&source) && !has_secrets(&target) {
                 return Err(Failure::invalid("--secrets needs a --keyring".to_owned()));
             }
             for Side { client, content, .. } in [&mut source, &mut target] {
-                content.revealed =
-                    sealed::reveal(client, content.entries.iter().map(|it| (&it.key, &it.value))).await?;
+                let values = content.entries.iter().map(|entry| (&entry.key, &entry.value));
+                content.revealed = sealed::reveal(client, values).await?;
             }
         }
         Ok(Sides { source, target })
@@ -96,7 +102,7 @@ impl Side {
             content: cfgstore_promotion::Side {
                 prefix: prefix.clone().into(),
                 entries: found.kvs.into_iter().map(entry).collect(),
-                keyring: keyring.as_ref().and_then(|it| it.for_reading()),
+                keyring: keyring.as_ref().and_then(|keyring| keyring.for_reading()),
                 revealed: Default::default(),
             },
             client,
@@ -105,35 +111,14 @@ impl Side {
         })
     }
 
-    /// Has the server encrypt the secrets among the variables. It gets all of them, because they may refer to each other.
+    /// Replaces the variables among `writes` by their stored forms, in which the secrets are encrypted. Only the server can
+    /// encrypt those, which it does in a dry run. It gets all variables, because they may refer to each other.
     pub async fn encrypt(
         &self,
         writes: &mut BTreeMap<Bytes, Option<Vec<u8>>>,
         plan: &Plan,
     ) -> Result<(), Error> {
-        let mut all = BTreeMap::<_, Vec<_>>::new();
-        for key in plan.changed() {
-            if let Some(((environment, name), value)) =
-                self.content.variable(&key.key).zip(writes[&key.key].as_ref())
-            {
-                let name = check_name(name)?;
-                let text = Stored::parse(value)
-                    .and_then(|it| it.open(&key.key, None))
-                    .map_err(|it| it.of(name))?;
-                all.entry(environment).or_default().push(VariableWrite {
-                    name: name.to_owned(),
-                    template: Some(text.template()),
-                    secrecy: if key.is_secret {
-                        Secrecy::Secret
-                    } else {
-                        Secrecy::Automatic
-                    }
-                    .into(),
-                    ..Default::default()
-                });
-            }
-        }
-        for (environment, variables) in all {
+        for (environment, variables) in self.variables_by_environment(writes, plan)? {
             let request = WriteVariablesRequest {
                 environment: environment.to_string(),
                 variables,
@@ -142,7 +127,11 @@ impl Side {
             };
             for result in self.client.write_variables(request, "").await?.results {
                 let key = Bytes::from(environment.key(&result.name));
-                if result.secret && plan.changed().any(|it| it.key == key && !it.is_secret) {
+                if result.secret
+                    && plan
+                        .changed()
+                        .any(|planned| planned.key == key && !planned.is_secret)
+                {
                     let name = &result.name;
                     crate::stderr::hint(&format!(
                         "{name} will be encrypted in {environment}; if it is no secret, use `cfgctl env set --plain` instead"
@@ -157,6 +146,44 @@ impl Side {
         Ok(())
     }
 
+    /// Returns the writes that set variables, in the form that the server's call for variables takes.
+    fn variables_by_environment(
+        &self,
+        writes: &BTreeMap<Bytes, Option<Vec<u8>>>,
+        plan: &Plan,
+    ) -> Result<BTreeMap<Name, Vec<VariableWrite>>, Error> {
+        let mut by_environment = BTreeMap::<_, Vec<_>>::new();
+        for planned in plan.changed() {
+            let Some((environment, name)) = self.content.variable(&planned.key) else {
+                continue;
+            };
+            let Some(value) = &writes[&planned.key] else {
+                continue;
+            };
+
+            let name = check_name(name)?;
+            let text = Stored::parse(value)
+                .and_then(|stored| stored.open(&planned.key, None))
+                .map_err(|error| error.of(name))?;
+            let secrecy = if planned.is_secret {
+                Secrecy::Secret
+            } else {
+                Secrecy::Automatic
+            };
+            by_environment
+                .entry(environment)
+                .or_default()
+                .push(VariableWrite {
+                    name: name.to_owned(),
+                    template: Some(text.template()),
+                    secrecy: secrecy.into(),
+                    ..Default::default()
+                });
+        }
+        Ok(by_environment)
+    }
+
+    /// Reads the lists of what is not promoted that the folders above this prefix may have.
     pub async fn read_outer(&self) -> Result<Vec<(Bytes, Option<Entry>)>, Failure> {
         let mut outer = Vec::new();
         for key in outer_keys(self.prefix.as_bytes()) {
