@@ -1,4 +1,6 @@
-//! `cfgctl cluster status`.
+//! `cfgctl cluster status` prints the verdict on a cluster's health, with its members and application hosts.
+//!
+//! A caller who may not see the details, as on an application host, gets a status without members.
 
 use std::process::ExitCode;
 
@@ -16,18 +18,29 @@ const MAX_HOST_ROWS: usize = 8;
 
 pub async fn run(client: &Client, output: &mut Output) -> Result<ExitCode, Failure> {
     let mut status = health::find(client).await?;
-    // Deployments ask on application hosts whether those can work, and a member's upkeep has never failed them.
-    let is_upkeep = |it: &Finding| matches!(Topic::of(&it.topic), Some(Topic::Backup | Topic::Certificate));
+
+    // Deployments run this on application hosts, to learn whether those can work. A member's backups and certificates
+    // must not fail them.
+    let is_upkeep = |finding: &Finding| {
+        matches!(
+            Topic::of(&finding.topic),
+            Some(Topic::Backup | Topic::Certificate)
+        )
+    };
     let mut problems = status
         .findings
         .iter()
-        .filter(|it| it.level == Level::Problem.name());
-    status.healthy |= status.members.is_empty() && problems.all(is_upkeep);
-    let printed = match output.is_json() {
-        true => output.json(&to_json(&status)),
-        false => print(&status, output),
+        .filter(|finding| finding.level == Level::Problem.name());
+    if status.members.is_empty() && problems.all(is_upkeep) {
+        status.healthy = true;
+    }
+
+    let printed = if output.is_json() {
+        output.json(&to_json(&status))
+    } else {
+        print(&status, output)
     };
-    // A closed output would count as a success.
+    // The verdict comes before an error of printing, because a closed output ends a command successfully.
     if !status.healthy {
         return Ok(ExitCode::FAILURE);
     }
@@ -38,21 +51,22 @@ fn time(secs: u64) -> Option<String> {
     (secs > 0).then(|| utc((secs as i64).saturating_mul(1_000)))
 }
 
-/// Returns those that no finding names, because containers may come and go.
+/// Returns the hosts that have fallen silent and are no longer expected. No finding names them, because containers may
+/// come and go.
 fn silent_hosts(status: &ClusterStatus) -> Vec<String> {
     status
         .hosts
         .iter()
-        .filter(|it| it.silent && it.retired)
-        .map(|it| it.name.clone())
+        .filter(|host| host.silent && host.retired)
+        .map(|host| host.name.clone())
         .collect()
 }
 
 fn to_json(status: &ClusterStatus) -> Value {
-    let node = |it: &NodeStatus| {
+    let node = |node: &NodeStatus| {
         json!({
-            "name": it.name, "role": it.role, "state": it.state, "lag": it.lag, "version": it.version,
-            "certificate_expires": time(it.certificate_expires), "retired": it.retired,
+            "name": node.name, "role": node.role, "state": node.state, "lag": node.lag, "version": node.version,
+            "certificate_expires": time(node.certificate_expires), "retired": node.retired,
         })
     };
     let is_complete = !status.members.is_empty();
@@ -80,30 +94,39 @@ fn print(status: &ClusterStatus, output: &mut Output) -> std::io::Result<()> {
     } else {
         output.line("Unhealthy.")?;
     }
-    for it in &status.findings {
-        output.line(&format!("\n{}", health::to_text(it)))?;
+    for finding in &status.findings {
+        output.line(&format!("\n{}", health::to_text(finding)))?;
     }
     Ok(())
 }
 
 fn print_details(status: &ClusterStatus, output: &mut Output) -> std::io::Result<()> {
+    // The table has room for only a few hosts. Those in the worst state come first, and retired ones last.
     let mut hosts = Vec::from_iter(&status.hosts);
-    hosts.retain(|it| !it.retired || status.hosts.len() <= MAX_HOST_ROWS);
-    let expected = hosts.iter().filter(|it| !it.retired).count();
-    hosts.sort_by_cached_key(|it| (it.retired, std::cmp::Reverse(NodeState::of(&it.state))));
-    let up = hosts.iter().filter(|it| it.state == NodeState::Up.name()).count();
+    if hosts.len() > MAX_HOST_ROWS {
+        hosts.retain(|host| !host.retired);
+    }
+    let expected = hosts.iter().filter(|host| !host.retired).count();
+    let up = hosts
+        .iter()
+        .filter(|host| host.state == NodeState::Up.name())
+        .count();
+    hosts.sort_by_cached_key(|host| (host.retired, std::cmp::Reverse(NodeState::of(&host.state))));
     hosts.truncate(MAX_HOST_ROWS);
+
     let when = |secs| time(secs).unwrap_or("-".to_owned());
-    let rows = status.members.iter().chain(hosts).map(|it| {
-        let (lag, expires) = (it.lag.to_string(), when(it.certificate_expires));
-        let lag = if it.version.is_empty() { "-" } else { &lag };
-        [it.name.as_str(), &it.role, &it.state, lag, &expires].map(str::to_owned)
+    let rows = status.members.iter().chain(hosts).map(|node| {
+        let lag = node.lag.to_string();
+        let lag = if node.version.is_empty() { "-" } else { &lag };
+        let expires = when(node.certificate_expires);
+        [node.name.as_str(), &node.role, &node.state, lag, &expires].map(str::to_owned)
     });
     let titles = ["NAME", "ROLE", "STATE", "LAG", "CERTIFICATE EXPIRES"].map(str::to_owned);
     output.table("", [titles].into_iter().chain(rows))?;
     if status.hosts.len() > MAX_HOST_ROWS {
         output.line("… and more hosts, which --json lists")?;
     }
+
     output.line(&format!("\nhosts up     {up} of {expected}"))?;
     let silent = silent_hosts(status);
     if !silent.is_empty() {

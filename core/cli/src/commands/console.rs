@@ -1,4 +1,6 @@
-//! `cfgctl console enable` and `disable`.
+//! `cfgctl console enable` and `disable` turn the web console of this host's server on and off.
+//!
+//! Enabling checks the settings in a dry run first, and then creates an administrator if nobody could log in otherwise.
 
 use std::path::{Path, absolute};
 
@@ -16,7 +18,7 @@ use crate::output::Output;
 use crate::steps::local::LocalServer;
 use crate::value::quoted;
 
-/// Two such files fit into a local call.
+/// The limit for a certificate's or a key's file. Both must fit into one call to the server.
 const MAX_FILE_BYTES: usize = 28 << 10;
 
 pub async fn run(
@@ -26,46 +28,42 @@ pub async fn run(
 ) -> Result<(), Failure> {
     let server = LocalServer::connect(connection).await?;
     let ConsoleCommand::Enable(asked) = command else {
-        let left: serde_json::Value = server.call("console/disable", &json!({})).await?;
-        let text = left["url"].as_str().map_or("The console is off.".to_owned(), |url| {
-            format!(
-                "Only --listen-console-urls still serves the console, at {url}. Remove that flag to end it."
-            )
-        });
-        return output.print(text, left);
+        return disable(&server, output).await;
     };
-    let mut request = request(&asked)?;
-    let found: Enabled = server.call("console/enable", &request).await?;
-    let admin = asked
+
+    let mut request = dry_run_request(&asked)?;
+    let checked: Enabled = server.call("console/enable", &request).await?;
+
+    let wanted_admin = asked
         .admin
-        .or(found.needs_administrator.then(|| "admin".to_owned()));
-    let password = match admin.as_ref().filter(|it| !found.administrators.contains(it)) {
-        Some(name) => Some(add_administrator(&server.0, name).await?),
-        None => None,
+        .or(checked.needs_administrator.then(|| "admin".to_owned()));
+    let password = match &wanted_admin {
+        Some(name) if !checked.administrators.contains(name) => {
+            Some(add_administrator(&server.0, name).await?)
+        }
+        _ => None,
     };
+
     request.dry_run = false;
     let Enabled { listen, warning, .. } = server.call("console/enable", &request).await?;
     if let Some(warning) = warning {
         output.warn(&format!("warning: {warning}"));
     }
     if Machine::this() == Machine::Container && asked.listen.is_none() && listen.ip().is_loopback() {
-        output.warn(&format!("warning: the console listens on the container's loopback, which only `kubectl port-forward` reaches; for a published port, add --listen 0.0.0.0:{} --allow-plain-text", listen.port()));
+        output.warn(&format!(
+            "warning: the console listens on the container's loopback, which only `kubectl port-forward` reaches; for a published port, add --listen 0.0.0.0:{} --allow-plain-text",
+            listen.port()
+        ));
     }
-    let (url, admin) = (asked.url, admin.or(found.administrators.into_iter().next()));
-    let mut text = match (admin.as_ref().map(quoted), &password) {
-        (Some(name), Some(password)) => {
-            format!("Log in as {name} with this password, which is shown only once: {password}\n")
-        }
-        (Some(name), None) => {
-            format!("Log in as {name}. To set a new password, run `sudo cfgctl user passwd {name}`.\n")
-        }
-        (None, _) => String::new(),
-    };
+
+    let admin = wanted_admin.or(checked.administrators.into_iter().next());
+    let mut text = how_to_log_in(admin.as_deref(), password.as_deref());
     if asked.behind_proxy {
         text += &format!("Point your proxy at it. For nginx: location / {{ proxy_pass http://{listen}; }}\n");
     } else if asked.certificate.is_some() {
         text += "The member has a copy of the certificate, so repeat this command after each renewal.\n";
     }
+    let url = asked.url;
     let json = json!({ "enabled": true, "url": url, "listen": listen, "user": admin, "password": password });
     output.print(
         Machine::this().fit(&format!("{text}The console is at {url}")),
@@ -73,30 +71,61 @@ pub async fn run(
     )
 }
 
-fn request(asked: &EnableConsole) -> Result<Enable, Failure> {
-    if asked.url.to_lowercase().starts_with("https://") != (asked.behind_proxy || asked.certificate.is_some())
-    {
+async fn disable(server: &LocalServer, output: &mut Output) -> Result<(), Failure> {
+    let answer: serde_json::Value = server.call("console/disable", &json!({})).await?;
+    let text = match answer["url"].as_str() {
+        Some(url) => format!(
+            "Only --listen-console-urls still serves the console, at {url}. Remove that flag to end it."
+        ),
+        None => "The console is off.".to_owned(),
+    };
+    output.print(text, answer)
+}
+
+fn how_to_log_in(admin: Option<&str>, new_password: Option<&str>) -> String {
+    match (admin.map(quoted), new_password) {
+        (Some(name), Some(password)) => {
+            format!("Log in as {name} with this password, which is shown only once: {password}\n")
+        }
+        (Some(name), None) => {
+            format!("Log in as {name}. To set a new password, run `sudo cfgctl user passwd {name}`.\n")
+        }
+        (None, _) => String::new(),
+    }
+}
+
+fn dry_run_request(asked: &EnableConsole) -> Result<Enable, Failure> {
+    let is_https = asked.url.to_lowercase().starts_with("https://");
+    let has_tls = asked.behind_proxy || asked.certificate.is_some();
+    if is_https != has_tls {
         let hint = "use https://HOST with --cert-file and --key-file or with --behind-proxy, or else http://localhost:PORT";
         return Err(Failure::invalid(
             cause!("the URL does not match the options").hint(hint),
         ));
     }
+
+    // The settings include the command that repeats them.
     let mut command = format!("sudo cfgctl console enable {}", quoted(&asked.url));
-    command.extend(asked.behind_proxy.then_some(" --behind-proxy"));
-    command.extend(
-        asked
-            .listen
-            .map(|it| format!(" --listen {}", quoted(it.to_string()))),
-    );
-    command.extend(asked.allow_plain_text.then_some(" --allow-plain-text"));
-    let (mut files, mut pem) = (None, Default::default());
+    if asked.behind_proxy {
+        command += " --behind-proxy";
+    }
+    if let Some(address) = asked.listen {
+        command += &format!(" --listen {}", quoted(address.to_string()));
+    }
+    if asked.allow_plain_text {
+        command += " --allow-plain-text";
+    }
+
+    let mut files = None;
+    let mut pem = Default::default();
     if let Some(cert) = &asked.certificate {
         let key = asked.private_key.as_ref().unwrap_or(cert);
-        pem = [read(cert)?, read(key)?];
-        let [cert, key] = [cert, key].map(|it| quoted(absolute(it).unwrap_or_default()));
+        pem = [read_pem(cert)?, read_pem(key)?];
+        let [cert, key] = [cert, key].map(|path| quoted(absolute(path).unwrap_or_default()));
         command += &format!(" --cert-file {cert} --key-file {key}");
         files = Some([cert, key]);
     }
+
     let settings = Settings {
         url: asked.url.clone(),
         listen: asked.listen,
@@ -111,7 +140,7 @@ fn request(asked: &EnableConsole) -> Result<Enable, Failure> {
     })
 }
 
-fn read(path: &Path) -> Result<String, Failure> {
+fn read_pem(path: &Path) -> Result<String, Failure> {
     let failed = |error| Failure::invalid(cause!("cannot read {}: {error}", quoted(path)));
     let bytes = read_file(path, MAX_FILE_BYTES).map_err(failed)?;
     // A chain is often pasted, or joined from files with a byte order mark or without a final line break.
@@ -123,7 +152,8 @@ fn read(path: &Path) -> Result<String, Failure> {
         .collect())
 }
 
-/// Returns the password. An existing user is never promoted, because somebody else may have its login.
+/// Creates a user with the root role, and returns its random password. An existing user is never promoted, because
+/// somebody else may have its login.
 async fn add_administrator(client: &Client, name: &str) -> Result<String, Failure> {
     let mut random = [0; 15];
     getrandom::fill(&mut random).map_err(|error| Failure::new(&error.to_string()))?;

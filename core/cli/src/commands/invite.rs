@@ -1,4 +1,5 @@
-//! `cfgctl invite`.
+//! `cfgctl invite` creates, lists and revokes invitations. An invitation is a link to the web console that works once, and
+//! makes its recipient a user with a role.
 
 use cfgstore_client::Client;
 use cfgstore_join::pb;
@@ -25,20 +26,7 @@ pub async fn run(client: &Client, command: InviteCommand, output: &mut Output) -
                 ttl_secs: ttl,
                 console_url: url.unwrap_or_default(),
             };
-            let created = client.create_invitation(&request).await?;
-            let fields = fields(created.invitation.unwrap_or_default());
-            let [user, role, scope, .., expires] = fields.clone();
-            let mut json = to_json(fields);
-            (json["link"], json["warnings"]) = (json!(created.link), json!(created.warnings));
-            output.print(created.link, json)?;
-            if !output.is_json() {
-                output.warn(&format!("send this link only to {user}, who becomes {role} of {scope}; it works once, until {expires}"));
-                created
-                    .warnings
-                    .iter()
-                    .for_each(|it| output.warn(&format!("warning: {it}")));
-            }
-            Ok(())
+            create(client, &request, output).await
         }
         InviteCommand::List => {
             let listed = client.invitations(&pb::ListInvitationsRequest {}).await?;
@@ -46,7 +34,7 @@ pub async fn run(client: &Client, command: InviteCommand, output: &mut Output) -
             if output.is_json() {
                 return Ok(output.json(&json!({ "invitations": Value::from_iter(rows.map(to_json)) }))?);
             }
-            let head = FIELDS.map(|it| it.to_uppercase().replace('_', " "));
+            let head = FIELDS.map(|field| field.to_uppercase().replace('_', " "));
             Ok(output.table("", [head].into_iter().chain(rows))?)
         }
         InviteCommand::Revoke { name } => {
@@ -60,11 +48,45 @@ pub async fn run(client: &Client, command: InviteCommand, output: &mut Output) -
     }
 }
 
+/// Prints only the link on standard output, so that a script can take it.
+async fn create(
+    client: &Client,
+    request: &pb::CreateInvitationRequest,
+    output: &mut Output,
+) -> Result<(), Failure> {
+    let created = client.create_invitation(request).await?;
+    let fields = fields(created.invitation.unwrap_or_default());
+    let [user, role, scope, .., expires] = fields.clone();
+
+    let mut json = to_json(fields);
+    json["link"] = json!(created.link);
+    json["warnings"] = json!(created.warnings);
+    output.print(created.link, json)?;
+
+    if !output.is_json() {
+        output.warn(&format!(
+            "send this link only to {user}, who becomes {role} of {scope}; it works once, until {expires}"
+        ));
+        for warning in &created.warnings {
+            output.warn(&format!("warning: {warning}"));
+        }
+    }
+    Ok(())
+}
+
 const FIELDS: [&str; 6] = ["user", "role", "scope", "state", "invited_by", "expires"];
 
-fn fields(it: pb::Invitation) -> [String; 6] {
-    let expires = utc(it.expires.cast_signed().saturating_mul(1_000));
-    [it.user, it.role, it.scope, it.state, it.invited_by, expires]
+/// Returns the values for [`FIELDS`], in that order.
+fn fields(invitation: pb::Invitation) -> [String; 6] {
+    let expires = utc(invitation.expires.cast_signed().saturating_mul(1_000));
+    [
+        invitation.user,
+        invitation.role,
+        invitation.scope,
+        invitation.state,
+        invitation.invited_by,
+        expires,
+    ]
 }
 
 fn to_json(fields: [String; 6]) -> Value {

@@ -1,12 +1,19 @@
-//! `cfgctl join` and `leave`, and the commands of `cfgctl cluster` that change a cluster.
+//! The commands that change which machines form a cluster: `join`, `leave`, and `cluster create`, `remove` and `rotate-ca`.
+//!
+//! A machine joins with a token, either as a member, which holds a replica of the store, or as an application host, which
+//! only uses it. This host's server does that work itself, and these commands ask it to.
 
 mod backup_folder;
+mod wording;
 
+use std::fs::File;
 use std::time::Duration;
 
+use cfgstore_client::host::HostPaths;
 use cfgstore_client::{Address, Client};
 use cfgstore_join::local::{self, Role};
 use cfgstore_join::{Folder, Kind, pb};
+use cfgstore_links::Link;
 use cfgstore_links::file::readable_links;
 use cfgstore_mirror::{Publisher, PublisherOptions};
 use cfgstore_os::Machine;
@@ -19,25 +26,12 @@ use crate::progress::Progress;
 use crate::steps::local::{LocalServer, become_owner, host_paths, lock_stopped};
 use crate::{clients, input, question};
 use cfgstore_site::host_server::expected_place;
+use wording::AfterLeaving;
 
+/// How often `rotate-ca` asks, once a second, whether all members use the new CA.
 const ROTATION_POLLS: usize = 15;
-const TWO_MEMBERS: &str = "\nOnly one of the two remaining members votes, so add a third soon.";
-const FORMER_MEMBER: &str = "\nIts disk still has the data and the CA's key. Unless you erase it, run `cfgctl cluster rotate-ca`.\n\
-     They are in set-aside/ in its data directory, and in its backups. That folder may also have the master key of the\n\
-     secrets, which `cfgctl env rotate --master FILE` replaces.";
 
-/// A member has the master key, which also opens the data keys that `env rotate ENV` adds.
-fn known_secrets(environments: &[String], was_member: bool) -> Option<String> {
-    let rotation = match was_member {
-        true => "`cfgctl env rotate --master FILE` after the rotation of the CA",
-        false => "`cfgctl env rotate` for each",
-    };
-    (!environments.is_empty()).then(|| format!(
-        "\nIt could decrypt the secrets of {}. Unless you erase its disk, run {rotation}, and then change the passwords.",
-        environments.join(", ")
-    ))
-}
-
+/// Makes this host's store the first member of a cluster, and prints tokens for further machines.
 pub async fn create(
     connection: &Connection,
     create: ClusterCreate,
@@ -49,16 +43,18 @@ pub async fn create(
         certificate_secs: create.certificate_ttl,
         keep_users: create.keep_users,
     };
-    // No other member can check it yet.
+    // No other member can check the address yet, so it must at least belong to this host.
     if request.address.check().is_ok() && !create.nat && !request.address.is_local() {
         return Err(Failure::invalid(format!(
             "{} is not an address of this host; correct --address, or add --nat if it is forwarded here",
             request.address.host
         )));
     }
+
     backup_folder::prepare(host_paths(connection)?.data_dir());
     let server = LocalServer::connect(connection).await?;
     let (role, _) = server.switch("create", &request).await?;
+
     let token = async |kind: Kind, uses| {
         let request = pb::CreateTokenRequest {
             kind: kind.name().to_owned(),
@@ -67,7 +63,9 @@ pub async fn create(
         };
         server.0.create_token(&request).await.map(|created| created.token)
     };
-    let (member, host) = (token(Kind::Member, 2).await?, token(Kind::Host, 1).await?);
+    let member = token(Kind::Member, 2).await?;
+    let host = token(Kind::Host, 1).await?;
+
     warn_of_rights(&role, output);
     if !create.nat {
         warn_of_changing_address(
@@ -76,26 +74,18 @@ pub async fn create(
             output,
         );
     }
-    let (name, options) = (role.node.unwrap_or_default().name, Machine::this().join_options());
-    let mut text = format!(
-        "This host is the cluster's member {name}, at {}.\n\n\
-         To add two more members, run this on each:\n  sudo cfgctl join {member}{options}\n\n\
-         To add an application host, which may read and write all keys:\n  sudo cfgctl join {host}\n\n\
-         These tokens are secret, and expire in an hour. `cfgctl token create` prints more.",
-        request.address.endpoint()
-    );
-    if let Some(environment) = server.0.environments().await.unwrap_or_default().first() {
-        text.push_str(&format!(
-            "\nFor a machine whose programs need secrets, add an option such as `--env {}`.",
-            environment.name
-        ));
-    }
+
+    let name = role.node.unwrap_or_default().name;
+    let environments = server.0.environments().await.unwrap_or_default();
+    let example = environments.first().map(|environment| environment.name.as_str());
+    let text = wording::created(&name, &request.address.endpoint(), &member, &host, example);
     output.print(
-        Machine::this().fit(&text),
+        text,
         json!({ "name": name, "member_token": member, "host_token": host }),
     )
 }
 
+/// Joins a cluster. A host that has joined before may do so again, to get other rights or another address.
 pub async fn join(connection: &Connection, join: Join, output: &mut Output) -> Result<(), Failure> {
     let mut request = local::Join {
         token: input::token(join.token.expose())?.expose(),
@@ -112,6 +102,7 @@ pub async fn join(connection: &Connection, join: Join, output: &mut Output) -> R
     if token.kind == Kind::Member {
         backup_folder::prepare(host_paths(connection)?.data_dir());
     }
+
     // A server that this command starts must not join by itself, without these options.
     cfgstore_client::join_token::ignore();
     let progress = Progress::spinner(output, "Joining the cluster");
@@ -120,18 +111,19 @@ pub async fn join(connection: &Connection, join: Join, output: &mut Output) -> R
     if before.node.is_some() && !before.can_rejoin {
         output.warn("warning: the running cfgstored is too old to change this host's rights; restart it after its upgrade");
     }
-    let present = before.node.and_then(|it| it.address);
-    let was_member = present.is_some();
-    request.address = join.placement.address_with(&present.unwrap_or_default());
+    // Only a member has an address. It keeps the parts of it that the options do not name.
+    let present_address = before.node.and_then(|node| node.address);
+    let was_member = present_address.is_some();
+    request.address = join.placement.address_with(&present_address.unwrap_or_default());
     let (role, changed) = server.switch("join", &request).await?;
     drop(progress);
-    changed
-        .warnings
-        .iter()
-        .for_each(|it| output.warn(&format!("warning: {it}")));
+
+    for warning in &changed.warnings {
+        output.warn(&format!("warning: {warning}"));
+    }
     warn_of_rights(&role, output);
     let node = role.node.unwrap_or_default();
-    warn_of_brought(&server.0, &node.name, output).await;
+    warn_of_own_environments(&server.0, &node.name, output).await;
     if let Some(address) = &node.address {
         warn_of_changing_address(
             address,
@@ -139,41 +131,27 @@ pub async fn join(connection: &Connection, join: Join, output: &mut Output) -> R
             output,
         );
     }
-    let mut text = match &node.address {
-        Some(address) => format!(
-            "This host is the cluster's member {}, at {}.",
-            node.name,
-            address.endpoint()
-        ),
-        None => format!("This host is the cluster's application host {}.", node.name),
-    };
-    for (what, roles) in [("granted", &changed.granted), ("revoked", &changed.revoked)] {
-        if !roles.is_empty() {
-            text.push_str(&format!("\nRoles {what}: {}", roles.join(", ")));
-        }
-    }
-    let lost = changed
-        .revoked
-        .iter()
-        .filter_map(|it| it.strip_prefix("cfgstore:decrypt:"));
-    let lost = Vec::from_iter(lost.map(str::to_owned));
-    text.extend(known_secrets(&lost, was_member && node.kind == Kind::Host));
-    if was_member && node.kind == Kind::Host {
-        text.push_str(FORMER_MEMBER);
-    }
+
+    let mut text = wording::joined(&node, &changed, was_member);
     if (was_member || node.kind == Kind::Member)
         && server.0.members().await.is_ok_and(|list| list.members.len() == 2)
     {
-        text.push_str("\nAdd a third member, so that the cluster survives the loss of any one.");
+        text.push_str(wording::ADD_THIRD_MEMBER);
     }
-    output.print(text, json!({ "name": node.name, "kind": node.kind, "granted": changed.granted, "revoked": changed.revoked }))
+    let json = json!({
+        "name": node.name,
+        "kind": node.kind,
+        "granted": changed.granted,
+        "revoked": changed.revoked,
+    });
+    output.print(text, json)
 }
 
 fn warn_of_changing_address(address: &cfgstore_join::Address, commands: &str, output: &mut Output) {
     let is_ip = address
         .host
         .parse()
-        .is_ok_and(|it: std::net::IpAddr| !it.is_loopback());
+        .is_ok_and(|ip: std::net::IpAddr| !ip.is_loopback());
     if Machine::this() == Machine::Container && is_ip && address.is_local() {
         output.warn(&format!(
             "warning: the cluster knows this member as {}, but a container may get another IP address at each start; unless this one is fixed, run {commands}, where NAME is the container's name in DNS",
@@ -182,18 +160,16 @@ fn warn_of_changing_address(address: &cfgstore_join::Address, commands: &str, ou
     }
 }
 
-/// Prints the steps that move each linked environment of a former single host into the cluster.
-async fn warn_of_brought(client: &Client, host: &str, output: &mut Output) {
+/// A host that had its own store may have sites with environments that the cluster lacks. Their saved copies keep serving,
+/// and this prints the steps that move each into the cluster.
+async fn warn_of_own_environments(client: &Client, host: &str, output: &mut Output) {
     let Some((paths, _)) = expected_place(client.options()) else {
         return;
     };
     let folder = cfgstore_link_fallback::Folder::own(&paths);
     for name in folder.environments() {
-        if folder
-            .read(&name)
-            .is_ok_and(|it| it.is_some_and(|copy| copy.stands_in.is_some()))
-            && client.environment(&name).await.is_err()
-        {
+        let is_served_from_copy = matches!(folder.read(&name), Ok(Some(copy)) if copy.stands_in.is_some());
+        if is_served_from_copy && client.environment(&name).await.is_err() {
             output.warn(&format!(
                 "warning: the cluster does not give {name} to this host, so its sites keep their present values. If the cluster lacks it, \
                  run the first command here and the others on a member, and then delete the file:\n    \
@@ -205,17 +181,18 @@ async fn warn_of_brought(client: &Client, host: &str, output: &mut Output) {
     }
 }
 
+/// Takes this host out of its cluster. With `force`, that works even if the cluster or this host's server does not answer.
 pub async fn leave(connection: &Connection, force: bool, output: &mut Output) -> Result<(), Failure> {
     cfgstore_client::join_token::ignore();
     let options = clients::options(connection, false)?;
     // A server that this command starts would serve a copied disk's cluster, or create a store where there is none.
-    let starts = !force && options.host_paths().has_joined();
-    let server = LocalServer::open(connection, starts).await;
+    let may_start = !force && options.host_paths().has_joined();
     let is_local = matches!(options.address, Address::Embedded | Address::Unix(_));
-    let (server, stopped, node) = match server {
+
+    let (server, node) = match LocalServer::open(connection, may_start).await {
         Ok(server) => {
             let node = server.role().await?.node;
-            (Some(server), None, node)
+            (LeavingServer::Running(server), node)
         }
         Err(failure) => {
             let paths = become_owner(connection)?;
@@ -225,63 +202,69 @@ pub async fn leave(connection: &Connection, force: bool, output: &mut Output) ->
                 return Err(failure.with_hint("if the server cannot start, add --force"));
             }
             let node = Folder::of_host(paths.data_dir()).node()?;
-            (None, Some((lock_stopped(&paths)?, paths)), Some(node))
+            let _lock = lock_stopped(&paths)?;
+            (LeavingServer::Stopped { paths, _lock }, Some(node))
         }
     };
-    let linked = readable_links();
-    for link in linked.iter().filter(|_| node.is_some()) {
+
+    let links = readable_links();
+    if node.is_some() {
+        confirm_leaving(&links, output)?;
+    }
+
+    let (after, changed) = match &server {
+        LeavingServer::Stopped { paths, .. } => {
+            local::commit_leave(paths.data_dir())?;
+            remove_mirrors(paths);
+            (AfterLeaving::AwaitsStart, Default::default())
+        }
+        LeavingServer::Running(server) => match server.switch("leave", &local::Leave { force }).await? {
+            (Role { node: None, .. }, changed) => (AfterLeaving::OwnStore, changed),
+            (_, changed) => (AfterLeaving::JoinedAgain, changed),
+        },
+    };
+
+    let Some(node) = node else {
+        return output.print("This host is in no cluster.".to_owned(), json!({ "left": false }));
+    };
+    let text = wording::left(&node, after, &changed, force);
+    output.print(text, json!({ "left": true, "name": node.name }))
+}
+
+/// The server of a host that leaves its cluster.
+enum LeavingServer {
+    Running(LocalServer),
+    /// The command changes the server's files itself. The lock keeps the server from starting meanwhile.
+    Stopped {
+        paths: HostPaths,
+        _lock: File,
+    },
+}
+
+/// Says what stops working on this host, and asks the user of a terminal whether to go on.
+fn confirm_leaving(links: &[Link], output: &mut Output) -> Result<(), Failure> {
+    for link in links {
         output.warn(&format!(
             "warning: PHP in {:?} fails without {}; import it here, or run `cfgctl env unlink`",
             link.directory,
             link.environment()
         ));
     }
-    if node.is_some() && question::is_typed_at_shell() {
+    if question::is_typed_at_shell() {
         output.warn("warning: this host's programs lose the cluster's keys and their locks");
         question::confirm_warning("Leave the cluster?")?;
     }
-    if let Some((_, paths)) = &stopped {
-        local::commit_leave(paths.data_dir())?;
-        // The server of a retired machine never starts again to replace them.
-        for link in paths
-            .filtered_links()
-            .into_iter()
-            .chain([paths.mirror_link()])
-            .filter(|it| it.exists())
-        {
+    Ok(())
+}
+
+/// Removes the copies of the cluster's keys from shared memory. The server of a retired machine never starts again to
+/// replace them.
+fn remove_mirrors(paths: &HostPaths) {
+    for link in paths.filtered_links().into_iter().chain([paths.mirror_link()]) {
+        if link.exists() {
             let _ = Publisher::open(PublisherOptions::linked(link)).and_then(Publisher::remove);
         }
     }
-    let later = format!(
-        "This takes effect when the server starts: {}.",
-        Machine::this().start()
-    );
-    let (state, changed) = match &server {
-        None => (&*later, Default::default()),
-        Some(server) => match server.switch("leave", &local::Leave { force }).await? {
-            (Role { node: None, .. }, changed) => ("It now has an empty store of its own.", changed),
-            (_, changed) => (
-                "It has joined with the CFGSTORE_JOIN_TOKEN of its server, as a new host.",
-                changed,
-            ),
-        },
-    };
-    let Some(node) = node else {
-        return output.print("This host is in no cluster.".to_owned(), json!({ "left": false }));
-    };
-    let mut text = format!("This host has left its cluster. {state}");
-    if force && node.members.iter().any(|it| Some(it) != node.address.as_ref()) {
-        text.push_str(&format!(
-            "\nUnless this machine is a copy of {0}, run `cfgctl cluster remove {0}` on a member.",
-            node.name
-        ));
-    }
-    if node.kind == Kind::Member && node.members.len() > 1 {
-        text.push_str(FORMER_MEMBER);
-    }
-    text.extend((!force && node.kind == Kind::Member && node.members.len() == 3).then_some(TWO_MEMBERS));
-    text.extend(known_secrets(&changed.environments, node.kind == Kind::Member));
-    output.print(text, json!({ "left": true, "name": node.name }))
 }
 
 fn warn_of_rights(role: &Role, output: &mut Output) {
@@ -294,33 +277,22 @@ fn warn_of_rights(role: &Role, output: &mut Output) {
 }
 
 pub async fn remove(client: &Client, name: String, output: &mut Output) -> Result<(), Failure> {
-    let members = client.members().await?.members.len();
+    let members_before = client.members().await?.members.len();
     let removed = client
         .remove_node(&pb::RemoveNodeRequest { name: name.clone() })
         .await?;
-    let mut text = format!("Removed {name}. Its programs can no longer read or write.");
+
     if !removed.linked_environments.is_empty() {
         let names = cfgstore_common::listed(removed.linked_environments.clone());
         output.warn(&format!(
             "warning: the sites of {names} on {name} fail once it learns of this, until it joins again"
         ));
     }
-    if removed.was_member {
-        text.push_str(FORMER_MEMBER);
-    }
-    if removed.was_member && members == 3 {
-        text.push_str(TWO_MEMBERS);
-    }
-    text.extend(known_secrets(&removed.environments, removed.was_member));
-    if !removed.usable_token.is_empty() {
-        text.push_str(&format!(
-            "\nIts token still works. To revoke it, run `cfgctl token revoke {}`.",
-            removed.usable_token
-        ));
-    }
+    let text = wording::removed(&name, &removed, members_before);
     output.print(text, json!({ "removed": name, "was_member": removed.was_member }))
 }
 
+/// Replaces the cluster's certificate authority, and waits for the members to drop the old one.
 pub async fn rotate_ca(client: &Client, output: &mut Output) -> Result<(), Failure> {
     let mut waiting_for = client
         .rotate_ca(&pb::RotateCaRequest { only_report: false })
@@ -333,11 +305,7 @@ pub async fn rotate_ca(client: &Client, output: &mut Output) -> Result<(), Failu
         // Members take this long to act on the last report, too.
         tokio::time::sleep(Duration::from_secs(1)).await;
         if waiting_for.is_empty() {
-            let text = "The members use the new CA. Application hosts and logins follow by themselves.\n\
-                Member tokens are no longer valid, and neither are sign-ins, unless the members use --auth-token jwt: then replace its key.\n\
-                If the old CA has leaked, also replace the other tokens.\n\
-                The members now take a backup. Copy it away, because hosts do not follow a new machine that restores an older one.";
-            return output.print(text.to_owned(), json!({ "rotated": true }));
+            return output.print(wording::ROTATED.to_owned(), json!({ "rotated": true }));
         }
     }
     Err(Failure::unconfirmed(format!(

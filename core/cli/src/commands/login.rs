@@ -1,4 +1,5 @@
-//! `cfgctl login` and `cfgctl context`.
+//! `cfgctl login` exchanges a user token for a client certificate, and saves that as a context: a named folder with which
+//! later commands reach the cluster. `cfgctl context` lists, selects and removes contexts.
 
 use std::fs;
 
@@ -13,26 +14,41 @@ use crate::output::Output;
 
 pub async fn login(token: &str, name: &str, output: &mut Output) -> Result<(), Failure> {
     check_name(name)?;
-    let (token, root) = (crate::input::token(token)?, root()?);
-    let (mark, folder) = (format!(".token-{}", digest(&token)?), Folder(root.join(name)));
+    let token = crate::input::token(token)?;
+    let root = root()?;
+    let folder = Folder(root.join(name));
+    // A file with this name marks the context that came from this token.
+    let mark = format!(".token-{}", digest(&token)?);
     let cluster = enroll::discover(&token).await?;
+
     cfgstore_os::create_dirs(&root, 0o700).map_err(cannot_write(&root))?;
     let _turn = lock(&root).await?;
     if name == LOCAL || (folder.has_node() && !cluster.has_issued(&folder).await?) {
         let message = format!("the context {name} belongs to another store; choose another --name");
         return Err(cfgstore_client::Error::new(cfgstore_client::ErrorKind::Conflict, message).into());
     }
-    if !folder.0.join(&mark).exists() || enroll::renew(&folder).await.is_err() {
-        // Unless the cluster has refused, the new key stays for a repetition, because it may have used up the token.
-        let new = Folder(root.join(&mark));
-        let joined = join(&cluster, &new, false).await;
-        joined.inspect_err(|error| _ = enroll::is_transient(error) || discard(&new).is_ok())?;
-        fs::write(new.0.join(&mark), "").map_err(cannot_write(&new.0))?;
+
+    // The token may work only once, so a repeated command merely renews the login that it has made.
+    let is_logged_in = folder.0.join(&mark).exists() && enroll::renew(&folder).await.is_ok();
+    if !is_logged_in {
+        let staged = Folder(root.join(&mark));
+        if let Err(error) = join(&cluster, &staged, false).await {
+            // Unless the cluster has refused, the new key stays for a repetition, because it may have used up the token.
+            if !enroll::is_transient(&error) {
+                let _ = discard(&staged);
+            }
+            return Err(error.into());
+        }
+        fs::write(staged.0.join(&mark), "").map_err(cannot_write(&staged.0))?;
         let _ = discard(&folder);
-        fs::rename(&new.0, &folder.0).map_err(cannot_write(&folder.0))?;
+        fs::rename(&staged.0, &folder.0).map_err(cannot_write(&folder.0))?;
     }
-    let (node, current) = (folder.node()?, current().unwrap_or_else(|| name.to_owned()));
+
+    // The first context becomes the current one.
+    let node = folder.node()?;
+    let current = current().unwrap_or_else(|| name.to_owned());
     set_current(&current)?;
+
     let until = end(&node).map_or(String::new(), |end| format!(" until {end}"));
     let other = if current == name { LOCAL } else { name };
     let text = format!(
@@ -53,27 +69,34 @@ pub fn context(command: ContextCommand, output: &mut Output) -> Result<(), Failu
             discard(&folder).map_err(cannot_write(&folder.0))?;
         }
     }
+
     let all = Vec::from_iter(names().iter().map(|name| describe(name)));
     if output.is_json() {
         return Ok(output.json(&json!({ "contexts": all }))?);
     }
     let columns = ["current", "name", "user", "ends", "endpoints"];
-    let cell = |it: &serde_json::Value| {
-        it.as_str()
-            .unwrap_or(if *it == true { "*" } else { "" })
-            .to_owned()
+    let cell = |value: &serde_json::Value| match value {
+        serde_json::Value::String(text) => text.clone(),
+        serde_json::Value::Bool(true) => "*".to_owned(),
+        _ => String::new(),
     };
-    let rows = all.iter().map(|it| columns.map(|column| cell(&it[column])));
+    let rows = all
+        .iter()
+        .map(|context| columns.map(|column| cell(&context[column])));
     Ok(output.table("", [columns.map(str::to_uppercase)].into_iter().chain(rows))?)
 }
 
 fn describe(name: &str) -> serde_json::Value {
     let node = saved(name).ok().and_then(|login| login.folder.node().ok());
-    let (node, is_current) = (
-        node.unwrap_or_default(),
-        current().as_deref().unwrap_or(LOCAL) == name,
-    );
-    json!({ "name": name, "current": is_current, "user": node.name, "ends": end(&node), "endpoints": node.urls() })
+    let node = node.unwrap_or_default();
+    let is_current = current().as_deref().unwrap_or(LOCAL) == name;
+    json!({
+        "name": name,
+        "current": is_current,
+        "user": node.name,
+        "ends": end(&node),
+        "endpoints": node.urls(),
+    })
 }
 
 fn end(node: &Node) -> Option<String> {
@@ -90,7 +113,7 @@ fn set_current(name: &str) -> Result<(), Failure> {
         .map_err(|(path, error)| cannot_write(path)(error).into())
 }
 
-/// Without its `node.json`, a half-removed folder is no context.
+/// Removes a context's folder. Its `node.json` goes first, so that a half-removed folder is no context.
 fn discard(folder: &Folder) -> std::io::Result<()> {
     let _ = fs::remove_file(folder.0.join("node.json"));
     fs::remove_dir_all(&folder.0)

@@ -59,6 +59,8 @@ pub async fn run(arguments: Arguments, output: &mut Output) -> Result<ExitCode, 
         Command::Doctor(_) => arguments.connection,
         _ => with_host_settings(arguments.connection)?,
     };
+
+    // Most commands succeed or fail. Those that return early choose their own exit code.
     let done = match arguments.command {
         Command::Snapshot(command) => snapshot::run(connection, command, output).await,
         Command::Backup(command) => return backup::run(connection, command, output).await,
@@ -95,8 +97,9 @@ pub async fn run(arguments: Arguments, output: &mut Output) -> Result<ExitCode, 
         Command::Token(command) => token::run(&connect(connection)?, command, output).await,
         Command::Status => status::run(&connect_running(connection)?, output).await,
         Command::Ui {
-            command: Some(it), ..
-        } => console::run(connection, it, output).await,
+            command: Some(command),
+            ..
+        } => console::run(connection, command, output).await,
         Command::Ui { ui, .. } => ui::run(&connect_with_keyring(connection)?, &ui, output).await,
         Command::Stop(stop) => stop::run(connection, &stop, output).await,
         Command::Hosts => hosts::run(&connect_running(connection)?, output).await,

@@ -1,4 +1,5 @@
-//! `cfgctl protect`.
+//! `cfgctl protect` manages the rules that protect prefixes. Below such a prefix, keys change only through a change set,
+//! which may need approvals or a gradual release.
 
 use cfgstore_client::{ChangeSet, ChangeSetState, Client, ProtectionRule};
 use serde_json::{Value, json};
@@ -23,7 +24,7 @@ pub async fn run(client: &Client, command: ProtectCommand, output: &mut Output) 
             kill_switch,
             no_kill_switch,
         } => {
-            let mut rule = ProtectionRule {
+            let rule = ProtectionRule {
                 prefix: prefix.clone().into(),
                 approvals,
                 role,
@@ -32,25 +33,7 @@ pub async fn run(client: &Client, command: ProtectCommand, output: &mut Output) 
                 kill_switch_role: kill_switch.or(no_kill_switch.then(String::new)),
                 ..ProtectionRule::default()
             };
-            // Setting the rule reports whatever hinders this read.
-            let running = client.change_sets(&[ChangeSetState::Releasing], 0).await;
-            client.protect(&rule).await?;
-            let all = client.protection().await.unwrap_or_default();
-            if let Some(stored) = all.iter().find(|it| it.prefix == rule.prefix) {
-                rule.kill_switch_role.clone_from(&stored.kill_switch_role);
-            }
-            warn_of_blocked_kill_switches(&all, &rule, output);
-            if is_open_ended(&prefix) {
-                output.warn(&format!(
-                    "warning: the prefix {prefix:?} does not end with /, so it also protects the keys beside that \
-                     folder that begin with it"
-                ));
-            } else if prefix.ends_with('/') {
-                hints::about_unmatched(client, &prefix, output).await;
-            }
-            warn_if_field(Some(client), &rule.prefix, output).await;
-            name_releases(&running.unwrap_or_default(), &rule, output);
-            output.print(rule_line(&rule), rule_json(&rule))
+            set_rule(client, &prefix, rule, output).await
         }
         ProtectCommand::Remove { prefix } => {
             client.unprotect(prefix.as_bytes()).await?;
@@ -71,19 +54,51 @@ pub async fn run(client: &Client, command: ProtectCommand, output: &mut Output) 
     }
 }
 
-/// Nobody should learn during an incident that nested rules disagree.
+async fn set_rule(
+    client: &Client,
+    prefix: &str,
+    mut rule: ProtectionRule,
+    output: &mut Output,
+) -> Result<(), Failure> {
+    // Setting the rule reports whatever hinders this read.
+    let running = client.change_sets(&[ChangeSetState::Releasing], 0).await;
+    client.protect(&rule).await?;
+
+    // If the options name no role for the kill switch, the stored rule tells which one it has.
+    let all = client.protection().await.unwrap_or_default();
+    if let Some(stored) = all.iter().find(|stored| stored.prefix == rule.prefix) {
+        rule.kill_switch_role.clone_from(&stored.kill_switch_role);
+    }
+
+    warn_of_blocked_kill_switches(&all, &rule, output);
+    if is_open_ended(prefix) {
+        output.warn(&format!(
+            "warning: the prefix {prefix:?} does not end with /, so it also protects the keys beside that \
+             folder that begin with it"
+        ));
+    } else if prefix.ends_with('/') {
+        hints::about_unmatched(client, prefix, output).await;
+    }
+    warn_if_field(Some(client), &rule.prefix, output).await;
+    warn_of_releases(&running.unwrap_or_default(), &rule, output);
+    output.print(rule_line(&rule), rule_json(&rule))
+}
+
+/// Prints the server's warnings about kill switches at or below the new rule. Nobody should learn only during an incident
+/// that nested rules disagree about who may turn a flag off.
 fn warn_of_blocked_kill_switches(all: &[ProtectionRule], new: &ProtectionRule, output: &mut Output) {
-    for rule in all.iter().filter(|it| it.prefix.starts_with(&new.prefix)) {
+    for rule in all.iter().filter(|rule| rule.prefix.starts_with(&new.prefix)) {
         if !rule.kill_switch_warning.is_empty() {
             output.warn(&format!("warning: {}", rule.kill_switch_warning));
         }
     }
 }
 
-/// `running` is from before the rule was set, because the judge may have ended a release since.
-fn name_releases(running: &[ChangeSet], rule: &ProtectionRule, output: &mut Output) {
+/// Warns of the releases that the new rule may end. `running` is from before the rule was set, because the server may have
+/// ended one of them since.
+fn warn_of_releases(running: &[ChangeSet], rule: &ProtectionRule, output: &mut Output) {
     let overlaps = |set: &&ChangeSet| {
-        set.prefix.starts_with(&rule.prefix) || set.keys > 1 && rule.prefix.starts_with(&set.prefix)
+        set.prefix.starts_with(&rule.prefix) || (set.keys > 1 && rule.prefix.starts_with(&set.prefix))
     };
     for ChangeSet { id, .. } in running.iter().filter(overlaps) {
         output.warn(&format!(

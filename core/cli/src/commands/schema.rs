@@ -1,4 +1,5 @@
-//! `cfgctl schema`.
+//! `cfgctl schema` binds JSON Schemas to keys, so that the server refuses values that violate them. It also lists and
+//! drafts schemas, and checks a file against those of a key.
 
 use std::io::{IsTerminal, stdout};
 use std::path::Path;
@@ -40,32 +41,7 @@ pub async fn run(
                 sealed,
                 pattern,
             };
-            let warnings = client.bind_schema(&schema, dry_run).await?;
-            let pattern = schema.pattern;
-            if pattern.ends_with('/') && !output.is_json() {
-                stderr::hint(&format!(
-                    "this pattern is one key; for the keys below it, write '{pattern}*'"
-                ));
-            } else if pattern.ends_with("/*") || !pattern.ends_with('*') {
-                hints::about_unmatched(client, pattern.trim_end_matches('*'), output).await;
-            }
-            // The server may already have warned about the same field.
-            if warnings.is_empty() {
-                warn_if_field(Some(client), pattern.as_bytes(), output).await;
-            }
-            let text = match dry_run {
-                true => format!("{pattern} can be bound: no existing value violates it"),
-                false => format!("bound to {pattern}"),
-            };
-            let mut json = json!({ "pattern": pattern, "bound": !dry_run });
-            if !output.is_json() {
-                for warning in &warnings {
-                    output.warn(&format!("warning: {}", printable(warning)));
-                }
-            } else if !warnings.is_empty() {
-                json["warnings"] = warnings.into();
-            }
-            output.print(text, json)
+            bind(client, schema, dry_run, output).await
         }
         SchemaCommand::Unbind { pattern } => {
             client.unbind_schema(&pattern).await?;
@@ -74,9 +50,11 @@ pub async fn run(
                 json!({ "pattern": pattern, "bound": false }),
             )
         }
+
         SchemaCommand::Infer { key } if seals(client, &key) => Err(no_draft(&key, &InferError::Sealed)),
-        // Without a keyring, a sealed value stays closed.
+        // This client has no keyring, so a sealed value stays closed, and the draft cannot reveal its structure.
         SchemaCommand::Infer { key } => infer(&connect(connection)?, &key, output).await,
+
         SchemaCommand::List => list(&client.schemas().await?, output),
         SchemaCommand::Check { key, file } => {
             let (value, unreadable) = read_value(&file, seals(client, &key))?;
@@ -90,6 +68,45 @@ pub async fn run(
     }
 }
 
+async fn bind(
+    client: &Client,
+    schema: BoundSchema,
+    dry_run: bool,
+    output: &mut Output,
+) -> Result<(), Failure> {
+    let warnings = client.bind_schema(&schema, dry_run).await?;
+
+    // Point out a pattern that may not match what the user means.
+    let pattern = schema.pattern;
+    if pattern.ends_with('/') && !output.is_json() {
+        stderr::hint(&format!(
+            "this pattern is one key; for the keys below it, write '{pattern}*'"
+        ));
+    } else if pattern.ends_with("/*") || !pattern.ends_with('*') {
+        hints::about_unmatched(client, pattern.trim_end_matches('*'), output).await;
+    }
+    // The server may already have warned about the same field.
+    if warnings.is_empty() {
+        warn_if_field(Some(client), pattern.as_bytes(), output).await;
+    }
+
+    let text = if dry_run {
+        format!("{pattern} can be bound: no existing value violates it")
+    } else {
+        format!("bound to {pattern}")
+    };
+    let mut json = json!({ "pattern": pattern, "bound": !dry_run });
+    if !output.is_json() {
+        for warning in &warnings {
+            output.warn(&format!("warning: {}", printable(warning)));
+        }
+    } else if !warnings.is_empty() {
+        json["warnings"] = warnings.into();
+    }
+    output.print(text, json)
+}
+
+/// Prints a draft of a schema that accepts a key's present value.
 async fn infer(client: &Client, key: &str, output: &mut Output) -> Result<(), Failure> {
     let Some(stored) = client.get(key).await? else {
         refuse_path(client, key).await?;
@@ -120,9 +137,10 @@ fn list(schemas: &[BoundSchema], output: &mut Output) -> Result<(), Failure> {
         return Ok(());
     }
     for schema in schemas {
-        let text = match schema.sealed {
-            true => "sealed values only".to_owned(),
-            false => value::to_line(&schema.schema),
+        let text = if schema.sealed {
+            "sealed values only".to_owned()
+        } else {
+            value::to_line(&schema.schema)
         };
         output.line(&format!("{}\t{}", printable(&schema.pattern), printable(&text)))?;
     }
@@ -164,7 +182,8 @@ fn read_schema(file: &Path) -> Result<Vec<u8>, Failure> {
 /// Reads a value as JSON. Any bytes are valid for a key without a schema, so the server gets those that are
 /// not JSON too, and the cause is returned with them.
 fn read_value(file: &Path, is_secret: bool) -> Result<(Vec<u8>, Option<String>), Failure> {
-    let (input, format) = (Input::of_file(file)?.secret(is_secret), format_of(file));
+    let input = Input::of_file(file)?.secret(is_secret);
+    let format = format_of(file);
     if is_json(&input.bytes) {
         return Ok((input.bytes, None));
     }

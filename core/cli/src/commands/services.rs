@@ -1,4 +1,7 @@
-//! `cfgctl service`.
+//! `cfgctl service` registers and finds the instances of services.
+//!
+//! An instance is registered with the agent on its own host, which runs its health checks and writes it to a key. Any client
+//! can find instances by reading those keys.
 
 mod registration;
 mod stored;
@@ -23,10 +26,12 @@ pub async fn run(
     command: ServiceCommand,
     output: &mut Output,
 ) -> Result<(), Failure> {
+    // The commands that change an instance yield the agent's answer, and the words for their success.
     let (change, done) = match command {
         ServiceCommand::List => return list(&crate::clients::connect(connection)?, output).await,
         ServiceCommand::Find(arguments) => return find(connection, arguments, output).await,
         ServiceCommand::Local => return local(&agent(connection, false)?, output).await,
+
         ServiceCommand::Register(arguments) => {
             let registration = registration::read(*arguments)?;
             let client = agent(connection, true)?;
@@ -47,10 +52,8 @@ pub async fn run(
             note,
         } => {
             let client = agent(connection, false)?;
-            (
-                client.service_heartbeat(&id, &check, status, &note).await,
-                "has sent a heartbeat",
-            )
+            let change = client.service_heartbeat(&id, &check, status, &note).await;
+            (change, "has sent a heartbeat")
         }
         ServiceCommand::Maintain { id, reason, off } => {
             let client = agent(connection, false)?;
@@ -59,13 +62,11 @@ pub async fn run(
             } else {
                 "is in maintenance"
             };
-            (
-                client.maintain_service(&id, (!off).then_some(&reason)).await,
-                done,
-            )
+            let change = client.maintain_service(&id, (!off).then_some(&reason)).await;
+            (change, done)
         }
     };
-    report(&change.map_err(of_agent)?, done, output)
+    report(&change.map_err(explain_old_agent)?, done, output)
 }
 
 /// Connects to the server of this host. The addresses of members select its agent for them.
@@ -87,7 +88,7 @@ fn agent(connection: &Connection, is_registration: bool) -> Result<Client, Failu
     Ok(Client::new(options)?)
 }
 
-fn of_agent(error: Error) -> Failure {
+fn explain_old_agent(error: Error) -> Failure {
     match error.kind {
         ErrorKind::Unsupported => Failure::from(error)
             .explained("this host's cfgstored is too old for service discovery")
@@ -96,12 +97,15 @@ fn of_agent(error: Error) -> Failure {
     }
 }
 
-/// A pending change is a success, because the agent has recorded it and writes it by itself.
+/// Prints the result of a change. One that is still pending is a success, because the agent has recorded it and writes it
+/// by itself.
 fn report(change: &ServiceChange, done: &str, output: &mut Output) -> Result<(), Failure> {
     let pending = Some(&change.pending).filter(|reason| !reason.is_empty());
     let text = format!("instance {} {done}", printable(&change.id));
     output.print(text, json!({ "id": change.id, "pending": pending }))?;
-    if let Some(reason) = pending.filter(|_| !output.is_json()) {
+    if let Some(reason) = pending
+        && !output.is_json()
+    {
         output.warn(&format!(
             "warning: the change is pending, so look-ups do not show it yet; the agent keeps trying: {reason}"
         ));
@@ -124,7 +128,7 @@ async fn list(client: &Client, output: &mut Output) -> Result<(), Failure> {
 }
 
 async fn local(client: &Client, output: &mut Output) -> Result<(), Failure> {
-    let local = client.local_services().await.map_err(of_agent)?;
+    let local = client.local_services().await.map_err(explain_old_agent)?;
     if output.is_json() {
         output.json(&json!({ "instances": local.instances, "datacenters": local.datacenters }))?;
     } else if local.instances.is_empty() {
@@ -148,12 +152,18 @@ async fn find(connection: &Connection, arguments: Find, output: &mut Output) -> 
     if arguments.watch {
         return watch(&crate::clients::connect(connection)?, &query, output).await;
     }
+
+    // Only the agent can ask other datacenters.
     let found = if query.datacenter.is_empty() && !query.fallback {
         find_here(&crate::clients::connect(connection)?, &query, output).await?
     } else {
         let client = agent(connection, false)?;
-        client.find_service_by_agent(&query).await.map_err(of_agent)?
+        client
+            .find_service_by_agent(&query)
+            .await
+            .map_err(explain_old_agent)?
     };
+
     if arguments.one {
         // The standard library seeds each process's hasher from the operating system.
         let chosen = Choice::of(&found).pick(RandomState::new().hash_one(0));
@@ -168,7 +178,7 @@ async fn find(connection: &Connection, arguments: Find, output: &mut Output) -> 
 
 /// Asks the members, and during an outage the host's copy, which programs read too.
 async fn find_here(client: &Client, query: &Query, output: &mut Output) -> Result<Vec<Instance>, Error> {
-    let error = match stored::Service::read(client, &query.name).await {
+    let error = match stored::ServiceInstances::read(client, &query.name).await {
         Ok(service) => return Ok(service.matching(query)),
         Err(error) => error,
     };
@@ -186,7 +196,7 @@ async fn find_here(client: &Client, query: &Query, output: &mut Output) -> Resul
 }
 
 async fn watch(client: &Client, query: &Query, output: &mut Output) -> Result<(), Failure> {
-    let mut service = stored::Service::read(client, &query.name).await?;
+    let mut service = stored::ServiceInstances::read(client, &query.name).await?;
     loop {
         let shown = service.matching(query);
         print_instances(&shown, output)?;
@@ -200,19 +210,20 @@ async fn watch(client: &Client, query: &Query, output: &mut Output) -> Result<()
 }
 
 fn print_instances(instances: &[Instance], output: &mut Output) -> Result<(), Failure> {
-    match output.is_json() {
-        true => Ok(output.json(&json!({ "instances": instances }))?),
-        false => Ok(text::instances(instances, output)?),
+    if output.is_json() {
+        return Ok(output.json(&json!({ "instances": instances }))?);
     }
+    Ok(text::instances(instances, output)?)
 }
 
 fn nothing_found(query: &Query) -> Failure {
-    let (healthy, hint) = match query.all {
-        true => ("", "`cfgctl service list` prints the services"),
-        false => (
+    let (healthy, hint) = if query.all {
+        ("", "`cfgctl service list` prints the services")
+    } else {
+        (
             "healthy ",
             "`cfgctl service find NAME --all` also prints critical instances",
-        ),
+        )
     };
     let tagged = if query.tags.is_empty() {
         ""

@@ -1,4 +1,5 @@
-//! `cfgctl status`.
+//! `cfgctl status` prints the status of the server that answers. It adds warnings that this server cannot give: about its own
+//! outdated program, and about the expiring certificates of cfgctl and of the other members.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
@@ -17,10 +18,12 @@ const PATIENCE: Duration = Duration::from_secs(3);
 
 pub async fn run(client: &Client, output: &mut Output) -> Result<(), Failure> {
     let mut status = client.status().await?;
+
     let outdated = status.agent.as_ref().and_then(server_process::outdated_warning);
     let remedy = "Restart its service, or run `cfgctl stop` if clients start it";
     let mut warnings = Vec::from_iter(outdated.map(|warning| format!("{warning}. {remedy}")));
     warnings.extend(own_warnings(&client.options().tls));
+
     let mut calls = JoinSet::new();
     for (url, name) in other_members(client, &status).await {
         calls.spawn(member_warnings(client.options().clone(), url, name));
@@ -30,6 +33,7 @@ pub async fn run(client: &Client, output: &mut Output) -> Result<(), Failure> {
     status
         .warnings
         .extend(warnings.into_iter().chain(of_members).map(Into::into));
+
     // The status must also work without a leader, without a login and against etcd.
     let history = match status.leader_id {
         0 => None,
@@ -40,7 +44,7 @@ pub async fn run(client: &Client, output: &mut Output) -> Result<(), Failure> {
 
 /// Returns the names of the other members that use TLS, by URL.
 async fn other_members(client: &Client, status: &Status) -> BTreeMap<String, String> {
-    // Members that have joined renew their certificates.
+    // Members that have joined with a token renew their certificates by themselves, so they need no check.
     if crate::joined::Joined::of(client).await.is_some() {
         return BTreeMap::new();
     }
@@ -58,7 +62,9 @@ async fn other_members(client: &Client, status: &Status) -> BTreeMap<String, Str
             ))
         }));
     }
-    // The list needs a majority, which expired certificates may have cost the cluster.
+
+    // Without a list of the members, the client's own addresses must do. The list needs a majority, which expired
+    // certificates may have cost the cluster.
     let urls = client.options().address.urls();
     let others = urls.iter().filter(|url| is_tls(url) && **url != status.endpoint);
     others.map(|url| (url.clone(), url.clone())).collect()
@@ -76,6 +82,7 @@ async fn member_warnings(mut options: Options, url: String, name: String) -> Vec
         options.address = Address::parse_with(&url, &options.tls)?;
         Client::new(options)?.status().await
     };
+
     let is_expiry = |code: &Option<ErrorCode>| {
         matches!(
             code,
@@ -103,11 +110,14 @@ fn own_warnings(settings: &ClientSettings) -> Vec<String> {
     let files = [&settings.ca_file, &settings.cert_file, &settings.key_file];
     let is_readable = files.into_iter().flatten().all(|path| path.is_file());
     let has_files = settings.ca_file.is_some() || settings.cert_file.is_some();
-    let connector = (has_files && is_readable).then(|| Connector::new(settings).ok());
-    let expiries = connector
-        .flatten()
-        .map(|connector| connector.expiries())
-        .unwrap_or_default();
+    if !has_files || !is_readable {
+        return Vec::new();
+    }
+    let Ok(connector) = Connector::new(settings) else {
+        return Vec::new();
+    };
+
+    let expiries = connector.expiries();
     let named = [
         ("cfgctl's certificate in --cert", expiries.identity),
         ("an authority in cfgctl's --cacert", expiries.authority),

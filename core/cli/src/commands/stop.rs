@@ -1,4 +1,6 @@
-//! `cfgctl stop`: ends this host's embedded store or agent.
+//! `cfgctl stop` ends this host's server: its embedded store, or an agent for a cluster.
+//!
+//! The server is the process that holds the lock of its data directory. It gets SIGTERM, and the command waits for its exit.
 
 use std::fs::File;
 use std::io;
@@ -28,21 +30,12 @@ pub async fn run(connection: &Connection, stop: &Stop, output: &mut Output) -> R
     let limit = seconds(stop.wait);
     let store = connection.data_dir.clone().unwrap_or_else(host::default_data_dir);
     if stop.all {
-        let mut failures = Failures::new();
-        let of_clients = (!HostPaths::new(&store).belongs_to_service()).then(|| store.clone());
-        if of_clients.is_none() {
-            // No client would start it again.
-            output.warn("the store runs as a service and is left alone; use `systemctl restart cfgstored`");
-        }
-        for dir in agents_in(&store).chain(of_clients) {
-            if let Err(failure) = stop_in(&dir, None, limit, output).await {
-                failures.add(failure, output);
-            }
-        }
-        return failures.result();
+        return stop_all(&store, limit, output).await;
     }
+
     let (dir, reported_id) = locate(crate::clients::options(connection, false)?).await?;
     stop_in(&dir, reported_id, limit, output).await?;
+
     let has_server =
         |dir: &PathBuf| open_lock(dir).is_ok_and(|lock| matches!(cfgstore_os::try_lock(&lock), Ok(false)));
     for agent in agents_in(&store).filter(has_server) {
@@ -52,6 +45,25 @@ pub async fn run(connection: &Connection, stop: &Stop, output: &mut Output) -> R
         ));
     }
     Ok(())
+}
+
+/// Stops the agents and the store that clients have started, and will start again when they need them.
+async fn stop_all(store: &Path, limit: Duration, output: &mut Output) -> Result<(), Failure> {
+    let embedded = if HostPaths::new(store).belongs_to_service() {
+        // No client would start it again.
+        output.warn("the store runs as a service and is left alone; use `systemctl restart cfgstored`");
+        None
+    } else {
+        Some(store.to_owned())
+    };
+
+    let mut failures = Failures::new();
+    for dir in agents_in(store).chain(embedded) {
+        if let Err(failure) = stop_in(&dir, None, limit, output).await {
+            failures.add(failure, output);
+        }
+    }
+    failures.result()
 }
 
 /// Lists the directories of the agents that clients have started.
@@ -94,22 +106,25 @@ async fn locate(mut options: Options) -> Result<(PathBuf, Option<u32>), Failure>
     Ok((options.host_paths().data_dir().to_owned(), None))
 }
 
+/// Stops the server in `dir`, and waits up to `limit` for its exit. If it has reported its process id, that must match.
 async fn stop_in(
     dir: &Path,
     reported_id: Option<u32>,
     limit: Duration,
     output: &mut Output,
 ) -> Result<(), Failure> {
-    let (server, name) = (find_server(dir).await?, dir.display());
+    let server = find_server(dir).await?;
+    let name = dir.display();
     let id = server.as_ref().map(|server| server.id);
     if reported_id.is_some_and(|reported| Some(reported) != id) {
-        // The path that it reported means something else here.
+        // The server has reported this path, but here it leads to another directory.
         return Err(in_another_container(dir));
     }
     let report = json!({ "data_dir": name.to_string(), "stopped": id.is_some(), "pid": id });
     let Some(server) = server else {
         return output.print(format!("no server runs in {name}"), report);
     };
+
     sys::terminate(server.id).map_err(|error| failed(dir, &error))?;
     let began = Instant::now();
     while server.is_running() {
@@ -140,6 +155,7 @@ async fn find_server(dir: &Path) -> Result<Option<Process>, Failure> {
         Err(error) if error.kind() == NotFound => return Ok(None),
         lock => lock.map_err(|error| failed(dir, &error))?,
     };
+
     let mut holder = None;
     for _ in 0..ATTEMPTS {
         if cfgstore_os::try_lock(&lock).map_err(|error| failed(dir, &error))? {

@@ -1,4 +1,7 @@
-//! `cfgctl tls init`: certificate authorities and certificates for a cluster.
+//! `cfgctl tls init` creates certificate authorities and certificates for a cluster that is set up by hand.
+//!
+//! There are two authorities: one for the connections of clients, and one in `peer/` for those between members. A member
+//! gets a certificate from each.
 
 pub mod cluster;
 
@@ -19,7 +22,7 @@ const LOOPBACK: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
 /// Issues all certificates before it writes the first file, so that an invalid argument changes nothing.
 pub fn init(arguments: &TlsInit, output: &mut Output) -> Result<(), Failure> {
-    let [mut for_clients, mut for_peers] = Directory::open_both(&arguments.dir)?;
+    let [mut for_clients, mut for_peers] = AuthorityDirectory::open_both(&arguments.dir)?;
     let default = (arguments.members.is_empty() && arguments.clients.is_empty()).then_some("localhost");
     if default.is_some() && arguments.renew {
         output
@@ -36,6 +39,7 @@ pub fn init(arguments: &TlsInit, output: &mut Output) -> Result<(), Failure> {
             directory.issue(name, Subject::member(common_name, &hosts), arguments)?;
         }
     }
+
     for user in &arguments.clients {
         if KeyFiles::named(&arguments.dir, user)
             .hosts()
@@ -47,6 +51,7 @@ pub fn init(arguments: &TlsInit, output: &mut Output) -> Result<(), Failure> {
         }
         for_clients.issue(user, Subject::client(user), arguments)?;
     }
+
     for_clients.write(arguments.renew, output)?;
     for_peers.write(arguments.renew, output)
 }
@@ -66,6 +71,7 @@ fn hosts_of(
         .iter()
         .find(|files| arguments.renew && files.cert_file.exists());
     let hosts = match (given, previous.map(KeyFiles::hosts)) {
+        // Only the certificate of a user has no hosts.
         (_, Some(Ok(hosts))) if hosts.is_empty() => {
             return Err(Failure::invalid(format!(
                 "{name:?} does not have the certificate of a member: use --client, or choose another name"
@@ -81,30 +87,30 @@ fn hosts_of(
 }
 
 /// The directory of one authority, and the certificates that are to be added to it.
-struct Directory {
+struct AuthorityDirectory {
     path: PathBuf,
     authority: Authority,
     is_new: bool,
     issued: Vec<(KeyFiles, Issued)>,
 }
 
-impl Directory {
+impl AuthorityDirectory {
     /// Opens the authority for clients, and that for the connections between members.
-    fn open_both(path: &Path) -> Result<[Directory; 2], Failure> {
+    fn open_both(path: &Path) -> Result<[AuthorityDirectory; 2], Failure> {
         Ok([
-            Directory::open(path.to_owned(), "cfgstore development CA")?,
-            Directory::open(path.join(PEER), "cfgstore development peer CA")?,
+            AuthorityDirectory::open(path.to_owned(), "cfgstore development CA")?,
+            AuthorityDirectory::open(path.join(PEER), "cfgstore development peer CA")?,
         ])
     }
 
-    fn open(path: PathBuf, name: &str) -> Result<Directory, Failure> {
+    fn open(path: PathBuf, name: &str) -> Result<AuthorityDirectory, Failure> {
         let is_new = existing(&Authority::files(&path)).is_none();
         let authority = if is_new {
-            Authority::new(name)
+            Authority::new(name)?
         } else {
-            Authority::read(&path)
-        }?;
-        Ok(Directory {
+            Authority::read(&path)?
+        };
+        Ok(AuthorityDirectory {
             path,
             authority,
             is_new,
@@ -122,11 +128,14 @@ impl Directory {
         if self.issued.iter().any(|(other, _)| *other == files) {
             return Err(Failure::invalid(format!("the name {name:?} is given twice")));
         }
-        if let Some(path) = existing(&files).filter(|_| !arguments.renew) {
+        if let Some(path) = existing(&files)
+            && !arguments.renew
+        {
             return Err(Failure::invalid(
                 cause!("{} already exists", path.display()).hint_after(": ", "add --renew to replace it"),
             ));
         }
+
         let subject = match arguments.days {
             Some(days) => subject.valid_for_days(days),
             None => subject.valid_for_years(arguments.years),
@@ -139,6 +148,7 @@ impl Directory {
     fn write(&self, is_renewal: bool, output: &mut Output) -> Result<(), Failure> {
         cfgstore_os::create_dirs(&self.path, 0o700)
             .map_err(|error| Failure::internal(cause!("cannot create {}: {error}", self.path.display())))?;
+
         // Scripts may use --renew for their first run too, so a mistyped name or directory is no error.
         let is_first = |(files, _): &&(KeyFiles, Issued)| is_renewal && existing(files).is_none();
         for (files, _) in self.issued.iter().filter(is_first) {
@@ -152,6 +162,7 @@ impl Directory {
                 files.cert_file.display()
             ));
         }
+
         if self.is_new {
             self.authority.write(&self.path)?;
             report(&Authority::files(&self.path), output)?;
@@ -171,10 +182,8 @@ fn existing(files: &KeyFiles) -> Option<&Path> {
 }
 
 fn report(files: &KeyFiles, output: &mut Output) -> Result<(), Failure> {
-    let (cert, key) = (
-        files.cert_file.to_string_lossy(),
-        files.key_file.to_string_lossy(),
-    );
+    let cert = files.cert_file.to_string_lossy();
+    let key = files.key_file.to_string_lossy();
     output.print(
         format!("wrote {cert} and {key}"),
         json!({ "cert_file": cert, "key_file": key }),

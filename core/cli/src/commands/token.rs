@@ -1,4 +1,4 @@
-//! `cfgctl token`.
+//! `cfgctl token` creates, lists, extends and revokes tokens. With a token, a machine joins a cluster or a person logs in.
 
 mod read_only;
 
@@ -48,6 +48,7 @@ pub async fn run(client: &Client, command: TokenCommand, output: &mut Output) ->
     }
 }
 
+/// Returns the id of a token. The user may give either the id or the whole token.
 fn id_of(given: &Secret) -> String {
     Token::parse(given.expose().as_bytes()).map_or_else(|_| given.expose().to_owned(), |token| token.id())
 }
@@ -62,21 +63,8 @@ async fn create(client: &Client, mut asked: CreateToken, output: &mut Output) ->
         asked.roles = vec![read_only::create_role(client, &asked).await?];
         asked.prefixes.clear();
     }
-    let machine = Machine::this();
-    let options = if asked.kind == "member" {
-        machine.join_options()
-    } else {
-        ""
-    };
-    let join = machine.fit(&format!(
-        "run `sudo cfgctl join TOKEN{options}` on the new machine"
-    ));
-    let usage = match (asked.kind.as_str(), asked.reusable) {
-        ("user", false) => "use it with `cfgctl login TOKEN`",
-        ("user", true) => "set it as CFGSTORE_TOKEN",
-        (_, false) => &join,
-        (_, true) => "set it as CFGSTORE_JOIN_TOKEN",
-    };
+
+    let usage = how_to_use(&asked);
     let request = pb::CreateTokenRequest {
         kind: asked.kind,
         user: asked.name.unwrap_or_default(),
@@ -89,6 +77,7 @@ async fn create(client: &Client, mut asked: CreateToken, output: &mut Output) ->
         forget_after_secs: asked.forget_after,
     };
     let pb::CreatedToken { token, info } = client.create_token(&request).await?;
+
     let info = info.unwrap_or_default();
     let mut json = to_json(&info);
     json["token"] = token.clone().into();
@@ -102,6 +91,23 @@ async fn create(client: &Client, mut asked: CreateToken, output: &mut Output) ->
         ));
     }
     Ok(())
+}
+
+fn how_to_use(asked: &CreateToken) -> String {
+    let machine = Machine::this();
+    let options = if asked.kind == "member" {
+        machine.join_options()
+    } else {
+        ""
+    };
+    match (asked.kind.as_str(), asked.reusable) {
+        ("user", false) => "use it with `cfgctl login TOKEN`".to_owned(),
+        ("user", true) => "set it as CFGSTORE_TOKEN".to_owned(),
+        (_, false) => machine.fit(&format!(
+            "run `sudo cfgctl join TOKEN{options}` on the new machine"
+        )),
+        (_, true) => "set it as CFGSTORE_JOIN_TOKEN".to_owned(),
+    }
 }
 
 fn row(token: &pb::TokenInfo) -> [String; 6] {

@@ -1,4 +1,5 @@
-//! `cfgctl ui`, which serves the web console with its caller's rights.
+//! `cfgctl ui` serves the web console on this machine, with its caller's rights. A browser gets in through an address with a
+//! secret code, which works once.
 
 mod browser;
 
@@ -9,6 +10,7 @@ use std::time::Duration;
 use cfgstore_client::Client;
 use cfgstore_console::{Local, Page};
 use serde_json::json;
+use tempfile::NamedTempFile;
 use tokio::sync::mpsc;
 
 use crate::arguments::Ui;
@@ -23,8 +25,13 @@ pub async fn run(client: &Client, ui: &Ui, output: &mut Output) -> Result<(), Fa
     let page = Page::load().map_err(|error| Failure::new(&error.to_string()))?;
     // A wrong address or password is reported in the terminal, where it can be corrected.
     client.member_status().await?;
+
     let address = ui.listen.unwrap_or(([127, 0, 0, 1], ui.port).into());
-    let option = ui.listen.map_or("--port", |_| "address for --listen");
+    let option = if ui.listen.is_some() {
+        "address for --listen"
+    } else {
+        "--port"
+    };
     let failed = |error| {
         Failure::new(&format!(
             "cannot listen on {address}: {error}; choose another {option}"
@@ -36,28 +43,42 @@ pub async fn run(client: &Client, ui: &Ui, output: &mut Output) -> Result<(), Fa
     if !address.ip().is_loopback() {
         output.warn("the console has no TLS, so publish its port only on 127.0.0.1");
     }
-    let (mut signals, mut lines) = (Signals::new()?, lines_of_stdin()?);
+
+    let mut signals = Signals::new()?;
+    let mut lines = lines_of_stdin()?;
     print_address(&console, output)?;
     if io::stdin().is_terminal() && !output.is_json() {
         output.line("An address works once. Press Enter for a new one, or Ctrl-C to stop.")?;
     }
-    // The browser gets a code of its own, so the printed one stays valid.
-    let _link = match browser::find().filter(|_| !ui.no_open) {
-        Some(program) => browser::open(&program, &console.new_address()?)
-            .inspect_err(|error| {
-                output.warn(&format!(
-                    "cannot start {program:?}: {error}; open the address yourself"
-                ))
-            })
-            .ok(),
-        None => None,
+    // The file that leads the browser to the console stays until the command ends.
+    let _link_file = if ui.no_open {
+        None
+    } else {
+        open_browser(&console, output)?
     };
+
     let mut serving = pin!(console.clone().serve());
     loop {
         tokio::select! {
             never = &mut serving => match never {},
             Some(()) = lines.recv() => print_address(&console, output)?,
             _ = signals.next() => return Ok(()),
+        }
+    }
+}
+
+/// Opens the console in the user's browser, if there is one. It gets a code of its own, so the printed one stays valid.
+fn open_browser(console: &Local, output: &mut Output) -> Result<Option<NamedTempFile>, Failure> {
+    let Some(program) = browser::find() else {
+        return Ok(None);
+    };
+    match browser::open(&program, &console.new_address()?) {
+        Ok(link_file) => Ok(Some(link_file)),
+        Err(error) => {
+            output.warn(&format!(
+                "cannot start {program:?}: {error}; open the address yourself"
+            ));
+            Ok(None)
         }
     }
 }

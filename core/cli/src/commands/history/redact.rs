@@ -1,4 +1,5 @@
-//! `cfgctl redact`.
+//! `cfgctl redact` destroys the old values of a key in the history and in change sets, for example after a password was
+//! stored as plaintext. It then lists the places where copies may remain.
 
 use cfgstore_client::{Client, cause};
 use cfgstore_common::listed;
@@ -23,66 +24,17 @@ pub async fn run(client: &Client, arguments: &Redact, output: &mut Output) -> Re
         dry_run,
         secrets: *secrets,
     };
-    // An older member ignores the option.
-    let is_obeyed = |done: &RedactResponse| match done.kept_secrets {
-        None if *secrets => Err(Failure::invalid(
-            cause!("this member is too old for --secrets").hint("upgrade all members"),
-        )),
-        _ => Ok(()),
-    };
+
+    // An older member would ignore --secrets. A dry run finds that out before anything is destroyed.
     if *secrets && !dry_run {
-        is_obeyed(&client.redact(&request(true), comment).await?)?;
+        check_obeys_secrets(&client.redact(&request(true), comment).await?)?;
     }
     let done = way_back::watch(client, client.redact(&request(*dry_run), comment)).await?;
-    is_obeyed(&done)?;
-    let plural = |count: u64| if count == 1 { "" } else { "s" };
-    let sets = |ids: &[i64]| {
-        format!(
-            "change set{} {}",
-            plural(ids.len() as u64),
-            listed(ids.iter().map(i64::to_string))
-        )
-    };
-    let verb = if *dry_run { "would redact" } else { "redacted" };
-    let mut summary = format!(
-        "{verb} {} old value{} of {}",
-        done.values,
-        plural(done.values),
-        to_line(key.as_bytes())
-    );
-    if !done.change_sets.is_empty() {
-        summary += &format!(", and its values in {}", sets(&done.change_sets));
+    if *secrets {
+        check_obeys_secrets(&done)?;
     }
-    let mut copies = Vec::new();
-    if done.kept_secrets() > 0 && !output.is_json() {
-        copies.push(
-            "its old encrypted values, for whoever may reveal the secret: destroy them with --secrets"
-                .to_owned(),
-        );
-    }
-    if done.is_plaintext {
-        copies.push(
-            "the current value, which is plaintext: if it has the secret, change it and redact again"
-                .to_owned(),
-        );
-    }
-    if !done.kept_change_sets.is_empty() {
-        copies.push(format!(
-            "{}, which a publication or an end still needs: finish or discard the key's change sets, and redact again",
-            sets(&done.kept_change_sets)
-        ));
-    }
-    let files = match done.files_replaced || *dry_run {
-        true => "the files of any member that is down, behind or short of disk space, until it recovers",
-        false => "each member's files, until it logs \"replaced the files that held redacted values\"",
-    };
-    let elsewhere = [
-        files,
-        "earlier backups, seeds and exports, and hosts that are offline",
-        "each host's shared memory, until its cfgstored restarts",
-        "comments, notifications, other keys, and whatever has read the value",
-    ];
-    copies.extend(elsewhere.map(String::from));
+
+    let copies = remaining_copies(&done, *dry_run, output.is_json());
     let advice = "Change the password or token, because somebody may have read it.";
     if output.is_json() {
         return Ok(output.json(&json!({
@@ -99,10 +51,83 @@ pub async fn run(client: &Client, arguments: &Redact, output: &mut Output) -> Re
             "advice": advice,
         }))?);
     }
-    output.line(&summary)?;
+    output.line(&summary(&done, key, *dry_run))?;
     output.line("Copies may remain in:")?;
-    copies
-        .iter()
-        .try_for_each(|place| output.line(&format!("  - {place}")))?;
+    for place in &copies {
+        output.line(&format!("  - {place}"))?;
+    }
     Ok(output.line(advice)?)
+}
+
+/// Fails if the member does not know --secrets. One that does always reports the secrets that it has kept.
+fn check_obeys_secrets(done: &RedactResponse) -> Result<(), Failure> {
+    if done.kept_secrets.is_none() {
+        return Err(Failure::invalid(
+            cause!("this member is too old for --secrets").hint("upgrade all members"),
+        ));
+    }
+    Ok(())
+}
+
+fn summary(done: &RedactResponse, key: &str, dry_run: bool) -> String {
+    let verb = if dry_run { "would redact" } else { "redacted" };
+    let mut summary = format!(
+        "{verb} {} old value{} of {}",
+        done.values,
+        plural(done.values),
+        to_line(key.as_bytes())
+    );
+    if !done.change_sets.is_empty() {
+        summary += &format!(", and its values in {}", change_sets(&done.change_sets));
+    }
+    summary
+}
+
+/// Describes each place that may still hold the value.
+fn remaining_copies(done: &RedactResponse, dry_run: bool, is_json: bool) -> Vec<String> {
+    let mut copies = Vec::new();
+    if done.kept_secrets() > 0 && !is_json {
+        copies.push(
+            "its old encrypted values, for whoever may reveal the secret: destroy them with --secrets"
+                .to_owned(),
+        );
+    }
+    if done.is_plaintext {
+        copies.push(
+            "the current value, which is plaintext: if it has the secret, change it and redact again"
+                .to_owned(),
+        );
+    }
+    if !done.kept_change_sets.is_empty() {
+        copies.push(format!(
+            "{}, which a publication or an end still needs: finish or discard the key's change sets, and redact again",
+            change_sets(&done.kept_change_sets)
+        ));
+    }
+
+    let files = if done.files_replaced || dry_run {
+        "the files of any member that is down, behind or short of disk space, until it recovers"
+    } else {
+        "each member's files, until it logs \"replaced the files that held redacted values\""
+    };
+    let elsewhere = [
+        files,
+        "earlier backups, seeds and exports, and hosts that are offline",
+        "each host's shared memory, until its cfgstored restarts",
+        "comments, notifications, other keys, and whatever has read the value",
+    ];
+    copies.extend(elsewhere.map(String::from));
+    copies
+}
+
+fn change_sets(ids: &[i64]) -> String {
+    format!(
+        "change set{} {}",
+        plural(ids.len() as u64),
+        listed(ids.iter().map(i64::to_string))
+    )
+}
+
+fn plural(count: u64) -> &'static str {
+    if count == 1 { "" } else { "s" }
 }

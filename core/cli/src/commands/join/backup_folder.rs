@@ -9,7 +9,7 @@ const HOST_STORE: &str = "/var/lib/cfgstore";
 /// A member takes backups, but the user of a web server cannot create their folder. So root does that, or hands over
 /// the empty one that `make install` has left before the store had an owner.
 ///
-/// Only the host's store is served: root alone may write above its two folders, so no user can redirect this. After a
+/// This is done only for the host's standard data directory: root alone may write above its two folders, so no user can redirect this. After a
 /// failure, the member reports the folder itself.
 pub fn prepare(data_dir: &Path) {
     if cfgstore_os::effective_user_id() == 0 && data_dir == Path::new(HOST_STORE) {

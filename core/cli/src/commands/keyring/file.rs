@@ -1,4 +1,4 @@
-//! Creates keyring files and replaces them atomically.
+//! Creates keyring files and replaces them atomically. A keyring has the keys with which clients encrypt secret values.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -59,14 +59,16 @@ impl KeyringFile {
                     .hint("run it again when that one is done"),
             ));
         }
+
         // Another process may have replaced the file between the open and the lock.
-        let (opened, current) = (file.metadata(), fs::metadata(&path));
-        let (opened, current) = (opened.map_err(unusable)?, current.map_err(unusable)?);
+        let opened = file.metadata().map_err(unusable)?;
+        let current = fs::metadata(&path).map_err(unusable)?;
         if opened.ino() != current.ino() || opened.dev() != current.dev() {
             return Err(Failure::internal(
                 cause!("{} was changed at the same moment", path.display()).hint("run it again"),
             ));
         }
+
         let keyring = Source::File(path.clone()).load()?;
         Ok(KeyringFile {
             path,
@@ -85,7 +87,8 @@ impl KeyringFile {
         stage(&self.path, &self.keyring)
             .and_then(|staged| {
                 // With another owner, the application could no longer read its keys.
-                let (old, new) = (fs::metadata(&self.path)?, staged.file.metadata()?);
+                let old = fs::metadata(&self.path)?;
+                let new = staged.file.metadata()?;
                 if (old.uid(), old.gid()) != (new.uid(), new.gid()) {
                     return Err(io::Error::other(
                         "its owner and group cannot be kept; run this as root",

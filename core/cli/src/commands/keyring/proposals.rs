@@ -1,4 +1,7 @@
-//! The change sets that the rotation of a key has to respect, and those that it creates.
+//! The change sets (stored proposals) that matter when `cfgctl keys` replaces a key of the keyring.
+//!
+//! An undecided change set may hold values that the old key has sealed, so that key is still needed. And a value below a
+//! protected prefix can be sealed again only through a new change set.
 
 use bytes::Bytes;
 use cfgstore_client::seal::{is_envelope, is_managed, key_id_of};
@@ -10,7 +13,7 @@ use crate::steps::proposal::UNDECIDED;
 /// A change set stays well below the servers' default limit of 1.5 MiB, although it also keeps the old values.
 const BATCH_BYTES: usize = 256 << 10;
 
-/// A key that a change set would change, which is open, being released or waiting for its end.
+/// A key that a change set will still write, because it is open, being released or waiting for its end.
 pub struct Pending {
     pub change_set: i64,
     /// What the user can do to close the change set.
@@ -30,11 +33,13 @@ pub async fn pending(client: &Client, prefix: &str) -> Result<Vec<Pending>> {
         Err(error) if error.kind == ErrorKind::Unsupported => {}
         scheduled => open.extend(scheduled?.into_iter().filter(|set| set.awaits_end)),
     }
+
     let mut found = Vec::new();
     for set in open {
         let differences = client.change_set(set.id).await?.differences;
         let changes = differences.into_iter().map(|difference| difference.change);
         for change in changes.filter(|change| change.key.starts_with(prefix.as_bytes())) {
+            // At its end, a temporary change set writes the old value back.
             let next = if set.awaits_end {
                 &change.before
             } else {
@@ -51,7 +56,7 @@ pub async fn pending(client: &Client, prefix: &str) -> Result<Vec<Pending>> {
                 key: Bytes::copy_from_slice(&change.key),
                 sealed_with: next
                     .as_deref()
-                    .filter(|it| !is_managed(it))
+                    .filter(|value| !is_managed(value))
                     .and_then(key_id_of)
                     .map(str::to_owned),
             });
@@ -93,6 +98,7 @@ impl Proposer {
         }
     }
 
+    /// Adds the write of a resealed value. The batch so far is proposed first if it is full, or belongs to another rule.
     pub async fn add(
         &mut self,
         client: &Client,
@@ -108,6 +114,7 @@ impl Proposer {
                 .map(|rule| rule.prefix)
                 .collect();
         }
+
         let prefix = self
             .prefixes
             .iter()
@@ -117,6 +124,7 @@ impl Proposer {
         if prefix != self.batch.prefix || self.batch.size_bytes + size_bytes > BATCH_BYTES {
             self.flush(client, output).await?;
         }
+
         let batch = std::mem::take(&mut self.batch);
         self.batch = Batch {
             txn: batch

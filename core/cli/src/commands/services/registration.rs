@@ -1,4 +1,5 @@
-//! Makes a registration from options or from a file.
+//! Turns the arguments of `cfgctl service register` into the registration of an instance. They are either a name with
+//! options, or a whole registration: a literal JSON object, `@FILE` or `-`.
 
 use std::os::unix::ffi::OsStrExt;
 
@@ -8,7 +9,7 @@ use crate::arguments::{Fields, Register};
 use crate::failure::Failure;
 use crate::input::Input;
 
-/// Checks the registration too, so that a wrong one starts no agent.
+/// Returns the registration. It is checked here, so that a wrong one starts no agent.
 pub fn read(Register { name, fields }: Register) -> Result<Registration, Failure> {
     let registration = match name.as_bytes() {
         b"-" | [b'@' | b'{', ..] if fields != Fields::default() => {

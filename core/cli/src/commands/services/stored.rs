@@ -1,4 +1,4 @@
-//! Reads instances from their keys, which needs no agent.
+//! Reads the instances of services from their keys in the store. Unlike a registration, this needs no agent on this host.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,7 @@ use serde::Serialize;
 
 /// A service, with the number of its instances in each state.
 #[derive(Default, Serialize)]
-pub struct Summary {
+pub struct ServiceSummary {
     pub name: String,
     pub passing: usize,
     pub warning: usize,
@@ -19,31 +19,33 @@ pub struct Summary {
 }
 
 /// Returns the services that the caller may read, by name.
-pub async fn summaries(client: &Client) -> Result<Vec<Summary>> {
-    let mut services = BTreeMap::<String, Summary>::new();
+pub async fn summaries(client: &Client) -> Result<Vec<ServiceSummary>> {
+    let mut services = BTreeMap::<String, ServiceSummary>::new();
     for kv in readable_keys(client).await? {
         let Some(instance) = Instance::read(&kv.key, &kv.value) else {
             continue;
         };
         let summary = services
             .entry(instance.service.to_ascii_lowercase())
-            .or_insert_with(|| Summary {
+            .or_insert_with(|| ServiceSummary {
                 name: instance.service,
-                ..Summary::default()
+                ..ServiceSummary::default()
             });
-        *match instance.status {
-            Health::Passing => &mut summary.passing,
-            Health::Warning => &mut summary.warning,
-            Health::Critical => &mut summary.critical,
-        } += 1;
+        match instance.status {
+            Health::Passing => summary.passing += 1,
+            Health::Warning => summary.warning += 1,
+            Health::Critical => summary.critical += 1,
+        }
         summary.tags.extend(instance.tags);
     }
     Ok(services.into_values().collect())
 }
 
-/// A range fails unless all of it is readable, but a listing omits the rest. So this descends where it is refused.
+/// Returns the keys of all instances that the caller may read. The read of a range fails unless all of it is readable, but a
+/// listing omits the rest. So where a range is refused, this lists that folder and descends into it.
 async fn readable_keys(client: &Client) -> Result<Vec<KeyValue>> {
-    let (mut kvs, mut prefixes) = (Vec::new(), vec![Bytes::from(PREFIX)]);
+    let mut kvs = Vec::new();
+    let mut prefixes = vec![Bytes::from(PREFIX)];
     while let Some(prefix) = prefixes.pop() {
         match client.range(&Range::prefix(&prefix)).await {
             Err(error) if error.kind == ErrorKind::Denied => {}
@@ -52,6 +54,7 @@ async fn readable_keys(client: &Client) -> Result<Vec<KeyValue>> {
                 continue;
             }
         }
+
         let mut request = ListKeysRequest {
             prefix,
             ..ListKeysRequest::default()
@@ -74,21 +77,21 @@ async fn readable_keys(client: &Client) -> Result<Vec<KeyValue>> {
 }
 
 /// The instances of one service at one revision.
-pub struct Service {
+pub struct ServiceInstances {
     name: String,
     instances: BTreeMap<Bytes, Instance>,
     /// The changes after that revision. It connects only when it is first used.
     changes: Watch,
 }
 
-impl Service {
-    pub async fn read(client: &Client, name: &str) -> Result<Service> {
+impl ServiceInstances {
+    pub async fn read(client: &Client, name: &str) -> Result<ServiceInstances> {
         check_name("the name of a service", name)?;
         let prefix = prefix_of(name);
         let found = client.range(&Range::prefix(&prefix)).await?;
         let later = WatchOptions::prefix(&prefix).from_revision(found.revision + 1);
         let read = |kv: KeyValue| Instance::read(&kv.key, &kv.value).map(|instance| (kv.key, instance));
-        Ok(Service {
+        Ok(ServiceInstances {
             name: name.to_owned(),
             changes: client.watch(later.of_cluster(found.cluster_id))?,
             instances: found.kvs.into_iter().filter_map(read).collect(),
@@ -104,7 +107,7 @@ impl Service {
     pub async fn advance(&mut self, client: &Client) -> Result<()> {
         match self.changes.next().await {
             Err(error) if error.kind == ErrorKind::Compacted => {
-                *self = Service::read(client, &self.name).await?
+                *self = ServiceInstances::read(client, &self.name).await?
             }
             batch => {
                 for change in batch?.changes {

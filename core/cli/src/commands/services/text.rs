@@ -4,11 +4,11 @@ use std::io;
 
 use cfgstore_client::services::{CheckState, Instance};
 
-use super::stored::Summary;
+use super::stored::ServiceSummary;
 use crate::output::Output;
 
-pub fn services(services: &[Summary], output: &mut Output) -> io::Result<()> {
-    let row = |service: &Summary| {
+pub fn services(services: &[ServiceSummary], output: &mut Output) -> io::Result<()> {
+    let row = |service: &ServiceSummary| {
         let counts = [service.passing, service.warning, service.critical];
         let [passing, warning, critical] = counts.map(|count| count.to_string());
         let tags = Vec::from_iter(service.tags.iter().map(String::as_str));
@@ -62,11 +62,8 @@ pub fn checks(instances: &[Instance], output: &mut Output) -> io::Result<()> {
         ]
     };
     let rows = instances.iter().flat_map(|instance| {
-        let checks = instance
-            .checks
-            .iter()
-            .map(Some)
-            .chain(instance.checks.is_empty().then_some(None));
+        let without_check = instance.checks.is_empty().then_some(None);
+        let checks = instance.checks.iter().map(Some).chain(without_check);
         checks.map(move |check| row(instance, check))
     });
     table(

@@ -1,4 +1,7 @@
-//! `cfgctl cluster init`: the certificates and settings of a cluster that starts closed.
+//! `cfgctl cluster init` writes the certificates and the settings files for a cluster that is set up by hand.
+//!
+//! Such a cluster starts closed: it refuses clients until `cfgctl auth init`. The command can be repeated, and keeps the files
+//! that exist.
 
 use std::io;
 use std::net::IpAddr;
@@ -9,7 +12,7 @@ use cfgstore_common::text;
 use cfgstore_tls::{KeyFiles, Subject};
 use serde_json::json;
 
-use super::{Directory, LOOPBACK};
+use super::{AuthorityDirectory, LOOPBACK};
 use crate::arguments::ClusterInit;
 use crate::failure::Failure;
 use crate::output::Output;
@@ -23,25 +26,30 @@ const MEMBER_DAYS: [u32; 5] = [365, 335, 305, 275, 245];
 
 /// Checks everything before it writes the first file, and replaces none.
 pub fn init(arguments: &ClusterInit, output: &mut Output) -> Result<(), Failure> {
-    let (dir, members) = (&arguments.dir, members(&arguments.members)?);
-    let [mut for_clients, mut for_peers] = Directory::open_both(dir)?;
+    let dir = &arguments.dir;
+    let members = members(&arguments.members)?;
+    let [mut for_clients, mut for_peers] = AuthorityDirectory::open_both(dir)?;
     if arguments.join && for_peers.is_new {
         return Err(Failure::invalid(cause!(
             "{} has no authority of a cluster: with --join, --dir must name that of the first members",
             dir.display()
         )));
     }
-    let start = match arguments.join {
-        true => "# Append the settings that `cfgctl member add` prints.\nETCD_INITIAL_CLUSTER_STATE=existing"
-            .to_owned(),
-        false => first_start(dir, &members)?,
+    let start = if arguments.join {
+        "# Append the settings that `cfgctl member add` prints.\nETCD_INITIAL_CLUSTER_STATE=existing"
+            .to_owned()
+    } else {
+        first_start(dir, &members)?
     };
-    let (member_dir, mut files) = (shell_path(&arguments.member_dir)?, Vec::new());
+
+    // Issue the certificates and prepare the settings, all in memory.
+    let member_dir = shell_path(&arguments.member_dir)?;
+    let mut files = Vec::new();
     for (member, days) in members.iter().zip(MEMBER_DAYS.into_iter().cycle()) {
-        let more = LOOPBACK
+        let loopback = LOOPBACK
             .into_iter()
             .filter(|host| !member.hosts.iter().any(|own| own == host));
-        let hosts: Vec<&str> = member.hosts.iter().map(String::as_str).chain(more).collect();
+        let hosts: Vec<&str> = member.hosts.iter().map(String::as_str).chain(loopback).collect();
         for (directory, common_name) in [(&mut for_clients, ""), (&mut for_peers, member.name)] {
             let subject = Subject::member(common_name, &hosts).valid_for_days(days);
             issue_once(directory, member.name, &subject, &member.hosts)?;
@@ -59,14 +67,16 @@ pub fn init(arguments: &ClusterInit, output: &mut Output) -> Result<(), Failure>
             client_settings(&members, &shell_path(dir)?),
         ));
     }
+
     for_clients.write(false, output)?;
     for_peers.write(false, output)?;
     for (name, content) in files {
         write_once(&dir.join(name), &content, output)?;
     }
-    output.warn(match arguments.join {
-        true => "next: append the settings from `cfgctl member add` to NAME.env, and start the member with that file",
-        false => "next: start each member with its NAME.env, and run `cfgctl auth init` on the host of one",
+    output.warn(if arguments.join {
+        "next: append the settings from `cfgctl member add` to NAME.env, and start the member with that file"
+    } else {
+        "next: start each member with its NAME.env, and run `cfgctl auth init` on the host of one"
     });
     Ok(())
 }
@@ -132,8 +142,12 @@ impl<'a> Member<'a> {
         }
     }
 
+    /// Returns the member's settings file. `dir` is where it will find its certificates, and `start` says how it first starts.
     fn settings(&self, dir: &str, start: &str) -> String {
-        let (name, peer_url, client_url) = (self.name, self.url(PEER_PORT), self.url(CLIENT_PORT));
+        let name = self.name;
+        let peer_url = self.url(PEER_PORT);
+        let client_url = self.url(CLIENT_PORT);
+
         let anywhere = |port| format!("https://0.0.0.0:{port}");
         let (peers, clients) = match self.hosts[0].parse::<IpAddr>() {
             Ok(ip) if ip.is_loopback() => (peer_url.clone(), client_url.clone()),
@@ -201,6 +215,8 @@ fn first_start(dir: &Path, members: &[Member]) -> Result<String, Failure> {
     let entry = |member: &Member| format!("{}={}", member.name, member.url(PEER_PORT));
     let list = members.iter().map(entry).collect::<Vec<_>>().join(",");
     let mut token = format!("cfgstore-{}", cfgstore_os::now_unix_ms());
+
+    // Take the token from the settings files of an earlier run, if there are any.
     let paths = dir
         .read_dir()
         .into_iter()
@@ -238,7 +254,7 @@ ETCD_INITIAL_CLUSTER_TOKEN={token}"
 
 /// Issues a certificate, unless one for `hosts` exists. A key alone is what an interrupted run has left.
 fn issue_once(
-    directory: &mut Directory,
+    directory: &mut AuthorityDirectory,
     name: &str,
     subject: &Subject,
     hosts: &[String],
@@ -249,6 +265,7 @@ fn issue_once(
         directory.issued.push((files, issued));
         return Ok(());
     }
+
     let named = files
         .hosts()
         .map_err(|error| Failure::invalid(cause!("{error}")))?;
@@ -270,7 +287,8 @@ fn write_once(path: &Path, content: &str, output: &mut Output) -> Result<(), Fai
     if is_new {
         cfgstore_os::write_files([(path, content.as_bytes(), 0o644)]).map_err(|(_, error)| failed(error))?;
     }
-    let (verb, file) = (if is_new { "wrote" } else { "kept" }, path.to_string_lossy());
+    let verb = if is_new { "wrote" } else { "kept" };
+    let file = path.to_string_lossy();
     output.print(
         format!("{verb} {file}"),
         json!({ "settings_file": file, "written": is_new }),

@@ -1,4 +1,5 @@
-//! Creates the role of a token with `--read-only-variables`. It is an ordinary one, so every member enforces it.
+//! Creates the role for a token with `--read-only-variables`. A host with that role may use its prefixes, but may only read
+//! the variables of its environments. It is an ordinary role, so every member enforces it.
 
 use std::collections::BTreeMap;
 
@@ -9,37 +10,58 @@ use cfgstore_store::{PermissionKind, application_permissions};
 use crate::arguments::CreateToken;
 use crate::failure::Failure;
 
-/// Returns its name, which differs for other permissions. So no token widens an earlier one.
+/// Creates the role, and returns its name. The name has a hash of the permissions, so a token with other permissions gets
+/// another role, and never widens an earlier token's.
 pub async fn create_role(client: &Client, asked: &CreateToken) -> Result<String, Failure> {
     if asked.kind != "host" {
         return Err(Failure::invalid(
             "--read-only-variables is only for the token of a host",
         ));
-    } else if asked.prefixes.iter().any(|it| it.is_empty() || it.ends_with('*')) {
+    }
+    if asked
+        .prefixes
+        .iter()
+        .any(|prefix| prefix.is_empty() || prefix.ends_with('*'))
+    {
         return Err(Failure::invalid(
             "a prefix is the beginning of keys, such as /shop/, and is neither empty nor a pattern",
         ));
     }
+
+    // The token's own environments must exist.
     let mut own = Vec::new();
     for name in &asked.environments {
         let name: Name = name.parse().map_err(Error::from)?;
         client.environment(&name).await?;
         own.push(name);
     }
-    let all = Vec::from_iter(client.environments().await?.iter().flat_map(|it| it.name.parse()));
+    let all = Vec::from_iter(
+        client
+            .environments()
+            .await?
+            .iter()
+            .flat_map(|environment| environment.name.parse()),
+    );
     let permissions = application_permissions(&own, &asked.prefixes, &all);
+
     let hash = cfgstore_common::fnv1a(format!("{permissions:?}").as_bytes());
     let role = format!("cfgstore:read-only-variables:{}:{hash:016x}", own[0]);
+
+    // An earlier token may have created the role already.
     if let Err(error) = client.add_role(&role).await
         && !client.roles().await?.contains(&role)
     {
         return Err(error.into());
     }
-    // Running containers may have this role, and a grant replaces the access to its range. So each range gets only one.
+
+    // Running containers may have this role, and a grant replaces the access to its range. So each range gets only one
+    // grant, with the widest access that it needs.
     let mut ranges = BTreeMap::new();
-    for it in permissions {
-        let access = ranges.entry((it.key, it.range_end)).or_insert(Access::Read);
-        if it.kind != PermissionKind::Read {
+    for permission in permissions {
+        let access = ranges
+            .entry((permission.key, permission.range_end))
+            .or_insert(Access::Read);
+        if permission.kind != PermissionKind::Read {
             *access = Access::ReadWrite;
         }
     }

@@ -1,0 +1,144 @@
+//! What the commands that add a host to a cluster, or take one out, tell their user afterwards.
+//!
+//! A machine that has left still has on its disk whatever it could read, so most of these texts say what to replace.
+
+use cfgstore_join::local::Changed;
+use cfgstore_join::{Kind, Node, pb};
+use cfgstore_os::Machine;
+
+pub const ADD_THIRD_MEMBER: &str = "\nAdd a third member, so that the cluster survives the loss of any one.";
+pub const ROTATED: &str = "The members use the new CA. Application hosts and logins follow by themselves.\n\
+    Member tokens are no longer valid, and neither are sign-ins, unless the members use --auth-token jwt: then replace its key.\n\
+    If the old CA has leaked, also replace the other tokens.\n\
+    The members now take a backup. Copy it away, because hosts do not follow a new machine that restores an older one.";
+
+const TWO_MEMBERS: &str = "\nOnly one of the two remaining members votes, so add a third soon.";
+const FORMER_MEMBER: &str = "\nIts disk still has the data and the CA's key. Unless you erase it, run `cfgctl cluster rotate-ca`.\n\
+     They are in set-aside/ in its data directory, and in its backups. That folder may also have the master key of the\n\
+     secrets, which `cfgctl env rotate --master FILE` replaces.";
+
+/// What has become of a host's server after `cfgctl leave`.
+pub enum AfterLeaving {
+    /// The server is stopped, and only its files have changed.
+    AwaitsStart,
+    OwnStore,
+    /// The server has a token in its environment, and has used it at once.
+    JoinedAgain,
+}
+
+/// Describes a new cluster. `member` and `host` are the tokens for further machines, and `environment` is any that exists.
+pub fn created(name: &str, endpoint: &str, member: &str, host: &str, environment: Option<&str>) -> String {
+    let options = Machine::this().join_options();
+    let mut text = format!(
+        "This host is the cluster's member {name}, at {endpoint}.\n\n\
+         To add two more members, run this on each:\n  sudo cfgctl join {member}{options}\n\n\
+         To add an application host, which may read and write all keys:\n  sudo cfgctl join {host}\n\n\
+         These tokens are secret, and expire in an hour. `cfgctl token create` prints more."
+    );
+    if let Some(environment) = environment {
+        text.push_str(&format!(
+            "\nFor a machine whose programs need secrets, add an option such as `--env {environment}`."
+        ));
+    }
+    Machine::this().fit(&text)
+}
+
+/// Describes a host that has joined. If it was in the cluster before, it may have lost rights.
+pub fn joined(node: &Node, changed: &Changed, was_member: bool) -> String {
+    let mut text = match &node.address {
+        Some(address) => format!(
+            "This host is the cluster's member {}, at {}.",
+            node.name,
+            address.endpoint()
+        ),
+        None => format!("This host is the cluster's application host {}.", node.name),
+    };
+    for (what, roles) in [("granted", &changed.granted), ("revoked", &changed.revoked)] {
+        if !roles.is_empty() {
+            text.push_str(&format!("\nRoles {what}: {}", roles.join(", ")));
+        }
+    }
+
+    let is_demoted = was_member && node.kind == Kind::Host;
+    let lost_environments = changed
+        .revoked
+        .iter()
+        .filter_map(|role| role.strip_prefix("cfgstore:decrypt:"));
+    let lost_environments = Vec::from_iter(lost_environments.map(str::to_owned));
+    text.extend(known_secrets(&lost_environments, is_demoted));
+    if is_demoted {
+        text.push_str(FORMER_MEMBER);
+    }
+    text
+}
+
+/// Describes a host that has left. `node` is what it was before. With `force`, the cluster has not been told.
+pub fn left(node: &Node, after: AfterLeaving, changed: &Changed, force: bool) -> String {
+    let state: &str = match after {
+        AfterLeaving::AwaitsStart => &format!(
+            "This takes effect when the server starts: {}.",
+            Machine::this().start()
+        ),
+        AfterLeaving::OwnStore => "It now has an empty store of its own.",
+        AfterLeaving::JoinedAgain => {
+            "It has joined with the CFGSTORE_JOIN_TOKEN of its server, as a new host."
+        }
+    };
+    let mut text = format!("This host has left its cluster. {state}");
+
+    let has_other_members = node
+        .members
+        .iter()
+        .any(|member| Some(member) != node.address.as_ref());
+    if force && has_other_members {
+        text.push_str(&format!(
+            "\nUnless this machine is a copy of {0}, run `cfgctl cluster remove {0}` on a member.",
+            node.name
+        ));
+    }
+    let was_member = node.kind == Kind::Member;
+    if was_member && node.members.len() > 1 {
+        text.push_str(FORMER_MEMBER);
+    }
+    if was_member && !force && node.members.len() == 3 {
+        text.push_str(TWO_MEMBERS);
+    }
+    text.extend(known_secrets(&changed.environments, was_member));
+    text
+}
+
+/// Describes a machine that `cfgctl cluster remove` has taken out of a cluster that had `members_before` members.
+pub fn removed(name: &str, removed: &pb::RemoveNodeResponse, members_before: usize) -> String {
+    let mut text = format!("Removed {name}. Its programs can no longer read or write.");
+    if removed.was_member {
+        text.push_str(FORMER_MEMBER);
+    }
+    if removed.was_member && members_before == 3 {
+        text.push_str(TWO_MEMBERS);
+    }
+    text.extend(known_secrets(&removed.environments, removed.was_member));
+    if !removed.usable_token.is_empty() {
+        text.push_str(&format!(
+            "\nIts token still works. To revoke it, run `cfgctl token revoke {}`.",
+            removed.usable_token
+        ));
+    }
+    text
+}
+
+/// Says how to replace the secrets that a machine could decrypt, if there are any.
+fn known_secrets(environments: &[String], was_member: bool) -> Option<String> {
+    if environments.is_empty() {
+        return None;
+    }
+    // A member has the master key, which also opens the data keys that `env rotate ENV` adds.
+    let rotation = if was_member {
+        "`cfgctl env rotate --master FILE` after the rotation of the CA"
+    } else {
+        "`cfgctl env rotate` for each"
+    };
+    Some(format!(
+        "\nIt could decrypt the secrets of {}. Unless you erase its disk, run {rotation}, and then change the passwords.",
+        environments.join(", ")
+    ))
+}
