@@ -11,7 +11,8 @@ fn a_schema_is_bound_checked_listed_and_unbound() {
         path.to_str().unwrap().to_owned()
     };
     let schema = file("schema.json", r#"{ "required": ["password"] }"#);
-    let (good, bad) = (file("good.json", r#"{"password": "x"}"#), file("bad.json", "{}"));
+    let good = file("good.json", r#"{"password": "x"}"#);
+    let bad = file("bad.json", "{}");
 
     server.ok(&["put", "db/old", "{}"]);
     let (code, message) = server.fails(&["schema", "bind", "db/*", &schema, "--dry-run"]);

@@ -17,6 +17,7 @@ fn keys_and_prefixes_are_copied_and_moved() {
                 "put /new/a 4",
             ],
         );
+
         refused(&server, "mv --prefix /prod /new", 4, "/new/a");
         refused(&server, "cp /prod/a /new/", 4, "--force");
         refused(&server, "mv /prod/a /prod/a --force", 2, "both source and target");
@@ -30,6 +31,7 @@ fn keys_and_prefixes_are_copied_and_moved() {
             1,
             "no key begins with \"/none/\"",
         );
+
         let listed = "/prod/a → /new/a (replaced)\n/prod/b/c → /new/b/c\n";
         assert_eq!(
             server.ok(&words("mv --prefix /prod /new --force --dry-run")),
@@ -39,6 +41,7 @@ fn keys_and_prefixes_are_copied_and_moved() {
             server.ok(&words("mv --prefix /prod /new --force")),
             format!("{listed}revision 6: 2 moved\n")
         );
+
         prepare(&server, &["cp /new/a /copy", "put /ttl 5 --ttl 600"]);
         let lease = |key| json(&server.ok(&["--json", "get", key]))["lease"].clone();
         let before = lease("/ttl");
@@ -130,7 +133,9 @@ fn interrupted(server: &Server, line: &str, other: &str) -> Output {
     let mut store = TcpStream::connect(server.endpoint.strip_prefix("http://").unwrap()).unwrap();
     let mut responses = (store.try_clone().unwrap(), client.try_clone().unwrap());
     std::thread::spawn(move || io::copy(&mut responses.0, &mut responses.1));
-    let (mut sent, mut buffer, mut other) = (String::new(), [0; 4096], Some(other));
+    let mut sent = String::new();
+    let mut buffer = [0; 4096];
+    let mut other = Some(other);
     while let Ok(length @ 1..) = client.read(&mut buffer) {
         sent += &String::from_utf8_lossy(&buffer[..length]);
         if let Some(other) = other.take_if(|_| sent.contains(MARK)) {

@@ -78,6 +78,7 @@ fn permissions_apply() {
             "auth enable",
         ],
     );
+
     assert_eq!(server.ok(&words("--user shop:s get /other/db.x")), "4\n");
     assert_eq!(
         server.fails(&words("--user shop:s get /other/app.conf")),
@@ -89,6 +90,7 @@ fn permissions_apply() {
         1,
         "did you mean \"/shop/a\"?",
     );
+
     for line in [
         "get /other/app.con",
         "get /other/db.y",
@@ -101,6 +103,7 @@ fn permissions_apply() {
     ] {
         refused(&server, &format!("--user shop:s {line}"), 5, "permission");
     }
+
     server.ok(&words("--user shop:s cp --dry-run /public/b /shop/"));
     server.ok(&words("--user shop:s cp /public/b /shop/"));
     assert_eq!(

@@ -66,7 +66,8 @@ impl Following {
     #[track_caller]
     fn ends(mut self, code: i32, part: &str) {
         wait_until("the command ends", || self.0.try_wait().unwrap().is_some());
-        let (actual, mut errors) = (self.0.wait().unwrap().code(), String::new());
+        let actual = self.0.wait().unwrap().code();
+        let mut errors = String::new();
         self.0.stderr.take().unwrap().read_to_string(&mut errors).unwrap();
         assert!(
             actual == Some(code) && errors.contains(part),
@@ -90,7 +91,8 @@ fn next_has(output: &mut impl BufRead, part: &str) {
 
 #[test]
 fn a_release_is_steered_by_hand_and_each_step_is_notified() {
-    let (server, sink) = (&Server::embedded(), HttpSink::start());
+    let server = &Server::embedded();
+    let sink = HttpSink::start();
     let kinds = "released,advanced,paused,resumed,withdrawn,published";
     let notify = format!(
         "notify set steps --prefix /p/ --kinds {kinds} --webhook {}",
@@ -204,7 +206,8 @@ fn a_follower_exits_with_0_when_the_judge_publishes() {
 
 #[test]
 fn a_follower_exits_with_11_when_the_judge_withdraws() {
-    let (server, sink) = (&Server::embedded(), HttpSink::start());
+    let server = &Server::embedded();
+    let sink = HttpSink::start();
     let notify = format!(
         "notify set bad --prefix / --kinds withdrawn --slack {}",
         sink.url("/")

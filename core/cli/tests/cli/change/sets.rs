@@ -320,6 +320,7 @@ fn a_rule_for_a_field_names_the_document() {
             "role add r",
         ],
     );
+
     for rule in [
         "protect set NAME --approvals 0",
         "schema bind NAME* --sealed",
@@ -343,6 +344,7 @@ fn a_rule_for_a_field_names_the_document() {
         }
         assert!(!outcome(server, &naming("/page.html")).1.contains("whole keys"));
     }
+
     prepare(
         server,
         &[

@@ -58,6 +58,7 @@ fn put_stores_a_document_or_says_why_not() {
         stored.pop();
         (stored, stderr(&output))
     };
+
     for bytes in &saved_forms("{\"a\": 1}\n")[1..] {
         assert_eq!(put("d.json", bytes, &[]), (b"{\"a\": 1}\n".into(), String::new()));
         assert!(server.with_input(&["put", "piped", "-"], bytes).status.success());
@@ -66,6 +67,7 @@ fn put_stores_a_document_or_says_why_not() {
         assert!(server.with_input(&["set", "k.b", "-"], bytes).status.success());
         assert_eq!(json(&server.ok(&["get", "k"])), json("{\"b\":{\"a\":1}}"));
     }
+
     for (name, bytes, warning) in [
         ("d.yaml", &b"a: 1\n"[..], "--format yaml"),
         ("d.json", b"{\"a\": 1,}", "comma"),
@@ -82,6 +84,7 @@ fn put_stores_a_document_or_says_why_not() {
             (bytes.into(), String::new())
         );
     }
+
     let binary = b"\x89PNG\r\n\x1a\n\0";
     assert_eq!(put("d.png", binary, &[]), (binary.into(), String::new()));
     assert_eq!(put("d.yaml", b"a: 1\n", &["--format", "yaml"]).0, b"{\"a\":1}");
@@ -89,6 +92,7 @@ fn put_stores_a_document_or_says_why_not() {
         put("d.txt", b"\xef\xbb\xbfx\r\n", &["--format", "text"]).0,
         b"x\n"
     );
+
     let (code, message) = server.fails(&["put", "k", "a: [", "--format", "yaml"]);
     assert!(code == 2 && message.contains("line"), "{message}");
 }
@@ -328,7 +332,8 @@ fn apply_takes_up_to_100_000_keys_in_one_revision() {
 #[test]
 fn no_key_or_value_puts_a_control_character_in_the_output() {
     let server = Server::embedded();
-    let (key, value) = ("k\u{1b}]0;\u{9b}", "{\"\u{9b}2J\":\"\u{7f}\\u001b\u{202e}\"}");
+    let key = "k\u{1b}]0;\u{9b}";
+    let value = "{\"\u{9b}2J\":\"\u{7f}\\u001b\u{202e}\"}";
     server.ok(&["put", key, value]);
     let config = create_dir(&server, "config", &[("a.json", value), ("\u{9b}.txt", "")]);
     for command in [
@@ -433,6 +438,7 @@ fn a_markdown_fence_is_named_in_every_format() {
             );
         }
     }
+
     for (format, text) in [
         ("yaml", "a: |\n  ```\n  x\n  ```\n"),
         ("toml", "a = \'\'\'\n```\nx\n```\n\'\'\'\n"),
@@ -443,6 +449,7 @@ fn a_markdown_fence_is_named_in_every_format() {
     }
     let (_, said) = server.fails(&["put", "k", "a: 010\nb: |\n  ```\n", "--format", "yaml"]);
     assert!(!said.contains("fence"), "{said}");
+
     for (text, value, warns) in [
         ("a=\\\n```\\\n  x\\\n  ```\n", r#"{"a":"```x```"}"#, false),
         ("a=1\n~~~\n", r#"{"a":"1","~~~":""}"#, true),
