@@ -1,12 +1,12 @@
-//! Plans the change set that replaces a running temporary one, with other values or another end.
+//! Plans an *amendment*: a new change set that replaces a running temporary one, with other values or another end.
 //!
-//! It has reviews of its own, so the record of the first keeps what was approved. Its publication ends the first
-//! without restoring anything, and its own end restores the values from before both.
+//! The amendment has reviews of its own, so the record of the first change set keeps what was approved. Publishing the
+//! amendment ends the first without restoring anything. The amendment's own end restores the values from before both.
 
 use std::collections::BTreeMap;
 
 use cfgstore_proto::cfgstore::v1 as pb;
-use cfgstore_store::{Command, Intent, Publication, Txn};
+use cfgstore_store::{Command, Intent, Publication};
 use pb::change_set_step::Kind;
 use tonic::Status;
 
@@ -17,46 +17,42 @@ use super::{Plan, period, records, revert, steps};
 
 const MAX_AHEAD_MS: i64 = 366 * 24 * 3_600_000;
 
+/// Plans the amendment of the change set in `view`.
 pub fn plan(
     view: &View<'_>,
     request: &pb::AmendChangeSetRequest,
     checks: &impl Checks,
 ) -> Result<Plan, Status> {
-    let (id, now, forecast) = (view.set.id, view.now_unix_ms, Forecast::of(view.state));
+    let forecast = Forecast::of(view.state);
     view.check_writer()?;
-    steps::running(&forecast, id)?;
+    steps::amendable(&forecast, view.set.id)?;
     steps::check_comment(&request.comment)?;
-    let old_end = records::end_unix_ms(&view.set);
-    let end_unix_ms = Some(request.end_unix_ms).filter(|it| *it != 0).unwrap_or(old_end);
-    if !(now + 1..=now + MAX_AHEAD_MS).contains(&end_unix_ms)
-        || end_unix_ms == old_end && request.values_from == 0
-    {
-        return Err(Status::invalid_argument(
-            "cfgstore: an amendment needs new values or a new end, and its end must be within the next 366 days",
-        ));
-    }
-    let mut values = BTreeMap::from_iter(
-        view.differences
-            .iter()
-            .map(|it| (it.key.clone(), forecast.get(&it.key).0)),
-    );
-    let mut lines = vec![
+    let period = new_period(view, request)?;
+
+    // The amendment keeps the present values, except where an open change set supplies new ones.
+    let mut values: BTreeMap<_, _> = view
+        .differences
+        .iter()
+        .map(|difference| (difference.key.clone(), forecast.get(&difference.key).value))
+        .collect();
+    let mut description = vec![
         revert::title("Amend", &view.set),
         request.comment.trim().to_owned(),
     ];
-    let mut source = None;
+    let mut source_of_values = None;
     if request.values_from != 0 {
-        let found = View::find(view.state, view.caller, request.values_from)?;
-        found
-            .check_writer()
-            .and(found.check_discarder())
-            .and(steps::check_open(&found.set))?;
-        steps::bases(&found, "nothing was amended")?;
-        values.extend(found.differences.into_iter().map(|it| (it.key, it.proposed)));
-        lines.push(revert::title("Values of", &found.set));
-        source = Some(found.set);
+        let source = find_source(view, request.values_from)?;
+        values.extend(
+            source
+                .differences
+                .into_iter()
+                .map(|difference| (difference.key, difference.proposed)),
+        );
+        description.push(revert::title("Values of", &source.set));
+        source_of_values = Some(source.set);
     }
-    lines.retain(|line| !line.is_empty());
+    description.retain(|line| !line.is_empty());
+
     let differences = values
         .into_iter()
         .map(|(key, value)| forecast.difference(&key, value))
@@ -65,38 +61,78 @@ pub fn plan(
         checks,
         view.state,
         view.caller,
-        &lines.join("\n"),
+        &description.join("\n"),
         differences,
         Intent::Deleting,
     )?;
-    let period = pb::Period {
-        start_unix_ms: now,
-        end_unix_ms,
-    };
-    (draft.set.amends, draft.set.period) = (id, Some(period));
+    draft.set.amends = view.set.id;
+    draft.set.period = Some(period);
     period::check_alone(&revert::view_of(&draft, view), &draft.differences, |other| {
         period::is_during(period, other)
     })?;
-    if let Some(mut set) = source {
-        set.set_state(pb::change_set::State::Discarded);
-        (set.schedule, set.scheduler) = (None, None);
-        set.steps.push(steps::step(
-            Kind::Discarded,
-            view.caller,
-            &steps::replaced_by(draft.set.id),
-        ));
-        let Txn { compare, success, .. } = records::rewrite(set);
-        draft.txn.compare.extend(compare);
-        draft.txn.success.extend(success);
+    if let Some(source) = source_of_values {
+        discard_source(view, source, &mut draft);
     }
+
     let mut plan = revert::publish_or_propose(draft, view, request.propose)?;
-    plan.command = plan.command.map(|command| match command {
+    plan.command = plan.command.map(mark_as_amendment);
+    Ok(plan)
+}
+
+/// Returns the period of the amendment, which starts now. Without a new end, it keeps that of the amended change set.
+fn new_period(view: &View<'_>, request: &pb::AmendChangeSetRequest) -> Result<pb::Period, Status> {
+    let now = view.now_unix_ms;
+    let old_end = records::end_unix_ms(&view.set);
+    let end_unix_ms = if request.end_unix_ms == 0 {
+        old_end
+    } else {
+        request.end_unix_ms
+    };
+
+    let is_in_range = (now + 1..=now + MAX_AHEAD_MS).contains(&end_unix_ms);
+    let changes_nothing = end_unix_ms == old_end && request.values_from == 0;
+    if !is_in_range || changes_nothing {
+        return Err(Status::invalid_argument(
+            "cfgstore: an amendment needs new values or a new end, and its end must be within the next 366 days",
+        ));
+    }
+    Ok(pb::Period {
+        start_unix_ms: now,
+        end_unix_ms,
+    })
+}
+
+/// Finds the open change set that supplies the new values. The amendment discards it, so the caller needs that right.
+fn find_source<'a>(view: &View<'a>, id: i64) -> Result<View<'a>, Status> {
+    let source = View::find(view.state, view.caller, id)?;
+    source.check_writer()?;
+    source.check_discarder()?;
+    steps::check_open(&source.set)?;
+    steps::bases(&source, "nothing was amended")?;
+    Ok(source)
+}
+
+/// Makes the command that stores the amendment also discard the change set whose values it takes.
+fn discard_source(view: &View<'_>, mut source: pb::ChangeSet, amendment: &mut Draft) {
+    source.set_state(pb::change_set::State::Discarded);
+    source.schedule = None;
+    source.scheduler = None;
+    let comment = steps::replaced_by(amendment.set.id);
+    source
+        .steps
+        .push(steps::step(Kind::Discarded, view.caller, &comment));
+    records::add_to(&mut amendment.txn, records::rewrite(source));
+}
+
+/// Marks the command that only stores the proposal as an amendment, which needs a feature level. The command of a
+/// publication has that mark already.
+fn mark_as_amendment(command: Command) -> Command {
+    match command {
         Command::ServerTxn(txn) => Command::Publish(Publication {
             txn,
             amends: true,
             ..Publication::default()
         }),
         publication => publication,
-    });
-    Ok(plan)
+    }
 }

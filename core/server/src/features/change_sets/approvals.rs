@@ -7,7 +7,8 @@ use tonic::Status;
 use super::{records, steps};
 use crate::context::Context;
 
-/// Runs before a user is added. Nobody can approve under the name until then, so this misses no approval.
+/// If `command` adds a user, this first voids the approvals that unfinished change sets have under that name. Nobody
+/// can approve under the name until the user exists, so no approval is missed.
 pub(crate) async fn void_approvals(
     ctx: &Context,
     caller: &Caller,
@@ -16,9 +17,12 @@ pub(crate) async fn void_approvals(
     let AuthCommand::UserAdd { name, .. } = command else {
         return Ok(());
     };
-    // A command that another step has overtaken is planned again. The steps of a change set are limited.
+
+    // A command has no effect if another step comes first, so this plans again until nothing is left to void. The loop
+    // ends, because a change set has a limited number of steps.
     loop {
-        let (state, name) = (ctx.read_as_root(caller).await?, name.clone());
+        let state = ctx.read_as_root(caller).await?;
+        let name = name.clone();
         let commands = ctx.short_work.run_when_free(move || plan(&state, &name)).await?;
         if commands.is_empty() {
             return Ok(());
@@ -29,12 +33,14 @@ pub(crate) async fn void_approvals(
     }
 }
 
-/// Such an approval keeps its author for the record, and loses the user by which it counts.
+/// Returns the commands that void the approvals of a deleted user. A void approval keeps its `author` for the record,
+/// and loses the `user` by which it counts.
 fn plan(state: &State, name: &str) -> Vec<Command> {
     let mut commands = Vec::new();
     if name.is_empty() || state.auth().user(name).is_some() {
         return commands;
     }
+
     for mut set in records::newest_first(state).filter(|set| !records::is_finished(set)) {
         let mut approvals = set.steps.iter_mut().filter(|step| step.kind() == Kind::Approved);
         if let Some(approval) = approvals.find(|step| step.user == name) {

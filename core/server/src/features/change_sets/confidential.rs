@@ -1,20 +1,22 @@
-//! Keeps a role from reading values in a stored change set whose keys it may not read.
+//! Keeps a role from reading a key's values in a stored change set, if it may not read the key itself.
 //!
-//! The records are keys below `/_cfgstore/change/`, which a permission on `/` covers. So neither a proposal nor a change
-//! of a role may create such a case.
+//! A change set stores old and new values in keys below `/_cfgstore/change/`. A gradual release stores each new value,
+//! its *candidate*, below `/_cfgstore/canary/`. A permission on `/` covers both places. So a proposal, the start of a
+//! release and a change of a role are each refused if they would expose a value that way.
 
 use bytes::Bytes;
 use cfgstore_client::cause;
 use cfgstore_common::namespace::{CANARY_PREFIX, CHANGE_PREFIX};
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_releases::{Candidate, canary_key};
-use cfgstore_store::{Access, AuthCommand, Caller, Command, KeyRange, State, prefix_range_end};
+use cfgstore_store::{Access, AuthCommand, Caller, Command, KeyRange, Record, State, prefix_range_end};
 use tonic::{Code, Status};
 
 use super::{records, turn};
 use crate::context::{Context, Done};
 use crate::{auth, errors};
 
+/// Fails if a role could read the records of the new change set `id`, but not all of its keys.
 pub fn check_proposal(state: &State, id: i64, differences: &[pb::Difference]) -> Result<(), Status> {
     for (role, _) in state.auth().roles() {
         let narrowed = with_only(role);
@@ -34,13 +36,14 @@ pub fn check_proposal(state: &State, id: i64, differences: &[pb::Difference]) ->
     Ok(())
 }
 
-/// A candidate is a key below `/_cfgstore/canary/`, which a permission can cover too.
+/// Fails if a role could read the candidate of a key, but not the key.
 pub fn check_candidates(state: &State, differences: &[pb::Difference]) -> Result<(), Status> {
     for (role, _) in state.auth().roles() {
         let narrowed = with_only(role);
         let access = state.auth().access(&narrowed).map_err(errors::of_auth)?;
         let may_read = |key: &[u8]| access.may_read(KeyRange::Single(key));
-        if let Some(hidden) = first_hidden(differences, |key| may_read(key) || !may_read(&canary_key(key))) {
+        let is_safe = |key: &Bytes| may_read(key) || !may_read(&canary_key(key));
+        if let Some(hidden) = first_hidden(differences, is_safe) {
             return Err(cause!(
                 "cfgstore: the role {role:?} may read the candidates below /_cfgstore/canary/, but \
                  not {hidden}"
@@ -60,6 +63,8 @@ pub(crate) async fn change_auth(ctx: &Context, caller: Caller, command: AuthComm
     else {
         return ctx.propose(caller, Command::Auth(command)).await;
     };
+
+    // Only root, with a majority in reach, may wait for the turn.
     ctx.read_as_root(&caller).await?;
     let change = async {
         check_role_change(ctx, &caller, role, &command).await?;
@@ -68,6 +73,7 @@ pub(crate) async fn change_auth(ctx: &Context, caller: Caller, command: AuthComm
     turn::take(ctx, Box::pin(change)).await
 }
 
+/// Fails if `command` would expose a stored value to `role`.
 async fn check_role_change(
     ctx: &Context,
     caller: &Caller,
@@ -75,9 +81,10 @@ async fn check_role_change(
     command: &AuthCommand,
 ) -> Result<(), Status> {
     let state = ctx.read_as_root(caller).await?;
-    let (narrowed, command) = (with_only(role), command.clone());
+    let narrowed = with_only(role);
+    let command = command.clone();
     let check = move || {
-        // A command that fails does so by itself, with etcd's message.
+        // An invalid command passes here, so that the store refuses it with etcd's message.
         if let Ok(changed) = state.auth().after(&command)
             && let (Ok(before), Ok(after)) = (state.auth().access(&narrowed), changed.access(&narrowed))
         {
@@ -89,61 +96,89 @@ async fn check_role_change(
     ctx.short_work.run_when_free(check).await?
 }
 
-/// Deleted records count until a compaction, because a read can name an earlier revision.
+/// Fails if a role's access `after` a change exposes a value that its access `before` did not. What is exposed already
+/// must not block the changes that mend it.
 fn check_retained(state: &State, before: Access<'_>, after: Access<'_>) -> Result<(), Status> {
-    let reads = |access: Access<'_>, key: &[u8]| access.may_read(KeyRange::Single(key));
-    // What is exposed already must not block the changes that mend it.
-    let exposes = |record: &[u8], key: &[u8]| {
-        [before, after].map(|access| reads(access, record) && !reads(access, key)) == [false, true]
+    let may_read = |access: Access<'_>, key: &[u8]| access.may_read(KeyRange::Single(key));
+    let becomes_exposed = |record_key: &[u8], key: &[u8]| {
+        let is_exposed = |access| may_read(access, record_key) && !may_read(access, key);
+        !is_exposed(before) && is_exposed(after)
     };
-    let retained = |prefix: &[u8]| {
-        let end = prefix_range_end(prefix);
-        let keys = KeyRange::new(prefix, &end);
-        if !after.reaches_any(keys) {
-            return Vec::new();
-        }
-        let mut records = state.retained_puts(keys);
-        records.retain(|record| state.is_server_key(record.key()) && !state.is_redacted(record));
-        records
-    };
-    let refusal = |what: &str, key: &[u8], id: i64| {
-        let removal = match records::get(state, id) {
-            Some(_) => "discard or withdraw the change set, erase it, and compact the store up to its newest revision".to_owned(),
-            None => format!("remove the old revisions of that change set with `cfgctl compaction {}`", state.revision()),
-        };
-        Err(cause!(
-            "cfgstore: the role would have a permission that covers the {what}, but could not read {} of \
-             change set {id}",
-            auth::keys_text(KeyRange::Single(key))
-        )
-        .hint(format!(
-            "let it read that key, or first replace that permission (such as the prefix /) by narrower \
-             ones, or {removal}"
-        ))
-        .into_status(Code::FailedPrecondition))
-    };
-    for record in retained(CANARY_PREFIX) {
+
+    for record in retained_records(state, after, CANARY_PREFIX) {
         let key = &record.key()[CANARY_PREFIX.len()..];
         if let Some(candidate) = Candidate::decode(record.value())
-            && exposes(record.key(), key)
+            && becomes_exposed(record.key(), key)
         {
-            return refusal("candidates below /_cfgstore/canary/", key, candidate.release);
+            return Err(refuse_role_change(
+                state,
+                "candidates below /_cfgstore/canary/",
+                key,
+                candidate.release,
+            ));
         }
     }
-    for record in retained(CHANGE_PREFIX) {
+
+    for record in retained_records(state, after, CHANGE_PREFIX) {
         let Some(id) = records::id_of_entries(record.key()) else {
             continue;
         };
-        if let Some(covered) = records::keys(id).iter().find(|key| reads(after, key))
+        if let Some(readable_key) = records::keys(id).iter().find(|key| may_read(after, key))
             && let Some(differences) = records::decode_entries(record)
-            && let Some(hidden) = differences.iter().find(|found| exposes(covered, &found.key))
+            && let Some(hidden) = differences
+                .iter()
+                .find(|difference| becomes_exposed(readable_key, &difference.key))
         {
-            return refusal("proposals below /_cfgstore/change/", &hidden.key, id);
+            return Err(refuse_role_change(
+                state,
+                "proposals below /_cfgstore/change/",
+                &hidden.key,
+                id,
+            ));
         }
     }
     Ok(())
 }
 
+/// Returns the server's records below a prefix, unless `access` reaches no key there. Deleted records count until a
+/// compaction, because a read can name an earlier revision.
+fn retained_records<'a>(state: &'a State, access: Access<'_>, prefix: &[u8]) -> Vec<&'a Record> {
+    let end = prefix_range_end(prefix);
+    let keys = KeyRange::new(prefix, &end);
+    if !access.reaches_any(keys) {
+        return Vec::new();
+    }
+
+    let mut records = state.retained_puts(keys);
+    records.retain(|record| state.is_server_key(record.key()) && !state.is_redacted(record));
+    records
+}
+
+/// Returns the error for a change that would let a role read the value of `key` in the `place` of the change set `id`.
+fn refuse_role_change(state: &State, place: &str, key: &[u8], id: i64) -> Status {
+    let removal = match records::get(state, id) {
+        Some(_) => {
+            "discard or withdraw the change set, erase it, and compact the store up to its newest revision"
+                .to_owned()
+        }
+        None => format!(
+            "remove the old revisions of that change set with `cfgctl compaction {}`",
+            state.revision()
+        ),
+    };
+    cause!(
+        "cfgstore: the role would have a permission that covers the {place}, but could not read {} of \
+         change set {id}",
+        auth::keys_text(KeyRange::Single(key))
+    )
+    .hint(format!(
+        "let it read that key, or first replace that permission (such as the prefix /) by narrower \
+         ones, or {removal}"
+    ))
+    .into_status(Code::FailedPrecondition)
+}
+
+/// Returns a caller that has exactly the rights of one role.
 fn with_only(role: &str) -> Caller {
     Caller {
         roles: Some(vec![role.to_owned()]),
@@ -151,7 +186,10 @@ fn with_only(role: &str) -> Caller {
     }
 }
 
-fn first_hidden(differences: &[pb::Difference], may_read: impl Fn(&Bytes) -> bool) -> Option<String> {
-    let hidden = differences.iter().find(|difference| !may_read(&difference.key))?;
+/// Returns the first key that `may_expose` rejects, as text for a message.
+fn first_hidden(differences: &[pb::Difference], may_expose: impl Fn(&Bytes) -> bool) -> Option<String> {
+    let hidden = differences
+        .iter()
+        .find(|difference| !may_expose(&difference.key))?;
     Some(auth::keys_text(KeyRange::Single(&hidden.key)))
 }

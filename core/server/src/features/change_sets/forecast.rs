@@ -1,4 +1,8 @@
-//! What a start and an end make of the keys, without I/O and without a clock.
+//! Computes the values that keys get when a change set starts or ends, without I/O and without a clock.
+//!
+//! A change set with a *period* starts at a set time, and may have an end that restores the earlier values. Its keys
+//! can change while it waits or runs, so both steps merge JSON values field by field instead of overwriting them.
+//! Neither may turn on a feature flag that a *kill switch*, an emergency write, has turned off meanwhile.
 //!
 //! The leader takes one step from the present state, and a [timeline](super::timeline) takes all that are pending. Both
 //! get their values here, so a preview cannot differ from what is published.
@@ -18,28 +22,79 @@ use pb::timeline_step::Outcome;
 
 use super::records;
 
-/// Bounds the work of a merge. A field that only an older step has set is then a conflict.
+/// A merge looks at no more earlier steps, to bound its work. A field that only an older step has set is a conflict.
 const MAX_EARLIER_STEPS: usize = 16;
-/// Bounds the search for a kill switch among the writes of a flag.
+/// The search for a kill switch looks at no more writes of a flag.
 const MAX_EXAMINED_WRITES: usize = 100;
 
-/// A value with its revision.
-type Version = (Option<Bytes>, i64);
+/// A key's value with the revision that wrote it. A missing key has no value, and the revision 0.
+#[derive(Clone, Default)]
+pub struct KeyVersion {
+    pub value: Option<Bytes>,
+    pub revision: i64,
+}
 
-/// A change set, the revision at which it ends, and one of its environments.
-type Ending = (i64, i64, Name);
+impl KeyVersion {
+    fn of(record: &Record) -> KeyVersion {
+        KeyVersion {
+            value: Some(record.value_bytes()),
+            revision: record.mod_revision(),
+        }
+    }
+}
 
-/// A state, with the steps that are assumed to follow it.
+/// What the end or the revert of a change set makes of one key.
+pub struct UndoneKey {
+    pub value: Option<Bytes>,
+    /// The paths of the fields that keep a later edit.
+    pub conflicts: Vec<String>,
+    pub outcome: Outcome,
+}
+
+/// A change set as it is after an assumed step.
+struct AssumedSet {
+    set: pb::ChangeSet,
+    differences: Vec<pb::Difference>,
+}
+
+/// The end of a change set at one revision, as far as it concerns one environment.
+#[derive(PartialEq)]
+struct EndInEnvironment {
+    id: i64,
+    revision: i64,
+    environment: Name,
+}
+
+/// The change that a step of another change set makes to one key.
+#[derive(Clone)]
+struct EarlierChange<'a> {
+    set: &'a pb::ChangeSet,
+    difference: pb::Difference,
+}
+
+/// The two sides of a difference after a successful merge.
+struct MergedValues {
+    /// The value that the end restores.
+    base: Option<Bytes>,
+    /// The value that the start writes.
+    proposed: Option<Bytes>,
+}
+
+/// A state of the store, with the steps that are assumed to follow it.
 pub struct Forecast<'a> {
     pub state: &'a State,
+    /// The revision after the assumed steps.
     revision: i64,
+    /// The stored change sets, newest first. They are decoded on first use.
     stored: OnceCell<Vec<pb::ChangeSet>>,
-    assumed: HashMap<i64, (pb::ChangeSet, Vec<pb::Difference>)>,
-    written: HashMap<Bytes, Vec<Version>>,
+    /// The change sets that the assumed steps have changed, by id.
+    assumed: HashMap<i64, AssumedSet>,
+    /// The assumed writes of each key, oldest first.
+    written: HashMap<Bytes, Vec<KeyVersion>>,
     /// The keys that each published change set leaves on, so that it is decoded once for all killed flags.
     left_on: RefCell<HashMap<i64, HashSet<Bytes>>>,
     /// The last result of `held_by_references`, so that an environment is parsed once for all variables of an end.
-    held: RefCell<Option<(Ending, HashSet<Bytes>)>>,
+    last_held: RefCell<Option<(EndInEnvironment, HashSet<Bytes>)>>,
 }
 
 /// Returns whether two change sets may have a common key.
@@ -47,18 +102,29 @@ pub fn are_neighbours(one: &pb::ChangeSet, other: &pb::ChangeSet) -> bool {
     one.id != other.id && (one.prefix.starts_with(&other.prefix) || other.prefix.starts_with(&one.prefix))
 }
 
+/// Returns whether `proposed` sets a field that another change set sets too. `common` comes from [`Forecast::common`].
 pub fn shares_field(proposed: &[pb::Difference], common: &[(usize, pb::Difference)]) -> bool {
     common.iter().any(|(index, theirs)| {
         let mine = &proposed[*index];
-        overlap(&mine.key, [mine, theirs].map(|it| [&it.base, &it.proposed]))
+        overlap(&mine.key, [before_and_after(mine), before_and_after(theirs)])
     })
 }
 
-/// Without authentication, the local name is all that tells two authors apart.
+/// Returns a difference in the form that the functions of `cfgstore_promotion` take.
+pub fn before_and_after(difference: &pb::Difference) -> [&Option<Bytes>; 2] {
+    [&difference.base, &difference.proposed]
+}
+
+/// Returns whether one person has proposed both change sets. Without authentication, the local name is all that tells
+/// two authors apart.
 pub fn have_same_author(sets: [&pb::ChangeSet; 2]) -> bool {
-    let [one, other] = sets.map(|set| match &set.steps[0] {
-        step if step.user.is_empty() => step.author.as_ref().map(|it| &it.user),
-        step => Some(&step.user),
+    let [one, other] = sets.map(|set| {
+        let proposal = &set.steps[0];
+        if proposal.user.is_empty() {
+            proposal.author.as_ref().map(|author| &author.user)
+        } else {
+            Some(&proposal.user)
+        }
     });
     one == other
 }
@@ -66,13 +132,13 @@ pub fn have_same_author(sets: [&pb::ChangeSet; 2]) -> bool {
 /// Returns what a change set with a period leaves of a value, once its end, if any, has come too.
 pub fn left_by(set: &pb::ChangeSet, change: &pb::Difference, value: &Option<Bytes>) -> Option<Bytes> {
     match records::end_unix_ms(set) {
-        0 => replay(&change.key, [&change.base, &change.proposed], value, true).value,
-        _ => undo(&change.key, [&change.base, &change.proposed], value).value,
+        0 => replay(&change.key, before_and_after(change), value, true).value,
+        _ => undo(&change.key, before_and_after(change), value).value,
     }
 }
 
 /// Returns the keys that a variable's value refers to.
-fn targets(environment: &Name, value: &[u8]) -> Vec<Bytes> {
+fn referenced_keys(environment: &Name, value: &[u8]) -> Vec<Bytes> {
     Stored::parse(value)
         .iter()
         .flat_map(Stored::uses)
@@ -80,11 +146,33 @@ fn targets(environment: &Name, value: &[u8]) -> Vec<Bytes> {
         .collect()
 }
 
-fn version(record: &Record) -> Version {
-    (Some(record.value_bytes()), record.mod_revision())
+/// Returns whether the schedule puts the last step of `other` between the proposal of `set`, at the revision
+/// `proposed_at`, and its start. Only such a step may change the fields of `set` without a conflict.
+fn precedes_start(other: &pb::ChangeSet, set: &pb::ChangeSet, period: pb::Period, proposed_at: i64) -> bool {
+    let Some(other_period) = other.period else {
+        return false;
+    };
+    if other.state() != Published {
+        return false;
+    }
+
+    if other.awaits_end {
+        // The other change is still running, and must end in time.
+        other_period.end_unix_ms <= period.start_unix_ms
+    } else if other_period.end_unix_ms != 0 {
+        // The other change was temporary, and is over.
+        other.revision > proposed_at
+    } else {
+        // The other change is permanent, so only its own author may replace it.
+        other_period.start_unix_ms <= period.start_unix_ms
+            && records::published_revision(other) > proposed_at
+            && have_same_author([other, set])
+    }
 }
 
+/// The keys and the change sets, as they are after the assumed steps.
 impl<'a> Forecast<'a> {
+    /// Returns a forecast that assumes no step yet.
     pub fn of(state: &'a State) -> Forecast<'a> {
         Forecast {
             state,
@@ -93,7 +181,7 @@ impl<'a> Forecast<'a> {
             assumed: HashMap::new(),
             written: HashMap::new(),
             left_on: RefCell::default(),
-            held: RefCell::default(),
+            last_held: RefCell::default(),
         }
     }
 
@@ -104,50 +192,60 @@ impl<'a> Forecast<'a> {
             .get_or_init(|| records::newest_first(self.state).collect());
         stored
             .iter()
-            .map(|set| self.assumed.get(&set.id).map_or(set, |it| &it.0))
+            .map(|set| self.assumed.get(&set.id).map_or(set, |assumed| &assumed.set))
     }
 
     /// Returns a change set whose end has yet to restore its fields. A revert or an amendment takes that task over.
     pub fn running(&self, id: i64) -> Option<&pb::ChangeSet> {
-        let set = self.sets().find(|it| it.id == id && it.awaits_end)?;
-        let mut all = self.sets().chain(self.assumed.values().map(|it| &it.0));
-        (!all.any(|it| it.state() == Published && [it.reverts, it.amends].contains(&id))).then_some(set)
+        let set = self.sets().find(|set| set.id == id && set.awaits_end)?;
+
+        let assumed_sets = self.assumed.values().map(|assumed| &assumed.set);
+        let takes_over =
+            |other: &pb::ChangeSet| other.state() == Published && [other.reverts, other.amends].contains(&id);
+        if self.sets().chain(assumed_sets).any(takes_over) {
+            return None;
+        }
+        Some(set)
     }
 
+    /// Returns the differences of a change set, ordered by key. An unknown or erased change set has none.
     pub fn differences(&self, id: i64) -> Vec<pb::Difference> {
-        let assumed = self.assumed.get(&id).map(|it| it.1.clone());
-        assumed
-            .or_else(|| records::differences(self.state, id))
-            .unwrap_or_default()
+        match self.assumed.get(&id) {
+            Some(assumed) => assumed.differences.clone(),
+            None => records::differences(self.state, id).unwrap_or_default(),
+        }
     }
 
-    pub fn get(&self, key: &[u8]) -> Version {
-        let written = self.written.get(key).and_then(|it| it.last().cloned());
-        written
-            .or_else(|| self.state.get(key).map(version))
-            .unwrap_or_default()
+    /// Returns the last assumed write of a key, or else its stored version.
+    pub fn get(&self, key: &[u8]) -> KeyVersion {
+        match self.written.get(key).and_then(|versions| versions.last()) {
+            Some(version) => version.clone(),
+            None => self.state.get(key).map(KeyVersion::of).unwrap_or_default(),
+        }
     }
 
+    /// Returns whether the key of a difference has been written since its base.
     pub fn has_changed(&self, difference: &pb::Difference) -> bool {
-        self.get(&difference.key).1 != difference.base_revision
+        self.get(&difference.key).revision != difference.base_revision
     }
 
     /// Returns the change from a key's value to `proposed`.
     pub fn difference(&self, key: &Bytes, proposed: Option<Bytes>) -> pb::Difference {
-        let (base, base_revision) = self.get(key);
+        let current = self.get(key);
         pb::Difference {
             key: key.clone(),
-            base,
-            base_revision,
+            base: current.value,
+            base_revision: current.revision,
             proposed,
             ..pb::Difference::default()
         }
     }
 
-    /// Returns how another change set changes the common keys, with their indexes in `mine`.
+    /// Returns the differences of the change set `id` whose keys are also in `mine`, each with its index in `mine`.
     pub fn common(&self, mine: &[pb::Difference], id: i64) -> Vec<(usize, pb::Difference)> {
         let with_index = |theirs: pb::Difference| {
-            Some((mine.binary_search_by(|it| it.key.cmp(&theirs.key)).ok()?, theirs))
+            let index = mine.binary_search_by(|own| own.key.cmp(&theirs.key)).ok()?;
+            Some((index, theirs))
         };
         self.differences(id).into_iter().filter_map(with_index).collect()
     }
@@ -159,286 +257,382 @@ impl<'a> Forecast<'a> {
         proposed: &[pb::Difference],
         is_wanted: impl Fn(&pb::ChangeSet) -> bool,
     ) -> Option<i64> {
+        // An amendment also holds the fields of the change set that it replaces.
         let held = self.without(set.amends, proposed);
-        let others = self
-            .sets()
-            .filter(|it| are_neighbours(set, it) && it.id != set.amends && is_wanted(it));
-        others
-            .map(|it| it.id)
+        self.sets()
+            .filter(|other| are_neighbours(set, other) && other.id != set.amends && is_wanted(other))
+            .map(|other| other.id)
             .find(|id| shares_field(&held, &self.common(&held, *id)))
     }
 
-    /// Restates differences against the values that their keys have without a running change set.
+    /// Restates differences against the values that their keys would have without the change set `id`, if that runs.
     pub fn without(&self, id: i64, differences: &[pb::Difference]) -> Vec<pb::Difference> {
         let mut restated = differences.to_vec();
         if let Some(running) = self.running(id) {
             for (index, theirs) in self.common(differences, id) {
-                restated[index].base = self.undo_fields(running, &theirs).0.value;
+                restated[index].base = self.undo_fields(running, &theirs).value;
             }
         }
         restated
     }
+}
 
+/// The steps that can be assumed.
+impl Forecast<'_> {
     /// Assumes a revision with these writes.
     pub fn write<'w>(&mut self, writes: impl Iterator<Item = &'w pb::Difference>) {
         self.revision += 1;
         for pb::Difference { key, proposed, .. } in writes {
-            let revision = proposed.as_ref().map_or(0, |_| self.revision);
-            self.written
-                .entry(key.clone())
-                .or_default()
-                .push((proposed.clone(), revision));
+            let version = KeyVersion {
+                value: proposed.clone(),
+                revision: if proposed.is_some() { self.revision } else { 0 },
+            };
+            self.written.entry(key.clone()).or_default().push(version);
         }
     }
 
     /// Returns the merged differences that a publication writes. An amendment leaves the values alone that it only
     /// takes over, because writing a flag that is off counts as a kill switch.
     pub fn to_write(&self, set: &pb::ChangeSet, merged: &[pb::Difference]) -> Vec<pb::Difference> {
-        let is_written = |it: &&pb::Difference| set.amends == 0 || self.get(&it.key).0 != it.proposed;
+        let is_written = |difference: &&pb::Difference| {
+            set.amends == 0 || self.get(&difference.key).value != difference.proposed
+        };
         merged.iter().filter(is_written).cloned().collect()
     }
 
     /// Assumes the publication of a change set with its merged differences.
     pub fn publish(&mut self, set: &pb::ChangeSet, merged: &[pb::Difference]) {
-        let (mut set, published) = (set.clone(), self.without(set.amends, merged));
+        let mut set = set.clone();
+        let differences = self.without(set.amends, merged);
+
         self.write(self.to_write(&set, merged).iter());
         self.close(set.amends);
         self.close(set.reverts);
+
         set.set_state(Published);
         set.records_seen |= !records::is_approved(self.state, &set, merged);
-        (set.schedule, set.awaits_end) = (None, records::end_unix_ms(&set) != 0);
-        (set.revision, set.published_revision) = (self.revision, self.revision);
-        self.assumed.insert(set.id, (set, published));
+        set.schedule = None;
+        set.awaits_end = records::end_unix_ms(&set) != 0;
+        set.revision = self.revision;
+        set.published_revision = self.revision;
+        self.assumed.insert(set.id, AssumedSet { set, differences });
     }
 
     /// Assumes that a change set no longer waits for its end.
     pub fn close(&mut self, id: i64) {
-        let found = self.sets().find(|it| it.id == id && it.awaits_end).cloned();
-        if let Some(mut set) = found {
-            (set.awaits_end, set.revision) = (false, self.revision);
-            self.assumed.insert(id, (set, self.differences(id)));
+        let running = self.sets().find(|set| set.id == id && set.awaits_end).cloned();
+        if let Some(mut set) = running {
+            set.awaits_end = false;
+            set.revision = self.revision;
+            let differences = self.differences(id);
+            self.assumed.insert(id, AssumedSet { set, differences });
         }
     }
+}
 
-    /// Restates the differences of an open change set with a period against the keys' values. One that cannot be merged
-    /// keeps its old base, so the publication refuses it. It is marked as a conflict, unless a pending end will resolve
-    /// that in time. Returns roughly how many bytes it has examined.
+/// The start of a change set.
+impl Forecast<'_> {
+    /// Restates the differences of an open change set with a period against the keys' present values. Returns roughly
+    /// how many bytes it has examined.
+    ///
+    /// A difference that cannot be merged keeps its old base, so the publication refuses it. It is also marked as a
+    /// conflict, unless a pending end will resolve that in time.
     pub fn merge(&self, set: &pb::ChangeSet, differences: &mut [pb::Difference]) -> usize {
-        let Some(period) = set
-            .period
-            .filter(|_| set.state() == Open && differences.iter().any(|it| self.has_changed(it)))
-        else {
+        let Some(period) = set.period else {
             return 0;
         };
-        let entries = |id| self.state.get(&records::entries_key(id));
-        let size = |id| entries(id).map_or(0, |it| it.value().len());
-        let proposed_at = entries(set.id).map_or(0, Record::create_revision);
-        let comes_first = |other: &pb::ChangeSet| match other.period.filter(|_| other.state() == Published) {
-            None => false,
-            Some(it) if other.awaits_end => it.end_unix_ms <= period.start_unix_ms,
-            Some(it) if it.end_unix_ms != 0 => other.revision > proposed_at,
-            Some(it) => {
-                it.start_unix_ms <= period.start_unix_ms
-                    && records::published_revision(other) > proposed_at
-                    && have_same_author([other, set])
-            }
-        };
-        let mut earlier = Vec::from_iter(
-            self.sets()
-                .filter(|it| are_neighbours(set, it) && comes_first(it)),
-        );
-        earlier.sort_by_key(|other| Reverse((other.awaits_end, other.revision)));
-        let (mut changes, mut examined) = (vec![Vec::new(); differences.len()], size(set.id));
-        let steps = earlier
-            .iter()
-            .inspect(|other| examined += size(other.id))
+        if set.state() != Open || !differences.iter().any(|difference| self.has_changed(difference)) {
+            return 0;
+        }
+
+        // Collect, for each key, what the schedule does to it before this start, oldest first.
+        let mut earlier_changes = vec![Vec::new(); differences.len()];
+        let mut examined_bytes = self.stored_bytes(set.id);
+        let earlier_steps = self
+            .sets_before_start(set, period)
+            .into_iter()
+            .inspect(|other| examined_bytes += self.stored_bytes(other.id))
             .map(|other| (other, self.common(differences, other.id)))
             .filter(|(_, common)| !common.is_empty());
-        for (other, common) in steps.take(MAX_EARLIER_STEPS) {
-            for (index, theirs) in common {
-                changes[index].insert(0, (other, theirs));
-            }
-        }
-        for (mine, changes) in differences
-            .iter_mut()
-            .zip(changes)
-            .filter(|(mine, _)| self.has_changed(mine))
-        {
-            let (mut current, revision) = self.get(&mine.key);
-            // What the key would hold if only the schedule had changed it. Every other edit of a field is a conflict.
-            let (key, mut expected) = (mine.key.clone(), mine.base.clone());
-            let merged = |expected: &Option<Bytes>, current: &Option<Bytes>| {
-                let change = [&mine.base, &mine.proposed];
-                let wanted = replay(&key, change, expected, true).value;
-                let merged = replay(&key, [expected, &wanted], current, false);
-                // The end also restores a field to which somebody has given the new value ahead of the start, unless
-                // that was a kill switch.
-                let base = keep_off(
-                    &key,
-                    current,
-                    replay(&key, [&wanted, expected], current, false).value,
+        for (other, common) in earlier_steps.take(MAX_EARLIER_STEPS) {
+            for (index, difference) in common {
+                earlier_changes[index].insert(
+                    0,
+                    EarlierChange {
+                        set: other,
+                        difference,
+                    },
                 );
-                let undoes_kill_switch = is_off(&key, current)
-                    && !is_off(&key, &merged.value)
-                    && self.is_killed_since(&key, set.id);
-                (merged.conflicts.is_empty() && !undoes_kill_switch && !loses_edit(&key, change, expected))
-                    .then_some((base, merged.value))
-            };
-            for (other, theirs) in changes.iter().filter(|(other, _)| !other.awaits_end) {
-                expected = left_by(other, theirs, &expected);
             }
-            if let Some(merged) = merged(&expected, &current) {
-                (mine.base, mine.proposed) = merged;
-                mine.base_revision = revision;
-                continue;
-            }
-            for (other, theirs) in changes.iter().filter(|(other, _)| other.awaits_end) {
-                for value in [&mut expected, &mut current] {
-                    *value = left_by(other, theirs, value);
-                }
-            }
-            mine.conflict = merged(&expected, &current).is_none();
         }
-        examined
+
+        for (difference, changes) in differences.iter_mut().zip(earlier_changes) {
+            if self.has_changed(difference) {
+                self.merge_key(set.id, difference, &changes);
+            }
+        }
+        examined_bytes
     }
 
-    /// Returns whether a kill switch has turned a flag off after the proposal `id`, and no later one has turned it on.
+    /// Returns the size of the stored differences of a change set.
+    fn stored_bytes(&self, id: i64) -> usize {
+        let entries = self.state.get(&records::entries_key(id));
+        entries.map_or(0, |record| record.value().len())
+    }
+
+    /// Returns the change sets whose last steps come between the proposal of `set` and its start, latest step first.
+    fn sets_before_start(&self, set: &pb::ChangeSet, period: pb::Period) -> Vec<&pb::ChangeSet> {
+        let entries = self.state.get(&records::entries_key(set.id));
+        let proposed_at = entries.map_or(0, Record::create_revision);
+
+        let mut earlier: Vec<_> = self
+            .sets()
+            .filter(|other| are_neighbours(set, other) && precedes_start(other, set, period, proposed_at))
+            .collect();
+        earlier.sort_by_key(|other| Reverse((other.awaits_end, other.revision)));
+        earlier
+    }
+
+    /// Merges one difference of the change set `id`, whose key has changed since the proposal.
+    fn merge_key(&self, id: i64, mine: &mut pb::Difference, earlier_changes: &[EarlierChange<'_>]) {
+        let KeyVersion {
+            value: mut current,
+            revision,
+        } = self.get(&mine.key);
+
+        // `expected` is what the key would hold if only the schedule had changed it. Every other edit of a field is a
+        // conflict.
+        let mut expected = mine.base.clone();
+        for past in earlier_changes.iter().filter(|change| !change.set.awaits_end) {
+            expected = left_by(past.set, &past.difference, &expected);
+        }
+        if let Some(merged) = self.merge_values(id, mine, &expected, &current) {
+            mine.base = merged.base;
+            mine.proposed = merged.proposed;
+            mine.base_revision = revision;
+            return;
+        }
+
+        // The values cannot be merged now, but the ends that come before the start may still resolve that.
+        for pending in earlier_changes.iter().filter(|change| change.set.awaits_end) {
+            expected = left_by(pending.set, &pending.difference, &expected);
+            current = left_by(pending.set, &pending.difference, &current);
+        }
+        mine.conflict = self.merge_values(id, mine, &expected, &current).is_none();
+    }
+
+    /// Makes the change `mine` in `current`. Returns `None` if that would lose an edit, or undo a kill switch.
+    fn merge_values(
+        &self,
+        id: i64,
+        mine: &pb::Difference,
+        expected: &Option<Bytes>,
+        current: &Option<Bytes>,
+    ) -> Option<MergedValues> {
+        let key = &mine.key;
+        let change = before_and_after(mine);
+        let wanted = replay(key, change, expected, true).value;
+        let merged = replay(key, [expected, &wanted], current, false);
+
+        // The end also restores a field to which somebody has given the new value ahead of the start, unless that was
+        // a kill switch.
+        let without_change = replay(key, [&wanted, expected], current, false).value;
+        let base = keep_off(key, current, without_change);
+
+        let undoes_kill_switch =
+            is_off(key, current) && !is_off(key, &merged.value) && self.is_killed_since(key, id);
+        if !merged.conflicts.is_empty() || undoes_kill_switch || loses_edit(key, change, expected) {
+            return None;
+        }
+        Some(MergedValues {
+            base,
+            proposed: merged.value,
+        })
+    }
+
+    /// Returns whether a kill switch has turned a flag off after the proposal `id`, and no later change set has turned
+    /// it on again.
     pub fn is_killed_since(&self, key: &[u8], id: i64) -> bool {
         let published_after = |id: i64| {
-            let later = self.sets().take_while(move |it| it.id > id);
-            later.filter(move |it| it.state() == Published && key.starts_with(&it.prefix))
+            let later = self.sets().take_while(move |set| set.id > id);
+            later.filter(move |set| set.state() == Published && key.starts_with(&set.prefix))
         };
-        let turns_on = |set: &pb::ChangeSet| {
-            let read = || {
-                let all = self.differences(set.id).into_iter();
-                all.filter(|it| !is_off(&it.key, &it.proposed))
-                    .map(|it| it.key)
-                    .collect()
-            };
-            self.left_on
-                .borrow_mut()
-                .entry(set.id)
-                .or_insert_with(read)
-                .contains(key)
+        let Some(kill_switch) = published_after(id).find(|set| set.is_kill_switch && set.prefix == key)
+        else {
+            return false;
         };
-        published_after(id)
-            .find(|it| it.is_kill_switch && it.prefix == key)
-            .is_some_and(|kill| !published_after(kill.id).any(turns_on))
+        !published_after(kill_switch.id).any(|set| self.leaves_on(set.id, key))
     }
 
+    /// Returns whether the change set `id` writes anything but a flag that is off to a key.
+    fn leaves_on(&self, id: i64, key: &[u8]) -> bool {
+        let mut left_on = self.left_on.borrow_mut();
+        let keys = left_on.entry(id).or_insert_with(|| {
+            self.differences(id)
+                .into_iter()
+                .filter(|difference| !is_off(&difference.key, &difference.proposed))
+                .map(|difference| difference.key)
+                .collect()
+        });
+        keys.contains(key)
+    }
+}
+
+/// The end or the revert of a change set.
+impl Forecast<'_> {
     /// Returns what the end or the revert of a published change set makes of one of its keys.
-    /// A variable stays, like an edited one, if another has come to refer to it, or if its earlier value refers to a
-    /// deleted one. It would otherwise block the whole end.
-    pub fn undo(&self, set: &pb::ChangeSet, published: &pb::Difference) -> (Replayed, Outcome) {
-        let (mut undone, outcome) = self.undo_fields(set, published);
-        if let Some(environment) = self.state.environment_of(KeyRange::Single(&published.key))
-            && undone
-                .value
-                .as_ref()
-                .is_none_or(|it| !targets(environment, it).is_empty())
-        {
-            let (mut last, ending) = (
-                self.held.borrow_mut(),
-                (set.id, self.revision, environment.clone()),
-            );
-            last.take_if(|it| it.0 != ending);
-            let (_, held) = last.get_or_insert_with(|| (ending, self.held_by_references(set, environment)));
-            let (current, _) = self.get(&published.key);
-            if held.contains(&published.key) && undone.value != current {
+    ///
+    /// The variables of an environment can refer to each other, and a broken reference would block the whole end. So a
+    /// variable stays, like an edited one, if another has come to refer to it, or if its earlier value refers to a
+    /// deleted one.
+    pub fn undo(&self, set: &pb::ChangeSet, published: &pb::Difference) -> UndoneKey {
+        let mut undone = self.undo_fields(set, published);
+        let Some(environment) = self.state.environment_of(KeyRange::Single(&published.key)) else {
+            return undone;
+        };
+
+        let may_break_reference = match &undone.value {
+            None => true,
+            Some(value) => !referenced_keys(environment, value).is_empty(),
+        };
+        if may_break_reference && self.is_held_by_references(set, environment, &published.key) {
+            let current = self.get(&published.key).value;
+            if undone.value != current {
                 undone.value = current;
-                return (undone, Outcome::KeepsEdit);
+                undone.outcome = Outcome::KeepsEdit;
             }
         }
-        (undone, outcome)
+        undone
+    }
+
+    /// Looks a key up in the result of `held_by_references`, which it computes only once for each end.
+    fn is_held_by_references(&self, set: &pb::ChangeSet, environment: &Name, key: &Bytes) -> bool {
+        let end = EndInEnvironment {
+            id: set.id,
+            revision: self.revision,
+            environment: environment.clone(),
+        };
+        let mut last_held = self.last_held.borrow_mut();
+        last_held.take_if(|(last_end, _)| *last_end != end);
+        let (_, held) = last_held.get_or_insert_with(|| (end, self.held_by_references(set, environment)));
+        held.contains(key)
     }
 
     /// Returns the keys of the variables that the end of a change set must leave alone, so that no reference breaks.
     fn held_by_references(&self, set: &pb::ChangeSet, environment: &Name) -> HashSet<Bytes> {
-        let stored = self
+        let folder = environment.folder();
+        let is_variable = |key: &Bytes| key.starts_with(folder.as_bytes());
+
+        // Begin with the present variables.
+        let stored_keys = self
             .state
             .variables(environment)
             .into_iter()
-            .map(|it| Bytes::copy_from_slice(it.key()));
-        let keys = stored.chain(self.written.keys().cloned());
-        let mut after = HashMap::<_, _>::from_iter(keys.map(|key| (key.clone(), self.get(&key).0)));
-        let folder = environment.folder();
-        after.retain(|key, _| key.starts_with(folder.as_bytes()));
-        let (mut restored, mut held) = (Vec::new(), HashSet::new());
-        for it in self
-            .differences(set.id)
-            .iter()
-            .filter(|it| it.key.starts_with(folder.as_bytes()))
-        {
-            let value = self.undo_fields(set, it).0.value;
-            restored.extend(
-                value
-                    .as_ref()
-                    .map(|value| (it.key.clone(), targets(environment, value))),
-            );
-            after.insert(it.key.clone(), value);
+            .map(|record| Bytes::copy_from_slice(record.key()));
+        let keys = stored_keys.chain(self.written.keys().cloned());
+        let mut after_end: HashMap<_, _> = keys.map(|key| (key.clone(), self.get(&key).value)).collect();
+        after_end.retain(|key, _| is_variable(key));
+
+        // Undo every change, and note what each restored value refers to.
+        let mut restored = Vec::new();
+        for published in self.differences(set.id) {
+            if !is_variable(&published.key) {
+                continue;
+            }
+            let value = self.undo_fields(set, &published).value;
+            if let Some(value) = &value {
+                restored.push((published.key.clone(), referenced_keys(environment, value)));
+            }
+            after_end.insert(published.key, value);
         }
-        // A variable that cannot return may itself be a target. Each round follows one link of such a chain.
+
+        // Hold each variable whose earlier value refers to a deleted one. A variable that cannot return may itself be
+        // referred to, so each round follows one link of such a chain.
+        let mut held = HashSet::new();
         loop {
             let is_gone =
-                |key: &Bytes| after.get(key).is_none_or(Option::is_none) && self.get(key).0.is_none();
-            let broken = Vec::from_iter(restored.extract_if(.., |it| it.1.iter().any(is_gone)));
+                |key: &Bytes| after_end.get(key).is_none_or(Option::is_none) && self.get(key).value.is_none();
+            let broken: Vec<_> = restored
+                .extract_if(.., |(_, referenced)| referenced.iter().any(is_gone))
+                .collect();
             if broken.is_empty() {
                 break;
             }
             for (key, _) in broken {
-                after.insert(key.clone(), self.get(&key).0);
+                after_end.insert(key.clone(), self.get(&key).value);
                 held.insert(key);
             }
         }
-        let mut staying = Vec::from_iter(after.values().flatten().cloned());
-        while let Some(value) = staying.pop() {
-            for key in targets(environment, &value) {
-                if after.get(&key) == Some(&None) && held.insert(key.clone()) {
-                    staying.extend(self.get(&key).0);
+
+        // Hold each variable that the end would delete although a staying value refers to it.
+        let mut staying_values: Vec<_> = after_end.values().flatten().cloned().collect();
+        while let Some(value) = staying_values.pop() {
+            for key in referenced_keys(environment, &value) {
+                let would_be_deleted = after_end.get(&key) == Some(&None);
+                if would_be_deleted && held.insert(key.clone()) {
+                    staying_values.extend(self.get(&key).value);
                 }
             }
         }
         held
     }
 
-    fn undo_fields(&self, set: &pb::ChangeSet, published: &pb::Difference) -> (Replayed, Outcome) {
-        let (key, (current, _)) = (&published.key, self.get(&published.key));
-        let mut undone = undo(key, [&published.base, &published.proposed], &current);
-        let turns_on = is_off(key, &current) && !is_off(key, &undone.value);
-        if turns_on
+    /// Restores the fields of one key that nobody has edited since the publication. The end of a temporary change also
+    /// leaves a flag off that somebody has turned off meanwhile.
+    fn undo_fields(&self, set: &pb::ChangeSet, published: &pb::Difference) -> UndoneKey {
+        let key = &published.key;
+        let current = self.get(key).value;
+        let Replayed {
+            mut value,
+            mut conflicts,
+        } = undo(key, before_and_after(published), &current);
+
+        let turns_on = is_off(key, &current) && !is_off(key, &value);
+        let stays_off = turns_on
             && records::end_unix_ms(set) != 0
-            && self.was_turned_off(key, records::published_revision(set))
-        {
-            undone.value = keep_off(key, &current, undone.value);
-            undone.conflicts.push("state".to_owned());
-            return (undone, Outcome::StaysOff);
-        }
-        match undone.conflicts.is_empty() {
-            true => (undone, Outcome::Applies),
-            false => (undone, Outcome::KeepsEdit),
+            && self.was_turned_off(key, records::published_revision(set));
+        let outcome = if stays_off {
+            value = keep_off(key, &current, value);
+            conflicts.push("state".to_owned());
+            Outcome::StaysOff
+        } else if conflicts.is_empty() {
+            Outcome::Applies
+        } else {
+            Outcome::KeepsEdit
+        };
+        UndoneKey {
+            value,
+            conflicts,
+            outcome,
         }
     }
 
     /// Returns whether somebody has turned a flag off after a revision. If it was off already, the only trace is a write
     /// that changes nothing. Where the history no longer tells, leaving the flag off does less harm.
     fn was_turned_off(&self, key: &[u8], after: i64) -> bool {
+        // The search goes from the newest version back, and returns `None` if the versions end too early to tell.
         let search = |stored: &mut dyn Iterator<Item = &Record>| {
             let assumed = self.written.get(key).into_iter().flatten().rev().cloned();
-            let mut versions = assumed.chain(stored.map(version)).take(MAX_EXAMINED_WRITES);
+            let mut versions = assumed
+                .chain(stored.map(KeyVersion::of))
+                .take(MAX_EXAMINED_WRITES);
             let mut newer = versions.next()?;
-            while newer.1 > after {
+            while newer.revision > after {
                 let older = versions.next()?;
-                if !is_off(key, &older.0) || is_same(&older.0, &newer.0) {
+                if !is_off(key, &older.value) || is_same(&older.value, &newer.value) {
                     return Some(true);
                 }
                 newer = older;
             }
             Some(false)
         };
+
+        // If a compaction has removed the key's old revisions, the log of changes may still have them.
         let state = self.state;
-        let logged = successors(state.last_change(key), |it| state.change_before(it));
-        search(&mut successors(state.get(key), |it| state.previous(it)))
-            .or_else(|| search(&mut logged.map(|it| &it.record)))
+        let logged_changes = successors(state.last_change(key), |change| state.change_before(change));
+        let mut revisions = successors(state.get(key), |record| state.previous(record));
+        search(&mut revisions)
+            .or_else(|| search(&mut logged_changes.map(|change| &change.record)))
             .unwrap_or(true)
     }
 }

@@ -1,6 +1,9 @@
-//! The `cfgstore.v1.ChangeSets` service: proposals, their review and their publication.
+//! The `cfgstore.v1.ChangeSets` service. A change set is a stored proposal to change several keys, which others review,
+//! and whose publication writes all the keys in one revision.
 //!
-//! Each step is one command, so a member can fail at any moment without leaving a step half done.
+//! Each method *plans* a step against the present state, and proposes it to Raft as one command. So a member can fail
+//! at any moment without leaving a step half done. The command only applies if the state that its plan has seen still
+//! holds, and the step is planned again otherwise.
 
 pub(super) mod amend;
 mod approvals;
@@ -16,6 +19,7 @@ pub(super) mod steps;
 pub(super) mod timeline;
 pub(super) mod turn;
 pub(super) mod view;
+mod wording;
 
 use std::sync::Arc;
 
@@ -41,7 +45,8 @@ type Reply = Result<Response<pb::ChangeSetResponse>, Status>;
 pub(crate) struct ChangeSets {
     ctx: Arc<Context>,
     mirror: Mirror,
-    /// Proposals compete for the next id, so those of one member take turns. Only one of them then waits before a change of a role.
+    /// Proposals compete for the next id, so those of one member take turns. That also keeps all but one of them out of
+    /// the queue in which a change of a role waits.
     proposing: Mutex<()>,
 }
 
@@ -53,13 +58,22 @@ pub(super) fn start(ctx: &Arc<Context>, mirror: &Mirror) -> Arc<ChangeSets> {
     })
 }
 
-/// One step of a change set.
+/// Why a caller gets the description of a change set.
+#[derive(Clone, Copy, PartialEq)]
+enum Occasion {
+    /// The caller has only asked for it.
+    Read,
+    /// The caller has just taken a step.
+    AfterWrite,
+}
+
+/// One step of a change set that is planned, but not yet proposed.
 pub(super) struct Plan {
     /// The change set after the step, without its differences.
     pub set: pb::ChangeSet,
     /// `None` if the step has been taken already.
     pub command: Option<Command>,
-    /// 0 for a step that the quota must not stop.
+    /// What the step adds to the store. It is 0 for a step that the quota must not stop.
     pub cost_bytes: usize,
     /// Replaces the caller's comment in the history.
     pub comment: Option<String>,
@@ -86,10 +100,10 @@ impl Plan {
 
     /// Fails if the store has no room for the step.
     pub async fn check_quota(&self, ctx: &Context) -> Result<(), Status> {
-        match self.cost_bytes > 0 && self.command.as_ref().is_some_and(Command::grows) {
-            true => ctx.check_quota(self.cost_bytes).await,
-            false => Ok(()),
+        if self.cost_bytes > 0 && self.command.as_ref().is_some_and(Command::grows) {
+            ctx.check_quota(self.cost_bytes).await?;
         }
+        Ok(())
     }
 
     /// Proposes a decision of the leader in the term of `mandate`. Returns the step, unless another one came first.
@@ -106,8 +120,12 @@ impl Plan {
             comment: self.comment,
             ..caller
         };
-        let was_applied = edit::was_applied(&ctx.propose_as_leader(mandate, caller, command).await?)?;
-        Ok(self.set.steps.pop().filter(|_| was_applied))
+
+        let outcome = ctx.propose_as_leader(mandate, caller, command).await?;
+        if !edit::was_applied(&outcome)? {
+            return Ok(None);
+        }
+        Ok(self.set.steps.pop())
     }
 }
 
@@ -124,7 +142,8 @@ impl ChangeSets {
 
     pub async fn get(&self, request: Request<pb::GetChangeSetRequest>) -> Reply {
         self.ctx.linearizable().await?;
-        self.respond(request.caller(), *request.get_ref(), true).await
+        self.respond(request.caller(), *request.get_ref(), Occasion::Read)
+            .await
     }
 
     pub async fn list(
@@ -138,7 +157,8 @@ impl ChangeSets {
     }
 
     pub async fn review(&self, request: Request<pb::ReviewChangeSetRequest>) -> Reply {
-        let (caller, review) = (request.caller(), request.get_ref().clone());
+        let caller = request.caller();
+        let review = request.get_ref().clone();
         match review.verdict() {
             Verdict::Reject => {
                 self.step(&request, review.id, Kind::Rejected, &review.comment)
@@ -156,12 +176,14 @@ impl ChangeSets {
         }
     }
 
+    /// Previews the values that keys will have over time, because of scheduled starts and ends.
     pub async fn timelines(
         &self,
         request: Request<pb::TimelinesRequest>,
     ) -> Result<Response<pb::TimelinesResponse>, Status> {
         self.ctx.linearizable().await?;
-        let (state, caller) = (self.ctx.member.state(), request.caller());
+        let state = self.ctx.member.state();
+        let caller = request.caller();
         let preview = move || {
             let access = state.auth().access(&caller).map_err(crate::errors::of_auth)?;
             bounded(timeline::of_writes(&state, access, request.get_ref()), true)
@@ -169,15 +191,19 @@ impl ChangeSets {
         self.ctx.short_work.run(preview).await?
     }
 
+    /// Replaces a running temporary change set by one with other values or another end.
     pub async fn amend(&self, request: Request<pb::AmendChangeSetRequest>) -> Reply {
-        let (caller, asked) = (request.caller(), request.get_ref().clone());
-        let (id, ctx) = (asked.id, self.ctx.clone());
+        let caller = request.caller();
+        let asked = request.get_ref().clone();
+        let id = asked.id;
         request.describe(|_| format!("change set {id}, amendment"));
+
+        let ctx = self.ctx.clone();
         let plan =
             move |state: &State, caller: &Caller| amend::plan(&View::find(state, caller, id)?, &asked, &*ctx);
         let stored = self.run_in_turn(&caller, plan).await?;
-        self.wait_for_mirror(&request, self.confirm(caller, stored).await)
-            .await
+        let response = self.confirm(caller, stored).await;
+        self.wait_for_mirror(&request, response).await
     }
 
     pub async fn publish(&self, request: Request<pb::PublishChangeSetRequest>) -> Reply {
@@ -191,30 +217,23 @@ impl ChangeSets {
         self.wait_for_mirror(&request, response).await
     }
 
+    /// Undoes a published change set with a new one.
     pub async fn revert(&self, request: Request<pb::RevertChangeSetRequest>) -> Reply {
-        let (caller, asked) = (request.caller(), request.get_ref().clone());
-        let (id, ctx) = (asked.id, self.ctx.clone());
+        let caller = request.caller();
+        let asked = request.get_ref().clone();
+        let id = asked.id;
         request.describe(|_| format!("change set {id}, revert"));
         if asked.dry_run {
-            self.ctx.linearizable().await?;
-            let state = self.ctx.member.state();
-            let preview = move || {
-                let reverted = View::find(&state, &caller, id)?;
-                let (draft, kept) = revert::draft(&reverted, &asked.comment, &*ctx)?;
-                let view = revert::view_of(&draft, &reverted);
-                let mut set = describe(&ctx, view, pb::GetChangeSetRequest::default(), true);
-                set.id = 0;
-                set.warnings.extend(kept);
-                bounded(response(&ctx, &state, set), true)
-            };
-            return self.ctx.short_work.run(preview).await?;
+            return self.preview_revert(caller, asked).await;
         }
+
+        let ctx = self.ctx.clone();
         let plan = move |state: &State, caller: &Caller| {
             revert::plan(&View::find(state, caller, id)?, &asked, &*ctx)
         };
         let stored = self.run_in_turn(&caller, plan).await?;
-        self.wait_for_mirror(&request, self.confirm(caller, stored).await)
-            .await
+        let response = self.confirm(caller, stored).await;
+        self.wait_for_mirror(&request, response).await
     }
 
     pub async fn discard(&self, request: Request<pb::DiscardChangeSetRequest>) -> Reply {
@@ -222,13 +241,15 @@ impl ChangeSets {
         self.step(&request, *id, Kind::Discarded, comment).await
     }
 
-    /// The key with the steps stays, so that its id is not used again.
+    /// Deletes the values of a finished change set. The key with its steps stays, so that its id is not used again.
     pub async fn erase(
         &self,
         request: Request<pb::EraseChangeSetRequest>,
     ) -> Result<Response<pb::EraseChangeSetResponse>, Status> {
-        let (caller, id) = (request.caller(), request.get_ref().id);
+        let caller = request.caller();
+        let id = request.get_ref().id;
         request.describe(|_| format!("change set {id}"));
+
         let state = self.ctx.read_as_root(&caller).await?;
         let set = records::get(&state, id).ok_or_else(|| view::not_found(id))?;
         if !records::is_closed(&set) {
@@ -246,6 +267,7 @@ impl ChangeSets {
                 "cfgstore: change set {id} needs its values for its end; wait for that, or revert it first"
             )));
         }
+
         let txn = Txn {
             success: vec![records::write(records::entries_key(id), None)],
             ..Txn::default()
@@ -256,26 +278,44 @@ impl ChangeSets {
 }
 
 impl ChangeSets {
-    /// A host reads its own writes.
+    /// Responds with the change set that a revert would store, and stores nothing.
+    async fn preview_revert(&self, caller: Caller, asked: pb::RevertChangeSetRequest) -> Reply {
+        self.ctx.linearizable().await?;
+        let ctx = self.ctx.clone();
+        let state = self.ctx.member.state();
+        let preview = move || {
+            let reverted = View::find(&state, &caller, asked.id)?;
+            let (draft, note_on_kept) = revert::draft(&reverted, &asked.comment, &*ctx)?;
+            let view = revert::view_of(&draft, &reverted);
+
+            let mut set = describe(&ctx, view, pb::GetChangeSetRequest::default(), Occasion::Read);
+            set.id = 0;
+            set.warnings.extend(note_on_kept);
+            bounded(response(&ctx, &state, set), true)
+        };
+        self.ctx.short_work.run(preview).await?
+    }
+
+    /// A caller on the unix socket reads from this host's mirror, and must find its own write there. So its response
+    /// waits until the mirror has the write.
     async fn wait_for_mirror<T>(
         &self,
         request: &Request<T>,
         response: Response<pb::ChangeSetResponse>,
     ) -> Reply {
-        if let Some(header) = response
-            .get_ref()
-            .header
-            .as_ref()
-            .filter(|_| request.peer.is_unix)
+        if request.peer.is_unix
+            && let Some(header) = &response.get_ref().header
         {
             self.mirror.wait_for_write(header).await;
         }
         Ok(response)
     }
 
+    /// Takes a step that needs only a kind and a comment.
     async fn step<T>(&self, request: &Request<T>, id: i64, kind: Kind, comment: &str) -> Reply {
         request.describe(|_| format!("change set {id}, step {}", kind.as_str_name().to_lowercase()));
-        let (caller, comment) = (request.caller(), comment.to_owned());
+        let caller = request.caller();
+        let comment = comment.to_owned();
         let plan = move |state: &State, caller: &Caller| {
             steps::plan(&View::find(state, caller, id)?, kind, &comment)
         };
@@ -283,7 +323,8 @@ impl ChangeSets {
         Ok(self.confirm(caller, stored).await)
     }
 
-    /// Like [`run`](ChangeSets::run), for a step that stores proposed values.
+    /// Like [`run`](ChangeSets::run), for a step that stores proposed values. Such a step must not overlap with a
+    /// change of a role, as [`turn`] explains.
     pub(super) async fn run_in_turn(
         &self,
         caller: &Caller,
@@ -291,7 +332,7 @@ impl ChangeSets {
     ) -> Result<pb::ChangeSet, Status> {
         // Without a quorum, the callers fail here together, and not one after the other.
         self.ctx.linearizable().await?;
-        let _own = self.proposing.lock().await;
+        let _proposing = self.proposing.lock().await;
         turn::take(&self.ctx, Box::pin(self.run(caller, plan))).await
     }
 
@@ -301,19 +342,26 @@ impl ChangeSets {
         caller: &Caller,
         plan: impl Fn(&State, &Caller) -> Result<Plan, Status> + Send + Sync + 'static,
     ) -> Result<pb::ChangeSet, Status> {
-        let plan = Arc::new(plan);
+        let planner = Arc::new(plan);
         for _ in 0..MAX_PROPOSAL_ATTEMPTS {
             self.ctx.linearizable().await?;
-            let (plan, state, planner) = (plan.clone(), self.ctx.member.state(), caller.clone());
-            let plan = self.ctx.short_work.run(move || plan(&state, &planner)).await??;
+            let planning = {
+                let planner = planner.clone();
+                let state = self.ctx.member.state();
+                let caller = caller.clone();
+                move || planner(&state, &caller)
+            };
+            let plan = self.ctx.short_work.run(planning).await??;
             let Some(command) = &plan.command else {
                 return Ok(plan.set);
             };
             plan.check_quota(&self.ctx).await?;
+
             // The store asks for the permission to write the keys, which a reviewer who withdraws a release may lack.
             let is_withdrawal = plan.set.state() == pb::change_set::State::Withdrawn;
+            let is_user_with_all_roles = caller.user.is_some() && caller.roles.is_none();
             let caller = Caller {
-                internal: caller.internal || is_withdrawal && caller.user.is_some() && caller.roles.is_none(),
+                internal: caller.internal || (is_withdrawal && is_user_with_all_roles),
                 comment: plan.comment.or_else(|| caller.comment.clone()),
                 ..caller.clone()
             };
@@ -332,7 +380,7 @@ impl ChangeSets {
     }
 
     /// Responds to a step that has been taken. The caller may have lost a right or its login since, but an error would
-    /// make it repeat the step. It then learns only what it has stored.
+    /// make it repeat the step. Such a caller learns only what it has stored.
     pub(super) async fn confirm(
         &self,
         caller: Caller,
@@ -343,7 +391,7 @@ impl ChangeSets {
             id: stored.id,
             ..Default::default()
         };
-        let described = self.respond(caller, request, false).await;
+        let described = self.respond(caller, request, Occasion::AfterWrite).await;
         described.unwrap_or_else(|_| {
             Response::new(pb::ChangeSetResponse {
                 header: Some(self.ctx.current_header()),
@@ -356,26 +404,35 @@ impl ChangeSets {
         })
     }
 
-    /// After a write, this waits for a free worker, because a refusal would make the client repeat the write.
-    async fn respond(&self, caller: Caller, request: pb::GetChangeSetRequest, is_read: bool) -> Reply {
-        let (ctx, state) = (self.ctx.clone(), self.ctx.member.state());
+    /// Describes a change set on a worker. After a write, this waits for a free worker, because a refusal would make
+    /// the client repeat the write.
+    async fn respond(&self, caller: Caller, request: pb::GetChangeSetRequest, occasion: Occasion) -> Reply {
+        let ctx = self.ctx.clone();
+        let state = self.ctx.member.state();
         let respond = move || {
-            let set = describe(&ctx, View::find(&state, &caller, request.id)?, request, is_read);
-            bounded(response(&ctx, &state, set), is_read)
+            let set = describe(&ctx, View::find(&state, &caller, request.id)?, request, occasion);
+            bounded(response(&ctx, &state, set), occasion == Occasion::Read)
         };
-        match is_read {
-            true => self.ctx.short_work.run(respond).await?,
-            false => self.ctx.short_work.run_when_free(respond).await?,
+        match occasion {
+            Occasion::Read => self.ctx.short_work.run(respond).await?,
+            Occasion::AfterWrite => self.ctx.short_work.run_when_free(respond).await?,
         }
     }
 }
 
-/// Returns the whole message for the caller, who must be on a worker.
-fn describe(ctx: &Context, view: View<'_>, request: pb::GetChangeSetRequest, is_read: bool) -> pb::ChangeSet {
-    let is_publication = !is_read && view.set.state() == pb::change_set::State::Published;
-    let timelines = match is_publication || !records::is_finished(&view.set) {
-        true => timeline::of_change_set(&view, request.at_unix_ms),
-        false => timeline::Timelines::default(),
+/// Returns the whole message of a change set, with its timelines, warnings and violations. This must run on a worker.
+fn describe(
+    ctx: &Context,
+    view: View<'_>,
+    request: pb::GetChangeSetRequest,
+    occasion: Occasion,
+) -> pb::ChangeSet {
+    let was_just_published =
+        occasion == Occasion::AfterWrite && view.set.state() == pb::change_set::State::Published;
+    let timelines = if was_just_published || !records::is_finished(&view.set) {
+        timeline::of_change_set(&view, request.at_unix_ms)
+    } else {
+        timeline::Timelines::default()
     };
     if view.set.state() != pb::change_set::State::Open {
         return pb::ChangeSet {
@@ -384,8 +441,14 @@ fn describe(ctx: &Context, view: View<'_>, request: pb::GetChangeSetRequest, is_
             ..view.into_message()
         };
     }
+
+    // An open change set also says what its publication would run into.
     let at_unix_ms = match request.at_unix_ms {
-        0 => view.set.schedule.as_ref().map_or(0, |it| it.at_unix_ms),
+        0 => view
+            .set
+            .schedule
+            .as_ref()
+            .map_or(0, |schedule| schedule.at_unix_ms),
         asked => asked,
     };
     let warnings = period::warnings(&view, at_unix_ms, request.merges || view.set.period.is_some());

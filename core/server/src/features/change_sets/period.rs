@@ -1,29 +1,71 @@
-//! The checks of change sets with a period, and of those that collide with them.
+//! Checks a change set against those that are scheduled for the same keys.
+//!
+//! A change set with a *period* starts at a set time, may have an end that restores the earlier values, and is *merged*
+//! field by field with what its keys hold by then. One without a period fails if any of its keys has changed. This
+//! module refuses the overlaps that would leave a temporary value in place for good, and finds those that deserve a
+//! warning.
 
 use bytes::Bytes;
-use cfgstore_notify::{one_line, rfc3339};
+use cfgstore_notify::rfc3339;
 use cfgstore_promotion::{is_off, loses_edit};
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_store::KeyRange;
 use tonic::Status;
 
-use super::forecast::{Forecast, are_neighbours, have_same_author, left_by, shares_field};
+use super::forecast::{Forecast, are_neighbours, before_and_after, have_same_author, left_by, shares_field};
 use super::view::View;
-use super::{records, seen};
+use super::{records, seen, wording};
 
 const MAX_WARNINGS: usize = 10;
-const MAX_NAMED_FIELDS: usize = 5;
+
+/// What happens if both a change set and a scheduled other one go ahead.
+pub enum Collision {
+    /// Both merge, and set the same field.
+    SameField(FateOfLater),
+    /// This change set goes first, and the other will fail.
+    OtherFails,
+    /// The other change set goes first, and this one will fail.
+    ThisFails,
+}
+
+/// What becomes of the later of two change sets that set the same field.
+pub enum FateOfLater {
+    Replaces,
+    /// It fails, unless the earlier one still gets an end that comes in time.
+    FailsUnlessEnded,
+    Fails,
+}
+
+/// The fields that an end or a revert leaves alone, by reason.
+#[derive(Default)]
+pub struct KeptFields<'a> {
+    /// Somebody has edited these fields since the publication.
+    pub edited: Vec<KeptField<'a>>,
+    /// The change set has added these variables, and others have come to refer to them.
+    pub referred_to: Vec<KeptField<'a>>,
+    /// The earlier values of these variables refer to deleted ones.
+    pub with_broken_reference: Vec<KeptField<'a>>,
+}
+
+/// One field of a key's value.
+pub struct KeptField<'a> {
+    pub key: &'a Bytes,
+    /// The empty path stands for the whole value.
+    pub path: String,
+}
 
 /// Returns the other change sets that may have one of its keys.
 fn neighbours<'a>(view: &'a View<'_>) -> impl Iterator<Item = pb::ChangeSet> + 'a {
-    records::newest_first(view.state).filter(|it| are_neighbours(&view.set, it))
+    records::newest_first(view.state).filter(|other| are_neighbours(&view.set, other))
 }
 
+/// Returns the differences of `other` for the keys that the view's change set has too, with their indexes in the view.
 fn common(view: &View<'_>, other: &pb::ChangeSet) -> Vec<(usize, pb::Difference)> {
     Forecast::of(view.state).common(&view.differences, other.id)
 }
 
-/// Returns the differences as proposed. A rebase drops a field that happens to have its new value already.
+/// Returns the differences as they were proposed. Those of the view are merged, and so no longer show a field that
+/// happens to have its new value already.
 pub fn as_proposed(view: &View<'_>) -> Vec<pb::Difference> {
     records::differences(view.state, view.set.id).unwrap_or_else(|| view.differences.clone())
 }
@@ -33,50 +75,41 @@ pub fn rebase(view: &mut View<'_>) -> usize {
     Forecast::of(view.state).merge(&view.set, &mut view.differences)
 }
 
-/// Returns the changes that undo a published change set, and a sentence about the fields that keep a later value.
+/// Returns the changes that undo a published change set, and a note on the fields that keep a later value, if any do.
 pub fn undo(view: &View<'_>) -> (Vec<pb::Difference>, Option<String>) {
-    let (forecast, mut differences, mut kept) = (Forecast::of(view.state), Vec::new(), Vec::new());
-    let (mut referred, mut broken) = (Vec::new(), Vec::new());
+    let forecast = Forecast::of(view.state);
+    let mut differences = Vec::new();
+    let mut kept = KeptFields::default();
+
     for published in &view.differences {
-        let (undone, outcome) = forecast.undo(&view.set, published);
-        if outcome == pb::timeline_step::Outcome::KeepsEdit && undone.conflicts.is_empty() {
-            let list = if published.base.is_none() {
-                &mut referred
-            } else {
-                &mut broken
+        let key = &published.key;
+        let undone = forecast.undo(&view.set, published);
+
+        // A value that stays although nobody has edited it is held by a reference between variables.
+        if undone.outcome == pb::timeline_step::Outcome::KeepsEdit && undone.conflicts.is_empty() {
+            let whole_value = KeptField {
+                key,
+                path: String::new(),
             };
-            list.push((&published.key, String::new()));
+            if published.base.is_none() {
+                kept.referred_to.push(whole_value);
+            } else {
+                kept.with_broken_reference.push(whole_value);
+            }
         }
-        kept.extend(undone.conflicts.into_iter().map(|path| (&published.key, path)));
-        let difference = forecast.difference(&published.key, undone.value);
-        differences.extend((difference.base != difference.proposed).then_some(difference));
+        kept.edited
+            .extend(undone.conflicts.into_iter().map(|path| KeptField { key, path }));
+
+        let difference = forecast.difference(key, undone.value);
+        if difference.base != difference.proposed {
+            differences.push(difference);
+        }
     }
-    let name = |(key, path): &(&Bytes, String)| {
-        let dot = if path.is_empty() { "" } else { "." };
-        one_line(&format!("{}{dot}{path}", String::from_utf8_lossy(key)), 120)
-    };
-    let [kept, referred, broken] = [kept, referred, broken].map(|all| {
-        let mut names = Vec::from_iter(all.iter().take(MAX_NAMED_FIELDS).map(name)).join(", ");
-        if all.len() > MAX_NAMED_FIELDS {
-            names += &format!(" and {} more", all.len() - MAX_NAMED_FIELDS);
-        }
-        (!all.is_empty()).then_some(names)
-    });
-    let kept = kept.map(|it| format!("Somebody has changed {it} since, and that change stays."));
-    let referred =
-        referred.map(|it| format!("Other variables now refer to {it}, which must therefore stay."));
-    let broken = broken.map(|it| format!("The earlier value of {it} refers to a deleted variable; add that, and then revert change set {}.", view.set.id));
-    (
-        differences,
-        kept.into_iter()
-            .chain(referred)
-            .chain(broken)
-            .reduce(|one, other| format!("{one} {other}")),
-    )
+    (differences, wording::kept_fields(view.set.id, &kept))
 }
 
-/// Fails if another change set for which `is_concurrent` holds sets one of its fields. The later of two ends would
-/// otherwise restore the temporary value of the other for good.
+/// Fails if another change set for which `is_concurrent` holds sets one of the `proposed` fields. The later of two ends
+/// would otherwise restore the temporary value of the other for good.
 pub fn check_alone(
     view: &View<'_>,
     proposed: &[pb::Difference],
@@ -92,20 +125,22 @@ pub fn check_alone(
 
 /// Returns whether another change set is scheduled to start during a period, or to run at its start.
 pub fn is_during(period: pb::Period, other: &pb::ChangeSet) -> bool {
-    let starts_in =
-        |one: pb::Period, two: pb::Period| (two.start_unix_ms..two.end_unix_ms).contains(&one.start_unix_ms);
+    let starts_in = |inner: pb::Period, outer: pb::Period| {
+        (outer.start_unix_ms..outer.end_unix_ms).contains(&inner.start_unix_ms)
+    };
     records::is_scheduled(other)
         && other
             .period
-            .is_some_and(|it| starts_in(it, period) || starts_in(period, it))
+            .is_some_and(|theirs| starts_in(theirs, period) || starts_in(period, theirs))
 }
 
-/// A release freezes its keys, so it could hold off a pending end for good, even that of other, protected keys.
+/// Fails if a running temporary change has one of the keys that a gradual release is to get. A release freezes its
+/// keys, so it could hold off that change's end for good, even for other, protected keys.
 pub fn check_releasable(view: &View<'_>) -> Result<(), Status> {
-    let is_held = |other: &pb::ChangeSet| {
+    let would_be_blocked = |other: &pb::ChangeSet| {
         other.awaits_end && other.id != view.set.reverts && !common(view, other).is_empty()
     };
-    match neighbours(view).find(is_held) {
+    match neighbours(view).find(would_be_blocked) {
         None => Ok(()),
         Some(other) => Err(Status::failed_precondition(format!(
             "cfgstore: a release would block the end of change set {}, which restores the same key at {}; \
@@ -118,7 +153,8 @@ pub fn check_releasable(view: &View<'_>) -> Result<(), Status> {
 
 /// Checks that a change set with a period may be published now.
 pub fn check_start(view: &View<'_>, period: pb::Period, emergency: bool) -> Result<(), Status> {
-    let (id, now) = (view.set.id, view.now_unix_ms);
+    let id = view.set.id;
+    let now = view.now_unix_ms;
     if (1..=now).contains(&period.end_unix_ms) {
         return Err(Status::failed_precondition(format!(
             "cfgstore: the end of change set {id} has passed; schedule it again, or discard it"
@@ -130,84 +166,112 @@ pub fn check_start(view: &View<'_>, period: pb::Period, emergency: bool) -> Resu
             rfc3339(period.start_unix_ms)
         )));
     }
+
     check_alone(view, &as_proposed(view), |other| {
-        other.awaits_end || view.set.amends != 0 && is_during(period, other)
+        other.awaits_end || (view.set.amends != 0 && is_during(period, other))
     })?;
-    // Missing approvals have an error of their own.
-    match !emergency && records::is_approved(view.state, &view.set, &view.differences) {
-        true => seen::check(view),
-        false => Ok(()),
+
+    // Missing approvals have an error of their own, so only an approved change set is checked for unseen values.
+    if !emergency && records::is_approved(view.state, &view.set, &view.differences) {
+        seen::check(view)?;
     }
+    Ok(())
 }
 
-/// Describes the collisions with scheduled change sets, if this one is published at `at_unix_ms`.
+/// Describes the collisions with scheduled change sets and with kill switches, if the view's change set is published at
+/// `at_unix_ms`. `merges` says whether it will have a period then.
 pub fn warnings(view: &View<'_>, at_unix_ms: i64, merges: bool) -> Vec<String> {
-    let (now, proposed) = (view.now_unix_ms, as_proposed(view));
-    let warning = |other: pb::ChangeSet| {
-        let (id, common) = (other.id, common(view, &other));
-        let is_hidden = |it: &pb::Difference| !view.access.may_read(KeyRange::Single(&it.key));
-        if common.is_empty() || records::differences(view.state, id)?.iter().any(is_hidden) {
-            return None;
-        }
-        let next = other
-            .schedule
-            .as_ref()
-            .map_or(records::end_unix_ms(&other), |it| it.at_unix_ms);
-        let is_later = at_unix_ms <= now || (next, id) > (at_unix_ms, view.set.id);
-        let [first_merges, second_merges] = match is_later {
-            true => [merges, other.period.is_some()],
-            false => [other.period.is_some(), merges],
-        };
-        if is_later && other.awaits_end || second_merges && !shares_field(&proposed, &common) {
-            return None;
-        }
-        if first_merges && second_merges {
-            let first = if is_later { &view.set } else { &other };
-            let loses = common.iter().any(|(index, theirs)| {
-                let mine = &proposed[*index];
-                let [one, two] = if is_later { [mine, theirs] } else { [theirs, mine] };
-                loses_edit(
-                    &two.key,
-                    [&two.base, &two.proposed],
-                    &left_by(first, one, &two.base),
-                )
-            });
-            let effect = match (loses, records::end_unix_ms(first) != 0) {
-                (false, true) => return None,
-                (false, false) if have_same_author([&other, &view.set]) => {
-                    "replace the value of the earlier one"
-                }
-                (_, false) if is_later => "fail with a conflict, unless the earlier one has ended by then",
-                _ => "fail with a conflict",
-            };
-            return Some(format!(
-                "Change set {id} sets the same field, so the later one will {effect}."
-            ));
-        }
-        match is_later {
-            true => Some(format!(
-                "Change set {id} is scheduled for the same key, and will fail if this change goes first."
-            )),
-            false => Some(format!(
-                "Change set {id} will change the same key first, so this one will fail with a conflict."
-            )),
-        }
-    };
-    let forecast = Forecast::of(view.state);
-    let revives = |it: &&pb::Difference| {
-        is_off(&it.key, &it.base)
-            && it.proposed.is_some()
-            && !is_off(&it.key, &it.proposed)
-            && forecast.is_killed_since(&it.key, 0)
-    };
-    let revived = view.differences.iter().filter(revives).map(|it| {
-        let key = one_line(&String::from_utf8_lossy(&it.key), 120);
-        format!("A kill switch has turned {key} off, and this turns it on again.")
-    });
-    neighbours(view)
+    let proposed = as_proposed(view);
+    let collisions = neighbours(view)
         .filter(|other| records::is_scheduled(other) && other.id != view.set.amends)
-        .filter_map(warning)
-        .chain(revived)
-        .take(MAX_WARNINGS)
-        .collect()
+        .filter_map(|other| {
+            let collision = find_collision(view, &proposed, at_unix_ms, merges, &other)?;
+            Some(wording::collision(other.id, collision))
+        });
+
+    let forecast = Forecast::of(view.state);
+    let revived_flags = view
+        .differences
+        .iter()
+        .filter(|difference| revives_killed_flag(&forecast, difference))
+        .map(|difference| wording::revived_flag(&difference.key));
+
+    collisions.chain(revived_flags).take(MAX_WARNINGS).collect()
+}
+
+fn revives_killed_flag(forecast: &Forecast<'_>, difference: &pb::Difference) -> bool {
+    let key = &difference.key;
+    is_off(key, &difference.base)
+        && difference.proposed.is_some()
+        && !is_off(key, &difference.proposed)
+        && forecast.is_killed_since(key, 0)
+}
+
+/// Returns how a publication at `at_unix_ms` collides with the next step of the scheduled change set `other`.
+fn find_collision(
+    view: &View<'_>,
+    proposed: &[pb::Difference],
+    at_unix_ms: i64,
+    merges: bool,
+    other: &pb::ChangeSet,
+) -> Option<Collision> {
+    let common = common(view, other);
+    if common.is_empty() {
+        return None;
+    }
+    // The caller must not learn of a change set unless it may read all its keys.
+    let is_hidden = |difference: &pb::Difference| !view.access.may_read(KeyRange::Single(&difference.key));
+    if records::differences(view.state, other.id)?.iter().any(is_hidden) {
+        return None;
+    }
+
+    let other_at_unix_ms = match &other.schedule {
+        Some(schedule) => schedule.at_unix_ms,
+        None => records::end_unix_ms(other),
+    };
+    let this_goes_first =
+        at_unix_ms <= view.now_unix_ms || (at_unix_ms, view.set.id) < (other_at_unix_ms, other.id);
+    let other_merges = other.period.is_some();
+    let second_merges = if this_goes_first { other_merges } else { merges };
+
+    // An end keeps the edits that come before it, and a merge does not mind changes of other fields.
+    if this_goes_first && other.awaits_end {
+        return None;
+    }
+    if second_merges && !shares_field(proposed, &common) {
+        return None;
+    }
+    if !(merges && other_merges) {
+        return Some(if this_goes_first {
+            Collision::OtherFails
+        } else {
+            Collision::ThisFails
+        });
+    }
+
+    // Both change sets merge, and set the same field.
+    let first = if this_goes_first { &view.set } else { other };
+    let first_is_permanent = records::end_unix_ms(first) == 0;
+    let second_loses_edit = common.iter().any(|(index, theirs)| {
+        let mine = &proposed[*index];
+        let [earlier, later] = if this_goes_first {
+            [mine, theirs]
+        } else {
+            [theirs, mine]
+        };
+        let left_by_first = left_by(first, earlier, &later.base);
+        loses_edit(&later.key, before_and_after(later), &left_by_first)
+    });
+    if !second_loses_edit && !first_is_permanent {
+        return None;
+    }
+
+    let fate = if !second_loses_edit && have_same_author([other, &view.set]) {
+        FateOfLater::Replaces
+    } else if first_is_permanent && this_goes_first {
+        FateOfLater::FailsUnlessEnded
+    } else {
+        FateOfLater::Fails
+    };
+    Some(Collision::SameField(fate))
 }

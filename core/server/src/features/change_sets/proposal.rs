@@ -1,4 +1,7 @@
-//! Plans a proposal: its differences and its id.
+//! Plans the first step of a change set, its proposal.
+//!
+//! A request names puts, rollbacks and deletions. They become one *difference* for each key, with its present and its
+//! proposed value. A [`Draft`] checks those, takes the next id, and has the transaction that stores them.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -29,9 +32,10 @@ fn invalid(text: impl std::fmt::Display) -> Status {
 
 /// The checks of a proposal that depend on the member.
 pub trait Checks {
-    /// Limits the keys with their old and new values.
+    /// Returns the limit on the size of the keys with their old and new values.
     fn max_bytes(&self) -> usize;
 
+    /// Checks the differences whose keys are variables of an environment.
     fn variables(
         &self,
         state: &State,
@@ -53,7 +57,9 @@ impl Checks for Context {
         differences: &[pb::Difference],
         intent: Intent,
     ) -> Result<(), Status> {
-        let writes = differences.iter().map(|it| (&it.key[..], it.proposed.as_deref()));
+        let writes = differences
+            .iter()
+            .map(|difference| (&difference.key[..], difference.proposed.as_deref()));
         self.check_variables(state, caller, writes.clone(), intent)?;
         if intent == Intent::Ordinary {
             for (environment, writes) in state.by_environment(writes) {
@@ -65,6 +71,7 @@ impl Checks for Context {
     }
 }
 
+/// Plans the step that stores a request as an open change set.
 pub fn plan(
     state: &State,
     caller: &Caller,
@@ -88,12 +95,13 @@ pub fn plan(
 pub struct Draft {
     pub set: pb::ChangeSet,
     pub differences: Vec<pb::Difference>,
-    /// Takes the id, makes room and stores the differences.
+    /// The transaction takes the id, makes room and stores the differences. It does not store `set` yet.
     pub txn: Txn,
     pub cost_bytes: usize,
 }
 
 impl Draft {
+    /// Checks differences that are ordered by key, within the limits that apply to the caller.
     pub fn new(
         checks: &impl Checks,
         state: &State,
@@ -102,12 +110,7 @@ impl Draft {
         differences: Vec<pb::Difference>,
         intent: Intent,
     ) -> Result<Draft, Status> {
-        let author = match &caller.user {
-            _ if !state.auth().is_enabled() => Author::Anybody,
-            Some(name) if !auth::check(state, caller, |access| Ok(access.is_root()))? => Author::User(name),
-            None if caller.roles.is_some() => Author::Anybody,
-            _ => Author::Root,
-        };
+        let author = author_of(state, caller)?;
         Draft::by(author, checks, state, caller, description, differences, intent)
     }
 
@@ -124,12 +127,7 @@ impl Draft {
         let Some((first, last)) = differences.first().zip(differences.last()) else {
             return Err(invalid("nothing would change, so there is nothing to propose"));
         };
-        let shared = first
-            .key
-            .iter()
-            .zip(&last.key)
-            .take_while(|(a, b)| a == b)
-            .count();
+
         let existing: Vec<_> = records::newest_first(state).collect();
         let id = existing.first().map_or(1, |newest| newest.id + 1);
         let set = pb::ChangeSet {
@@ -137,13 +135,15 @@ impl Draft {
             description: description.to_owned(),
             steps: vec![steps::step(Kind::Proposed, caller, "")],
             keys: differences.len() as u64,
-            prefix: first.key.slice(..shared),
+            prefix: common_prefix(&first.key, &last.key),
             records_seen: true,
             ..pb::ChangeSet::default()
         };
+
         check_sealed(state, &differences)?;
         checks.variables(state, caller, &differences, intent)?;
         confidential::check_proposal(state, id, &differences)?;
+
         let entries = records::encode_entries(&differences, &[]);
         let max_bytes = checks.max_bytes();
         if entries.len() > max_bytes {
@@ -151,6 +151,7 @@ impl Draft {
             "the old and new values of a change set are limited to {max_bytes} bytes, which is twice --max-request-bytes; propose fewer keys at a time"
         ))));
         }
+
         let cost_bytes = records::cost_bytes(&set, &entries);
         let mut success = room::make(state, existing, cost_bytes, author)?;
         success.push(records::write(records::entries_key(id), Some(entries)));
@@ -167,6 +168,7 @@ impl Draft {
         })
     }
 
+    /// Returns the plan that stores the draft as an open change set.
     pub fn into_plan(mut self) -> Plan {
         self.txn.success.push(records::put_state(self.set.clone()));
         Plan {
@@ -175,6 +177,32 @@ impl Draft {
             ..Plan::unchanged(self.set)
         }
     }
+}
+
+/// Returns whose limits on open change sets apply to a caller.
+fn author_of<'a>(state: &State, caller: &'a Caller) -> Result<Author<'a>, Status> {
+    if !state.auth().is_enabled() {
+        return Ok(Author::Anybody);
+    }
+    match &caller.user {
+        Some(name) => {
+            let is_root = auth::check(state, caller, |access| Ok(access.is_root()))?;
+            Ok(if is_root { Author::Root } else { Author::User(name) })
+        }
+        // A local access rule has roles, but no user.
+        None if caller.roles.is_some() => Ok(Author::Anybody),
+        None => Ok(Author::Root),
+    }
+}
+
+/// Returns the longest prefix that two keys share.
+fn common_prefix(first: &Bytes, last: &Bytes) -> Bytes {
+    let length = first
+        .iter()
+        .zip(last)
+        .take_while(|(one, other)| one == other)
+        .count();
+    first.slice(..length)
 }
 
 pub fn check_description(description: &str) -> Result<(), Status> {
@@ -186,34 +214,13 @@ pub fn check_description(description: &str) -> Result<(), Status> {
     Ok(())
 }
 
+/// Checks the caller's rights and the form of a request, and that the keys which it names as bases are unchanged.
 fn check_request(
     state: &State,
     caller: &Caller,
     request: &pb::ProposeChangeSetRequest,
 ) -> Result<(), Status> {
-    let pb::ProposeChangeSetRequest {
-        description,
-        apply,
-        rollback,
-        deletions,
-        bases,
-    } = request;
-    let entries = apply.iter().flat_map(|apply| &apply.entries);
-    let pruned = apply.iter().filter(|apply| !apply.key.is_empty());
-    let written = entries
-        .map(|entry| KeyRange::Single(&entry.key))
-        .chain(pruned.map(|apply| KeyRange::new(&apply.key, &apply.range_end)))
-        .chain(
-            rollback
-                .iter()
-                .map(|range| KeyRange::new(&range.key, &range.range_end)),
-        )
-        .chain(
-            deletions
-                .iter()
-                .map(|range| KeyRange::new(&range.key, &range.range_end)),
-        );
-    for keys in written {
+    for keys in written_ranges(request) {
         if keys.start().is_empty() {
             return Err(errors::empty_key());
         }
@@ -226,11 +233,15 @@ fn check_request(
             ));
         }
     }
-    check_description(description)?;
-    if apply.iter().any(|apply| apply.dry_run) || rollback.iter().any(|rollback| rollback.dry_run) {
+
+    check_description(&request.description)?;
+    if request.apply.iter().any(|apply| apply.dry_run)
+        || request.rollback.iter().any(|rollback| rollback.dry_run)
+    {
         return Err(invalid("a proposal cannot be a dry run"));
     }
-    for base in bases {
+
+    for base in &request.bases {
         auth::check(state, caller, |access| {
             access.check_read(KeyRange::Single(&base.key))
         })?;
@@ -245,101 +256,163 @@ fn check_request(
     Ok(())
 }
 
-fn differences(state: &State, request: &pb::ProposeChangeSetRequest) -> Result<Vec<pb::Difference>, Status> {
-    let mut proposed = BTreeMap::new();
-    let mut add = |key: Bytes, value: Option<Bytes>| match proposed.insert(key.clone(), value) {
-        Some(_) => Err(invalid(format_args!(
-            "the proposal changes {} twice",
-            auth::keys_text(KeyRange::Single(&key))
-        ))),
-        None if proposed.len() > MAX_KEYS => Err(ErrorCode::TooManyChanges.attach(invalid(format_args!(
-            "a change set has at most {MAX_KEYS} keys; propose fewer at a time"
-        )))),
-        None => Ok(()),
-    };
-    let applies = request.apply.iter().map(|apply| edit::apply(state, apply));
-    for edit in applies.chain(
-        request
-            .rollback
-            .iter()
-            .map(|range| edit::rollback(state, range, 0)),
-    ) {
-        let edit = edit?;
-        // A key that the store would refuse must not wait for its publication to be refused.
-        cfgstore_store::check(&edit.command(), &edit::LIMITS).map_err(errors::of_command)?;
-        for change in edit
-            .changes
-            .into_iter()
-            .filter(|change| !is_reserved(&change.key))
-        {
-            let is_put = change.kind() == pb::change::Kind::Put;
-            add(change.key, is_put.then_some(change.value))?;
-        }
-    }
-    // A put of the present value belongs to the change, as in a transaction: a move must not lose its target to a later
-    // write. An apply with a range lists all its keys, so only its changes count.
-    let puts = request.apply.iter().filter(|apply| apply.key.is_empty());
-    let mut unchanged = 0;
-    for entry in puts.flat_map(|apply| &apply.entries) {
-        if edit::has_value(state.get(&entry.key), &entry.value) {
-            add(entry.key.clone(), Some(entry.value.clone()))?;
-            unchanged += 1;
-        }
-    }
-    let mut deletions: Vec<_> = request
+/// Returns every key and range that a request may write.
+fn written_ranges(request: &pb::ProposeChangeSetRequest) -> impl Iterator<Item = KeyRange<'_>> {
+    let entries = request.apply.iter().flat_map(|apply| &apply.entries);
+    let put = entries.map(|entry| KeyRange::Single(&entry.key));
+    // An apply with a range also deletes the keys in it that it does not list.
+    let pruned = request
+        .apply
+        .iter()
+        .filter(|apply| !apply.key.is_empty())
+        .map(|apply| KeyRange::new(&apply.key, &apply.range_end));
+    let rolled_back = request
+        .rollback
+        .iter()
+        .map(|range| KeyRange::new(&range.key, &range.range_end));
+    let deleted = request
         .deletions
         .iter()
-        .map(|range| KeyRange::new(&range.key, &range.range_end))
-        .collect();
-    deletions.sort_by_key(KeyRange::start);
-    // Repeated ranges would multiply the work of skipping reserved keys.
-    if deletions.windows(2).any(|pair| pair[0].contains(pair[1].start())) {
-        return Err(invalid("the deletions of a proposal must not overlap"));
-    }
-    for keys in deletions {
-        let mut result = Ok(());
-        state.each_key(keys, |record| {
-            if !is_reserved(record.key()) {
-                result = add(record.key_bytes(), None);
-            }
-            if result.is_ok() {
-                ControlFlow::Continue(())
-            } else {
-                ControlFlow::Break(())
-            }
-        });
-        result?;
-    }
+        .map(|range| KeyRange::new(&range.key, &range.range_end));
+    put.chain(pruned).chain(rolled_back).chain(deleted)
+}
+
+/// Returns the differences that a request proposes, ordered by key. There are none if it would change nothing.
+fn differences(state: &State, request: &pb::ProposeChangeSetRequest) -> Result<Vec<pb::Difference>, Status> {
+    let mut proposed = ProposedValues::default();
+    proposed.add_edits(state, request)?;
+    let unchanged_keys = proposed.add_unchanged_puts(state, request)?;
+    proposed.add_deletions(state, request)?;
+
     let forecast = Forecast::of(state);
-    let differences = Vec::from_iter(
-        proposed
-            .into_iter()
-            .map(|(key, value)| forecast.difference(&key, value)),
-    );
-    // A value that is only temporary can be proposed again, as a kill switch or for the next sale.
-    let is_held = |it: &pb::ChangeSet| it.awaits_end && !forecast.common(&differences, it.id).is_empty();
-    if differences.len() == unchanged && !forecast.sets().any(is_held) {
+    let differences: Vec<_> = proposed
+        .by_key
+        .into_iter()
+        .map(|(key, value)| forecast.difference(&key, value))
+        .collect();
+
+    // A value that is only temporary can be proposed again, to keep a flag off or for the next sale.
+    let restores_a_key =
+        |set: &pb::ChangeSet| set.awaits_end && !forecast.common(&differences, set.id).is_empty();
+    if differences.len() == unchanged_keys && !forecast.sets().any(restores_a_key) {
         return Ok(Vec::new());
     }
     Ok(differences)
 }
 
-/// Other violations wait for the publication, but a secret must not be stored in plain text even until then.
+/// Collects the new values of a proposal.
+#[derive(Default)]
+struct ProposedValues {
+    /// `None` stands for a deletion.
+    by_key: BTreeMap<Bytes, Option<Bytes>>,
+}
+
+impl ProposedValues {
+    fn add(&mut self, key: Bytes, value: Option<Bytes>) -> Result<(), Status> {
+        if self.by_key.insert(key.clone(), value).is_some() {
+            return Err(invalid(format_args!(
+                "the proposal changes {} twice",
+                auth::keys_text(KeyRange::Single(&key))
+            )));
+        }
+        if self.by_key.len() > MAX_KEYS {
+            return Err(ErrorCode::TooManyChanges.attach(invalid(format_args!(
+                "a change set has at most {MAX_KEYS} keys; propose fewer at a time"
+            ))));
+        }
+        Ok(())
+    }
+
+    /// Adds what the request's apply and rollback would change.
+    fn add_edits(&mut self, state: &State, request: &pb::ProposeChangeSetRequest) -> Result<(), Status> {
+        let applies = request.apply.iter().map(|apply| edit::apply(state, apply));
+        let rollbacks = request
+            .rollback
+            .iter()
+            .map(|range| edit::rollback(state, range, 0));
+        for edit in applies.chain(rollbacks) {
+            let edit = edit?;
+            // A key that the store would refuse must not wait for its publication to be refused.
+            cfgstore_store::check(&edit.command(), &edit::LIMITS).map_err(errors::of_command)?;
+
+            for change in edit.changes {
+                if !is_reserved(&change.key) {
+                    let is_put = change.kind() == pb::change::Kind::Put;
+                    self.add(change.key, is_put.then_some(change.value))?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the puts of values that their keys have already, and returns their number.
+    ///
+    /// Such a put belongs to the change, as in a transaction: a move must not lose its target to a later write. An
+    /// apply with a range lists all its keys, so only its changes count.
+    fn add_unchanged_puts(
+        &mut self,
+        state: &State,
+        request: &pb::ProposeChangeSetRequest,
+    ) -> Result<usize, Status> {
+        let without_range = request.apply.iter().filter(|apply| apply.key.is_empty());
+        let mut count = 0;
+        for entry in without_range.flat_map(|apply| &apply.entries) {
+            if edit::has_value(state.get(&entry.key), &entry.value) {
+                self.add(entry.key.clone(), Some(entry.value.clone()))?;
+                count += 1;
+            }
+        }
+        Ok(count)
+    }
+
+    /// Adds a deletion for each key in the request's deleted ranges, except for cfgstore's own keys.
+    fn add_deletions(&mut self, state: &State, request: &pb::ProposeChangeSetRequest) -> Result<(), Status> {
+        let mut ranges: Vec<_> = request
+            .deletions
+            .iter()
+            .map(|range| KeyRange::new(&range.key, &range.range_end))
+            .collect();
+        ranges.sort_by_key(KeyRange::start);
+        // Repeated ranges would multiply the work of skipping reserved keys.
+        if ranges.windows(2).any(|pair| pair[0].contains(pair[1].start())) {
+            return Err(invalid("the deletions of a proposal must not overlap"));
+        }
+
+        for keys in ranges {
+            let mut result = Ok(());
+            state.each_key(keys, |record| {
+                if !is_reserved(record.key()) {
+                    result = self.add(record.key_bytes(), None);
+                }
+                if result.is_ok() {
+                    ControlFlow::Continue(())
+                } else {
+                    ControlFlow::Break(())
+                }
+            });
+            result?;
+        }
+        Ok(())
+    }
+}
+
+/// Fails if a key that a schema requires to be sealed (encrypted) gets a plain value. Other violations of schemas wait
+/// for the publication, but a secret must not be stored in plain text even until then.
 fn check_sealed(state: &State, differences: &[pb::Difference]) -> Result<(), Status> {
-    let rules = state.schemas().map(|(pattern, rule)| Rule {
+    let rules_without_schemas = state.schemas().map(|(pattern, rule)| Rule {
         pattern,
         schema: b"",
         sealed: rule.sealed,
     });
-    let (seals, mut steps) = (
-        Schemas::new(rules, &Schemas::default()),
-        Steps::new(Steps::PER_WRITE),
-    );
+    let seals = Schemas::new(rules_without_schemas, &Schemas::default());
+    let mut budget = Steps::new(Steps::PER_WRITE);
+
     for pb::Difference { key, proposed, .. } in differences {
-        let refusals = proposed
-            .as_ref()
-            .map(|value| seals.validate(key, value, &mut steps));
-        if let Some(refusals) = refusals.filter(|refusals| !refusals.is_empty()) {
+        let Some(value) = proposed else {
+            continue;
+        };
+        let refusals = seals.validate(key, value, &mut budget);
+        if !refusals.is_empty() {
             return Err(refusal(violations(key, refusals)));
         }
     }

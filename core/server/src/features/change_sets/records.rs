@@ -1,9 +1,12 @@
-//! The two keys of a change set.
+//! Reads and writes the two keys in which a change set, a proposal to change several keys, is stored.
 //!
-//! Both hold an encoded `ChangeSet` message. `/_cfgstore/change/ID/entries` has only the differences, and changes
-//! only when a change set with a period is restated or published.
-//! `/_cfgstore/change/ID/state` has the other stored fields, and each step rewrites it. ID has 19 digits, so
-//! that the keys are in the order of the proposals.
+//! Both hold an encoded `ChangeSet` message:
+//!
+//! - `/_cfgstore/change/ID/entries` has only the differences, which are the old and new values. It changes only when a
+//!   change set with a period (a start, and perhaps an end) is restated or published.
+//! - `/_cfgstore/change/ID/state` has the other stored fields, and each step rewrites it.
+//!
+//! ID has 19 digits, so that the keys are in the order of the proposals.
 
 use std::ops::ControlFlow;
 
@@ -17,6 +20,7 @@ use prost::Message;
 use crate::context::PUT_COST_BYTES;
 
 pub const PREFIX: &str = "/_cfgstore/change/";
+/// The first key after all those with the [`PREFIX`].
 const END: &str = "/_cfgstore/change0";
 
 pub fn state_key(id: i64) -> Bytes {
@@ -43,21 +47,26 @@ pub fn decode(state: &State, record: &Record) -> Option<pb::ChangeSet> {
     if !(key.starts_with(PREFIX.as_bytes()) && key.ends_with(b"/state") && state.is_server_key(key)) {
         return None;
     }
+
     let mut set = pb::ChangeSet::decode(record.value_bytes()).ok()?;
     set.revision = record.mod_revision();
-    // Whoever stores it again thereby keeps the revision of the publication.
+    // A record lacks the revision of its publication until the next step, which stores what is filled in here.
     if set.state() == pb::change_set::State::Published {
         set.published_revision = published_revision(&set);
     }
-    (!set.steps.is_empty()).then_some(set)
+    if set.steps.is_empty() {
+        return None;
+    }
+    Some(set)
 }
 
+/// Returns whether a change set is decided: published, rejected, discarded or withdrawn. Its end may still be pending.
 pub fn is_closed(set: &pb::ChangeSet) -> bool {
     use pb::change_set::State::{Open, Releasing};
     !matches!(set.state(), Open | Releasing)
 }
 
-/// Returns whether the leader has yet to publish it, to start its release or to end it.
+/// Returns whether the leader has yet to publish a change set, to start its release or to end it.
 pub fn is_scheduled(set: &pb::ChangeSet) -> bool {
     set.schedule.is_some() || set.awaits_end
 }
@@ -67,21 +76,23 @@ pub fn is_finished(set: &pb::ChangeSet) -> bool {
     is_closed(set) && !set.awaits_end
 }
 
-/// Returns whether it is temporary, and was in effect at a revision.
+/// Returns whether a change set is temporary, and was in effect at a revision.
 pub fn was_running(set: &pb::ChangeSet, revision: i64) -> bool {
     end_unix_ms(set) != 0
         && (1..=revision).contains(&set.published_revision)
         && (set.awaits_end || revision < set.revision)
 }
 
-/// Returns whether the leader has reported since the last scheduling that it could not start.
+/// Returns whether the leader has reported since the last scheduling that a change set could not start.
 pub fn was_held(set: &pb::ChangeSet) -> bool {
     use pb::change_set_step::Kind::{Missed, Scheduled};
-    let kinds = set.steps.iter().rev().map(|it| it.kind());
-    kinds.take_while(|it| *it != Scheduled).any(|it| it == Missed)
+    let newest_first = set.steps.iter().rev().map(|step| step.kind());
+    newest_first
+        .take_while(|kind| *kind != Scheduled)
+        .any(|kind| kind == Missed)
 }
 
-/// Returns 0 without an end.
+/// Returns the time at which a temporary change set ends, or 0 for any other.
 pub fn end_unix_ms(set: &pb::ChangeSet) -> i64 {
     set.period.map_or(0, |period| period.end_unix_ms)
 }
@@ -99,19 +110,24 @@ pub fn consent(set: &pb::ChangeSet, counts: impl Fn(&pb::ChangeSetStep) -> bool)
     let approvals = set
         .steps
         .iter()
-        .filter(|it| it.kind() == pb::change_set_step::Kind::Approved && counts(it));
+        .filter(|step| step.kind() == pb::change_set_step::Kind::Approved && counts(step));
     Consent {
-        author: set.steps.first().map(|it| it.user.clone()).unwrap_or_default(),
+        author: set
+            .steps
+            .first()
+            .map(|proposal| proposal.user.clone())
+            .unwrap_or_default(),
         approvers: approvals.map(|step| step.user.clone()).collect(),
         emergency: false,
     }
 }
 
+/// Returns whether a change set has the approvals that the rules of all its keys require.
 pub fn is_approved(state: &State, set: &pb::ChangeSet, differences: &[pb::Difference]) -> bool {
     let consent = consent(set, |_| true);
     differences
         .iter()
-        .all(|it| state.check_approved(&it.key, &consent).is_ok())
+        .all(|difference| state.check_approved(&difference.key, &consent).is_ok())
 }
 
 pub fn get(state: &State, id: i64) -> Option<pb::ChangeSet> {
@@ -151,11 +167,12 @@ pub fn differences(state: &State, id: i64) -> Option<Vec<pb::Difference>> {
 pub fn as_proposed(state: &State, id: i64) -> Vec<pb::Difference> {
     let entries = state
         .get(&entries_key(id))
-        .and_then(|it| pb::ChangeSet::decode(it.value_bytes()).ok());
+        .and_then(|record| pb::ChangeSet::decode(record.value_bytes()).ok());
     entries.unwrap_or_default().as_proposed
 }
 
-/// Also keeps those of the `proposed` differences that have other values.
+/// Encodes the value of an entries key. If `differences` are the result of a merge, the value also keeps those of the
+/// originally `proposed` ones that the merge has changed.
 pub fn encode_entries(differences: &[pb::Difference], proposed: &[pb::Difference]) -> Bytes {
     let replaced = proposed
         .iter()
@@ -186,7 +203,7 @@ pub fn write(key: Bytes, value: Option<Bytes>) -> TxnOp {
     }
 }
 
-/// Stores a change set that has no differences.
+/// Returns the put of a change set's state key. `set` must be without its differences.
 pub fn put_state(set: pb::ChangeSet) -> TxnOp {
     let stored = pb::ChangeSet { revision: 0, ..set };
     write(state_key(stored.id), Some(stored.encode_to_vec().into()))
@@ -199,6 +216,12 @@ pub fn rewrite(set: pb::ChangeSet) -> Txn {
         success: vec![put_state(set)],
         failure: Vec::new(),
     }
+}
+
+/// Adds the conditions and the writes of `other` to `txn`, so that both apply together or not at all.
+pub fn add_to(txn: &mut Txn, other: Txn) {
+    txn.compare.extend(other.compare);
+    txn.success.extend(other.success);
 }
 
 /// Requires a key's revision, where 0 means that the key does not exist.

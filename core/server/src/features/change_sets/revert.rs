@@ -1,4 +1,4 @@
-//! Plans the change set that undoes a published one.
+//! Plans a revert: a new change set that undoes a published one, and keeps what others have edited since.
 
 use cfgstore_client::cause;
 use cfgstore_notify::one_line;
@@ -13,7 +13,7 @@ use super::view::View;
 use super::{Plan, period, records, steps};
 use crate::errors;
 
-/// Returns the new change set as it would be stored, and the sentence about the fields that it leaves alone.
+/// Returns the revert of the view's change set as it would be stored, and a note on the fields that it leaves alone.
 pub fn draft(
     view: &View<'_>,
     comment: &str,
@@ -22,45 +22,12 @@ pub fn draft(
     let id = view.set.id;
     view.check_writer()?;
     steps::check_comment(comment)?;
-    if view.set.state() != pb::change_set::State::Published {
-        return Err(Status::failed_precondition(format!(
-            "cfgstore: change set {id} was not published, so there is nothing to revert"
-        )));
-    }
-    if let Some(temporary) =
-        records::get(view.state, view.set.reverts).filter(|it| records::end_unix_ms(it) != 0)
-    {
-        return Err(Status::failed_precondition(format!(
-            "cfgstore: reverting change set {id} would bring back change set {} without its end; propose those values again, and schedule them with an end",
-            temporary.id
-        )));
-    }
-    if let Some(later) =
-        records::newest_first(view.state).find(|it| it.amends == id && it.state == view.set.state)
-    {
-        return Err(Status::failed_precondition(format!(
-            "cfgstore: change set {} has replaced change set {id}; revert that one",
-            later.id
-        )));
-    }
-    for it in &view.differences {
-        for value in it.base.iter().chain(&it.proposed) {
-            view.state
-                .check_not_redacted(&it.key, value)
-                .map_err(errors::of_command)?;
-        }
-    }
-    let (differences, kept) = period::undo(view);
-    let kept = kept.map(|kept| {
-        match Forecast::of(view.state).overlapping(&view.set, &view.differences, |other| other.awaits_end) {
-            Some(other) => {
-                format!("{kept} Change set {other} is only temporary, so revert again after its end.")
-            }
-            None => kept,
-        }
-    });
+    check_revertible(view)?;
+
+    let (differences, note_on_kept) = period::undo(view);
+    let note_on_kept = note_on_kept.map(|note| with_advice_to_wait(view, note));
     if differences.is_empty() {
-        let cause = kept
+        let cause = note_on_kept
             .as_deref()
             .unwrap_or("The keys already have their earlier values.");
         return Err(
@@ -68,19 +35,70 @@ pub fn draft(
                 .into_status(Code::FailedPrecondition),
         );
     }
+
     let title = title("Revert", &view.set);
-    let lines = [&title, comment.trim(), kept.as_deref().unwrap_or_default()];
-    let description = Vec::from_iter(lines.into_iter().filter(|line| !line.is_empty())).join("\n");
+    let mut lines = vec![
+        &title,
+        comment.trim(),
+        note_on_kept.as_deref().unwrap_or_default(),
+    ];
+    lines.retain(|line| !line.is_empty());
     let mut draft = Draft::new(
         checks,
         view.state,
         view.caller,
-        &description,
+        &lines.join("\n"),
         differences,
         Intent::Deleting,
     )?;
     draft.set.reverts = id;
-    Ok((draft, kept))
+    Ok((draft, note_on_kept))
+}
+
+/// Fails unless the view's change set is published, and undoing it would bring back values that are fit to return.
+fn check_revertible(view: &View<'_>) -> Result<(), Status> {
+    let id = view.set.id;
+    if view.set.state() != pb::change_set::State::Published {
+        return Err(Status::failed_precondition(format!(
+            "cfgstore: change set {id} was not published, so there is nothing to revert"
+        )));
+    }
+
+    if let Some(reverted) = records::get(view.state, view.set.reverts)
+        && records::end_unix_ms(&reverted) != 0
+    {
+        return Err(Status::failed_precondition(format!(
+            "cfgstore: reverting change set {id} would bring back change set {} without its end; propose those values again, and schedule them with an end",
+            reverted.id
+        )));
+    }
+
+    let is_published_amendment =
+        |other: &pb::ChangeSet| other.amends == id && other.state() == pb::change_set::State::Published;
+    if let Some(amendment) = records::newest_first(view.state).find(is_published_amendment) {
+        return Err(Status::failed_precondition(format!(
+            "cfgstore: change set {} has replaced change set {id}; revert that one",
+            amendment.id
+        )));
+    }
+
+    for difference in &view.differences {
+        for value in difference.base.iter().chain(&difference.proposed) {
+            view.state
+                .check_not_redacted(&difference.key, value)
+                .map_err(errors::of_command)?;
+        }
+    }
+    Ok(())
+}
+
+/// If a running temporary change has set the same fields, this adds to the note that a revert can work after its end.
+fn with_advice_to_wait(view: &View<'_>, note: String) -> String {
+    let forecast = Forecast::of(view.state);
+    match forecast.overlapping(&view.set, &view.differences, |other| other.awaits_end) {
+        Some(other) => format!("{note} Change set {other} is only temporary, so revert again after its end."),
+        None => note,
+    }
 }
 
 /// Returns a line of a description that refers to another change set.
@@ -89,15 +107,16 @@ pub fn title(action: &str, set: &pb::ChangeSet) -> String {
     format!("{action} change set {}: {}", set.id, one_line(line, 100))
 }
 
-/// Returns the view of a change set that is not stored yet.
-pub fn view_of<'a>(draft: &Draft, reverted: &View<'a>) -> View<'a> {
+/// Returns the view of a change set that is not stored yet, for the same caller and state as `original`.
+pub fn view_of<'a>(draft: &Draft, original: &View<'a>) -> View<'a> {
     View {
         set: draft.set.clone(),
         differences: draft.differences.clone(),
-        ..*reverted
+        ..*original
     }
 }
 
+/// Plans the revert of the view's change set.
 pub fn plan(
     view: &View<'_>,
     request: &pb::RevertChangeSetRequest,
@@ -107,24 +126,23 @@ pub fn plan(
     publish_or_propose(draft, view, request.propose)
 }
 
-/// Unless a rule covers a key or the caller asks for a proposal, one command stores and publishes the change set.
-pub fn publish_or_propose(mut draft: Draft, view: &View<'_>, proposes: bool) -> Result<Plan, Status> {
-    let new = view_of(&draft, view);
-    if proposes || !new.rules().is_empty() {
+/// Plans one command that both stores and publishes a draft. If a rule of protection covers one of its keys, or if the
+/// caller asks for a proposal, the command only stores it for review.
+pub fn publish_or_propose(mut draft: Draft, original: &View<'_>, proposes: bool) -> Result<Plan, Status> {
+    let view = view_of(&draft, original);
+    if proposes || !view.rules().is_empty() {
         return Ok(draft.into_plan());
     }
-    let mut plan = steps::plan(&new, Kind::Published, "")?;
-    if new.set.period.is_some() {
-        // Such a publication stores the differences itself.
-        let entries = records::entries_key(new.set.id);
-        draft
-            .txn
-            .success
-            .retain(|it| !matches!(it, TxnOp::Put(put) if put.key == entries));
+
+    let mut plan = steps::plan(&view, Kind::Published, "")?;
+    if view.set.period.is_some() {
+        // The publication of a change set with a period stores the differences itself, so the draft must not.
+        let entries_key = records::entries_key(view.set.id);
+        let puts_entries = |operation: &TxnOp| matches!(operation, TxnOp::Put(put) if put.key == entries_key);
+        draft.txn.success.retain(|operation| !puts_entries(operation));
     }
     if let Some(Command::Publish(publication)) = &mut plan.command {
-        publication.txn.compare.extend(draft.txn.compare);
-        publication.txn.success.extend(draft.txn.success);
+        records::add_to(&mut publication.txn, draft.txn);
     }
     plan.cost_bytes += draft.cost_bytes;
     Ok(plan)

@@ -1,4 +1,7 @@
-//! The limits on the number and size of stored change sets.
+//! Limits the number and the size of the stored change sets.
+//!
+//! Open change sets are never deleted, so too many of them make a new proposal fail. Finished ones are only a record,
+//! so each proposal deletes the oldest of them that exceed their limits.
 
 use std::cmp::Reverse;
 
@@ -13,47 +16,72 @@ const MAX_SETS: usize = 1_000;
 const MAX_OPEN_BYTES: usize = 32 << 20;
 const MAX_CLOSED_BYTES: usize = 16 << 20;
 
+/// Who proposes a change set, as far as the limits on the open ones depend on it.
 #[derive(Clone, Copy)]
 pub enum Author<'a> {
-    /// It may exceed the limits of the open change sets by a quarter, so that others cannot block an emergency.
+    /// Root may exceed the limits by a quarter, so that others cannot block an emergency.
     Root,
-    /// It may use a quarter of those limits, so that one pipeline cannot block every team.
+    /// Another user may use a quarter of the limits, so that one pipeline cannot block every team.
     User(&'a str),
-    /// It has no name.
+    /// A caller without a name has only the common limits.
     Anybody,
-    /// Its change set is never open, so those limits do not apply.
+    /// The change set of a kill switch is published at once, so the limits do not apply.
     KillSwitch,
 }
 
-/// Checks the limits of the open change sets, and returns the deletions of those that were closed longest ago.
-/// Root may exceed the limits by a quarter.
+/// Makes room for a new change set of `new_bytes`. Fails if too many are open, and otherwise returns the deletions of
+/// the finished ones that no longer fit.
 pub fn make(
     state: &State,
     existing: Vec<pb::ChangeSet>,
     new_bytes: usize,
     author: Author<'_>,
 ) -> Result<Vec<TxnOp>, Status> {
-    let cost = |set: &pb::ChangeSet| {
-        let entries = state.get(&records::entries_key(set.id));
-        records::cost_bytes(set, entries.map_or(&[], Record::value))
+    let (open, mut finished): (Vec<_>, Vec<_>) = existing.iter().partition(|set| !records::is_finished(set));
+    check_open_limits(state, open, new_bytes, author)?;
+
+    // The needed records are kept first, and then those that were closed last.
+    finished.sort_by_cached_key(|set| Reverse((is_needed_kill_switch(set, &existing), set.revision)));
+    let mut kept = 0;
+    let mut kept_bytes = 0;
+    for set in finished.iter().take(MAX_SETS) {
+        kept_bytes += stored_cost(state, set);
+        if kept_bytes > MAX_CLOSED_BYTES {
+            break;
+        }
+        kept += 1;
+    }
+
+    let deleted_keys = finished[kept..].iter().flat_map(|set| records::keys(set.id));
+    Ok(deleted_keys.map(|key| records::write(key, None)).collect())
+}
+
+fn check_open_limits(
+    state: &State,
+    mut open: Vec<&pb::ChangeSet>,
+    new_bytes: usize,
+    author: Author<'_>,
+) -> Result<(), Status> {
+    let exceeds = |sets: &[&pb::ChangeSet], quarters_of_limit: usize| {
+        let bytes = new_bytes + sets.iter().map(|set| stored_cost(state, set)).sum::<usize>();
+        sets.len() >= MAX_SETS / 4 * quarters_of_limit || bytes > MAX_OPEN_BYTES / 4 * quarters_of_limit
     };
-    let is_full = |sets: &[&pb::ChangeSet], quarters: usize| {
-        let bytes = new_bytes + sets.iter().map(|set| cost(set)).sum::<usize>();
-        sets.len() >= MAX_SETS / 4 * quarters || bytes > MAX_OPEN_BYTES / 4 * quarters
+
+    let quarters_of_limit = match author {
+        Author::KillSwitch => return Ok(()),
+        Author::Root => 5,
+        Author::User(_) | Author::Anybody => 4,
     };
-    let (mut open, mut closed): (Vec<_>, Vec<_>) =
-        existing.iter().partition(|set| !records::is_finished(set));
-    if !matches!(author, Author::KillSwitch)
-        && is_full(&open, if matches!(author, Author::Root) { 5 } else { 4 })
-    {
+    if exceeds(&open, quarters_of_limit) {
         return Err(Status::resource_exhausted(format!(
             "cfgstore: at most {MAX_SETS} change sets of together {} MiB can be open; publish or discard some first, or ask root, who sees all",
             MAX_OPEN_BYTES >> 20
         )));
     }
+
     if let Author::User(name) = author {
         open.retain(|set| set.steps[0].user == name);
-        if !open.is_empty() && is_full(&open, 1) {
+        if !open.is_empty() && exceeds(&open, 1) {
             return Err(Status::resource_exhausted(format!(
                 "cfgstore: one user can have at most {} open change sets of together {} MiB; publish or discard some of yours first",
                 MAX_SETS / 4,
@@ -61,23 +89,24 @@ pub fn make(
             )));
         }
     }
-    // The record of a kill switch is what keeps an earlier change set with a period from turning the flag on.
-    let is_needed = |set: &pb::ChangeSet| {
-        let waits = |it: &pb::ChangeSet| it.id < set.id && it.period.is_some() && !records::is_closed(it);
-        set.is_kill_switch
-            && existing
-                .iter()
-                .any(|it| waits(it) && set.prefix.starts_with(&it.prefix))
+    Ok(())
+}
+
+fn stored_cost(state: &State, set: &pb::ChangeSet) -> usize {
+    let entries = state.get(&records::entries_key(set.id));
+    records::cost_bytes(set, entries.map_or(&[], Record::value))
+}
+
+/// Returns whether `set` records a kill switch that must not be forgotten yet. That record is what keeps an earlier
+/// change set with a period from turning the flag on when it starts.
+fn is_needed_kill_switch(set: &pb::ChangeSet, existing: &[pb::ChangeSet]) -> bool {
+    let may_turn_flag_on = |other: &pb::ChangeSet| {
+        other.id < set.id
+            && other.period.is_some()
+            && !records::is_closed(other)
+            && set.prefix.starts_with(&other.prefix)
     };
-    closed.sort_by_cached_key(|set| Reverse((is_needed(set), set.revision)));
-    let mut bytes = 0;
-    let fits = |set: &&&pb::ChangeSet| {
-        bytes += cost(set);
-        bytes <= MAX_CLOSED_BYTES
-    };
-    let kept = closed.iter().take(MAX_SETS).take_while(fits).count();
-    let keys = closed[kept..].iter().flat_map(|set| records::keys(set.id));
-    Ok(keys.map(|key| records::write(key, None)).collect())
+    set.is_kill_switch && existing.iter().any(may_turn_flag_on)
 }
 
 #[cfg(test)]

@@ -1,8 +1,12 @@
-//! Which results of a start its reviewers have seen.
+//! Makes sure that a scheduled change set only writes values that reviewers have seen.
 //!
-//! A merged value may differ from the proposed one. An approval therefore stores a digest of each such result in the
-//! timelines that its reviewer saw, also for the starts of other change sets. An older member drops the digests when it
-//! rewrites the record, and the change set then counts as one that it has approved. So they need no feature level.
+//! When a change set with a period starts, its values are merged with what its keys hold by then, so a result may
+//! differ from the proposed value. A reviewer is shown those results in [timelines](super::timeline), also for the
+//! starts of other change sets. The approval stores a digest of each, and a start waits until its results have enough
+//! approvals.
+//!
+//! A member of an older version drops the digests when it rewrites the record, and the change set then counts as one
+//! that was approved under that version. So the digests need no feature level.
 
 use std::collections::BTreeSet;
 
@@ -21,109 +25,148 @@ use super::records;
 use super::view::View;
 use crate::auth;
 
-/// Bounds the record of an approval. A start's own reviewers need only one digest for all its keys.
+/// An approval stores no more digests. A start's own reviewers need only one digest for all its keys.
 pub const MAX_DIGESTS: usize = 256;
 
-/// Identifies keys with their values as a result of these change sets.
+/// The merged value of a key that too few reviewers have seen.
+pub struct UnseenResult {
+    pub key: Bytes,
+    pub digest: Bytes,
+}
+
+/// Returns a digest that identifies keys with their values as a result of the change sets `ids`.
 pub fn digest<'a>(ids: &[i64], values: impl IntoIterator<Item = (&'a Bytes, &'a Option<Bytes>)>) -> Bytes {
-    let mut context = Context::new(&SHA256);
-    ids.iter().for_each(|id| context.update(&id.to_be_bytes()));
-    for part in values
-        .into_iter()
-        .flat_map(|(key, value)| [Some(key), value.as_ref()])
-    {
-        context.update(&part.map_or(u64::MAX, |it| it.len() as u64).to_be_bytes());
-        context.update(part.map_or(&[], |it| it));
+    let mut hasher = Context::new(&SHA256);
+    for id in ids {
+        hasher.update(&id.to_be_bytes());
     }
-    Bytes::copy_from_slice(&context.finish().as_ref()[..16])
+
+    // Each key and value follows its length. A deleted value has a length that no other can have.
+    for (key, value) in values {
+        for part in [Some(key), value.as_ref()] {
+            match part {
+                Some(bytes) => {
+                    hasher.update(&(bytes.len() as u64).to_be_bytes());
+                    hasher.update(bytes);
+                }
+                None => hasher.update(&u64::MAX.to_be_bytes()),
+            }
+        }
+    }
+    Bytes::copy_from_slice(&hasher.finish().as_ref()[..16])
 }
 
-/// Returns the id of a change set, and those of the running ones whose ends an amendment may have put in another order
-/// than its reviewers saw. Between two ends, a key has a mixture of both changes.
-pub fn context(forecast: &Forecast<'_>, set: &pb::ChangeSet, merged: &[pb::Difference]) -> Vec<i64> {
-    let others = forecast.sets().filter(|it| {
-        it.awaits_end
-            && (set.amends != 0 || it.amends != 0)
-            && it.id != set.amends
-            && records::end_unix_ms(set) != 0
-            && are_neighbours(set, it)
-            && forecast.running(it.id).is_some()
-            && !forecast.common(merged, it.id).is_empty()
+/// Returns the ids for the digests of a change set's results. The first is its own.
+///
+/// The others belong to running change sets with a common key, whose ends an amendment may have put in another order
+/// than the reviewers saw. That matters because a key has a mixture of both changes between two ends.
+pub fn ids_for_digests(forecast: &Forecast<'_>, set: &pb::ChangeSet, merged: &[pb::Difference]) -> Vec<i64> {
+    let reordered = forecast.sets().filter(|other| {
+        let involves_amendment = set.amends != 0 || other.amends != 0;
+        let both_end = other.awaits_end && records::end_unix_ms(set) != 0;
+        involves_amendment
+            && both_end
+            && other.id != set.amends
+            && are_neighbours(set, other)
+            && forecast.running(other.id).is_some()
+            && !forecast.common(merged, other.id).is_empty()
     });
-    [set].into_iter().chain(others).map(|it| it.id).collect()
+
+    let mut ids = vec![set.id];
+    ids.extend(reordered.map(|other| other.id));
+    ids
 }
 
-pub fn of_results(ids: &[i64], merged: &[pb::Difference]) -> Bytes {
-    digest(ids, merged.iter().map(|it| (&it.key, &it.proposed)))
+/// Returns the digest that covers the result of one key.
+pub fn digest_of_one(ids: &[i64], result: &pb::Difference) -> Bytes {
+    digest(ids, [(&result.key, &result.proposed)])
 }
 
-/// Returns the keys whose merged values too few reviewers have seen, each with its digest. They may have reviewed this
-/// change set, or one that is published before it.
-pub fn unseen(
-    forecast: &Forecast<'_>,
-    set: &pb::ChangeSet,
-    merged: &[pb::Difference],
-) -> Vec<(Bytes, Bytes)> {
-    let ids = &context(forecast, set, merged);
-    let (state, whole) = (forecast.state, of_results(ids, merged));
-    let earlier = forecast
+/// Returns the digest that covers all results of a start at once.
+pub fn digest_of_all(ids: &[i64], merged: &[pb::Difference]) -> Bytes {
+    digest(ids, merged.iter().map(|result| (&result.key, &result.proposed)))
+}
+
+/// Returns the merged values that too few reviewers have seen, ordered by key. They may have reviewed this change set,
+/// or one that is published before it.
+pub fn unseen(forecast: &Forecast<'_>, set: &pb::ChangeSet, merged: &[pb::Difference]) -> Vec<UnseenResult> {
+    let state = forecast.state;
+    let ids = &ids_for_digests(forecast, set, merged);
+    let whole_digest = digest_of_all(ids, merged);
+    let published: Vec<_> = forecast
         .sets()
-        .filter(|it| it.state() == Published && are_neighbours(set, it));
-    let earlier = Vec::from_iter(earlier);
-    // An upgrade must not stop a start that an older version has approved, with all changes of its keys.
-    let is_newer = |it: &&pb::ChangeSet| it.records_seen && !forecast.common(merged, it.id).is_empty();
-    if !set.records_seen && records::is_approved(state, set, merged) && !earlier.iter().any(is_newer) {
+        .filter(|other| other.state() == Published && are_neighbours(set, other))
+        .collect();
+
+    // An upgrade must not stop a start if an older version has approved both it and all changes of its keys.
+    let changed_a_key_since_upgrade =
+        |other: &&pb::ChangeSet| other.records_seen && !forecast.common(merged, other.id).is_empty();
+    if !set.records_seen
+        && records::is_approved(state, set, merged)
+        && !published.iter().any(changed_a_key_since_upgrade)
+    {
         return Vec::new();
     }
-    let earlier = earlier
-        .into_iter()
-        .filter(|it| it.steps.iter().any(|step| !step.seen.is_empty()));
-    let reviewed = Vec::from_iter([set].into_iter().chain(earlier));
-    let is_seen = |(key, digest): &(Bytes, Bytes)| {
-        let saw = |step: &pb::ChangeSetStep| step.seen.contains(&whole) || step.seen.contains(digest);
-        reviewed
-            .iter()
-            .any(|it| state.check_approved(key, &records::consent(it, saw)).is_ok())
-    };
-    let shared = BTreeSet::from_iter(
-        ids[1..]
-            .iter()
-            .flat_map(|id| forecast.common(merged, *id))
-            .map(|it| it.1.key),
-    );
-    merged
-        .iter()
-        .zip(forecast.differences(set.id))
-        .filter(|(merged, original)| {
-            shared.contains(&merged.key) || !is_same(&merged.proposed, &original.proposed)
+
+    // A result counts as seen if the approvals of one change set that name it satisfy the key's rules.
+    let has_digests = |other: &&pb::ChangeSet| other.steps.iter().any(|step| !step.seen.is_empty());
+    let mut reviewed_sets = vec![set];
+    reviewed_sets.extend(published.into_iter().filter(has_digests));
+    let is_seen = |key: &Bytes, digest: &Bytes| {
+        let saw_result =
+            |step: &pb::ChangeSetStep| step.seen.contains(&whole_digest) || step.seen.contains(digest);
+        reviewed_sets.iter().any(|reviewed| {
+            state
+                .check_approved(key, &records::consent(reviewed, saw_result))
+                .is_ok()
         })
-        .map(|(it, _)| (it.key.clone(), digest(ids, [(&it.key, &it.proposed)])))
-        .filter(|it| !is_seen(it))
-        .collect()
+    };
+
+    // A result needs such approvals if it is not the proposed value, or if the ends of its key may have a new order.
+    let keys_with_reordered_ends: BTreeSet<_> = ids[1..]
+        .iter()
+        .flat_map(|id| forecast.common(merged, *id))
+        .map(|(_, theirs)| theirs.key)
+        .collect();
+    let mut unseen = Vec::new();
+    for (result, original) in merged.iter().zip(forecast.differences(set.id)) {
+        if keys_with_reordered_ends.contains(&result.key) || !is_same(&result.proposed, &original.proposed) {
+            let digest = digest_of_one(ids, result);
+            if !is_seen(&result.key, &digest) {
+                unseen.push(UnseenResult {
+                    key: result.key.clone(),
+                    digest,
+                });
+            }
+        }
+    }
+    unseen
 }
 
-/// Returns whether a merged flag is on, with another state or rule than the proposed one.
+/// Returns whether a merged value is a flag that is on, and whose state or rule is not the proposed one. Such a flag
+/// reaches other users than its proposal named.
 pub fn has_other_audience(merged: &pb::Difference, original: &pb::Difference) -> bool {
-    let [found, proposed] = [merged, original].map(|it| {
-        ["state", "variants", "defaultVariant", "targeting"]
-            .map(|field| json::find(it.proposed.as_ref()?, field.as_bytes()).map(Bytes::copy_from_slice))
-    });
-    merged
+    let is_a_flag = merged
         .proposed
         .as_ref()
-        .is_some_and(|it| is_flag(&merged.key, it))
-        && !is_off(&merged.key, &merged.proposed)
-        && found
-            .iter()
-            .zip(&proposed)
-            .any(|(one, other)| !is_same(one, other))
+        .is_some_and(|value| is_flag(&merged.key, value));
+    if !is_a_flag || is_off(&merged.key, &merged.proposed) {
+        return false;
+    }
+
+    let field_of = |difference: &pb::Difference, field: &str| {
+        json::find(difference.proposed.as_ref()?, field.as_bytes()).map(Bytes::copy_from_slice)
+    };
+    ["state", "variants", "defaultVariant", "targeting"]
+        .into_iter()
+        .any(|field| !is_same(&field_of(merged, field), &field_of(original, field)))
 }
 
 /// Fails if publishing now would write a value that lacks its approvals.
 pub fn check(view: &View<'_>) -> Result<(), Status> {
     match unseen(&Forecast::of(view.state), &view.set, &view.differences).first() {
         None => Ok(()),
-        Some((key, _)) => Err(ErrorCode::Protected.attach(Status::failed_precondition(format!(
+        Some(UnseenResult { key, .. }) => Err(ErrorCode::Protected.attach(Status::failed_precondition(format!(
             "cfgstore: protected: reviewers have not seen the value that {} would get; ask them to approve change set {} again",
             auth::keys_text(KeyRange::Single(key)),
             view.set.id

@@ -1,4 +1,7 @@
-//! Plans the steps after a proposal. Each command requires the state that its plan has seen.
+//! Plans the steps that follow the proposal of a change set: its approval, rejection, discarding and publication.
+//!
+//! Nothing here writes. Each plan has one command, which only applies if the state that the plan has seen still holds.
+//! Releases, schedules and kill switches plan their own steps with the parts that are public here.
 
 use bytes::Bytes;
 use cfgstore_client::cause;
@@ -21,10 +24,11 @@ use crate::features::history;
 use crate::{auth, errors};
 
 const MAX_COMMENT_BYTES: usize = 1_024;
-/// A comment of the history is one line of at most 1,024 bytes.
+/// The history quotes this much of a description or a reason, because its comments are lines of at most 1,024 bytes.
 pub const EXCERPT_CHARS: usize = 240;
 const MAX_APPROVERS: usize = 32;
 
+/// Returns the record of a step that the caller takes now.
 pub fn step(kind: Kind, caller: &Caller, comment: &str) -> pb::ChangeSetStep {
     pb::ChangeSetStep {
         kind: kind.into(),
@@ -36,6 +40,7 @@ pub fn step(kind: Kind, caller: &Caller, comment: &str) -> pb::ChangeSetStep {
     }
 }
 
+/// Returns the error for a key that has changed since `base_revision`. `effect` says what has therefore not happened.
 pub fn conflict(key: &[u8], base_revision: i64, effect: &str) -> Status {
     errors::changed_since(
         base_revision,
@@ -52,6 +57,7 @@ pub fn conflict(key: &[u8], base_revision: i64, effect: &str) -> Status {
     )
 }
 
+/// Returns the operations that give the keys their proposed values.
 pub fn writes(differences: &[pb::Difference]) -> Vec<TxnOp> {
     let write =
         |difference: &pb::Difference| records::write(difference.key.clone(), difference.proposed.clone());
@@ -69,10 +75,11 @@ pub fn violations(ctx: &Context, state: &Store, differences: &[pb::Difference]) 
 
 /// Fails if publishing would violate a schema. The caller must be on a worker.
 pub fn check_schemas(ctx: &Context, view: &View<'_>) -> Result<(), Status> {
-    match violations(ctx, view.state, &view.differences) {
-        found if found.count > 0 => Err(crate::violations::refusal(found)),
-        _ => Ok(()),
+    let violations = violations(ctx, view.state, &view.differences);
+    if violations.count > 0 {
+        return Err(crate::violations::refusal(violations));
     }
+    Ok(())
 }
 
 /// Returns the sentence with which the leader explains a step of its own.
@@ -81,11 +88,13 @@ pub fn because(effect: &str, cause: &Status) -> String {
     format!("{effect}: {}.", one_line(cause, 200))
 }
 
+/// Returns what writing the proposed values adds to the store, for the quota.
 pub fn cost_of_values(view: &View<'_>) -> usize {
     let cost = |difference: &pb::Difference| PUT_COST_BYTES + difference.encoded_len();
     view.differences.iter().map(cost).sum()
 }
 
+/// Returns the comment under which a publication appears in the history of its keys.
 pub fn history_comment(set: &pb::ChangeSet) -> String {
     format!(
         "change set {}: {}",
@@ -104,7 +113,8 @@ pub fn check_comment(comment: &str) -> Result<(), Status> {
 }
 
 pub fn check_open(set: &pb::ChangeSet) -> Result<(), Status> {
-    let (id, state) = (set.id, set.state().as_str_name().to_lowercase());
+    let id = set.id;
+    let state = set.state().as_str_name().to_lowercase();
     Err(Status::failed_precondition(match set.state() {
         State::Open => return Ok(()),
         State::Releasing => {
@@ -127,21 +137,24 @@ pub fn check_no_period(set: &pb::ChangeSet, step: &str) -> Result<(), Status> {
 
 /// Returns the comparisons which require that no key has changed since the proposal.
 pub fn bases(view: &View<'_>, effect_of_conflict: &str) -> Result<Vec<Compare>, Status> {
-    let base = |difference: &pb::Difference| match View::has_changed(view.state, difference) {
-        true => Err(conflict(
-            &difference.key,
-            difference.base_revision,
-            effect_of_conflict,
-        )),
-        false => Ok(records::unchanged(
+    let require_base = |difference: &pb::Difference| {
+        if View::has_changed(view.state, difference) {
+            return Err(conflict(
+                &difference.key,
+                difference.base_revision,
+                effect_of_conflict,
+            ));
+        }
+        Ok(records::unchanged(
             difference.key.clone(),
             difference.base_revision,
-        )),
+        ))
     };
-    view.differences.iter().map(base).collect()
+    view.differences.iter().map(require_base).collect()
 }
 
-pub fn running(forecast: &Forecast<'_>, id: i64) -> Result<pb::ChangeSet, Status> {
+/// Returns the change set `id` if it is a running temporary change, which an amendment can replace.
+pub fn amendable(forecast: &Forecast<'_>, id: i64) -> Result<pb::ChangeSet, Status> {
     forecast.running(id).cloned().ok_or_else(|| Status::failed_precondition(format!(
         "cfgstore: change set {id} is not a running temporary change, so it cannot be amended; propose the values, and schedule them with an end"
     )))
@@ -153,23 +166,30 @@ pub fn replaced_by(id: i64) -> String {
 
 /// Plans an approval of the times and values that the reviewer has seen.
 pub fn approve(view: &View<'_>, review: &pb::ReviewChangeSetRequest) -> Result<Plan, Status> {
-    let is_compared = !review.timelines_digest.is_empty() && !records::is_closed(&view.set);
+    let id = view.set.id;
+    let names_timelines = !review.timelines_digest.is_empty() && !records::is_closed(&view.set);
     let timelines = timeline::of_change_set(view, 0);
-    // Released clients and scripts send no digest, and their schedules must still run. But only a reviewer who names
-    // the values, or who answers the report of a held start, can approve another audience of a flag.
-    let is_answer = |id: &i64| *id == view.set.id && records::was_held(&view.set) && view.has_approved(&[]);
-    let is_covered = |it: &&Bytes| is_compared || timelines.other_audiences.get(*it).is_none_or(is_answer);
-    let results = &Vec::from_iter(timelines.unseen.iter().filter(is_covered).cloned());
-    let (plan, id) = (
-        plan_with(view, Kind::Approved, &review.comment, results)?,
-        view.set.id,
-    );
+
+    // Released clients and scripts send no digest of the timelines, and their schedules must still run. But only a
+    // reviewer who sends one, or who answers the report of a held start, can approve another audience of a flag.
+    let answers_held_start =
+        |start_id: &i64| *start_id == id && records::was_held(&view.set) && view.has_approved(&[]);
+    let is_covered = |digest: &&Bytes| {
+        names_timelines
+            || timelines
+                .other_audiences
+                .get(*digest)
+                .is_none_or(answers_held_start)
+    };
+    let covered: Vec<_> = timelines.unseen.iter().filter(is_covered).cloned().collect();
+    let plan = plan_with(view, Kind::Approved, &review.comment, &covered)?;
+
     if view.set.period != review.period {
         return Err(Status::failed_precondition(format!(
             "cfgstore: the start or end of change set {id} is not the one that you saw; review it again, in the console or with a current cfgctl"
         )));
     }
-    if is_compared && timelines.digest() != review.timelines_digest {
+    if names_timelines && timelines.digest() != review.timelines_digest {
         return Err(Status::failed_precondition(format!(
             "cfgstore: the values over time of change set {id} are not those that you saw; review it again"
         )));
@@ -177,18 +197,21 @@ pub fn approve(view: &View<'_>, review: &pb::ReviewChangeSetRequest) -> Result<P
     Ok(plan)
 }
 
+/// Plans a rejection, a discarding or a publication. An approval goes through [`approve`].
 pub fn plan(view: &View<'_>, kind: Kind, comment: &str) -> Result<Plan, Status> {
     plan_with(view, kind, comment, &[])
 }
 
-/// An approval covers the results with the digests `seen`.
+/// Plans a step of any kind. If it is an approval, it covers the merged values with the digests `seen`.
 fn plan_with(view: &View<'_>, kind: Kind, comment: &str, seen: &[Bytes]) -> Result<Plan, Status> {
     let next = check_caller(view, kind)?;
     check_comment(comment)?;
-    if kind == Kind::Emergency && comment.trim().is_empty() {
+    let is_emergency = kind == Kind::Emergency;
+    if is_emergency && comment.trim().is_empty() {
         return Err(Status::invalid_argument("cfgstore: an emergency needs a reason"));
     }
-    let (set, id) = (&view.set, view.set.id);
+
+    let set = &view.set;
     let mut plan = Plan {
         set: set.clone(),
         command: None,
@@ -208,62 +231,99 @@ fn plan_with(view: &View<'_>, kind: Kind, comment: &str, seen: &[Bytes]) -> Resu
             "cfgstore: a change set takes at most {MAX_APPROVERS} approvals; publish it, or propose a new one"
         )));
     }
+
+    // Record the step.
     plan.set.set_state(next);
     plan.set.records_seen |= !records::is_approved(view.state, set, &view.differences);
     if next != State::Open {
-        (plan.set.schedule, plan.set.scheduler) = (None, None);
+        plan.set.schedule = None;
+        plan.set.scheduler = None;
     }
     plan.set.awaits_end = next == State::Published && records::end_unix_ms(set) != 0;
-    let mut step = pb::ChangeSetStep {
+    let new_step = pb::ChangeSetStep {
         seen: seen.to_vec(),
         ..step(kind, view.caller, comment)
     };
-    // A further approval takes the place of the user's earlier one.
-    let is_earlier =
-        |it: &&mut pb::ChangeSetStep| [kind, it.kind()] == [Kind::Approved; 2] && it.user == step.user;
-    if let Some(earlier) = plan.set.steps.iter_mut().find(is_earlier) {
-        earlier.user.clear();
-        step.seen.append(&mut earlier.seen);
-        step.seen.truncate(MAX_DIGESTS);
-    }
-    plan.set.steps.push(step);
+    append_step(&mut plan.set, new_step);
     let mut txn = records::rewrite(plan.set.clone());
-    if let Some(period) = set.period.filter(|_| next == State::Published) {
-        let forecast = Forecast::of(view.state);
-        if set.amends != 0 {
-            let mut amended = running(&forecast, set.amends)?;
-            amended.awaits_end = false;
-            amended
-                .steps
-                .push(self::step(Kind::Ended, view.caller, &replaced_by(id)));
-            let Txn { compare, success, .. } = records::rewrite(amended);
-            txn.compare.extend(compare);
-            txn.success.extend(success);
+
+    // Build the command that stores the record, and for a publication also the values.
+    let command = match next {
+        State::Published => {
+            if let Some(period) = set.period {
+                plan.cost_bytes += add_start(view, period, is_emergency, &mut txn)?;
+            }
+            plan.cost_bytes += cost_of_values(view);
+            plan.comment = Some(if is_emergency {
+                format!(
+                    "change set {}, emergency: {}",
+                    set.id,
+                    one_line(comment, EXCERPT_CHARS)
+                )
+            } else {
+                history_comment(set)
+            });
+            publication(view, txn, is_emergency)?
         }
-        period::check_start(view, period, kind == Kind::Emergency)?;
-        // The end and a revert restore what the publication replaces, which may differ from what the author saw.
-        let entries = records::encode_entries(
-            &forecast.without(set.amends, &view.differences),
-            &period::as_proposed(view),
-        );
-        plan.cost_bytes += entries.len();
-        txn.success
-            .push(records::write(records::entries_key(id), Some(entries)));
-    }
-    plan.command = Some(if next == State::Published {
-        plan.cost_bytes += cost_of_values(view);
-        plan.comment = Some(match kind {
-            Kind::Emergency => format!("change set {id}, emergency: {}", one_line(comment, EXCERPT_CHARS)),
-            _ => history_comment(set),
-        });
-        publication(view, txn, kind == Kind::Emergency)?
-    } else if next == State::Open {
-        Command::ServerTxn(txn)
-    } else {
-        plan.cost_bytes = 0;
-        even_if_full(view.state, txn)
-    });
+        State::Open => Command::ServerTxn(txn),
+        // A rejection and a discarding must also work in a full store.
+        _ => {
+            plan.cost_bytes = 0;
+            even_if_full(view.state, txn)
+        }
+    };
+    plan.command = Some(command);
     Ok(plan)
+}
+
+/// Appends a step to a change set. A user's further approval takes the place of the earlier one, and inherits its
+/// digests.
+fn append_step(set: &mut pb::ChangeSet, mut step: pb::ChangeSetStep) {
+    if step.kind() == Kind::Approved {
+        let mut approvals = set
+            .steps
+            .iter_mut()
+            .filter(|earlier| earlier.kind() == Kind::Approved);
+        if let Some(earlier) = approvals.find(|earlier| earlier.user == step.user) {
+            earlier.user.clear();
+            step.seen.append(&mut earlier.seen);
+            step.seen.truncate(MAX_DIGESTS);
+        }
+    }
+    set.steps.push(step);
+}
+
+/// Checks the start of a change set with a period, and adds what that start writes besides the values to `txn`. Returns
+/// the size of the differences that it stores.
+fn add_start(
+    view: &View<'_>,
+    period: pb::Period,
+    is_emergency: bool,
+    txn: &mut Txn,
+) -> Result<usize, Status> {
+    let set = &view.set;
+    let forecast = Forecast::of(view.state);
+
+    // An amendment ends the change set that it replaces.
+    if set.amends != 0 {
+        let mut amended = amendable(&forecast, set.amends)?;
+        amended.awaits_end = false;
+        amended
+            .steps
+            .push(step(Kind::Ended, view.caller, &replaced_by(set.id)));
+        records::add_to(txn, records::rewrite(amended));
+    }
+    period::check_start(view, period, is_emergency)?;
+
+    // The end and a revert restore what the publication replaces, which may differ from what the author saw.
+    let entries = records::encode_entries(
+        &forecast.without(set.amends, &view.differences),
+        &period::as_proposed(view),
+    );
+    let entries_bytes = entries.len();
+    txn.success
+        .push(records::write(records::entries_key(set.id), Some(entries)));
+    Ok(entries_bytes)
 }
 
 /// Returns a command for a write of a change set's state that must work in a full store. During an alarm, it has the form
@@ -297,7 +357,8 @@ fn check_caller(view: &View<'_>, kind: Kind) -> Result<State, Status> {
     allowed.map(|()| next)
 }
 
-/// The store checks the bases and approvals again when it applies the command.
+/// Returns the command that writes the proposed values together with `txn`. The store checks the bases and the
+/// approvals again when it applies the command.
 fn publication(view: &View<'_>, mut txn: Txn, emergency: bool) -> Result<Command, Status> {
     txn.compare.extend(bases(view, "nothing was published")?);
     let consent = Consent {
@@ -308,9 +369,9 @@ fn publication(view: &View<'_>, mut txn: Txn, emergency: bool) -> Result<Command
         .keys()
         .try_for_each(|key| view.state.check_publishable(key, &consent));
     approved.map_err(|error| errors::of_command(error.into()))?;
-    txn.success.extend(writes(
-        &Forecast::of(view.state).to_write(&view.set, &view.differences),
-    ));
+
+    let written = Forecast::of(view.state).to_write(&view.set, &view.differences);
+    txn.success.extend(writes(&written));
     Ok(Command::Publish(Publication {
         txn,
         consent: Box::new(consent),

@@ -1,4 +1,8 @@
-//! The values of keys over time: now, after a write or a publication, and after each pending start and end.
+//! Previews the values of keys over time: now, after a write or a publication, and after each pending start and end.
+//!
+//! Scheduled change sets may touch the same keys as the change that somebody is about to make or to approve. This
+//! module plays all those steps through in a [`Forecast`], in the leader's order. It also collects the digests of the
+//! merged values that the preview shows, which an approval then stores (see [`seen`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,30 +14,34 @@ use cfgstore_store::{Access, KeyRange, State};
 use pb::timeline_step::{Kind, Outcome};
 use prost::Message;
 
-use super::forecast::Forecast;
+use super::forecast::{Forecast, before_and_after};
+use super::seen::UnseenResult;
 use super::view::View;
 use super::{period, records, seen};
 
-/// These bound the work and the response. No approval covers the steps beyond them.
+/// These two limits bound the work and the response. No approval covers the steps beyond them.
 const MAX_STEPS: usize = 100;
 const MAX_EXAMINED_BYTES: usize = 16 << 20;
 
+/// The timelines of some keys, and what an approval of them has to cover.
 #[derive(Default)]
 pub struct Timelines {
     pub keys: Vec<pb::Timeline>,
-    /// The digests of the results in them that still need an approval.
+    /// The digests of the shown results that still need an approval.
     pub unseen: Vec<Bytes>,
-    /// Those that give a flag an audience which its proposal did not name, each with its change set.
+    /// The digests of the results that give a flag an audience which its proposal did not name. Each has the id of the
+    /// change set whose start has that result.
     pub other_audiences: BTreeMap<Bytes, i64>,
 }
 
 impl Timelines {
-    /// Leaves the outcomes out, because another reviewer's approval changes them.
+    /// Returns a digest of the shown values, with which a reviewer names what was on the screen. It leaves the outcomes
+    /// out, because another reviewer's approval changes them.
     pub fn digest(&self) -> String {
         let steps = self
             .keys
             .iter()
-            .flat_map(|it| it.steps.iter().map(|step| (&it.key, &step.value)));
+            .flat_map(|timeline| timeline.steps.iter().map(|step| (&timeline.key, &step.value)));
         seen::digest(&[0], steps)
             .iter()
             .map(|byte| format!("{byte:02x}"))
@@ -41,260 +49,434 @@ impl Timelines {
     }
 }
 
-struct Step {
+/// A write, a start or an end that is still to come. A plain write has an empty change set, with the id 0.
+struct PendingStep {
     kind: Kind,
     at_unix_ms: i64,
     set: pb::ChangeSet,
     differences: Vec<pb::Difference>,
 }
 
-/// Returns a change set's start, if that is still to come, and its end.
-fn steps_of(set: &pb::ChangeSet, differences: &[pb::Difference], start: Option<(Kind, i64)>) -> Vec<Step> {
-    let end = Some((Kind::End, records::end_unix_ms(set))).filter(|it| it.1 != 0);
-    let step = |(kind, at_unix_ms)| Step {
-        kind,
-        at_unix_ms,
-        set: set.clone(),
-        differences: differences.to_vec(),
-    };
-    start.into_iter().chain(end).map(step).collect()
+impl PendingStep {
+    fn new(kind: Kind, at_unix_ms: i64, set: &pb::ChangeSet, differences: &[pb::Difference]) -> PendingStep {
+        PendingStep {
+            kind,
+            at_unix_ms,
+            set: set.clone(),
+            differences: differences.to_vec(),
+        }
+    }
+
+    /// Returns the end of a change set, if it has one.
+    fn end_of(set: &pb::ChangeSet, differences: &[pb::Difference]) -> Option<PendingStep> {
+        match records::end_unix_ms(set) {
+            0 => None,
+            at_unix_ms => Some(PendingStep::new(Kind::End, at_unix_ms, set, differences)),
+        }
+    }
 }
 
+/// The value that a step gives to one key, and whether the step takes effect.
+struct KeyResult {
+    difference: pb::Difference,
+    outcome: Outcome,
+}
+
+/// Returns the scheduled starts and ends that may touch keys below a prefix, with only the keys that the caller may
+/// read.
+///
 /// A start is secret unless the caller may read all its keys. An end only restores what the history shows anyway.
-fn pending(forecast: &Forecast<'_>, access: Access<'_>, prefix: &[u8]) -> Vec<Step> {
-    let mut steps = Vec::new();
-    let is_near = |it: &pb::ChangeSet| it.prefix.starts_with(prefix) || prefix.starts_with(&it.prefix);
-    for set in forecast
+fn pending(forecast: &Forecast<'_>, access: Access<'_>, prefix: &[u8]) -> Vec<PendingStep> {
+    let is_near = |set: &pb::ChangeSet| set.prefix.starts_with(prefix) || prefix.starts_with(&set.prefix);
+    let scheduled = forecast
         .sets()
-        .filter(|it| records::is_scheduled(it) && is_near(it))
-    {
+        .filter(|set| records::is_scheduled(set) && is_near(set));
+
+    let mut steps = Vec::new();
+    for set in scheduled {
         let mut differences = forecast.differences(set.id);
-        differences.retain(|it| access.may_read(KeyRange::Single(&it.key)));
-        if set.awaits_end || differences.len() as u64 == set.keys {
-            let start = set.schedule.as_ref().map(|it| (Kind::Start, it.at_unix_ms));
-            steps.extend(steps_of(set, &differences, start));
+        differences.retain(|difference| access.may_read(KeyRange::Single(&difference.key)));
+        let may_read_all = differences.len() as u64 == set.keys;
+        if !set.awaits_end && !may_read_all {
+            continue;
         }
+
+        if let Some(schedule) = &set.schedule {
+            steps.push(PendingStep::new(
+                Kind::Start,
+                schedule.at_unix_ms,
+                set,
+                &differences,
+            ));
+        }
+        steps.extend(PendingStep::end_of(set, &differences));
     }
     steps
 }
 
-fn keys_of(steps: &[Step]) -> BTreeSet<Bytes> {
+fn keys_of(steps: &[PendingStep]) -> BTreeSet<Bytes> {
     steps
         .iter()
-        .flat_map(|it| &it.differences)
-        .map(|it| it.key.clone())
+        .flat_map(|step| &step.differences)
+        .map(|difference| difference.key.clone())
         .collect()
 }
 
+/// Returns the timelines of those of a request's writes whose keys have a pending step. For a request without writes,
+/// it only lists the keys below the prefix that have one.
 pub fn of_writes(state: &State, access: Access<'_>, request: &pb::TimelinesRequest) -> pb::TimelinesResponse {
-    let (forecast, mut response) = (Forecast::of(state), pb::TimelinesResponse::default());
+    let forecast = Forecast::of(state);
     let mut steps = pending(&forecast, access, &request.prefix);
-    let mut keys = keys_of(&steps);
+    let mut scheduled_keys = keys_of(&steps);
+    let mut response = pb::TimelinesResponse::default();
+
     if request.writes.is_empty() {
-        keys.retain(|key| key.starts_with(&request.prefix));
+        scheduled_keys.retain(|key| key.starts_with(&request.prefix));
         let is_sealed = |key: &&Bytes| {
             state
                 .get(key)
-                .is_some_and(|it| sealed::content(it.value()).is_some())
+                .is_some_and(|record| sealed::content(record.value()).is_some())
         };
-        response.sealed_keys = keys.iter().filter(is_sealed).cloned().collect();
-        response.keys = Vec::from_iter(keys);
+        response.sealed_keys = scheduled_keys.iter().filter(is_sealed).cloned().collect();
+        response.keys = Vec::from_iter(scheduled_keys);
         return response;
     }
-    let writes = request.writes.iter().filter(|it| keys.remove(&it.key));
-    let mut writes = Vec::from_iter(writes.map(|it| forecast.difference(&it.key, it.proposed.clone())));
+
+    // Removing each key from the set also drops a second write of it.
+    let mut writes = Vec::new();
+    for write in &request.writes {
+        if scheduled_keys.remove(&write.key) {
+            writes.push(forecast.difference(&write.key, write.proposed.clone()));
+        }
+    }
     writes.sort_by(|one, other| one.key.cmp(&other.key));
+
     if !request.is_written {
-        steps.extend(steps_of(
+        steps.push(PendingStep::new(
+            Kind::Write,
+            0,
             &pb::ChangeSet::default(),
             &writes,
-            Some((Kind::Write, 0)),
         ));
     }
-    response.timelines = run(forecast, steps, &writes, None).keys;
+    response.timelines = simulate(forecast, steps, &writes, None).keys;
     response
 }
 
 /// Returns the timelines of a change set that is published at a time. With 0, that is as scheduled, or else now.
 pub fn of_change_set(view: &View<'_>, at_unix_ms: i64) -> Timelines {
-    let (set, forecast, mut own) = (&view.set, Forecast::of(view.state), period::as_proposed(view));
-    let mut steps = pending(&forecast, view.access, b"");
-    let mut own_steps = Vec::from_iter(steps.extract_if(.., |it| it.set.id == set.id));
+    let set = &view.set;
+    let forecast = Forecast::of(view.state);
+    let mut differences = period::as_proposed(view);
     let is_undecided = !records::is_closed(set);
+
+    // An undecided change set is assumed to be published at the given time, instead of as it is scheduled.
+    let mut steps = pending(&forecast, view.access, b"");
+    let mut own_steps: Vec<_> = steps.extract_if(.., |step| step.set.id == set.id).collect();
     if is_undecided {
-        let scheduled = set
-            .schedule
-            .as_ref()
-            .map(|it| it.at_unix_ms)
-            .or(set.period.map(|it| it.start_unix_ms));
-        let time = Some(at_unix_ms)
-            .filter(|it| *it != 0)
-            .or(scheduled)
-            .filter(|it| *it > view.now_unix_ms);
-        own_steps = steps_of(
-            set,
-            &own,
-            Some(time.map_or((Kind::Write, 0), |it| (Kind::Start, it))),
-        );
+        own_steps = vec![assumed_publication(view, &differences, at_unix_ms)];
+        own_steps.extend(PendingStep::end_of(set, &differences));
     }
-    let shared = keys_of(&steps);
-    let is_edited = |it: &pb::Difference| match is_undecided {
-        true => set.period.is_some() && forecast.has_changed(it),
-        false => set.awaits_end && forecast.get(&it.key).1 > records::published_revision(set),
+
+    // A key needs a timeline only if something else than this change set has a say in its values.
+    let keys_of_others = keys_of(&steps);
+    let is_pending_amendment = set.amends != 0 && !records::is_finished(set);
+    let is_edited = |difference: &pb::Difference| {
+        if is_undecided {
+            set.period.is_some() && forecast.has_changed(difference)
+        } else {
+            set.awaits_end && forecast.get(&difference.key).revision > records::published_revision(set)
+        }
     };
-    own.retain(|it| {
-        shared.contains(&it.key) || set.amends != 0 && !records::is_finished(set) || is_edited(it)
+    differences.retain(|difference| {
+        keys_of_others.contains(&difference.key) || is_pending_amendment || is_edited(difference)
     });
+
     steps.extend(own_steps);
-    run(forecast, steps, &own, is_undecided.then_some(set.id))
+    let reviewed = if is_undecided { Some(set.id) } else { None };
+    simulate(forecast, steps, &differences, reviewed)
 }
 
-/// Takes the steps in the leader's order, and assumes that the change set `reviewed` gets its approvals.
-fn run(
-    mut forecast: Forecast<'_>,
-    mut steps: Vec<Step>,
+/// Returns the step that publishes an undecided change set: a start if its time is still to come, and else a write now.
+fn assumed_publication(view: &View<'_>, differences: &[pb::Difference], asked_unix_ms: i64) -> PendingStep {
+    let set = &view.set;
+    let time = if asked_unix_ms != 0 {
+        Some(asked_unix_ms)
+    } else if let Some(schedule) = &set.schedule {
+        Some(schedule.at_unix_ms)
+    } else {
+        set.period.map(|period| period.start_unix_ms)
+    };
+
+    match time {
+        Some(at_unix_ms) if at_unix_ms > view.now_unix_ms => {
+            PendingStep::new(Kind::Start, at_unix_ms, set, differences)
+        }
+        _ => PendingStep::new(Kind::Write, 0, set, differences),
+    }
+}
+
+/// Takes the steps in the leader's order, and returns the timelines of the keys in `shown`. It assumes that the change
+/// set `reviewed` gets its approvals.
+fn simulate(
+    forecast: Forecast<'_>,
+    mut steps: Vec<PendingStep>,
     shown: &[pb::Difference],
     reviewed: Option<i64>,
 ) -> Timelines {
-    let begin = |key: &Bytes| pb::Timeline {
-        key: key.clone(),
-        now: forecast.get(key).0,
-        ..pb::Timeline::default()
-    };
-    let mut lines = BTreeMap::from_iter(shown.iter().map(|it| (&it.key, begin(&it.key))));
-    steps.sort_by_key(|it| (it.at_unix_ms, it.kind != Kind::End, it.set.id));
-    // A start fails as a whole, so the earlier steps of its other keys matter too.
-    let (mut wanted, mut relevant) = (BTreeSet::from_iter(lines.keys().copied()), Vec::new());
+    // At the same time, an end comes before a start.
+    steps.sort_by_key(|step| (step.at_unix_ms, step.kind != Kind::End, step.set.id));
+
+    let mut simulation = Simulation::new(forecast, shown, reviewed);
+    for (taken, step) in relevant_steps(&steps, shown).into_iter().enumerate() {
+        simulation.count_examined_bytes(step);
+        if taken == MAX_STEPS || (taken > 0 && simulation.examined_bytes > MAX_EXAMINED_BYTES) {
+            simulation.mark_as_cut();
+            break;
+        }
+
+        let results = match step.kind {
+            Kind::End => simulation.take_end(step.set.id),
+            Kind::Start | Kind::Write => simulation.take_start(step),
+        };
+        simulation.show(step, results);
+    }
+    simulation.into_timelines()
+}
+
+/// Returns the steps on which the keys in `shown` depend, in their order. A start fails as a whole, so the earlier
+/// steps of its other keys matter too.
+fn relevant_steps<'a>(steps: &'a [PendingStep], shown: &[pb::Difference]) -> Vec<&'a PendingStep> {
+    let mut relevant_keys: BTreeSet<_> = shown.iter().map(|difference| &difference.key).collect();
+    let mut relevant = Vec::new();
     for step in steps.iter().rev() {
-        if step.differences.iter().any(|it| wanted.contains(&it.key)) {
-            wanted.extend(step.differences.iter().map(|it| &it.key));
+        let keys = step.differences.iter().map(|difference| &difference.key);
+        if keys.clone().any(|key| relevant_keys.contains(key)) {
+            relevant_keys.extend(keys);
             relevant.push(step);
         }
     }
-    let (mut unseen, mut examined) = (Vec::new(), 0);
-    let mut other_audiences = BTreeMap::new();
-    for (taken, step) in relevant.into_iter().rev().enumerate() {
-        let size = |it: &pb::Difference| it.encoded_len() + forecast.get(&it.key).0.map_or(0, |it| it.len());
-        examined += step.differences.iter().map(size).sum::<usize>();
-        if taken == MAX_STEPS || taken > 0 && examined > MAX_EXAMINED_BYTES {
-            lines.values_mut().for_each(|it| it.is_cut = true);
-            break;
+    relevant.reverse();
+    relevant
+}
+
+/// What [`simulate`] has found so far.
+struct Simulation<'a> {
+    forecast: Forecast<'a>,
+    /// The change set that a reviewer is looking at, if any.
+    reviewed: Option<i64>,
+    /// The timeline of each shown key.
+    timelines: BTreeMap<&'a Bytes, pb::Timeline>,
+    /// See [`Timelines::unseen`].
+    unseen: Vec<Bytes>,
+    /// See [`Timelines::other_audiences`].
+    other_audiences: BTreeMap<Bytes, i64>,
+    examined_bytes: usize,
+}
+
+impl<'a> Simulation<'a> {
+    fn new(forecast: Forecast<'a>, shown: &'a [pb::Difference], reviewed: Option<i64>) -> Simulation<'a> {
+        let begin = |key: &Bytes| pb::Timeline {
+            key: key.clone(),
+            now: forecast.get(key).value,
+            ..pb::Timeline::default()
+        };
+        let timelines = shown
+            .iter()
+            .map(|difference| (&difference.key, begin(&difference.key)))
+            .collect();
+        Simulation {
+            forecast,
+            reviewed,
+            timelines,
+            unseen: Vec::new(),
+            other_audiences: BTreeMap::new(),
+            examined_bytes: 0,
         }
-        let results = if step.kind == Kind::End {
-            end(&mut forecast, step.set.id)
-        } else {
-            let mut merged = step.differences.clone();
-            examined += forecast.merge(&step.set, &mut merged);
-            let (outcome, mut lacking) = outcome_of_start(&forecast, step, &merged);
-            let is_own = reviewed == Some(step.set.id);
-            let ids = &seen::context(&forecast, &step.set, &merged);
-            let mut flags = Vec::new();
-            for (result, original) in merged.iter().zip(&step.differences) {
-                if lacking.binary_search_by(|it| it.0.cmp(&result.key)).is_ok()
-                    && seen::has_other_audience(result, original)
+    }
+
+    fn count_examined_bytes(&mut self, step: &PendingStep) {
+        for difference in &step.differences {
+            let current = self.forecast.get(&difference.key).value;
+            self.examined_bytes += difference.encoded_len() + current.map_or(0, |value| value.len());
+        }
+    }
+
+    fn mark_as_cut(&mut self) {
+        for timeline in self.timelines.values_mut() {
+            timeline.is_cut = true;
+        }
+    }
+
+    /// Takes a start or a write. The forecast only assumes its values if it can go ahead.
+    fn take_start(&mut self, step: &PendingStep) -> Vec<KeyResult> {
+        let mut merged = step.differences.clone();
+        self.examined_bytes += self.forecast.merge(&step.set, &mut merged);
+        let (outcome, mut unseen) = outcome_of_start(&self.forecast, step, &merged);
+        let ids = seen::ids_for_digests(&self.forecast, &step.set, &merged);
+        self.note_other_audiences(step, &ids, &merged, &unseen);
+
+        // The reviewer's approval covers all results of the reviewed change set, and the shown results of the others.
+        let is_reviewed = self.reviewed == Some(step.set.id);
+        if is_reviewed {
+            if !unseen.is_empty() {
+                self.unseen.insert(0, seen::digest_of_all(&ids, &merged));
+            }
+        } else if self.reviewed.is_some() {
+            let shown = unseen.extract_if(.., |result| self.timelines.contains_key(&result.key));
+            self.unseen.extend(shown.map(|result| result.digest));
+        }
+
+        let will_be_approved = is_reviewed || (outcome != Outcome::NeedsApproval && unseen.is_empty());
+        if outcome == Outcome::Conflict {
+            // The step fails, so each key keeps its value.
+            for difference in &mut merged {
+                difference.proposed = self.forecast.get(&difference.key).value;
+            }
+        } else if will_be_approved {
+            if step.kind == Kind::Write {
+                self.mark_edits_of_temporary_fields(step);
+            }
+            self.forecast.publish(&step.set, &merged);
+        }
+        merged
+            .into_iter()
+            .map(|difference| KeyResult { difference, outcome })
+            .collect()
+    }
+
+    /// Notes every digest that would approve an unseen result which gives a flag another audience than was proposed.
+    fn note_other_audiences(
+        &mut self,
+        step: &PendingStep,
+        ids: &[i64],
+        merged: &[pb::Difference],
+        unseen: &[UnseenResult],
+    ) {
+        let mut has_any = false;
+        for (result, original) in merged.iter().zip(&step.differences) {
+            let is_unseen = unseen
+                .binary_search_by(|unseen| unseen.key.cmp(&result.key))
+                .is_ok();
+            if is_unseen && seen::has_other_audience(result, original) {
+                self.other_audiences
+                    .insert(seen::digest_of_one(ids, result), step.set.id);
+                has_any = true;
+            }
+        }
+        if has_any {
+            self.other_audiences
+                .insert(seen::digest_of_all(ids, merged), step.set.id);
+        }
+    }
+
+    /// Notes where a write changes a field that a running change set has set.
+    fn mark_edits_of_temporary_fields(&mut self, write: &PendingStep) {
+        let keeps_running =
+            |set: &&pb::ChangeSet| set.awaits_end && ![write.set.amends, write.set.reverts].contains(&set.id);
+        for running in self.forecast.sets().filter(keeps_running) {
+            for (index, theirs) in self.forecast.common(&write.differences, running.id) {
+                let changes = [&write.differences[index], &theirs].map(before_and_after);
+                if overlap(&theirs.key, changes)
+                    && let Some(timeline) = self.timelines.get_mut(&theirs.key)
                 {
-                    flags.push(seen::digest(ids, [(&result.key, &result.proposed)]));
+                    timeline.edits_temporary = running.id;
                 }
             }
-            if !flags.is_empty() {
-                flags.push(seen::of_results(ids, &merged));
+        }
+    }
+
+    /// Takes the end of a change set. It has no results if the change set is not running by then.
+    fn take_end(&mut self, id: i64) -> Vec<KeyResult> {
+        let forecast = &mut self.forecast;
+        let mut results = Vec::new();
+        if let Some(set) = forecast.running(id) {
+            for published in forecast.differences(id) {
+                let undone = forecast.undo(set, &published);
+                results.push(KeyResult {
+                    difference: forecast.difference(&published.key, undone.value),
+                    outcome: undone.outcome,
+                });
             }
-            other_audiences.extend(flags.into_iter().map(|it| (it, step.set.id)));
-            if is_own && !lacking.is_empty() {
-                unseen.insert(0, seen::of_results(ids, &merged));
-            }
-            let in_sight = lacking.extract_if(.., |it| {
-                reviewed.is_some() && !is_own && lines.contains_key(&it.0)
-            });
-            unseen.extend(in_sight.map(|it| it.1));
-            if outcome == Outcome::Conflict {
-                merged
-                    .iter_mut()
-                    .for_each(|it| it.proposed = forecast.get(&it.key).0);
-            } else if is_own || outcome != Outcome::NeedsApproval && lacking.is_empty() {
-                mark_edits(&forecast, step, &mut lines);
-                forecast.publish(&step.set, &merged);
-            }
-            merged.into_iter().map(|it| (it, outcome)).collect()
-        };
-        for (result, outcome) in results {
-            if let Some(line) = lines.get_mut(&result.key) {
-                line.steps.push(pb::TimelineStep {
+        }
+
+        let differences = results.iter().map(|result| &result.difference);
+        forecast.write(differences.filter(|difference| difference.base != difference.proposed));
+        forecast.close(id);
+        results
+    }
+
+    /// Appends the results of a step to the timelines of the shown keys.
+    fn show(&mut self, step: &PendingStep, results: Vec<KeyResult>) {
+        for KeyResult { difference, outcome } in results {
+            if let Some(timeline) = self.timelines.get_mut(&difference.key) {
+                timeline.steps.push(pb::TimelineStep {
                     kind: step.kind.into(),
                     change_set: step.set.id,
                     at_unix_ms: step.at_unix_ms,
                     merges: step.set.period.is_some(),
                     outcome: outcome.into(),
-                    value: result.proposed,
+                    value: difference.proposed,
                 });
             }
         }
     }
-    unseen.truncate(seen::MAX_DIGESTS);
-    Timelines {
-        keys: lines.into_values().collect(),
-        unseen,
-        other_audiences,
+
+    fn into_timelines(mut self) -> Timelines {
+        self.unseen.truncate(seen::MAX_DIGESTS);
+        Timelines {
+            keys: self.timelines.into_values().collect(),
+            unseen: self.unseen,
+            other_audiences: self.other_audiences,
+        }
     }
 }
 
-/// Also returns the results that reviewers have not seen.
+/// Returns whether a start or a write can go ahead, and those of its results that reviewers have not seen.
 fn outcome_of_start(
     forecast: &Forecast<'_>,
-    step: &Step,
+    step: &PendingStep,
     merged: &[pb::Difference],
-) -> (Outcome, Vec<(Bytes, Bytes)>) {
-    let (state, set) = (forecast.state, &step.set);
-    if set.id == 0 {
+) -> (Outcome, Vec<UnseenResult>) {
+    let state = forecast.state;
+    let set = &step.set;
+    let is_plain_write = set.id == 0;
+    if is_plain_write {
         return (Outcome::Applies, Vec::new());
     }
-    if merged.iter().any(|it| forecast.has_changed(it))
-        || set.amends != 0 && forecast.running(set.amends).is_none()
-        || set.period.is_some()
-            && forecast
-                .overlapping(set, &step.differences, |it| it.awaits_end)
-                .is_some()
-    {
+    if has_conflict(forecast, step, merged) {
         return (Outcome::Conflict, Vec::new());
     }
+
     let unseen = seen::unseen(forecast, set, merged);
-    let is_frozen = |it: &pb::Difference| state.check_not_frozen(KeyRange::Single(&it.key)).is_err();
-    let outcome = match () {
-        () if !records::is_approved(state, set, merged) => Outcome::NeedsApproval,
-        () if !unseen.is_empty() => Outcome::HeldBack,
-        () if set.release.is_none() && merged.iter().any(is_frozen) => Outcome::Waits,
-        () => Outcome::Applies,
+    let is_frozen =
+        |difference: &pb::Difference| state.check_not_frozen(KeyRange::Single(&difference.key)).is_err();
+    let outcome = if !records::is_approved(state, set, merged) {
+        Outcome::NeedsApproval
+    } else if !unseen.is_empty() {
+        Outcome::HeldBack
+    } else if set.release.is_none() && merged.iter().any(is_frozen) {
+        Outcome::Waits
+    } else {
+        Outcome::Applies
     };
     (outcome, unseen)
 }
 
-fn end(forecast: &mut Forecast<'_>, id: i64) -> Vec<(pb::Difference, Outcome)> {
-    let mut results = Vec::new();
-    if let Some(set) = forecast.running(id) {
-        for published in forecast.differences(id) {
-            let (undone, outcome) = forecast.undo(set, &published);
-            results.push((forecast.difference(&published.key, undone.value), outcome));
-        }
+/// Returns whether the start of a change set fails, whatever its reviewers do.
+fn has_conflict(forecast: &Forecast<'_>, step: &PendingStep, merged: &[pb::Difference]) -> bool {
+    let set = &step.set;
+    // A key that could not be merged still has its old base.
+    if merged.iter().any(|difference| forecast.has_changed(difference)) {
+        return true;
     }
-    forecast.write(results.iter().map(|it| &it.0).filter(|it| it.base != it.proposed));
-    forecast.close(id);
-    results
-}
-
-/// Notes where a write changes a field that a running change set has set.
-fn mark_edits(forecast: &Forecast<'_>, step: &Step, lines: &mut BTreeMap<&Bytes, pb::Timeline>) {
-    let is_edited = |it: &&pb::ChangeSet| {
-        step.kind == Kind::Write && it.awaits_end && ![step.set.amends, step.set.reverts].contains(&it.id)
-    };
-    for running in forecast.sets().filter(is_edited) {
-        for (index, theirs) in forecast.common(&step.differences, running.id) {
-            let changes = [&step.differences[index], &theirs].map(|it| [&it.base, &it.proposed]);
-            if let Some(line) = lines
-                .get_mut(&theirs.key)
-                .filter(|_| overlap(&theirs.key, changes))
-            {
-                line.edits_temporary = running.id;
-            }
-        }
+    // An amendment needs a running change set to replace.
+    if set.amends != 0 && forecast.running(set.amends).is_none() {
+        return true;
     }
+    // A change set with a period must not set a field that a running one has set.
+    set.period.is_some()
+        && forecast
+            .overlapping(set, &step.differences, |other| other.awaits_end)
+            .is_some()
 }

@@ -1,10 +1,11 @@
-//! Keeps the steps that [`confidential`](super::confidential) checks from overlapping.
+//! Makes proposals, starts of releases and changes of roles take turns across the cluster.
 //!
-//! Each is checked before it is proposed, so two that overlap could together expose a value. The members of a cluster
-//! exclude each other with one lease, which changes no revision and needs no feature level.
+//! [`confidential`](super::confidential) checks that none of these steps lets a role read a value that it should not.
+//! Each step is checked before it is proposed, so two that overlap could together expose a value. The members of a
+//! cluster exclude each other with one lease of a fixed id, which changes no revision and needs no feature level.
 //!
 //! If a step stalls for longer than `MAX_WAIT`, or the store is full, two steps at different members can still both
-//! succeed. The judge then withdraws an exposed release, and the role can read the proposed values until root erases
+//! succeed. The leader then withdraws an exposed release, and the role can read the proposed values until root erases
 //! the change set and compacts the store.
 
 use std::time::Duration;
@@ -16,26 +17,30 @@ use crate::context::Context;
 
 const LEASE: i64 = i64::from_be_bytes(*b"cfgroles");
 const TTL_SECS: i64 = 10;
-/// Neither a member that has failed nor a client that has taken the id may block a revocation for longer.
+/// After this time, a step goes ahead without its turn. Neither a member that has failed nor a client that has taken
+/// the lease's id may block the revocation of a permission for longer.
 const MAX_WAIT: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Runs `step`, which must read the state itself. The caller should have reached a majority just now, because the
-/// callers would otherwise fail one after the other.
+/// Runs `step` in its turn, so `step` must read the state itself. The caller should have reached a majority just now.
+/// Without one, the waiting callers would each fail in their turn, instead of all at once.
 pub async fn take<T>(ctx: &Context, step: impl Future<Output = T>) -> T {
-    let _own = ctx.role_checks.lock().await;
-    let is_shared = ctx.member.state().auth().is_enabled() && ctx.member.members().len() > 1;
-    let is_leased = is_shared && acquire(ctx).await;
+    let _local_turn = ctx.role_checks.lock().await;
+    let needs_lease = ctx.member.state().auth().is_enabled() && ctx.member.members().len() > 1;
+    let is_leased = needs_lease && acquire(ctx).await;
+
     let result = step.await;
+
     if is_leased {
         let revoke = Command::LeaseRevoke(LeaseRevoke { id: LEASE });
-        // The lease also ends by itself.
+        // If this fails, the lease expires by itself.
         let _ = ctx.try_propose(ctx.limits(), &Caller::internal(), &revoke).await;
     }
     result
 }
 
-/// Returns whether the lease exists. A full store grants none, but its roles must remain changeable.
+/// Waits for the lease, and returns whether there is one to revoke afterwards. A full store grants no lease, but its
+/// roles must remain changeable, so the step then runs without one.
 async fn acquire(ctx: &Context) -> bool {
     let grant = Command::LeaseGrant(LeaseGrant {
         id: LEASE,

@@ -1,4 +1,6 @@
-//! A change set as one caller finds it in one state: its conflicts, its rules, and what the caller may do.
+//! Shows a stored change set to one caller, and decides which steps that caller may take.
+//!
+//! A change set is only visible to a caller who may read all its keys. Every step is planned from such a [`View`].
 
 use std::collections::BTreeSet;
 
@@ -15,11 +17,12 @@ use crate::features::protection;
 use crate::{auth, errors};
 
 const MAX_LISTED: usize = 100;
-/// A listing does not merge a larger change set, and so reports none of its conflicts.
+/// Merging is costly, so a listing does not merge a larger change set, and reports none of its conflicts.
 const MAX_LISTED_MERGE_BYTES: usize = 64 << 10;
-/// Nor does it merge any more once it has examined this much.
+/// A listing merges no further change sets once it has examined this much.
 const LISTING_BUDGET_BYTES: usize = 1 << 20;
 
+/// A change set as one caller finds it in one state of the store.
 pub struct View<'a> {
     pub state: &'a State,
     pub caller: &'a Caller,
@@ -41,6 +44,7 @@ fn denied(text: impl Into<Message>) -> Result<(), Status> {
 }
 
 impl<'a> View<'a> {
+    /// Finds a change set that the caller may see. An open one with a period is merged with the keys' present values.
     pub fn find(state: &'a State, caller: &'a Caller, id: i64) -> Result<View<'a>, Status> {
         let access = state.auth().access(caller).map_err(errors::of_auth)?;
         let found = records::get(state, id).and_then(|set| View::of(state, caller, access, set));
@@ -49,6 +53,7 @@ impl<'a> View<'a> {
         Ok(view)
     }
 
+    /// Returns `None` if the change set's values are erased, or if the caller may not read one of its keys.
     fn of(state: &'a State, caller: &'a Caller, access: Access<'a>, set: pb::ChangeSet) -> Option<View<'a>> {
         let differences = records::differences(state, set.id)?;
         let view = View {
@@ -67,6 +72,7 @@ impl<'a> View<'a> {
         self.differences.iter().map(|difference| difference.key.as_ref())
     }
 
+    /// Returns the rules of protection that cover any of the keys.
     pub fn rules(&self) -> BTreeSet<&Protection> {
         self.keys()
             .flat_map(|key| self.state.protections_of(key))
@@ -77,24 +83,28 @@ impl<'a> View<'a> {
         self.rules().iter().any(|rule| rule.approvals > 0)
     }
 
+    /// Returns whether the key of a difference has been written since its base.
     pub fn has_changed(state: &State, difference: &pb::Difference) -> bool {
         state.get(&difference.key).map_or(0, Record::mod_revision) != difference.base_revision
     }
 
+    /// Returns the author and all approvers.
     pub fn consent(&self) -> Consent {
         records::consent(&self.set, |_| true)
     }
 
+    /// Returns the caller's user. A name proves nothing without authentication, so there is none then.
     fn user(&self) -> Option<&String> {
-        self.caller
-            .user
-            .as_ref()
-            .filter(|_| self.state.auth().is_enabled())
+        if !self.state.auth().is_enabled() {
+            return None;
+        }
+        self.caller.user.as_ref()
     }
 
-    /// Returns whether the caller has given an approval that covers these results.
-    pub fn has_approved(&self, results: &[Bytes]) -> bool {
-        let consent = records::consent(&self.set, |step| results.iter().all(|it| step.seen.contains(it)));
+    /// Returns whether the caller has given an approval that covers the merged values with these digests.
+    pub fn has_approved(&self, digests: &[Bytes]) -> bool {
+        let covers_all = |step: &pb::ChangeSetStep| digests.iter().all(|digest| step.seen.contains(digest));
+        let consent = records::consent(&self.set, covers_all);
         self.user().is_some_and(|user| consent.approvers.contains(user))
     }
 
@@ -114,9 +124,10 @@ impl<'a> View<'a> {
 
     pub fn check_approver(&self) -> Result<(), Status> {
         let Some(name) = self.user() else {
-            let advice = match self.state.auth().is_enabled() {
-                true => "log in as the reviewer, in cfgctl with --user",
-                false => "add users and enable authentication",
+            let advice = if self.state.auth().is_enabled() {
+                "log in as the reviewer, in cfgctl with --user"
+            } else {
+                "add users and enable authentication"
             };
             return Err(Status::failed_precondition(format!(
                 "cfgstore: a review needs an authenticated user; {advice}"
@@ -131,22 +142,23 @@ impl<'a> View<'a> {
                 "a review needs a user with all its roles, not a local access rule; log in as the reviewer",
             );
         }
+
+        // A reviewer needs the role of one rule that asks for approvals. Without such a rule, any writer may review.
         let mut rules = self.rules();
         rules.retain(|rule| rule.approvals > 0);
-        match rules.first() {
-            None => self.check_writer(),
-            Some(_)
-                if rules
-                    .iter()
-                    .any(|rule| rule.accepts(self.state, self.access.roles())) =>
-            {
-                Ok(())
-            }
-            Some(rule) => denied(format!(
-                "a review of this change set needs the role {:?}; ask a user who has it",
-                rule.role
-            )),
+        let Some(first_rule) = rules.first() else {
+            return self.check_writer();
+        };
+        if rules
+            .iter()
+            .any(|rule| rule.accepts(self.state, self.access.roles()))
+        {
+            return Ok(());
         }
+        denied(format!(
+            "a review of this change set needs the role {:?}; ask a user who has it",
+            first_rule.role
+        ))
     }
 
     pub fn check_rejecter(&self) -> Result<(), Status> {
@@ -157,7 +169,7 @@ impl<'a> View<'a> {
         }
     }
 
-    /// Whoever may approve a change may also stop its release.
+    /// Checks that the caller may stop a release or a schedule. That is open to writers, and to whoever may approve.
     pub fn check_stopper(&self) -> Result<(), Status> {
         self.check_rejecter().or_else(|_| self.check_writer())
     }
@@ -172,7 +184,8 @@ impl<'a> View<'a> {
     pub fn check_discarder(&self) -> Result<(), Status> {
         let proposal = &self.set.steps[0];
         let author = proposal.author.as_ref().map(|author| author.user.as_str());
-        // The processes of a host share its agent's user or have none, so a narrowed one must match the local name too.
+        // A caller with `roles` is a local process under an access rule. The processes of a host share its agent's user
+        // or have none, so such a caller must match the local name too.
         let is_author = match self.caller.roles {
             Some(_) => self.caller.author().as_deref() == author,
             None => self.user() == Some(&proposal.user),
@@ -185,38 +198,28 @@ impl<'a> View<'a> {
 
     /// Returns the message for the caller, without the violations.
     pub fn into_message(mut self) -> pb::ChangeSet {
+        // Some stored fields are only for the server.
         let mut set = self.set.clone();
-        (set.revision, set.published_revision) = (records::published_revision(&set), 0);
+        set.revision = records::published_revision(&set);
+        set.published_revision = 0;
         set.scheduler = None;
         set.steps.iter_mut().for_each(|step| step.seen.clear());
+
         set.may_release = !records::is_closed(&set) && self.check_writer().is_ok();
         set.may_reject = !records::is_closed(&set) && self.check_rejecter().is_ok();
         if set.state() == pb::change_set::State::Open {
-            let consent = self.consent();
-            let requirement = |rule: &Protection| pb::Requirement {
-                rule: Some(protection::to_wire(rule)),
-                approved_by: rule
-                    .approved_by(self.state, &consent)
-                    .into_iter()
-                    .map(Into::into)
-                    .collect(),
-            };
-            set.requirements = self.rules().into_iter().map(requirement).collect();
+            set.requirements = self.requirements();
             set.may_approve = self.check_approver().is_ok() && !self.has_approved(&[]);
             set.may_publish = self.check_writer().is_ok();
             set.may_discard = self.check_discarder().is_ok();
             if set.period.is_some() {
-                // Reviewers must see every field that it sets, including one that has the new value for the moment.
-                let proposed = period::as_proposed(&self);
-                for (difference, proposed) in self.differences.iter_mut().zip(proposed) {
-                    *difference = pb::Difference {
-                        conflict: difference.conflict,
-                        ..proposed
-                    };
-                }
+                self.restore_proposed_values();
             }
+
+            // A merge has marked the conflicts of a change set with a period. For any other, each write is one.
             for difference in &mut self.differences {
-                if difference.conflict || set.period.is_none() && View::has_changed(self.state, difference) {
+                if difference.conflict || (set.period.is_none() && View::has_changed(self.state, difference))
+                {
                     difference.conflict = true;
                     difference.current = self.state.get(&difference.key).map(Record::value_bytes);
                     set.conflicts += 1;
@@ -228,8 +231,44 @@ impl<'a> View<'a> {
             ..set
         }
     }
+
+    /// Returns each rule of the keys, with the approvers who count for it.
+    fn requirements(&self) -> Vec<pb::Requirement> {
+        let consent = self.consent();
+        let requirement = |rule: &Protection| pb::Requirement {
+            rule: Some(protection::to_wire(rule)),
+            approved_by: rule
+                .approved_by(self.state, &consent)
+                .into_iter()
+                .map(Into::into)
+                .collect(),
+        };
+        self.rules().into_iter().map(requirement).collect()
+    }
+
+    /// Replaces the merged differences by the proposed ones, and keeps the marks of conflicts. Reviewers must see every
+    /// field that the change set sets, including one that has the new value for the moment.
+    fn restore_proposed_values(&mut self) {
+        let proposed = period::as_proposed(self);
+        for (difference, proposed) in self.differences.iter_mut().zip(proposed) {
+            *difference = pb::Difference {
+                conflict: difference.conflict,
+                ..proposed
+            };
+        }
+    }
+
+    /// Returns the size of the differences and of the keys' present values, which a merge has to read.
+    fn merged_bytes(&self) -> usize {
+        let size = |difference: &pb::Difference| {
+            let current = self.state.get(&difference.key);
+            difference.encoded_len() + current.map_or(0, |record| record.value().len())
+        };
+        self.differences.iter().map(size).sum()
+    }
 }
 
+/// Lists the change sets that match a request and that the caller may see, newest first and without their differences.
 pub fn list(
     state: &State,
     caller: &Caller,
@@ -241,29 +280,29 @@ pub fn list(
         0 => MAX_LISTED,
         limit => limit.min(MAX_LISTED),
     };
-    let (keys, revision) = (
-        KeyRange::new(&request.key, &request.range_end),
-        request.running_at_revision,
-    );
+
+    let keys = KeyRange::new(&request.key, &request.range_end);
+    let is_in_wanted_state = |set: &pb::ChangeSet| {
+        if request.running_at_revision != 0 {
+            records::was_running(set, request.running_at_revision)
+        } else if request.scheduled {
+            records::is_scheduled(set)
+        } else {
+            states.is_empty() || states.contains(&set.state)
+        }
+    };
     let mut views = records::newest_first(state)
         .filter(|set| request.before_id == 0 || set.id < request.before_id)
-        .filter(|set| match request.scheduled {
-            _ if revision != 0 => records::was_running(set, revision),
-            true => records::is_scheduled(set),
-            false => states.is_empty() || states.contains(&set.state),
-        })
+        .filter(is_in_wanted_state)
         .filter_map(|set| View::of(state, caller, access, set))
         .filter(|view| request.key.is_empty() || view.keys().any(|key| keys.contains(key)));
-    let size =
-        |it: &pb::Difference| it.encoded_len() + state.get(&it.key).map_or(0, |record| record.value().len());
-    // Writers and open key pages ask for all the scheduled ones again and again, and need no conflicts.
+
+    // Writers and the console's open key pages ask for all scheduled change sets again and again, and need no
+    // conflicts.
     let is_lookup = request.scheduled && request.limit == 0;
     let mut budget = if is_lookup { 0 } else { LISTING_BUDGET_BYTES };
     let summary = |mut view: View<'_>| {
-        if budget > 0
-            && view.set.period.is_some()
-            && view.differences.iter().map(size).sum::<usize>() <= MAX_LISTED_MERGE_BYTES
-        {
+        if budget > 0 && view.set.period.is_some() && view.merged_bytes() <= MAX_LISTED_MERGE_BYTES {
             budget = budget.saturating_sub(period::rebase(&mut view));
         }
         pb::ChangeSet {
@@ -271,6 +310,7 @@ pub fn list(
             ..view.into_message()
         }
     };
+
     Ok(pb::ListChangeSetsResponse {
         change_sets: views.by_ref().take(limit).map(summary).collect(),
         more: views.next().is_some(),
