@@ -1,4 +1,6 @@
-//! The call of the invited person, who has no login yet.
+//! Accepts an invitation: the invited person presents the secret of the link, chooses a password, and gets a user.
+//!
+//! The caller has no login yet, so the secret is the only proof, and the server acts with its own rights.
 
 use cfgstore_client::cause;
 use cfgstore_join::pb;
@@ -11,12 +13,14 @@ use crate::errors;
 use crate::features::change_sets::void_approvals;
 use crate::grpc::{Reply, Request};
 
-fn usable(state: &State, cluster_id: u64, key: &[u8]) -> Result<Record, Status> {
+/// Returns the invitation under `key` if it can be accepted now, and otherwise tells the person why not.
+fn find_usable(state: &State, cluster_id: u64, key: &[u8]) -> Result<Record, Status> {
     let ask = "ask an administrator for a new one";
     let Some(record) = records::get(state, cluster_id, key) else {
         let message = cause!("this invitation is unknown").hint(format!("copy the whole link, or {ask}"));
         return Err(errors::refusal(Code::PermissionDenied, message));
     };
+
     let message = match record.stage {
         Stage::Accepted => cause!("this invitation has already been used")
             .hint("log in with your password, or tell an administrator if that was not you"),
@@ -28,7 +32,7 @@ fn usable(state: &State, cluster_id: u64, key: &[u8]) -> Result<Record, Status> 
             record.user
         )
         .hint(format!("log in if it is yours, or {ask}")),
-        Stage::Open if record.roles.iter().any(|it| state.auth().role(it).is_none()) => {
+        Stage::Open if record.roles.iter().any(|role| state.auth().role(role).is_none()) => {
             cause!("the role of this invitation was deleted").hint(ask)
         }
         Stage::Open => return Ok(record),
@@ -37,43 +41,48 @@ fn usable(state: &State, cluster_id: u64, key: &[u8]) -> Result<Record, Status> 
 }
 
 impl Invitations {
+    /// Creates the invited user. A dry run only returns the invitation, so that the console can show it.
     pub async fn accept(&self, request: Request<pb::AcceptInvitationRequest>) -> Reply<pb::Invitation> {
-        let (ctx, asked) = (&self.ctx, request.get_ref());
+        let ctx = &self.ctx;
+        let asked = request.get_ref();
         let key = records::key_of(&asked.secret);
         ctx.linearizable().await?;
-        // A refusal costs one lookup, and a secret cannot be guessed. So a limit on failures would only let strangers
-        // lock out the people behind the same proxy.
-        let record = usable(&ctx.member.state(), ctx.cluster_id(), &key)?;
+        // Failures are not limited. A refusal costs one lookup, and a secret cannot be guessed, so a limit would only
+        // let strangers lock out the people behind the same proxy.
+        let record = find_usable(&ctx.member.state(), ctx.cluster_id(), &key)?;
         if asked.dry_run {
             return Ok(Response::new(record.into_wire()));
         }
-        let password_hash = Some(
-            ctx.auth
-                .passwords
-                .hash_chosen(&record.user, &asked.password)
-                .await?,
-        );
+
+        let password_hash = ctx
+            .auth
+            .passwords
+            .hash_chosen(&record.user, &asked.password)
+            .await?;
         request.describe(|_| format!("user {}, {} of {}", record.user, record.role, record.scope));
-        let (add, caller) = (
-            AuthCommand::UserAdd {
-                name: record.user,
-                password_hash,
-            },
-            Caller::internal(),
-        );
+        let add_user = AuthCommand::UserAdd {
+            name: record.user,
+            password_hash: Some(password_hash),
+        };
+
+        // The new user must inherit neither the logins nor the approvals of a deleted one with the same name.
+        let caller = Caller::internal();
         self.join.revoke_tokens_of_deleted_users().await?;
-        void_approvals(ctx, &caller, &add).await?;
+        void_approvals(ctx, &caller, &add_user).await?;
+
+        // One command uses up the invitation, and adds the user with its roles.
         let accept = |state: &State, command: &mut AuthTxn| {
-            let mut record = usable(state, ctx.cluster_id(), &key)?;
+            let mut record = find_usable(state, ctx.cluster_id(), &key)?;
             record.set_stage(Stage::Accepted, &mut command.txn);
             let grant = |role: &String| AuthCommand::UserGrantRole {
                 name: record.user.clone(),
                 role: role.clone(),
             };
-            command.changes.push(add.clone());
+            command.changes.push(add_user.clone());
             command.changes.extend(record.roles.iter().map(grant));
             Ok(record)
         };
-        Ok(Response::new(self.update(&caller, accept).await?.into_wire()))
+        let accepted = self.update(&caller, accept).await?;
+        Ok(Response::new(accepted.into_wire()))
     }
 }

@@ -1,7 +1,8 @@
-//! Links with which people create their own user, with one of the [`ready_roles`].
+//! The `cfgstore.v1.Invitations` service. An invitation is a link to the web console with which a person creates their
+//! own user, with one of the [`ready_roles`].
 //!
-//! Unlike join tokens, they need no CA, so they work in every store that has authentication. One command uses up the
-//! record and adds the user with its roles, so no failure leaves half an account or a link that works twice.
+//! Unlike join tokens, invitations need no CA, so they work in every store that has authentication. One command uses up
+//! the record and adds the user with its roles, so no failure leaves half an account or a link that works twice.
 
 mod accept;
 pub(super) mod records;
@@ -13,7 +14,7 @@ use cfgstore_client::{Message, cause};
 use cfgstore_common::namespace::INVITE_PREFIX;
 use cfgstore_join::{now, pb};
 use cfgstore_store::{
-    AuthCommand, AuthTxn, Caller, CheckLimits, Command, Compare, CompareResult, Outcome, State,
+    AuthCommand, AuthTxn, Caller, CheckLimits, Command, Compare, CompareResult, Outcome, State, Txn,
     prefix_range_end,
 };
 use tonic::{Code, Response, Status};
@@ -30,7 +31,7 @@ use crate::grpc::{Reply, Request};
 pub(crate) const MAX_MESSAGE_BYTES: usize = 2 << 10;
 const DEFAULT_TTL_SECS: u64 = 7 * 86_400;
 const MAX_TTL_SECS: u64 = 30 * 86_400;
-/// A further invitation replaces the oldest one that has ended.
+/// With this many records, a further invitation replaces the oldest one that has ended.
 const MAX_RECORDS: usize = 200;
 
 pub(crate) struct Invitations {
@@ -43,8 +44,8 @@ pub(crate) struct Invitations {
 /// Returns the address of the team's console. A member that does not serve it knows it from the last invitation.
 pub(super) fn console_url(ctx: &Context, newest_first: &[Record]) -> Option<String> {
     let supervisor = ctx.config.supervisor.as_ref();
-    let own = supervisor.and_then(|it| it.console_url.borrow().clone());
-    own.or_else(|| Some(newest_first.first()?.console_url.clone()))
+    let served_here = supervisor.and_then(|supervisor| supervisor.console_url.borrow().clone());
+    served_here.or_else(|| newest_first.first().map(|newest| newest.console_url.clone()))
 }
 
 pub(super) fn start(ctx: &Arc<Context>, join: &Arc<Join>) -> Invitations {
@@ -59,31 +60,68 @@ fn invalid(message: Message) -> Status {
     errors::refusal(Code::InvalidArgument, message)
 }
 
-fn check(state: &State, asked: &pb::CreateInvitationRequest) -> Result<(ReadyRole, Name), Message> {
-    let role = ready_roles::ALL.into_iter().find(|it| it.name == asked.role);
-    let (role, user) = (role.ok_or("the role is viewer, editor or approver")?, &asked.user);
+/// Checks a request for an invitation, and returns its role with the scope to which that role applies.
+fn check_request(state: &State, asked: &pb::CreateInvitationRequest) -> Result<(ReadyRole, Name), Message> {
+    let role = ready_roles::ALL.into_iter().find(|role| role.name == asked.role);
+    let role = role.ok_or("the role is viewer, editor or approver")?;
     let scope = ready_roles::find_scope(state, &asked.scope)?;
     if !state.auth().is_enabled() {
-        Err(cause!("nobody can log in, because authentication is off")
-            .hint("first set up the team's console with `cfgctl console enable`"))
-    } else if names::plain(user) != *user || user.contains(' ') {
-        // This also excludes the users of hosts and of single sign-on, which have a colon.
-        Err(cause!(
+        return Err(cause!("nobody can log in, because authentication is off")
+            .hint("first set up the team's console with `cfgctl console enable`"));
+    }
+
+    // This check also excludes the users of hosts and of single sign-on, whose names have a colon.
+    let user = &asked.user;
+    if names::plain(user) != *user || user.contains(' ') {
+        return Err(cause!(
             "the user name must have 1 to 64 letters, digits or signs of an e-mail address, and no spaces"
-        ))
-    } else if state.auth().user(user).is_some() {
+        ));
+    }
+    if state.auth().user(user).is_some() {
         let hint = format!(
             "choose another name, or run `cfgctl user grant-role {user:?} {}`",
             role.of(&scope)
         );
-        Err(cause!("the user {user} already exists").hint(hint))
-    } else if asked.ttl_secs > MAX_TTL_SECS {
-        Err(cause!("an invitation lasts at most 30 days"))
-    } else {
-        Ok((role, scope))
+        return Err(cause!("the user {user} already exists").hint(hint));
     }
+
+    if asked.ttl_secs > MAX_TTL_SECS {
+        return Err(cause!("an invitation lasts at most 30 days"));
+    }
+    Ok((role, scope))
 }
 
+/// Makes room for a new invitation of `user`, and revokes those that are open for the same user.
+fn replace_earlier(
+    state: &State,
+    newest_first: Vec<Record>,
+    user: &str,
+    txn: &mut Txn,
+) -> Result<(), Status> {
+    if newest_first.len() >= MAX_RECORDS {
+        let Some(oldest_ended) = newest_first.iter().rfind(|record| record.stage != Stage::Open) else {
+            let message = cause!("{MAX_RECORDS} invitations are open").hint("revoke some");
+            return Err(errors::refusal(Code::FailedPrecondition, message));
+        };
+        txn.success.push(write(oldest_ended.key.clone(), None));
+    }
+
+    for mut record in newest_first {
+        if record.stage == Stage::Open && record.user == user {
+            record.set_stage(Stage::Revoked, txn);
+        }
+    }
+
+    // Both decisions only hold if no invitation has been written since `state`.
+    txn.compare.push(Compare {
+        range_end: prefix_range_end(INVITE_PREFIX),
+        result: CompareResult::Less,
+        ..unchanged(INVITE_PREFIX.into(), state.revision() + 1)
+    });
+    Ok(())
+}
+
+/// Returns the console's URL without a final slash. Fails unless it is just a scheme and a host, perhaps with a port.
 fn origin_of(url: &str) -> Result<&str, Message> {
     let origin = url.trim_end_matches('/');
     let is_legal = |c: char| c.is_alphanumeric() || ".-_:[]".contains(c);
@@ -100,32 +138,32 @@ fn origin_of(url: &str) -> Result<&str, Message> {
 }
 
 impl Invitations {
+    /// Creates an invitation, and returns its link. The store keeps only a hash of the link's secret.
     pub async fn create(
         &self,
         request: Request<pb::CreateInvitationRequest>,
     ) -> Reply<pb::CreatedInvitation> {
-        let (asked, caller) = (request.get_ref(), request.caller());
+        let asked = request.get_ref();
+        let caller = request.caller();
         let secret = format!("{:032x}", rand::random::<u128>());
+        let ttl_secs = if asked.ttl_secs == 0 {
+            DEFAULT_TTL_SECS
+        } else {
+            asked.ttl_secs
+        };
+
         let create = |state: &State, AuthTxn { txn, changes }: &mut AuthTxn| {
-            let (role, scope) = check(state, asked).map_err(invalid)?;
+            let (role, scope) = check_request(state, asked).map_err(invalid)?;
             request.describe(|_| format!("user {}, {} of {scope}", asked.user, role.name));
-            let mut all = records::newest_first(state, self.ctx.cluster_id());
-            let url = Some(asked.console_url.clone()).filter(|it| !it.is_empty());
-            let url = url.or_else(|| console_url(&self.ctx, &all)).unwrap_or_default();
-            if all.len() >= MAX_RECORDS {
-                let oldest = all.iter().rfind(|it| it.stage != Stage::Open).ok_or_else(|| {
-                    let message = cause!("{MAX_RECORDS} invitations are open").hint("revoke some");
-                    errors::refusal(Code::FailedPrecondition, message)
-                })?;
-                txn.success.push(write(oldest.key.clone(), None));
-            }
-            all.retain(|it| it.stage == Stage::Open && it.user == asked.user);
-            all.iter_mut().for_each(|it| it.set_stage(Stage::Revoked, txn));
-            txn.compare.push(Compare {
-                range_end: prefix_range_end(INVITE_PREFIX),
-                result: CompareResult::Less,
-                ..unchanged(INVITE_PREFIX.into(), state.revision() + 1)
-            });
+
+            let earlier = records::newest_first(state, self.ctx.cluster_id());
+            let url = if asked.console_url.is_empty() {
+                console_url(&self.ctx, &earlier).unwrap_or_default()
+            } else {
+                asked.console_url.clone()
+            };
+            replace_earlier(state, earlier, &asked.user, txn)?;
+
             let mut record = Record {
                 key: records::key_of(&secret),
                 user: asked.user.clone(),
@@ -134,10 +172,7 @@ impl Invitations {
                 roles: role.granted(&scope),
                 invited_by: cfgstore_common::person::readable(&caller.author().unwrap_or_default()).into(),
                 console_url: origin_of(&url).map_err(invalid)?.to_owned(),
-                expires: now()
-                    + Some(asked.ttl_secs)
-                        .filter(|it| *it > 0)
-                        .unwrap_or(DEFAULT_TTL_SECS),
+                expires: now() + ttl_secs,
                 cluster_id: self.ctx.cluster_id(),
                 ..Record::default()
             };
@@ -146,6 +181,7 @@ impl Invitations {
             Ok((record, role, scope))
         };
         let (record, role, scope) = self.update(&caller, create).await?;
+
         Ok(Response::new(pb::CreatedInvitation {
             // A browser sends the fragment neither to the server nor in a referrer.
             link: format!("{}/#invite={secret}", record.console_url),
@@ -160,9 +196,9 @@ impl Invitations {
     ) -> Reply<pb::ListInvitationsResponse> {
         let state = self.ctx.read_as_root(&request.caller()).await?;
         let all = records::newest_first(&state, self.ctx.cluster_id());
-        let roles = ready_roles::ALL.map(|it| pb::ReadyRole {
-            name: it.name.to_owned(),
-            description: it.description.to_owned(),
+        let roles = ready_roles::ALL.map(|role| pb::ReadyRole {
+            name: role.name.to_owned(),
+            description: role.description.to_owned(),
         });
         Ok(Response::new(pb::ListInvitationsResponse {
             console_url: console_url(&self.ctx, &all).unwrap_or_default(),
@@ -171,20 +207,26 @@ impl Invitations {
         }))
     }
 
+    /// Revokes the newest invitation of a user.
     pub async fn revoke(&self, request: Request<pb::RevokeInvitationRequest>) -> Reply<pb::Invitation> {
         let revoke = |state: &State, command: &mut AuthTxn| {
-            let mut all = records::newest_first(state, self.ctx.cluster_id()).into_iter();
-            let message = match all.find(|it| it.user == request.get_ref().user) {
-                // The clock of another member may be behind.
-                Some(mut record) if record.stage != Stage::Accepted => {
-                    record.set_stage(Stage::Revoked, &mut command.txn);
-                    return Ok(record);
-                }
-                Some(_) => cause!("the invitation has already been used").hint("delete the user instead"),
-                // The name is not repeated, because it could be a whole link.
-                None => cause!("no invitation is for this user").hint("see `cfgctl invite list`"),
+            let all = records::newest_first(state, self.ctx.cluster_id());
+            let Some(mut record) = all
+                .into_iter()
+                .find(|record| record.user == request.get_ref().user)
+            else {
+                // The message does not repeat the name, because that could be a whole link.
+                let message = cause!("no invitation is for this user").hint("see `cfgctl invite list`");
+                return Err(errors::refusal(Code::NotFound, message));
             };
-            Err(errors::refusal(Code::NotFound, message))
+            if record.stage == Stage::Accepted {
+                let message = cause!("the invitation has already been used").hint("delete the user instead");
+                return Err(errors::refusal(Code::NotFound, message));
+            }
+
+            // Even an expired invitation is revoked, because the clock of another member may be behind.
+            record.set_stage(Stage::Revoked, &mut command.txn);
+            Ok(record)
         };
         let record = self.update(&request.caller(), revoke).await?;
         request.describe(|_| format!("user {}", record.user));
@@ -194,33 +236,39 @@ impl Invitations {
     /// Revokes the invitations of a user or role that `command` deletes. Otherwise a refused link would work again once
     /// its user is gone, or its role is back.
     pub async fn revoke_before(&self, caller: &Caller, command: &AuthCommand) -> Result<(), Status> {
-        let (user, role) = match command {
-            AuthCommand::UserDelete { name } => (Some(name), None),
-            AuthCommand::RoleDelete { role } => (None, Some(role)),
-            _ => return Ok(()),
+        if !matches!(
+            command,
+            AuthCommand::UserDelete { .. } | AuthCommand::RoleDelete { .. }
+        ) {
+            return Ok(());
+        }
+        let is_affected = |record: &Record| match command {
+            AuthCommand::UserDelete { name } => record.user == *name,
+            AuthCommand::RoleDelete { role } => record.roles.contains(role),
+            _ => false,
         };
         let affected = |state: &State| {
             let mut all = records::newest_first(state, self.ctx.cluster_id());
-            all.retain(|it| {
-                it.stage == Stage::Open
-                    && (user == Some(&it.user) || role.is_some_and(|role| it.roles.contains(role)))
-            });
+            all.retain(|record| record.stage == Stage::Open && is_affected(record));
             all
         };
+
+        // A command that the store will refuse deletes nothing, and so revokes nothing.
         let state = self.ctx.read_as_root(caller).await?;
         if affected(&state).is_empty() || state.auth().after(command).is_err() {
             return Ok(());
         }
+
         let revoke = |state: &State, AuthTxn { txn, .. }: &mut AuthTxn| {
-            affected(state)
-                .iter_mut()
-                .for_each(|it| it.set_stage(Stage::Revoked, txn));
+            for mut record in affected(state) {
+                record.set_stage(Stage::Revoked, txn);
+            }
             Ok(())
         };
         self.update(caller, revoke).await
     }
 
-    /// Proposes the command that `plan` fills in, and plans again if its comparisons fail.
+    /// Proposes the command that `plan` fills in, and plans again if its comparisons fail. The caller must be root.
     async fn update<T>(
         &self,
         caller: &Caller,

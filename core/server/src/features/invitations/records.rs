@@ -1,4 +1,6 @@
-//! The JSON records below `/_cfgstore/invite/`. Each is named by the SHA-256 of its secret.
+//! Stores invitations, the links with which people create their own user, as JSON records below `/_cfgstore/invite/`.
+//!
+//! A record's key has the SHA-256 of the link's secret, so reading the store reveals no link.
 
 use std::cmp::Reverse;
 
@@ -10,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::features::change_sets::records::{unchanged, write};
 
+/// Whether an invitation can still be accepted. `Expired` and `Restored` are never stored: [`get`] derives them.
 #[derive(Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Stage {
@@ -17,43 +20,49 @@ pub enum Stage {
     Open,
     Accepted,
     Revoked,
-    /// This stage and the next are never stored.
     Expired,
     /// The record comes from a backup, after which it may have been used or revoked.
     Restored,
 }
 
+/// A stored invitation. `key` and `revision` say where and when it was stored.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub struct Record {
     #[serde(skip)]
     pub key: Bytes,
     #[serde(skip)]
     pub revision: i64,
+    /// The name of the user that the invitation creates.
     pub user: String,
+    /// The name of a ready role, such as `editor`.
     pub role: String,
+    /// The application's environment to which the ready role applies.
     pub scope: String,
-    /// The roles that the user gets.
+    /// The store's roles that the user gets.
     pub roles: Vec<String>,
     pub invited_by: String,
     pub console_url: String,
-    /// Unix seconds.
+    /// The end of the invitation, in Unix seconds.
     pub expires: u64,
+    /// The cluster that has created the invitation. A restored one has another id.
     pub cluster_id: u64,
     pub stage: Stage,
 }
 
+/// Returns the key of the invitation whose link has this secret.
 pub fn key_of(secret: &str) -> Bytes {
-    [
-        INVITE_PREFIX,
-        cfgstore_tls::fingerprint(secret.as_bytes()).as_bytes(),
-    ]
-    .concat()
-    .into()
+    let hash = cfgstore_tls::fingerprint(secret.as_bytes());
+    [INVITE_PREFIX, hash.as_bytes()].concat().into()
 }
 
-/// Below the feature level, any client could have written the key.
+/// Returns the invitation under a key, with the stage that it has now.
 pub fn get(state: &State, cluster_id: u64, key: &[u8]) -> Option<Record> {
-    let stored = state.get(key).filter(|_| state.is_server_key(key))?;
+    let stored = state.get(key)?;
+    // Until the cluster's feature level reserves the key for the server, any client could have written it.
+    if !state.is_server_key(key) {
+        return None;
+    }
+
     let record: Record = serde_json::from_slice(stored.value()).ok()?;
     let stage = match record.stage {
         Stage::Open if record.expires <= now() => Stage::Expired,
@@ -74,12 +83,16 @@ pub fn newest_first(state: &State, cluster_id: u64) -> Vec<Record> {
         range_end: prefix_range_end(INVITE_PREFIX),
         ..Range::default()
     };
-    let found = state.range(&range).map(|found| found.records).unwrap_or_default();
-    let mut found = Vec::from_iter(found.iter());
-    found.sort_by_key(|it| Reverse(it.create_revision()));
-    found
+    let stored = state
+        .range(&range)
+        .map(|result| result.records)
+        .unwrap_or_default();
+
+    let mut sorted = Vec::from_iter(stored.iter());
+    sorted.sort_by_key(|record| Reverse(record.create_revision()));
+    sorted
         .iter()
-        .filter_map(|it| get(state, cluster_id, it.key()))
+        .filter_map(|record| get(state, cluster_id, record.key()))
         .collect()
 }
 
@@ -94,6 +107,7 @@ impl Record {
         ));
     }
 
+    /// Returns the invitation as clients see it.
     pub fn into_wire(self) -> pb::Invitation {
         let state = match self.stage {
             Stage::Open => "open",

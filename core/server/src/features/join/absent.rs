@@ -1,4 +1,8 @@
-//! Chooses the ephemeral hosts to forget. Each finished job leaves one, and together they must not block joins.
+//! Chooses the ephemeral hosts that the leader forgets.
+//!
+//! An ephemeral host, such as the container of a job, joins under a new identity each time. So each finished job leaves
+//! a record behind, and together they must not block joins. A host is forgotten once its `--forget-after` has passed,
+//! or earlier if there are too many absent ones.
 
 use std::collections::HashSet;
 use std::time::Instant;
@@ -14,15 +18,48 @@ use crate::features::status::processes::Processes;
 
 /// After an outage, ephemeral hosts have this long to report before they are forgotten.
 const GRACE_SECS: u64 = 600;
-/// The number of hosts to keep that have signed off and could join again. Every record slows down every join.
+/// At most this many hosts are kept whose loss would be [harmless](Harmlessness). Every record slows down every join.
 const MAX_DISPENSABLE: usize = 500;
-/// Keeps a round short, because a chosen host may start again meanwhile.
+/// A round forgets at most this many hosts early. It must be short, because a chosen host may start again meanwhile.
 const MAX_EARLY_PER_ROUND: usize = 200;
 
-/// Returns whether `--forget-after` has passed. No host can report during an alarm.
-pub(super) fn is_overdue(it: &Identity, state: &State, leading_secs: u64) -> bool {
-    let is_over = |secs: u64| it.seen + secs * 3 / 2 < now() && leading_secs > secs.min(GRACE_SECS);
-    it.forget_after_secs.is_some_and(is_over) && state.alarms().is_empty()
+/// The reasons why forgetting a host early does no harm. Hosts are compared by them, so the weightiest comes first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Harmlessness {
+    /// Its token is still usable.
+    can_rejoin: bool,
+    /// No running release counts its requests.
+    is_outside_releases: bool,
+    /// It has said that it stops, instead of falling silent.
+    has_signed_off: bool,
+}
+
+impl Harmlessness {
+    const COMPLETE: Harmlessness = Harmlessness {
+        can_rejoin: true,
+        is_outside_releases: true,
+        has_signed_off: true,
+    };
+}
+
+/// A container that no longer reports, but is not overdue yet. The greatest is the first to be forgotten.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct AbsentHost<K> {
+    harmlessness: Harmlessness,
+    silent_secs: u64,
+    key: K,
+}
+
+/// Returns whether the `--forget-after` of an identity has passed, as seen by a member that has led for `leading_secs`.
+pub(super) fn is_overdue(identity: &Identity, state: &State, leading_secs: u64) -> bool {
+    let Some(forget_after_secs) = identity.forget_after_secs else {
+        return false;
+    };
+    // `seen` lags by up to half of the time.
+    let has_passed = identity.seen + forget_after_secs * 3 / 2 < now();
+    // No host can report without a leader, or during an alarm.
+    let could_report = leading_secs > forget_after_secs.min(GRACE_SECS) && state.alarms().is_empty();
+    has_passed && could_report
 }
 
 impl Join {
@@ -35,38 +72,67 @@ impl Join {
     ) -> HashSet<String> {
         let entries = self.hosts.entries(Instant::now());
         let processes = Processes::new(&self.ctx, &entries);
-        let (mut gone, mut absent) = (HashSet::new(), Vec::new());
-        for (key, it) in records.nodes().filter(|it| it.1.forget_after_secs.is_some()) {
-            let machines = processes.of_node(&it.name);
-            let silence = machines.iter().map(|it| it.received.elapsed().as_secs()).min();
-            let silence = silence.filter(|_| machines.iter().all(|it| it.report.container != 0));
-            let has_signed_off = machines.iter().all(|it| it.report.stopped);
-            let can_rejoin = (records.tokens.get(&it.token)).is_some_and(|it| it.check_usable().is_ok());
-            // A release would lose the failures of a forgotten host, and overlook its crash.
-            let mut counts = machines.iter().flat_map(|it| &it.report.releases);
-            let is_counted = counts.any(|it| state.get(&release_key(it.id)).is_some());
-            if is_overdue(it, state, leading_secs) && !is_counted {
+        let ephemeral = records
+            .nodes()
+            .filter(|(_, identity)| identity.forget_after_secs.is_some());
+
+        let mut gone = HashSet::new();
+        let mut absent = Vec::new();
+        for (key, identity) in ephemeral {
+            let machines = processes.of_node(&identity.name);
+
+            // A running release would lose the failures of a forgotten host, and overlook its crash.
+            let mut release_counts = machines.iter().flat_map(|machine| &machine.report.releases);
+            let is_in_release = release_counts.any(|counts| state.get(&release_key(counts.id)).is_some());
+            if is_overdue(identity, state, leading_secs) && !is_in_release {
                 gone.insert(key.clone());
-            } else if let Some(secs) = silence
-                && (has_signed_off || secs.min(leading_secs) > GRACE_SECS)
-            {
-                absent.push(([can_rejoin, !is_counted, has_signed_off], secs, key));
+                continue;
+            }
+
+            // Only a container is forgotten early, and only if it has signed off or has been silent for long.
+            let Some(silent_secs) = machines
+                .iter()
+                .map(|machine| machine.received.elapsed().as_secs())
+                .min()
+            else {
+                continue;
+            };
+            let is_container = machines.iter().all(|machine| machine.report.container != 0);
+            let has_signed_off = machines.iter().all(|machine| machine.report.stopped);
+            if is_container && (has_signed_off || silent_secs.min(leading_secs) > GRACE_SECS) {
+                let token = records.tokens.get(&identity.token);
+                let harmlessness = Harmlessness {
+                    can_rejoin: token.is_some_and(|token| token.check_usable().is_ok()),
+                    is_outside_releases: !is_in_release,
+                    has_signed_off,
+                };
+                absent.push(AbsentHost {
+                    harmlessness,
+                    silent_secs,
+                    key,
+                });
             }
         }
+
         let present = records.nodes().count() - gone.len() - absent.len();
         gone.extend(surplus(absent, present).cloned());
         gone
     }
 }
 
-/// Takes each absent host with the reasons why forgetting it is harmless, the weightiest first, and with its silence.
-/// A host that lacks a reason is chosen only if absent hosts fill half of the room that the `present` ones leave.
-fn surplus<K: Ord>(mut absent: Vec<([bool; 3], u64, K)>, present: usize) -> impl Iterator<Item = K> {
+/// Returns the keys of the absent hosts for which there is no room. A host whose loss could do harm is chosen only if
+/// absent hosts fill half of the room that the `present` ones leave.
+fn surplus<K: Ord>(mut absent: Vec<AbsentHost<K>>, present: usize) -> impl Iterator<Item = K> {
+    let dispensable = absent
+        .iter()
+        .filter(|host| host.harmlessness == Harmlessness::COMPLETE)
+        .count();
+    let wanted = absent.len() - dispensable + MAX_DISPENSABLE;
+    let room = MAX_HOSTS.saturating_sub(present) / 2;
+
     absent.sort_unstable();
-    let dispensable = absent.iter().filter(|it| it.0 == [true; 3]).count();
-    let kept = (absent.len() - dispensable + MAX_DISPENSABLE).min(MAX_HOSTS.saturating_sub(present) / 2);
-    let chosen = absent.into_iter().skip(kept).rev();
-    chosen.take(MAX_EARLY_PER_ROUND).map(|it| it.2)
+    let chosen = absent.into_iter().skip(wanted.min(room)).rev();
+    chosen.take(MAX_EARLY_PER_ROUND).map(|host| host.key)
 }
 
 #[cfg(test)]
@@ -75,9 +141,17 @@ mod tests {
 
     #[test]
     fn the_oldest_jobs_go_first_and_other_hosts_only_for_lack_of_room() {
+        let host = |can_rejoin, silent_secs| AbsentHost {
+            harmlessness: Harmlessness {
+                can_rejoin,
+                ..Harmlessness::COMPLETE
+            },
+            silent_secs,
+            key: silent_secs,
+        };
         let chosen = |jobs: u64, without_token: u64, present| {
-            let jobs = (1..=jobs).map(|secs| ([true; 3], secs, secs));
-            let others = (1..=without_token).map(|secs| ([false, true, true], secs, secs));
+            let jobs = (1..=jobs).map(|secs| host(true, secs));
+            let others = (1..=without_token).map(|secs| host(false, secs));
             Vec::from_iter(surplus(jobs.chain(others).collect(), present))
         };
         assert!(chosen(500, 2_000, 0).is_empty());

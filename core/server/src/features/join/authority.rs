@@ -1,5 +1,7 @@
-//! Keeps this member's certificate and CA current, and rotates the CA.
+//! Keeps this member's certificate and its copy of the cluster's certificate authority (CA) current, and rotates the
+//! CA.
 //!
+//! Each member has the CA's private key in a file, its *keychain*. The replicated records have only the certificates.
 //! A rotation puts the new CA's certificate into the records. Each member fetches the key from another, renews its own
 //! certificate, and notes that in its record. When all have, the previous CA is no longer trusted.
 
@@ -8,7 +10,7 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use cfgstore_common::IgnorePoison;
-use cfgstore_join::{Address, Keychain, Kind, Node, enroll, pb};
+use cfgstore_join::{Address, Authorities, Keychain, Kind, Node, enroll, pb};
 use cfgstore_store::AuthCommand;
 use cfgstore_tls::Unverified;
 use futures_util::StreamExt;
@@ -23,42 +25,88 @@ use crate::runtime::ticks;
 const TICK: Duration = Duration::from_secs(1);
 const CLEAN_UP_PERIOD: Duration = Duration::from_secs(10);
 
+/// What this member's files say about its identity.
+struct OwnCredentials {
+    key_fingerprint: String,
+    certificate: String,
+}
+
 impl Join {
-    /// Never returns.
+    /// Updates this member's files every second. On the leader, it also cleans up the records. Never returns.
     pub(super) async fn maintain(self: Arc<Self>, mut node: Node) {
-        let (mut ticks, mut logged) = (ticks(TICK), String::new());
-        let (mut followed_at, mut cleaned) = (Instant::now(), (Instant::now(), 0));
-        let is_rotating = self.keychain().is_ok_and(|it| it.authorities.is_rotating);
+        let mut ticks = ticks(TICK);
+        let mut last_failure = String::new();
+        let mut leading_since = Instant::now();
+        let mut cleaned_at = Instant::now();
+        let mut members_at_clean_up = 0;
+
+        let is_rotating = self
+            .keychain()
+            .is_ok_and(|keychain| keychain.authorities.is_rotating);
         self.doubts_sign_ins.store(is_rotating, SeqCst);
+
         loop {
             ticks.tick().await;
-            let mut result = self.refresh(&mut node).await.and(self.shut_out().await);
+            // Each step runs even if an earlier one has failed, and the first failure is reported.
+            let refreshed = self.refresh(&mut node).await;
+            let shut_out = self.shut_out_removed_members().await;
+            let mut result = refreshed.and(shut_out);
+
             let members = self.ctx.member.members().len();
-            if self.ctx.member.mandate().is_none() || !self.ctx.member.has_leader() {
-                followed_at = Instant::now();
-            } else if cleaned.0.elapsed() > CLEAN_UP_PERIOD || cleaned.1 != members {
-                cleaned = (Instant::now(), members);
-                result = result.and(self.clean_up(followed_at.elapsed().as_secs()).await);
+            let is_leading = self.ctx.member.mandate().is_some() && self.ctx.member.has_leader();
+            if !is_leading {
+                leading_since = Instant::now();
+            } else if cleaned_at.elapsed() > CLEAN_UP_PERIOD || members != members_at_clean_up {
+                cleaned_at = Instant::now();
+                members_at_clean_up = members;
+                let cleaned = self.clean_up(leading_since.elapsed().as_secs()).await;
+                result = result.and(cleaned);
             }
-            let reason = result
-                .err()
-                .map(|error| error.message().to_owned())
-                .unwrap_or_default();
-            if !reason.is_empty() && reason != logged {
+
+            // A failure that lasts is logged only once.
+            let reason = match result {
+                Ok(()) => String::new(),
+                Err(error) => error.message().to_owned(),
+            };
+            if !reason.is_empty() && reason != last_failure {
                 tracing::warn!(
                     reason,
                     "cannot update the cluster's certificates and hosts; retrying"
                 );
             }
-            logged = reason;
+            last_failure = reason;
         }
     }
 
+    /// Takes the next step that brings this member's files and its record up to date.
     async fn refresh(&self, node: &mut Node) -> Result<(), Status> {
         if node.is_founding {
-            self.found(node).await?;
+            self.found_cluster(node).await?;
         }
-        let (folder, keychain, saved) = (self.folder.clone(), self.keychain()?, node.clone());
+        let keychain = self.keychain()?;
+        let own = self.sync_files(node).await?;
+
+        // Saving the unchanged keychain renews the certificate.
+        if keychain.is_due(&own.certificate) {
+            return self.change_keychain(|_| Ok(())).await;
+        }
+        if !self.ctx.member.is_current() {
+            return Ok(());
+        }
+
+        let is_outdated = self
+            .agreed_authorities()
+            .is_some_and(|agreed| agreed != keychain.authorities);
+        if is_outdated || !keychain.has_newest() {
+            return self.follow_agreed_authorities(&keychain).await;
+        }
+        self.update_own_record(&own, keychain.authorities.newest()).await
+    }
+
+    /// Updates `node` and its file with what the cluster knows, and reads this member's key and certificate.
+    async fn sync_files(&self, node: &mut Node) -> Result<OwnCredentials, Status> {
+        let folder = self.folder.clone();
+        let saved = node.clone();
         let mut current = Node {
             is_founding: false,
             machines_before_restore: Default::default(),
@@ -66,53 +114,68 @@ impl Join {
             ..node.clone()
         };
         if self.ctx.member.is_current() {
-            (current.members, current.cluster_id) = (self.members(), self.ctx.cluster_id());
+            current.members = self.members();
+            current.cluster_id = self.ctx.cluster_id();
         }
-        let (key, certificate);
-        (key, certificate, *node) = on_disk(move || {
+
+        let (own, current) = on_disk(move || {
             if current != saved {
                 folder.save_node(&current)?;
             }
-            Ok((
-                folder.key()?.public().fingerprint(),
-                folder.certificate(),
-                current,
-            ))
+            let own = OwnCredentials {
+                key_fingerprint: folder.key()?.public().fingerprint(),
+                certificate: folder.certificate(),
+            };
+            Ok((own, current))
         })
         .await?;
-        if keychain.is_due(&certificate) {
-            return self.change_keychain(|_| Ok(())).await;
-        }
-        if !self.ctx.member.is_current() {
+        *node = current;
+        Ok(own)
+    }
+
+    /// Returns the CAs that the replicated records name.
+    fn agreed_authorities(&self) -> Option<Authorities> {
+        records::authorities(&self.ctx.member.state())
+    }
+
+    /// Gives the keychain the CAs of the records, and fetches the key of the newest one if it lacks that.
+    async fn follow_agreed_authorities(&self, keychain: &Keychain) -> Result<(), Status> {
+        // A member that replays its log must not return to an earlier CA.
+        self.ctx.linearizable().await?;
+        let Some(agreed) = self.agreed_authorities() else {
             return Ok(());
-        }
-        let agreed = || records::authorities(&self.ctx.member.state());
-        if agreed().is_some_and(|agreed| agreed != keychain.authorities) || !keychain.has_newest() {
-            // A member that replays its log must not return to an earlier CA.
-            self.ctx.linearizable().await?;
-            let Some(agreed) = agreed() else { return Ok(()) };
-            let fetched = match keychain.keys.contains_key(agreed.newest()) {
-                true => None,
-                false => Some(self.fetch_key(agreed.newest()).await?),
-            };
-            let follow = |keychain: &mut Keychain| {
-                fetched.map(|key| keychain.add_key(&key)).transpose()?;
-                keychain.follow(agreed);
-                Ok(())
-            };
-            return self.change_keychain(follow).await;
-        }
-        self.report(&key, keychain.authorities.newest(), &certificate)
-            .await
+        };
+
+        let fetched_key = if keychain.keys.contains_key(agreed.newest()) {
+            None
+        } else {
+            Some(self.fetch_key(agreed.newest()).await?)
+        };
+        let follow = |keychain: &mut Keychain| {
+            if let Some(key) = fetched_key {
+                keychain.add_key(&key)?;
+            }
+            keychain.follow(agreed);
+            Ok(())
+        };
+        self.change_keychain(follow).await
     }
 
     /// Ends the connections of removed members. After a rotation, it also ends the sign-ins that they could have forged.
-    async fn shut_out(&self) -> Result<(), Status> {
-        let (tls, is_rotating) = (&self.ctx.certificates, self.keychain()?.authorities.is_rotating);
+    async fn shut_out_removed_members(&self) -> Result<(), Status> {
+        let is_rotating = self.keychain()?.authorities.is_rotating;
         let was_rotating = self.doubts_sign_ins.fetch_or(is_rotating, SeqCst);
-        // A member that lags does not know the newest members.
-        if let (Some(peers), Some(clients), true) = (&tls.peer, &tls.client, self.ctx.member.is_current()) {
-            peers.close_unless(|holder| holder.and_then(|it| kind_of(&self.ctx, it)) == Some(Kind::Member));
+
+        // A member that lags does not know the newest members, and would shut them out.
+        let is_current = self.ctx.member.is_current();
+        let tls = &self.ctx.certificates;
+        if is_current
+            && let Some(peers) = &tls.peer
+            && let Some(clients) = &tls.client
+        {
+            peers.close_unless(|holder| {
+                holder.and_then(|holder| kind_of(&self.ctx, holder)) == Some(Kind::Member)
+            });
             if was_rotating && !is_rotating {
                 self.change_auth(AuthCommand::ResetTokenSecret).await?;
                 clients.close_unless(|holder| holder.is_some());
@@ -122,18 +185,24 @@ impl Join {
         Ok(())
     }
 
-    /// Notes this member's CA and expiry in its record.
-    async fn report(&self, key: &str, authority: &str, certificate: &str) -> Result<(), Status> {
-        let end =
-            Unverified::parse(certificate).and_then(|it| it.validity().end.duration_since(UNIX_EPOCH).ok());
-        let expires = end.unwrap_or_default().as_secs();
-        let own = records::valid_identity(&self.ctx.member.state(), key).ok();
-        if own.is_none_or(|own| own.authority == authority && own.certificate_expires == expires) {
+    /// Notes in this member's record which CA it uses, and when its certificate expires. The last member to note a new
+    /// CA thereby ends the rotation.
+    async fn update_own_record(&self, own: &OwnCredentials, authority: &str) -> Result<(), Status> {
+        let since_epoch = Unverified::parse(&own.certificate)
+            .and_then(|certificate| certificate.validity().end.duration_since(UNIX_EPOCH).ok());
+        let expires = since_epoch.unwrap_or_default().as_secs();
+
+        let Ok(recorded) = records::valid_identity(&self.ctx.member.state(), &own.key_fingerprint) else {
+            return Ok(());
+        };
+        if recorded.authority == authority && recorded.certificate_expires == expires {
             return Ok(());
         }
+
         self.update(|records| {
-            if let Some(own) = records.identities.get_mut(key) {
-                (own.authority, own.certificate_expires) = (authority.to_owned(), expires);
+            if let Some(identity) = records.identities.get_mut(&own.key_fingerprint) {
+                identity.authority = authority.to_owned();
+                identity.certificate_expires = expires;
             }
             records.authorities.is_rotating = !records.awaited_members().is_empty();
             Ok(())
@@ -141,6 +210,7 @@ impl Join {
         .await
     }
 
+    /// Asks all other members for the private key of a CA, and returns the first that arrives.
     async fn fetch_key(&self, fingerprint: &str) -> Result<String, Status> {
         let request = &pb::AuthorityKeyRequest {
             fingerprint: fingerprint.to_owned(),
@@ -151,7 +221,9 @@ impl Join {
                 .authority_key(request)
                 .await
         };
-        let mut fetching = FuturesUnordered::from_iter(self.members().into_iter().skip(1).map(fetch));
+
+        let other_members = self.members().into_iter().skip(1);
+        let mut fetching = FuturesUnordered::from_iter(other_members.map(fetch));
         while let Some(fetched) = fetching.next().await {
             if let Ok(response) = fetched {
                 return Ok(response.key);
@@ -168,32 +240,34 @@ impl Join {
         change: impl FnOnce(&mut Keychain) -> cfgstore_client::Result<T>,
     ) -> Result<T, Status> {
         let _turn = self.changing_keychain.lock().await;
-        let (mut keychain, folder, node) = (
-            Keychain::clone(&*self.keychain()?),
-            self.folder.clone(),
-            self.node()?.clone(),
-        );
+        let mut keychain = Keychain::clone(&*self.keychain()?);
+        let folder = self.folder.clone();
+        let node = self.node()?.clone();
+
         let result = change(&mut keychain).map_err(status_of)?;
         let saved = on_disk(move || folder.save_keychain(&keychain, &node).map(|()| keychain)).await?;
         *self.keychain.lock().ignore_poison() = Some(Arc::new(saved));
         Ok(result)
     }
 
+    /// Fails unless the caller is a member that has started. `what` names the secret that it asks for.
     async fn check_member<T>(&self, request: &Request<T>, what: &str) -> Result<(), Status> {
-        // Only the handshake proves a registered key. A removed member could forge a login.
         let refused = || Status::permission_denied(format!("only members get {what}"));
+        // Only the certificate of the handshake proves a registered key. A removed member could forge a login.
         let user = request.peer.common_name.as_deref().ok_or_else(refused)?;
+
         let (records, _) = self.records().await?;
-        let is_member = |address: &Address| self.member_at(address).is_some_and(|member| member.started);
-        if !records
-            .nodes()
-            .any(|(_, it)| it.user() == user && it.address.as_ref().is_some_and(is_member))
-        {
+        let has_started = |address: &Address| self.member_at(address).is_some_and(|member| member.started);
+        let is_member = records.nodes().any(|(_, identity)| {
+            identity.user() == user && identity.address.as_ref().is_some_and(has_started)
+        });
+        if !is_member {
             return Err(refused());
         }
         Ok(())
     }
 
+    /// Gives another member the master keys, with which the cluster encrypts secrets.
     pub async fn master_keys(&self, request: Request<pb::MasterKeysRequest>) -> Reply<pb::MasterKeysFile> {
         self.check_member(&request, "the master key").await?;
         let content = self.ctx.secrets.export(&self.ctx.member.state());
@@ -203,6 +277,7 @@ impl Join {
         Ok(Response::new(pb::MasterKeysFile { content }))
     }
 
+    /// Gives another member the private key of a CA.
     pub async fn authority_key(
         &self,
         request: Request<pb::AuthorityKeyRequest>,
@@ -214,45 +289,50 @@ impl Join {
         Ok(Response::new(pb::AuthorityKeyResponse { key }))
     }
 
+    /// Begins a rotation of the CA, or only reports on the present one. Returns the members that it waits for.
     pub async fn rotate_ca(&self, request: Request<pb::RotateCaRequest>) -> Reply<pb::RotateCaResponse> {
         self.ctx.read_as_root(&request.caller()).await?;
         let (records, _) = self.records().await?;
-        let awaited = records.awaited_members().len();
-        // If no member uses the new CA, its key may have been lost with the member that created it.
-        let members = records.nodes().filter(|(_, it)| it.kind == Kind::Member).count();
+        let awaited = records.awaited_members();
+
+        // If no member uses the new CA, its key may have been lost with the member that created it. Only a further
+        // rotation gets out of that.
+        let members = records
+            .nodes()
+            .filter(|(_, identity)| identity.kind == Kind::Member)
+            .count();
         let is_stuck =
-            awaited == members && !self.keychain()?.keys.contains_key(records.authorities.newest());
+            awaited.len() == members && !self.keychain()?.keys.contains_key(records.authorities.newest());
         if request.get_ref().only_report {
-            return Ok(Response::new(pb::RotateCaResponse {
-                waiting_for: records.awaited_members(),
-            }));
+            return Ok(Response::new(pb::RotateCaResponse { waiting_for: awaited }));
         }
-        if awaited > 0 && !is_stuck {
+        if !awaited.is_empty() && !is_stuck {
             return Err(Status::failed_precondition(format!(
                 "the last rotation still waits for {}; start or remove each, and repeat the command",
-                records.awaited_members().join(", ")
+                awaited.join(", ")
             )));
         }
-        let next = self.change_keychain(Keychain::prepare_rotation).await?;
-        let begin = |now: &mut Records| {
-            if now.authorities.newest() != records.authorities.newest()
-                || now.awaited_members().len() != awaited
+
+        // The new key is saved before the records name its CA.
+        let with_new_ca = self.change_keychain(Keychain::prepare_rotation).await?;
+        let begin = |current: &mut Records| {
+            if current.authorities.newest() != records.authorities.newest()
+                || current.awaited_members().len() != awaited.len()
             {
                 return Err(Status::failed_precondition(
                     "another rotation of the CA is in progress",
                 ));
             }
-            now.authorities = next.clone();
-            now.tokens.retain(|_, it| it.outlives_rotation());
-            Ok(now.awaited_members())
+            current.authorities = with_new_ca.clone();
+            current.tokens.retain(|_, token| token.outlives_rotation());
+            Ok(current.awaited_members())
         };
-        Ok(Response::new(pb::RotateCaResponse {
-            waiting_for: self.update(begin).await?,
-        }))
+        let waiting_for = self.update(begin).await?;
+        Ok(Response::new(pb::RotateCaResponse { waiting_for }))
     }
 }
 
-/// A hung disk must not stop the thread that serves clients.
+/// Runs work with files on another thread, because a hung disk must not stop the thread that serves clients.
 async fn on_disk<T: Send + 'static>(
     work: impl FnOnce() -> cfgstore_client::Result<T> + Send + 'static,
 ) -> Result<T, Status> {

@@ -1,4 +1,9 @@
-//! The calls of hosts and people that have no valid certificate.
+//! Serves the calls of machines and people that have no valid certificate: discovering the cluster, joining it with a
+//! token, and renewing a certificate.
+//!
+//! A caller creates its own key, and signs each request with it as a *proof*. A token's secret entitles it to register
+//! that key as an [`Identity`]. From then on, the proof alone gets it a new certificate. Anybody can make these calls,
+//! so failed attempts are limited, and every step of a join is safe to repeat.
 
 use std::time::Duration;
 
@@ -17,8 +22,9 @@ use crate::grpc::{Reply, Request};
 
 const MAX_MEMBERS: usize = 9;
 pub(super) const MAX_HOSTS: usize = 5_000;
-/// A further login ends the oldest.
+/// With this many logins, a further one ends the oldest.
 const MAX_LOGINS_PER_TOKEN: usize = 500;
+/// Two clocks agree if they differ by no more than this.
 const MAX_SKEW_SECS: u64 = 2;
 const PORT_CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -29,7 +35,7 @@ pub(super) fn unknown_token() -> Status {
     ))
 }
 
-/// Adds the identity for a request with a verified secret, or finds that of an earlier attempt.
+/// Adds the identity of a key, or finds that of an earlier attempt. The token's secret must have been verified.
 fn register(
     records: &mut Records,
     token_id: &str,
@@ -37,7 +43,8 @@ fn register(
     request: &pb::JoinRequest,
 ) -> Result<Identity, Status> {
     let token = records.tokens.get_mut(token_id).ok_or_else(unknown_token)?;
-    let (kind, address) = (token.kind, request.address.clone().map(Address::from));
+    let kind = token.kind;
+    let address = request.address.clone().map(Address::from);
     let is_ephemeral = request.ephemeral && kind != Kind::Member;
     let name = match kind {
         Kind::User => token.user.clone(),
@@ -45,20 +52,21 @@ fn register(
         _ if is_ephemeral => format!("{:.70}-{key:.6}", request.name),
         _ => request.name.clone(),
     };
-    let earlier = records.identities.get(key);
-    if let Some(earlier) = earlier {
-        if (earlier.kind, &earlier.name, &earlier.address) != (kind, &name, &address)
-            || earlier.stage == Stage::Removed
-        {
+
+    if let Some(earlier) = records.identities.get(key) {
+        let has_same_options = earlier.kind == kind && earlier.name == name && earlier.address == address;
+        if !has_same_options || earlier.stage == Stage::Removed {
             return Err(Status::already_exists(format!(
                 "this host began to join as {0} with other options; repeat those, or run `cfgctl cluster remove {0}` on a member",
                 earlier.name
             )));
         }
+        // A repeated attempt takes no further use of the token.
         if earlier.token == token_id && now() < token.expires {
             return Ok(earlier.clone());
         }
     }
+
     token.check_usable()?;
     token.uses = token.uses.saturating_add(1);
     let identity = Identity {
@@ -77,67 +85,108 @@ fn register(
         seen: now(),
         ..Identity::default()
     };
+
+    // An earlier attempt of the same key must not count as a rival for the name.
     records.identities.remove(key);
     make_room(records, &identity)?;
     records.identities.insert(key.to_owned(), identity.clone());
     Ok(identity)
 }
 
+/// Fails unless a new machine has a free name and address, and the cluster has room for it. A login always finds room.
 pub(super) fn make_room(records: &mut Records, new: &Identity) -> Result<(), Status> {
     if new.kind == Kind::User {
-        let logins = || {
-            records
-                .identities
-                .iter()
-                .filter(|(_, other)| other.token == new.token)
-        };
-        if let Some((oldest, _)) = logins()
-            .min_by_key(|(_, it)| it.seen)
-            .filter(|_| logins().count() >= MAX_LOGINS_PER_TOKEN)
-        {
-            records.identities.remove(&oldest.clone());
-        }
+        make_room_for_login(records, &new.token);
         return Ok(());
     }
+
     check_name(&new.name).map_err(status_of)?;
-    new.address
-        .iter()
-        .try_for_each(Address::check)
-        .map_err(status_of)?;
-    for (_, other) in records.nodes() {
-        let shares_port = |(a, b): (&Address, &Address)| {
-            a.host == b.host && a.ports().iter().any(|port| b.ports().contains(port))
-        };
-        let (what, option) = match new.address.as_ref().zip(other.address.as_ref()) {
-            _ if other.name.eq_ignore_ascii_case(&new.name) => (format!("the name {}", new.name), "--name"),
-            Some(both) if shares_port(both) => (format!("the address {}", both.0.endpoint()), "--address"),
-            _ => continue,
-        };
-        return Err(Status::already_exists(format!(
-            "{what} is taken; choose another with {option}, or if that machine is gone, run `cfgctl cluster remove {}` on a member",
-            other.name
-        )));
+    if let Some(address) = &new.address {
+        address.check().map_err(status_of)?;
     }
+    for (_, other) in records.nodes() {
+        check_distinct(new, other)?;
+    }
+
     let limit = if new.kind == Kind::Member {
         MAX_MEMBERS
     } else {
         MAX_HOSTS
     };
-    match records
-        .nodes()
-        .filter(|(_, other)| other.kind == new.kind)
-        .count()
-        < limit
-    {
-        true => Ok(()),
-        false => Err(Status::failed_precondition(format!(
+    let of_same_kind = records.nodes().filter(|(_, other)| other.kind == new.kind);
+    if of_same_kind.count() >= limit {
+        return Err(Status::failed_precondition(format!(
             "a cluster has at most {limit} {}s; remove one first",
             new.kind.name()
-        ))),
+        )));
+    }
+    Ok(())
+}
+
+/// Ends the login of a token that was seen longest ago, if that token has too many.
+fn make_room_for_login(records: &mut Records, token_id: &str) {
+    let logins = records
+        .identities
+        .iter()
+        .filter(|(_, login)| login.token == token_id);
+    if logins.clone().count() >= MAX_LOGINS_PER_TOKEN
+        && let Some((oldest_key, _)) = logins.min_by_key(|(_, login)| login.seen)
+    {
+        records.identities.remove(&oldest_key.clone());
     }
 }
 
+/// Fails if a new machine has the name of another, or one of its ports.
+fn check_distinct(new: &Identity, other: &Identity) -> Result<(), Status> {
+    let taken = |what: String, option: &str| {
+        Status::already_exists(format!(
+            "{what} is taken; choose another with {option}, or if that machine is gone, run `cfgctl cluster remove {}` on a member",
+            other.name
+        ))
+    };
+
+    if other.name.eq_ignore_ascii_case(&new.name) {
+        return Err(taken(format!("the name {}", new.name), "--name"));
+    }
+    if let Some(wanted) = &new.address
+        && let Some(used) = &other.address
+        && wanted.host == used.host
+        && wanted.ports().iter().any(|port| used.ports().contains(port))
+    {
+        return Err(taken(format!("the address {}", wanted.endpoint()), "--address"));
+    }
+    Ok(())
+}
+
+/// Fails unless a request is for the kind of its token. Only a member names an address, and only a login has no name.
+fn check_kind(request: &pb::JoinRequest, token: &TokenRecord) -> Result<(), Status> {
+    let is_for_member = request.address.is_some();
+    let is_for_login = request.name.is_empty();
+    if is_for_member != (token.kind == Kind::Member) || is_for_login != (token.kind == Kind::User) {
+        return Err(Status::permission_denied(format!(
+            "this is a {} token; get one of the right kind with `cfgctl token create`",
+            token.kind.name()
+        )));
+    }
+    Ok(())
+}
+
+/// Returns the fingerprint of the key that a proof names, without checking its signature.
+fn claimed_key(proof: Option<&pb::KeyProof>) -> String {
+    PublicKey(proof.map_or(&[], |proof| &proof.public_key)).fingerprint()
+}
+
+/// Who presents a token.
+#[derive(Clone, Copy, PartialEq)]
+enum Applicant {
+    /// The cluster does not know its key yet.
+    New,
+    /// It has an identity, which is to get the token's role and rights.
+    Registered,
+}
+
 impl Join {
+    /// Tells anybody the certificates of the CA, and whether this cluster takes writes.
     pub async fn discover(&self, request: Request<pb::DiscoverRequest>) -> Reply<pb::DiscoverResponse> {
         self.note_announcement(request.get_ref());
         let authorities = self
@@ -156,113 +205,144 @@ impl Join {
     }
 
     pub async fn join(&self, request: Request<pb::JoinRequest>) -> Reply<pb::Enrolled> {
-        self.use_token(request, false).await
+        self.use_token(request, Applicant::New).await
     }
 
     pub async fn rejoin(&self, request: Request<pb::JoinRequest>) -> Reply<pb::Enrolled> {
-        self.use_token(request, true).await
+        self.use_token(request, Applicant::Registered).await
     }
 
-    async fn use_token(&self, request: Request<pb::JoinRequest>, is_registered: bool) -> Reply<pb::Enrolled> {
+    /// Verifies the secret of a token, within the limit on failed attempts, and then admits the applicant.
+    async fn use_token(
+        &self,
+        request: Request<pb::JoinRequest>,
+        applicant: Applicant,
+    ) -> Reply<pb::Enrolled> {
         self.node()?;
-        let (asked, caller) = (request.get_ref(), request.caller());
+        let asked = request.get_ref();
+        let caller = request.caller();
         let token = Token::parse(asked.token.as_bytes()).map_err(status_of)?;
         self.ctx.refuse_if_superseded(tonic::Code::Unavailable)?;
+
         let id = token.id();
-        let attempt = self.attempts.attempt(
-            &id,
-            caller.address.as_deref().unwrap_or_default(),
-            rand::random::<u64>(),
-        );
+        let from = caller.address.as_deref().unwrap_or_default();
+        let attempt = self.attempts.attempt(&id, from, rand::random::<u64>());
         let attempt = attempt
             .await
             .map_err(|_| Status::resource_exhausted("too many failed attempts; wait a minute"))?;
+
+        // A token with a wrong secret counts as unknown.
         self.ctx.linearizable().await?;
-        let record =
-            records::token(&self.ctx.member.state(), &id).filter(|it| it.secret_hash == token.secret_hash());
+        let record = records::token(&self.ctx.member.state(), &id)
+            .filter(|record| record.secret_hash == token.secret_hash());
         let result = match &record {
-            Some(TokenRecord { kind, .. })
-                if (*kind == Kind::Member) != asked.address.is_some()
-                    || (*kind == Kind::User) != asked.name.is_empty() =>
-            {
-                Err(Status::permission_denied(format!(
-                    "this is a {} token; get one of the right kind with `cfgctl token create`",
-                    kind.name()
-                )))
-            }
-            Some(record) if is_registered => self.readmit(&caller, asked, (&id, record)).await,
-            Some(record) => self.admit(&caller, asked, (&id, record)).await,
+            Some(record) => self.admit_applicant(applicant, &caller, asked, &id, record).await,
             None => Err(unknown_token()),
         };
+
         if result.is_err() || !asked.dry_run {
             request.describe(|_| format!("token {id}, name {:.80}", asked.name.escape_default().to_string()));
         }
-        attempt.finish(
-            !result
-                .as_ref()
-                .is_err_and(|error| error.code() == tonic::Code::PermissionDenied),
-        );
-        // Provisioning for 0.3.0 may pass any token that the cluster once had, which must not fail.
-        let key = PublicKey(asked.proof.as_ref().map_or(&[], |it| &it.public_key)).fingerprint();
-        let is_old =
-            records::valid_identity(&self.ctx.member.state(), &key).is_ok_and(|it| it.token_roles.is_none());
-        if is_registered && record.is_none() && is_old {
+        let was_denied = result
+            .as_ref()
+            .is_err_and(|error| error.code() == tonic::Code::PermissionDenied);
+        attempt.finish(!was_denied);
+
+        // The provisioning of a host that joined under version 0.3.0 may pass any token that the cluster once had. That
+        // must not fail, so such a host gets another code than a denial.
+        let key = claimed_key(asked.proof.as_ref());
+        let joined_under_0_3 = records::valid_identity(&self.ctx.member.state(), &key)
+            .is_ok_and(|identity| identity.token_roles.is_none());
+        if applicant == Applicant::Registered && record.is_none() && joined_under_0_3 {
             return Err(Status::not_found(unknown_token().message()));
         }
         result.map(Response::new)
     }
 
+    async fn admit_applicant(
+        &self,
+        applicant: Applicant,
+        caller: &Caller,
+        request: &pb::JoinRequest,
+        token_id: &str,
+        token: &TokenRecord,
+    ) -> Result<pb::Enrolled, Status> {
+        check_kind(request, token)?;
+        match applicant {
+            Applicant::New => self.admit(caller, request, token_id, token).await,
+            Applicant::Registered => self.readmit(caller, request, token_id, token).await,
+        }
+    }
+
+    /// Registers a new key. A machine then gets its user, and a member its place in Raft's membership.
     async fn admit(
         &self,
         caller: &Caller,
         request: &pb::JoinRequest,
-        (id, token): (&str, &TokenRecord),
+        token_id: &str,
+        token: &TokenRecord,
     ) -> Result<pb::Enrolled, Status> {
-        let key = enroll::verify(request.proof.as_ref(), id).map_err(status_of)?;
+        let key = enroll::verify(request.proof.as_ref(), token_id).map_err(status_of)?;
         let fingerprint = key.fingerprint();
         super::rejoin::check_links(request, token)?;
+
         if request.dry_run {
-            register(&mut self.records().await?.0, id, &fingerprint, request)?;
+            // This registers the key only in a copy of the records, to see whether that works.
+            let (mut copy, _) = self.records().await?;
+            register(&mut copy, token_id, &fingerprint, request)?;
+            drop(copy);
             return self.check_ports(request, key).await;
         }
-        let (id, own, request) = (id.to_owned(), fingerprint.clone(), request.clone());
-        let begin = move |records: &mut Records| register(records, &id, &own, &request);
+
+        let begin = {
+            let token_id = token_id.to_owned();
+            let fingerprint = fingerprint.clone();
+            let request = request.clone();
+            move |records: &mut Records| register(records, &token_id, &fingerprint, &request)
+        };
         let identity = self.update_in_batch(Box::new(begin)).await?;
+
+        // The identity is only valid once these steps are done. If one fails, a further attempt continues here.
         if identity.stage == Stage::Joining {
             let roles = token.roles.iter().cloned().collect();
             sign_on::update_user(&self.ctx, (caller, "join"), &identity.user(), &roles).await?;
             self.add_member(identity.address.as_ref()).await?;
-            let finish = move |all: &mut Records| {
-                let it = all
+
+            let finish = move |records: &mut Records| {
+                let identity = records
                     .identities
                     .get_mut(&fingerprint)
                     .ok_or_else(records::removed)?;
-                if it.stage == Stage::Joining {
-                    it.stage = Stage::Joined;
+                if identity.stage == Stage::Joining {
+                    identity.stage = Stage::Joined;
                 }
-                Ok(it.clone())
+                Ok(identity.clone())
             };
             self.update_in_batch(Box::new(finish)).await?;
         }
         self.welcome(key)
     }
 
+    /// Adds a learner at `address` to Raft's membership, unless that has it already. An application host has no
+    /// address.
     pub(super) async fn add_member(&self, address: Option<&Address>) -> Result<(), Status> {
-        if let Some(address) = address.filter(|address| self.member_at(address).is_none()) {
+        if let Some(address) = address
+            && self.member_at(address).is_none()
+        {
             let added = self.ctx.member.add_member(vec![address.peer_url()], true).await;
             added.map_err(errors::of_membership)?;
         }
         Ok(())
     }
 
-    /// Builds the response to a token.
+    /// Builds the response to a token. A new member also gets the master keys and the private keys of the CA.
     pub(super) fn welcome(&self, key: PublicKey<'_>) -> Result<pb::Enrolled, Status> {
         let (identity, mut enrolled) = self.enrolled(key, "")?;
-        // A member that has started needs no repetition, and gets later keys only with its certificate.
-        if let Some(member) = identity
-            .address
-            .and_then(|address| self.member_at(&address))
-            .filter(|it| !it.started)
+
+        // A member that has started has no need to repeat its join, and gets later keys only with its certificate.
+        if let Some(address) = &identity.address
+            && let Some(member) = self.member_at(address)
+            && !member.started
         {
             tracing::info!(
                 name = identity.name,
@@ -275,6 +355,8 @@ impl Join {
         Ok(enrolled)
     }
 
+    /// Answers the dry run of a future member, which sends its public key to whoever connects to its ports meanwhile.
+    /// Fails unless both ports are reachable from here, and returns the other members that are reachable.
     pub(super) async fn check_ports(
         &self,
         request: &pb::JoinRequest,
@@ -282,117 +364,166 @@ impl Join {
     ) -> Result<pb::Enrolled, Status> {
         let address = request.address.clone().map(Address::from);
         let address = &address.ok_or_else(|| Status::invalid_argument("only a member has ports to check"))?;
-        for target in address.ports().map(|port| address.with_port(port)) {
-            let mut answer = vec![0; key.0.len()];
-            let read = async { dial(&target).await.ok()?.read_exact(&mut answer).await.ok() };
-            if tokio::time::timeout(PORT_CHECK_TIMEOUT, read).await.is_err() || answer != key.0 {
-                let first = if address.is_name() {
-                    "if this host has just started, DNS may still give its previous address, so repeat the command for a minute. Otherwise "
-                } else {
-                    ""
-                };
-                return Err(Status::failed_precondition(format!(
-                    "the member {} cannot reach this host at {target}; {first}open that port in the firewall, or correct --address",
-                    self.node()?.name
-                )));
-            }
+        for port in address.ports() {
+            self.check_port(address, port, key).await?;
         }
-        let own = &self.node()?.address;
-        // A member that moves cannot check itself.
-        let previous = &records::valid_identity(&self.ctx.member.state(), &key.fingerprint())
+
+        // A member that moves cannot check itself, so the response leaves out its previous address as well as its new
+        // one.
+        let own_address = &self.node()?.address;
+        let previous_address = &records::valid_identity(&self.ctx.member.state(), &key.fingerprint())
             .ok()
-            .and_then(|it| it.address);
-        let reach = |member: Address| async move {
-            let runs =
-                own.as_ref() == Some(&member) || dial(&member.with_port(member.peer_port)).await.is_ok();
-            (runs && member != *address && Some(&member) != previous.as_ref()).then(|| member.into())
+            .and_then(|identity| identity.address);
+        let keep_if_reachable = |member: Address| async move {
+            let is_running = own_address.as_ref() == Some(&member)
+                || dial(&member.with_port(member.peer_port)).await.is_ok();
+            let is_applicant = member == *address || previous_address.as_ref() == Some(&member);
+            if is_running && !is_applicant {
+                Some(member.into())
+            } else {
+                None
+            }
         };
-        let members = join_all(self.members().into_iter().map(reach))
-            .await
-            .into_iter()
-            .flatten()
-            .collect();
+        let reachable = join_all(self.members().into_iter().map(keep_if_reachable)).await;
         Ok(pb::Enrolled {
-            members,
+            members: reachable.into_iter().flatten().collect(),
             ..Default::default()
         })
     }
 
+    /// Fails unless whoever listens on a port answers with `key`.
+    async fn check_port(&self, address: &Address, port: u16, key: PublicKey<'_>) -> Result<(), Status> {
+        let target = address.with_port(port);
+        let mut answer = vec![0; key.0.len()];
+        let read = async { dial(&target).await.ok()?.read_exact(&mut answer).await.ok() };
+        if tokio::time::timeout(PORT_CHECK_TIMEOUT, read).await.is_ok() && answer == key.0 {
+            return Ok(());
+        }
+
+        let advice_on_dns = if address.is_name() {
+            "if this host has just started, DNS may still give its previous address, so repeat the command for a minute. Otherwise "
+        } else {
+            ""
+        };
+        Err(Status::failed_precondition(format!(
+            "the member {} cannot reach this host at {target}; {advice_on_dns}open that port in the firewall, or correct --address",
+            self.node()?.name
+        )))
+    }
+
+    /// Gives the owner of a registered key the cluster's present state, and a new certificate if its own is due.
     pub async fn renew(&self, request: Request<pb::RenewRequest>) -> Reply<pb::Enrolled> {
         let founded = self.node()?.founded;
-        let pb::RenewRequest {
-            proof,
-            certificate,
-            cluster_id,
-            last_write,
-        } = request.get_ref();
-        let claimed = PublicKey(proof.as_ref().map_or(&[], |proof| &proof.public_key)).fingerprint();
+        let asked = request.get_ref();
+        let fingerprint = claimed_key(asked.proof.as_ref());
+        let find_identity = || records::valid_identity(&self.ctx.member.state(), &fingerprint);
+
+        // Equal guesses count as one failure. A removed host keeps asking, so an unknown key always makes the same
+        // guess, while each wrong signature for a known key counts.
         let from = request.call.caller.address.as_deref().unwrap_or_default();
-        // A removed host keeps asking, so each unknown key counts once, and each wrong signature.
-        let known = || records::valid_identity(&self.ctx.member.state(), &claimed);
-        let guess = known().is_ok().then(rand::random::<u64>);
-        let attempt = self.attempts.attempt(&claimed, from, guess).await?;
+        let guess = if find_identity().is_ok() {
+            Some(rand::random::<u64>())
+        } else {
+            None
+        };
+        let attempt = self.attempts.attempt(&fingerprint, from, guess).await?;
         self.ctx.linearizable().await?;
-        let key = known().and_then(|_| enroll::verify(proof.as_ref(), "").map_err(status_of));
-        attempt.finish(key.is_ok());
-        if key.is_ok() {
-            self.finish_deletion(&claimed).await?;
+        let verified_key =
+            find_identity().and_then(|_| enroll::verify(asked.proof.as_ref(), "").map_err(status_of));
+        attempt.finish(verified_key.is_ok());
+
+        if verified_key.is_ok() {
+            self.finish_deletion(&fingerprint).await?;
         }
-        // Times of two clocks are compared only if those agree, and this one has not been set back since the restore.
-        let clocks_agree =
-            founded <= now() && proof.iter().any(|it| it.time.abs_diff(now()) <= MAX_SKEW_SECS);
-        let must_stay_out =
-            *cluster_id == self.ctx.cluster_id() || clocks_agree && (1..=founded).contains(last_write);
-        if must_stay_out && known().is_err_and(|it| it.code() == tonic::Code::NotFound) {
+        if self.must_stay_out_if_unknown(asked, founded)
+            && find_identity().is_err_and(|error| error.code() == tonic::Code::NotFound)
+        {
             return Err(records::removed());
         }
-        let (identity, enrolled) = self.enrolled(key?, certificate)?;
+
+        let (identity, enrolled) = self.enrolled(verified_key?, &asked.certificate)?;
         if identity.kind != Kind::Member {
-            // The caller then asks the next member, until it reaches the restored one.
+            // If a restored cluster has replaced this one, the caller asks the next member, until it reaches that one.
             self.ctx.refuse_if_superseded(tonic::Code::Unavailable)?;
         }
-        let authorities = &self.keychain()?.authorities;
-        let (life_secs, newest) = (authorities.certificate_secs, authorities.newest());
-        // A host can ask for certificates at will, so only one that is due or from a new CA is worth a write.
-        let has_new_ca = identity.kind == Kind::Host && identity.authority != newest;
-        // The record's times are too late if the clock was fast.
-        let is_due = has_new_ca || identity.certificate_expires.abs_diff(now() + life_secs) > life_secs / 10;
-        let is_renewed = enrolled.certificate != *certificate && is_due;
-        if is_renewed
-            || identity
-                .forget_after_secs
-                .is_some_and(|secs| identity.seen.abs_diff(now()) > secs / 2)
-        {
-            let note = |it: &mut Identity| {
-                it.seen = now();
-                if is_renewed {
-                    it.certificate_expires = now() + life_secs;
-                }
-                if is_renewed && has_new_ca {
-                    it.authority = newest.to_owned();
-                }
-            };
-            // A full store must not stop renewals.
-            let _ = self.update_identity(&claimed, note).await;
-        }
+        let has_new_certificate = enrolled.certificate != asked.certificate;
+        self.record_renewal(&fingerprint, &identity, has_new_certificate)
+            .await?;
         Ok(Response::new(enrolled))
+    }
+
+    /// Returns whether a caller whose key is unknown is to be told that it was removed. That holds if it names this
+    /// very cluster, or if the last write that it saw is from before the time at which this one was `founded` or
+    /// restored.
+    fn must_stay_out_if_unknown(&self, asked: &pb::RenewRequest, founded: u64) -> bool {
+        // Times of two clocks are compared only if those agree, and this one has not been set back since the restore.
+        let clocks_agree = founded <= now()
+            && asked
+                .proof
+                .as_ref()
+                .is_some_and(|proof| proof.time.abs_diff(now()) <= MAX_SKEW_SECS);
+        asked.cluster_id == self.ctx.cluster_id()
+            || (clocks_agree && (1..=founded).contains(&asked.last_write))
+    }
+
+    /// Notes in the record of an identity that it is alive, and what its new certificate says, if that is worth a
+    /// write.
+    async fn record_renewal(
+        &self,
+        fingerprint: &str,
+        identity: &Identity,
+        has_new_certificate: bool,
+    ) -> Result<(), Status> {
+        let keychain = self.keychain()?;
+        let life_secs = keychain.authorities.certificate_secs;
+        let newest_ca = keychain.authorities.newest();
+
+        // A host can ask for certificates at will, so only one that is due or from a new CA is recorded. The times are
+        // compared in both directions, because those of the record are too late if the clock was fast.
+        let has_new_ca = identity.kind == Kind::Host && identity.authority != newest_ca;
+        let is_due = has_new_ca || identity.certificate_expires.abs_diff(now() + life_secs) > life_secs / 10;
+        let records_certificate = has_new_certificate && is_due;
+        let is_seen_outdated = identity
+            .forget_after_secs
+            .is_some_and(|secs| identity.seen.abs_diff(now()) > secs / 2);
+        if !records_certificate && !is_seen_outdated {
+            return Ok(());
+        }
+
+        let note = |stored: &mut Identity| {
+            stored.seen = now();
+            if records_certificate {
+                stored.certificate_expires = now() + life_secs;
+                if has_new_ca {
+                    stored.authority = newest_ca.to_owned();
+                }
+            }
+        };
+        // A full store must not stop renewals, so a failure is ignored.
+        let _ = self.update_identity(fingerprint, note).await;
+        Ok(())
     }
 
     /// Builds the response for a key, with a new certificate if the present one is due.
     pub(super) fn enrolled(
         &self,
         key: PublicKey<'_>,
-        present: &str,
+        present_certificate: &str,
     ) -> Result<(Identity, pb::Enrolled), Status> {
-        let (state, keychain) = (self.ctx.member.state(), self.keychain()?);
+        let state = self.ctx.member.state();
+        let keychain = self.keychain()?;
         let identity = records::valid_identity(&state, &key.fingerprint())?;
-        let certificate =
-            match keychain.is_due(present) || !Unverified::parse(present).is_some_and(|it| it.is_for(key)) {
-                true => keychain
-                    .issue(&identity.user(), identity.address.as_ref(), key)
-                    .map_err(status_of)?,
-                false => present.to_owned(),
-            };
+
+        let can_keep_certificate = !keychain.is_due(present_certificate)
+            && Unverified::parse(present_certificate).is_some_and(|certificate| certificate.is_for(key));
+        let certificate = if can_keep_certificate {
+            present_certificate.to_owned()
+        } else {
+            keychain
+                .issue(&identity.user(), identity.address.as_ref(), key)
+                .map_err(status_of)?
+        };
+
         let enrolled = pb::Enrolled {
             name: identity.name.clone(),
             certificate,

@@ -1,8 +1,9 @@
-//! Join tokens, identities and the CA, in a cluster from `cfgctl cluster create`.
+//! Lets members, application hosts and people join a cluster that `cfgctl cluster create` has made, and leave it.
 //!
-//! The [`records`] say which keys belong to whom, and the client port accepts no other certificate. [`tokens`] and
-//! [`enrollment`] add to them, [`rejoin`] changes them, and [`nodes`] removes from them. [`authority`]
-//! keeps this member's files current.
+//! Such a cluster is its own certificate authority (CA). A newcomer presents a *token*, and gets a certificate for its
+//! key. The [`records`] say which keys belong to whom, and the client port accepts no other certificate. [`tokens`] and
+//! [`enrollment`] add to the records, [`rejoin`] changes them, and [`nodes`] removes from them. [`authority`] keeps
+//! this member's files current.
 
 mod absent;
 mod authority;
@@ -31,20 +32,26 @@ use crate::tasks::Tasks;
 
 const JOINS_PER_ADDRESS: usize = 8;
 
+/// The state that the services for enrollment, tokens and nodes share.
 pub(crate) struct Join {
     ctx: Arc<Context>,
+    /// The directory with this member's key, certificate and keychain.
     folder: Folder,
     mirror: Mirror,
     hosts: Arc<Hosts>,
-    /// A copy of the file, which is written first.
+    /// The CAs with their private keys, read on first use. A change is written to the file before it appears here.
     keychain: Mutex<Option<Arc<Keychain>>>,
     changing_keychain: tokio::sync::Mutex<()>,
     /// Updates of the records conflict with each other, so those of one member take turns.
     updating: tokio::sync::Mutex<()>,
-    queued: Mutex<Vec<records::Queued>>,
+    /// The steps of joins that wait to be committed together.
+    queued: Mutex<Vec<records::QueuedJoin>>,
+    /// Whoever holds this lock commits the queued steps.
     batching: tokio::sync::Mutex<()>,
+    /// Limits the failed attempts of callers without a certificate.
     attempts: LoginLimits,
-    /// Set from the start of a rotation until this member has ended the sign-ins from before its end.
+    /// Whether a removed member may have forged sign-ins. It is set from the start of a rotation of the CA until this
+    /// member has ended the sign-ins from before the rotation's end.
     doubts_sign_ins: AtomicBool,
 }
 
@@ -62,6 +69,8 @@ pub(super) fn start(ctx: &Arc<Context>, mirror: &Mirror, hosts: &Arc<Hosts>, tas
         attempts: LoginLimits::new(JOINS_PER_ADDRESS),
         doubts_sign_ins: Default::default(),
     });
+
+    // A store that `cfgctl cluster create` has not set up has no node, and runs none of this.
     if let (Some(node), Some(tls)) = (&ctx.config.node, &ctx.certificates.client) {
         let ctx = Arc::downgrade(ctx);
         tls.accept_only(move |holder| ctx.upgrade().is_some_and(|ctx| kind_of(&ctx, holder).is_some()));
@@ -72,13 +81,17 @@ pub(super) fn start(ctx: &Arc<Context>, mirror: &Mirror, hosts: &Arc<Hosts>, tas
     join
 }
 
-/// Returns `None` unless the key is registered under that name.
+/// Returns what the holder of a certificate is, or `None` unless its key is registered under the certificate's name.
 fn kind_of(ctx: &Context, holder: &cfgstore_tls::Holder) -> Option<cfgstore_join::Kind> {
     let identity = records::valid_identity(&ctx.member.state(), &holder.key).ok()?;
-    (identity.user() == holder.name).then_some(identity.kind)
+    if identity.user() != holder.name {
+        return None;
+    }
+    Some(identity.kind)
 }
 
 impl Join {
+    /// Returns this member's place in the cluster. Fails in a store without join tokens, so methods call it as a check.
     fn node(&self) -> Result<&Node, Status> {
         self.ctx.config.node.as_ref().ok_or_else(|| {
             let advice = "`cfgctl cluster create` turns a single host into a cluster that has them";
@@ -89,24 +102,28 @@ impl Join {
 
     fn keychain(&self) -> Result<Arc<Keychain>, Status> {
         self.node()?;
-        match &mut *self.keychain.lock().ignore_poison() {
-            Some(keychain) => Ok(keychain.clone()),
-            unread => Ok(unread
-                .insert(Arc::new(self.folder.keychain().map_err(status_of)?))
-                .clone()),
+        let mut cached = self.keychain.lock().ignore_poison();
+        if let Some(keychain) = &*cached {
+            return Ok(keychain.clone());
         }
+
+        let keychain = Arc::new(self.folder.keychain().map_err(status_of)?);
+        *cached = Some(keychain.clone());
+        Ok(keychain)
     }
 
-    /// Succeeds also if an earlier attempt has had the effect already.
+    /// Changes users or roles with the server's own rights. It also succeeds if an earlier attempt has had the effect.
     async fn change_auth(&self, command: AuthCommand) -> Result<(), Status> {
-        let is_refused = || self.ctx.member.state().auth().after(&command).is_err();
-        match self
+        // If the present state refuses the command too, the failure is one such as "the user does not exist".
+        let is_done_already = || self.ctx.member.state().auth().after(&command).is_err();
+        let result = self
             .ctx
             .propose(Caller::internal(), Command::Auth(command.clone()))
-            .await
-        {
-            Err(error) if error.code() == Code::FailedPrecondition && is_refused() => Ok(()),
-            result => result.map(drop),
+            .await;
+        match result {
+            Ok(_) => Ok(()),
+            Err(error) if error.code() == Code::FailedPrecondition && is_done_already() => Ok(()),
+            Err(error) => Err(error),
         }
     }
 }

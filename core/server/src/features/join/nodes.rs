@@ -1,15 +1,19 @@
-//! Registers the first member, removes hosts, and forgets what has ended.
+//! Manages the *nodes* of a cluster, which are its members and its application hosts.
+//!
+//! This registers the first member of a new or restored cluster, removes a node on request, and lets the leader delete
+//! the identities and tokens that have ended. Each of these takes several commands, and is safe to repeat after a
+//! failure.
 
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use cfgstore_join::{Address, Kind, Node, check_name, enroll, now, pb};
 use cfgstore_replica::MemberInfo;
-use cfgstore_store::{AuthCommand, Caller, ROOT};
+use cfgstore_store::{AuthCommand, Caller, ROOT, State};
 use futures_util::future::join_all;
 use tonic::{Response, Status};
 
-use super::records::{self, Identity, Records, Stage};
+use super::records::{self, Identity, Records, Stage, TokenRecord};
 use super::tokens::DAY_SECS;
 use super::{Join, absent, status_of};
 use crate::errors;
@@ -17,16 +21,35 @@ use crate::features::{secrets, sign_on, status::probe};
 use crate::grpc::{Reply, Request};
 use crate::secrets::grants::Grant;
 
+/// What becomes of the record of a node that is deleted.
+#[derive(Clone, Copy, PartialEq)]
+enum FateOfRecord {
+    Deleted,
+    /// The record stays with the stage [`Stage::Removed`], so that the node does not join again by itself.
+    MarkedAsRemoved,
+}
+
+/// Returns the host and the port of the first of a member's URLs.
+fn host_and_port(urls: &[String]) -> Option<(String, u16)> {
+    let (host, port) = urls.first()?.strip_prefix("https://")?.rsplit_once(':')?;
+    Some((host.trim_matches(['[', ']']).to_owned(), port.parse().ok()?))
+}
+
+/// Returns the time until which the record of a token is kept after it has expired.
+fn kept_until(token: &TokenRecord) -> u64 {
+    // Machines or jobs depend on a reusable token that is in use, so there must be time to notice and to extend it.
+    let is_depended_on = token.max_uses.is_none() && token.uses > 0;
+    let days = if is_depended_on { 14 } else { 1 };
+    token.expires + days * DAY_SECS
+}
+
 impl Join {
     /// Returns the members that have started, this one first.
     pub(super) fn members(&self) -> Vec<Address> {
-        let split = |urls: &[String]| {
-            let (host, port) = urls.first()?.strip_prefix("https://")?.rsplit_once(':')?;
-            Some((host.trim_matches(['[', ']']).to_owned(), port.parse().ok()?))
-        };
+        // A member has no client URLs until it has started.
         let address = |member: &MemberInfo| {
-            let ((host, client_port), (_, peer_port)) =
-                (split(&member.client_urls)?, split(&member.peer_urls)?);
+            let (host, client_port) = host_and_port(&member.client_urls)?;
+            let (_, peer_port) = host_and_port(&member.peer_urls)?;
             Some(Address {
                 host,
                 client_port,
@@ -38,6 +61,7 @@ impl Join {
         members.iter().filter_map(address).collect()
     }
 
+    /// Returns the entry of Raft's membership for an address.
     pub(super) fn member_at(&self, address: &Address) -> Option<MemberInfo> {
         self.ctx
             .member
@@ -46,8 +70,8 @@ impl Join {
             .find(|member| member.peer_urls.contains(&address.peer_url()))
     }
 
-    /// Makes this the only member in the records, and enables authentication. It is safe to repeat.
-    pub(super) async fn found(&self, node: &Node) -> Result<(), Status> {
+    /// Sets up a new or restored cluster: makes this the only member in the records, and enables authentication.
+    pub(super) async fn found_cluster(&self, node: &Node) -> Result<(), Status> {
         self.ctx.member.ready().await;
         // This also raises the feature level.
         self.change_auth(AuthCommand::ResetTokenSecret).await?;
@@ -59,32 +83,60 @@ impl Join {
         })
         .await?;
 
-        let (caller, auth) = (Caller::internal(), state.auth());
-        // Local programs of a store that had authentication gain nothing.
+        // If the store had authentication and stays on its machine, its local programs gain no rights.
+        let caller = Caller::internal();
         let is_new_machine =
-            records.nodes().count() > 0 && records.nodes().all(|(_, it)| it.name != node.name);
-        if !auth.is_enabled() || is_new_machine {
-            let mut roles = BTreeSet::from([self.role_for(None).await?]);
-            // This machine takes over the applications of the lost members. An interrupted attempt may have deleted those.
-            let members = records
-                .nodes()
-                .filter(|(_, it)| it.kind == Kind::Member)
-                .map(|(_, it)| it.user());
-            let users = Vec::from_iter(members.chain([node.host_user()]).filter_map(|it| auth.user(&it)));
-            let grants = state.environments().map(|it| Grant::Decrypt.role(it));
-            roles.extend(grants.filter(|role| users.iter().any(|it| it.has_role(role))));
+            records.nodes().count() > 0 && records.nodes().all(|(_, identity)| identity.name != node.name);
+        if !state.auth().is_enabled() || is_new_machine {
+            let roles = self.roles_of_founder(node, &records, &state).await?;
             sign_on::update_user(&self.ctx, (&caller, "join"), &node.host_user(), &roles).await?;
         }
-        for (key, lost) in records
-            .nodes()
-            .filter(|(_, it)| it.kind == Kind::Member && it.name != node.name)
-        {
-            self.delete(key, lost, false).await?;
+
+        for (key, identity) in records.nodes() {
+            let is_lost_member = identity.kind == Kind::Member && identity.name != node.name;
+            if is_lost_member {
+                self.delete(key, identity, FateOfRecord::Deleted).await?;
+            }
         }
-        let (key, keychain) = (
-            self.folder.key().map_err(status_of)?.public().fingerprint(),
-            self.keychain()?,
-        );
+        self.register_founder(node).await?;
+
+        self.grant(&caller, ROOT, &BTreeSet::from([ROOT.to_owned()]))
+            .await?;
+        secrets::grants::keep_local_keys(&self.ctx, &self.mirror, Some(node)).await?;
+        self.change_auth(AuthCommand::Enable).await
+    }
+
+    /// Returns the roles of the founding machine's user. It takes over the applications of the lost members, so it gets
+    /// all keys, and may decrypt the secrets that any of them could.
+    async fn roles_of_founder(
+        &self,
+        node: &Node,
+        records: &Records,
+        state: &State,
+    ) -> Result<BTreeSet<String>, Status> {
+        let mut roles = BTreeSet::from([self.ensure_role_for(None).await?]);
+
+        // The founder's own user counts too, because an interrupted attempt may have deleted those of the lost members.
+        let names_of_members = records
+            .nodes()
+            .filter(|(_, identity)| identity.kind == Kind::Member)
+            .map(|(_, identity)| identity.user());
+        let users: Vec<_> = names_of_members
+            .chain([node.host_user()])
+            .filter_map(|name| state.auth().user(&name))
+            .collect();
+
+        let decrypting_roles = state
+            .environments()
+            .map(|environment| Grant::Decrypt.role(environment));
+        roles.extend(decrypting_roles.filter(|role| users.iter().any(|user| user.has_role(role))));
+        Ok(roles)
+    }
+
+    /// Puts this member's CA and key into the records, in place of any earlier identity with its name.
+    async fn register_founder(&self, node: &Node) -> Result<(), Status> {
+        let key = self.folder.key().map_err(status_of)?.public().fingerprint();
+        let keychain = self.keychain()?;
         let own = Identity {
             kind: Kind::Member,
             name: node.name.clone(),
@@ -97,91 +149,107 @@ impl Join {
             records.identities.insert(key.clone(), own.clone());
             Ok(())
         })
-        .await?;
-        self.grant(&caller, ROOT, &BTreeSet::from([ROOT.to_owned()]))
-            .await?;
-        secrets::grants::keep_local_keys(&self.ctx, &self.mirror, Some(node)).await?;
-        self.change_auth(AuthCommand::Enable).await
+        .await
     }
 
+    /// Removes a node by its name, for root. That may also be a machine that a restored cluster still waits to hear
+    /// from.
     pub async fn remove(&self, request: Request<pb::RemoveNodeRequest>) -> Reply<pb::RemoveNodeResponse> {
         let name = &request.get_ref().name;
         let missing = || Status::not_found("no member or host has this name; see `cfgctl cluster status`");
         check_name(name).map_err(|_| missing())?;
         request.describe(|_| format!("host {name}"));
         self.ctx.read_as_root(&request.caller()).await?;
-        let records = self.records().await?.0;
-        let found = records.nodes().find(|(_, it)| it.name == *name);
-        let removed = match found {
+
+        let (records, _) = self.records().await?;
+        let node = records.nodes().find(|(_, identity)| identity.name == *name);
+        let removed = match node {
             Some((key, identity)) => self.remove_node(key, identity, true).await?,
             None if records.unheard.contains_key(name) => Response::new(pb::RemoveNodeResponse::default()),
             None => return Err(missing()),
         };
         if records.unheard.contains_key(name) {
-            self.update(|all| Ok(all.unheard.remove(name))).await?;
+            self.update(|records| Ok(records.unheard.remove(name))).await?;
         }
         Ok(removed)
     }
 
+    /// Removes the node that asks for it. A signature with its registered key is its only proof.
     pub async fn leave(&self, request: Request<pb::LeaveRequest>) -> Reply<pb::RemoveNodeResponse> {
         self.node()?;
-        let (asked, from) = (request.get_ref(), request.caller().address.unwrap_or_default());
+        let asked = request.get_ref();
+        let from = request.caller().address.unwrap_or_default();
+
         let attempt = self.attempts.attempt(&from, &from, rand::random::<u64>()).await?;
         self.ctx.linearizable().await?;
-        let found = enroll::verify(asked.proof.as_ref(), enroll::LEAVE)
-            .map_err(status_of)
-            .and_then(|key| {
-                let key = key.fingerprint();
-                Ok((records::valid_identity(&self.ctx.member.state(), &key)?, key))
-            });
-        attempt.finish(found.is_ok());
-        let (identity, key) = found?;
+        let signer = self.signer_of(asked);
+        attempt.finish(signer.is_ok());
+        let (key, identity) = signer?;
+
         request.describe(|_| format!("host {}", identity.name));
         self.check_original(&identity, asked.member_id).await?;
-        self.update(|all| Ok(all.unheard.remove(&identity.name))).await?;
+        self.update(|records| Ok(records.unheard.remove(&identity.name)))
+            .await?;
         self.remove_node(&key, &identity, false).await
+    }
+
+    /// Returns the fingerprint of the key that has signed a request, and its owner.
+    fn signer_of(&self, request: &pb::LeaveRequest) -> Result<(String, Identity), Status> {
+        let key = enroll::verify(request.proof.as_ref(), enroll::LEAVE).map_err(status_of)?;
+        let fingerprint = key.fingerprint();
+        let identity = records::valid_identity(&self.ctx.member.state(), &fingerprint)?;
+        Ok((fingerprint, identity))
     }
 
     pub(super) fn member_of(&self, identity: &Identity) -> Option<MemberInfo> {
         self.member_at(identity.address.as_ref()?)
     }
 
+    /// Removes a node from Raft's membership and from the records. The response says which secrets the node may know,
+    /// and whether its token would let it in again.
     async fn remove_node(
         &self,
         key: &str,
         identity: &Identity,
         must_stay_out: bool,
     ) -> Reply<pb::RemoveNodeResponse> {
-        let (state, member) = (self.ctx.member.state(), self.member_of(identity));
+        let state = self.ctx.member.state();
+        let member = self.member_of(identity);
         let linked_environments = self.hosts.linked_on(&identity.name);
         if let Some(member) = &member {
             self.check_remaining(member).await?;
             let removed = self.ctx.member.remove_member(member.id).await;
             removed.map_err(errors::of_membership)?;
         }
-        let is_usable =
+
+        let is_token_usable =
             records::token(&state, &identity.token).is_some_and(|token| token.check_usable().is_ok());
         // A member that has removed itself can no longer write, so the leader does the rest.
-        if member.is_none_or(|member| member.id != self.ctx.member_id) {
-            self.delete(
-                key,
-                identity,
-                must_stay_out && is_usable && identity.forget_after_secs.is_some(),
-            )
-            .await?;
+        let has_removed_itself = member.is_some_and(|member| member.id == self.ctx.member_id);
+        if !has_removed_itself {
+            let would_join_again = is_token_usable && identity.forget_after_secs.is_some();
+            let fate = if must_stay_out && would_join_again {
+                FateOfRecord::MarkedAsRemoved
+            } else {
+                FateOfRecord::Deleted
+            };
+            self.delete(key, identity, fate).await?;
         }
+
+        // A member has the master key, and so could decrypt every environment.
+        let was_member = identity.kind == Kind::Member;
         let roles = state
             .auth()
             .user(&identity.user())
-            .map_or(&[][..], |it| &it.roles);
-        let known = state
+            .map_or(&[][..], |user| &user.roles);
+        let decryptable = state
             .environments()
-            .filter(|it| identity.kind == Kind::Member || Grant::Decrypt.is_held(state.auth(), roles, it));
+            .filter(|environment| was_member || Grant::Decrypt.is_held(state.auth(), roles, environment));
         Ok(Response::new(pb::RemoveNodeResponse {
-            environments: known.map(ToString::to_string).collect(),
+            environments: decryptable.map(ToString::to_string).collect(),
             linked_environments,
-            was_member: identity.kind == Kind::Member,
-            usable_token: if is_usable {
+            was_member,
+            usable_token: if is_token_usable {
                 identity.token.clone()
             } else {
                 String::new()
@@ -189,28 +257,48 @@ impl Join {
         }))
     }
 
-    /// Fails unless a majority of the others responds now. The leader would go by heartbeats that are seconds old.
+    /// Fails unless the cluster can go on without a member: a majority of the others must respond now. This asks them
+    /// itself, because the leader would go by heartbeats that are seconds old.
     pub(super) async fn check_remaining(&self, leaving: &MemberInfo) -> Result<(), Status> {
         let mut others = self.ctx.member.members();
-        others.retain(|it| it.id != leaving.id);
-        // A learner takes over from the only voter.
-        let has_voter = others.iter().any(|it| !it.is_learner);
-        others.retain(|it| !(has_voter && it.is_learner));
-        let reports = join_all(others.iter().map(|it| probe::ask(&self.ctx, &self.mirror, it.id))).await;
-        let kept = Vec::from_iter(reports.iter().flatten().flat_map(|it| it.master_checks.clone()));
-        let silent = others.iter().zip(reports).filter(|it| it.1.is_none());
-        let silent = Vec::from_iter(silent.map(|it| &it.0.name));
-        Err(Status::failed_precondition(match others.len() {
-            0 => "this is the only member; let another one join first".to_owned(),
-            count if 2 * silent.len() < count => return self.check_master_key(leaving, &kept).await,
-            _ => format!("the others would have no majority; first start or remove {silent:?}"),
-        }))
+        others.retain(|member| member.id != leaving.id);
+        // Learners count only if no voter remains, because a learner takes over from the only voter.
+        if others.iter().any(|member| !member.is_learner) {
+            others.retain(|member| !member.is_learner);
+        }
+        if others.is_empty() {
+            return Err(Status::failed_precondition(
+                "this is the only member; let another one join first",
+            ));
+        }
+
+        let reports = join_all(
+            others
+                .iter()
+                .map(|member| probe::ask(&self.ctx, &self.mirror, member.id)),
+        )
+        .await;
+        let mut silent = Vec::new();
+        let mut remaining_master_checks = Vec::new();
+        for (member, report) in others.iter().zip(reports) {
+            match report {
+                Some(report) => remaining_master_checks.extend(report.master_checks),
+                None => silent.push(&member.name),
+            }
+        }
+        if 2 * silent.len() >= others.len() {
+            return Err(Status::failed_precondition(format!(
+                "the others would have no majority; first start or remove {silent:?}"
+            )));
+        }
+        self.check_master_key(leaving, &remaining_master_checks).await
     }
 
-    /// Fails if a member would take the only copy of the master key with it.
-    async fn check_master_key(&self, leaving: &MemberInfo, kept: &[Bytes]) -> Result<(), Status> {
+    /// Fails if a member would take the only copy of the master key with it. A *check* identifies a master key without
+    /// revealing it, and `remaining_checks` are those of the members that stay.
+    async fn check_master_key(&self, leaving: &MemberInfo, remaining_checks: &[Bytes]) -> Result<(), Status> {
         let check = Bytes::copy_from_slice(crate::secrets::current_check(&self.ctx.member.state()));
-        if check.is_empty() || kept.contains(&check) {
+        if check.is_empty() || remaining_checks.contains(&check) {
             return Ok(());
         }
         match probe::ask(&self.ctx, &self.mirror, leaving.id).await {
@@ -221,89 +309,99 @@ impl Join {
         }
     }
 
-    /// The user goes first, so that the record remains for a repetition.
-    async fn delete(&self, key: &str, identity: &Identity, is_remembered: bool) -> Result<(), Status> {
+    /// Deletes the user of a node, and then its record. The user goes first, so that the record remains for a
+    /// repetition.
+    async fn delete(&self, key: &str, identity: &Identity, fate: FateOfRecord) -> Result<(), Status> {
         let name = identity.user();
         self.change_auth(AuthCommand::UserDelete { name }).await?;
-        self.delete_record(key, identity, is_remembered).await
+        self.delete_record(key, identity, fate).await
     }
 
-    fn has_left(&self, it: &Identity) -> bool {
-        it.stage == Stage::Joined && !it.is_changing && it.address.is_some() && self.member_of(it).is_none()
+    /// Returns whether an identity is that of a member which Raft's membership no longer has.
+    fn has_left(&self, identity: &Identity) -> bool {
+        identity.stage == Stage::Joined
+            && !identity.is_changing
+            && identity.address.is_some()
+            && self.member_of(identity).is_none()
     }
 
     /// Completes a deletion that has begun, so that a former member does not rejoin with a record that is about to go.
     pub(super) async fn finish_deletion(&self, key: &str) -> Result<(), Status> {
         let state = self.ctx.member.state();
         match records::valid_identity(&state, key) {
-            Ok(it) if self.has_left(&it) && state.auth().user(&it.user()).is_none() => {
-                self.delete_record(key, &it, false).await
+            Ok(identity) if self.has_left(&identity) && state.auth().user(&identity.user()).is_none() => {
+                self.delete_record(key, &identity, FateOfRecord::Deleted).await
             }
             _ => Ok(()),
         }
     }
 
-    async fn delete_record(&self, key: &str, identity: &Identity, is_remembered: bool) -> Result<(), Status> {
+    async fn delete_record(&self, key: &str, identity: &Identity, fate: FateOfRecord) -> Result<(), Status> {
+        // A member knows the secret that signs the tokens of sign-ins.
         if identity.kind == Kind::Member {
             self.change_auth(AuthCommand::ResetTokenSecret).await?;
         }
         // A full store can only delete.
-        if is_remembered && self.ctx.member.state().alarms().is_empty() {
-            return self.update_identity(key, |it| it.stage = Stage::Removed).await;
+        if fate == FateOfRecord::MarkedAsRemoved && self.ctx.member.state().alarms().is_empty() {
+            return self
+                .update_identity(key, |stored| stored.stage = Stage::Removed)
+                .await;
         }
-        self.update(|all| Ok(all.identities.remove(key))).await.map(drop)
+        self.update(|records| Ok(records.identities.remove(key))).await?;
+        Ok(())
     }
 
-    /// Runs on a member that has been the leader for `leading_secs`.
+    /// Deletes the nodes, logins and tokens that have ended. It runs on a member that has led for `leading_secs`.
     pub(super) async fn clean_up(&self, leading_secs: u64) -> Result<(), Status> {
         let (records, state) = self.records().await?;
-        let is_gone = |it: &Identity| absent::is_overdue(it, &state, leading_secs);
-        let gone = self.hosts_to_forget(&records, &state, leading_secs);
-        for (key, identity) in records
-            .nodes()
-            .filter(|(key, it)| gone.contains(*key) || self.has_left(it))
-        {
-            // The membership is newer than the records, which a change of role writes first.
-            match records::valid_identity(&self.ctx.member.state(), key) {
-                Ok(now) if now != *identity => continue,
-                // The user may belong to a successor by now.
-                Err(error) if error.code() == tonic::Code::NotFound => continue,
-                _ => {}
+        let to_forget = self.hosts_to_forget(&records, &state, leading_secs);
+        for (key, identity) in records.nodes() {
+            let is_gone = to_forget.contains(key) || self.has_left(identity);
+            if is_gone && !self.has_record_changed(key, identity) {
+                tracing::info!(name = identity.name, "forgetting a host that is gone");
+                self.delete(key, identity, FateOfRecord::Deleted).await?;
             }
-            tracing::info!(name = identity.name, "forgetting a host that is gone");
-            self.delete(key, identity, false).await?;
         }
-        let prune = |records: &mut Records| {
+
+        self.update(|records| {
             self.forget_heard(records);
             records.authorities.is_rotating = !records.awaited_members().is_empty();
-            let (
-                Records {
-                    tokens, identities, ..
-                },
-                state,
-            ) = (records, self.ctx.member.state());
-            identities.retain(|_, it| match (it.kind, tokens.get(&it.token)) {
-                (Kind::User, token) => !is_gone(it) && token.is_some_and(|token| token.admits_logins(&state)),
-                (_, token) => it.stage != Stage::Removed || token.is_some(),
-            });
-            // Revoking a token ends its logins, so it stays as long as they do.
-            let in_use = BTreeSet::from_iter(
-                identities
-                    .values()
-                    .filter(|it| it.kind == Kind::User)
-                    .map(|it| &it.token),
-            );
-            tokens.retain(|id, it| {
-                // Machines or jobs depend on such a token, so there must be time to notice and to extend it.
-                let days = if it.max_uses.is_none() && it.uses > 0 {
-                    14
-                } else {
-                    1
-                };
-                now() < it.expires + days * DAY_SECS || in_use.contains(id)
-            });
+            self.prune_logins_and_tokens(records, |login| absent::is_overdue(login, &state, leading_secs));
             Ok(())
-        };
-        self.update(prune).await
+        })
+        .await
+    }
+
+    /// Returns whether the record of a key is no longer `seen`. A clean-up reads the membership later than the records,
+    /// so it could otherwise take a node whose role is just changing, which writes the record first, for one that has
+    /// left.
+    fn has_record_changed(&self, key: &str, seen: &Identity) -> bool {
+        match records::valid_identity(&self.ctx.member.state(), key) {
+            Ok(current) => current != *seen,
+            // If the record is gone, the user may belong to a successor by now.
+            Err(error) => error.code() == tonic::Code::NotFound,
+        }
+    }
+
+    fn prune_logins_and_tokens(&self, records: &mut Records, is_overdue: impl Fn(&Identity) -> bool) {
+        let Records {
+            tokens, identities, ..
+        } = records;
+        let state = self.ctx.member.state();
+
+        identities.retain(|_, identity| {
+            let token = tokens.get(&identity.token);
+            if identity.kind == Kind::User {
+                !is_overdue(identity) && token.is_some_and(|token| token.admits_logins(&state))
+            } else {
+                // The mark of a removed host is needed only as long as the token with which it could return.
+                identity.stage != Stage::Removed || token.is_some()
+            }
+        });
+
+        // Revoking a token ends its logins, so it stays as long as they do.
+        let logins = identities.values().filter(|identity| identity.kind == Kind::User);
+        let tokens_with_logins: BTreeSet<_> = logins.map(|login| &login.token).collect();
+        tokens.retain(|id, token| now() < kept_until(token) || tokens_with_logins.contains(id));
     }
 }

@@ -1,5 +1,15 @@
-//! The JSON records below `/_cfgstore/join/`: `ca`, `successor`, `token/ID`, `key/FINGERPRINT` and `unheard/NAME`.
-//! They contain no secret.
+//! Stores who may join the cluster and who has joined, as JSON records below `/_cfgstore/join/`. They contain no
+//! secret.
+//!
+//! | key | content |
+//! |---|---|
+//! | `ca` | The certificates of the cluster's certificate authority. |
+//! | `token/ID` | A [`TokenRecord`]. |
+//! | `key/FINGERPRINT` | The [`Identity`] that owns a public key. |
+//! | `unheard/NAME` | A machine that has not reported since a restore. |
+//! | `successor` | The restored cluster that has replaced this one. |
+//!
+//! A change reads all [`Records`], edits them in memory, and commits the difference unless somebody else was faster.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -24,27 +34,44 @@ const MAX_ATTEMPTS: u64 = 30;
 const MAX_BATCH: usize = 16;
 const BUSY: &str = "too many hosts join at once; repeat the command";
 
+/// A change of the records for one join, which returns the identity that it concerns.
 type JoinStep = Box<dyn Fn(&mut Records) -> Result<Identity, Status> + Send + Sync>;
-pub(super) type Queued = (JoinStep, oneshot::Sender<Result<Identity, Status>>);
 
-/// Times are Unix seconds.
+/// A step that waits to be committed in a batch.
+pub(super) struct QueuedJoin {
+    step: JoinStep,
+    reply: oneshot::Sender<Result<Identity, Status>>,
+}
+
+/// The write of one record.
+struct RecordChange {
+    key: Bytes,
+    /// `None` deletes the record.
+    json: Option<Vec<u8>>,
+}
+
+/// What the cluster knows of a join token. Times are Unix seconds.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct TokenRecord {
     pub kind: Kind,
     pub secret_hash: String,
+    /// The user as whom a token of the kind `User` logs in.
     pub user: String,
     pub roles: Vec<String>,
     pub expires: u64,
+    /// `None` makes the token reusable without a limit.
     pub max_uses: Option<u32>,
     pub uses: u32,
+    /// How long an ephemeral identity from this token may stay silent.
     pub forget_after_secs: u64,
+    /// The time at which the logins from this token end, if they do.
     pub logins_end: Option<u64>,
-    /// For a token that a person has created for themselves: the auth revision of their sign-in.
+    /// If a person has created the token for themselves, this is the auth revision of their sign-in.
     pub signed_in_at: Option<u64>,
     /// The members' addresses that the token contains.
     #[serde(default)]
     pub endpoints: Vec<String>,
-    /// Versions before 0.5 neither note nor keep it.
+    /// Who has created the token. Versions before 0.5 neither note nor keep that.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub creator: String,
 }
@@ -64,25 +91,35 @@ impl TokenRecord {
     }
 
     pub fn check_usable(&self) -> Result<(), Status> {
-        let state = match self.max_uses {
-            _ if self.expires <= now() => "has expired",
-            Some(max) if self.uses >= max => "is used up",
-            _ => return Ok(()),
+        let state = if self.expires <= now() {
+            "has expired"
+        } else if self.max_uses.is_some_and(|max_uses| self.uses >= max_uses) {
+            "is used up"
+        } else {
+            return Ok(());
         };
         Err(Status::permission_denied(format!(
             "the token {state}; get a new one with `cfgctl token create`"
         )))
     }
 
-    /// An impostor with the old CA could receive a member token, and could forge the sign-in of a person's own token.
+    /// Returns whether the token stays valid when the CA is rotated. An impostor with the old CA could receive a member
+    /// token, and could forge the sign-in of a person's own token.
     pub fn outlives_rotation(&self) -> bool {
         self.kind != Kind::Member && self.signed_in_at.is_none()
     }
 
+    /// Returns whether the logins from this token still hold. They end with their time or their user. Those from a
+    /// person's own token also end with a new password.
     pub fn admits_logins(&self, state: &State) -> bool {
-        let user = state.auth().user(&self.user);
-        self.logins_end.is_none_or(|end| now() < end)
-            && user.is_some_and(|user| self.signed_in_at.is_none_or(|at| user.password_revision <= at))
+        let Some(user) = state.auth().user(&self.user) else {
+            return false;
+        };
+        let is_in_time = self.logins_end.is_none_or(|end| now() < end);
+        let has_same_password = self
+            .signed_in_at
+            .is_none_or(|revision| user.password_revision <= revision);
+        is_in_time && has_same_password
     }
 }
 
@@ -94,23 +131,24 @@ pub(crate) struct Identity {
     /// The id of the token with which it joined.
     pub token: String,
     pub stage: Stage,
-    /// That token's roles, which its record does not keep for long. Version 0.3.0 did not note them.
+    /// The roles of that token, whose own record is soon deleted. An identity from version 0.3.0 lacks them.
     #[serde(default)]
     pub token_roles: Option<Vec<String>>,
-    /// Set while it is given the role and rights of `token`. A member may then be missing from the membership.
+    /// Whether a rejoin is giving it the role and rights of `token`. A member may then be missing from the membership.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_changing: bool,
-    /// Set for a member.
+    /// Only a member has an address.
     pub address: Option<Address>,
     /// The fingerprint of the CA that a member or host is known to use.
     pub authority: String,
     pub certificate_expires: u64,
-    /// Set if it is ephemeral.
+    /// How long an ephemeral identity may stay silent before it is forgotten. Any other has `None`.
     pub forget_after_secs: Option<u64>,
-    /// For an ephemeral identity, this lags by up to half of its time.
+    /// When it was last seen. For an ephemeral identity, this lags by up to half of `forget_after_secs`.
     pub seen: u64,
 }
 
+/// How far an identity has come. Only one that has joined may connect.
 #[derive(Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Stage {
@@ -118,20 +156,21 @@ pub(crate) enum Stage {
     Joining,
     #[default]
     Joined,
-    /// An ephemeral host would otherwise think that it was forgotten, and join again.
+    /// An administrator has removed it. Without this mark, an ephemeral host would think that it was forgotten, and
+    /// join again.
     Removed,
 }
 
 impl Identity {
+    /// Returns the present roles of its user.
     pub fn roles(&self, state: &State) -> BTreeSet<String> {
-        state
-            .auth()
-            .user(&self.user())
-            .iter()
-            .flat_map(|it| it.roles.clone())
-            .collect()
+        match state.auth().user(&self.user()) {
+            Some(user) => user.roles.iter().cloned().collect(),
+            None => BTreeSet::new(),
+        }
     }
 
+    /// Returns the name of the store's user as which it acts.
     pub fn user(&self) -> String {
         match self.kind {
             Kind::User => self.name.clone(),
@@ -140,6 +179,8 @@ impl Identity {
     }
 }
 
+/// All records of one state. Tokens are found by id, identities by their key's fingerprint, and unheard machines by
+/// name.
 #[derive(Clone, Default, PartialEq)]
 pub(crate) struct Records {
     pub authorities: Authorities,
@@ -152,14 +193,16 @@ pub(super) fn key_of(folder: &str, name: &str) -> Bytes {
     [JOIN_PREFIX, folder.as_bytes(), name.as_bytes()].concat().into()
 }
 
-/// Below the feature level, any client could have written the keys.
 fn read<T: DeserializeOwned>(state: &State, key: &[u8]) -> Option<T> {
-    let record = state
-        .get(key)
-        .filter(|_| state.feature_level() >= FeatureLevel::Join)?;
+    let record = state.get(key)?;
+    // Until the cluster's feature level reserves these keys for the server, any client could have written them.
+    if state.feature_level() < FeatureLevel::Join {
+        return None;
+    }
     serde_json::from_slice(record.value()).ok()
 }
 
+/// Returns the records of a folder, by their names within it.
 fn read_all<T: DeserializeOwned>(state: &State, folder: &str) -> BTreeMap<String, T> {
     let key = key_of(folder, "");
     let range = Range {
@@ -167,11 +210,14 @@ fn read_all<T: DeserializeOwned>(state: &State, folder: &str) -> BTreeMap<String
         key,
         ..Range::default()
     };
-    let found = state.range(&range).map(|found| found.records).unwrap_or_default();
-    let name = |key: &[u8]| String::from_utf8_lossy(&key[range.key.len()..]).into_owned();
-    found
+    let stored = state
+        .range(&range)
+        .map(|result| result.records)
+        .unwrap_or_default();
+    let name_of = |key: &[u8]| String::from_utf8_lossy(&key[range.key.len()..]).into_owned();
+    stored
         .iter()
-        .filter_map(|it| Some((name(it.key()), read(state, it.key())?)))
+        .filter_map(|record| Some((name_of(record.key()), read(state, record.key())?)))
         .collect()
 }
 
@@ -197,7 +243,8 @@ pub(super) fn valid_identity(state: &State, key: &str) -> Result<Identity, Statu
     if identity.stage != Stage::Joined {
         return Err(removed());
     }
-    if identity.kind == Kind::User && !token(state, &identity.token).is_some_and(|it| it.admits_logins(state))
+    if identity.kind == Kind::User
+        && !token(state, &identity.token).is_some_and(|token| token.admits_logins(state))
     {
         return Err(Status::permission_denied(
             "this login has ended; run `cfgctl login` with a new token",
@@ -213,11 +260,15 @@ pub fn permanent_records(state: &State) -> (Vec<(String, Address)>, Vec<String>)
         mut identities,
         ..
     } = Records::of(state);
-    identities.retain(|_, it| it.stage == Stage::Joined && it.forget_after_secs.is_none());
-    tokens.retain(|_, it| it.max_uses.is_none());
+    identities.retain(|_, identity| identity.stage == Stage::Joined && identity.forget_after_secs.is_none());
+    tokens.retain(|_, token| token.max_uses.is_none());
+
     let ids = identities.keys().chain(tokens.keys()).cloned().collect();
-    let member = |it: Identity| Some((it.name, it.address?));
-    (identities.into_values().filter_map(member).collect(), ids)
+    let members = identities
+        .into_values()
+        .filter_map(|identity| Some((identity.name, identity.address?)))
+        .collect();
+    (members, ids)
 }
 
 impl Records {
@@ -234,15 +285,21 @@ impl Records {
     pub fn nodes(&self) -> impl Iterator<Item = (&String, &Identity)> {
         self.identities
             .iter()
-            .filter(|(_, it)| it.kind != Kind::User && it.stage != Stage::Removed)
+            .filter(|(_, identity)| identity.kind != Kind::User && identity.stage != Stage::Removed)
     }
 
     /// Returns the members that keep a rotation of the CA from ending.
     pub fn awaited_members(&self) -> Vec<String> {
-        let members = self.identities.values().filter(|it| it.kind == Kind::Member);
-        let awaited =
-            members.filter(|it| self.authorities.is_rotating && it.authority != self.authorities.newest());
-        awaited.map(|it| it.name.clone()).collect()
+        if !self.authorities.is_rotating {
+            return Vec::new();
+        }
+        self.identities
+            .values()
+            .filter(|identity| {
+                identity.kind == Kind::Member && identity.authority != self.authorities.newest()
+            })
+            .map(|member| member.name.clone())
+            .collect()
     }
 
     /// Returns the transaction that turns the records of `state` into `new`, unless somebody else was faster.
@@ -251,8 +308,13 @@ impl Records {
         changes.extend(differences("key/", &self.identities, &new.identities));
         changes.extend(differences("unheard/", &self.unheard, &new.unheard));
         if self.authorities != new.authorities {
-            changes.push((key_of("ca", ""), serde_json::to_vec(&new.authorities).ok()));
+            changes.push(RecordChange {
+                key: key_of("ca", ""),
+                json: serde_json::to_vec(&new.authorities).ok(),
+            });
         }
+
+        // No record may have been written since `state`.
         let mut txn = Txn::default();
         txn.compare.push(Compare {
             key: JOIN_PREFIX.into(),
@@ -260,13 +322,13 @@ impl Records {
             result: CompareResult::Less,
             target: CompareTarget::Mod(state.revision() + 1),
         });
-        for (key, value) in changes {
-            // The comparison of the range misses deletions.
+        for RecordChange { key, json } in changes {
+            // The comparison of the range misses deletions, so each changed key is compared too.
             let revision = state.get(&key).map_or(0, |record| record.mod_revision());
             txn.compare
                 .push(Compare::equal(key.clone(), CompareTarget::Mod(revision)));
-            txn.success.push(match value {
-                Some(value) => TxnOp::Put(Put::new(key, value.into())),
+            txn.success.push(match json {
+                Some(json) => TxnOp::Put(Put::new(key, json.into())),
                 None => TxnOp::DeleteRange(DeleteRange::single(key)),
             });
         }
@@ -274,18 +336,30 @@ impl Records {
     }
 }
 
+/// Returns the writes that turn the `old` records of a folder into the `new` ones.
 fn differences<T: PartialEq + Serialize>(
     folder: &str,
     old: &BTreeMap<String, T>,
     new: &BTreeMap<String, T>,
-) -> Vec<(Bytes, Option<Vec<u8>>)> {
-    let deleted = old.keys().filter(|name| !new.contains_key(*name));
-    let put = new.iter().filter(|(name, value)| old.get(*name) != Some(value));
-    let put = put.map(|(name, value)| (key_of(folder, name), serde_json::to_vec(value).ok()));
-    deleted
-        .map(|name| (key_of(folder, name), None))
-        .chain(put)
-        .collect()
+) -> Vec<RecordChange> {
+    let mut changes = Vec::new();
+    for name in old.keys() {
+        if !new.contains_key(name) {
+            changes.push(RecordChange {
+                key: key_of(folder, name),
+                json: None,
+            });
+        }
+    }
+    for (name, record) in new {
+        if old.get(name) != Some(record) {
+            changes.push(RecordChange {
+                key: key_of(folder, name),
+                json: serde_json::to_vec(record).ok(),
+            });
+        }
+    }
+    changes
 }
 
 impl Join {
@@ -319,31 +393,56 @@ impl Join {
 
     /// Like [`Join::update`], but shares a commit with other joins. One by one, those of a deployment would time out.
     pub(super) async fn update_in_batch(&self, step: JoinStep) -> Result<Identity, Status> {
-        let (sender, mut own) = oneshot::channel();
-        self.queued.lock().ignore_poison().push((step, sender));
+        let (reply, mut own_result) = oneshot::channel();
+        self.queued
+            .lock()
+            .ignore_poison()
+            .push(QueuedJoin { step, reply });
+
+        // Whoever has the turn commits batches until its own step is done, which an earlier caller may have seen to.
         let _turn = self.batching.lock().await;
         loop {
-            match own.try_recv() {
-                Err(oneshot::error::TryRecvError::Empty) => {}
-                result => return result.map_err(|_| Status::unavailable(BUSY))?,
+            match own_result.try_recv() {
+                Ok(result) => return result,
+                // The caller that had taken this step into its batch was cancelled.
+                Err(oneshot::error::TryRecvError::Closed) => return Err(Status::unavailable(BUSY)),
+                Err(oneshot::error::TryRecvError::Empty) => self.commit_batch(self.take_batch()).await,
             }
-            let batch = {
-                let mut queued = self.queued.lock().ignore_poison();
-                queued.retain(|it| !it.1.is_closed());
-                Vec::from_iter(queued.extract_if(.., |_| true).take(MAX_BATCH))
-            };
-            let apply = |records: &mut Records, step: &JoinStep| {
-                let mut new = records.clone();
-                step(&mut new).inspect(|_| *records = new)
-            };
-            let all = self.update(|records| Ok(Vec::from_iter(batch.iter().map(|it| apply(records, &it.0)))));
-            let results = all.await.unwrap_or_else(|error| vec![Err(error); batch.len()]);
-            std::iter::zip(batch, results).for_each(|(it, result)| _ = it.1.send(result));
         }
     }
 
+    /// Takes the oldest queued steps whose callers still wait.
+    fn take_batch(&self) -> Vec<QueuedJoin> {
+        let mut queued = self.queued.lock().ignore_poison();
+        queued.retain(|join| !join.reply.is_closed());
+        let count = queued.len().min(MAX_BATCH);
+        queued.drain(..count).collect()
+    }
+
+    /// Commits several steps at once, and sends each caller its result.
+    async fn commit_batch(&self, batch: Vec<QueuedJoin>) {
+        // Each step works on a copy, so that one that fails leaves nothing behind.
+        let apply = |records: &mut Records, join: &QueuedJoin| {
+            let mut changed = records.clone();
+            let identity = (join.step)(&mut changed)?;
+            *records = changed;
+            Ok(identity)
+        };
+        let committed = self
+            .update(|records| Ok(batch.iter().map(|join| apply(records, join)).collect()))
+            .await;
+
+        let results = committed.unwrap_or_else(|error| vec![Err(error); batch.len()]);
+        for (join, result) in batch.into_iter().zip(results) {
+            let _ = join.reply.send(result);
+        }
+    }
+
+    /// Returns whether a transaction's comparisons held. If not, it first waits for a random time that grows with
+    /// `attempt`, so that competing members do not collide again.
     pub(super) async fn commit(&self, txn: Txn, attempt: u64) -> Result<bool, Status> {
-        let (caller, command) = (Caller::internal(), Command::ServerTxn(txn));
+        let caller = Caller::internal();
+        let command = Command::ServerTxn(txn);
         let done = self
             .ctx
             .propose_authorized(CheckLimits::NONE, &caller, &command)
@@ -362,7 +461,9 @@ impl Join {
         change: impl Fn(&mut Identity),
     ) -> Result<(), Status> {
         self.update(|records| {
-            records.identities.get_mut(key).into_iter().for_each(&change);
+            if let Some(identity) = records.identities.get_mut(key) {
+                change(identity);
+            }
             Ok(())
         })
         .await

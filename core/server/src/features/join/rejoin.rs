@@ -1,5 +1,6 @@
-//! Gives a registered machine the role and rights of a token.
+//! Lets a machine that has joined already present another token, and gives it the kind and the rights of that token.
 //!
+//! That is how an application host becomes a member or the reverse, gets other roles, or moves to a new address.
 //! Its key stays valid through every step, so that its programs keep their values and locks. A member with a new address
 //! or without its log leaves the membership and is added again, because Raft must not count on what it once promised.
 
@@ -19,84 +20,120 @@ use crate::errors::{self, refusal};
 use crate::features::{sign_on, status::probe};
 use crate::secrets::grants::Grant;
 
-fn wanted_roles(state: &State, old: &Identity, (id, token): (&str, &TokenRecord)) -> BTreeSet<String> {
-    let (held, mut roles) = (old.roles(state), BTreeSet::from_iter(token.roles.clone()));
-    // A repetition must not undo what an administrator has granted or revoked since.
-    if old.token == id && !old.is_changing {
+/// Returns the roles that a machine's user should have after it has presented a token.
+fn wanted_roles(state: &State, old: &Identity, token_id: &str, token: &TokenRecord) -> BTreeSet<String> {
+    let held = old.roles(state);
+    let mut roles = BTreeSet::from_iter(token.roles.clone());
+
+    // Repeating a completed join must not undo what an administrator has granted or revoked since.
+    if old.token == token_id && !old.is_changing {
         return held;
     }
-    // Nor must a fresh token with the same options. Without a record of those, the roles that tokens create stand for them.
-    let is_of_token = |it: &&String| it.starts_with("prefix:") || *it == ALL_KEYS_ROLE || roles.contains(*it);
-    let previous = old
-        .token_roles
-        .clone()
-        .or_else(|| Some(records::token(state, &old.token)?.roles));
-    let previous = previous.unwrap_or_else(|| held.iter().filter(is_of_token).cloned().collect());
-    if previous == token.roles && old.kind == token.kind && !old.is_changing {
+    // A fresh token with the same options takes nothing away either.
+    let has_same_options =
+        roles_of_previous_token(state, old, &held, &roles) == token.roles && old.kind == token.kind;
+    if has_same_options && !old.is_changing {
         return &held | &roles;
     }
-    // A member has the master key anyway, so withholding data keys would only stop its applications.
-    let grants = BTreeSet::from_iter(state.environments().map(|it| Grant::Decrypt.role(it)));
-    if token.kind == Kind::Member && roles.is_disjoint(&grants) {
-        roles.extend(&held & &grants);
+
+    // If a member's token names no environment, the member keeps those that it could decrypt. It has the master key
+    // anyway, so withholding their data keys would only stop its applications.
+    let decrypting_roles: BTreeSet<_> = state
+        .environments()
+        .map(|environment| Grant::Decrypt.role(environment))
+        .collect();
+    if token.kind == Kind::Member && roles.is_disjoint(&decrypting_roles) {
+        roles.extend(&held & &decrypting_roles);
     }
     roles
 }
 
-/// Fails if the new `roles` would take the machine's sites down.
-fn keep_needed(
+/// Returns the roles of the token with which a machine has joined.
+fn roles_of_previous_token(
+    state: &State,
+    old: &Identity,
+    held: &BTreeSet<String>,
+    of_new_token: &BTreeSet<String>,
+) -> Vec<String> {
+    if let Some(roles) = &old.token_roles {
+        return roles.clone();
+    }
+    if let Some(token) = records::token(state, &old.token) {
+        return token.roles;
+    }
+
+    // Without any record, those of the held roles that a token could have given stand for them.
+    let is_from_token = |role: &&String| {
+        role.starts_with("prefix:") || *role == ALL_KEYS_ROLE || of_new_token.contains(*role)
+    };
+    held.iter().filter(is_from_token).cloned().collect()
+}
+
+/// Fails if the new `roles` would take the machine's sites down, because its links to environments or its local access
+/// rules need a role that it would lose. A member's token cannot name roles, so a member keeps those of its rules.
+fn keep_needed_roles(
     state: &State,
     request: &pb::JoinRequest,
     old: &Identity,
-    kind: Kind,
+    new_kind: Kind,
     roles: &mut BTreeSet<String>,
 ) -> Result<(), Status> {
+    // A member's programs need no role of its user, so one that becomes a host may have used any role. A future member
+    // still needs its roles, because its agent serves the programs for a moment.
     let held = old.roles(state);
-    // A member's programs need no role of its user. A future member's agent still serves them for a moment.
-    let is_lost = |role: &String| {
-        !roles.contains(role) && (held.contains(role) || (old.kind, kind) == (Kind::Member, Kind::Host))
-    };
-    let of_rules = request
+    let becomes_host = old.kind == Kind::Member && new_kind == Kind::Host;
+    let is_lost = |role: &String| !roles.contains(role) && (held.contains(role) || becomes_host);
+
+    let lost_by_rules: Vec<_> = request
         .rule_roles
         .iter()
-        .filter(|it| is_lost(it) && !roles.contains(ROOT) && state.auth().role(it).is_some());
-    let of_rules = Vec::from_iter(of_rules.cloned());
-    let linked = state
+        .filter(|role| is_lost(role) && !roles.contains(ROOT) && state.auth().role(role).is_some())
+        .cloned()
+        .collect();
+    let mut missing_options: Vec<_> = state
         .environments()
-        .filter(|it| request.linked_environments.contains(&it.to_string()));
-    let mut lacking = Vec::from_iter(
-        linked
-            .filter(|it| is_lost(&Grant::Decrypt.role(it)))
-            .map(|it| format!("--env {it}")),
-    );
-    match kind {
-        Kind::Member => roles.extend(of_rules),
-        _ => lacking.extend(of_rules.iter().map(|it| format!("--role {it}"))),
+        .filter(|environment| request.linked_environments.contains(&environment.to_string()))
+        .filter(|environment| is_lost(&Grant::Decrypt.role(environment)))
+        .map(|environment| format!("--env {environment}"))
+        .collect();
+
+    if new_kind == Kind::Member {
+        roles.extend(lost_by_rules);
+    } else {
+        missing_options.extend(lost_by_rules.iter().map(|role| format!("--role {role}")));
     }
-    refuse_if_lacking(&lacking)
+    refuse_if_lacking(&missing_options)
 }
 
-/// Like [`keep_needed`], for a machine that takes a new identity. Its links may name another cluster's environments.
+/// Like [`keep_needed_roles`], for a machine that takes a new identity. Its links may name another cluster's
+/// environments.
 pub(super) fn check_links(request: &pb::JoinRequest, token: &TokenRecord) -> Result<(), Status> {
-    let linked = request
+    let missing_options: Vec<_> = request
         .linked_environments
         .iter()
-        .filter_map(|it| it.parse::<Name>().ok());
-    let lacking = linked.filter(|it| !token.roles.contains(&Grant::Decrypt.role(it)));
-    refuse_if_lacking(&Vec::from_iter(lacking.map(|it| format!("--env {it}"))))
+        .filter_map(|name| name.parse::<Name>().ok())
+        .filter(|environment| !token.roles.contains(&Grant::Decrypt.role(environment)))
+        .map(|environment| format!("--env {environment}"))
+        .collect();
+    refuse_if_lacking(&missing_options)
 }
 
-fn refuse_if_lacking(lacking: &[String]) -> Result<(), Status> {
-    if !lacking.is_empty() {
+/// Fails if there are options of `cfgctl token create` that the token would have needed.
+fn refuse_if_lacking(missing_options: &[String]) -> Result<(), Status> {
+    if !missing_options.is_empty() {
         let message = cause!("the token lacks what this host's links or access rules need");
-        let hint = format!("create one with {} too, or first remove them", lacking.join(" "));
+        let hint = format!(
+            "create one with {} too, or first remove them",
+            missing_options.join(" ")
+        );
         return Err(refusal(Code::FailedPrecondition, message.hint(hint)));
     }
     Ok(())
 }
 
-/// Takes one use of the token, unless an earlier attempt has.
-fn claim(records: &mut Records, key: &str, new: &Identity) -> Result<(), Status> {
+/// Takes one use of the new token, unless an earlier attempt has, and marks the identity as changing.
+fn begin_change(records: &mut Records, key: &str, new: &Identity) -> Result<(), Status> {
+    // The record is taken out for the moment, so that it is no rival for its own name and address.
     let mut old = records.identities.remove(key).ok_or_else(records::removed)?;
     let token = records.tokens.get_mut(&new.token).ok_or_else(unknown_token)?;
     if old.token != new.token || token.expires <= now() {
@@ -104,82 +141,122 @@ fn claim(records: &mut Records, key: &str, new: &Identity) -> Result<(), Status>
         token.uses = token.uses.saturating_add(1);
     }
     make_room(records, new)?;
-    (old.token, old.is_changing) = (new.token.clone(), true);
+
+    old.token = new.token.clone();
+    old.is_changing = true;
     records.identities.insert(key.to_owned(), old);
     Ok(())
 }
 
 impl Join {
+    /// Gives the owner of a registered key the kind, the address and the roles that a token and its request name.
     pub(super) async fn readmit(
         &self,
         caller: &Caller,
         request: &pb::JoinRequest,
-        (id, token): (&str, &TokenRecord),
+        token_id: &str,
+        token: &TokenRecord,
     ) -> Result<pb::Enrolled, Status> {
-        let public = enroll::verify(request.proof.as_ref(), id).map_err(status_of)?;
-        let (key, (mut records, state)) = (&public.fingerprint(), self.records().await?);
+        let public_key = enroll::verify(request.proof.as_ref(), token_id).map_err(status_of)?;
+        let key = &public_key.fingerprint();
+        let (mut records, state) = self.records().await?;
         let old = records::valid_identity(&state, key)?;
         if token.kind == Kind::User {
             return Err(Status::permission_denied("this token is for `cfgctl login`"));
         }
+
+        // Work out what would change.
         let new = Identity {
             kind: token.kind,
-            token: id.to_owned(),
+            token: token_id.to_owned(),
             address: request.address.clone().map(Address::from),
             ..old.clone()
         };
-        let (held, mut roles) = (old.roles(&state), wanted_roles(&state, &old, (id, token)));
-        let is_safe = keep_needed(&state, request, &old, token.kind, &mut roles);
+        let old_roles = old.roles(&state);
+        let mut new_roles = wanted_roles(&state, &old, token_id, token);
+        let sites_keep_working = keep_needed_roles(&state, request, &old, token.kind, &mut new_roles);
         let member = self.member_of(&old);
-        let stays = old.address == new.address
-            && member
-                .as_ref()
-                .map_or(new.address.is_none(), |it| it.id == request.member_id);
-        let finish = |it: &mut Identity| {
-            (it.token, it.token_roles, it.is_changing) = (id.to_owned(), Some(token.roles.clone()), false)
+        let keeps_membership = old.address == new.address
+            && match &member {
+                // A member that has lost its log no longer knows its id.
+                Some(member) => member.id == request.member_id,
+                None => new.address.is_none(),
+            };
+        let finish = |stored: &mut Identity| {
+            stored.token = token_id.to_owned();
+            stored.token_roles = Some(token.roles.clone());
+            stored.is_changing = false;
         };
-        if stays && held == roles && old.kind == new.kind && !old.is_changing && !request.dry_run {
-            // With the id, the command can be repeated after the token is gone. A full store must not refuse it now.
+
+        // If nothing changes, only the token is noted, so that the command can be repeated after the token is gone.
+        let changes_nothing =
+            keeps_membership && old_roles == new_roles && old.kind == new.kind && !old.is_changing;
+        if changes_nothing && !request.dry_run {
+            // A full store must not make the command fail now.
             let _ = self.update_identity(key, finish).await;
-            return Ok(self.enrolled(public, "")?.1);
+            let (_, enrolled) = self.enrolled(public_key, "")?;
+            return Ok(enrolled);
         }
-        // Nobody has said that this disk is the original.
+
+        // Check the change. With `ephemeral`, no person has asked for it, so nobody has said that this disk is the
+        // original and not a copy.
         if request.ephemeral {
             return Err(Status::already_exists(
                 "the token differs from this host's; join under a new name",
             ));
         }
-        is_safe?;
-        claim(&mut records, key, &new)?;
+        sites_keep_working?;
+        // This only changes a copy of the records, to see whether that works.
+        begin_change(&mut records, key, &new)?;
         self.check_original(&old, request.member_id).await?;
-        let leaving = member.filter(|it| !stays && (it.started || old.address != new.address));
-        if !stays {
+        let mut leaving = None;
+        if !keeps_membership {
+            // A member that an earlier attempt has added at the new address, and that has not started yet, stays.
+            leaving = member.filter(|member| member.started || old.address != new.address);
             self.check_membership_change(leaving.as_ref()).await?;
         }
         if request.dry_run {
-            return self.check_ports(request, public).await;
+            return self.check_ports(request, public_key).await;
         }
 
-        self.update(|records| claim(records, key, &new)).await?;
+        // Make the change. The identity stays marked as changing until the last step.
+        self.update(|records| begin_change(records, key, &new)).await?;
+        self.change_membership(key, &old, &new, leaving).await?;
+        // Keys that both the old and the new roles cover must stay readable in between.
+        for roles in [&old_roles | &new_roles, new_roles] {
+            sign_on::update_user(&self.ctx, (caller, "join"), &old.user(), &roles).await?;
+        }
+        self.update_identity(key, finish).await?;
+        self.welcome(public_key)
+    }
+
+    /// Removes `leaving` from Raft's membership, records the new kind and address, and adds a member at that address.
+    async fn change_membership(
+        &self,
+        key: &str,
+        old: &Identity,
+        new: &Identity,
+        leaving: Option<MemberInfo>,
+    ) -> Result<(), Status> {
         if let Some(member) = leaving {
             let removed = self.ctx.member.remove_member(member.id).await;
             removed.map_err(errors::of_membership)?;
         }
-        if (old.kind, new.kind) == (Kind::Member, Kind::Host) {
+        // A former member knows the secret that signs the tokens of sign-ins.
+        if old.kind == Kind::Member && new.kind == Kind::Host {
             self.change_auth(AuthCommand::ResetTokenSecret).await?;
         }
-        let assume = |it: &mut Identity| {
-            (it.kind, it.address) = (new.kind, new.address.clone());
-            it.forget_after_secs.take_if(|_| new.kind == Kind::Member);
+
+        let record_new_place = |stored: &mut Identity| {
+            stored.kind = new.kind;
+            stored.address = new.address.clone();
+            // A member is never ephemeral.
+            if new.kind == Kind::Member {
+                stored.forget_after_secs = None;
+            }
         };
-        self.update_identity(key, assume).await?;
-        self.add_member(new.address.as_ref()).await?;
-        // Keys that both the old and the new roles cover must stay readable in between.
-        for roles in [&held | &roles, roles] {
-            sign_on::update_user(&self.ctx, (caller, "join"), &old.user(), &roles).await?;
-        }
-        self.update_identity(key, finish).await?;
-        self.welcome(public)
+        self.update_identity(key, record_new_place).await?;
+        self.add_member(new.address.as_ref()).await
     }
 
     /// Keeps the copy of a machine from changing or removing the identity that the original uses.
@@ -189,38 +266,42 @@ impl Join {
                 "this key belongs to a login, not to a machine",
             ));
         }
+
+        // Two machines share the identity if both report under it, or if it belongs to another member that responds.
         let mut is_shared = self.hosts.is_shared(&identity.user());
-        if let Some(other) = self
-            .member_of(identity)
-            .filter(|it| it.id != member_id && it.started)
+        if let Some(member) = self.member_of(identity)
+            && member.id != member_id
+            && member.started
         {
-            is_shared |= probe::ask(&self.ctx, &self.mirror, other.id).await.is_some();
+            is_shared |= probe::ask(&self.ctx, &self.mirror, member.id).await.is_some();
         }
-        match is_shared {
-            true => Err(refusal(
+        if is_shared {
+            return Err(refusal(
                 Code::FailedPrecondition,
                 enroll::shared_identity(&identity.name),
-            )),
-            false => Ok(()),
+            ));
         }
+        Ok(())
     }
 
+    /// Fails unless this member can change the membership now, and remove `leaving` from it.
     async fn check_membership_change(&self, leaving: Option<&MemberInfo>) -> Result<(), Status> {
-        // An older leader forgets a member as soon as the membership lacks it.
+        // A leader of an older version would delete a member's record as soon as the membership lacks it.
         let leader = self.ctx.member.status().leader_id.unwrap_or(self.ctx.member_id);
         let report = probe::ask(&self.ctx, &self.mirror, leader).await;
-        if report.is_some_and(|it| it.version != env!("CARGO_PKG_VERSION")) {
+        if report.is_some_and(|report| report.version != env!("CARGO_PKG_VERSION")) {
             let message = cause!("the members run different versions").hint("finish their upgrade first");
             return Err(refusal(Code::FailedPrecondition, message));
         }
+
         let Some(member) = leaving else { return Ok(()) };
         self.check_remaining(member).await?;
-        match member.id == self.ctx.member_id {
-            // It could not write the remaining steps.
-            true => Err(Status::unavailable(
+        // A member that has removed itself could not write the remaining steps.
+        if member.id == self.ctx.member_id {
+            return Err(Status::unavailable(
                 "another member must change this one; check that it reaches them",
-            )),
-            false => Ok(()),
+            ));
         }
+        Ok(())
     }
 }

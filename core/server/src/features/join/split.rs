@@ -1,8 +1,9 @@
-//! Notices when old members run beside a restored cluster.
+//! Notices a *split*: members of the old cluster still run beside a cluster that was restored from its backup.
 //!
-//! Whoever has a backup has the CA, and a drill looks like a real restore. So nothing that a cluster is told stops it.
-//! It stops only if it calls one of its own present members, and finds a store that was restored there. No clock takes
-//! part in that decision. Any other split is reported on both sides, and the operator chooses.
+//! The old cluster should then stop its writes. But whoever has a backup has the CA, and a drill looks like a real
+//! restore, so nothing that a cluster is told stops it. It stops only if it calls one of its own present members, and
+//! finds a restored store there, its *successor*. No clock takes part in that decision. Any other split is reported on
+//! both sides, and the operator chooses.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -19,67 +20,94 @@ use super::records::{Records, key_of};
 use super::tokens::DAY_SECS;
 use crate::context::split::{SUCCESSOR_KEY, Successor};
 
-/// Longer than an election or a restart, which are no reason to search.
+/// The time between two searches. It is longer than an election or a restart, which are no reason to search.
 const SEARCH_SECS: u64 = 6;
-const PATIENCE: Duration = Duration::from_secs(3);
-/// In time, the former members' addresses go to other machines.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+/// A restored cluster calls the former members only for this long, because their addresses go to other machines in
+/// time.
 const FORMER_MEMBERS_SECS: u64 = 30 * DAY_SECS;
 const MAX_ENDPOINT_BYTES: usize = 300;
 
-fn claim(request: &pb::DiscoverRequest) -> String {
+/// Returns the text that the proof of an announcement signs.
+fn signed_claim(request: &pb::DiscoverRequest) -> String {
     format!("{} {}", request.cluster_id, request.restored_at)
 }
 
 impl Join {
-    /// Searches at the start, and while a member is missing. Never returns.
+    /// Searches for a successor at the start, and again while a member is missing. Never returns.
     pub(super) async fn watch_for_successor(self: Arc<Self>) {
-        let (ctx, mut missing_secs) = (&self.ctx, SEARCH_SECS);
+        let ctx = &self.ctx;
+        // This counts from 1 to `SEARCH_SECS` again and again while there is a reason to search.
+        let mut suspicious_secs = SEARCH_SECS;
         loop {
-            if missing_secs == SEARCH_SECS && ctx.successor().is_none() {
-                let found = self.find_successor().await;
-                ctx.split.lock().ignore_poison().successor = found;
+            if suspicious_secs == SEARCH_SECS && ctx.successor().is_none() {
+                let successor = self.find_successor().await;
+                ctx.split.lock().ignore_poison().successor = successor;
             }
-            if let (Some(seen), None) = (ctx.successor(), ctx.stored_successor()) {
-                let (value, mut txn) = (serde_json::to_vec(&seen).unwrap_or_default(), Txn::default());
-                txn.success
-                    .push(TxnOp::Put(Put::new(SUCCESSOR_KEY.into(), value.into())));
-                if self.commit(txn, 0).await.is_ok() {
-                    tracing::error!(
-                        restored = seen.name,
-                        "a restore has superseded this cluster, so writes stop"
-                    );
-                }
+            if let (Some(successor), None) = (ctx.successor(), ctx.stored_successor()) {
+                self.store_successor(successor).await;
             }
+
             sleep(Duration::from_secs(1)).await;
-            // Each member searches if there is no leader, or if an alarm keeps the leader from storing what it finds.
-            let lacks_one = ctx
-                .member
-                .stats()
-                .peers()
-                .values()
-                .any(|it| !it.active.load(Relaxed));
-            let is_alone = !ctx.member.has_leader() || !ctx.member.state().alarms().is_empty();
-            let searches = is_alone || lacks_one && ctx.member.status().is_leader;
-            missing_secs = if searches {
-                missing_secs % SEARCH_SECS + 1
+            suspicious_secs = if self.has_reason_to_search() {
+                suspicious_secs % SEARCH_SECS + 1
             } else {
                 0
             };
         }
     }
 
+    /// Tells the other members of a successor, by writing it to the store.
+    async fn store_successor(&self, successor: Successor) {
+        let json = serde_json::to_vec(&successor).unwrap_or_default();
+        let txn = Txn {
+            success: vec![TxnOp::Put(Put::new(SUCCESSOR_KEY.into(), json.into()))],
+            ..Txn::default()
+        };
+        if self.commit(txn, 0).await.is_ok() {
+            tracing::error!(
+                restored = successor.name,
+                "a restore has superseded this cluster, so writes stop"
+            );
+        }
+    }
+
+    /// The leader searches while a member is missing. Each member searches for itself if there is no leader, or if an
+    /// alarm keeps the leader from storing what it finds.
+    fn has_reason_to_search(&self) -> bool {
+        let member = &self.ctx.member;
+        let is_peer_missing = member
+            .stats()
+            .peers()
+            .values()
+            .any(|peer| !peer.active.load(Relaxed));
+        let is_on_its_own = !member.has_leader() || !member.state().alarms().is_empty();
+        is_on_its_own || (is_peer_missing && member.status().is_leader)
+    }
+
+    /// Calls each of this cluster's members, and returns the first at whose address a restored store takes writes.
     async fn find_successor(&self) -> Option<Successor> {
         let state = self.ctx.member.state();
         let ancestors = &state.ancestors().to_vec();
         let records = self.ctx.short_work.run(move || Records::of(&state)).await.ok()?;
-        // A machine that is joining still runs its previous store.
+
+        // Only members that have started are called, because a machine that is joining still runs its previous store.
         let started = &self.members();
-        let answers = records.nodes().map(|(key, it)| async move {
-            let address = it.address.as_ref().filter(|at| started.contains(at))?;
+        let answers = records.nodes().map(|(key, identity)| async move {
+            let address = identity
+                .address
+                .as_ref()
+                .filter(|address| started.contains(address))?;
             let other = self.other_cluster(address, &Default::default()).await?;
-            let is_older = ancestors.iter().any(|it| it.cluster_id == other.cluster_id);
-            (other.is_restored && other.is_writable && !is_older).then(|| Successor {
-                name: it.name.clone(),
+            // A cluster from which this one was restored is its predecessor, even if it was itself restored once.
+            let is_ancestor = ancestors
+                .iter()
+                .any(|ancestor| ancestor.cluster_id == other.cluster_id);
+            if !other.is_restored || !other.is_writable || is_ancestor {
+                return None;
+            }
+            Some(Successor {
+                name: identity.name.clone(),
                 record: String::from_utf8_lossy(&key_of("key/", key)).into_owned(),
             })
         });
@@ -89,56 +117,71 @@ impl Join {
     /// Announces a restored member to the members that it has replaced, and notes those that answer. Never returns.
     pub(super) async fn watch_former_members(self: Arc<Self>, node: Node) {
         loop {
-            let (present, mut former) = (self.members(), node.former_members.clone());
-            former.retain(|it| !present.contains(it) && now() < node.founded + FORMER_MEMBERS_SECS);
-            let request = former
-                .first()
-                .and_then(|_| self.announcement(&node))
-                .unwrap_or_default();
-            let answers = join_all(former.iter().map(|at| self.other_cluster(at, &request))).await;
-            let running = former.iter().zip(answers).filter(|it| it.1.is_some());
-            self.ctx.split.lock().ignore_poison().remnants = running.map(|it| it.0.endpoint()).collect();
+            let present = self.members();
+            let mut former = node.former_members.clone();
+            former.retain(|address| !present.contains(address) && now() < node.founded + FORMER_MEMBERS_SECS);
+
+            let request = if former.is_empty() {
+                pb::DiscoverRequest::default()
+            } else {
+                self.announcement(&node).unwrap_or_default()
+            };
+            let answers = join_all(former.iter().map(|address| self.other_cluster(address, &request))).await;
+
+            let running = former.iter().zip(answers).filter(|(_, answer)| answer.is_some());
+            self.ctx.split.lock().ignore_poison().remnants =
+                running.map(|(address, _)| address.endpoint()).collect();
             sleep(Duration::from_secs(SEARCH_SECS)).await;
         }
     }
 
+    /// Returns the request that says where this restored cluster runs, signed with the key of the CA.
     fn announcement(&self, node: &Node) -> Option<pb::DiscoverRequest> {
         let mut request = pb::DiscoverRequest {
             restored_at: node.address.as_ref()?.endpoint(),
             cluster_id: self.ctx.cluster_id(),
             proof: None,
         };
-        request.proof = self.keychain().ok()?.prove(&claim(&request)).ok();
+        request.proof = self.keychain().ok()?.prove(&signed_claim(&request)).ok();
         Some(request)
     }
 
-    /// Ignores a caller that lacks the key of the CA.
-    pub(super) fn note_announcement(&self, request: &pb::DiscoverRequest) -> Option<()> {
-        let at = Some(&request.restored_at).filter(|it| it.len() < MAX_ENDPOINT_BYTES)?;
-        let signer = enroll::verify(request.proof.as_ref(), &claim(request)).ok()?;
-        self.keychain().ok()?.keys.get(&signer.fingerprint())?;
-        if request.cluster_id != self.ctx.cluster_id() && self.members().iter().all(|it| it.endpoint() != *at)
-        {
-            self.ctx.split.lock().ignore_poison().copy =
-                Some((at.escape_default().to_string(), Instant::now()));
+    /// Remembers, for the cluster's status, that a restored copy has announced itself from outside of the membership.
+    pub(super) fn note_announcement(&self, request: &pb::DiscoverRequest) {
+        let endpoint = &request.restored_at;
+        if endpoint.len() >= MAX_ENDPOINT_BYTES || !self.is_signed_by_ca(request) {
+            return;
         }
-        Some(())
+
+        let is_other_cluster = request.cluster_id != self.ctx.cluster_id();
+        if is_other_cluster && self.members().iter().all(|member| member.endpoint() != *endpoint) {
+            self.ctx.split.lock().ignore_poison().copy =
+                Some((endpoint.escape_default().to_string(), Instant::now()));
+        }
+    }
+
+    fn is_signed_by_ca(&self, request: &pb::DiscoverRequest) -> bool {
+        let Ok(signer) = enroll::verify(request.proof.as_ref(), &signed_claim(request)) else {
+            return false;
+        };
+        self.keychain()
+            .is_ok_and(|keychain| keychain.keys.contains_key(&signer.fingerprint()))
     }
 
     /// Returns the answer of a member that has this cluster's CA, but another store.
     async fn other_cluster(
         &self,
-        at: &Address,
+        address: &Address,
         request: &pb::DiscoverRequest,
     ) -> Option<pb::DiscoverResponse> {
         let asking = async {
-            // The client would keep trying a closed port.
-            cfgstore_join::dial(&at.endpoint()).await?;
-            enroll::anonymous(&self.folder, &at.endpoint())?
+            // The client would keep trying a closed port, so a plain connection comes first.
+            cfgstore_join::dial(&address.endpoint()).await?;
+            enroll::anonymous(&self.folder, &address.endpoint())?
                 .discover(request)
                 .await
         };
-        let answer = timeout(PATIENCE, asking).await.ok()?.ok();
-        answer.filter(|it| ![0, self.ctx.cluster_id()].contains(&it.cluster_id))
+        let answer = timeout(ANSWER_TIMEOUT, asking).await.ok()?.ok();
+        answer.filter(|answer| answer.cluster_id != 0 && answer.cluster_id != self.ctx.cluster_id())
     }
 }

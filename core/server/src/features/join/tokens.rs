@@ -1,13 +1,18 @@
-//! Creates, lists, extends and revokes tokens.
+//! Creates, lists, extends and revokes join tokens.
+//!
+//! A token lets its holder join the cluster as a member, as an application host, or as a login of a user. It fixes the
+//! roles that the holder gets. Root creates tokens of all kinds, and a person who has signed in can create one for
+//! their own login. The store keeps only a hash of a token's secret.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering::SeqCst;
 
 use bytes::Bytes;
 use cfgstore_client::cause;
+use cfgstore_client::environment::Name;
 use cfgstore_common::person::USER_PREFIX;
 use cfgstore_join::{Address, HOST_USER_PREFIX, Kind, Token, now, pb};
-use cfgstore_store::{AuthCommand, Caller, Permission, PermissionKind, ROOT, prefix_range_end};
+use cfgstore_store::{AuthCommand, Caller, Permission, PermissionKind, ROOT, State, prefix_range_end};
 use tonic::{Code, Response, Status};
 
 use super::Join;
@@ -20,131 +25,202 @@ pub(super) const HOUR_SECS: u64 = 3_600;
 pub(super) const DAY_SECS: u64 = 24 * HOUR_SECS;
 const MAX_TTL_SECS: u64 = 3_650 * DAY_SECS;
 const MAX_TOKENS: usize = 1_000;
+/// With this many tokens that a person has created for themselves, a further one replaces one of them.
 const MAX_OWN_TOKENS: usize = 10;
 const MAX_ROLES: usize = 16;
 const MAX_NAME_BYTES: usize = 200;
-/// A sign-in with a password has no fixed end, so its logins get that of SSO.
+/// A sign-in with a password has no fixed end, so its logins last as long as those from single sign-on.
 const PASSWORD_SIGN_IN_SECS: u64 = 8 * HOUR_SECS;
 pub(super) const ALL_KEYS_ROLE: &str = "cfgstore:all-keys";
 
-fn missing() -> Status {
+fn no_such_token() -> Status {
     Status::not_found("no token has this id; see `cfgctl token list`")
 }
 
-fn check(request: &pb::CreateTokenRequest) -> Result<Kind, &'static str> {
+/// Checks the form of a request, and returns the kind of token that it asks for.
+fn check_request(request: &pb::CreateTokenRequest) -> Result<Kind, &'static str> {
     let kind = Kind::ALL.into_iter().find(|kind| kind.name() == request.kind);
     let kind = kind.ok_or("the kind of a token is member, host or user")?;
-    let is_odd = |name: &String| name.len() > MAX_NAME_BYTES || name.contains(char::is_control);
-    let rights = request.roles.len() + request.prefixes.len();
-    if (kind == Kind::User) == request.user.is_empty() {
-        Err("a user token needs the user's name, and other tokens take none")
-    } else if [HOST_USER_PREFIX, USER_PREFIX]
-        .iter()
-        .any(|prefix| request.user.starts_with(prefix))
-    {
-        Err(
+
+    // The user.
+    let names_user = !request.user.is_empty();
+    if names_user != (kind == Kind::User) {
+        return Err("a user token needs the user's name, and other tokens take none");
+    }
+    if request.user.starts_with(HOST_USER_PREFIX) || request.user.starts_with(USER_PREFIX) {
+        return Err(
             "the users of hosts and of SSO cannot be given a token; people with SSO get theirs in the console",
-        )
-    } else if kind == Kind::Member && rights > 0 {
-        Err(
+        );
+    }
+
+    // The rights.
+    let rights = request.roles.len() + request.prefixes.len();
+    if kind == Kind::Member && rights > 0 {
+        return Err(
             "a member has all keys, so its token takes no role or prefix; use --local-access to limit its programs",
-        )
-    } else if rights + request.environments.len() > MAX_ROLES
-        || request
-            .roles
-            .iter()
-            .chain(&request.prefixes)
-            .chain([&request.user])
-            .any(is_odd)
-    {
-        Err("a token has at most 16 roles and prefixes, and each name at most 200 printable bytes")
-    } else if request
+        );
+    }
+    let mut names = request
+        .roles
+        .iter()
+        .chain(&request.prefixes)
+        .chain([&request.user]);
+    let has_bad_name = names.any(|name| name.len() > MAX_NAME_BYTES || name.contains(char::is_control));
+    if rights + request.environments.len() > MAX_ROLES || has_bad_name {
+        return Err("a token has at most 16 roles and prefixes, and each name at most 200 printable bytes");
+    }
+    if request
         .prefixes
         .iter()
         .any(|prefix| prefix.is_empty() || prefix.ends_with('*'))
     {
-        Err("a prefix is the beginning of keys, such as /shop/, and is neither empty nor a pattern")
-    } else if request.ttl_secs.max(request.forget_after_secs) > MAX_TTL_SECS {
-        Err("a token lasts at most 3650 days")
-    } else if (1..60).contains(&request.forget_after_secs) {
-        Err("--forget-after must be at least 1m, because hosts report every 20 seconds")
-    } else {
-        Ok(kind)
+        return Err("a prefix is the beginning of keys, such as /shop/, and is neither empty nor a pattern");
     }
+
+    // The times.
+    if request.ttl_secs.max(request.forget_after_secs) > MAX_TTL_SECS {
+        return Err("a token lasts at most 3650 days");
+    }
+    if (1..60).contains(&request.forget_after_secs) {
+        return Err("--forget-after must be at least 1m, because hosts report every 20 seconds");
+    }
+    Ok(kind)
+}
+
+/// Returns the roles of a token for a user. Roles belong to the user, so if that exists, a token can neither have fewer
+/// nor add some for itself alone.
+fn roles_for_login(state: &State, name: &str, asked: BTreeSet<String>) -> Result<BTreeSet<String>, Status> {
+    let Some(user) = state.auth().user(name) else {
+        return Ok(asked);
+    };
+    let held = &user.roles;
+    if asked.is_empty() {
+        return Ok(held.iter().cloned().collect());
+    }
+    if !asked.iter().eq(held) {
+        return Err(cause!(
+            "the user {} exists with the roles {held:?} instead of {:?}, and all its \
+             logins share them",
+            name,
+            Vec::from_iter(&asked)
+        )
+        .hint_after(
+            ". ",
+            "Omit --role and --prefix (or --env), choose another name, or first run \
+             `cfgctl user grant-role` or `revoke-role`",
+        )
+        .into_status(Code::FailedPrecondition));
+    }
+    Ok(asked)
+}
+
+/// Makes room for a new token. The tokens that a person has created for themselves count apart from all others.
+fn make_room_for_token(records: &mut Records, new: &TokenRecord) -> Result<(), Status> {
+    let is_personal = new.signed_in_at.is_some();
+    let shares_limit = |other: &TokenRecord| {
+        if is_personal {
+            other.signed_in_at.is_some() && other.user == new.user
+        } else {
+            other.signed_in_at.is_none()
+        }
+    };
+    let rivals = records.tokens.iter().filter(|(_, other)| shares_limit(other));
+    let count = rivals.clone().count();
+    if count >= MAX_TOKENS {
+        return Err(Status::resource_exhausted(format!(
+            "the cluster has {MAX_TOKENS} tokens; revoke some"
+        )));
+    }
+
+    // An unused token goes first, because deleting a used one ends its login.
+    if is_personal
+        && count >= MAX_OWN_TOKENS
+        && let Some((id, _)) = rivals.min_by_key(|(_, other)| (other.uses, other.expires))
+    {
+        records.tokens.remove(&id.clone());
+    }
+    Ok(())
 }
 
 impl Join {
+    /// Creates a token of any kind, for root. It also creates the roles and the user that the token needs.
     pub async fn create_token(&self, request: Request<pb::CreateTokenRequest>) -> Reply<pb::CreatedToken> {
         self.node()?;
-        let (asked, caller) = (request.get_ref(), request.caller());
-        let kind = check(asked).map_err(Status::invalid_argument)?;
+        let asked = request.get_ref();
+        let caller = request.caller();
+        let kind = check_request(asked).map_err(Status::invalid_argument)?;
+
         let state = self.ctx.read_as_root(&caller).await?;
-        let environments = asked.environments.iter().map(|it| secrets::declared(&state, it));
-        let (environments, auth) = (environments.collect::<Result<Vec<_>, _>>()?, state.auth());
-        if let Some(role) = asked
-            .roles
+        let environments = asked
+            .environments
             .iter()
-            .find(|role| *role != ROOT && auth.role(role).is_none())
-        {
+            .map(|name| secrets::declared(&state, name))
+            .collect::<Result<Vec<_>, _>>()?;
+        let is_unknown = |role: &&String| *role != ROOT && state.auth().role(role).is_none();
+        if let Some(role) = asked.roles.iter().find(is_unknown) {
             return Err(Status::not_found(format!(
                 "the role {role:?} does not exist; add it, or use --prefix"
             )));
         }
-        let mut roles = BTreeSet::from_iter(asked.roles.clone());
-        for prefix in &asked.prefixes {
-            roles.insert(self.role_for(Some(prefix)).await?);
-        }
-        if kind == Kind::User || kind == Kind::Host && roles.is_empty() {
-            for environment in &environments {
-                roles.insert(self.role_for(Some(&environment.prefix())).await?);
-            }
-        }
+
+        let mut roles = self.roles_for_keys(asked, kind, &environments).await?;
         if kind == Kind::User {
-            // Roles belong to the user, so a token can neither have fewer nor add some for itself alone.
-            match auth.user(&asked.user).map(|user| &user.roles) {
-                Some(held) if roles.is_empty() => roles.extend(held.clone()),
-                Some(held) if !roles.iter().eq(held) => {
-                    return Err(cause!(
-                        "the user {} exists with the roles {held:?} instead of {:?}, and all its \
-                 logins share them",
-                        asked.user,
-                        Vec::from_iter(&roles)
-                    )
-                    .hint_after(
-                        ". ",
-                        "Omit --role and --prefix (or --env), choose another name, or first run \
-                 `cfgctl user grant-role` or `revoke-role`",
-                    )
-                    .into_status(Code::FailedPrecondition));
-                }
-                _ => {}
-            }
+            roles = roles_for_login(&state, &asked.user, roles)?;
             self.grant(&caller, &asked.user, &roles).await?;
-        } else if roles.is_empty() {
-            roles.insert(self.role_for(None).await?);
-        }
-        if kind != Kind::User {
+        } else {
+            // A machine gets all keys unless the request names some, and may decrypt the secrets of its environments.
+            if roles.is_empty() {
+                roles.insert(self.ensure_role_for(None).await?);
+            }
             for environment in &environments {
                 roles.insert(
                     secrets::grants::ensure_role(&self.ctx, &caller, Grant::Decrypt, environment).await?,
                 );
             }
         }
-        let or = |secs: u64, default| if secs == 0 { default } else { secs };
-        let expires = now() + or(asked.ttl_secs, HOUR_SECS);
+
+        let or_default = |secs: u64, default| if secs == 0 { default } else { secs };
+        let expires = now() + or_default(asked.ttl_secs, HOUR_SECS);
         let record = TokenRecord {
             kind,
             user: asked.user.clone(),
             roles: roles.into_iter().collect(),
             expires,
-            max_uses: (!asked.reusable).then_some(asked.uses.max(1)),
-            forget_after_secs: or(asked.forget_after_secs, DAY_SECS),
+            max_uses: if asked.reusable {
+                None
+            } else {
+                Some(asked.uses.max(1))
+            },
+            forget_after_secs: or_default(asked.forget_after_secs, DAY_SECS),
             logins_end: (asked.reusable && kind == Kind::User).then_some(expires),
             ..TokenRecord::default()
         };
         self.add_token(&request, record).await
     }
 
+    /// Returns the roles for the keys that a request names, and creates those of its prefixes.
+    async fn roles_for_keys(
+        &self,
+        asked: &pb::CreateTokenRequest,
+        kind: Kind,
+        environments: &[Name],
+    ) -> Result<BTreeSet<String>, Status> {
+        let mut roles = BTreeSet::from_iter(asked.roles.clone());
+        for prefix in &asked.prefixes {
+            roles.insert(self.ensure_role_for(Some(prefix)).await?);
+        }
+
+        // A user gets the keys of its environments. A host gets them only if the request names no other keys.
+        if kind == Kind::User || (kind == Kind::Host && roles.is_empty()) {
+            for environment in environments {
+                roles.insert(self.ensure_role_for(Some(&environment.prefix())).await?);
+            }
+        }
+        Ok(roles)
+    }
+
+    /// Creates a token for one login of the caller, who must have signed in as a person. The login ends with that
+    /// sign-in.
     pub async fn own_token(&self, request: Request<pb::OwnTokenRequest>) -> Reply<pb::CreatedToken> {
         let caller = request.caller();
         // A certificate has no auth revision, so a login cannot prolong itself.
@@ -155,9 +231,11 @@ impl Join {
         let user = user.ok_or_else(|| {
             Status::permission_denied("sign in with a password or SSO to get a token for yourself")
         })?;
-        // Each counts against the limit, because these updates could otherwise delay a revocation.
+
+        // Each call counts as a failed attempt, because a flood of these updates could otherwise delay a revocation.
         let attempt = self.attempts.attempt(&user, &user, rand::random::<u64>());
         attempt.await?.finish(false);
+
         let end = request
             .call
             .sign_in_ends
@@ -176,55 +254,43 @@ impl Join {
         self.add_token(&request, record).await
     }
 
+    /// Gives a record its secret and stores it. The response is the only place where the secret appears.
     async fn add_token<T>(&self, request: &Request<T>, mut record: TokenRecord) -> Reply<pb::CreatedToken> {
         let caller = request.caller();
+        let may_be_forged = caller.auth_revision != 0 && self.doubts_sign_ins.load(SeqCst);
         record.creator = caller
             .author()
             .map(String::from)
             .or(caller.address)
             .unwrap_or_default();
-        let is_doubted = request.caller().auth_revision != 0 && self.doubts_sign_ins.load(SeqCst);
+
         let add = |records: &mut Records| {
-            if !record.outlives_rotation() && (records.authorities.is_rotating || is_doubted) {
+            if !record.outlives_rotation() && (records.authorities.is_rotating || may_be_forged) {
                 return Err(Status::failed_precondition(
                     "this kind of token must wait until the rotation of the CA has finished; `cfgctl cluster status` \
                      names any member that holds it up",
                 ));
             }
-            let is_own = record.signed_in_at.is_some();
-            let is_rival = |other: &TokenRecord| {
-                other.signed_in_at.is_some() == is_own && (!is_own || other.user == record.user)
-            };
-            let rivals = || records.tokens.iter().filter(|(_, other)| is_rival(other));
-            if rivals().count() >= MAX_TOKENS {
-                return Err(Status::resource_exhausted(format!(
-                    "the cluster has {MAX_TOKENS} tokens; revoke some"
-                )));
-            }
-            if is_own && rivals().count() >= MAX_OWN_TOKENS {
-                let oldest = rivals().min_by_key(|(_, other)| (other.uses, other.expires));
-                records
-                    .tokens
-                    .remove(&oldest.map(|(id, _)| id.clone()).unwrap_or_default());
-            }
-            // During a rotation, only the previous CA verifies every member.
+            make_room_for_token(records, &record)?;
+
+            // A token names the CA by which its holder recognises the cluster. During a rotation, only the previous CA
+            // verifies every member.
             let authority = records.authorities.trusted().next_back();
             let authority =
                 authority.ok_or_else(|| Status::unavailable("the cluster is still being created"))?;
             let endpoints = self.members().iter().map(Address::endpoint).collect();
             let token = Token::new(record.kind, endpoints, authority, rand::random());
-            let secret_hash = token.secret_hash();
-            records.tokens.insert(
-                token.id(),
-                TokenRecord {
-                    secret_hash,
-                    endpoints: token.endpoints.clone(),
-                    ..record.clone()
-                },
-            );
+
+            let stored = TokenRecord {
+                secret_hash: token.secret_hash(),
+                endpoints: token.endpoints.clone(),
+                ..record.clone()
+            };
+            records.tokens.insert(token.id(), stored);
             Ok(token)
         };
         let token = self.update(add).await?;
+
         request.describe(|_| format!("token {} for {} {}", token.id(), record.kind.name(), record.user));
         let info = Some(record.info(&token.id()));
         Ok(Response::new(pb::CreatedToken {
@@ -247,17 +313,22 @@ impl Join {
         self.ctx.read_as_root(&request.caller()).await?;
         let pb::ExtendTokenRequest { id, ttl_secs } = request.get_ref();
         let extend = |records: &mut Records| {
-            let token = records.tokens.get_mut(id).ok_or_else(missing)?;
-            let refusal = if !(1..=MAX_TTL_SECS).contains(ttl_secs) {
-                "--ttl must be between 1s and 3650d"
-            } else if token.signed_in_at.is_some() {
-                "this token ends with its owner's sign-in; get a new one in the console"
-            } else {
-                token.expires = token.expires.max(now() + ttl_secs);
-                token.logins_end = token.logins_end.and(Some(token.expires));
-                return token.check_usable().map(|()| token.info(id));
-            };
-            Err(Status::invalid_argument(refusal))
+            let token = records.tokens.get_mut(id).ok_or_else(no_such_token)?;
+            if !(1..=MAX_TTL_SECS).contains(ttl_secs) {
+                return Err(Status::invalid_argument("--ttl must be between 1s and 3650d"));
+            }
+            if token.signed_in_at.is_some() {
+                return Err(Status::invalid_argument(
+                    "this token ends with its owner's sign-in; get a new one in the console",
+                ));
+            }
+
+            token.expires = token.expires.max(now() + ttl_secs);
+            if token.logins_end.is_some() {
+                token.logins_end = Some(token.expires);
+            }
+            token.check_usable()?;
+            Ok(token.info(id))
         };
         let info = self.update(extend).await?;
         request.describe(|_| format!("token {id} until {}", info.expires));
@@ -269,9 +340,14 @@ impl Join {
         request: Request<pb::RevokeTokenRequest>,
     ) -> Reply<pb::RevokeTokenResponse> {
         self.ctx.read_as_root(&request.caller()).await?;
-        self.update(|records| records.tokens.remove(&request.get_ref().id).ok_or_else(missing))
-            .await?;
-        // Any other text could be a whole token.
+        self.update(|records| {
+            records
+                .tokens
+                .remove(&request.get_ref().id)
+                .ok_or_else(no_such_token)
+        })
+        .await?;
+        // The id is logged only once it has proved to be one, because any other text could be a whole token.
         request.describe(|request| format!("token {}", request.id));
         Ok(Response::new(pb::RevokeTokenResponse {}))
     }
@@ -285,14 +361,15 @@ impl Join {
             let state = self.ctx.member.state();
             records
                 .tokens
-                .retain(|_, it| it.kind != Kind::User || state.auth().user(&it.user).is_some());
+                .retain(|_, token| token.kind != Kind::User || state.auth().user(&token.user).is_some());
             Ok(())
         })
         .await
     }
 
-    /// Returns the role that may read and write a prefix, or all keys. One that is in use stays as it is.
-    pub(super) async fn role_for(&self, prefix: Option<&str>) -> Result<String, Status> {
+    /// Returns the name of the role that may read and write a prefix, or all keys, and creates it if necessary. A role
+    /// that a user or a token has stays as it is.
+    pub(super) async fn ensure_role_for(&self, prefix: Option<&str>) -> Result<String, Status> {
         let (role, key, range_end) = match prefix {
             Some(prefix) => (
                 format!("prefix:{prefix}"),
@@ -305,11 +382,10 @@ impl Join {
                 Bytes::from_static(b"\0"),
             ),
         };
+
         let (records, state) = self.records().await?;
-        let users = state.auth().users().map(|(_, user)| &user.roles);
-        let is_used = users
-            .chain(records.tokens.values().map(|it| &it.roles))
-            .any(|it| it.contains(&role));
+        let is_used = state.auth().users().any(|(_, user)| user.roles.contains(&role))
+            || records.tokens.values().any(|token| token.roles.contains(&role));
         if !is_used || state.auth().role(&role).is_none() {
             let permission = Permission {
                 kind: PermissionKind::ReadWrite,
@@ -339,12 +415,14 @@ impl Join {
                 "the user has no role yet; add --prefix or --role, such as --role root for an administrator",
             ));
         }
+
         if self.ctx.member.state().auth().user(user).is_none() {
             self.revoke_tokens_of_deleted_users().await?;
             return sign_on::update_user(&self.ctx, (caller, "join token"), user, roles)
                 .await
                 .map(drop);
         }
+
         for role in roles {
             self.change_auth(AuthCommand::UserGrantRole {
                 name: user.to_owned(),

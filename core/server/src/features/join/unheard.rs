@@ -4,7 +4,7 @@
 //! hosts that joined after the backup. So `env status` needs a record of its own for each.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Instant;
 
 use cfgstore_client::environment::Name;
@@ -23,12 +23,12 @@ use crate::secrets::grants::Grant;
 const KEPT_SECS: u64 = 30 * DAY_SECS;
 /// Most containers that a backup knows have ended long before its restore.
 const KEPT_SECS_IF_EPHEMERAL: u64 = DAY_SECS;
-/// With more, the record of a machine stands for all environments.
+/// The record of a machine with more environments names none, and stands for all.
 const MAX_ENVIRONMENTS: usize = 8;
-/// All records are written in one command.
+/// The number of records is limited, because all are written in one command.
 const MAX_RECORDS: usize = 5_000;
 
-/// Returns `None` if the machine could serve no environment.
+/// Returns the record with which to wait for a machine, or `None` if it could serve no environment.
 fn record_of(identity: &Identity, state: &State) -> Option<Unheard> {
     let served = state
         .environments()
@@ -50,6 +50,7 @@ fn record_of(identity: &Identity, state: &State) -> Option<Unheard> {
     })
 }
 
+/// Returns whether a machine may read an environment's variables, and decrypt its secrets if it has any.
 fn could_serve(identity: &Identity, environment: &Name, state: &State) -> bool {
     let folder = environment.folder().into_bytes();
     let end = prefix_range_end(&folder);
@@ -70,6 +71,7 @@ pub fn known_machines(state: &State) -> BTreeMap<String, Unheard> {
 }
 
 impl Records {
+    /// Returns the machines that are unheard already, and every node that could serve an environment.
     fn machines(&self, state: &State) -> BTreeMap<String, Unheard> {
         let mut machines = self.unheard.clone();
         for (_, identity) in self.nodes() {
@@ -83,17 +85,21 @@ impl Records {
     /// Begins to wait for everybody but the restored member. A repetition changes nothing.
     pub(super) fn await_others(&mut self, restored: &Node, state: &State) {
         let mut machines = self.machines(state);
-        for (name, present) in &restored.machines_before_restore {
+
+        // The data that the restore has replaced may know machines that the backup does not.
+        for (name, before_restore) in &restored.machines_before_restore {
             if check_name(name).is_ok() {
-                let record = machines.entry(name.clone()).or_insert_with(|| present.clone());
-                // It may have got other environments since the backup.
-                if record.environments != present.environments {
+                let record = machines
+                    .entry(name.clone())
+                    .or_insert_with(|| before_restore.clone());
+                // A machine that has got other environments since the backup could serve any.
+                if record.environments != before_restore.environments {
                     record.environments = None;
                 }
             }
         }
 
-        // Containers are given up first.
+        // If there are too many, the containers are given up first, because their records end soonest.
         let mut machines = Vec::from_iter(machines);
         machines.sort_by_key(|(_, record)| Reverse(record.until));
         self.unheard = machines.into_iter().take(MAX_RECORDS).collect();
@@ -107,13 +113,9 @@ impl Join {
         let entries = self.hosts.entries(Instant::now());
         let processes = Processes::new(&self.ctx, &entries);
 
-        let is_over =
-            |name: &String, record: &Unheard| now() >= record.until || !processes.of_node(name).is_empty();
-        let over = records
-            .unheard
-            .iter()
-            .filter(|(name, record)| is_over(name, record));
-        let over = BTreeSet::from_iter(over.map(|(name, _)| name.clone()));
-        records.unheard.retain(|name, _| !over.contains(name));
+        records.unheard.retain(|name, record| {
+            let has_reported = !processes.of_node(name).is_empty();
+            now() < record.until && !has_reported
+        });
     }
 }
