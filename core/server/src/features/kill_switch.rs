@@ -1,7 +1,9 @@
-//! `ChangeSets/KillFlag`, which turns a protected flag off without a review.
+//! `ChangeSets/KillFlag`, which turns a protected feature flag off in an emergency, without the review that it usually
+//! needs.
 //!
 //! The caller sends no value, so nothing else can change this way. One command writes the flag, stores a published
-//! change set as the record, and withdraws a release whose candidate would keep the flag on for some requests.
+//! change set as the record, and withdraws a gradual release whose *candidate*, the value that it tries on a part of
+//! the requests, would keep the flag on for those.
 
 use std::sync::Arc;
 
@@ -22,12 +24,13 @@ use super::change_sets::steps::{self, EXCERPT_CHARS};
 use super::change_sets::view::View;
 use super::change_sets::{ChangeSets, Plan, records};
 use super::hosts::Hosts;
-use super::releases::{fleet::Fleet, steps::Steps};
+use super::releases::{fleet::Fleet, steps::ReleasePlanner};
 use crate::context::Context;
 use crate::grpc::{Reply, Request};
 use crate::host::mirror::Mirror;
 use crate::{auth, errors};
 
+/// The response names at most this many change sets that the kill switch stops.
 const MAX_EFFECTS: usize = 10;
 
 #[derive(Clone)]
@@ -41,7 +44,8 @@ pub(crate) struct KillSwitch {
 pub(super) fn start(
     ctx: &Arc<Context>,
     mirror: &Mirror,
-    (change_sets, hosts): (&Arc<ChangeSets>, &Arc<Hosts>),
+    change_sets: &Arc<ChangeSets>,
+    hosts: &Arc<Hosts>,
 ) -> KillSwitch {
     KillSwitch {
         ctx: ctx.clone(),
@@ -53,12 +57,16 @@ pub(super) fn start(
 
 impl KillSwitch {
     pub async fn kill_flag(&self, request: Request<pb::KillFlagRequest>) -> Reply<pb::KillFlagResponse> {
-        let (own, caller, asked) = (self.clone(), request.caller(), request.get_ref().clone());
+        let caller = request.caller();
+        let asked = request.get_ref().clone();
         request.describe(|_| format!("flag {}", auth::keys_text(KeyRange::Single(&asked.key))));
-        let plan = move |state: &State, caller: &Caller| own.plan(state, caller, &asked.key, &asked.reason);
+
+        let this = self.clone();
+        let plan = move |state: &State, caller: &Caller| this.plan(state, caller, &asked.key, &asked.reason);
         let set = self.change_sets.run_in_turn(&caller, plan).await?;
+
+        // A caller on the unix socket reads from this host's mirror, and must find its own write there.
         let header = self.ctx.header(set.revision);
-        // A host reads its own writes.
         if request.peer.is_unix {
             self.mirror.wait_for_write(&header).await;
         }
@@ -69,34 +77,40 @@ impl KillSwitch {
         }))
     }
 
+    /// Plans the command that turns a flag off. The `warnings` of the plan's change set say what else it does.
     fn plan(&self, state: &State, caller: &Caller, key: &Bytes, reason: &str) -> Result<Plan, Status> {
         check_caller(state, caller, key)?;
         steps::check_comment(reason)?;
-        let (forecast, canary) = (Forecast::of(state), state.get(&canary_key(key)));
-        let candidate = canary.and_then(|it| Candidate::decode(it.value()));
-        let tried = candidate.as_ref().and_then(|it| it.value);
-        let difference = forecast.difference(key, off_value(state, key, tried)?);
-        let stopped = stopped_by(&forecast, key);
-        let is_tried_on = tried.is_some_and(|it| turned_off(key, it).is_some_and(|off| off != it));
+
+        // Find everything that has the flag on, or could turn it on: its value, a release, and waiting change sets.
+        let forecast = Forecast::of(state);
+        let candidate_record = state.get(&canary_key(key));
+        let candidate = candidate_record.and_then(|record| Candidate::decode(record.value()));
+        let candidate_value = candidate.as_ref().and_then(|candidate| candidate.value);
+        let difference = forecast.difference(key, off_value(state, key, candidate_value)?);
+        let stopped_ids = could_turn_on(&forecast, key);
+        let is_candidate_on =
+            candidate_value.is_some_and(|value| turned_off(key, value).is_some_and(|off| off != value));
+
         // A repetition stores nothing, which bounds what a full store has to take.
-        if difference.base == difference.proposed && !is_tried_on && stopped.is_empty() {
+        if difference.base == difference.proposed && !is_candidate_on && stopped_ids.is_empty() {
             return Ok(Plan::unchanged(pb::ChangeSet {
                 revision: state.revision(),
                 ..pb::ChangeSet::default()
             }));
         }
-        let release = candidate.map(|it| it.release);
-        let mut effects = Vec::from_iter(release.map(|id| format!("Release {id} is rolled back.")));
-        effects.extend(
-            stopped
-                .iter()
-                .map(|id| format!("Change set {id} can no longer turn it on.")),
-        );
+
+        // Draft the change set that records the kill switch.
+        let release_id = candidate.map(|candidate| candidate.release);
+        let effects = describe_effects(release_id, &stopped_ids);
         let name = one_line(&String::from_utf8_lossy(key), EXCERPT_CHARS);
         let description = format!("Kill switch: turn off {name}\n{}", effects.join(" "));
         let bases = [
             records::unchanged(key.clone(), difference.base_revision),
-            records::unchanged(canary_key(key).into(), canary.map_or(0, Record::mod_revision)),
+            records::unchanged(
+                canary_key(key).into(),
+                candidate_record.map_or(0, Record::mod_revision),
+            ),
         ];
         let Draft {
             mut set,
@@ -115,35 +129,20 @@ impl KillSwitch {
         set.is_kill_switch = true;
         set.set_state(pb::change_set::State::Published);
         set.steps.push(steps::step(Kind::Emergency, caller, reason));
+
+        // Write the flag, withdraw the release, and store the record. The record comes last, because a notification has
+        // only the last event of its revision, which must not be the withdrawal.
         txn.compare.extend(bases);
         txn.success.extend(steps::writes(&differences));
-        if let Some(id) = release {
-            self.withdraw(
-                state,
-                caller,
-                id,
-                &format!("The kill switch turned off {name}."),
-                &mut txn,
-            )?;
+        if let Some(id) = release_id {
+            let reason = format!("The kill switch turned off {name}.");
+            self.withdraw(state, caller, id, &reason, &mut txn)?;
         }
-        // A notification has only the last event of its revision, which must not be the withdrawal.
         txn.success.push(records::put_state(set.clone()));
-        let colon = if reason.is_empty() { "" } else { ": " };
+
         Ok(Plan {
-            comment: Some(format!(
-                "change set {}, kill switch{colon}{}",
-                set.id,
-                one_line(reason, EXCERPT_CHARS)
-            )),
-            command: Some(Command::Release(Publication {
-                txn,
-                consent: Box::new(Consent {
-                    emergency: true,
-                    ..Consent::default()
-                }),
-                is_kill_switch: true,
-                ..Publication::default()
-            })),
+            comment: Some(history_comment(set.id, reason)),
+            command: Some(emergency_command(txn)),
             cost_bytes: 0,
             set: pb::ChangeSet {
                 warnings: effects,
@@ -161,27 +160,58 @@ impl KillSwitch {
         reason: &str,
         txn: &mut Txn,
     ) -> Result<(), Status> {
-        // The caller need not be able to read those keys.
-        let (member, cluster_id) = (Caller::internal(), self.ctx.cluster_id());
+        // The server finds the release with its own rights, because the caller need not be able to read those keys.
+        let server = Caller::internal();
+        let cluster_id = self.ctx.cluster_id();
         let view = &View {
             caller,
-            ..View::find(state, &member, id)?
+            ..View::find(state, &server, id)?
         };
+
         let fleet = &Fleet::of(&self.hosts, view, cluster_id);
-        let steps = Steps {
+        let planner = ReleasePlanner {
             view,
             fleet,
             cluster_id,
         };
-        if let Some(Command::Release(withdrawal)) = steps.withdraw(reason)?.command {
-            txn.compare.extend(withdrawal.txn.compare);
-            txn.success.extend(withdrawal.txn.success);
+        if let Some(Command::Release(withdrawal)) = planner.withdraw(reason)?.command {
+            records::add_to(txn, withdrawal.txn);
         }
         Ok(())
     }
 }
 
-/// The store checks this again when it applies the command.
+/// Returns the command that applies `txn` without approvals.
+fn emergency_command(txn: Txn) -> Command {
+    Command::Release(Publication {
+        txn,
+        consent: Box::new(Consent {
+            emergency: true,
+            ..Consent::default()
+        }),
+        is_kill_switch: true,
+        ..Publication::default()
+    })
+}
+
+/// Returns a sentence for the withdrawn release, and one for each change set that is stopped.
+fn describe_effects(release_id: Option<i64>, stopped_ids: &[i64]) -> Vec<String> {
+    let withdrawn = release_id.map(|id| format!("Release {id} is rolled back."));
+    let stopped = stopped_ids
+        .iter()
+        .map(|id| format!("Change set {id} can no longer turn it on."));
+    withdrawn.into_iter().chain(stopped).collect()
+}
+
+fn history_comment(id: i64, reason: &str) -> String {
+    let colon = if reason.is_empty() { "" } else { ": " };
+    format!(
+        "change set {id}, kill switch{colon}{}",
+        one_line(reason, EXCERPT_CHARS)
+    )
+}
+
+/// Fails unless the caller may use the kill switch of a key. The store checks this again when it applies the command.
 fn check_caller(state: &State, caller: &Caller, key: &[u8]) -> Result<(), Status> {
     let access = state.auth().access(caller).map_err(errors::of_auth)?;
     access
@@ -190,6 +220,8 @@ fn check_caller(state: &State, caller: &Caller, key: &[u8]) -> Result<(), Status
     if state.may_kill_flags(&access, key) {
         return Ok(());
     }
+
+    // The caller may not, so find the rule that explains why.
     let blocking = state
         .protections_of(key)
         .find(|rule| rule.blocks_kill_switch(&access));
@@ -208,12 +240,10 @@ fn check_caller(state: &State, caller: &Caller, key: &[u8]) -> Result<(), Status
     Err(errors::refusal(Code::PermissionDenied, refusal))
 }
 
-/// Returns `None` for a flag that exists only as the candidate of a release.
+/// Returns the stored flag, turned off. Returns `None` for a flag that exists only as the candidate of a release.
 fn off_value(state: &State, key: &[u8], candidate: Option<&[u8]>) -> Result<Option<Bytes>, Status> {
-    let (stored, shown) = (
-        state.get(key).map(Record::value),
-        auth::keys_text(KeyRange::Single(key)),
-    );
+    let stored = state.get(key).map(Record::value);
+    let shown = auth::keys_text(KeyRange::Single(key));
     let Some(value) = stored.or(candidate) else {
         let refusal = cause!("there is no flag {shown}").hint("check its name with `cfgctl flag list`");
         return Err(errors::refusal(Code::NotFound, refusal));
@@ -223,26 +253,36 @@ fn off_value(state: &State, key: &[u8], candidate: Option<&[u8]>) -> Result<Opti
             .hint("propose the change, which root can publish in an emergency");
         return Err(errors::refusal(Code::InvalidArgument, refusal));
     };
-    Ok(stored.map(|_| off.into()))
+    Ok(if stored.is_some() { Some(off.into()) } else { None })
 }
 
 /// Returns the newest change sets whose publication or end could still leave the flag on.
-fn stopped_by(forecast: &Forecast<'_>, key: &[u8]) -> Vec<i64> {
-    let leaves_on = |set: &pb::ChangeSet, change: &pb::Difference| match set.awaits_end {
-        true => !is_off(key, &change.base),
-        false => !is_off(key, &change.proposed) && (set.period.is_some() || !forecast.has_changed(change)),
+fn could_turn_on(forecast: &Forecast<'_>, key: &[u8]) -> Vec<i64> {
+    // Without a stored flag, the kill switch makes no write with which they would conflict.
+    if forecast.state.get(key).is_none() {
+        return Vec::new();
+    }
+
+    let leaves_on = |set: &pb::ChangeSet, change: &pb::Difference| {
+        if set.awaits_end {
+            // The end restores the base.
+            return !is_off(key, &change.base);
+        }
+        // A change set without a period does not merge, and so fails anyway if the flag has changed.
+        let can_be_published = set.period.is_some() || !forecast.has_changed(change);
+        can_be_published && !is_off(key, &change.proposed)
     };
-    // Without a stored flag, there is no write with which they would conflict.
-    let waiting = forecast.sets().filter(|set| {
-        (set.awaits_end || set.state() == pb::change_set::State::Open)
-            && key.starts_with(&set.prefix)
-            && forecast.state.get(key).is_some()
-            && forecast
-                .differences(set.id)
-                .iter()
-                .any(|it| it.key == key && leaves_on(set, it))
-    });
-    waiting
+    let changes_flag_to_on = |set: &pb::ChangeSet| {
+        let differences = forecast.differences(set.id);
+        differences
+            .iter()
+            .any(|change| change.key == key && leaves_on(set, change))
+    };
+
+    forecast
+        .sets()
+        .filter(|set| set.awaits_end || set.state() == pb::change_set::State::Open)
+        .filter(|set| key.starts_with(&set.prefix) && changes_flag_to_on(set))
         .map(|set| set.id)
         .take(MAX_EFFECTS)
         .filter(|id| !forecast.is_killed_since(key, *id))

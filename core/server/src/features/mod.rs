@@ -1,7 +1,7 @@
 //! The features of a member beyond etcd's API.
 //!
 //! A feature is a folder with its state, service, tasks and metrics, and one function `start`. It uses the
-//! [`Context`], which knows no feature. The gate finds its methods in [`Features`].
+//! [`Context`], which knows no feature. The table of gRPC methods finds its service in [`Features`].
 
 pub(crate) mod change_sets;
 mod descriptions;
@@ -54,17 +54,20 @@ pub(crate) struct Features {
     pub status: Arc<status::StatusService>,
 }
 
+/// Starts every feature. Those that others use come first.
 pub(crate) fn start(ctx: &Arc<Context>, mirror: &Mirror, tasks: &mut Tasks) -> Arc<Features> {
     monitoring::start(ctx, tasks);
-    let (change_sets, hosts) = (change_sets::start(ctx, mirror), hosts::start(ctx, mirror, tasks));
-    let releases = releases::start(ctx, mirror, (&change_sets, &hosts), tasks);
+    let change_sets = change_sets::start(ctx, mirror);
+    let hosts = hosts::start(ctx, mirror, tasks);
+    let releases = releases::start(ctx, mirror, &change_sets, &hosts, tasks);
     let join = join::start(ctx, mirror, &hosts, tasks);
     let reveals = reveals::start(ctx, tasks);
+
     Arc::new(Features {
         secrets: secrets::start(ctx, mirror, (&hosts, &reveals), tasks),
-        schedules: schedules::start(ctx, (&change_sets, &releases), tasks),
+        schedules: schedules::start(ctx, &change_sets, &releases, tasks),
         releases,
-        kill_switch: kill_switch::start(ctx, mirror, (&change_sets, &hosts)),
+        kill_switch: kill_switch::start(ctx, mirror, &change_sets, &hosts),
         environments: environments::start(ctx, mirror, &change_sets, &reveals, &hosts),
         reveals,
         change_sets,

@@ -1,4 +1,9 @@
-//! What the hosts' reports say about one release.
+//! Adds up what the hosts report about one gradual release, and has it judged.
+//!
+//! In each *step* of a release, a share of the requests reads the new values (the *candidates*). Those requests are the
+//! *canary* group, and the others are the *stable* one. Each host counts the failed and slow requests of both groups,
+//! and sends the counts in its reports. Hosts restart, get cloned and fall silent, so this module decides whose counts
+//! are added, and whom the judge must wait for.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -13,9 +18,10 @@ use cfgstore_releases::judge::{Counts, Facts, Silent, Tally, Verdict, evidence, 
 use cfgstore_releases::subjects::{MAX_LISTED, Marks, Subject};
 use cfgstore_releases::{Group, Host, Running, Share, Target, cutoff, release_key};
 use cfgstore_store::KeyRange;
-use pb::release_progress::Verdict as Shown;
+use pb::release_progress::Verdict as WireVerdict;
 
 use super::plan::ReleasePlan;
+use super::wording;
 use crate::features::change_sets::view::View;
 use crate::features::hosts::{Entry, Hosts, caller_of};
 use crate::host::releases::counts_to_wire;
@@ -25,16 +31,51 @@ const ALIVE: Duration = REPORT_INTERVAL.saturating_mul(2);
 /// The error in the time at which a process seems to have started.
 const SKEW: Duration = Duration::from_secs(1);
 
+/// Identifies the reports whose counts continue each other.
+#[derive(PartialEq, Eq, Hash)]
+struct Reporter {
+    identity: u64,
+    /// This is 0 outside of a container, and where all containers of a host count as one.
+    container: u64,
+}
+
+/// A way in which a step reaches other hosts than its author expects.
+pub enum UnexpectedReach<'a> {
+    NoHostWithLabel(&'a str),
+    NoHostInShare,
+    /// A host's identity comes from its name, so a share takes all hosts with this name or none.
+    HostsShareName(&'a str),
+}
+
+/// A sum of the hosts' counts.
+struct FleetSum {
+    tally: Tally,
+    /// The number of hosts that have contributed.
+    hosts: u32,
+}
+
+/// The counts of a step by subject, such as a user, instead of by request.
+struct SubjectCounts {
+    /// The subjects that the hosts name, each counted once.
+    listed: Marks,
+    /// The sum of those that the hosts only count.
+    unlisted: Tally,
+    has_late_subjects: bool,
+}
+
 /// The hosts that take part in a release.
 pub struct Fleet {
     /// The last report of each host. Clones of a machine can have one identity.
-    entries: Vec<Arc<Entry>>,
-    /// Likewise for each [`run`], because a container that starts again counts from zero.
+    hosts: Vec<Arc<Entry>>,
+    /// The last report of each [run](run_of) of a host, because a container that starts again counts from zero.
     runs: Vec<Arc<Entry>>,
     /// The last reports of the processes that a restart within one run has replaced.
     replaced: Vec<Arc<Entry>>,
+    /// The running step, as the hosts read it.
     step: Option<Running>,
+    /// Whether this member has listened for long enough to know every host.
     is_complete: bool,
+    /// For how long this member has been able to receive reports.
     listened: Duration,
     pub now: Instant,
 }
@@ -43,7 +84,7 @@ impl Fleet {
     #[cfg(test)]
     pub fn empty() -> Fleet {
         Fleet {
-            entries: Vec::new(),
+            hosts: Vec::new(),
             runs: Vec::new(),
             replaced: Vec::new(),
             step: None,
@@ -53,27 +94,33 @@ impl Fleet {
         }
     }
 
-    /// A host could falsify its counts, so only those count whose users may read a key of the release.
+    /// Collects the reports for the release of a change set. A host could falsify its counts, so a report only counts
+    /// if its user may read a key of the release.
     pub fn of(hosts: &Hosts, view: &View<'_>, cluster_id: u64) -> Fleet {
-        let (now, mut readers) = (Instant::now(), HashMap::new());
+        let now = Instant::now();
         let may_read = |user: &Option<String>| {
             let caller = caller_of(user.clone());
             let access = view.state.auth().access(&caller);
             access.is_ok_and(|access| view.keys().any(|key| access.may_read(KeyRange::Single(key))))
         };
+
+        let mut may_read_by_user = HashMap::new();
         let mut entries = hosts.entries(now);
         entries.retain(|entry| {
             // After a restore, a host may still count for a release of the earlier store that had the same id.
             let is_of_this_store = [0, cluster_id].contains(&entry.report.cluster_id);
             is_of_this_store
                 && entry.report.identity != 0
-                && *readers.entry(entry.user.clone()).or_insert_with_key(may_read)
+                && *may_read_by_user
+                    .entry(entry.user.clone())
+                    .or_insert_with_key(may_read)
         });
-        let (replaced, runs) = split_replaced(entries.clone(), now, run);
-        let (_, entries) = split_replaced(entries, now, |entry| (entry.report.identity, 0));
+
+        let (replaced, runs) = split_replaced(entries.clone(), now, run_of);
+        let (_, latest_of_hosts) = split_replaced(entries, now, host_of);
         let step = view.state.get(&release_key(view.set.id));
         Fleet {
-            entries,
+            hosts: latest_of_hosts,
             runs,
             replaced,
             step: step.and_then(|record| Running::decode(record.value())),
@@ -83,8 +130,9 @@ impl Fleet {
         }
     }
 
+    /// Returns the hosts that have reported `within` this time, and have not stopped.
     fn alive(&self, within: Duration) -> impl Iterator<Item = &Entry> {
-        let entries = self.entries.iter().map(Arc::as_ref);
+        let entries = self.hosts.iter().map(Arc::as_ref);
         entries.filter(move |entry| self.is_alive(entry, within))
     }
 
@@ -105,7 +153,8 @@ impl Fleet {
             .is_some_and(|step| step.share > Share::NONE)
     }
 
-    /// Ranks the hosts that run PHP, if there are any. A share of idle hosts would try nothing.
+    /// Returns the rank that separates the chosen hosts of a step from the others. If any hosts run PHP, only those are
+    /// ranked, because a share of idle hosts would try nothing.
     pub fn cutoff(&self, id: i64, target: &Target) -> u64 {
         let has_php = self.alive(ALIVE).any(|entry| !entry.report.pools.is_empty());
         let ranked = self
@@ -115,112 +164,157 @@ impl Fleet {
         target.share().map_or(0, |share| cutoff(id, share, identities))
     }
 
-    /// Adds up a part of the hosts' counts of a step. Also returns the number of those hosts.
-    fn sum(&self, id: i64, step: usize, mut part: impl FnMut(&pb::ReleaseCounts) -> Tally) -> (Tally, u32) {
-        let (mut by_host, mut hosts) = (HashMap::<_, Tally>::new(), 0);
+    /// Adds up a `part` of the hosts' counts of a step.
+    fn sum(&self, id: i64, step: usize, mut part: impl FnMut(&pb::ReleaseCounts) -> Tally) -> FleetSum {
+        let mut by_run = HashMap::<_, Tally>::new();
+        let mut hosts = 0;
         for entry in &self.runs {
             let Some(counts) = counts_of(entry, id, step) else {
                 continue;
             };
-            let of_host = by_host.entry(run(entry)).or_default();
-            *of_host = *of_host + part(counts);
+            let of_run = by_run.entry(run_of(entry)).or_default();
+            *of_run = *of_run + part(counts);
             hosts += 1;
         }
-        // After a restart, a host reports its earlier requests again, unless its machine has restarted too.
+
+        // After a restart, a host reports its earlier requests again, unless its machine has restarted too. So the
+        // counts of a replaced process are not added, but are a lower bound.
         for entry in &self.replaced {
             let Some(counts) = counts_of(entry, id, step) else {
                 continue;
             };
-            hosts += u32::from(!by_host.contains_key(&run(entry)));
-            let of_host = by_host.entry(run(entry)).or_default();
-            *of_host = of_host.highest(part(counts));
+            if !by_run.contains_key(&run_of(entry)) {
+                hosts += 1;
+            }
+            let of_run = by_run.entry(run_of(entry)).or_default();
+            *of_run = of_run.highest(part(counts));
         }
-        (
-            by_host.values().fold(Tally::default(), |sum, tally| sum + *tally),
-            hosts,
-        )
+
+        let tally = by_run.values().fold(Tally::default(), |sum, tally| sum + *tally);
+        FleetSum { tally, hosts }
     }
 
-    /// Writes the counts of the running step into `release`, and returns what the judge needs.
-    pub fn observe(&self, id: i64, release: &mut pb::ReleaseProgress, plan: &ReleasePlan) -> Facts {
-        let (step, mut overdue, mut overdue_subjects) = (release.steps.len(), [0; 2], HashSet::new());
+    /// Counts the requests of each [`Group`] that are overdue on the live hosts. A subject counts once for all hosts.
+    fn overdue(&self, id: i64, step: usize) -> [u64; 2] {
+        let mut overdue = [0; 2];
+        let mut counted_subjects = HashSet::new();
         for counts in self.alive(ALIVE).filter_map(|entry| counts_of(entry, id, step)) {
             overdue[Group::Stable as usize] += u64::from(counts.overdue_stable);
             overdue[Group::Canary as usize] += u64::from(counts.overdue_canary);
             for subject in counts.overdue_subjects.iter().take(MAX_LISTED) {
-                overdue[Subject(*subject).group() as usize] += u64::from(overdue_subjects.insert(*subject));
+                if counted_subjects.insert(*subject) {
+                    overdue[Subject(*subject).group() as usize] += 1;
+                }
             }
         }
-        let (sum, hosts) = self.sum(id, step, |counts| tally(counts.stable, counts.canary));
-        release.hosts = hosts;
-        // Several hosts may have counted one subject, so those that they list are counted here instead.
-        let (mut listed, mut has_late_subjects) = (Marks::default(), false);
-        let (unlisted, _) = self.sum(id, step, |counts| {
-            let (mut own, lists) = (
-                Marks::default(),
-                [
-                    &counts.failed_subjects[..],
-                    &counts.slow_subjects,
-                    &counts.served_subjects,
-                ],
-            );
-            has_late_subjects |= counts.has_late_subjects;
-            own.add_listed(lists);
+        overdue
+    }
+
+    /// Counts the subjects of a step. Several hosts may have counted one subject, so those that a host lists are taken
+    /// out of its numbers, and are counted here instead.
+    fn subjects(&self, id: i64, step: usize) -> SubjectCounts {
+        let mut listed = Marks::default();
+        let mut has_late_subjects = false;
+        let unlisted = self.sum(id, step, |counts| {
+            let lists = [
+                &counts.failed_subjects[..],
+                &counts.slow_subjects,
+                &counts.served_subjects,
+            ];
             listed.add_listed(lists);
-            tally(counts.stable_subjects, counts.canary_subjects).since(own.tally())
+            has_late_subjects |= counts.has_late_subjects;
+
+            let mut listed_by_host = Marks::default();
+            listed_by_host.add_listed(lists);
+            tally(counts.stable_subjects, counts.canary_subjects).since(listed_by_host.tally())
         });
+        SubjectCounts {
+            listed,
+            unlisted: unlisted.tally,
+            has_late_subjects,
+        }
+    }
+
+    /// Writes the counts of the running step into `release`, and returns what the judge needs.
+    pub fn observe(&self, id: i64, release: &mut pb::ReleaseProgress, plan: &ReleasePlan) -> Facts {
+        let step = release.steps.len();
+        let requests = self.sum(id, step, |counts| tally(counts.stable, counts.canary));
+        let subjects = self.subjects(id, step);
+
+        release.hosts = requests.hosts;
         let mut elapsed = Duration::ZERO;
         if let Some(running) = release.steps.last_mut() {
-            (running.stable, running.canary) =
-                (Some(counts_to_wire(sum.stable)), Some(counts_to_wire(sum.canary)));
+            running.stable = Some(counts_to_wire(requests.tally.stable));
+            running.canary = Some(counts_to_wire(requests.tally.canary));
             elapsed = Duration::from_millis(now_unix_ms().saturating_sub(running.began_unix_ms as u64));
         }
+
         let tallies = release.steps.iter().map(|step| tally(step.stable, step.canary));
         let mut facts = Facts {
             id,
             is_held: plan.is_manual || release.paused,
             steps: plan.steps.iter().cloned().zip(tallies).collect(),
             elapsed,
-            overdue,
-            subjects: unlisted + listed.tally(),
-            listed: listed.tally(),
-            users: listed.users(),
-            has_late_subjects,
+            overdue: self.overdue(id, step),
+            subjects: subjects.unlisted + subjects.listed.tally(),
+            listed: subjects.listed.tally(),
+            users: subjects.listed.users(),
+            has_late_subjects: subjects.has_late_subjects,
             is_last_comparison: plan.steps.iter().skip(step).all(|later| later.lot().is_none()),
             ..Facts::default()
         };
+
+        self.compare_responses(step, &mut facts);
+        if let Some(difference) = &facts.difference
+            && difference.is_clear
+        {
+            release.response_difference = format!("In step {step}, {}.", difference.text);
+        }
+
+        facts.silent = self.silent_hosts(&facts);
+        facts.missing = self.missing(&facts, elapsed.saturating_sub(plan.limits.wait));
+        facts
+    }
+
+    /// Adds the hosts' responses to `facts`, and how those of the two groups differ.
+    fn compare_responses(&self, step: usize, facts: &mut Facts) {
         // A restarted host reports some responses again, so those of its earlier process are left out.
+        let id = facts.id;
         let reports = self
             .runs
             .iter()
             .filter_map(|entry| counts_of(entry, id, step)?.responses.as_ref());
-        for pb::ResponseCounts {
-            stable,
-            canary,
-            users,
-        } in reports
+        for report in reports {
+            facts
+                .responses
+                .add_report([&report.stable, &report.canary], &report.users);
+        }
+
+        // Only a step that draws its requests by lot has two comparable groups.
+        if let Some((target, _)) = facts.steps.last()
+            && target.lot().is_some()
         {
-            facts.responses.add_report([stable, canary], users);
+            facts.difference = compare(&facts.responses, target.is_sticky());
         }
-        let compared = facts.steps.last().filter(|(target, _)| target.lot().is_some());
-        facts.difference = compared.and_then(|(target, _)| compare(&facts.responses, target.is_sticky()));
-        if let Some(difference) = facts.difference.as_ref().filter(|found| found.is_clear) {
-            release.response_difference = format!("In step {step}, {}.", difference.text);
-        }
-        let silent = self.awaited(&facts).filter(|entry| !self.is_alive(entry, ALIVE));
-        facts.silent = Vec::from_iter(silent.map(|entry| Silent {
-            name: printable(&entry.report.name).into_owned(),
-            silence: (self.now - entry.received).min(self.listened),
-            has_candidates: self.has_candidates(entry),
-        }));
-        facts.missing = self.missing(&facts, elapsed.saturating_sub(plan.limits.wait));
-        facts
+    }
+
+    /// Returns the hosts that take part in the running step, but are no longer alive.
+    fn silent_hosts(&self, facts: &Facts) -> Vec<Silent> {
+        self.awaited(facts)
+            .filter(|entry| !self.is_alive(entry, ALIVE))
+            .map(|entry| Silent {
+                name: printable(&entry.report.name).into_owned(),
+                silence: (self.now - entry.received).min(self.listened),
+                has_candidates: self.has_candidates(entry),
+            })
+            .collect()
     }
 
     /// Returns the hosts that take part in the running step. One that was alive when the step began may have fallen
     /// silent because of it.
     fn awaited(&self, facts: &Facts) -> impl Iterator<Item = &Entry> {
-        let (id, step) = (facts.id, facts.steps.len());
+        let id = facts.id;
+        let step = facts.steps.len();
         self.alive(facts.elapsed + ALIVE)
             .filter(move |entry| counts_of(entry, id, step).is_some() || !entry.report.pools.is_empty())
     }
@@ -228,36 +322,26 @@ impl Fleet {
     /// Names a live host that takes part in the running step, and whose last report is older than `max_age`.
     pub fn missing(&self, facts: &Facts, max_age: Duration) -> Option<String> {
         let is_late = |entry: &&Entry| self.is_alive(entry, ALIVE) && !self.is_alive(entry, max_age);
-        match self.awaited(facts).find(is_late) {
-            Some(entry) => Some(format!("host {}", printable(&entry.report.name))),
-            None => (!self.is_complete).then(|| "the hosts that have not reached this member yet".to_owned()),
+        if let Some(entry) = self.awaited(facts).find(is_late) {
+            return Some(format!("host {}", printable(&entry.report.name)));
         }
+        if !self.is_complete {
+            return Some("the hosts that have not reached this member yet".to_owned());
+        }
+        None
     }
 
-    /// Returns a sentence if a step reaches other hosts than its author expects.
-    fn warning(&self, target: &Target, verdict: Verdict) -> Option<String> {
-        let is_unused = || {
-            verdict == Verdict::WaitingForTraffic
-                && !self.alive(ALIVE).any(|entry| self.has_candidates(entry))
-        };
+    /// Finds out whether a step reaches other hosts than its author expects.
+    fn unexpected_reach<'a>(&'a self, target: &'a Target, verdict: Verdict) -> Option<UnexpectedReach<'a>> {
+        let chosen_hosts = || self.alive(ALIVE).filter(|entry| self.has_candidates(entry));
+        let reaches_no_host = || verdict == Verdict::WaitingForTraffic && chosen_hosts().next().is_none();
         match target {
-            Target::Label(label) if is_unused() => Some(format!(" No host has the label {label}.")),
-            Target::Hosts(_) if is_unused() => Some(
-                " No live host is in this step's percentage of hosts; advance the release, or withdraw it."
-                    .to_owned(),
-            ),
+            Target::Label(label) if reaches_no_host() => Some(UnexpectedReach::NoHostWithLabel(label)),
+            Target::Hosts(_) if reaches_no_host() => Some(UnexpectedReach::NoHostInShare),
             Target::Hosts(share) if *share < Share::ALL => {
-                let mut seen = HashSet::new();
-                let mut chosen = self.alive(ALIVE).filter(|entry| self.has_candidates(entry));
-                let name = printable(
-                    &chosen
-                        .find(|entry| !seen.insert(entry.report.identity))?
-                        .report
-                        .name,
-                );
-                Some(format!(
-                    " Several hosts have the name {name}, so all of them get the change; give each its own name."
-                ))
+                let mut identities = HashSet::new();
+                let duplicate = chosen_hosts().find(|entry| !identities.insert(entry.report.identity))?;
+                Some(UnexpectedReach::HostsShareName(&duplicate.report.name))
             }
             _ => None,
         }
@@ -267,33 +351,42 @@ impl Fleet {
     pub fn judge(&self, release: &mut pb::ReleaseProgress, facts: &Facts, plan: &ReleasePlan) -> Verdict {
         let (verdict, reason) = judge(facts, &plan.limits);
         release.reason = reason;
-        let warning = facts
-            .steps
-            .last()
-            .and_then(|(target, _)| self.warning(target, verdict));
-        release.reason.extend(warning);
+        if let Some((target, _)) = facts.steps.last()
+            && let Some(reach) = self.unexpected_reach(target, verdict)
+        {
+            release.reason += &wording::unexpected_reach(reach);
+        }
         if verdict != Verdict::Failed && !release.response_difference.is_empty() {
-            release.reason += match plan.expected_difference.is_empty() {
-                true => " Warning: the responses differ, so check that the pages work. ",
-                false => " The responses differ, as expected. ",
-            };
+            release.reason += wording::responses_differ(plan);
             release.reason += &release.response_difference;
         }
+
         release.evidence_of_failures = evidence(&facts.tested(), |counts| counts.failed);
         release.evidence_of_slowness = evidence(&facts.tested(), |counts| counts.slow);
         release.set_verdict(match verdict {
-            Verdict::WaitingForTraffic => Shown::WaitingForTraffic,
-            Verdict::WaitingForTime => Shown::WaitingForTime,
-            Verdict::WaitingForHosts => Shown::WaitingForHosts,
-            Verdict::Passed => Shown::Passed,
-            Verdict::Failed => Shown::Failed,
+            Verdict::WaitingForTraffic => WireVerdict::WaitingForTraffic,
+            Verdict::WaitingForTime => WireVerdict::WaitingForTime,
+            Verdict::WaitingForHosts => WireVerdict::WaitingForHosts,
+            Verdict::Passed => WireVerdict::Passed,
+            Verdict::Failed => WireVerdict::Failed,
         });
         verdict
     }
 }
 
-fn run(entry: &Entry) -> (u64, u64) {
-    (entry.report.identity, entry.report.container)
+/// Tells the *runs* of a host apart. Each start of its container begins a new one.
+fn run_of(entry: &Entry) -> Reporter {
+    Reporter {
+        identity: entry.report.identity,
+        container: entry.report.container,
+    }
+}
+
+fn host_of(entry: &Entry) -> Reporter {
+    Reporter {
+        identity: entry.report.identity,
+        container: 0,
+    }
 }
 
 /// Returns the reports that precede a later start of their host, and the others. Processes with one identity that
@@ -301,21 +394,27 @@ fn run(entry: &Entry) -> (u64, u64) {
 fn split_replaced(
     entries: Vec<Arc<Entry>>,
     now: Instant,
-    host: fn(&Entry) -> (u64, u64),
+    reporter_of: fn(&Entry) -> Reporter,
 ) -> (Vec<Arc<Entry>>, Vec<Arc<Entry>>) {
+    // Find the process of each reporter that has started last.
     let mut latest_starts = HashMap::new();
     for entry in &entries {
-        let ago = (now - entry.received).saturating_add(Duration::from_millis(entry.report.uptime_ms));
-        let start = (ago, entry.report.instance);
-        let latest = latest_starts.entry(host(entry)).or_insert(start);
+        let started_ago =
+            (now - entry.received).saturating_add(Duration::from_millis(entry.report.uptime_ms));
+        let start = (started_ago, entry.report.instance);
+        let latest = latest_starts.entry(reporter_of(entry)).or_insert(start);
         *latest = start.min(*latest);
     }
+
+    // Another process is replaced if it has not reported since that start.
     entries.into_iter().partition(|entry| {
-        let (ago, instance) = latest_starts[&host(entry)];
-        instance != entry.report.instance && ago <= now - entry.received + SKEW
+        let (started_ago, latest_instance) = latest_starts[&reporter_of(entry)];
+        let reported_ago = now - entry.received;
+        entry.report.instance != latest_instance && started_ago <= reported_ago + SKEW
     })
 }
 
+/// Returns what a host has reported for one step of the release `id`.
 fn counts_of(entry: &Entry, id: i64, step: usize) -> Option<&pb::ReleaseCounts> {
     let mut all = entry.report.releases.iter();
     all.find(|counts| (counts.id, counts.step as usize) == (id, step))

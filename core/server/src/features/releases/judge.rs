@@ -1,11 +1,15 @@
-//! The leader's task, which withdraws and advances releases. Only its decisions enter the log.
+//! The leader's task that watches each running gradual release, and advances or withdraws it.
+//!
+//! A release gives its new values to a share of the requests, the *canary* group, which is compared with the *stable*
+//! one. The task looks at the hosts' counts several times a second. What it remembers between two looks stays in
+//! memory, and only its decisions enter the log.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cfgstore_releases::Group;
-use cfgstore_releases::judge::{CEILING_PERIOD, Counts, Tally, Verdict};
+use cfgstore_releases::judge::{CEILING_PERIOD, Counts, Facts, Tally, Verdict};
 use cfgstore_replica::Mandate;
 use cfgstore_store::{Caller, State};
 use tonic::{Code, Status};
@@ -13,7 +17,7 @@ use tonic::{Code, Status};
 use super::Releases;
 use super::fleet::Fleet;
 use super::plan::ReleasePlan;
-use super::steps::{Steps, running};
+use super::steps::{ReleasePlanner, running};
 use crate::features::change_sets::steps::{because, check_schemas};
 use crate::features::change_sets::view::View;
 use crate::features::change_sets::{Plan, confidential};
@@ -25,100 +29,149 @@ const IDLE_INTERVAL: Duration = Duration::from_millis(500);
 const RESTORED: &str = "The store was restored from a backup.";
 
 /// What the judge remembers of a running step.
-struct Window {
+struct StepMemory {
     step: usize,
-    /// The oldest is the last one from before the period. A new leader begins with zeros, so it counts the whole step.
+    /// The sums of the step's counts at each look during the last `CEILING_PERIOD`. The oldest sample is the last one
+    /// from before that period. A new leader begins with zeros, so it counts the whole step.
     samples: VecDeque<(Instant, Tally)>,
+    /// The healthiest counts that the stable group has had during the step.
     best_stable: Counts,
-    /// Since when canary requests have been overdue, while the number of the ended ones has stayed at this value.
-    stall: Option<(Instant, u64)>,
+    stall: Option<Stall>,
     /// Since when the step has had its time and its requests. Every host must report after that.
-    ready: Option<Instant>,
-    /// The users and roles of which it is known that they hide the candidates.
-    checked_auth: u64,
+    ready_since: Option<Instant>,
+    /// The revision of the users and roles at which no role could read a candidate without its key.
+    checked_auth_revision: u64,
+    /// Whether a decision has failed, which is logged only once.
     has_warned: bool,
 }
 
-impl Window {
-    fn new(step: usize, now: Instant) -> Window {
-        let samples = VecDeque::from([(now, Tally::default())]);
-        Window {
+/// A time during which canary requests are overdue, and none ends.
+struct Stall {
+    since: Instant,
+    ended_requests: u64,
+}
+
+impl StepMemory {
+    fn new(step: usize, now: Instant) -> StepMemory {
+        StepMemory {
             step,
-            samples,
+            samples: VecDeque::from([(now, Tally::default())]),
             best_stable: Counts::default(),
             stall: None,
-            ready: None,
-            checked_auth: 0,
+            ready_since: None,
+            checked_auth_revision: 0,
             has_warned: false,
         }
     }
 
     /// Returns for how long canary requests have been overdue while none has ended.
-    fn stalled(&mut self, is_overdue: bool, ended: u64, now: Instant) -> Duration {
-        self.stall.take_if(|(_, before)| !is_overdue || *before != ended);
-        match is_overdue {
-            true => now - self.stall.get_or_insert((now, ended)).0,
-            false => Duration::ZERO,
+    fn stalled(&mut self, is_overdue: bool, ended_requests: u64, now: Instant) -> Duration {
+        if !is_overdue {
+            self.stall = None;
+            return Duration::ZERO;
         }
+        self.stall.take_if(|stall| stall.ended_requests != ended_requests);
+        let stall = self.stall.get_or_insert(Stall {
+            since: now,
+            ended_requests,
+        });
+        now - stall.since
     }
 
-    /// Returns what has been added in the period.
+    /// Notes the present sum of a step's counts, and returns how much of it is from the last `CEILING_PERIOD`.
     fn add(&mut self, step: usize, sum: Tally, now: Instant) -> Tally {
         if step != self.step {
-            *self = Window::new(step, now);
+            *self = StepMemory::new(step, now);
         }
         self.best_stable = self.best_stable.healthier(sum.stable);
+
         self.samples.push_back((now, sum));
-        while self
-            .samples
-            .get(1)
-            .is_some_and(|(at, _)| now - *at >= CEILING_PERIOD)
+        while let Some((second_oldest_at, _)) = self.samples.get(1)
+            && now - *second_oldest_at >= CEILING_PERIOD
         {
             self.samples.pop_front();
         }
-        sum.since(self.samples[0].1)
+        let (_, before_period) = self.samples[0];
+        sum.since(before_period)
+    }
+
+    /// Remembers the facts of this look, and adds those that only several looks can show.
+    fn complete(&mut self, facts: &mut Facts, fleet: &Fleet, plan: &ReleasePlan) {
+        let canary_requests = facts.steps.last().map_or(0, |(_, sum)| sum.canary.requests);
+        let is_canary_overdue = facts.overdue[Group::Canary as usize] > 0;
+        facts.recent = self.add(facts.steps.len(), facts.counted(), fleet.now);
+        facts.best_stable = self.best_stable;
+        facts.stalled = self.stalled(is_canary_overdue, canary_requests, fleet.now);
+
+        if facts.elapsed >= plan.limits.wait && canary_requests >= plan.limits.min_requests {
+            let ready_for = fleet.now - *self.ready_since.get_or_insert(fleet.now);
+            if facts.missing.is_none() {
+                facts.missing = fleet.missing(facts, ready_for);
+            }
+        }
     }
 }
 
+/// Looks at the running releases again and again, while this member is the leader.
 pub(super) async fn run(releases: Arc<Releases>) {
-    // Clients must not be able to delay a withdrawal by keeping the usual workers busy.
-    let (ctx, worker, mut windows) = (&releases.ctx, Workers::new(1), HashMap::new());
+    let ctx = &releases.ctx;
+    // The judge has its own worker, so that clients cannot delay a withdrawal by keeping the usual ones busy.
+    let worker = Workers::new(1);
+    let mut memories = HashMap::new();
     loop {
-        // The mandate precedes the state, so that a decision never rests on a state from before its term.
-        let mandate = ctx.member.mandate();
-        let ids = mandate.map_or_else(Vec::new, |_| running(&ctx.member.state()));
-        windows.retain(|id, _| ids.contains(id));
-        for (id, mandate) in ids.iter().copied().zip(mandate.into_iter().cycle()) {
-            let (own, mut window) = (
-                releases.clone(),
-                windows
+        // Only the leader has a mandate. It is read before the state, so that a decision never rests on a state from
+        // before the leader's term.
+        let Some(mandate) = ctx.member.mandate() else {
+            memories.clear();
+            tokio::time::sleep(IDLE_INTERVAL).await;
+            continue;
+        };
+        let ids = running(&ctx.member.state());
+        memories.retain(|id, _| ids.contains(id));
+
+        for &id in &ids {
+            let look = {
+                let releases = releases.clone();
+                let mut memory = memories
                     .remove(&id)
-                    .unwrap_or_else(|| Window::new(0, Instant::now())),
-            );
-            let look = move || (decide(&own, &own.ctx.member.state(), id, &mut window), window);
-            let Ok((decision, mut window)) = worker.run_when_free(look).await else {
+                    .unwrap_or_else(|| StepMemory::new(0, Instant::now()));
+                move || {
+                    let decision = decide(&releases, &releases.ctx.member.state(), id, &mut memory);
+                    (decision, memory)
+                }
+            };
+            let Ok((decision, mut memory)) = worker.run_when_free(look).await else {
                 return;
             };
-            if let Err(status) = async { enact(&releases, mandate, decision?).await }.await
-                && !std::mem::replace(&mut window.has_warned, true)
+
+            let result = match decision {
+                Ok(Some(plan)) => enact(&releases, mandate, plan).await,
+                Ok(None) => Ok(()),
+                Err(status) => Err(status),
+            };
+            if let Err(status) = result
+                && !memory.has_warned
             {
+                memory.has_warned = true;
                 tracing::warn!(
                     release = id,
                     reason = status.message(),
                     "the canary analysis could not apply its decision; retrying"
                 );
             }
-            windows.insert(id, window);
+            memories.insert(id, memory);
         }
-        tokio::time::sleep(if ids.is_empty() {
+
+        let interval = if ids.is_empty() {
             IDLE_INTERVAL
         } else {
             BUSY_INTERVAL
-        })
-        .await;
+        };
+        tokio::time::sleep(interval).await;
     }
 }
 
+/// Returns the caller under whose name the judge's steps are recorded.
 fn caller() -> Caller {
     Caller {
         client: Some("judge".to_owned()),
@@ -126,76 +179,79 @@ fn caller() -> Caller {
     }
 }
 
-fn decide(releases: &Releases, state: &State, id: i64, window: &mut Window) -> Result<Option<Plan>, Status> {
+/// Looks at one release, and returns the step to take, or `None` if it should go on as it is.
+fn decide(
+    releases: &Releases,
+    state: &State,
+    id: i64,
+    memory: &mut StepMemory,
+) -> Result<Option<Plan>, Status> {
     let caller = caller();
     let view = View::find(state, &caller, id)?;
     let fleet = Fleet::of(&releases.hosts, &view, releases.ctx.cluster_id());
-    let steps = Steps {
+    let planner = ReleasePlanner {
         view: &view,
         fleet: &fleet,
         cluster_id: releases.ctx.cluster_id(),
     };
-    if !steps.is_of_this_store() {
-        return steps.withdraw(RESTORED).map(Some);
+    let withdraw = |reason: &str| planner.withdraw(reason).map(Some);
+
+    if !planner.is_of_this_store() {
+        return withdraw(RESTORED);
     }
     let mut release = view.set.release.clone().unwrap_or_default();
     let plan = ReleasePlan::read(&release.plan)?;
     // A running release cannot be approved, so waiting would only serve the unapproved values for longer.
-    if let Err(status) = steps.check_rules(&plan) {
-        return steps
-            .withdraw(&because("It no longer satisfies a rule", &status))
-            .map(Some);
+    if let Err(status) = planner.check_rules(&plan) {
+        return withdraw(&because("It no longer satisfies a rule", &status));
     }
+
     let mut facts = fleet.observe(id, &mut release, &plan);
-    let sum = facts.steps.last().map(|(_, sum)| *sum).unwrap_or_default();
-    facts.recent = window.add(facts.steps.len(), facts.counted(), fleet.now);
-    facts.best_stable = window.best_stable;
-    facts.stalled = window.stalled(
-        facts.overdue[Group::Canary as usize] > 0,
-        sum.canary.requests,
-        fleet.now,
-    );
-    if facts.elapsed >= plan.limits.wait && sum.canary.requests >= plan.limits.min_requests {
-        let since_ready = fleet.now - *window.ready.get_or_insert(fleet.now);
-        facts.missing = facts
-            .missing
-            .take()
-            .or_else(|| fleet.missing(&facts, since_ready));
-    }
-    // Changes of roles take turns with each other and with the start, but not with those of a stalled or older member.
-    if window.checked_auth != state.auth().revision() {
+    memory.complete(&mut facts, &fleet, &plan);
+
+    // A change of a role is refused if it exposes a candidate, but one at a stalled or older member can slip through.
+    if memory.checked_auth_revision != state.auth().revision() {
         if let Err(status) = confidential::check_candidates(state, &view.differences) {
-            return steps.withdraw(&because("It cannot continue", &status)).map(Some);
+            return withdraw(&because("It cannot continue", &status));
         }
-        window.checked_auth = state.auth().revision();
+        memory.checked_auth_revision = state.auth().revision();
     }
+
     match fleet.judge(&mut release, &facts, &plan) {
-        Verdict::Failed => steps.withdraw(&release.reason).map(Some),
+        Verdict::Failed => withdraw(&release.reason),
         Verdict::Passed if !facts.is_held => {
-            let is_last = facts.steps.len() == plan.steps.len();
-            let checked = if is_last {
-                check_schemas(&releases.ctx, &view)
-            } else {
-                Ok(())
-            };
-            match checked.and_then(|()| steps.advance(0, &release.reason)) {
-                // A schema was bound at the moment of the start, which does not mend itself.
-                Err(status) if matches!(status.code(), Code::FailedPrecondition | Code::InvalidArgument) => {
-                    steps
-                        .withdraw(&because("It passed, but cannot be published", &status))
-                        .map(Some)
-                }
-                planned => planned.map(Some),
-            }
+            let is_last_step = facts.steps.len() == plan.steps.len();
+            advance_or_withdraw(releases, &planner, is_last_step, &release.reason).map(Some)
         }
         _ => Ok(None),
     }
 }
 
-async fn enact(releases: &Releases, mandate: Mandate, decision: Option<Plan>) -> Result<(), Status> {
-    let Some(plan) = decision else {
-        return Ok(());
+/// Plans what follows a step that has passed: the next step, or after the last one the publication.
+fn advance_or_withdraw(
+    releases: &Releases,
+    planner: &ReleasePlanner<'_>,
+    is_last_step: bool,
+    reason: &str,
+) -> Result<Plan, Status> {
+    let advance = || {
+        if is_last_step {
+            check_schemas(&releases.ctx, planner.view)?;
+        }
+        planner.advance(0, reason)
     };
+    match advance() {
+        // Such a refusal does not mend itself. It comes, for example, from a schema that was bound just as the release
+        // began.
+        Err(status) if matches!(status.code(), Code::FailedPrecondition | Code::InvalidArgument) => {
+            planner.withdraw(&because("It passed, but cannot be published", &status))
+        }
+        planned => planned,
+    }
+}
+
+/// Proposes a decision, and logs and counts it if it has taken effect.
+async fn enact(releases: &Releases, mandate: Mandate, plan: Plan) -> Result<(), Status> {
     plan.check_quota(&releases.ctx).await?;
     let release = plan.set.id;
     if let Some(step) = plan.enact(&releases.ctx, mandate, caller()).await? {
@@ -218,7 +274,7 @@ mod tests {
     #[test]
     fn the_ceiling_sees_one_minute_of_one_step() {
         let start = Instant::now();
-        let mut window = Window::new(0, start);
+        let mut memory = StepMemory::new(0, start);
         let mut add = |step, secs, failed| {
             let canary = Counts {
                 failed,
@@ -228,7 +284,7 @@ mod tests {
                 canary,
                 ..Tally::default()
             };
-            window
+            memory
                 .add(step, sum, start + Duration::from_secs(secs))
                 .canary
                 .failed

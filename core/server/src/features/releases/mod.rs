@@ -1,17 +1,19 @@
-//! The `cfgstore.v1.Releases` service, which tries a change set on a part of the requests.
+//! The `cfgstore.v1.Releases` service, which tries a change set on a growing share of the requests before it is
+//! published.
 //!
-//! A release keeps its plan and its results in the record of its change set. Its [`steps`] write the candidates and the
-//! running step, which hosts publish to their readers. The hosts' counts stay in memory ([`fleet`]), and the leader's
-//! [`judge`] decides on them.
+//! A release keeps its plan and its results in the record of its change set. Its [`steps`] write the new values as
+//! *candidates* beside the real keys, and the running step, which hosts publish to their readers. The hosts' counts of
+//! failed and slow requests stay in memory ([`fleet`]), and the leader's [`judge`] decides on them.
 
 pub(super) mod fleet;
 mod judge;
 pub(super) mod plan;
 pub(super) mod steps;
+mod wording;
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicU32, AtomicU64};
 
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_releases::judge::Verdict;
@@ -29,14 +31,16 @@ use crate::metrics::{Collector, Samples, catalog};
 use crate::tasks::Tasks;
 use fleet::Fleet;
 use plan::ReleasePlan;
-use steps::Steps;
+use steps::ReleasePlanner;
 
 type Reply = Result<Response<pb::ChangeSetResponse>, Status>;
 
-/// Bounds on the encoding of one key's three operations, and on the record of a change set.
+/// The three operations that a publication has for each key take at most this much, besides the key and its value.
 const OPERATIONS_BYTES: usize = 100;
+/// The record of a change set takes at most this much.
 const RECORD_BYTES: usize = 256 << 10;
 
+/// The decisions of the judge, with their labels in the metrics.
 const DECISIONS: [(Kind, &str); 3] = [
     (Kind::Advanced, "advanced"),
     (Kind::Published, "published"),
@@ -55,7 +59,8 @@ pub(crate) struct Releases {
 pub(super) fn start(
     ctx: &Arc<Context>,
     mirror: &Mirror,
-    (change_sets, hosts): (&Arc<ChangeSets>, &Arc<Hosts>),
+    change_sets: &Arc<ChangeSets>,
+    hosts: &Arc<Hosts>,
     tasks: &mut Tasks,
 ) -> Arc<Releases> {
     let releases = Arc::new(Releases {
@@ -73,8 +78,9 @@ pub(super) fn start(
 /// The gRPC methods.
 impl Releases {
     pub async fn start(self: &Arc<Self>, request: Request<pb::StartReleaseRequest>) -> Reply {
-        let plan = self.starter(request.get_ref().id, &request.get_ref().plan)?;
-        let (id, caller) = (request.get_ref().id, request.caller());
+        let id = request.get_ref().id;
+        let plan = self.start_planner(id, &request.get_ref().plan)?;
+        let caller = request.caller();
         request.describe(|_| format!("release {id}, start"));
         let stored = self.change_sets.run_in_turn(&caller, plan).await?;
         self.confirm(&request, stored).await
@@ -82,18 +88,24 @@ impl Releases {
 
     pub async fn status(self: &Arc<Self>, request: Request<pb::ReleaseStatusRequest>) -> Reply {
         self.ctx.linearizable().await?;
-        let (own, caller, id) = (self.clone(), request.caller(), request.get_ref().id);
-        self.ctx.short_work.run(move || own.describe(&caller, id)).await?
+        let this = self.clone();
+        let caller = request.caller();
+        let id = request.get_ref().id;
+        self.ctx
+            .short_work
+            .run(move || this.describe(&caller, id))
+            .await?
     }
 
     pub async fn advance(self: &Arc<Self>, request: Request<pb::AdvanceReleaseRequest>) -> Reply {
         let pb::AdvanceReleaseRequest { id, step } = *request.get_ref();
-        // If the judge comes first, the second attempt must not end a further step.
-        let step = std::sync::atomic::AtomicU32::new(step);
-        let advance = move |steps: &Steps<'_>| {
-            steps.view.check_writer()?;
-            let _ = step.compare_exchange(0, steps.begun() as u32, Relaxed, Relaxed);
-            steps.advance(step.load(Relaxed), "")
+        // The step 0 means the running one. The first attempt pins its number: if the judge then ends that step first,
+        // the second attempt must not end a further one.
+        let step = AtomicU32::new(step);
+        let advance = move |planner: &ReleasePlanner<'_>| {
+            planner.view.check_writer()?;
+            let _ = step.compare_exchange(0, planner.begun() as u32, Relaxed, Relaxed);
+            planner.advance(step.load(Relaxed), "")
         };
         self.step(&request, id, "advance", advance).await
     }
@@ -101,21 +113,22 @@ impl Releases {
     pub async fn pause(self: &Arc<Self>, request: Request<pb::PauseReleaseRequest>) -> Reply {
         let pb::PauseReleaseRequest { id, resume } = *request.get_ref();
         let name = if resume { "resume" } else { "pause" };
-        self.step(&request, id, name, move |steps| {
-            match resume {
-                true => steps.view.check_writer()?,
-                false => steps.view.check_stopper()?,
+        self.step(&request, id, name, move |planner| {
+            if resume {
+                planner.view.check_writer()?;
+            } else {
+                planner.view.check_stopper()?;
             }
-            steps.pause(!resume)
+            planner.pause(!resume)
         })
         .await
     }
 
     pub async fn withdraw(self: &Arc<Self>, request: Request<pb::WithdrawReleaseRequest>) -> Reply {
         let pb::WithdrawReleaseRequest { id, reason } = request.get_ref().clone();
-        self.step(&request, id, "withdraw", move |steps| {
-            steps.view.check_stopper()?;
-            steps.withdraw(&reason)
+        self.step(&request, id, "withdraw", move |planner| {
+            planner.view.check_stopper()?;
+            planner.withdraw(&reason)
         })
         .await
     }
@@ -132,11 +145,12 @@ impl Releases {
         if !is_rejection || !has_release() {
             return self.change_sets.review(request).await;
         }
+
         request.describe(|_| format!("release {id}, withdraw"));
         let caller = request.caller();
-        let reject = self.planner(id, move |steps| {
-            steps.view.check_rejecter()?;
-            steps.withdraw(&comment)
+        let reject = self.with_planner(id, move |planner| {
+            planner.view.check_rejecter()?;
+            planner.withdraw(&comment)
         });
         let stored = self.change_sets.run(&caller, reject).await?;
         Ok(self.change_sets.confirm(caller, stored).await)
@@ -145,71 +159,75 @@ impl Releases {
 
 impl Releases {
     /// Returns the function that plans the start of a release, with all its checks. It must run on a worker.
-    pub(super) fn starter(
+    pub(super) fn start_planner(
         self: &Arc<Self>,
         id: i64,
         plan: &Option<pb::ReleasePlan>,
     ) -> Result<impl Fn(&State, &Caller) -> Result<Plan, Status> + use<>, Status> {
-        let (plan, own) = (ReleasePlan::read(plan)?, self.clone());
-        Ok(self.planner(id, move |steps| {
-            steps.view.check_writer()?;
-            let planned = steps.start(&plan)?;
-            own.check_size(steps.view)?;
+        let plan = ReleasePlan::read(plan)?;
+        let this = self.clone();
+        Ok(self.with_planner(id, move |planner| {
+            planner.view.check_writer()?;
+            let planned = planner.start(&plan)?;
+            this.check_size(planner.view)?;
             // Candidates lie outside every schema, so this checks them under their real keys.
-            change_sets::steps::check_schemas(&own.ctx, steps.view).map(|()| planned)
+            change_sets::steps::check_schemas(&this.ctx, planner.view)?;
+            Ok(planned)
         }))
     }
 
+    /// Takes the step that `plan` returns, and responds. `name` describes the step in the log of requests.
     async fn step<T>(
         self: &Arc<Self>,
         request: &Request<T>,
         id: i64,
         name: &str,
-        plan: impl Fn(&Steps<'_>) -> Result<Plan, Status> + Send + Sync + 'static,
+        plan: impl Fn(&ReleasePlanner<'_>) -> Result<Plan, Status> + Send + Sync + 'static,
     ) -> Reply {
         request.describe(|_| format!("release {id}, {name}"));
         let caller = request.caller();
-        let stored = self.change_sets.run(&caller, self.planner(id, plan)).await?;
+        let stored = self.change_sets.run(&caller, self.with_planner(id, plan)).await?;
         self.confirm(request, stored).await
     }
 
+    /// Turns `plan` into the kind of function that [`ChangeSets::run`] takes, which finds the release `id` in a state.
     /// `plan` must check that the caller may take the step.
-    fn planner<F: Fn(&Steps<'_>) -> Result<Plan, Status>>(
+    fn with_planner<F: Fn(&ReleasePlanner<'_>) -> Result<Plan, Status>>(
         self: &Arc<Self>,
         id: i64,
         plan: F,
     ) -> impl Fn(&State, &Caller) -> Result<Plan, Status> + use<F> {
-        let own = self.clone();
+        let this = self.clone();
         move |state: &State, caller: &Caller| {
             let view = View::find(state, caller, id)?;
-            plan(&Steps {
-                fleet: &Fleet::of(&own.hosts, &view, own.ctx.cluster_id()),
+            plan(&ReleasePlanner {
+                fleet: &Fleet::of(&this.hosts, &view, this.ctx.cluster_id()),
                 view: &view,
-                cluster_id: own.ctx.cluster_id(),
+                cluster_id: this.ctx.cluster_id(),
             })
         }
     }
 
+    /// Responds to a step that has been taken.
     async fn confirm<T>(self: &Arc<Self>, request: &Request<T>, stored: pb::ChangeSet) -> Reply {
-        let (caller, id) = (request.caller(), stored.id);
+        let caller = request.caller();
+        let id = stored.id;
         let header = self.ctx.current_header();
-        // A host reads its own writes.
+        // A caller on the unix socket reads from this host's mirror, and must find its own write there.
         if request.peer.is_unix {
             self.mirror.wait_for_write(&header).await;
         }
-        // The step has been taken, and an error would make the caller repeat it.
-        let own = self.clone();
-        let described = self
-            .ctx
-            .short_work
-            .run_when_free(move || own.describe(&caller, id))
-            .await;
-        Ok(described.and_then(|reply| reply).unwrap_or_else(|_| {
-            Response::new(pb::ChangeSetResponse {
+
+        let this = self.clone();
+        let describe = move || this.describe(&caller, id);
+        match self.ctx.short_work.run_when_free(describe).await {
+            Ok(Ok(response)) => Ok(response),
+            // An error would make the caller repeat the step, so it gets the change set as it was stored instead.
+            _ => Ok(Response::new(pb::ChangeSetResponse {
                 header: Some(header),
                 change_set: Some(stored),
-            })
-        }))
+            })),
+        }
     }
 
     /// Returns a change set with the live counts of its release. The caller must be on a worker.
@@ -219,13 +237,15 @@ impl Releases {
         let fleet = Fleet::of(&self.hosts, &view, self.ctx.cluster_id());
         let mut set = view.into_message();
         set.differences.clear();
+
         let is_running = set.state() == pb::change_set::State::Releasing;
         let release = set.release.as_mut().ok_or_else(|| steps::not_started(id))?;
         if is_running {
             let plan = ReleasePlan::read(&release.plan)?;
             let facts = fleet.observe(id, release, &plan);
-            let is_full = [AlarmKind::NoSpace, AlarmKind::DiskFull].map(|kind| state.has_alarm(kind));
-            if fleet.judge(release, &facts, &plan) == Verdict::Passed && is_full.contains(&true) {
+            let verdict = fleet.judge(release, &facts, &plan);
+            let is_store_full = state.has_alarm(AlarmKind::NoSpace) || state.has_alarm(AlarmKind::DiskFull);
+            if verdict == Verdict::Passed && is_store_full {
                 release.reason += " It cannot continue while the store is full.";
             }
         }
@@ -235,7 +255,8 @@ impl Releases {
         }))
     }
 
-    /// The publication names each key three times, so it is larger than the start. It must fit into the log too.
+    /// Fails if the final publication would not fit into the log. It names each key three times, so it is larger than
+    /// the start.
     fn check_size(&self, view: &View<'_>) -> Result<(), Status> {
         let size = |difference: &pb::Difference| {
             3 * difference.key.len()
@@ -252,7 +273,7 @@ impl Releases {
     }
 
     fn count_decision(&self, kind: Kind) {
-        if let Some(index) = DECISIONS.iter().position(|(own, _)| *own == kind) {
+        if let Some(index) = DECISIONS.iter().position(|(decision, _)| *decision == kind) {
             self.decisions[index].fetch_add(1, Relaxed);
         }
     }

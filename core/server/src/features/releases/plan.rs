@@ -1,4 +1,7 @@
-//! The plan of a release: its steps and limits, with their defaults.
+//! The plan of a gradual release: which requests get the new values in each step, and what a step needs in order to
+//! pass.
+//!
+//! This checks the plan of a request, and fills in its defaults.
 
 use std::time::Duration;
 
@@ -12,52 +15,70 @@ use crate::features::change_sets::steps::check_comment;
 const MAX_WAIT_MS: u64 = 30 * 24 * 3_600_000;
 const MAX_SLOW_MS: u64 = 3_600_000;
 
+const DEFAULT_WAIT_MS: u64 = 300_000;
+const DEFAULT_SLOW_MS: u64 = 1_000;
+const DEFAULT_MIN_REQUESTS: u64 = 100;
+const DEFAULT_MAX_ERRORS: f64 = 0.05;
+
+/// A valid plan in which every setting has a value.
 pub struct ReleasePlan {
     pub steps: Vec<Target>,
     pub limits: Limits,
+    /// Whether a step that has passed waits for a person to advance the release.
     pub is_manual: bool,
     /// Why the responses are meant to differ, or empty.
     pub expected_difference: String,
 }
 
+fn invalid(text: impl std::fmt::Display) -> Status {
+    Status::invalid_argument(format!("cfgstore: {text}"))
+}
+
 impl ReleasePlan {
+    /// Checks a requested or stored plan. Without one, everything has its default.
     pub fn read(plan: &Option<pb::ReleasePlan>) -> Result<ReleasePlan, Status> {
-        let invalid = |text: &dyn std::fmt::Display| Status::invalid_argument(format!("cfgstore: {text}"));
-        let none = pb::ReleasePlan::default();
-        let plan = plan.as_ref().unwrap_or(&none);
-        let steps = match plan.steps.is_empty() {
-            true => parse_steps(&DEFAULT_STEPS),
-            false => parse_steps(&plan.steps),
+        let empty = pb::ReleasePlan::default();
+        let plan = plan.as_ref().unwrap_or(&empty);
+        let steps = if plan.steps.is_empty() {
+            parse_steps(&DEFAULT_STEPS)
+        } else {
+            parse_steps(&plan.steps)
         };
-        let steps = steps.map_err(|error| invalid(&error))?;
+        let steps = steps.map_err(invalid)?;
         check_comment(&plan.expected_difference)?;
+
         let expected_difference = plan.expected_difference.trim().to_owned();
         let compares_responses = plan.compare_responses && expected_difference.is_empty();
-        let (wait_ms, slow_ms) = (plan.wait_ms.unwrap_or(300_000), plan.slow_ms.unwrap_or(1_000));
-        let (min_requests, max_errors) = (plan.min_requests.unwrap_or(100), plan.max_errors.unwrap_or(0.05));
-        for (is_valid, rule) in [
-            (wait_ms <= MAX_WAIT_MS, "a step lasts at most 30 days"),
-            (
-                min_requests > 0,
-                "a step needs at least 1 request; to continue without traffic, advance the release manually",
-            ),
-            (
-                (1..=MAX_SLOW_MS).contains(&slow_ms),
-                "the limit for slow requests must be between 1 ms and 1 h",
-            ),
-            (
-                (1e-6..=1.0).contains(&max_errors),
-                "the maximum error rate must be from 0.0001% to 100%; as a number, 5% is 0.05",
-            ),
-            (
-                !compares_responses || steps.iter().any(|step| step.lot().is_some()),
-                "comparing responses needs a baseline; add a step such as 10% or users:10%",
-            ),
-        ] {
-            if !is_valid {
-                return Err(invalid(&rule));
-            }
+        let wait_ms = plan.wait_ms.unwrap_or(DEFAULT_WAIT_MS);
+        let slow_ms = plan.slow_ms.unwrap_or(DEFAULT_SLOW_MS);
+        let min_requests = plan.min_requests.unwrap_or(DEFAULT_MIN_REQUESTS);
+        let max_errors = plan.max_errors.unwrap_or(DEFAULT_MAX_ERRORS);
+
+        if wait_ms > MAX_WAIT_MS {
+            return Err(invalid("a step lasts at most 30 days"));
         }
+        if min_requests == 0 {
+            return Err(invalid(
+                "a step needs at least 1 request; to continue without traffic, advance the release manually",
+            ));
+        }
+        if !(1..=MAX_SLOW_MS).contains(&slow_ms) {
+            return Err(invalid(
+                "the limit for slow requests must be between 1 ms and 1 h",
+            ));
+        }
+        if !(1e-6..=1.0).contains(&max_errors) {
+            return Err(invalid(
+                "the maximum error rate must be from 0.0001% to 100%; as a number, 5% is 0.05",
+            ));
+        }
+        let has_baseline = steps.iter().any(|step| step.lot().is_some());
+        if compares_responses && !has_baseline {
+            return Err(invalid(
+                "comparing responses needs a baseline; add a step such as 10% or users:10%",
+            ));
+        }
+
         Ok(ReleasePlan {
             steps,
             limits: Limits {
@@ -72,7 +93,8 @@ impl ReleasePlan {
         })
     }
 
-    /// Sets every field, so that a stored plan keeps its meaning if a default changes.
+    /// Returns the plan as it is stored. Every field is set, so that a stored plan keeps its meaning if a default
+    /// changes.
     pub fn to_wire(&self) -> pb::ReleasePlan {
         pb::ReleasePlan {
             steps: self.steps.iter().map(Target::to_string).collect(),

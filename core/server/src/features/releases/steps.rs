@@ -1,4 +1,9 @@
-//! Plans each step of a release as one command, which requires the state that the plan has seen.
+//! Plans the start, the advance, the pause and the withdrawal of a gradual release.
+//!
+//! A running release has two kinds of keys beside the record of its change set. Each *candidate* holds the new value of
+//! a real key, and the release's own key says which requests get the candidates in the present step. After the last
+//! step, the values move to the real keys. Each plan is one command, which only applies if the state that it has seen
+//! still holds.
 
 use bytes::Bytes;
 use cfgstore_common::namespace::RELEASE_PREFIX;
@@ -21,73 +26,62 @@ use crate::errors;
 use crate::features::change_sets::view::View;
 use crate::features::change_sets::{Plan, confidential, period, records, steps};
 
-/// Bounds the record of a change set. It can still advance and end.
+/// A release with this many recorded steps can no longer be paused, which bounds its record. It can still advance and
+/// end.
 const MAX_RECORDED_STEPS: usize = 100;
 
 /// Returns the ids of the running releases.
 pub fn running(state: &Store) -> Vec<i64> {
-    let (end, mut found) = (prefix_range_end(RELEASE_PREFIX), Vec::new());
+    let end = prefix_range_end(RELEASE_PREFIX);
+    let mut ids = Vec::new();
     if state.auth().has_releases() {
         state.each_key(KeyRange::new(RELEASE_PREFIX, &end), |record| {
-            found.extend(Running::decode(record.value()).map(|step| step.id));
+            ids.extend(Running::decode(record.value()).map(|step| step.id));
             std::ops::ControlFlow::Continue(())
         });
     }
-    found
+    ids
 }
 
-/// One change set, and what its next step depends on.
-pub struct Steps<'a> {
+/// Plans the next step in the release of one change set.
+pub struct ReleasePlanner<'a> {
     pub view: &'a View<'a>,
     pub fleet: &'a Fleet,
     pub cluster_id: u64,
 }
 
-impl Steps<'_> {
+impl ReleasePlanner<'_> {
+    /// Plans the start, which writes the candidates and begins the first step. Repeating it changes nothing.
     pub fn start(&self, plan: &ReleasePlan) -> Result<Plan, Status> {
-        let (view, id) = (self.view, self.view.set.id);
+        let view = self.view;
         let is_same_plan = |release: &pb::ReleaseProgress| release.plan == Some(plan.to_wire());
         if view.set.state() == State::Releasing && view.set.release.as_ref().is_some_and(is_same_plan) {
             return Ok(self.unchanged());
         }
-        steps::check_open(&view.set)?;
-        steps::check_no_period(&view.set, "a release")?;
-        period::check_releasable(view)?;
-        self.check_rules(plan)?;
-        let consent = view.consent();
-        let freezable = view
-            .keys()
-            .try_for_each(|key| view.state.check_freezable(key, &consent));
-        freezable.map_err(errors::of_command)?;
-        let mut compare = steps::bases(view, "nothing was released")?;
-        if running(view.state).len() >= MAX_RELEASES {
-            return Err(Status::resource_exhausted(format!(
-                "cfgstore: at most {MAX_RELEASES} releases run at once; wait for one to end, or withdraw one"
-            )));
-        }
-        confidential::check_candidates(view.state, &view.differences)?;
-        compare.push(Compare {
-            key: RELEASE_PREFIX.into(),
-            range_end: prefix_range_end(RELEASE_PREFIX),
-            result: CompareResult::Less,
-            target: CompareTarget::Mod(view.state.revision() + 1),
-        });
+        let compare = self.check_start(plan)?;
+
         let mut release = pb::ReleaseProgress {
             plan: Some(plan.to_wire()),
             ..pb::ReleaseProgress::default()
         };
-        let candidate = |difference: &pb::Difference| {
-            let value = difference.proposed.as_deref();
-            let stored = Candidate { release: id, value }.encode();
-            records::write(canary_key(&difference.key).into(), Some(stored.into()))
+        let put_candidate = |difference: &pb::Difference| {
+            let candidate = Candidate {
+                release: view.set.id,
+                value: difference.proposed.as_deref(),
+            };
+            records::write(
+                canary_key(&difference.key).into(),
+                Some(candidate.encode().into()),
+            )
         };
-        let mut writes = Vec::from_iter(view.differences.iter().map(candidate));
+        let mut writes: Vec<_> = view.differences.iter().map(put_candidate).collect();
         writes.push(self.begin_step(&mut release, plan));
+
         let mut comment = plan.to_wire().steps.join(", ");
         if !plan.expected_difference.is_empty() {
             comment += &format!("; different responses are expected: {}", plan.expected_difference);
         }
-        let mut planned = self.command(Kind::Released, &comment, release, compare, writes);
+        let mut planned = self.plan_step(Kind::Released, &comment, release, compare, writes);
         planned.cost_bytes += steps::cost_of_values(view);
         if let Some(Command::Release(start)) = &mut planned.command {
             start.is_sticky = plan.steps.iter().any(Target::is_sticky);
@@ -96,10 +90,45 @@ impl Steps<'_> {
         Ok(planned)
     }
 
+    /// Checks that the release may start, and returns the comparisons on which that rests.
+    fn check_start(&self, plan: &ReleasePlan) -> Result<Vec<Compare>, Status> {
+        let view = self.view;
+        steps::check_open(&view.set)?;
+        steps::check_no_period(&view.set, "a release")?;
+        period::check_releasable(view)?;
+        self.check_rules(plan)?;
+
+        // A release freezes its keys, so that nobody else writes them while it runs.
+        let consent = view.consent();
+        for key in view.keys() {
+            view.state
+                .check_freezable(key, &consent)
+                .map_err(errors::of_command)?;
+        }
+        let mut compare = steps::bases(view, "nothing was released")?;
+        if running(view.state).len() >= MAX_RELEASES {
+            return Err(Status::resource_exhausted(format!(
+                "cfgstore: at most {MAX_RELEASES} releases run at once; wait for one to end, or withdraw one"
+            )));
+        }
+        confidential::check_candidates(view.state, &view.differences)?;
+
+        // The count of the running releases only holds if none starts in between.
+        compare.push(Compare {
+            key: RELEASE_PREFIX.into(),
+            range_end: prefix_range_end(RELEASE_PREFIX),
+            result: CompareResult::Less,
+            target: CompareTarget::Mod(view.state.revision() + 1),
+        });
+        Ok(compare)
+    }
+
     /// Checks the rules of protection, which a release must satisfy from its start to its end.
     pub fn check_rules(&self, plan: &ReleasePlan) -> Result<(), Status> {
-        let (view, consent) = (self.view, self.view.consent());
+        let view = self.view;
+        let consent = view.consent();
         let rules = || view.keys().flat_map(|key| view.state.protections_of(key));
+
         let ignores_responses = !plan.limits.compares_responses && plan.expected_difference.is_empty();
         if ignores_responses && rules().any(|rule| rule.compares_responses) {
             return Err(Status::invalid_argument(
@@ -117,13 +146,17 @@ impl Steps<'_> {
             .map_err(|error| errors::of_command(error.into()))
     }
 
-    /// Ends the step `step`, or the running one for 0. `reason` is that of the judge.
+    /// Plans the end of the step `step`, or of the running one for 0. The next step follows, or after the last one the
+    /// publication. `reason` is that of the judge, and is empty if a person advances the release.
     pub fn advance(&self, step: u32, reason: &str) -> Result<Plan, Status> {
-        let (view, begun) = (self.view, self.begun());
-        let has_ended = (1..begun).contains(&(step as usize)) && view.set.state() == State::Releasing;
-        if has_ended || view.set.state() == State::Published && begun > 0 {
+        let view = self.view;
+        let begun = self.begun();
+        let has_step_ended = view.set.state() == State::Releasing && (1..begun).contains(&(step as usize));
+        let has_release_ended = view.set.state() == State::Published && begun > 0;
+        if has_step_ended || has_release_ended {
             return Ok(self.unchanged());
         }
+
         let (mut release, plan) = self.observed()?;
         if step as usize > begun {
             let text = format!(
@@ -139,28 +172,37 @@ impl Steps<'_> {
             ));
         }
         self.check_rules(&plan)?;
+
         release.paused = false;
         if begun < plan.steps.len() {
             let next = self.begin_step(&mut release, &plan);
-            return Ok(self.command(Kind::Advanced, reason, release, Vec::new(), vec![next]));
+            return Ok(self.plan_step(Kind::Advanced, reason, release, Vec::new(), vec![next]));
         }
+        self.publish(release, reason)
+    }
+
+    /// Plans the publication, which deletes the release's keys and writes the values to the real ones.
+    fn publish(&self, mut release: pb::ReleaseProgress, reason: &str) -> Result<Plan, Status> {
+        let view = self.view;
         let compare = steps::bases(view, "nothing was published")?;
-        release.reason = if reason.is_empty() {
+        let shown_reason = if reason.is_empty() {
             "It was published by hand."
         } else {
             reason
-        }
-        .to_owned();
+        };
+        release.reason = shown_reason.to_owned();
+
         let writes = self.removals().chain(steps::writes(&view.differences)).collect();
-        let mut planned = self.command(Kind::Published, reason, release, compare, writes);
+        let mut planned = self.plan_step(Kind::Published, reason, release, compare, writes);
         planned.cost_bytes += steps::cost_of_values(view);
         planned.comment = Some(steps::history_comment(&view.set));
         Ok(planned)
     }
 
+    /// Plans a pause or its end. The judge does not advance a paused release, but can still withdraw it.
     pub fn pause(&self, is_paused: bool) -> Result<Plan, Status> {
         let mut release = self.stored()?;
-        if std::mem::replace(&mut release.paused, is_paused) == is_paused {
+        if release.paused == is_paused {
             return Ok(self.unchanged());
         }
         if is_paused && self.view.set.steps.len() >= MAX_RECORDED_STEPS {
@@ -168,24 +210,28 @@ impl Steps<'_> {
                 "cfgstore: this release was paused too often; advance it, or withdraw it",
             ));
         }
+
+        release.paused = is_paused;
         let kind = if is_paused { Kind::Paused } else { Kind::Resumed };
-        Ok(self.command(kind, "", release, Vec::new(), Vec::new()))
+        Ok(self.plan_step(kind, "", release, Vec::new(), Vec::new()))
     }
 
+    /// Plans the withdrawal, which deletes the release's keys and leaves the real ones as they are.
     pub fn withdraw(&self, reason: &str) -> Result<Plan, Status> {
         steps::check_comment(reason)?;
         if self.view.set.state() == State::Withdrawn {
             return Ok(self.unchanged());
         }
+
         let (mut release, _) = self.observed()?;
-        release.reason = if reason.is_empty() {
+        let shown_reason = if reason.is_empty() {
             "It was withdrawn by hand."
         } else {
             reason
-        }
-        .to_owned();
+        };
+        release.reason = shown_reason.to_owned();
         release.paused = false;
-        Ok(self.command(
+        Ok(self.plan_step(
             Kind::Withdrawn,
             reason,
             release,
@@ -203,6 +249,7 @@ impl Steps<'_> {
             .map_or(0, |release| release.steps.len())
     }
 
+    /// Returns whether this cluster has begun the running step. It has not if the step comes from a backup.
     pub fn is_of_this_store(&self) -> bool {
         let stored = self.view.state.get(&release_key(self.view.set.id));
         let step = stored.and_then(|record| Running::decode(record.value()));
@@ -212,11 +259,13 @@ impl Steps<'_> {
     /// Returns the release as it is stored. Fails unless it runs.
     fn stored(&self) -> Result<pb::ReleaseProgress, Status> {
         let set = &self.view.set;
-        let Some(release) = set.release.clone().filter(|_| set.state() == State::Releasing) else {
-            steps::check_open(set)?;
-            return Err(not_started(set.id));
-        };
-        Ok(release)
+        if set.state() == State::Releasing
+            && let Some(release) = &set.release
+        {
+            return Ok(release.clone());
+        }
+        steps::check_open(set)?;
+        Err(not_started(set.id))
     }
 
     /// Returns the running release with its present counts.
@@ -225,12 +274,16 @@ impl Steps<'_> {
         let plan = ReleasePlan::read(&release.plan)?;
         let facts = self.fleet.observe(self.view.set.id, &mut release, &plan);
         self.fleet.judge(&mut release, &facts, &plan);
-        (release.verdict, release.reason) = Default::default();
+        // The evidence is stored with the counts, but a verdict holds only for the moment.
+        release.verdict = 0;
+        release.reason.clear();
         Ok((release, plan))
     }
 
+    /// Adds the next step of the plan to `release`, and returns the put that tells the hosts of it.
     fn begin_step(&self, release: &mut pb::ReleaseProgress, plan: &ReleasePlan) -> TxnOp {
-        let (id, target) = (self.view.set.id, plan.steps[release.steps.len()].clone());
+        let id = self.view.set.id;
+        let target = plan.steps[release.steps.len()].clone();
         release.hosts = 0;
         release.steps.push(pb::ReleaseStep {
             target: target.to_string(),
@@ -238,6 +291,7 @@ impl Steps<'_> {
             stable: Some(pb::RequestCounts::default()),
             canary: Some(pb::RequestCounts::default()),
         });
+
         let running = Running {
             id,
             cluster_id: self.cluster_id,
@@ -249,6 +303,7 @@ impl Steps<'_> {
         records::write(release_key(id).into(), Some(running.encode().into()))
     }
 
+    /// Returns the deletions of the candidates and of the release's own key.
     fn removals(&self) -> impl Iterator<Item = TxnOp> {
         let keys = self
             .view
@@ -262,7 +317,9 @@ impl Steps<'_> {
         Plan::unchanged(self.view.set.clone())
     }
 
-    fn command(
+    /// Returns the plan that records a step of the kind `kind` with the new state of `release`, together with other
+    /// writes.
+    fn plan_step(
         &self,
         kind: Kind,
         comment: &str,
@@ -272,7 +329,9 @@ impl Steps<'_> {
     ) -> Plan {
         let mut set = self.view.set.clone();
         compare.push(records::unchanged(records::state_key(set.id), set.revision));
-        (set.release, set.schedule, set.scheduler) = (Some(release), None, None);
+        set.release = Some(release);
+        set.schedule = None;
+        set.scheduler = None;
         set.steps.push(steps::step(kind, self.view.caller, comment));
         set.set_state(match kind {
             Kind::Published => State::Published,
@@ -280,6 +339,7 @@ impl Steps<'_> {
             _ => State::Releasing,
         });
         success.push(records::put_state(set.clone()));
+
         let consent = self.view.consent();
         let txn = Txn {
             compare,

@@ -1,4 +1,7 @@
-//! The end of a published change set: a second publication, which restores the fields that the first has set.
+//! Plans the end of a temporary change set: a second publication, which restores the fields that the first has set.
+//!
+//! The leader takes this step when its time has come. This module also plans the note that a start or an end is
+//! delayed, and the cancellation of an end.
 
 use cfgstore_proto::cfgstore::v1::{self as pb, change_set_step::Kind};
 use cfgstore_store::{
@@ -13,12 +16,15 @@ use crate::errors;
 use crate::features::change_sets::view::View;
 use crate::features::change_sets::{Plan, period, records, steps};
 
-/// Bounds the record of a change set whose start or end stays blocked for changing reasons.
+/// At most this many delays in a row are noted, in case a start or an end stays blocked for changing reasons.
 const MAX_REPORTED_DELAYS: usize = 10;
 
-/// Returns the change set that a published one has reverted.
+/// If `set` is a published revert, this returns the id of the change set that it has undone.
 pub fn reverted_by(set: &pb::ChangeSet) -> Option<i64> {
-    (set.reverts != 0 && set.state() == pb::change_set::State::Published).then_some(set.reverts)
+    if set.reverts == 0 || set.state() != pb::change_set::State::Published {
+        return None;
+    }
+    Some(set.reverts)
 }
 
 fn with_step(set: &pb::ChangeSet, step: pb::ChangeSetStep) -> pb::ChangeSet {
@@ -29,24 +35,21 @@ fn with_step(set: &pb::ChangeSet, step: pb::ChangeSetStep) -> pb::ChangeSet {
 
 /// Plans the end as the leader, and replaces the view's differences with those that it writes.
 pub fn plan(view: &mut View<'_>) -> Result<Plan, Status> {
-    let (state, id) = (view.state, view.set.id);
-    let (differences, kept) = period::undo(view);
-    let revert = records::newest_first(state).find(|other| reverted_by(other) == Some(id));
-    let (kind, comment, differences) = match (revert, kept) {
-        (Some(revert), _) => (
-            Kind::Ended,
-            format!("Change set {} reverted it.", revert.id),
-            Vec::new(),
-        ),
-        (None, Some(kept)) => (Kind::Conflict, kept, differences),
-        (None, None) => (
-            Kind::Ended,
-            "The earlier values are restored.".to_owned(),
-            differences,
-        ),
+    let state = view.state;
+    let (mut differences, note_on_kept) = period::undo(view);
+    let revert = records::newest_first(state).find(|other| reverted_by(other) == Some(view.set.id));
+    let (kind, comment) = if let Some(revert) = revert {
+        // The revert has restored the values, so the end only closes the record.
+        differences.clear();
+        (Kind::Ended, format!("Change set {} reverted it.", revert.id))
+    } else if let Some(note) = note_on_kept {
+        (Kind::Conflict, note)
+    } else {
+        (Kind::Ended, "The earlier values are restored.".to_owned())
     };
     view.differences = differences;
     check_rules(view).map_err(|error| errors::of_command(error.into()))?;
+
     let mut set = with_step(&view.set, steps::step(kind, view.caller, &comment));
     set.awaits_end = false;
     let mut txn = records::rewrite(set.clone());
@@ -59,6 +62,7 @@ pub fn plan(view: &mut View<'_>) -> Result<Plan, Status> {
         target: CompareTarget::Mod(state.revision() + 1),
     });
     txn.success.extend(steps::writes(&view.differences));
+
     Ok(Plan {
         cost_bytes: PUT_COST_BYTES + set.encoded_len() + steps::cost_of_values(view),
         comment: Some(format!("end of {}", steps::history_comment(&set))),
@@ -67,8 +71,8 @@ pub fn plan(view: &mut View<'_>) -> Result<Plan, Status> {
     })
 }
 
-/// The end was approved with the start, so it must not depend on an approver who has left since. The store would count
-/// only present approvers, unless root overrides the rules.
+/// Returns the command of an end, which is marked as an emergency. The end was approved with the start, so it must not
+/// depend on an approver who has left since. Without the mark, the store would count only the present approvers.
 fn publication(txn: Txn, mut consent: Consent) -> Command {
     consent.emergency = true;
     Command::Publish(Publication {
@@ -78,33 +82,42 @@ fn publication(txn: Txn, mut consent: Consent) -> Command {
     })
 }
 
-/// Only a rule that was set after the start can refuse the end.
+/// Checks the rules of protection in place of the store. The end is refused only by a rule that was set after the
+/// start, or by a running release that has frozen a key.
 fn check_rules(view: &View<'_>) -> Result<(), ProtectionError> {
-    let (state, consent) = (view.state, view.consent());
-    let is_new = |rule: &Protection| {
+    let state = view.state;
+    let consent = view.consent();
+    let is_newer_than_start = |rule: &Protection| {
         let stored = state.get(&Protection::key(&rule.prefix));
-        stored.is_some_and(|it| it.mod_revision() > records::published_revision(&view.set))
+        stored.is_some_and(|record| record.mod_revision() > records::published_revision(&view.set))
     };
-    view.keys()
-        .try_for_each(|key| match state.protections_of(key).any(is_new) {
-            true => state.check_publishable(key, &consent),
-            false => state.check_not_frozen(KeyRange::Single(key)),
-        })
+
+    for key in view.keys() {
+        if state.protections_of(key).any(is_newer_than_start) {
+            state.check_publishable(key, &consent)?;
+        } else {
+            state.check_not_frozen(KeyRange::Single(key))?;
+        }
+    }
+    Ok(())
 }
 
 /// Records why the start or the end has to wait, unless that is known already.
 pub fn delay(state: &State, set: pb::ChangeSet, leader: &Caller, reason: &str) -> Plan {
-    let comment = match set.awaits_end {
-        true => format!("The end is delayed, and follows as soon as possible. {reason}"),
-        false => format!("The start is held back, and follows as soon as possible. {reason}"),
+    let comment = if set.awaits_end {
+        format!("The end is delayed, and follows as soon as possible. {reason}")
+    } else {
+        format!("The start is held back, and follows as soon as possible. {reason}")
     };
-    let reported = set
+
+    let mut recent_delays = set
         .steps
         .iter()
         .rev()
         .take_while(|step| step.kind() == Kind::Missed);
-    if reported.clone().count() >= MAX_REPORTED_DELAYS || reported.take(1).any(|step| step.comment == comment)
-    {
+    let has_too_many = recent_delays.clone().count() >= MAX_REPORTED_DELAYS;
+    let is_known = recent_delays.next().is_some_and(|last| last.comment == comment);
+    if has_too_many || is_known {
         return Plan::unchanged(set);
     }
     Plan::even_if_full(
@@ -113,7 +126,7 @@ pub fn delay(state: &State, set: pb::ChangeSet, leader: &Caller, reason: &str) -
     )
 }
 
-/// Makes a running change permanent.
+/// Plans the cancellation of an end, which makes a running temporary change permanent.
 pub fn cancel(view: &View<'_>, comment: &str) -> Result<Plan, Status> {
     let id = view.set.id;
     view.check_writer()?;
@@ -127,6 +140,7 @@ pub fn cancel(view: &View<'_>, comment: &str) -> Result<Plan, Status> {
             "cfgstore: change set {id} is not waiting for its end, so there is none to cancel"
         )));
     }
+
     let comment = format!("The end is cancelled, so the change stays. {comment}");
     let mut set = with_step(
         &view.set,

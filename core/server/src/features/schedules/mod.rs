@@ -1,13 +1,16 @@
-//! The times at which the leader's [`task`] publishes a change set, starts its release, or ends it.
+//! Sets and removes the times at which the leader's [`task`] publishes a change set, starts its release, or ends it.
 //!
-//! The time and its caller are in the record of the change set. Every step compares the revision of that record, so
-//! only one of a publication, a cancellation and a new time takes effect, whoever leads.
+//! A plain *schedule* has one time, and a *grace* for which the step may be late. A [`period`] may also have an
+//! [`end`]. The record of the change set holds the time and the *scheduler*: the caller with whose rights the leader
+//! will act. Every step compares the revision of that record, so only one of a publication, a cancellation and a new
+//! time takes effect, whoever leads.
 
 mod end;
 mod period;
 mod task;
 #[cfg(test)]
 mod tests;
+mod wording;
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -31,7 +34,7 @@ const DAY_MS: u64 = 24 * 3_600_000;
 const MAX_DAYS_AHEAD: u64 = 366;
 const GRACE_MS: RangeInclusive<u64> = 1_000..=DAY_MS;
 const DEFAULT_GRACE_MS: u64 = 15 * 60_000;
-/// Bounds the record of a change set.
+/// A change set can be scheduled at most this often, which bounds its record.
 const MAX_TIMES: usize = 20;
 
 pub(crate) struct Schedules {
@@ -42,7 +45,8 @@ pub(crate) struct Schedules {
 
 pub(super) fn start(
     ctx: &Arc<Context>,
-    (change_sets, releases): (&Arc<ChangeSets>, &Arc<Releases>),
+    change_sets: &Arc<ChangeSets>,
+    releases: &Arc<Releases>,
     tasks: &mut Tasks,
 ) -> Arc<Schedules> {
     let schedules = Arc::new(Schedules {
@@ -56,41 +60,52 @@ pub(super) fn start(
 
 /// The gRPC methods.
 impl Schedules {
+    /// Sets the time of a publication, or of the start of a release.
     pub async fn schedule(
         self: &Arc<Self>,
         request: Request<pb::ScheduleChangeSetRequest>,
     ) -> Reply<pb::ChangeSetResponse> {
-        let (pb::ScheduleChangeSetRequest { id, schedule }, own) = (request.get_ref().clone(), self.clone());
+        let pb::ScheduleChangeSetRequest { id, schedule } = request.get_ref().clone();
         request.describe(|_| format!("change set {id}, step scheduled"));
-        let (caller, schedule) = (request.caller(), schedule.unwrap_or_default());
+        let caller = request.caller();
+        let schedule = schedule.unwrap_or_default();
+
+        let this = self.clone();
         let plan =
-            move |state: &State, caller: &Caller| own.set_time(&View::find(state, caller, id)?, &schedule);
+            move |state: &State, caller: &Caller| this.set_time(&View::find(state, caller, id)?, &schedule);
         let stored = self.change_sets.run(&caller, plan).await?;
         Ok(self.change_sets.confirm(caller, stored).await)
     }
 
+    /// Gives a change set a start at which it is merged with the keys' values, and perhaps an end.
     pub async fn set_period(
         self: &Arc<Self>,
         request: Request<pb::SetPeriodRequest>,
     ) -> Reply<pb::ChangeSetResponse> {
-        let (asked, caller, own) = (*request.get_ref(), request.caller(), self.clone());
+        let asked = *request.get_ref();
+        let caller = request.caller();
         request.describe(|_| format!("change set {}, step scheduled", asked.id));
+
+        let ctx = self.ctx.clone();
         let plan = move |state: &State, caller: &Caller| {
-            let (ctx, mut view) = (&own.ctx, View::find(state, caller, asked.id)?);
+            let mut view = View::find(state, caller, asked.id)?;
             let plan = period::plan(&mut view, asked, ctx.config.max_request_bytes, ctx.cluster_id())?;
-            steps::check_schemas(ctx, &view).map(|()| plan)
+            steps::check_schemas(&ctx, &view)?;
+            Ok(plan)
         };
         let stored = self.change_sets.run(&caller, plan).await?;
         Ok(self.change_sets.confirm(caller, stored).await)
     }
 
+    /// Removes the time of an open change set, or cancels the end of a running one.
     pub async fn unschedule(
         &self,
         request: Request<pb::UnscheduleChangeSetRequest>,
     ) -> Reply<pb::ChangeSetResponse> {
-        let (pb::UnscheduleChangeSetRequest { id, comment, end }, caller) =
-            (request.get_ref().clone(), request.caller());
+        let pb::UnscheduleChangeSetRequest { id, comment, end } = request.get_ref().clone();
+        let caller = request.caller();
         request.describe(|_| format!("change set {id}, step unscheduled"));
+
         let plan = move |state: &State, caller: &Caller| {
             let view = View::find(state, caller, id)?;
             view.check_stopper()?;
@@ -112,17 +127,21 @@ impl Schedules {
 }
 
 impl Schedules {
-    /// Plans the step that `schedule` stands for, with all its checks. The caller must be on a worker.
-    fn go_ahead(&self, view: &View<'_>, schedule: &pb::Schedule) -> Result<Plan, Status> {
+    /// Plans the step that `schedule` stands for as if its time had come, with all checks. This must run on a worker.
+    fn plan_scheduled_step(&self, view: &View<'_>, schedule: &pb::Schedule) -> Result<Plan, Status> {
         steps::check_open(&view.set)?;
         if schedule.release.is_some() {
-            return self.releases.starter(view.set.id, &schedule.release)?(view.state, view.caller);
+            let plan_start = self.releases.start_planner(view.set.id, &schedule.release)?;
+            return plan_start(view.state, view.caller);
         }
+
         let plan = steps::plan(view, Kind::Published, "As scheduled.")?;
         self.check_size(view, &plan)?;
-        steps::check_schemas(&self.ctx, view).map(|()| plan)
+        steps::check_schemas(&self.ctx, view)?;
+        Ok(plan)
     }
 
+    /// Fails if the command of a plan does not fit into the log.
     fn check_size(&self, view: &View<'_>, plan: &Plan) -> Result<(), Status> {
         let mut encoded = Vec::new();
         if let Some(command) = &plan.command {
@@ -136,37 +155,46 @@ impl Schedules {
         Ok(())
     }
 
+    /// Plans the step that stores a schedule. It fails unless the scheduled step could be taken now.
     fn set_time(&self, view: &View<'_>, schedule: &pb::Schedule) -> Result<Plan, Status> {
         check_caller(view)?;
         steps::check_open(&view.set)?;
         steps::check_no_period(&view.set, "this schedule")?;
-        // The planned release has every default, so the stored plan keeps its meaning.
-        let release = self.go_ahead(view, schedule)?.set.release;
-        let schedule = checked(pb::Schedule {
+
+        // The plan of a release is taken from the trial, where it has every default, so that it keeps its meaning.
+        let release = self.plan_scheduled_step(view, schedule)?.set.release;
+        let schedule = checked_schedule(pb::Schedule {
             release: release.and_then(|release| release.plan),
             ..*schedule
         })?;
+
         let action = if schedule.release.is_some() {
             "release"
         } else {
             "publication"
         };
         let comment = format!("{}: {action}", cfgstore_notify::rfc3339(schedule.at_unix_ms));
-        store(view, schedule, &comment, self.ctx.cluster_id())
+        store_schedule(view, schedule, &comment, self.ctx.cluster_id())
     }
 }
 
-fn store(view: &View<'_>, schedule: pb::Schedule, comment: &str, cluster_id: u64) -> Result<Plan, Status> {
-    let scheduler = to_wire(view.caller, view.state, cluster_id);
-    // A repeated call comes from another port.
-    let identity = |scheduler: &pb::Scheduler| pb::Scheduler {
+/// Returns the plan that stores a schedule with the caller as its scheduler. Repeating it changes nothing.
+fn store_schedule(
+    view: &View<'_>,
+    schedule: pb::Schedule,
+    comment: &str,
+    cluster_id: u64,
+) -> Result<Plan, Status> {
+    let scheduler = scheduler_of(view.caller, view.state, cluster_id);
+    let mut set = view.set.clone();
+
+    // A repeated call comes from another port, so the addresses are not compared.
+    let without_address = |scheduler: &pb::Scheduler| pb::Scheduler {
         address: None,
         ..scheduler.clone()
     };
-    let mut set = view.set.clone();
-    if set.schedule.as_ref() == Some(&schedule)
-        && set.scheduler.as_ref().map(identity) == Some(identity(&scheduler))
-    {
+    let is_same_scheduler = set.scheduler.as_ref().map(without_address) == Some(without_address(&scheduler));
+    if set.schedule.as_ref() == Some(&schedule) && is_same_scheduler {
         return Ok(Plan::unchanged(set));
     }
     let times = set.steps.iter().filter(|step| step.kind() == Kind::Scheduled);
@@ -175,12 +203,14 @@ fn store(view: &View<'_>, schedule: pb::Schedule, comment: &str, cluster_id: u64
             "cfgstore: a change set can be scheduled at most {MAX_TIMES} times; publish it, or propose a new one"
         )));
     }
+
     set.steps.push(steps::step(Kind::Scheduled, view.caller, comment));
     let compares_responses = schedule
         .release
         .as_ref()
         .is_some_and(|plan| plan.compare_responses);
-    (set.schedule, set.scheduler) = (Some(schedule), Some(scheduler));
+    set.schedule = Some(schedule);
+    set.scheduler = Some(scheduler);
     Ok(Plan {
         cost_bytes: PUT_COST_BYTES + set.encoded_len(),
         command: Some(Command::Publish(Publication {
@@ -194,36 +224,43 @@ fn store(view: &View<'_>, schedule: pb::Schedule, comment: &str, cluster_id: u64
     })
 }
 
-/// The leader could not tell later whether the host still has a local access rule.
+/// Refuses a local process that has its rights from an access rule of its host. The leader could not tell later whether
+/// the host still has that rule.
 fn check_caller(view: &View<'_>) -> Result<(), Status> {
-    match view.caller.roles {
-        None => Ok(()),
-        Some(_) => Err(Status::permission_denied(
+    if view.caller.roles.is_some() {
+        return Err(Status::permission_denied(
             "cfgstore: scheduling needs a user with all its roles, not a local access rule; log in as a user",
-        )),
+        ));
     }
+    Ok(())
 }
 
-fn checked(mut schedule: pb::Schedule) -> Result<pb::Schedule, Status> {
+/// Checks the time and the grace of a schedule, and returns it with the default grace if it has none.
+fn checked_schedule(mut schedule: pb::Schedule) -> Result<pb::Schedule, Status> {
+    let invalid = |problem: &str| Status::invalid_argument(format!("cfgstore: {problem}"));
     if schedule.grace_ms == 0 {
         schedule.grace_ms = DEFAULT_GRACE_MS;
     }
+
     let now = now_unix_ms() as i64;
-    let problem = match () {
-        () if schedule.at_unix_ms <= now => format!(
+    if schedule.at_unix_ms <= now {
+        return Err(invalid(&format!(
             "that time has passed, because it is now {}; check its date and its time zone",
             cfgstore_notify::rfc3339(now)
-        ),
-        () if schedule.at_unix_ms.abs_diff(now) > MAX_DAYS_AHEAD * DAY_MS => {
-            format!("the time is at most {MAX_DAYS_AHEAD} days away; check its year")
-        }
-        () if !GRACE_MS.contains(&schedule.grace_ms) => "the grace must be between 1 s and 24 h".to_owned(),
-        () => return Ok(schedule),
-    };
-    Err(Status::invalid_argument(format!("cfgstore: {problem}")))
+        )));
+    }
+    if schedule.at_unix_ms.abs_diff(now) > MAX_DAYS_AHEAD * DAY_MS {
+        return Err(invalid(&format!(
+            "the time is at most {MAX_DAYS_AHEAD} days away; check its year"
+        )));
+    }
+    if !GRACE_MS.contains(&schedule.grace_ms) {
+        return Err(invalid("the grace must be between 1 s and 24 h"));
+    }
+    Ok(schedule)
 }
 
-/// This also works in a full store.
+/// Returns the plan that removes the time of a change set, and records `step`. It also works in a full store.
 fn remove_time(state: &State, mut set: pb::ChangeSet, step: pb::ChangeSetStep) -> Plan {
     if set.schedule.take().is_none() {
         return Plan::unchanged(set);
@@ -233,7 +270,8 @@ fn remove_time(state: &State, mut set: pb::ChangeSet, step: pb::ChangeSetStep) -
     Plan::even_if_full(state, set)
 }
 
-fn to_wire(caller: &Caller, state: &State, cluster_id: u64) -> pb::Scheduler {
+/// Returns a caller as the record of a change set keeps it.
+fn scheduler_of(caller: &Caller, state: &State, cluster_id: u64) -> pb::Scheduler {
     let caller = caller.clone();
     pb::Scheduler {
         user: caller.user,
@@ -241,13 +279,15 @@ fn to_wire(caller: &Caller, state: &State, cluster_id: u64) -> pb::Scheduler {
         client: caller.client,
         address: caller.address,
         internal: caller.internal,
-        // The store exempts the revision 0, which a caller with a certificate has.
+        // The store refuses a caller whose user or password is newer than this revision. It exempts the revision 0,
+        // which a caller with a certificate has, so that one is never stored.
         auth_revision: state.auth().revision().max(1),
         cluster_id,
     }
 }
 
-fn from_wire(scheduler: pb::Scheduler) -> Caller {
+/// The inverse of [`scheduler_of`].
+fn caller_of(scheduler: pb::Scheduler) -> Caller {
     Caller {
         user: scheduler.user,
         local_user: scheduler.local_user,

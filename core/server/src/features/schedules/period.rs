@@ -1,4 +1,8 @@
-//! Plans the step that gives a change set a start and an end, which its approvals then cover.
+//! Plans the step that gives an open change set a *period*: a start, and perhaps an end that restores the earlier
+//! values.
+//!
+//! Approvals cover the period, so a new one voids them. A change set with a period is merged field by field with what
+//! its keys hold at the start, and so survives edits of other fields in the meantime.
 
 use bytes::Bytes;
 use cfgstore_notify::rfc3339;
@@ -7,105 +11,136 @@ use cfgstore_store::Command;
 use prost::Message;
 use tonic::Status;
 
-use super::{DAY_MS, MAX_DAYS_AHEAD, check_caller, checked, store};
+use super::{DAY_MS, MAX_DAYS_AHEAD, check_caller, checked_schedule, store_schedule};
 use crate::features::change_sets::forecast::{Forecast, left_by};
 use crate::features::change_sets::view::View;
 use crate::features::change_sets::{Plan, period, records, steps};
 
-/// Makes the checks of the publication, except those of the approvals and the schemas, and leaves the view merged.
+/// Plans the step that sets a period. It makes the checks of the publication, except those of the approvals and the
+/// schemas. Afterwards, the view has the period and the merged differences.
 pub fn plan(
     view: &mut View<'_>,
     request: pb::SetPeriodRequest,
     max_bytes: usize,
     cluster_id: u64,
 ) -> Result<Plan, Status> {
-    check_caller(view)?;
-    view.check_writer()?;
-    steps::check_open(&view.set)?;
-    // Whoever chooses the times must not be one of their approvers.
-    view.check_discarder().map_err(|_| {
-            Status::permission_denied("cfgstore: only its author and root can give a change set an end, or let it merge; ask the author")
-        })?;
-    if view.set.amends != 0 {
-        return Err(Status::failed_precondition(
-            "cfgstore: an amendment starts when it is published; to change its end, discard it and amend again",
-        ));
-    }
-    let new = request.period.unwrap_or_default();
-    let schedule = schedule_of(new, request.grace_ms)?;
+    check_may_set_period(view)?;
+    let new_period = request.period.unwrap_or_default();
+    let schedule = schedule_of(new_period, request.grace_ms)?;
     if view.rules().iter().any(|rule| rule.requires_release) {
         return Err(Status::failed_precondition(
             "cfgstore: a rule requires a release of these keys, and a release can neither end nor merge; schedule a release instead",
         ));
     }
+
+    // Start again from the proposal, because the view may be merged for an earlier period.
     view.differences = period::as_proposed(view);
-    let entries = request.from_permanent.then(|| restate(view)).flatten();
+    let restated_entries = if request.from_permanent {
+        restate_without_temporary_changes(view)
+    } else {
+        None
+    };
     let proposed = view.differences.clone();
-    // The publication stores the merged values beside the keys.
+    // The publication stores the merged values beside the keys, so the values must fit into its command twice.
     if view.differences.iter().map(Message::encoded_len).sum::<usize>() > max_bytes {
         return Err(Status::resource_exhausted(format!(
             "cfgstore: a change set that ends or merges has at most {max_bytes} bytes of old and new values; propose it in parts"
         )));
     }
-    let is_new = view.set.period.replace(new) != Some(new) || entries.is_some();
+
+    // Check that the change set could start in the new period.
+    let old_period = view.set.period.replace(new_period);
     period::rebase(view);
-    if let Some(it) = view.differences.iter().find(|it| it.conflict) {
+    if let Some(conflicting) = view.differences.iter().find(|difference| difference.conflict) {
         return Err(steps::conflict(
-            &it.key,
-            it.base_revision,
+            &conflicting.key,
+            conflicting.base_revision,
             "nothing was scheduled",
         ));
     }
-    period::check_alone(view, &proposed, |other| period::is_during(new, other))?;
-    let mut comment = format!("{}: publication", rfc3339(new.start_unix_ms));
-    if new.end_unix_ms != 0 {
-        comment += &format!(", until {}", rfc3339(new.end_unix_ms));
+    period::check_alone(view, &proposed, |other| period::is_during(new_period, other))?;
+
+    let mut comment = format!("{}: publication", rfc3339(new_period.start_unix_ms));
+    if new_period.end_unix_ms != 0 {
+        comment += &format!(", until {}", rfc3339(new_period.end_unix_ms));
     }
-    let approvals = view
-        .set
-        .steps
-        .iter_mut()
-        .filter(|it| is_new && it.kind() == Kind::Approved);
-    if approvals
-        .map(|it| std::mem::take(&mut it.user))
-        .filter(|user| !user.is_empty())
-        .count()
-        > 0
-    {
-        comment += "; earlier approvals no longer count";
-    }
-    if is_new {
+    let is_changed = old_period != Some(new_period) || restated_entries.is_some();
+    if is_changed {
+        if void_approvals(&mut view.set) {
+            comment += "; earlier approvals no longer count";
+        }
+        // Without its old schedule, the step is not taken for a repetition, even if the start is the same.
         view.set.schedule = None;
     }
-    let mut plan = store(view, schedule, &comment, cluster_id)?;
-    if let Some((entries, Command::Publish(publication))) = entries.zip(plan.command.as_mut()) {
+
+    let mut plan = store_schedule(view, schedule, &comment, cluster_id)?;
+    if let Some(entries) = restated_entries
+        && let Some(Command::Publish(publication)) = &mut plan.command
+    {
         plan.cost_bytes += entries.len();
-        publication
-            .txn
-            .success
-            .push(records::write(records::entries_key(view.set.id), Some(entries)));
+        let put_entries = records::write(records::entries_key(view.set.id), Some(entries));
+        publication.txn.success.push(put_entries);
     }
     Ok(plan)
 }
 
-/// Restates a proposal against the values that its keys had without the change sets that were running then. Returns
-/// its record, if that differs.
-fn restate(view: &mut View<'_>) -> Option<Bytes> {
-    let (forecast, proposed) = (Forecast::of(view.state), view.differences.clone());
-    let proposed_at = view
-        .state
-        .get(&records::entries_key(view.set.id))?
-        .create_revision();
-    for running in forecast.sets().filter(|it| records::was_running(it, proposed_at)) {
+fn check_may_set_period(view: &View<'_>) -> Result<(), Status> {
+    check_caller(view)?;
+    view.check_writer()?;
+    steps::check_open(&view.set)?;
+
+    // Whoever chooses the times must not be one of their approvers. That leaves those who could discard the change set.
+    if view.check_discarder().is_err() {
+        return Err(Status::permission_denied(
+            "cfgstore: only its author and root can give a change set an end, or let it merge; ask the author",
+        ));
+    }
+    if view.set.amends != 0 {
+        return Err(Status::failed_precondition(
+            "cfgstore: an amendment starts when it is published; to change its end, discard it and amend again",
+        ));
+    }
+    Ok(())
+}
+
+/// Takes from each approval the user by which it counts. Returns whether any counted until now.
+fn void_approvals(set: &mut pb::ChangeSet) -> bool {
+    let mut has_voided = false;
+    for step in &mut set.steps {
+        if step.kind() == Kind::Approved && !step.user.is_empty() {
+            step.user.clear();
+            has_voided = true;
+        }
+    }
+    has_voided
+}
+
+/// Restates a proposal against the values that its keys had without the temporary changes that were running then.
+/// Returns the new value of its entries key, if that differs.
+fn restate_without_temporary_changes(view: &mut View<'_>) -> Option<Bytes> {
+    let forecast = Forecast::of(view.state);
+    let proposed = view.differences.clone();
+    let entries = view.state.get(&records::entries_key(view.set.id))?;
+    let proposed_at = entries.create_revision();
+
+    for running in forecast
+        .sets()
+        .filter(|set| records::was_running(set, proposed_at))
+    {
         for (index, theirs) in forecast.common(&proposed, running.id) {
             view.differences[index].base = left_by(running, &theirs, &view.differences[index].base);
         }
     }
-    (view.differences != proposed).then(|| records::encode_entries(&view.differences, &[]))
+
+    if view.differences == proposed {
+        return None;
+    }
+    Some(records::encode_entries(&view.differences, &[]))
 }
 
+/// Checks a period, and returns the schedule of its start.
 fn schedule_of(period: pb::Period, grace_ms: u64) -> Result<pb::Schedule, Status> {
-    let mut schedule = checked(pb::Schedule {
+    let mut schedule = checked_schedule(pb::Schedule {
         at_unix_ms: period.start_unix_ms,
         grace_ms,
         release: None,
@@ -117,7 +152,7 @@ fn schedule_of(period: pb::Period, grace_ms: u64) -> Result<pb::Schedule, Status
                 "cfgstore: the end must come after the start, and at most {MAX_DAYS_AHEAD} days later"
             )));
         }
-        // After an outage, the rest of a sale is still wanted.
+        // After an outage, the rest of a sale is still wanted, so the start may be late until just before the end.
         schedule.grace_ms = length_ms as u64 - 1;
     }
     Ok(schedule)

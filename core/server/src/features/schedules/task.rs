@@ -1,4 +1,7 @@
-//! The leader's task, which takes the step that is due, or records why it cannot.
+//! The leader's task that starts and ends scheduled change sets when their time has come.
+//!
+//! If a step cannot be taken, the task records why in the change set. A start then either waits or loses its time. An
+//! end always waits, however late it becomes, because the temporary values must not stay.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -12,88 +15,152 @@ use cfgstore_store::{AlarmKind, Caller, FeatureLevel, KeyRange, State};
 use tokio::time::Instant;
 use tonic::{Code, Status};
 
-use super::{Schedules, end, from_wire, remove_time};
+use super::{Schedules, caller_of, end, remove_time};
 use crate::context::{Context, MAX_PROPOSAL_ATTEMPTS};
 use crate::features::change_sets::view::View;
 use crate::features::change_sets::{Plan, records, steps, turn};
 use crate::workers::Workers;
 
-/// It adds to the scheduled time.
+/// The time between two looks at the clock. A step can be this much later than scheduled.
 const INTERVAL: Duration = Duration::from_millis(500);
 /// The pause after a start or an end was refused.
 const RETRY: Duration = Duration::from_secs(3);
-const LATE: &str = "The cluster could not publish it within the grace period, for example during an outage. Schedule it again.";
-const OVER: &str = "The cluster was unavailable from its start to its end, so it never started.";
-const HELD: &str = "It was held back until its time ran out, so it never started. Schedule it again.";
-const RESTORED: &str =
-    "The store was restored from a backup. Check that the change is still wanted, and schedule it again.";
-const NO_USER: &str =
-    "It was scheduled without a user, and authentication is enabled now. Schedule it again.";
-const NO_CALLER: &str =
-    "Whoever scheduled it has lost the user, the password or the permission to read the keys.";
-/// The details would take parts of the values to every notification rule.
-const INVALID: &str = "A schema refuses a value. The change set shows which one.";
-const INVALID_END: &str = "A schema refuses a value. An attempt to revert the change set shows which one.";
-const FULL: &str = "The store is full.";
-const REFUSED: &str = "It cannot go ahead";
 
-/// A step that waits. At the same time, an end comes before a start, so that one sale can follow another directly.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Due {
-    pub at_unix_ms: i64,
-    pub is_start: bool,
-    pub id: i64,
-    /// Whether the leader acts without waiting for the time.
-    pub is_void: bool,
+/// Why a start or an end has not taken place. [`wording`](super::wording) has the sentences.
+pub(super) enum Obstacle {
+    /// The start is later than its grace allows.
+    GraceOver,
+    /// The time of the end has come before the start was taken.
+    PeriodOver,
+    /// The start has waited for an approval or for a release until it was too late.
+    HeldTooLong,
+    /// The time comes from a backup.
+    Restored,
+    SchedulerWithoutUser,
+    SchedulerLostAccess,
+    StartViolatesSchema,
+    EndViolatesSchema,
+    StoreFull,
+    /// Any other check has failed.
+    Refused(Status),
 }
 
-pub(super) async fn run(schedules: Arc<Schedules>) {
-    // Clients must not be able to delay a change by keeping the usual workers busy.
-    let (ctx, worker) = (&schedules.ctx, Workers::new(1));
-    let (mut listed_revision, mut waiting) = (0, Vec::new());
-    let (mut warned_about, mut delayed) = (None, HashMap::<(i64, bool), Instant>::new());
-    loop {
-        tokio::time::sleep(INTERVAL).await;
-        let Some(mandate) = ctx.member.mandate().filter(|_| ctx.successor().is_none()) else {
-            continue;
-        };
-        let (state, cluster_id) = (ctx.member.state(), ctx.cluster_id());
-        // A corrupt store could not even record that a time was missed.
-        if state.feature_level() < FeatureLevel::Schedules || state.has_alarm(AlarmKind::Corrupt) {
-            continue;
-        }
-        let revision = records::last_revision(&state);
-        if revision == listed_revision {
-            drop(state);
-        } else if let Ok(listed) = worker.run_when_free(move || list(&state, cluster_id)).await {
-            (listed_revision, waiting) = (revision, listed);
-        }
-        let now = now_unix_ms() as i64;
-        delayed.retain(|_, since| since.elapsed() < RETRY);
-        for &Due { id, is_start, .. } in waiting.iter().filter(|due| due.is_void || due.at_unix_ms <= now) {
-            let is_settled = match is_start {
-                _ if delayed.contains_key(&(id, is_start)) => continue,
-                true => start(&schedules, &worker, mandate, id).await,
-                false => finish(&schedules, &worker, mandate, id).await,
-            };
-            let result = is_settled.map(|it| delayed.extend((!it).then(|| ((id, is_start), Instant::now()))));
-            let Err(status) = result else {
-                continue;
-            };
-            if warned_about.replace(id) != Some(id) {
-                let reason = status.message();
-                tracing::warn!(
-                    change_set = id,
-                    reason,
-                    "a scheduled step did not take effect; retrying"
-                );
-            }
-            // The later ones keep their order.
-            break;
+/// What has come of proposing a step.
+enum Attempt {
+    /// The step has been taken, or with `None`, another step has come first.
+    Proposed(Option<pb::ChangeSetStep>),
+    Blocked(Obstacle),
+}
+
+/// Whether the task has to come back to a step.
+enum Progress {
+    Settled,
+    /// The step is tried again after [`RETRY`].
+    Delayed,
+}
+
+/// The leader's decision about a start whose time has come.
+struct StartDecision {
+    planned: Result<Plan, Obstacle>,
+    /// Whether the start keeps its time if it meets an obstacle.
+    may_wait: bool,
+}
+
+impl StartDecision {
+    fn give_up(obstacle: Obstacle) -> StartDecision {
+        StartDecision {
+            planned: Err(obstacle),
+            may_wait: false,
         }
     }
 }
 
+/// A start or an end that waits for its time. The fields give the order: at the same time, an end comes before a start,
+/// so that one sale can follow another directly.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct ScheduledStep {
+    pub at_unix_ms: i64,
+    pub is_start: bool,
+    pub id: i64,
+    /// Whether the time has lost its meaning, so that the leader acts at once. That holds for a start from a backup,
+    /// and for the end of a reverted change set.
+    pub is_void: bool,
+}
+
+/// Takes the steps that are due again and again, while this member is the leader.
+pub(super) async fn run(schedules: Arc<Schedules>) {
+    let ctx = &schedules.ctx;
+    // The task has its own worker, so that clients cannot delay a change by keeping the usual ones busy.
+    let worker = Workers::new(1);
+    let mut waiting = Vec::new();
+    let mut listed_revision = 0;
+    // When each step, given by its id and `is_start`, was last delayed.
+    let mut delayed_at = HashMap::<(i64, bool), Instant>::new();
+    let mut last_warned_id = None;
+
+    loop {
+        tokio::time::sleep(INTERVAL).await;
+        // Only the leader acts, and only if no restored cluster has replaced this one.
+        let Some(mandate) = ctx.member.mandate() else {
+            continue;
+        };
+        if ctx.successor().is_some() {
+            continue;
+        }
+        let state = ctx.member.state();
+        let cluster_id = ctx.cluster_id();
+        // A corrupt store could not even record that a time was missed.
+        if state.feature_level() < FeatureLevel::Schedules || state.has_alarm(AlarmKind::Corrupt) {
+            continue;
+        }
+
+        // The change sets are only decoded again if one of them has changed.
+        let revision = records::last_revision(&state);
+        if revision == listed_revision {
+            drop(state);
+        } else if let Ok(listed) = worker.run_when_free(move || list(&state, cluster_id)).await {
+            listed_revision = revision;
+            waiting = listed;
+        }
+
+        let now = now_unix_ms() as i64;
+        delayed_at.retain(|_, since| since.elapsed() < RETRY);
+        let due = waiting
+            .iter()
+            .filter(|step| step.is_void || step.at_unix_ms <= now);
+        for &ScheduledStep { id, is_start, .. } in due {
+            if delayed_at.contains_key(&(id, is_start)) {
+                continue;
+            }
+            let result = if is_start {
+                take_start(&schedules, &worker, mandate, id).await
+            } else {
+                take_end(&schedules, &worker, mandate, id).await
+            };
+
+            match result {
+                Ok(Progress::Settled) => {}
+                Ok(Progress::Delayed) => {
+                    delayed_at.insert((id, is_start), Instant::now());
+                }
+                Err(status) => {
+                    if last_warned_id.replace(id) != Some(id) {
+                        let reason = status.message();
+                        tracing::warn!(
+                            change_set = id,
+                            reason,
+                            "a scheduled step did not take effect; retrying"
+                        );
+                    }
+                    // The later steps must not overtake this one, so they wait for the next round too.
+                    break;
+                }
+            }
+        }
+    }
+}
+
+/// Returns the time of a change set's start, if it has one.
 fn time_of(set: &pb::ChangeSet) -> Option<SetTime> {
     let (schedule, scheduler) = set.schedule.as_ref().zip(set.scheduler.as_ref())?;
     Some(SetTime {
@@ -105,9 +172,10 @@ fn time_of(set: &pb::ChangeSet) -> Option<SetTime> {
 
 /// Returns the steps in the order in which they are due. An end is also due in a restored store, because the backup
 /// has the values that it undoes.
-pub(super) fn list(state: &State, cluster_id: u64) -> Vec<Due> {
-    let (mut waiting, mut reverted) = (Vec::new(), HashSet::new());
-    // A revert is newer than the change set that it undoes.
+pub(super) fn list(state: &State, cluster_id: u64) -> Vec<ScheduledStep> {
+    let mut waiting = Vec::new();
+    let mut reverted = HashSet::new();
+    // A revert is newer than the change set that it undoes, so it is seen first.
     for set in records::newest_first(state) {
         reverted.extend(end::reverted_by(&set));
         let (at_unix_ms, is_void) = match time_of(&set) {
@@ -115,7 +183,7 @@ pub(super) fn list(state: &State, cluster_id: u64) -> Vec<Due> {
             None if set.awaits_end => (records::end_unix_ms(&set), reverted.contains(&set.id)),
             None => continue,
         };
-        waiting.push(Due {
+        waiting.push(ScheduledStep {
             at_unix_ms,
             is_start: !set.awaits_end,
             id: set.id,
@@ -126,6 +194,7 @@ pub(super) fn list(state: &State, cluster_id: u64) -> Vec<Due> {
     waiting
 }
 
+/// Returns the caller under whose name the leader's own steps are recorded.
 fn leader() -> Caller {
     Caller {
         client: Some("scheduler".to_owned()),
@@ -133,25 +202,29 @@ fn leader() -> Caller {
     }
 }
 
-/// Proposes a step. The inner error is the reason against it.
+/// Proposes a planned step, unless the store is full. An error means that it is unknown what has come of it.
 async fn attempt(
     ctx: &Context,
     mandate: Mandate,
     caller: Caller,
-    planned: Result<Plan, String>,
-) -> Result<Result<Option<pb::ChangeSetStep>, String>, Status> {
-    Ok(match planned {
-        Err(reason) => Err(reason),
-        Ok(plan) if !ctx.member.state().alarms().is_empty() || plan.check_quota(ctx).await.is_err() => {
-            Err(FULL.to_owned())
+    planned: Result<Plan, Obstacle>,
+) -> Result<Attempt, Status> {
+    let plan = match planned {
+        Ok(plan) => plan,
+        Err(obstacle) => return Ok(Attempt::Blocked(obstacle)),
+    };
+    let has_alarm = !ctx.member.state().alarms().is_empty();
+    if has_alarm || plan.check_quota(ctx).await.is_err() {
+        return Ok(Attempt::Blocked(Obstacle::StoreFull));
+    }
+
+    match plan.enact(ctx, mandate, caller).await {
+        Ok(step) => Ok(Attempt::Proposed(step)),
+        Err(status) if matches!(status.code(), Code::InvalidArgument | Code::FailedPrecondition) => {
+            Ok(Attempt::Blocked(Obstacle::Refused(status)))
         }
-        Ok(plan) => match plan.enact(ctx, mandate, caller).await {
-            Err(status) if matches!(status.code(), Code::InvalidArgument | Code::FailedPrecondition) => {
-                Err(steps::because(REFUSED, &status))
-            }
-            result => Ok(result?),
-        },
-    })
+        Err(status) => Err(status),
+    }
 }
 
 fn log(id: i64, step: Option<pb::ChangeSetStep>) {
@@ -166,115 +239,153 @@ fn log(id: i64, step: Option<pb::ChangeSetStep>) {
     }
 }
 
-/// Returns false if the start is held back. An error leaves the time in place too, because the step may have been taken,
-/// and may succeed in the next attempt.
-async fn start(
+/// Takes the start of a change set. An error leaves its time in place, because the step may have been taken, and may
+/// succeed in the next attempt.
+async fn take_start(
     schedules: &Arc<Schedules>,
     worker: &Workers,
     mandate: Mandate,
     id: i64,
-) -> Result<bool, Status> {
+) -> Result<Progress, Status> {
     let ctx = &schedules.ctx;
     // A leader without a majority must not append a step that would take effect after the outage.
     ctx.linearizable().await?;
-    let step = Box::pin(async {
-        let (own, state) = (schedules.clone(), ctx.member.state());
-        let Some(set) = records::get(&state, id) else {
-            return Ok(true);
-        };
-        let caller = from_wire(set.scheduler.clone().unwrap_or_default());
-        let planner = caller.clone();
-        let give_up = |reason: &str| (Err(reason.to_owned()), false);
-        let (planned, waits) =
-            match time_of(&set).map(|time| time.moment(ctx.cluster_id(), now_unix_ms() as i64)) {
-                None | Some(Moment::Early) => return Ok(true),
-                Some(Moment::Late) if records::was_held(&set) => give_up(HELD),
-                Some(Moment::Late) if records::end_unix_ms(&set) != 0 => give_up(OVER),
-                Some(Moment::Late) => give_up(LATE),
-                Some(Moment::Restored) => give_up(RESTORED),
-                Some(Moment::Due) => {
-                    let plan = move || match View::find(&state, &planner, id) {
-                        Ok(view) if steps::check_schemas(&own.ctx, &view).is_err() => give_up(INVALID),
-                        Ok(view) => (plan_start(&own, &view), may_wait(&view)),
-                        Err(_) => give_up(planner.user.as_ref().map_or(NO_USER, |_| NO_CALLER)),
-                    };
-                    worker.run_when_free(plan).await?
-                }
-            };
-        let reason = match attempt(ctx, mandate, caller, planned).await? {
-            Ok(step) => {
-                log(id, step);
-                return Ok(true);
-            }
-            Err(reason) => reason,
-        };
-        let missed = match waits {
-            true => end::delay(&ctx.member.state(), set, &leader(), &reason),
-            false => remove_time(
-                &ctx.member.state(),
-                set,
-                steps::step(Kind::Missed, &leader(), &reason),
-            ),
-        };
-        log(id, missed.enact(ctx, mandate, leader()).await?);
-        Ok(!waits)
-    });
-    // The start of a release must not overlap with a change of a role. A change set with a period never has one.
-    match records::get(&ctx.member.state(), id).and_then(|set| set.period) {
-        Some(_) => step.await,
-        None => turn::take(ctx, step).await,
+
+    // The start of a release must not overlap with a change of a role. A change set with a period never has a release.
+    let start = Box::pin(start_or_report(schedules, worker, mandate, id));
+    let has_period = records::get(&ctx.member.state(), id).is_some_and(|set| set.period.is_some());
+    if has_period {
+        start.await
+    } else {
+        turn::take(ctx, start).await
+    }
+}
+
+/// Starts a change set with the rights of its scheduler, or records why that is not possible.
+async fn start_or_report(
+    schedules: &Arc<Schedules>,
+    worker: &Workers,
+    mandate: Mandate,
+    id: i64,
+) -> Result<Progress, Status> {
+    let ctx = &schedules.ctx;
+    let state = ctx.member.state();
+    let Some(set) = records::get(&state, id) else {
+        return Ok(Progress::Settled);
+    };
+    let Some(time) = time_of(&set) else {
+        return Ok(Progress::Settled);
+    };
+    let scheduler = caller_of(set.scheduler.clone().unwrap_or_default());
+
+    let decision = match time.moment(ctx.cluster_id(), now_unix_ms() as i64) {
+        Moment::Early => return Ok(Progress::Settled),
+        Moment::Late if records::was_held(&set) => StartDecision::give_up(Obstacle::HeldTooLong),
+        Moment::Late if records::end_unix_ms(&set) != 0 => StartDecision::give_up(Obstacle::PeriodOver),
+        Moment::Late => StartDecision::give_up(Obstacle::GraceOver),
+        Moment::Restored => StartDecision::give_up(Obstacle::Restored),
+        Moment::Due => {
+            let schedules = schedules.clone();
+            let scheduler = scheduler.clone();
+            worker
+                .run_when_free(move || decide_start(&schedules, &state, &scheduler, id))
+                .await?
+        }
+    };
+    let reason = match attempt(ctx, mandate, scheduler, decision.planned).await? {
+        Attempt::Proposed(step) => {
+            log(id, step);
+            return Ok(Progress::Settled);
+        }
+        Attempt::Blocked(obstacle) => obstacle.to_string(),
+    };
+
+    // The start is blocked, so it is either held back or loses its time.
+    let (report, progress) = if decision.may_wait {
+        (
+            end::delay(&ctx.member.state(), set, &leader(), &reason),
+            Progress::Delayed,
+        )
+    } else {
+        let missed = steps::step(Kind::Missed, &leader(), &reason);
+        (remove_time(&ctx.member.state(), set, missed), Progress::Settled)
+    };
+    log(id, report.enact(ctx, mandate, leader()).await?);
+    Ok(progress)
+}
+
+/// Plans a start that is due, with all its checks. This must run on a worker.
+fn decide_start(schedules: &Schedules, state: &State, scheduler: &Caller, id: i64) -> StartDecision {
+    let Ok(view) = View::find(state, scheduler, id) else {
+        return StartDecision::give_up(match scheduler.user {
+            Some(_) => Obstacle::SchedulerLostAccess,
+            None => Obstacle::SchedulerWithoutUser,
+        });
+    };
+    if steps::check_schemas(&schedules.ctx, &view).is_err() {
+        return StartDecision::give_up(Obstacle::StartViolatesSchema);
+    }
+
+    let schedule = view.set.schedule.clone().unwrap_or_default();
+    StartDecision {
+        planned: schedules
+            .plan_scheduled_step(&view, &schedule)
+            .map_err(Obstacle::Refused),
+        may_wait: may_wait(&view),
     }
 }
 
 /// Returns whether a refused start keeps its time, because an approval or the end of a release can still let it pass.
 pub(super) fn may_wait(view: &View<'_>) -> bool {
+    if view.check_writer().is_err() {
+        return false;
+    }
+    if view.set.period.is_some() {
+        return !view.differences.iter().any(|difference| difference.conflict);
+    }
     let is_frozen = |key| view.state.check_not_frozen(KeyRange::Single(key)).is_err();
-    view.check_writer().is_ok()
-        && match view.set.period {
-            Some(_) => !view.differences.iter().any(|it| it.conflict),
-            None => view.keys().any(is_frozen),
-        }
+    view.keys().any(is_frozen)
 }
 
-/// Returns whether the change set has ended. Otherwise its end stays pending, however late it becomes.
-async fn finish(
+/// Takes the end of a change set, or records why it has to wait. It is only settled once the record says that it has
+/// ended.
+async fn take_end(
     schedules: &Arc<Schedules>,
     worker: &Workers,
     mandate: Mandate,
     id: i64,
-) -> Result<bool, Status> {
+) -> Result<Progress, Status> {
     let ctx = &schedules.ctx;
     for _ in 0..MAX_PROPOSAL_ATTEMPTS {
         ctx.linearizable().await?;
-        let (own, state) = (schedules.clone(), ctx.member.state());
+        let state = ctx.member.state();
         let Some(set) = records::get(&state, id).filter(|set| set.awaits_end) else {
-            return Ok(true);
+            return Ok(Progress::Settled);
         };
-        let planned = worker.run_when_free(move || plan_end(&own, &state, id)).await?;
+
+        let schedules = schedules.clone();
+        let planned = worker
+            .run_when_free(move || plan_end(&schedules, &state, id))
+            .await?;
         match attempt(ctx, mandate, leader(), planned).await? {
-            Ok(step) => log(id, step),
-            Err(reason) => {
-                let delay = end::delay(&ctx.member.state(), set, &leader(), &reason);
+            Attempt::Proposed(step) => log(id, step),
+            Attempt::Blocked(obstacle) => {
+                let delay = end::delay(&ctx.member.state(), set, &leader(), &obstacle.to_string());
                 log(id, delay.enact(ctx, mandate, leader()).await?);
                 break;
             }
         }
     }
-    Ok(false)
+    Ok(Progress::Delayed)
 }
 
-/// Returns the step, or the reason against it.
-fn plan_start(schedules: &Schedules, view: &View<'_>) -> Result<Plan, String> {
-    let planned = schedules.go_ahead(view, &view.set.schedule.clone().unwrap_or_default());
-    planned.map_err(|status| steps::because(REFUSED, &status))
-}
-
-fn plan_end(schedules: &Schedules, state: &State, id: i64) -> Result<Plan, String> {
-    let (caller, refused) = (leader(), |status: Status| steps::because(REFUSED, &status));
-    let mut view = View::find(state, &caller, id).map_err(refused)?;
-    let plan = end::plan(&mut view).map_err(refused)?;
-    schedules.check_size(&view, &plan).map_err(refused)?;
-    steps::check_schemas(&schedules.ctx, &view).map_err(|_| INVALID_END)?;
+/// Plans an end with the leader's own rights, and with all its checks. This must run on a worker.
+fn plan_end(schedules: &Schedules, state: &State, id: i64) -> Result<Plan, Obstacle> {
+    let caller = leader();
+    let mut view = View::find(state, &caller, id).map_err(Obstacle::Refused)?;
+    let plan = end::plan(&mut view).map_err(Obstacle::Refused)?;
+    schedules.check_size(&view, &plan).map_err(Obstacle::Refused)?;
+    steps::check_schemas(&schedules.ctx, &view).map_err(|_| Obstacle::EndViolatesSchema)?;
     Ok(plan)
 }
 
@@ -306,7 +417,7 @@ mod tests {
             auth_revision: 5,
             ..Caller::default()
         };
-        assert_eq!(from_wire(set.scheduler.unwrap()), caller);
+        assert_eq!(caller_of(set.scheduler.unwrap()), caller);
     }
 
     #[test]

@@ -16,7 +16,7 @@ use super::{end, period, remove_time, task};
 use crate::features::change_sets::view::View;
 use crate::features::change_sets::{Plan, amend, proposal, records, revert, steps, timeline};
 use crate::features::history::edit::was_applied;
-use crate::features::releases::{fleet::Fleet, plan::ReleasePlan, steps::Steps};
+use crate::features::releases::{fleet::Fleet, plan::ReleasePlan, steps::ReleasePlanner};
 
 const DISCOUNT: &str = "/shop/discount";
 const FLAG: &str = "/shop/flags/sale";
@@ -74,6 +74,7 @@ impl Shop {
             requires_release: false,
             compares_responses: false,
         };
+
         let success = vec![records::write(Protection::key(&rule.prefix), Some(rule.value()))];
         let mut commands = vec![
             Command::Put(Put::new(
@@ -100,6 +101,7 @@ impl Shop {
                 ..Txn::default()
             }),
         ]);
+
         let mut store = Store::new();
         for command in commands {
             store.apply(0, &Caller::internal(), &command).unwrap();
@@ -125,7 +127,8 @@ impl Shop {
     }
 
     fn look<T>(&self, name: &str, id: i64, look: impl FnOnce(&mut View<'_>) -> T) -> T {
-        let (state, caller) = (self.store.state(), user(name));
+        let state = self.store.state();
+        let caller = user(name);
         let mut view = View::find(&state, &caller, id).unwrap();
         view.now_unix_ms = self.now;
         look(&mut view)
@@ -170,7 +173,8 @@ impl Shop {
                 json!(self.random.random_range(0..4));
         }
         let flag = self.get(FLAG)?;
-        let (mut form, mut is_on) = (Form::read(&flag).unwrap(), !self.is_off());
+        let mut form = Form::read(&flag).unwrap();
+        let mut is_on = !self.is_off();
         match self.random.random_range(0..4) {
             0 => form.share = [10.0, 50.0, 100.0].choose(&mut self.random).copied(),
             1 => form.users.push(self.random.random::<u16>().to_string()),
@@ -195,10 +199,9 @@ impl Shop {
                 is_leased: false,
             }],
         };
-        let (source, target) = (
-            &side("/staging/", staging.to_string().into()),
-            &side("/shop/", self.get(DISCOUNT)?),
-        );
+        let source = &side("/staging/", staging.to_string().into());
+        let target = &side("/shop/", self.get(DISCOUNT)?);
+
         let request = cfgstore_promotion::Request {
             source,
             target,
@@ -234,25 +237,33 @@ impl Shop {
             self.look("lead", id, |view| steps::approve(view, &review))
                 .unwrap(),
         );
+
+        // Note every value that the reviewer was shown.
         let proposed = records::differences(&self.store.state(), id).unwrap();
-        self.shown_ends
-            .extend(proposed.iter().map(|it| (id, it.key.clone(), it.base.clone())));
-        self.shown
-            .extend(proposed.into_iter().map(|it| (id, it.key, it.proposed)));
+        self.shown_ends.extend(
+            proposed
+                .iter()
+                .map(|change| (id, change.key.clone(), change.base.clone())),
+        );
+        self.shown.extend(
+            proposed
+                .into_iter()
+                .map(|change| (id, change.key, change.proposed)),
+        );
         for line in timelines.keys.into_iter() {
             let ends = line
                 .steps
                 .iter()
-                .filter(|it| it.kind() == pb::timeline_step::Kind::End);
+                .filter(|step| step.kind() == pb::timeline_step::Kind::End);
             self.shown_ends
-                .extend(ends.map(|it| (it.change_set, line.key.clone(), it.value.clone())));
+                .extend(ends.map(|end| (end.change_set, line.key.clone(), end.value.clone())));
             let starts = line
                 .steps
                 .into_iter()
-                .filter(|it| it.kind() != pb::timeline_step::Kind::End)
-                .filter(|it| is_current || line.key != FLAG || is_off(&line.key, &it.value));
+                .filter(|step| step.kind() != pb::timeline_step::Kind::End)
+                .filter(|start| is_current || line.key != FLAG || is_off(&line.key, &start.value));
             self.shown
-                .extend(starts.map(|it| (it.change_set, line.key.clone(), it.value)));
+                .extend(starts.map(|start| (start.change_set, line.key.clone(), start.value)));
         }
     }
 
@@ -265,15 +276,14 @@ impl Shop {
         record.extend(records::differences(&self.store.state(), id).unwrap());
         for change in proposed {
             let value = self.get(&change.key);
-            let is_shown = self
-                .shown
-                .iter()
-                .any(|it| (it.0, &it.1) == (id, &change.key) && is_same(&it.2, &value));
+            let is_shown = self.shown.iter().any(|(shown_id, key, shown)| {
+                *shown_id == id && *key == change.key && is_same(shown, &value)
+            });
             assert!(
                 is_shown,
                 "change set {id} published {value:?}, which no reviewer saw"
             );
-            let kept = record.iter().find(|it| it.key == change.key).unwrap();
+            let kept = record.iter().find(|stored| stored.key == change.key).unwrap();
             assert_eq!((&kept.base, &kept.proposed), (&change.base, &change.proposed));
             self.events
                 .extend((value != change.proposed).then_some("merged start"));
@@ -297,7 +307,7 @@ impl Shop {
                 request
                     .writes
                     .iter()
-                    .any(|it| it.key == line.key && it.proposed == line.steps[0].value)
+                    .any(|write| write.key == line.key && write.proposed == line.steps[0].value)
             );
         }
         self.approve(id);
@@ -308,9 +318,13 @@ impl Shop {
         self.publish(id).map(|_| self.events.push(event))
     }
 
-    fn release(&mut self, id: i64, plan: impl FnOnce(Steps<'_>) -> Result<Plan, Status>) -> Option<i64> {
+    fn release(
+        &mut self,
+        id: i64,
+        plan: impl FnOnce(ReleasePlanner<'_>) -> Result<Plan, Status>,
+    ) -> Option<i64> {
         self.step(id, |view| {
-            plan(Steps {
+            plan(ReleasePlanner {
                 view,
                 fleet: &Fleet::empty(),
                 cluster_id: 1,
@@ -320,14 +334,14 @@ impl Shop {
 
     /// An edit's reviewer may have seen the result as the end of a change set that was extended since.
     fn check_end(&self, id: i64, key: &str, before: &Value) {
-        let (state, value) = (self.store.state(), self.get(key));
-        let ids = Vec::from_iter(successors(Some(id), |it| {
-            Some(records::get(&state, *it)?.amends).filter(|it| *it != 0)
+        let state = self.store.state();
+        let value = self.get(key);
+        let ids = Vec::from_iter(successors(Some(id), |id| {
+            Some(records::get(&state, *id)?.amends).filter(|amended| *amended != 0)
         }));
-        let is_shown = self
-            .shown_ends
-            .iter()
-            .any(|it| ids.contains(&it.0) && it.1 == key && is_same(&it.2, &value));
+        let is_shown = self.shown_ends.iter().any(|(shown_id, shown_key, shown)| {
+            ids.contains(shown_id) && shown_key == key && is_same(shown, &value)
+        });
         // A kill switch has no reviewer.
         assert!(
             is_shown || value == *before || is_off(key.as_bytes(), &value),
@@ -339,12 +353,13 @@ impl Shop {
     fn pass_an_hour(&mut self) {
         self.now += HOUR_MS;
         let now = self.now;
-        for task::Due { id, is_start, .. } in task::list(&self.store.state(), 1)
+        for task::ScheduledStep { id, is_start, .. } in task::list(&self.store.state(), 1)
             .into_iter()
-            .filter(|it| it.is_void || it.at_unix_ms <= now)
+            .filter(|step| step.is_void || step.at_unix_ms <= now)
         {
             if !is_start {
-                let (is_killed, before) = (self.is_killed, [DISCOUNT, FLAG].map(|key| (key, self.get(key))));
+                let is_killed = self.is_killed;
+                let before = [DISCOUNT, FLAG].map(|key| (key, self.get(key)));
                 self.apply(self.look("root", id, end::plan).expect("an end always runs"));
                 assert!(!is_killed || self.is_off(), "the end of {id} undid a kill switch");
                 for (key, before) in before {
@@ -374,11 +389,14 @@ impl Shop {
         }
     }
 
+    /// Takes one random action. Returns `None` if that is not possible in the present state.
     fn act(&mut self) -> Option<()> {
         let [ahead, length] = [1..4, 0..6].map(|hours| self.random.random_range(hours) * HOUR_MS);
+
         match self.random.random_range(0..20) {
             0..4 => {
-                let (id, start_unix_ms) = (self.edit()?, self.now + ahead);
+                let id = self.edit()?;
+                let start_unix_ms = self.now + ahead;
                 let period = Some(pb::Period {
                     start_unix_ms,
                     end_unix_ms: if length == 0 { 0 } else { start_unix_ms + length },
@@ -408,12 +426,12 @@ impl Shop {
                 Some(())
             }
             8 => {
-                let id = self.pick(|it| it.published_revision != 0)?;
+                let id = self.pick(|set| set.published_revision != 0)?;
                 let id = self.step(id, |view| revert::plan(view, &Default::default(), &NoChecks))?;
                 self.review_and_publish(id, "revert")
             }
             9 => {
-                let id = self.pick(|it| it.awaits_end)?;
+                let id = self.pick(|set| set.awaits_end)?;
                 let values_from = if self.random.random() { self.edit()? } else { 0 };
                 let request = pb::AmendChangeSetRequest {
                     values_from,
@@ -424,13 +442,11 @@ impl Shop {
                 self.review_and_publish(id, "amendment")
             }
             10 => {
-                let (id, plan) = (
-                    self.edit()?,
-                    pb::ReleasePlan {
-                        steps: vec!["10%".into()],
-                        ..Default::default()
-                    },
-                );
+                let id = self.edit()?;
+                let plan = pb::ReleasePlan {
+                    steps: vec!["10%".into()],
+                    ..Default::default()
+                };
                 self.approve(id);
                 self.release(id, |steps| steps.start(&ReleasePlan::read(&Some(plan))?))?;
                 self.pass_an_hour();
@@ -444,7 +460,7 @@ impl Shop {
                 })
                 .map(|_| self.events.push("canary"))
             }
-            11 => self.pick(|it| it.schedule.is_some()).map(|id| self.approve(id)),
+            11 => self.pick(|set| set.schedule.is_some()).map(|id| self.approve(id)),
             12 => {
                 let revision = self.store.state().revision();
                 self.store
@@ -461,18 +477,17 @@ impl Shop {
 
     /// Lets all pending steps pass, and compares them with the timelines of a published change set.
     fn check_forecast(&mut self) -> Option<()> {
-        let id = self.pick(|it| it.published_revision != 0 && it.keys == 2)?;
+        let id = self.pick(|set| set.published_revision != 0 && set.keys == 2)?;
         let lines = self
             .look("lead", id, |view| timeline::of_change_set(view, 0))
             .keys;
         // A start that has to wait may follow at any later time.
         let is_certain =
-            |it: &pb::TimelineStep| it.at_unix_ms > self.now && it.outcome() != Outcome::HeldBack;
-        lines
-            .iter()
-            .flat_map(|it| &it.steps)
-            .all(is_certain)
-            .then_some(())?;
+            |step: &pb::TimelineStep| step.at_unix_ms > self.now && step.outcome() != Outcome::HeldBack;
+        if !lines.iter().flat_map(|line| &line.steps).all(is_certain) {
+            return None;
+        }
+
         self.taken.clear();
         (0..9).for_each(|_| self.pass_an_hour());
         for line in lines {
@@ -480,10 +495,10 @@ impl Shop {
             for step in line
                 .steps
                 .into_iter()
-                .filter(|it| !matches!(it.outcome(), Outcome::Conflict | Outcome::NeedsApproval))
+                .filter(|step| !matches!(step.outcome(), Outcome::Conflict | Outcome::NeedsApproval))
             {
-                let found = taken.find(|it| (it.0, &it.1) == (step.change_set, &line.key));
-                assert_eq!(found.map(|it| &it.2), Some(&step.value), "{step:?}");
+                let found = taken.find(|(id, key, _)| *id == step.change_set && *key == line.key);
+                assert_eq!(found.map(|(_, _, value)| value), Some(&step.value), "{step:?}");
                 self.events.push("forecast step");
             }
         }
@@ -495,7 +510,7 @@ impl Shop {
 #[test]
 fn only_what_reviewers_saw_is_published_and_no_end_undoes_a_kill_switch() {
     let mut counts = BTreeMap::new();
-    for seed in 0..std::env::var("CFGSTORE_TEST_SEEDS").map_or(12, |it| it.parse().unwrap()) {
+    for seed in 0..std::env::var("CFGSTORE_TEST_SEEDS").map_or(12, |count| count.parse().unwrap()) {
         println!("seed {seed}");
         let mut shop = Shop::new(seed);
         for round in 1..=60 {
@@ -526,6 +541,7 @@ fn a_start_that_an_older_version_approved_runs_unless_its_key_changes_after_the_
         ] {
             shop.propose(vec![(DISCOUNT, value.into())]);
         }
+
         shop.now += HOUR_MS;
         let period = Some(pb::Period {
             start_unix_ms: shop.now,
@@ -540,6 +556,7 @@ fn a_start_that_an_older_version_approved_runs_unless_its_key_changes_after_the_
         shop.approve(1);
         shop.step(2, |view| steps::plan(view, Kind::Emergency, "An outage"))
             .unwrap();
+
         for id in older_ids {
             shop.step(id, |view| {
                 Ok(Plan::even_if_full(
