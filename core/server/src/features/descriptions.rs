@@ -47,20 +47,23 @@ pub(super) fn start(ctx: &Arc<Context>) -> Descriptions {
 
 /// The gRPC methods.
 impl Descriptions {
+    /// Stores descriptions, and responds with the number of those that it has written.
     pub async fn describe(
         &self,
         request: Request<pb::DescribeKeysRequest>,
     ) -> Reply<pb::DescribeKeysResponse> {
-        let (caller, asked) = (request.caller(), request.get_ref().descriptions.clone());
+        let caller = request.caller();
+        let asked = request.get_ref().descriptions.clone();
         request.describe(|_| format!("descriptions ({})", asked.len()));
         check(&asked)?;
 
         // Without a quorum, the callers fail here together, and not one after the other.
         self.ctx.linearizable().await?;
         let _turn = self.writing.lock().await;
-        let (state, planner) = (self.ctx.member.state(), caller.clone());
-        let planning = move || plan(&state, &planner, asked);
-        let Plan { puts, deletions } = self.ctx.short_work.run(planning).await??;
+        let state = self.ctx.member.state();
+        let writer = caller.clone();
+        let planning = move || plan(&state, &writer, asked);
+        let DescriptionWrites { puts, deletions } = self.ctx.short_work.run(planning).await??;
 
         let changed = puts.len() as u32;
         if changed > 0 {
@@ -85,7 +88,8 @@ impl Descriptions {
         request: Request<pb::ListDescriptionsRequest>,
     ) -> Reply<pb::ListDescriptionsResponse> {
         self.ctx.linearizable().await?;
-        let (state, caller) = (self.ctx.member.state(), request.caller());
+        let state = self.ctx.member.state();
+        let caller = request.caller();
         let list = move || {
             let access = state.auth().access(&caller).map_err(errors::of_auth)?;
             let mut records = records_below(&state, &request.get_ref().prefix);
@@ -117,7 +121,8 @@ fn record_key(key: &[u8]) -> Bytes {
 }
 
 fn records_below<'a>(state: &'a State, prefix: &[u8]) -> Vec<&'a Record> {
-    let (start, mut records) = (record_key(prefix), Vec::new());
+    let start = record_key(prefix);
+    let mut records = Vec::new();
     state.each_key(KeyRange::new(&start, &prefix_range_end(&start)), |record| {
         records.push(record);
         ControlFlow::Continue(())
@@ -125,6 +130,7 @@ fn records_below<'a>(state: &'a State, prefix: &[u8]) -> Vec<&'a Record> {
     records
 }
 
+/// Returns `None` for a record that a client could have written, before the feature level reserved it for the server.
 fn decode(state: &State, record: &Record) -> Option<pb::Description> {
     if !state.is_server_key(record.key()) {
         return None;
@@ -137,7 +143,8 @@ fn decode(state: &State, record: &Record) -> Option<pb::Description> {
     })
 }
 
-/// No error quotes a text, because a comment may hold a password.
+/// Checks the form of a request. No error quotes a text, because one that is imported from a comment may hold a
+/// password.
 fn check(descriptions: &[pb::Description]) -> Result<(), Status> {
     let refuse = |message| Err(errors::refusal(Code::InvalidArgument, message));
     if descriptions.len() > MAX_PER_CALL {
@@ -169,13 +176,14 @@ fn check(descriptions: &[pb::Description]) -> Result<(), Status> {
     Ok(())
 }
 
-struct Plan {
+/// What one call writes.
+struct DescriptionWrites {
     puts: Vec<Put>,
-    /// They make room for the puts.
+    /// The deletions make room for the puts.
     deletions: Vec<TxnOp>,
 }
 
-fn plan(state: &State, caller: &Caller, asked: Vec<pb::Description>) -> Result<Plan, Status> {
+fn plan(state: &State, caller: &Caller, asked: Vec<pb::Description>) -> Result<DescriptionWrites, Status> {
     let access = state.auth().access(caller).map_err(errors::of_auth)?;
     let mut values = BTreeMap::<Bytes, Bytes>::new();
     for new in asked {
@@ -184,7 +192,8 @@ fn plan(state: &State, caller: &Caller, asked: Vec<pb::Description>) -> Result<P
 
         let key = record_key(&new.key);
         let old = state.get(&key).and_then(|record| decode(state, record));
-        // A comparison would let a caller who may only write test guesses.
+        // An import replaces neither what a person has written nor an equal text. Only a caller who may read gets that
+        // comparison, because it would let one who may only write test guesses.
         let is_same = |old: &pb::Description| old.text == new.text && access.may_read(described);
         if new.is_imported && old.is_some_and(|old| !old.is_imported || is_same(&old)) {
             continue;
@@ -197,7 +206,7 @@ fn plan(state: &State, caller: &Caller, asked: Vec<pb::Description>) -> Result<P
         values.insert(key, stored.encode_to_vec().into());
     }
 
-    Ok(Plan {
+    Ok(DescriptionWrites {
         deletions: make_room(state, &values)?,
         puts: values
             .into_iter()
@@ -206,7 +215,8 @@ fn plan(state: &State, caller: &Caller, asked: Vec<pb::Description>) -> Result<P
     })
 }
 
-/// A full store gives up the oldest descriptions that are empty, or whose keys do not exist.
+/// Returns the deletions that keep the number of descriptions within its limit. They take the oldest
+/// descriptions that are empty, or whose keys do not exist.
 fn make_room(state: &State, values: &BTreeMap<Bytes, Bytes>) -> Result<Vec<TxnOp>, Status> {
     let added = values.keys().filter(|key| state.get(key).is_none()).count();
     let mut records = records_below(state, b"");
@@ -229,6 +239,7 @@ fn make_room(state: &State, values: &BTreeMap<Bytes, Bytes>) -> Result<Vec<TxnOp
     Ok(records[..excess].iter().map(delete).collect())
 }
 
+/// Returns the command that applies these operations to the server's own keys.
 fn command(state: &State, success: Vec<TxnOp>) -> Command {
     let txn = Txn {
         success,
@@ -237,7 +248,7 @@ fn command(state: &State, success: Vec<TxnOp>) -> Command {
     if state.feature_level() >= FeatureLevel::Environments {
         return Command::ServerTxn(txn);
     }
-    // This raises the level, so that the namespace belongs to the server.
+    // This form of the command raises the cluster's feature level, so that the namespace belongs to the server.
     Command::Publish(Publication {
         txn,
         manages_environments: true,

@@ -1,4 +1,7 @@
-//! Recognises a rule that names a field of a document. Rules cover whole keys, so it would have no effect.
+//! Recognises a schema or a rule of protection that names a field inside a JSON value, instead of a key.
+//!
+//! Readers can address a field with a path, such as `/shop/db.password` for a field of the *document* `/shop/db`. Rules
+//! cover only whole keys, so one for such a path would silently have no effect.
 
 use std::ops::ControlFlow;
 
@@ -12,9 +15,12 @@ use crate::auth::keys_text;
 /// Returns the key of the document in which a key or prefix is a path, unless it selects a key itself.
 fn document_of<'a>(state: &State, keys: KeyRange<'a>) -> Option<&'a [u8]> {
     let name = keys.start();
-    if keys != KeyRange::Single(name) && keys != KeyRange::Between(name, &prefix_range_end(name)) {
+    let is_key_or_prefix =
+        keys == KeyRange::Single(name) || keys == KeyRange::Between(name, &prefix_range_end(name));
+    if !is_key_or_prefix {
         return None;
     }
+
     let (key, path, record) =
         path::documents(name).find_map(|(key, path)| Some((key, path, state.get(key)?)))?;
     // A prefix that ends in a dot names all fields of an object.
@@ -22,9 +28,13 @@ fn document_of<'a>(state: &State, keys: KeyRange<'a>) -> Option<&'a [u8]> {
         [] => json::parse(record.value()).is_some_and(|text| text.starts_with(['{', '['])),
         path => json::find(record.value(), path).is_some(),
     };
-    (is_field && !has_key(state, keys)).then_some(key)
+    if !is_field || has_key(state, keys) {
+        return None;
+    }
+    Some(key)
 }
 
+/// Returns whether any key exists in a range.
 pub(super) fn has_key(state: &State, keys: KeyRange<'_>) -> bool {
     let mut has_key = false;
     state.each_key(keys, |_| {
@@ -36,14 +46,16 @@ pub(super) fn has_key(state: &State, keys: KeyRange<'_>) -> bool {
 
 /// Says why a rule for these keys has no effect, if they name a field.
 pub(super) fn objection(state: &State, keys: KeyRange<'_>) -> Option<Message> {
-    let [name, document] =
-        [keys.start(), document_of(state, keys)?].map(|key| keys_text(KeyRange::Single(key)));
+    let document = keys_text(KeyRange::Single(document_of(state, keys)?));
+    let name = keys_text(KeyRange::Single(keys.start()));
     let hint = format!("name {document}, or first store that field as a key of its own");
     Some(cause!("{name} is a path in the document {document}, but rules cover only whole keys").hint(hint))
 }
 
+/// Fails if these keys name a field.
 pub(super) fn check(state: &State, keys: KeyRange<'_>) -> Result<(), Status> {
-    objection(state, keys).map_or(Ok(()), |why| {
-        Err(crate::errors::refusal(Code::InvalidArgument, why))
-    })
+    match objection(state, keys) {
+        Some(message) => Err(crate::errors::refusal(Code::InvalidArgument, message)),
+        None => Ok(()),
+    }
 }

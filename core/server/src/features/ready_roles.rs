@@ -1,7 +1,8 @@
-//! The roles viewer, editor and approver of an application or an environment.
+//! The *ready roles* viewer, editor and approver, which exist for each *scope*: an application such as `shop`, or an
+//! environment such as `shop/prod`.
 //!
 //! They are ordinary roles, which the server adds on first use. None reveals secrets: all jobs except reading or copying
-//! one work without that, and a link that goes astray must not give away a database's password.
+//! one work without that, and an invitation link that goes astray must not give away a database's password.
 
 use std::sync::Arc;
 
@@ -9,7 +10,7 @@ use cfgstore_client::environment::Name;
 use cfgstore_client::{Message, cause};
 use cfgstore_store::{
     APPROVER_PREFIX, Auth, AuthCommand, AuthTxn, Caller, Command, KeyRange, Permission, PermissionKind,
-    State, prefix_range_end,
+    Protection, State, prefix_range_end,
 };
 use tonic::{Code, Status};
 
@@ -17,12 +18,14 @@ use crate::context::Context;
 use crate::errors;
 use crate::secrets::grants::Grant;
 
+/// An invitation gets at most this many warnings of each kind.
 const MAX_WARNINGS: usize = 10;
 
 #[derive(PartialEq)]
 pub(super) struct ReadyRole {
     pub name: &'static str,
     pub description: &'static str,
+    /// The name of the store's role is this prefix and the scope.
     prefix: &'static str,
     permission: PermissionKind,
 }
@@ -47,15 +50,59 @@ pub(super) const APPROVER: ReadyRole = ReadyRole {
 };
 pub(super) const ALL: [ReadyRole; 3] = [VIEWER, EDITOR, APPROVER];
 
+/// A way in which an invited user gets more or less than the description of the role promises.
+enum Surprise<'a> {
+    /// An administrator has changed the permissions of this role.
+    ChangedRole(&'a str),
+    /// The user may reveal the secrets of this environment.
+    RevealsSecrets(&'a Name),
+    /// This rule does not count the user's approvals.
+    ApprovalsIgnored(&'a Protection),
+    /// The kill switch of this rule is for the editors of another scope.
+    NoKillSwitch(&'a Protection),
+}
+
+impl Surprise<'_> {
+    fn to_warning(&self, scope: &Name) -> String {
+        match self {
+            Surprise::ChangedRole(role) => {
+                format!("the permissions of this role were changed; check them with `cfgctl role get {role}`")
+            }
+            Surprise::RevealsSecrets(environment) => {
+                format!("this role may also reveal the secrets of {environment}")
+            }
+            Surprise::ApprovalsIgnored(rule) => format!(
+                "this user's approvals will not count below {}, which needs the role {:?}; grant that too, or let the \
+                 rule name {}",
+                rule.prefix.escape_ascii(),
+                rule.role,
+                APPROVER.of(scope)
+            ),
+            Surprise::NoKillSwitch(rule) => format!(
+                "this user cannot use the kill switch below {}, which needs the role {}; grant that too, or let the \
+                 rule name {}",
+                rule.prefix.escape_ascii(),
+                rule.kill_switch_role,
+                EDITOR.of(scope)
+            ),
+        }
+    }
+}
+
 impl ReadyRole {
+    /// Returns the name of the store's role for a scope.
     pub fn of(&self, scope: &Name) -> String {
         format!("{}{scope}", self.prefix)
     }
 
-    /// An approver is also an editor, so that a rule or a grant for the editors includes them.
+    /// Returns the store's roles that an invited user gets. An approver is also an editor, so that a rule or a grant
+    /// for the editors includes them.
     pub fn granted(&self, scope: &Name) -> Vec<String> {
-        let editor = (*self == APPROVER).then(|| EDITOR.of(scope));
-        editor.into_iter().chain([self.of(scope)]).collect()
+        if *self == APPROVER {
+            vec![EDITOR.of(scope), self.of(scope)]
+        } else {
+            vec![self.of(scope)]
+        }
     }
 
     fn permission(&self, scope: &Name) -> Permission {
@@ -68,61 +115,66 @@ impl ReadyRole {
 
     /// Says where an invited user would get more or less than the description promises.
     pub fn warnings(&self, state: &State, scope: &Name) -> Vec<String> {
-        let (auth, own, roles) = (state.auth(), scope.prefix().into_bytes(), self.granted(scope));
-        let revealed = Vec::from_iter(
-            state
-                .environments()
-                .filter(|it| Grant::Reveal.is_held(auth, &roles, it)),
-        );
-        let usual = self.permission(scope);
-        let is_changed = |role: &&String| {
-            let all = auth.role(role).into_iter().flat_map(|it| it.permissions());
-            !all.filter(|it| revealed.iter().all(|name| it.key != Grant::Reveal.key(name)))
-                .eq([&usual])
-        };
-        let changed = roles.iter().filter(is_changed).map(|role| {
-            format!("the permissions of this role were changed; check them with `cfgctl role get {role}`")
-        });
-        let secrets = revealed
+        let roles = self.granted(scope);
+        let revealed: Vec<_> = state
+            .environments()
+            .filter(|environment| Grant::Reveal.is_held(state.auth(), &roles, environment))
+            .collect();
+        let prefix = scope.prefix().into_bytes();
+        let rules = state
+            .protections()
             .iter()
-            .map(|it| format!("this role may also reveal the secrets of {it}"));
-        let others = state.protections().iter().filter(|rule| {
-            let overlaps = rule.prefix.starts_with(&own) || own.starts_with(&rule.prefix);
-            *self == APPROVER && overlaps && rule.approvals > 0 && !rule.accepts(state, &roles)
-        });
-        let approvals = others.take(MAX_WARNINGS).map(|rule| {
-            format!(
-                "this user's approvals will not count below {}, which needs the role {:?}; grant that too, or let the \
-                 rule name {}",
-                rule.prefix.escape_ascii(),
-                rule.role,
-                self.of(scope)
-            )
-        });
-        // A kill switch counts only the role that it names, although "editor of shop" sounds as if it covered shop/prod.
-        let for_other_editors = state.protections().iter().filter(|rule| {
-            let overlaps = rule.prefix.starts_with(&own) || own.starts_with(&rule.prefix);
-            let role = &rule.kill_switch_role;
-            *self != VIEWER && overlaps && role.starts_with(EDITOR.prefix) && !roles.contains(role)
-        });
-        let kill_switches = for_other_editors.take(MAX_WARNINGS).map(|rule| {
-            format!(
-                "this user cannot use the kill switch below {}, which needs the role {}; grant that too, or let the \
-                 rule name {}",
-                rule.prefix.escape_ascii(),
-                rule.kill_switch_role,
-                EDITOR.of(scope)
-            )
-        });
-        changed
-            .chain(secrets.take(MAX_WARNINGS))
-            .chain(approvals)
-            .chain(kill_switches)
+            .filter(|rule| rule.prefix.starts_with(&prefix) || prefix.starts_with(&rule.prefix));
+
+        let mut surprises = Vec::new();
+        for role in &roles {
+            if !self.has_usual_permission(state.auth(), role, scope, &revealed) {
+                surprises.push(Surprise::ChangedRole(role));
+            }
+        }
+        surprises.extend(
+            revealed
+                .iter()
+                .copied()
+                .take(MAX_WARNINGS)
+                .map(Surprise::RevealsSecrets),
+        );
+        if *self == APPROVER {
+            let ignoring = rules
+                .clone()
+                .filter(|rule| rule.approvals > 0 && !rule.accepts(state, &roles));
+            surprises.extend(ignoring.take(MAX_WARNINGS).map(Surprise::ApprovalsIgnored));
+        }
+        if *self != VIEWER {
+            // A kill switch counts only the role that it names, although "editor of shop" sounds as if it covered
+            // shop/prod.
+            let for_other_editors = rules.filter(|rule| {
+                rule.kill_switch_role.starts_with(EDITOR.prefix) && !roles.contains(&rule.kill_switch_role)
+            });
+            surprises.extend(for_other_editors.take(MAX_WARNINGS).map(Surprise::NoKillSwitch));
+        }
+        surprises
+            .iter()
+            .map(|surprise| surprise.to_warning(scope))
             .collect()
+    }
+
+    /// Returns whether a role has exactly the permission with which it was added. The rights to reveal the secrets of
+    /// the environments in `revealed` are left out, because they have their own warning.
+    fn has_usual_permission(&self, auth: &Auth, role: &str, scope: &Name, revealed: &[&Name]) -> bool {
+        let reveals = |permission: &Permission| {
+            revealed
+                .iter()
+                .any(|environment| permission.key == Grant::Reveal.key(environment))
+        };
+        let permissions = auth.role(role).into_iter().flat_map(|role| role.permissions());
+        permissions
+            .filter(|permission| !reveals(permission))
+            .eq([&self.permission(scope)])
     }
 }
 
-/// A scope without keys is most likely misspelt.
+/// Parses the name of a scope. One without keys is refused, because it is most likely misspelt.
 pub(super) fn find_scope(state: &State, name: &str) -> Result<Name, Message> {
     let has_keys = |scope: &Name| {
         let prefix = scope.prefix().into_bytes();
@@ -136,54 +188,53 @@ pub(super) fn find_scope(state: &State, name: &str) -> Result<Name, Message> {
 
 /// Returns the commands that add a scope's missing roles. One that an administrator has changed stays as it is.
 pub(super) fn missing(auth: &Auth, scope: &Name) -> Vec<AuthCommand> {
-    let missing = ALL.iter().filter(|it| auth.role(&it.of(scope)).is_none());
-    let commands = missing.flat_map(|ready| {
-        let (role, permission) = (ready.of(scope), ready.permission(scope));
-        [
-            AuthCommand::RoleAdd { role: role.clone() },
-            AuthCommand::RoleGrantPermission { role, permission },
-        ]
-    });
-    commands.collect()
+    let mut commands = Vec::new();
+    for ready in &ALL {
+        let role = ready.of(scope);
+        if auth.role(&role).is_none() {
+            let permission = ready.permission(scope);
+            commands.push(AuthCommand::RoleAdd { role: role.clone() });
+            commands.push(AuthCommand::RoleGrantPermission { role, permission });
+        }
+    }
+    commands
 }
 
+/// Returns the scope of a ready role, or `None` for any other name.
 fn scope_of(role: &str) -> Option<Name> {
-    ALL.iter().find_map(|it| {
-        role.strip_prefix(it.prefix)?
-            .parse()
-            .ok()
-            .filter(|scope| it.of(scope) == role)
+    ALL.iter().find_map(|ready| {
+        let scope = role.strip_prefix(ready.prefix)?.parse().ok();
+        // Parsing also accepts other spellings of a scope.
+        scope.filter(|scope| ready.of(scope) == role)
     })
 }
 
-/// The ready roles that a call names before their first invitation. Adding them raises the feature level for good, so
-/// the call is checked first.
-pub(super) struct Additions {
-    /// The users and roles afterwards.
+/// The ready roles that a call names although no invitation has added them yet. Adding them raises the cluster's
+/// feature level for good, so the call is first checked against [`MissingRoles::auth`].
+pub(super) struct MissingRoles {
+    /// The users and roles as they will be once these are added.
     pub auth: Arc<Auth>,
     changes: Vec<AuthCommand>,
 }
 
-impl Additions {
-    pub fn plan(state: &State, roles: &[&str]) -> Result<Additions, Status> {
-        let (mut auth, mut changes) = (state.auth().clone(), Vec::new());
-        for scope in roles
-            .iter()
-            .filter(|it| state.auth().role(it).is_none())
-            .filter_map(|it| scope_of(it))
-        {
-            find_scope(state, scope.as_str()).map_err(|it| errors::refusal(Code::FailedPrecondition, it))?;
+impl MissingRoles {
+    /// For each of `roles` that is a missing ready role, this finds all missing roles of its scope.
+    pub fn find(state: &State, roles: &[&str]) -> Result<MissingRoles, Status> {
+        let mut auth = state.auth().clone();
+        let mut changes = Vec::new();
+        let unknown = roles.iter().filter(|role| state.auth().role(role).is_none());
+        for scope in unknown.filter_map(|role| scope_of(role)) {
+            find_scope(state, scope.as_str())
+                .map_err(|message| errors::refusal(Code::FailedPrecondition, message))?;
             for change in missing(&auth, &scope) {
                 auth = auth.after(&change).map_err(errors::of_auth)?;
                 changes.push(change);
             }
         }
-        Ok(Additions { auth, changes })
+        Ok(MissingRoles { auth, changes })
     }
 
-    pub async fn apply(&self, ctx: &Context, caller: Caller) -> Result<(), Status> {
-        // Another call may add them at the same time.
-        let is_missing = |it: &AuthCommand| matches!(it, AuthCommand::RoleAdd { role } if ctx.member.state().auth().role(role).is_none());
+    pub async fn add(&self, ctx: &Context, caller: Caller) -> Result<(), Status> {
         if self.changes.is_empty() {
             return Ok(());
         }
@@ -191,8 +242,14 @@ impl Additions {
             changes: self.changes.clone(),
             ..AuthTxn::default()
         });
+
+        // Another call may add them at the same time, so a failure only counts if one is still missing.
+        let is_still_missing = |change: &AuthCommand| match change {
+            AuthCommand::RoleAdd { role } => ctx.member.state().auth().role(role).is_none(),
+            _ => false,
+        };
         match ctx.propose(caller, command).await {
-            Err(error) if self.changes.iter().any(is_missing) => Err(error),
+            Err(error) if self.changes.iter().any(is_still_missing) => Err(error),
             _ => Ok(()),
         }
     }
@@ -202,9 +259,9 @@ impl Additions {
 pub(crate) async fn prepare(ctx: &Context, caller: Caller, command: &AuthCommand) -> Result<(), Status> {
     match command {
         AuthCommand::UserGrantRole { role, .. } if scope_of(role).is_some() => {
-            let additions = Additions::plan(&*ctx.read_as_root(&caller).await?, &[role])?;
-            additions.auth.after(command).map_err(errors::of_auth)?;
-            additions.apply(ctx, caller).await
+            let missing_roles = MissingRoles::find(&*ctx.read_as_root(&caller).await?, &[role])?;
+            missing_roles.auth.after(command).map_err(errors::of_auth)?;
+            missing_roles.add(ctx, caller).await
         }
         _ => Ok(()),
     }

@@ -1,4 +1,9 @@
-//! `History/Redact`: removes the old values of a key, and their copies in change sets and releases.
+//! `History/Redact`, with which root removes the old values of a key, for example after a password was stored in plain
+//! text.
+//!
+//! The store replaces the old values in the key's own history. This module finds the copies elsewhere: in change sets,
+//! in the candidates of releases, and in the record of an environment's last import. The present value stays, and so do
+//! the values that a pending publication or end still needs.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -28,15 +33,24 @@ use crate::grpc::{Reply, Request};
 /// How long the response waits for this member's files. It is below the clients' default timeout.
 const FILES_TIMEOUT: Duration = Duration::from_secs(3);
 
-pub(crate) struct Redactions(Arc<Context>);
+pub(crate) struct Redactions {
+    ctx: Arc<Context>,
+}
+
+/// One stored version of a change set's old and new values.
+struct StoredEntries<'a> {
+    id: i64,
+    record: &'a Record,
+}
 
 pub(super) fn start(ctx: &Arc<Context>) -> Redactions {
-    Redactions(ctx.clone())
+    Redactions { ctx: ctx.clone() }
 }
 
 impl Redactions {
     pub async fn redact(&self, request: Request<pb::RedactRequest>) -> Reply<pb::RedactResponse> {
-        let (ctx, caller) = (&self.0, request.caller());
+        let ctx = &self.ctx;
+        let caller = request.caller();
         let pb::RedactRequest {
             key,
             dry_run,
@@ -50,17 +64,18 @@ impl Redactions {
                 if dry_run { ", dry run" } else { "" }
             )
         });
-        let (state, planner) = (ctx.read_as_root(&caller).await?, ctx.clone());
+
+        let state = ctx.read_as_root(&caller).await?;
         ctx.secrets.catch_up(&state).await;
         let values = if secrets {
             Redacting::SecretsToo
         } else {
             Redacting::Plaintext
         };
-        let (commands, mut response) = ctx
-            .short_work
-            .run(move || plan(&planner, &state, key, values))
-            .await??;
+        let worker_ctx = ctx.clone();
+        let planning = move || plan(&worker_ctx, &state, key, values);
+        let (commands, mut response) = ctx.short_work.run(planning).await??;
+
         if !dry_run {
             for command in commands.into_iter().map(Command::Redact) {
                 let done = ctx
@@ -75,7 +90,8 @@ impl Redactions {
     }
 }
 
-/// Change sets can exceed one log entry, so there may be several commands. A repeated call completes them.
+/// Returns the commands of a redaction, and the response that describes it. The change sets can exceed one log entry,
+/// so there may be several commands. If only some of them apply, a repeated call completes the work.
 fn plan(
     ctx: &Context,
     state: &State,
@@ -90,27 +106,38 @@ fn plan(
             "cfgstore: the keys below /_cfgstore/ are cfgstore's own; name the key that had the value",
         ));
     }
-    let variable = Name::of_key(&key).filter(|_| values == Redacting::SecretsToo);
-    let is_folder = variable.as_ref().is_some_and(|(_, name)| name.is_empty());
-    let (keys, end) = match is_folder {
-        true => (secrets_in(state, &key), prefix_range_end(&key)),
-        false => (BTreeSet::from([key.clone()]), Bytes::new()),
+
+    // With secrets, the key may be a variable of an environment, or its folder, which stands for all its secrets.
+    let variable = if values == Redacting::SecretsToo {
+        Name::of_key(&key)
+    } else {
+        None
     };
+    let is_folder = variable.as_ref().is_some_and(|(_, name)| name.is_empty());
+    let (keys, end) = if is_folder {
+        (secrets_in(state, &key), prefix_range_end(&key))
+    } else {
+        (BTreeSet::from([key.clone()]), Bytes::new())
+    };
+
+    // Count what there is to remove.
     let count = |values| {
         let all = state.redactable(KeyRange::new(&key, &end), values);
         all.iter().filter(|(key, _)| keys.contains(*key)).count() as u64
     };
-    let (current, copies) = (state.get(&key), change_sets_with(state, |it| keys.contains(it)));
+    let copies = change_sets_with(state, |key| keys.contains(key));
+    let mut current_records = keys.iter().filter_map(|key| state.get(key));
     let mut response = pb::RedactResponse {
         values: count(values),
-        is_plaintext: keys
-            .iter()
-            .filter_map(|it| state.get(it))
-            .any(|it| !is_envelope(it.value())),
+        is_plaintext: current_records.any(|record| !is_envelope(record.value())),
         ..pb::RedactResponse::default()
     };
     response.kept_secrets = Some(count(Redacting::SecretsToo) - response.values);
-    if current.is_none() && response.values == 0 && copies.is_empty() && state.last_change(&key).is_none() {
+    let is_known = state.get(&key).is_some()
+        || response.values > 0
+        || !copies.is_empty()
+        || state.last_change(&key).is_some();
+    if !is_known {
         return Err(cause!(
             "cfgstore: no key {} is known, now or in the history",
             quoted_key(&key)
@@ -118,21 +145,24 @@ fn plan(
         .hint("name a whole key, not a field or a prefix")
         .into_status(Code::NotFound));
     }
-    let needed = needed(state, &copies);
-    let (mut commands, mut last, mut bytes) = (Vec::new(), Redaction::default(), 0);
-    for (id, record) in copies {
+
+    // The last command has the rest of the change sets, notes the redaction, and covers the keys themselves.
+    let mut commands = Vec::new();
+    let mut last = Redaction::default();
+    let mut last_bytes = 0;
+    let still_needed = still_needed(state, &copies);
+    for StoredEntries { id, record } in copies {
+        // Only the live version of a change set is rewritten. Naming its key removes the earlier ones.
         let is_live = state.get(record.key()) == Some(record);
-        match is_live
-            .then(|| without_values(state, record, &keys, values))
-            .flatten()
-        {
-            Some(_) if needed.contains(&id) => response.kept_change_sets.push(id),
-            Some(entries) => {
-                if bytes > 0 && bytes + entries.len() > ctx.config.max_request_bytes {
+        if is_live && let Some(entries) = without_values(state, record, &keys, values) {
+            if still_needed.contains(&id) {
+                response.kept_change_sets.push(id);
+            } else {
+                if last_bytes > 0 && last_bytes + entries.len() > ctx.config.max_request_bytes {
                     commands.push(std::mem::take(&mut last));
-                    bytes = 0;
+                    last_bytes = 0;
                 }
-                bytes += entries.len();
+                last_bytes += entries.len();
                 last.txn
                     .compare
                     .push(records::unchanged(record.key_bytes(), record.mod_revision()));
@@ -141,10 +171,10 @@ fn plan(
                     .push(records::write(record.key_bytes(), Some(entries)));
                 response.change_sets.push(id);
             }
-            None => {}
         }
         last.keys.push(record.key_bytes());
     }
+
     let name = serde_json::json!(String::from_utf8_lossy(&key)).to_string();
     last.txn
         .success
@@ -156,7 +186,10 @@ fn plan(
         last.keys.extend([Bytes::copy_from_slice(&canary_key(&key)), key]);
     }
     commands.push(last);
-    commands.iter_mut().for_each(|it| it.values = values);
+
+    for command in &mut commands {
+        command.values = values;
+    }
     Ok((commands, response))
 }
 
@@ -165,25 +198,27 @@ fn secrets_in(state: &State, folder: &[u8]) -> BTreeSet<Bytes> {
     let end = prefix_range_end(folder);
     let logged = state
         .all_logged_changes()
-        .map(|it| &it.record)
-        .filter(|it| it.key().starts_with(folder));
+        .map(|change| &change.record)
+        .filter(|record| record.key().starts_with(folder));
     let stored = logged.chain(state.retained_puts(KeyRange::new(folder, &end)));
-    let mut keys = BTreeSet::from_iter(stored.filter(|it| is_managed(it.value())).map(Record::key_bytes));
-    let sets = change_sets_with(state, |key| key.starts_with(folder));
-    for entry in sets
-        .iter()
-        .filter_map(|(_, it)| records::decode_entries(it))
-        .flatten()
-    {
-        if entry.key.starts_with(folder) && entry.base.iter().chain(&entry.proposed).any(|it| is_managed(it))
-        {
-            keys.insert(entry.key);
+    let mut keys: BTreeSet<_> = stored
+        .filter(|record| is_managed(record.value()))
+        .map(Record::key_bytes)
+        .collect();
+
+    for copy in change_sets_with(state, |key| key.starts_with(folder)) {
+        for difference in records::decode_entries(copy.record).unwrap_or_default() {
+            let mut values = difference.base.iter().chain(&difference.proposed);
+            if difference.key.starts_with(folder) && values.any(|value| is_managed(value)) {
+                keys.insert(difference.key);
+            }
         }
     }
     keys
 }
 
-/// The record of the last import has its values too, and so do the earlier versions of that record.
+/// Makes `command` also remove the values from the record of an environment's last import, and from its earlier
+/// versions.
 fn forget_imported(
     ctx: &Context,
     state: &State,
@@ -192,9 +227,10 @@ fn forget_imported(
     takes_all_secrets: bool,
     command: &mut Redaction,
 ) -> Result<(), Status> {
-    let (caller, record) = (Caller::internal(), import::record_key(environment));
+    let caller = Caller::internal();
+    let record = import::record_key(environment);
     let write = import::redaction(&ctx.writer(state, &caller, environment), |name, line| {
-        keys.contains(environment.key(name).as_bytes()) || takes_all_secrets && line.is_secret
+        keys.contains(environment.key(name).as_bytes()) || (takes_all_secrets && line.is_secret)
     })?;
     let revision = state.get(&record).map_or(0, Record::mod_revision);
     command
@@ -206,36 +242,42 @@ fn forget_imported(
     Ok(())
 }
 
-/// Returns the id and the entries of each change set with a key, including erased ones and earlier versions.
-fn change_sets_with<'a>(state: &'a State, is_meant: impl Fn(&Bytes) -> bool) -> Vec<(i64, &'a Record)> {
-    let all = state.retained_puts(KeyRange::new(CHANGE_PREFIX, &prefix_range_end(CHANGE_PREFIX)));
-    let with_id = |record: &'a Record| {
-        let id = records::id_of_entries(record.key()).filter(|_| state.is_server_key(record.key()))?;
-        records::decode_entries(record)?
-            .iter()
-            .any(|it| is_meant(&it.key))
-            .then_some((id, record))
-    };
-    all.into_iter().filter_map(with_id).collect()
+/// Returns the entries of each change set that has a key for which `is_meant` holds, including erased and earlier
+/// versions.
+fn change_sets_with(state: &State, is_meant: impl Fn(&Bytes) -> bool) -> Vec<StoredEntries<'_>> {
+    let mut copies = Vec::new();
+    for record in state.retained_puts(KeyRange::new(CHANGE_PREFIX, &prefix_range_end(CHANGE_PREFIX))) {
+        if let Some(id) = records::id_of_entries(record.key())
+            && state.is_server_key(record.key())
+            && let Some(differences) = records::decode_entries(record)
+            && differences.iter().any(|difference| is_meant(&difference.key))
+        {
+            copies.push(StoredEntries { id, record });
+        }
+    }
+    copies
 }
 
-/// Returns the change sets whose values a publication or an end will still use. The start of a period also merges with
-/// the periods that have passed since its proposal.
-fn needed(state: &State, copies: &[(i64, &Record)]) -> BTreeSet<i64> {
+/// Returns the ids of the change sets whose values a publication or an end will still use.
+fn still_needed(state: &State, copies: &[StoredEntries<'_>]) -> BTreeSet<i64> {
     let sets = || {
         copies
             .iter()
-            .filter_map(|(id, entries)| Some((records::get(state, *id)?, entries)))
+            .filter_map(|copy| Some((records::get(state, copy.id)?, copy.record)))
     };
+
+    // The start of a change set with a period also merges with the periods that have passed since its proposal.
     let waiting = sets().filter(|(set, _)| set.period.is_some() && !records::is_closed(set));
-    let since = waiting
+    let oldest_proposal = waiting
         .map(|(_, entries)| entries.create_revision())
         .min()
         .unwrap_or(i64::MAX);
-    let is_merged =
-        |set: &pb::ChangeSet| set.period.is_some() && set.published_revision != 0 && set.revision > since;
+    let will_be_merged = |set: &pb::ChangeSet| {
+        set.period.is_some() && set.published_revision != 0 && set.revision > oldest_proposal
+    };
+
     sets()
-        .filter(|(set, _)| !records::is_finished(set) || is_merged(set))
+        .filter(|(set, _)| !records::is_finished(set) || will_be_merged(set))
         .map(|(set, _)| set.id)
         .collect()
 }
@@ -250,19 +292,23 @@ fn without_values(
     let mut entries = pb::ChangeSet::decode(record.value_bytes()).ok()?;
     let mut has_changed = false;
     let all = entries.differences.iter_mut().chain(&mut entries.as_proposed);
-    for it in all.filter(|it| keys.contains(&it.key)) {
-        let (key, current) = (&it.key, state.get(&it.key).map(Record::value));
+    for difference in all.filter(|difference| keys.contains(&difference.key)) {
+        let key = &difference.key;
+        let current = state.get(key).map(Record::value);
+        let is_to_remove = |value: &[u8]| Some(value) != current && state.is_redactable(key, value, values);
         for (value, revision) in [
-            (&mut it.base, it.base_revision),
-            (&mut it.proposed, record.mod_revision()),
+            (&mut difference.base, difference.base_revision),
+            (&mut difference.proposed, record.mod_revision()),
         ] {
-            if value
-                .as_deref()
-                .is_some_and(|it| Some(it) != current && state.is_redactable(key, it, values))
-            {
-                (*value, has_changed) = (Some(placeholder(revision).into()), true);
+            if value.as_deref().is_some_and(is_to_remove) {
+                *value = Some(placeholder(revision).into());
+                has_changed = true;
             }
         }
     }
-    has_changed.then(|| entries.encode_to_vec().into())
+
+    if !has_changed {
+        return None;
+    }
+    Some(entries.encode_to_vec().into())
 }

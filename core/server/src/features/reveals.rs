@@ -1,7 +1,8 @@
-//! Reports reveals to the store's [record](cfgstore_store::Reveals), and lists them.
+//! Keeps track of who has been shown the plain text of secrets: reports each such *reveal* to the store's
+//! [record](cfgstore_store::Reveals), and lists them for root.
 //!
-//! A reveal never fails for its record. If that cannot be written in time, the member reports a gap as soon as it can.
-//! An empty file, which fits on a full disk, remembers that through a restart.
+//! A reveal never fails for its record. If that cannot be written in time, the member reports a *gap* as soon as it
+//! can. An empty file, the *mark*, which fits even on a full disk, remembers that through a restart.
 
 use std::fs::File;
 use std::net::SocketAddr;
@@ -30,31 +31,42 @@ const RECORD_TIMEOUT: Duration = Duration::from_secs(2);
 const MARK_TIMEOUT: Duration = Duration::from_millis(500);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
+/// The times of the first and the last reveal that the store may lack.
+#[derive(Clone, Copy, PartialEq)]
+struct UnreportedReveals {
+    from_unix_ms: i64,
+    until_unix_ms: i64,
+}
+
 pub(crate) struct Reveals {
     ctx: Arc<Context>,
     mark: PathBuf,
-    /// The times of the first and the last reveal that the store may lack.
-    unreported: Mutex<Option<(i64, i64)>>,
+    unreported: Mutex<Option<UnreportedReveals>>,
     has_unreported: Notify,
 }
 
 pub(super) fn start(ctx: &Arc<Context>, tasks: &mut Tasks) -> Arc<Reveals> {
     let mark = ctx.config.data_dir.join(UNRECORDED_REVEALS);
-    let marked = mark.metadata().and_then(|it| it.modified()).ok();
-    let since = marked.map(|it| it.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64);
+    // A mark from an earlier run stands for a gap from its creation until now.
+    let marked_at = mark.metadata().and_then(|metadata| metadata.modified()).ok();
+    let unreported = marked_at.map(|time| UnreportedReveals {
+        from_unix_ms: time.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64,
+        until_unix_ms: now_ms(),
+    });
+
     let reveals = Arc::new(Reveals {
         ctx: ctx.clone(),
         mark,
-        unreported: Mutex::new(since.map(|it| (it, now_ms()))),
+        unreported: Mutex::new(unreported),
         has_unreported: Notify::new(),
     });
     tasks.spawn(reveals.clone().report_gaps());
     reveals
 }
 
-/// Two waits must leave the client time to get its answer.
+/// Limits a wait to a third of the client's timeout, so that both waits of a reveal leave it time to get its answer.
 fn shortened(wait: Duration) -> Duration {
-    client_timeout().map_or(wait, |it| wait.min(it / 3))
+    client_timeout().map_or(wait, |timeout| wait.min(timeout / 3))
 }
 
 fn now_ms() -> i64 {
@@ -64,18 +76,22 @@ fn now_ms() -> i64 {
 impl Reveals {
     /// Adds the caller to a reveal, and returns once the store or this member's disk knows of it.
     pub async fn record(&self, caller: &Caller, reveal: Reveal) {
-        let (caller, member) = (caller.clone(), self.ctx.config.name.clone());
+        let caller = caller.clone();
+        let member = self.ctx.config.name.clone();
         let recording = async {
             let report = spawn_blocking(move || attribute(&caller, &member, reveal)).await;
             self.report(report.map_err(|_| errors::stopped())?).await
         };
         let is_recorded = matches!(timeout(shortened(RECORD_TIMEOUT), recording).await, Ok(Ok(())));
-        // The record will show the whole time before its start as a gap.
+        // If the store has no record yet, no mark is needed: a record shows the whole time before its start as a gap.
         if is_recorded || self.ctx.member.state().reveals().is_none() {
             return;
         }
         let mut unreported = self.unreported.lock().await;
-        *unreported = Some((unreported.map_or_else(now_ms, |it| it.0), now_ms()));
+        *unreported = Some(UnreportedReveals {
+            from_unix_ms: unreported.map_or_else(now_ms, |earlier| earlier.from_unix_ms),
+            until_unix_ms: now_ms(),
+        });
         self.has_unreported.notify_one();
         self.set_mark(true).await;
     }
@@ -86,10 +102,12 @@ impl Reveals {
             set_mark(&mark, is_set);
             File::open(mark.with_file_name("."))?.sync_all()
         };
-        // While this process runs, its memory has the gap too.
+        // A failure is ignored, because this process has the gap in its memory too.
         let _ = timeout(shortened(MARK_TIMEOUT), spawn_blocking(write)).await;
     }
 
+    /// Writes to the store's record. The first report raises the feature level, so it is refused if that would lose
+    /// keys.
     async fn report(&self, report: RevealReport) -> Result<(), Status> {
         if self.ctx.member.state().has_client_keys_in_server_namespaces() {
             let message =
@@ -103,11 +121,16 @@ impl Reveals {
             .map(drop)
     }
 
+    /// Reports the reveals that the store may lack as a gap, until that succeeds. Never returns.
     async fn report_gaps(self: Arc<Self>) {
         self.ctx.member.ready().await;
         loop {
             let pending = *self.unreported.lock().await;
-            let Some((from_unix_ms, until_unix_ms)) = pending else {
+            let Some(UnreportedReveals {
+                from_unix_ms,
+                until_unix_ms,
+            }) = pending
+            else {
                 self.has_unreported.notified().await;
                 continue;
             };
@@ -119,7 +142,9 @@ impl Reveals {
             };
             if self.report(RevealReport::Gap(gap)).await.is_ok() {
                 let mut unreported = self.unreported.lock().await;
-                if unreported.take_if(|it| Some(*it) == pending).is_some() {
+                // If a further reveal has extended the gap meanwhile, it is reported again.
+                if *unreported == pending {
+                    *unreported = None;
                     self.set_mark(false).await;
                 }
             }
@@ -130,6 +155,7 @@ impl Reveals {
 
 /// The gRPC methods.
 impl Reveals {
+    /// Raises the store to the feature level that the unix users of sites need, which also starts the record.
     pub async fn enable_sites(&self, _: Request<pb::EnableSitesRequest>) -> Reply<pb::EnableSitesResponse> {
         if self.ctx.member.state().feature_level() < FeatureLevel::Sites {
             self.report(RevealReport::Start).await?;
@@ -147,21 +173,25 @@ impl Reveals {
     }
 }
 
-/// Looks up a unix user, which may block.
+/// Returns the report of a reveal with who has asked for it, and from where. It looks up a unix user, which may block.
 fn attribute(caller: &Caller, member: &str, reveal: Reveal) -> RevealReport {
     let address = caller.address.as_deref().unwrap_or(member);
     let unix_user = address
         .strip_prefix("unix:uid=")
-        .and_then(|it| it.parse().ok())
+        .and_then(|uid| uid.parse().ok())
         .map(User::name_of);
     let mut place = match (&unix_user, address.parse::<SocketAddr>()) {
         (Some(user), _) => format!("{user}@{member}"),
-        // Each connection has another port, and repeats would not merge.
+        // The port is left out. Each connection has another, so repeated reveals would not merge.
         (None, Ok(remote)) => remote.ip().to_string(),
         (None, Err(_)) => address.to_owned(),
     };
-    place.extend(caller.client.as_ref().map(|it| format!(" ({it})")));
-    // A client chooses its name and its local user, so neither may open another account.
+    if let Some(client) = &caller.client {
+        place += &format!(" ({client})");
+    }
+
+    // The record groups reveals by account. A client chooses its name and its local user, so neither may open another
+    // one.
     let account = caller
         .user
         .clone()
@@ -177,19 +207,22 @@ fn attribute(caller: &Caller, member: &str, reveal: Reveal) -> RevealReport {
     }
 }
 
-/// `anna` also finds `unix:anna`, `host:web1/anna` and `oidc:7/anna`.
+/// Returns whether a person matches the name that is searched for. `anna` also finds `unix:anna`, `host:web1/anna` and
+/// `oidc:7/anna`.
 fn is_named(person: &str, wanted: &str) -> bool {
     wanted.is_empty()
         || person
             .strip_suffix(wanted)
-            .is_some_and(|it| it.is_empty() || it.ends_with([':', '/']))
+            .is_some_and(|prefix| prefix.is_empty() || prefix.ends_with([':', '/']))
 }
 
+/// Returns the recorded reveals that match a request, oldest first, and all gaps of the record.
 fn select(state: &State, asked: &pb::ListRevealsRequest) -> pb::ListRevealsResponse {
     let mut found = pb::ListRevealsResponse::default();
     let Some(record) = state.reveals() else {
         return found;
     };
+
     for gap in record.gaps() {
         let cause = match gap.cause {
             GapCause::NotStarted => {
@@ -208,23 +241,26 @@ fn select(state: &State, asked: &pb::ListRevealsRequest) -> pb::ListRevealsRespo
             ..pb::RevealGap::default()
         });
     }
+
     for (user, account) in record.accounts() {
         // The dropped reveals may be of any environment, and of any person behind this user.
-        found
-            .gaps
-            .extend((account.dropped.count > 0).then(|| pb::RevealGap {
+        if account.dropped.count > 0 {
+            found.gaps.push(pb::RevealGap {
                 cause: "dropped".to_owned(),
                 from_unix_ms: account.dropped.first_unix_ms,
                 until_unix_ms: account.dropped.last_unix_ms,
                 user: user.to_owned(),
                 count: account.dropped.count,
                 member: String::new(),
-            }));
-        let wanted = account.reveals.iter().filter(|(it, _)| {
-            (is_named(user, &asked.person) || is_named(&it.person, &asked.person))
-                && (asked.environment.is_empty()
-                    || it.environment.is_empty()
-                    || it.environment == asked.environment)
+            });
+        }
+
+        let wanted = account.reveals.iter().filter(|(reveal, _)| {
+            let has_person = is_named(user, &asked.person) || is_named(&reveal.person, &asked.person);
+            let has_environment = asked.environment.is_empty()
+                || reveal.environment.is_empty()
+                || reveal.environment == asked.environment;
+            has_person && has_environment
         });
         found
             .reveals
@@ -239,6 +275,6 @@ fn select(state: &State, asked: &pb::ListRevealsRequest) -> pb::ListRevealsRespo
                 count: when.count,
             }));
     }
-    found.reveals.sort_by_key(|it| it.first_unix_ms);
+    found.reveals.sort_by_key(|reveal| reveal.first_unix_ms);
     found
 }

@@ -75,15 +75,15 @@ impl SignOn {
                 return Err(errors::too_many_requests());
             }
             let person = identify.await;
-            attempt.finish(
-                person
-                    .as_ref()
-                    .err()
-                    .is_none_or(|error| error.code() == Code::Unavailable),
-            );
+            // An outage of the provider is not the client's failure.
+            let was_refused = person
+                .as_ref()
+                .is_err_and(|error| error.code() != Code::Unavailable);
+            attempt.finish(!was_refused);
             admit(ctx, &mut caller, person?).await
         };
         let session = login.await;
+
         let error = session.as_ref().err();
         let event = match error.map(Status::code) {
             Some(Code::ResourceExhausted) => Event::Refusal,
@@ -95,37 +95,43 @@ impl SignOn {
     }
 }
 
+/// Gives a person's user its roles, and issues a token. It also notes the person in `caller`, for the audit log.
 async fn admit(ctx: &Context, caller: &mut Caller, person: Person) -> Result<Session, Status> {
-    let (user, name) = (
-        format!("{USER_PREFIX}{}", person.subject),
-        names::plain(&person.name),
-    );
-    (caller.user, caller.local_user) = (Some(user.clone()), Some(name.clone()));
+    let user = format!("{USER_PREFIX}{}", person.subject);
+    let name = names::plain(&person.name);
+    caller.user = Some(user.clone());
+    caller.local_user = Some(name.clone());
+
+    // The console has checked that authentication is on, but the provider may have taken seconds since.
     ctx.linearizable().await?;
-    // The provider may have taken seconds since the console's own check.
     if !ctx.member.state().auth().is_enabled() {
         return Err(errors::auth_not_enabled());
     }
     admission::prepare_tokens(ctx).await?;
+
     let auth = update_user(ctx, (caller, CALL), &user, &person.roles).await?;
     if auth.user(&user).is_none_or(|user| user.roles.is_empty()) {
-        return Err(Status::permission_denied(match person.roles.is_empty() {
-            true => person.without_roles,
-            false => format!(
-                "cfgstore: the roles for your groups do not exist: {}; ask an administrator to add them",
-                Vec::from_iter(person.roles).join(", ")
-            ),
-        }));
+        if person.roles.is_empty() {
+            return Err(Status::permission_denied(person.without_roles));
+        }
+        return Err(Status::permission_denied(format!(
+            "cfgstore: the roles for your groups do not exist: {}; ask an administrator to add them",
+            Vec::from_iter(person.roles).join(", ")
+        )));
     }
+
     names::store(ctx, &user, Some(&name)).await;
-    let (tokens, author) = (&ctx.auth.tokens, format!("{user}/{name}"));
-    let token = tokens
+    let author = format!("{user}/{name}");
+    let token = ctx
+        .auth
+        .tokens
         .issue(auth.token_secret(), &user, Some(name), auth.revision())
         .await?;
     Ok(Session { token, author })
 }
 
-/// Returns a version of the users in which `user` has those of the `roles` that exist, and no others.
+/// Gives `user` those of the `roles` that exist, and no others, and adds the user if necessary. Returns a version of
+/// the users in which that holds. The audit log names `caller` and `call` for each change.
 pub(super) async fn update_user(
     ctx: &Context,
     (caller, call): (&Caller, &str),
@@ -144,6 +150,7 @@ pub(super) async fn update_user(
             }
             return Ok(auth);
         }
+
         for command in commands {
             change_sets::void_approvals(ctx, &Caller::internal(), &command).await?;
             let object = change_text(&command);
@@ -160,10 +167,11 @@ pub(super) async fn update_user(
     ))
 }
 
-/// Returns only differences, because each one outdates the JWTs of all passwords. Revocations come first, so that a
-/// login which fails halfway leaves no mixture of old and new rights.
+/// Returns the commands that give a user its roles. They cover only the differences, because each command outdates the
+/// tokens of all logins with a password. Revocations come first, so that a login which fails halfway leaves no mixture
+/// of old and new rights.
 fn plan(auth: &Auth, user: &str, roles: &BTreeSet<String>) -> Result<Vec<AuthCommand>, Status> {
-    let (stored, name) = (auth.user(user), || user.to_owned());
+    let stored = auth.user(user);
     if stored.is_some_and(|stored| stored.password_hash.is_some()) {
         return Err(
             cause!("cfgstore: the user {user} has a password, so single sign-on does not use it")
@@ -171,24 +179,25 @@ fn plan(auth: &Auth, user: &str, roles: &BTreeSet<String>) -> Result<Vec<AuthCom
                 .into_status(Code::PermissionDenied),
         );
     }
+
     let held = BTreeSet::from_iter(stored.iter().flat_map(|stored| &stored.roles));
     let wanted = BTreeSet::from_iter(roles.iter().filter(|role| exists(auth, role)));
     let mut commands = Vec::new();
     if stored.is_none() && !wanted.is_empty() {
         commands.push(AuthCommand::UserAdd {
-            name: name(),
+            name: user.to_owned(),
             password_hash: None,
         });
     }
     for &role in held.difference(&wanted) {
         commands.push(AuthCommand::UserRevokeRole {
-            name: name(),
+            name: user.to_owned(),
             role: role.clone(),
         });
     }
     for &role in wanted.difference(&held) {
         commands.push(AuthCommand::UserGrantRole {
-            name: name(),
+            name: user.to_owned(),
             role: role.clone(),
         });
     }

@@ -64,7 +64,8 @@ pub(super) fn start(ctx: &Arc<Context>) -> KeysService {
 /// The gRPC methods.
 impl KeysService {
     pub async fn list(&self, request: Request<pb::ListKeysRequest>) -> Reply<pb::ListKeysResponse> {
-        let (call, request) = (request.call(), request.into_inner());
+        let call = request.call();
+        let request = request.into_inner();
         let state = self.ctx.read(&call.caller, |_| Ok(())).await?;
         let header = Some(self.ctx.header(state.revision()));
         let work = move || list(&state, &call.caller, &request);
@@ -73,7 +74,8 @@ impl KeysService {
     }
 
     pub async fn search(&self, request: Request<pb::SearchKeysRequest>) -> Reply<pb::SearchKeysResponse> {
-        let (call, request) = (request.call(), request.into_inner());
+        let call = request.call();
+        let request = request.into_inner();
         let state = self.ctx.read(&call.caller, |_| Ok(())).await?;
         let header = Some(self.ctx.header(state.revision()));
         let work = move || search(&state, &call.caller, &request);
@@ -82,6 +84,7 @@ impl KeysService {
     }
 }
 
+/// Returns the ranges of keys below a prefix that the caller may read, from the cursor of the previous page on.
 fn spans(state: &State, caller: &Caller, prefix: &Bytes, cursor: &Bytes) -> Result<Spans, Status> {
     if prefix.len().max(cursor.len()) > MAX_KEY_BYTES {
         return Err(Status::invalid_argument(format!(
@@ -92,6 +95,8 @@ fn spans(state: &State, caller: &Caller, prefix: &Bytes, cursor: &Bytes) -> Resu
     Ok(Spans::new(readable.to_pairs(), prefix, cursor))
 }
 
+/// Returns one page of a listing. The keys in a folder are counted instead of visited, and the listing goes on after
+/// them.
 fn list(
     state: &State,
     caller: &Caller,
@@ -122,6 +127,7 @@ fn list(
     Ok(listing.page)
 }
 
+/// Returns one page of the keys that match a search, at the requested revision or else at the newest.
 fn search(
     state: &State,
     caller: &Caller,
@@ -133,12 +139,13 @@ fn search(
         ..=0 => state.revision(),
         past => past,
     };
+
     search.page.revision = revision;
     for span in spans(state, caller, &request.prefix, &request.cursor)? {
         let mut rest = Some(span);
         while let Some(span) = rest {
-            let batch;
-            (batch, rest) = split_batch(state, span);
+            let (batch, after_batch) = split_batch(state, span);
+            rest = after_batch;
             for record in read(state, batch, revision, false)?.records {
                 let visited = search.visit(record.key(), record.value(), record.mod_revision());
                 if visited.is_break() {
@@ -153,7 +160,8 @@ fn search(
 /// Splits a span after a batch of live keys. A range with a limit would not do, because at a past revision it
 /// visits all its keys in order to count them.
 fn split_batch(state: &State, span: Span) -> (Span, Option<Span>) {
-    let (mut visited, mut rest) = (0, None);
+    let mut visited = 0;
+    let mut rest = None;
     state.each_key(KeyRange::new(&span.start, &span.end), |record| {
         visited += 1;
         if visited <= BATCH_KEYS {

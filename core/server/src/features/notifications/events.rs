@@ -1,4 +1,7 @@
-//! Finds the steps of change sets and the changes of protection among the changes of the server's keys.
+//! Turns writes of the server's own keys into the events that a notification rule reports.
+//!
+//! Each step of a change set, such as an approval, rewrites its record, and each rule of protection is a key too. So
+//! the notifier finds these events in the store's log of changes, like the changes of ordinary keys.
 
 use std::ops::ControlFlow;
 
@@ -32,39 +35,56 @@ pub(super) const KINDS: [(EventKind, i32); 17] = [
 ];
 
 pub(super) fn kind_of(number: i32) -> Option<EventKind> {
-    KINDS.iter().find(|row| row.1 == number).map(|row| row.0)
+    let (kind, _) = KINDS.iter().find(|(_, kind_number)| *kind_number == number)?;
+    Some(*kind)
 }
 
 /// Returns the event that wrote a key of the server, if it concerns a key of the rule.
 pub(super) fn of(state: &State, rule: &Rule, record: &Record) -> Option<Event> {
-    let keys = KeyRange::new(&rule.key, &rule.range_end);
-    let overlaps = |prefix: &[u8]| keys.contains(prefix) || rule.key.starts_with(prefix);
-    let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
-    if let Some(prefix) = record.key().strip_prefix(PROTECT_PREFIX) {
-        return overlaps(prefix).then(|| Event {
-            kind: EventKind::Protection,
-            change_set: None,
-            url: None,
-            prefix: text(prefix),
-            description: text(if record.is_tombstone() {
-                b"removed"
-            } else {
-                record.value()
-            }),
-            comment: String::new(),
-        });
+    match record.key().strip_prefix(PROTECT_PREFIX) {
+        Some(prefix) => of_protection(rule, prefix, record),
+        None => of_change_set(state, rule, record),
     }
-    let mut set = records::decode(state, record).filter(|set| overlaps(&set.prefix))?;
+}
+
+fn of_protection(rule: &Rule, prefix: &[u8], record: &Record) -> Option<Event> {
+    if !overlaps(rule, prefix) {
+        return None;
+    }
+    let description = if record.is_tombstone() {
+        b"removed"
+    } else {
+        record.value()
+    };
+    Some(Event {
+        kind: EventKind::Protection,
+        change_set: None,
+        url: None,
+        prefix: text(prefix),
+        description: text(description),
+        comment: String::new(),
+    })
+}
+
+/// Returns the last step in the record of a change set.
+fn of_change_set(state: &State, rule: &Rule, record: &Record) -> Option<Event> {
+    let mut set = records::decode(state, record).filter(|set| overlaps(rule, &set.prefix))?;
     let step = set.steps.pop()?;
     // A rule that selects steps looks at the others too, to notice a gap in their history.
     let kind = kind_of(step.kind).filter(|kind| rule.reports(*kind) || !rule.events.is_empty())?;
+
+    // Unless the rule covers the whole prefix, it needs one of the keys. If those are deleted, the prefix has to do.
     let covers_all = set.prefix.starts_with(&rule.key) && rule.range_end == prefix_range_end(&rule.key);
-    // Of a change set that has been deleted, only the prefix is known.
     if !covers_all && let Some(differences) = records::differences(state, set.id) {
-        differences
+        let keys = KeyRange::new(&rule.key, &rule.range_end);
+        if !differences
             .iter()
-            .find(|difference| keys.contains(&difference.key))?;
+            .any(|difference| keys.contains(&difference.key))
+        {
+            return None;
+        }
     }
+
     Some(Event {
         kind,
         change_set: Some(set.id),
@@ -73,6 +93,15 @@ pub(super) fn of(state: &State, rule: &Rule, record: &Record) -> Option<Event> {
         description: set.description,
         comment: step.comment,
     })
+}
+
+/// Returns whether a key below `prefix` can be one of the rule's keys.
+fn overlaps(rule: &Rule, prefix: &[u8]) -> bool {
+    KeyRange::new(&rule.key, &rule.range_end).contains(prefix) || rule.key.starts_with(prefix)
+}
+
+fn text(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(bytes).into_owned()
 }
 
 /// Returns the message with a link to its change set, if it has one and the console's address is known.

@@ -6,7 +6,8 @@ use crate::metrics::{Collector, Samples, catalog};
 
 impl Collector for Notifier {
     fn collect(&self, samples: &mut Samples) {
-        let (state, is_leader) = (self.ctx.member.state(), self.ctx.member.status().is_leader);
+        let state = self.ctx.member.state();
+        let is_leader = self.ctx.member.status().is_leader;
         for (name, rule) in state.notifications() {
             let stats = self.stats.of(name);
             // The error of a former leader is obsolete.

@@ -1,4 +1,9 @@
-//! The `cfgstore.v1.Protection` service, which manages the rules that the store enforces.
+//! The `cfgstore.v1.Protection` service, with which root sets and removes the rules of protected prefixes.
+//!
+//! Below a protected prefix, only the publication of a change set can write. A rule may also require approvals or a
+//! gradual release, and may name a role for the *kill switch*, which turns flags off without a review. The store
+//! enforces the rules. Each is a key of the server, and some need a *feature level*: a version that all members have
+//! reached.
 
 use std::sync::Arc;
 
@@ -12,7 +17,7 @@ use cfgstore_store::{
 use tonic::{Code, Response, Status};
 
 use super::fields;
-use super::ready_roles::{APPROVER, Additions};
+use super::ready_roles::{APPROVER, MissingRoles};
 use crate::context::{Context, PUT_COST_BYTES};
 use crate::grpc::{Reply, Request};
 use crate::{auth, errors};
@@ -21,10 +26,12 @@ const MAX_APPROVALS: u32 = 5;
 /// Errors quote the prefix, and must fit into a header.
 const MAX_PREFIX_BYTES: usize = 1_024;
 
-pub(crate) struct ProtectionService(Arc<Context>);
+pub(crate) struct ProtectionService {
+    ctx: Arc<Context>,
+}
 
 pub(super) fn start(ctx: &Arc<Context>) -> ProtectionService {
-    ProtectionService(ctx.clone())
+    ProtectionService { ctx: ctx.clone() }
 }
 
 pub(super) fn to_wire(rule: &Protection) -> pb::ProtectionRule {
@@ -59,6 +66,7 @@ fn check(rule: &Protection, auth: &Auth) -> Result<(), Status> {
     if is_reserved(&rule.prefix) {
         return invalid("the keys below /_cfgstore/ are cfgstore's own, and cannot be protected");
     }
+
     if rule.approvals > MAX_APPROVALS {
         return invalid(&format!("a rule can require at most {MAX_APPROVALS} approvals"));
     }
@@ -69,10 +77,10 @@ fn check(rule: &Protection, auth: &Auth) -> Result<(), Status> {
     }
     match rule.role.as_str() {
         "" if rule.approvals > 0 => {
-            let scope = String::from_utf8_lossy(&rule.prefix).parse().ok();
-            let example = scope
-                .map(|it| format!(", such as {}", APPROVER.of(&it)))
-                .unwrap_or_default();
+            let example = match String::from_utf8_lossy(&rule.prefix).parse() {
+                Ok(scope) => format!(", such as {}", APPROVER.of(&scope)),
+                Err(_) => String::new(),
+            };
             invalid(&format!(
                 "a rule with approvals needs the role of the approvers{example}"
             ))
@@ -83,8 +91,8 @@ fn check(rule: &Protection, auth: &Auth) -> Result<(), Status> {
     }
 }
 
-/// A request without the role keeps it. An older client would otherwise remove the kill switch, and nobody would notice
-/// before an incident.
+/// Returns the role of the kill switch for a new rule. A request that does not mention it keeps the stored one, because
+/// an older client would otherwise remove the kill switch, and nobody would notice before an incident.
 fn role_of_kill_switch(
     state: &State,
     auth: &Auth,
@@ -105,17 +113,19 @@ fn role_of_kill_switch(
 
 /// Says why the role of the nearest kill switch cannot use it below `prefix`.
 fn kill_switch_warning(state: &State, prefix: &[u8]) -> Option<String> {
-    let role = &state
+    let nearest = state
         .protections_of(prefix)
-        .find(|rule| !rule.kill_switch_role.is_empty())?
-        .kill_switch_role;
+        .find(|rule| !rule.kill_switch_role.is_empty())?;
+    let role = &nearest.kill_switch_role;
     if role != ROOT && state.auth().role(role).is_none() {
         return Some(format!("The role {role:?} of the kill switch no longer exists."));
     }
-    let other = state
+
+    let blocking = state
         .protections_of(prefix)
         .find(|rule| rule.needs_more_than_change_set() && rule.kill_switch_role != *role)?;
-    let [prefix, other] = [prefix, &other.prefix[..]].map(|it| auth::keys_text(KeyRange::Single(it)));
+    let prefix = auth::keys_text(KeyRange::Single(prefix));
+    let other = auth::keys_text(KeyRange::Single(&blocking.prefix));
     Some(format!(
         "The role {role:?} is not enough to turn flags off below {prefix}, because the rule of {other} does not name it."
     ))
@@ -138,9 +148,12 @@ impl ProtectionService {
             None => format!("prefix {shown}, {approvals} approvals"),
             Some(role) => format!("prefix {shown}, {approvals} approvals, kill switch {role:?}"),
         });
-        let state = self.0.read_as_root(&request.caller()).await?;
-        let additions = Additions::plan(&state, &[&role, kill_switch_role.as_deref().unwrap_or_default()])?;
-        let kill_switch_role = role_of_kill_switch(&state, &additions.auth, &prefix, kill_switch_role)?;
+
+        // The rule may name ready roles that do not exist yet, so it is checked as if they had been added.
+        let state = self.ctx.read_as_root(&request.caller()).await?;
+        let missing_roles =
+            MissingRoles::find(&state, &[&role, kill_switch_role.as_deref().unwrap_or_default()])?;
+        let kill_switch_role = role_of_kill_switch(&state, &missing_roles.auth, &prefix, kill_switch_role)?;
         let rule = Protection {
             prefix,
             approvals,
@@ -149,37 +162,20 @@ impl ProtectionService {
             compares_responses: compare_responses,
             kill_switch_role,
         };
-        check(&rule, &additions.auth)?;
-        // An existing rule guards the keys that could override a field, and may be tightened.
+        check(&rule, &missing_roles.auth)?;
+        // Only a new rule is refused for naming a field. An existing one guards the keys that could override that
+        // field, and may be tightened.
         if state.protections().iter().all(|old| old.prefix != rule.prefix) {
             fields::check(
                 &state,
                 KeyRange::new(&rule.prefix, &prefix_range_end(&rule.prefix)),
             )?;
         }
+
         if state.protections().contains(&rule) {
-            additions.apply(&self.0, request.caller()).await?;
+            missing_roles.add(&self.ctx, request.caller()).await?;
         } else {
-            let put = Put::new(Protection::key(&rule.prefix), rule.value());
-            // The store checks this again, but a command raises the feature level even if it fails.
-            let checked = move || state.check_new_protection(&put.key, &put.value).map(|()| put);
-            let put = self
-                .0
-                .short_work
-                .run(checked)
-                .await?
-                .map_err(errors::of_command)?;
-            self.0
-                .check_quota(PUT_COST_BYTES + put.key.len() + put.value.len())
-                .await?;
-            additions.apply(&self.0, request.caller()).await?;
-            if !rule.kill_switch_role.is_empty() {
-                // This only raises the feature level, because older members cannot read such a rule.
-                self.0
-                    .propose(request.caller(), Command::AuthTxn(AuthTxn::default()))
-                    .await?;
-            }
-            self.write(request.caller(), TxnOp::Put(put), Some(&rule)).await?;
+            self.store(state, request.caller(), &rule, &missing_roles).await?;
         }
         Ok(Response::new(pb::SetProtectionResponse {}))
     }
@@ -191,7 +187,7 @@ impl ProtectionService {
         let prefix = &request.get_ref().prefix;
         let shown = auth::keys_text(KeyRange::Single(prefix));
         request.describe(|_| format!("prefix {shown}"));
-        let state = self.0.read_as_root(&request.caller()).await?;
+        let state = self.ctx.read_as_root(&request.caller()).await?;
         if state.protections().iter().all(|rule| rule.prefix != prefix) {
             return Err(
                 cause!("cfgstore: there is no protection rule for the prefix {shown}")
@@ -208,8 +204,9 @@ impl ProtectionService {
         &self,
         request: Request<pb::ListProtectionRequest>,
     ) -> Reply<pb::ListProtectionResponse> {
-        self.0.linearizable().await?;
-        let (state, caller) = (self.0.member.state(), request.caller());
+        self.ctx.linearizable().await?;
+        let state = self.ctx.member.state();
+        let caller = request.caller();
         let list = move || {
             auth::check(&state, &caller, |access| {
                 let is_visible = |rule: &&Protection| {
@@ -232,15 +229,48 @@ impl ProtectionService {
                 }))
             })
         };
-        self.0.short_work.run(list).await?
+        self.ctx.short_work.run(list).await?
     }
 
+    /// Stores a new or changed rule, after the roles that it needs.
+    async fn store(
+        &self,
+        state: Arc<State>,
+        caller: Caller,
+        rule: &Protection,
+        missing_roles: &MissingRoles,
+    ) -> Result<(), Status> {
+        // The store checks this again, but a command raises the feature level even if it fails.
+        let put = Put::new(Protection::key(&rule.prefix), rule.value());
+        let checked = move || state.check_new_protection(&put.key, &put.value).map(|()| put);
+        let put = self
+            .ctx
+            .short_work
+            .run(checked)
+            .await?
+            .map_err(errors::of_command)?;
+        self.ctx
+            .check_quota(PUT_COST_BYTES + put.key.len() + put.value.len())
+            .await?;
+
+        missing_roles.add(&self.ctx, caller.clone()).await?;
+        if !rule.kill_switch_role.is_empty() {
+            // This empty command only raises the feature level, because older members cannot read such a rule.
+            self.ctx
+                .propose(caller.clone(), Command::AuthTxn(AuthTxn::default()))
+                .await?;
+        }
+        self.write(caller, TxnOp::Put(put), Some(rule)).await
+    }
+
+    /// Proposes the put of a `rule`, or without one, a deletion.
     async fn write(&self, caller: Caller, op: TxnOp, rule: Option<&Protection>) -> Result<(), Status> {
         let txn = Txn {
             success: vec![op],
             ..Txn::default()
         };
-        // Older members would ignore such a rule, so its command has the feature level that it needs.
+        // Older members would ignore that a rule requires a release, so its command is of a kind that raises the
+        // feature level.
         let command = match rule.filter(|rule| rule.requires_release) {
             Some(rule) => Command::Release(Publication {
                 txn,
@@ -249,6 +279,6 @@ impl ProtectionService {
             }),
             None => Command::ServerTxn(txn),
         };
-        self.0.propose(caller, command).await.map(drop)
+        self.ctx.propose(caller, command).await.map(drop)
     }
 }

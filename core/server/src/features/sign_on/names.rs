@@ -1,4 +1,7 @@
-//! People's display names. They decide nothing, so a failure to store one fails no call.
+//! Cleans and stores the display names of people who log in through single sign-on.
+//!
+//! A name comes from the provider, and is shown in terminals and in the console. It decides nothing, so a failure to
+//! store one fails no call.
 
 use cfgstore_common::person::USER_PREFIX;
 use cfgstore_store::{Caller, Command, DeleteRange, Put};
@@ -8,31 +11,34 @@ use crate::admission::NAME_PREFIX;
 use crate::context::Context;
 
 const MAX_NAME_CHARS: usize = 64;
-/// A taller stack would cover the neighbouring lines.
+/// A letter keeps at most this many combining marks, because a taller stack would cover the neighbouring lines.
 const MAX_MARKS_PER_LETTER: usize = 6;
 /// Unicode counts these as letters, but they look like spaces.
 const FILLERS: [char; 4] = ['\u{115f}', '\u{1160}', '\u{3164}', '\u{ffa0}'];
-/// Persian and Sinhala are spelled with these.
+/// These invisible characters are kept like marks, because Persian and Sinhala are spelled with them.
 const JOINERS: [char; 2] = ['\u{200c}', '\u{200d}'];
 
 /// Returns the part of a name that can neither control a terminal nor look like a user or a list. It is never empty.
 pub(crate) fn plain(name: &str) -> String {
-    let (mut kept, mut room_for_marks) = (String::new(), 0);
-    for c in name.chars().filter(|c| !FILLERS.contains(c)) {
-        if is_combining_mark(c) || JOINERS.contains(&c) {
+    let mut kept = String::new();
+    let mut room_for_marks = 0;
+    for character in name.chars().filter(|character| !FILLERS.contains(character)) {
+        if is_combining_mark(character) || JOINERS.contains(&character) {
             if room_for_marks > 0 {
                 room_for_marks -= 1;
-                kept.push(c);
+                kept.push(character);
             }
-        } else if c.is_alphanumeric() || c.is_whitespace() || "@.-_+'’·・".contains(c) {
-            room_for_marks = if c.is_alphabetic() {
+        } else if character.is_alphanumeric() || character.is_whitespace() || "@.-_+'’·・".contains(character)
+        {
+            room_for_marks = if character.is_alphabetic() {
                 MAX_MARKS_PER_LETTER
             } else {
                 0
             };
-            kept.push(c);
+            kept.push(character);
         }
     }
+
     let words = Vec::from_iter(kept.split_whitespace()).join(" ");
     match String::from_iter(words.chars().take(MAX_NAME_CHARS)).trim_end() {
         "" => "unnamed".to_owned(),
@@ -52,6 +58,7 @@ pub(crate) async fn store(ctx: &Context, user: &str, name: Option<&str>) {
     if is_stored || !user.starts_with(USER_PREFIX) {
         return;
     }
+
     let command = match name {
         Some(name) => Command::Put(Put {
             key: key.into(),

@@ -1,4 +1,4 @@
-//! Metrics about the member: its role, Raft, leases and the disk.
+//! Writes the metrics about the member that have etcd's names, for its dashboards: the role, Raft, leases and the disk.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -30,6 +30,7 @@ pub(super) fn server(page: &mut Page, ctx: &Context, status: &MemberStatus, stat
         "server_go_version",
         "none",
     );
+
     table! { page:
         gauge "etcd_server_has_leader" = u8::from(status.leader_id.is_some()),
             "Whether this member knows a leader.";
@@ -63,6 +64,7 @@ pub(super) fn server(page: &mut Page, ctx: &Context, status: &MemberStatus, stat
         gauge "etcd_server_snapshot_apply_in_progress_total" = stats.snapshot_installs_in_progress.load(Relaxed),
             "Number of snapshots being installed.";
     }
+
     let name = "etcd_server_learner_promote_failures";
     page.family(
         name,
@@ -74,6 +76,7 @@ pub(super) fn server(page: &mut Page, ctx: &Context, status: &MemberStatus, stat
         &[("Reason", "any")],
         stats.learner_promotions_failed.load(Relaxed),
     );
+
     let labels = [("version", "v3"), ("op", "Entry"), ("success", "true")];
     page.family(
         "etcd_server_apply_duration_seconds",

@@ -15,7 +15,8 @@ const MAINTENANCE: &str = "/etcdserverpb.Maintenance/";
 
 /// Writes the metrics of a member.
 pub(super) fn write(page: &mut Page, ctx: &Context) {
-    let (status, stats) = (ctx.member.status(), ctx.member.stats());
+    let status = ctx.member.status();
+    let stats = ctx.member.stats();
     member::server(page, ctx, &status, stats);
     member::features(page);
     member::leases(page, stats);
@@ -47,6 +48,7 @@ fn requests(page: &mut Page, ctx: &Context) {
             started,
         );
     }
+
     let name = "etcd_server_request_duration_seconds";
     page.family(name, "histogram", "Latency of key-value requests.");
     for (kind, method) in [
@@ -63,31 +65,32 @@ fn requests(page: &mut Page, ctx: &Context) {
             }
         }
     }
+
     let name = "etcd_server_range_duration_seconds";
     page.family(name, "histogram", "Latency of range requests.");
     page.histogram_sample(name, &[("success", "true")], &durations(ctx, KV, "Range", true));
     page.histogram_sample(name, &[("success", "false")], &durations(ctx, KV, "Range", false));
 }
 
+/// Returns the latencies of a method's successful or failed calls.
 fn durations(ctx: &Context, service: &str, method: &str, success: bool) -> Histogram {
     let all = counts_of(ctx, service, method).map(|counts| counts.durations(success));
     let add = |mut total: Histogram, more: Histogram| {
-        total
-            .counts
-            .iter_mut()
-            .zip(more.counts)
-            .for_each(|(count, more)| *count += more);
+        for (count, added) in total.counts.iter_mut().zip(more.counts) {
+            *count += added;
+        }
         total.sum += more.sum;
         total
     };
     all.reduce(add).unwrap_or_default()
 }
 
-/// Writes with a TTL and increments are transactions in etcd's terms.
+/// Returns the counters of the calls that count as one of etcd's methods. Writes with a TTL and increments are
+/// transactions in etcd's terms.
 fn counts_of<'a>(ctx: &'a Context, service: &str, method: &str) -> impl Iterator<Item = &'a Counts> {
     let mut paths = vec![format!("{service}{method}")];
     if method == "Txn" {
-        paths.extend(["Write", "Increment"].map(|it| format!("/cfgstore.v1.ExpiringKeys/{it}")));
+        paths.extend(["Write", "Increment"].map(|name| format!("/cfgstore.v1.ExpiringKeys/{name}")));
     }
     paths.into_iter().filter_map(|path| ctx.metrics.calls.of(&path))
 }

@@ -1,4 +1,4 @@
-//! Metrics about keys, compactions and watches.
+//! Writes the metrics about keys, compactions and watches that have etcd's names, for its dashboards.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -12,7 +12,7 @@ use crate::metrics::calls::{BOUNDS_MILLIS, Counts};
 use crate::metrics::page::{Page, table};
 
 pub(super) fn store(page: &mut Page, ctx: &Context, state: &State, status: &MemberStatus, stats: &Counters) {
-    let ok = |method| {
+    let successful_calls = |method| {
         counts_of(ctx, KV, method)
             .map(|counts| counts.handled(Code::Ok))
             .sum::<u64>()
@@ -23,9 +23,9 @@ pub(super) fn store(page: &mut Page, ctx: &Context, state: &State, status: &Memb
             "Number of puts applied since this member started.";
         counter "etcd_mvcc_delete_total" = written.deletes,
             "Number of keys deleted since this member started.";
-        counter "etcd_mvcc_range_total" = ok("Range"),
+        counter "etcd_mvcc_range_total" = successful_calls("Range"),
             "Number of successful range requests served by this member.";
-        counter "etcd_mvcc_txn_total" = ok("Txn"),
+        counter "etcd_mvcc_txn_total" = successful_calls("Txn"),
             "Number of successful transaction requests served by this member.";
         counter "etcd_debugging_mvcc_db_compaction_keys_total" = written.compacted_records,
             "Number of records removed by compaction since this member started.";
@@ -48,6 +48,7 @@ pub(super) fn store(page: &mut Page, ctx: &Context, state: &State, status: &Memb
         gauge "etcd_debugging_mvcc_db_compaction_last" = stats.last_compaction_unix_ms.load(Relaxed) / 1000,
             "Unix time of the last compaction since this member started, or 0.";
     }
+
     for (name, method) in [
         ("etcd_mvcc_hash_duration_seconds", "Hash"),
         ("etcd_mvcc_hash_rev_duration_seconds", "HashKV"),
@@ -58,6 +59,7 @@ pub(super) fn store(page: &mut Page, ctx: &Context, state: &State, status: &Memb
             &durations(ctx, MAINTENANCE, method, true),
         );
     }
+
     let compaction = in_milliseconds(durations(ctx, KV, "Compact", true));
     let name = "etcd_debugging_mvcc_db_compaction_total_duration_milliseconds";
     page.histogram(name, "Duration of compactions requested by clients.", &compaction);
