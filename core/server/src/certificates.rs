@@ -29,8 +29,10 @@ pub(crate) struct Certificates {
 }
 
 /// The first certificate to expire among those of one purpose.
-struct Entry {
+struct MonitoredCertificate {
+    /// The purpose, as the metrics name it.
     label: &'static str,
+    /// The certificate, as a warning names it.
     name: &'static str,
     expiry: Expiry,
 }
@@ -47,28 +49,37 @@ impl Certificates {
 
     /// Describes the certificates that expire soon. `with_users` includes one that a client has presented.
     pub fn warnings(&self, with_users: bool) -> Vec<Warning> {
-        let (entries, now) = (self.entries(), SystemTime::now());
-        let shown = entries.iter().filter(|entry| with_users || entry.label != USER);
-        let is_renewed =
-            |entry: &Entry| self.is_self_renewing && ["client", "peer", "agent"].contains(&entry.label);
-        shown
-            .filter(|entry| !is_renewed(entry) || entry.expiry.not_after < now)
-            .filter_map(|entry| {
-                let message = entry.expiry.warning(entry.name, now)?;
-                let code = Some(match entry.expiry.not_after < now {
-                    true => ErrorCode::CertificateExpired,
-                    false => ErrorCode::CertificateExpiring,
+        let entries = self.entries();
+        let now = SystemTime::now();
+
+        let mut warnings = Vec::new();
+        for MonitoredCertificate { label, name, expiry } in entries {
+            let has_expired = expiry.not_after < now;
+            let will_be_renewed = self.is_self_renewing && ["client", "peer", "agent"].contains(&label);
+            if (label == USER && !with_users) || (will_be_renewed && !has_expired) {
+                continue;
+            }
+            if let Some(message) = expiry.warning(name, now) {
+                let code = if has_expired {
+                    ErrorCode::CertificateExpired
+                } else {
+                    ErrorCode::CertificateExpiring
+                };
+                warnings.push(Warning {
+                    code: Some(code),
+                    message,
                 });
-                Some(Warning { code, message })
-            })
-            .collect()
+            }
+        }
+        warnings
     }
 
-    fn entries(&self) -> Vec<Entry> {
+    fn entries(&self) -> Vec<MonitoredCertificate> {
         let client = self.client.as_ref().map(ServerTls::expiries).unwrap_or_default();
         let peer = self.peer.as_ref().map(ServerTls::expiries).unwrap_or_default();
         let console = self.console.as_ref().map(ServerTls::expiries).unwrap_or_default();
         let agent = self.agent.as_ref().map(Connector::expiries).unwrap_or_default();
+
         let all = [
             (
                 "client",
@@ -100,8 +111,10 @@ impl Certificates {
                 agent.authority,
             ),
         ];
+
+        // A purpose without a certificate has no entry.
         let entry = |(label, name, expiry): (_, _, Option<Expiry>)| {
-            Some(Entry {
+            Some(MonitoredCertificate {
                 label,
                 name,
                 expiry: expiry?,
@@ -112,7 +125,8 @@ impl Certificates {
 }
 
 async fn log_warnings(certificates: Weak<Certificates>) {
-    let (mut ticks, mut logged) = (ticks(CHECK_PERIOD), Vec::new());
+    let mut ticks = ticks(CHECK_PERIOD);
+    let mut logged = Vec::new();
     loop {
         ticks.tick().await;
         let Some(certificates) = certificates.upgrade() else {
@@ -133,7 +147,7 @@ impl Collector for Certificates {
             since_epoch.unwrap_or_default().as_secs() as f64
         };
         let now = unix_secs(SystemTime::now());
-        for Entry { label, expiry, .. } in self.entries() {
+        for MonitoredCertificate { label, expiry, .. } in self.entries() {
             let not_after = unix_secs(expiry.not_after);
             samples.add(&catalog::CERTIFICATE_EXPIRY, &[label], not_after);
             samples.add(&catalog::CERTIFICATE_REMAINING, &[label], not_after - now);

@@ -1,4 +1,4 @@
-//! Notices that a file was removed, moved or replaced.
+//! Notices that one of the server's files, such as its socket, was removed, moved or replaced while the server runs.
 
 use std::fs::Metadata;
 use std::io::ErrorKind;
@@ -13,6 +13,7 @@ pub(crate) const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 #[derive(Clone, Debug)]
 pub(crate) struct Placed {
     path: PathBuf,
+    /// The device and the inode of the file, or `None` if there was no file.
     id: Option<(u64, u64)>,
 }
 
@@ -60,8 +61,7 @@ impl Repair {
     /// Call this once in each [`CHECK_INTERVAL`]. Nothing is due once the data directory's `lock` is displaced.
     pub fn is_due(&mut self, file: &Placed, lock: Option<&Placed>) -> bool {
         let is_displaced = file.is_displaced();
-        std::mem::replace(&mut self.was_displaced, is_displaced)
-            && is_displaced
-            && !lock.is_some_and(Placed::is_displaced)
+        let was_displaced = std::mem::replace(&mut self.was_displaced, is_displaced);
+        was_displaced && is_displaced && !lock.is_some_and(Placed::is_displaced)
     }
 }

@@ -1,4 +1,8 @@
-//! The link to a program that restarts its server in another role.
+//! Connects a server to its *supervisor*: the program that runs it, and can restart it in another role, as a member or
+//! an agent.
+//!
+//! The server passes on the calls that concern the whole process. The program tells it about backups and the console,
+//! for its status.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
@@ -16,7 +20,7 @@ use crate::start_error::StartError;
 pub struct LocalCall {
     /// The end of the path.
     pub name: String,
-    /// JSON.
+    /// The request, as JSON.
     pub body: Bytes,
     /// Takes the response.
     pub reply: oneshot::Sender<Result<serde_json::Value, Status>>,
@@ -55,7 +59,8 @@ pub struct Supervisor {
 }
 
 impl Supervisor {
-    /// Further calls are refused while the channel is full.
+    /// Creates a supervisor that receives the local calls through a channel. Further calls are refused while the
+    /// channel is full.
     pub fn new(calls: mpsc::Sender<LocalCall>) -> Supervisor {
         Supervisor {
             calls,
@@ -74,11 +79,14 @@ impl Supervisor {
     }
 }
 
+/// Creates and locks the data directory. A supervisor keeps the lock, and gives the same one to each of its servers.
 pub(crate) fn lock(
     supervisor: Option<&Supervisor>,
     paths: &HostPaths,
 ) -> Result<Arc<DataDirLock>, StartError> {
-    let kept = supervisor.map(|it| it.lock.clone()).unwrap_or_default();
+    let kept = supervisor
+        .map(|supervisor| supervisor.lock.clone())
+        .unwrap_or_default();
     if let Some(lock) = kept.get() {
         return Ok(lock.clone());
     }

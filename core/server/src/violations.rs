@@ -37,13 +37,14 @@ pub(crate) fn violations(key: &[u8], refusals: Vec<Refusal>) -> pb::Violations {
 
 /// Encodes as many violations as fit in [`MAX_REPORT_BYTES`].
 pub(crate) fn report(mut violations: pb::Violations) -> Bytes {
+    // The constants allow for the count, and for the tag and the length of each violation.
     let mut size = 16;
-    let fit = violations.violations.iter().take_while(|violation| {
+    let fitting = violations.violations.iter().take_while(|violation| {
         size += violation.encoded_len() + 4;
         size <= MAX_REPORT_BYTES
     });
-    let fit = fit.count();
-    violations.violations.truncate(fit);
+    let count = fitting.count();
+    violations.violations.truncate(count);
     violations.encode_to_vec().into()
 }
 
@@ -83,11 +84,13 @@ fn text(violations: &pb::Violations) -> String {
             printable(&line).into_owned()
         })
         .collect();
-    let more = violations.count.saturating_sub(listed.len() as u64);
-    match (listed.is_empty(), more) {
-        (true, _) => "cfgstore: the value violates its schema".to_owned(),
-        (false, 0) => format!("cfgstore: {}", listed.join("; ")),
-        (false, more) => format!("cfgstore: {}; and {more} more", listed.join("; ")),
+    if listed.is_empty() {
+        return "cfgstore: the value violates its schema".to_owned();
+    }
+
+    match violations.count.saturating_sub(listed.len() as u64) {
+        0 => format!("cfgstore: {}", listed.join("; ")),
+        more => format!("cfgstore: {}; and {more} more", listed.join("; ")),
     }
 }
 

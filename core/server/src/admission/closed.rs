@@ -16,15 +16,16 @@ use crate::rpc::Rpc;
 /// Returns whether a closed member refuses this call.
 pub(crate) fn applies(ctx: &Context, rpc: &Rpc, peer: &Peer) -> bool {
     // The ports for Consul's API and DNS act as local processes, so `local` alone does not prove the socket.
-    ctx.config.secure && !(peer.is_unix && peer.local.is_some()) && !rpc.path.starts_with("/grpc.health.")
+    let is_on_host_socket = peer.is_unix && peer.local.is_some();
+    ctx.config.secure && !is_on_host_socket && !rpc.path.starts_with("/grpc.health.")
 }
 
 /// Fails if the member is closed now.
 pub(crate) fn check(ctx: &Context) -> Result<(), Status> {
-    match ctx.is_closed() {
-        true => Err(errors::closed()),
-        false => Ok(()),
+    if ctx.is_closed() {
+        return Err(errors::closed());
     }
+    Ok(())
 }
 
 /// Like [`check`], after catching up with the cluster. A member that has just joined, or has missed `auth init`,
@@ -41,7 +42,11 @@ pub(crate) async fn check_with_leader(ctx: &Context) -> Result<(), Status> {
 pub(crate) fn closing(ctx: Arc<Context>) -> BoxFuture<'static, Status> {
     let mut changes = WatchStream::from_changes(ctx.member.auth_changes());
     Box::pin(poll_fn(move |cx| {
+        // Draining the announcements makes the next one wake this task.
         while let Poll::Ready(Some(_)) = changes.poll_next_unpin(cx) {}
-        check(&ctx).err().map_or(Poll::Pending, Poll::Ready)
+        match check(&ctx) {
+            Ok(()) => Poll::Pending,
+            Err(refusal) => Poll::Ready(refusal),
+        }
     }))
 }

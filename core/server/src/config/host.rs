@@ -154,6 +154,7 @@ impl HostConfig {
     pub(crate) fn validate(&self) -> Result<(), StartError> {
         self.metrics.validate()?;
         labels::validate(&self.labels)?;
+
         let refuse = |setting, reason: String| Err(StartError::Config { setting, reason });
         if self.grpc_keepalive_interval.is_zero() || self.grpc_keepalive_timeout.is_zero() {
             return refuse(
@@ -183,6 +184,7 @@ impl HostConfig {
                 return refuse(setting, "must be greater than 0".into());
             }
         }
+
         self.validate_client_tls(self.client_addresses())?;
         let addresses = self.listen.iter().chain(&self.zookeeper.listen);
         let sockets = addresses.filter_map(|address| match address {

@@ -1,4 +1,5 @@
-//! The settings of service discovery.
+//! The settings of service discovery, and the defaults for the name and the address under which a host's services
+//! appear.
 
 use std::net::{IpAddr, Ipv4Addr, UdpSocket};
 use std::path::Path;

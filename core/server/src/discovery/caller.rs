@@ -1,4 +1,6 @@
-//! Makes calls inside this process with the rights of a client.
+//! Lets service discovery read and write the store with the rights of the client that it serves.
+//!
+//! Discovery makes ordinary gRPC calls, which stay inside this process but pass the same checks as those from outside.
 
 use std::sync::Arc;
 
@@ -14,7 +16,7 @@ use tonic::metadata::GRPC_CONTENT_TYPE;
 use tonic::{Code, Status};
 
 use super::HostServices;
-use super::permissions::{Identity, Keys};
+use super::permissions::{CallerHash, PermittedKeys};
 use crate::admission::{self, ROLES, TOKEN};
 use crate::framing::HEAD_BYTES;
 use crate::host::rules::LocalAccess;
@@ -33,24 +35,30 @@ impl HostServices {
     ) -> Result<Bytes, Status> {
         let length = u32::try_from(request.len())
             .map_err(|_| Status::resource_exhausted("the request is too large"))?;
+        // A gRPC message follows a byte that says whether it is compressed, and its length.
         let body = Full::new(Bytes::from([&[0], &length.to_be_bytes()[..], request].concat()));
         let (mut head, ()) = Request::new(()).into_parts();
-        (head.uri, head.headers) = (Uri::from_static(path), headers);
+        head.uri = Uri::from_static(path);
+        head.headers = headers;
         // An agent forwards the headers as they are, and etcd requires these.
         head.headers.insert(CONTENT_TYPE, GRPC_CONTENT_TYPE);
         head.headers.insert(TE, HeaderValue::from_static("trailers"));
+
         let response = self
             .server
             .call(rpc::row_of(path), &mut head, Body::new(body), peer)
             .await;
         check_status(response.headers())?;
         let whole = response.into_body().collect().await?;
-        whole.trailers().map_or(Ok(()), check_status)?;
-        let message = whole.to_bytes();
-        match message.len() < HEAD_BYTES {
-            true => Err(Status::internal("the response has no message")),
-            false => Ok(message.slice(HEAD_BYTES..)),
+        if let Some(trailers) = whole.trailers() {
+            check_status(trailers)?;
         }
+
+        let message = whole.to_bytes();
+        if message.len() < HEAD_BYTES {
+            return Err(Status::internal("the response has no message"));
+        }
+        Ok(message.slice(HEAD_BYTES..))
     }
 }
 
@@ -59,8 +67,10 @@ fn check_status(headers: &HeaderMap) -> Result<(), Status> {
     if headers.get(Status::GRPC_STATUS).is_none_or(|code| code == "0") {
         return Ok(());
     }
-    let status = Status::from_header_map(headers).filter(|status| status.code() != Code::Ok);
-    status.map_or(Ok(()), Err)
+    match Status::from_header_map(headers) {
+        Some(status) if status.code() != Code::Ok => Err(status),
+        _ => Ok(()),
+    }
 }
 
 /// A process on the host's socket, for one of its calls.
@@ -91,9 +101,9 @@ impl Process {
         admission::token(&self.credentials).is_some() && self.host.role.is_auth_enabled() != Some(false)
     }
 
-    async fn keys(&self) -> Result<Arc<Keys>, Status> {
-        let identity = Identity::of(&self.peer.local, &self.credentials);
-        self.host.permissions.of(identity, self).await
+    async fn keys(&self) -> Result<Arc<PermittedKeys>, Status> {
+        let hash = CallerHash::of(&self.peer.local, &self.credentials);
+        self.host.permissions.of(hash, self).await
     }
 }
 
@@ -105,19 +115,19 @@ impl Caller for Process {
 
     fn readable(&self) -> BoxFuture<'_, Allowed> {
         Box::pin(async move {
-            match self.is_unrestricted() {
-                true => Ok(None),
-                false => Ok(Some(self.keys().await?.readable.clone())),
+            if self.is_unrestricted() {
+                return Ok(None);
             }
+            Ok(Some(self.keys().await?.readable.clone()))
         })
     }
 
     fn writable(&self) -> BoxFuture<'_, Allowed> {
         Box::pin(async move {
-            match self.is_unrestricted() {
-                true => Ok(None),
-                false => Ok(Some(self.keys().await?.writable.clone())),
+            if self.is_unrestricted() {
+                return Ok(None);
             }
+            Ok(Some(self.keys().await?.writable.clone()))
         })
     }
 

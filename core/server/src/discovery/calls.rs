@@ -1,4 +1,7 @@
-//! The `cfgstore.v1.Services` service. It needs no member, so a host keeps its checks going during an outage.
+//! The `cfgstore.v1.Services` service, with which local processes register their services and find others.
+//!
+//! It wraps the server of the host's socket, and passes all other calls on. It needs no member, so a host keeps its
+//! checks going during an outage.
 
 use std::sync::Arc;
 
@@ -48,12 +51,11 @@ impl Backend for Arc<HostServices> {
         };
         Box::pin(async move {
             let caller = Process::new(self.clone(), peer.clone(), &head.headers);
-            match peer.local.as_ref().ok_or_else(not_local)? {
-                LocalAccess::Refused if !caller.is_logged_in() => {
-                    return Err(Status::permission_denied(NO_RULE));
-                }
-                _ => {}
+            let access = peer.local.as_ref().ok_or_else(not_local)?;
+            if matches!(access, LocalAccess::Refused) && !caller.is_logged_in() {
+                return Err(Status::permission_denied(NO_RULE));
             }
+
             let request = Reader::new(&head.headers, body, MAX_MESSAGE_BYTES)?
                 .single()
                 .await?;
@@ -64,6 +66,7 @@ impl Backend for Arc<HostServices> {
     }
 }
 
+/// Decodes the request of one method, calls it, and encodes its response.
 async fn serve(
     discovery: &Discovery,
     caller: &dyn Caller,
@@ -78,10 +81,12 @@ async fn serve(
                 registration.map_err(|error| error.exact().into_status(Code::InvalidArgument))?;
             encode(&discovery.register(caller, registration).await?)
         }
+
         "Deregister" => {
             let pb::DeregisterServiceRequest { id } = decode(request)?;
             encode(&discovery.deregister(caller, &id).await?)
         }
+
         "Heartbeat" => {
             let beat: pb::ServiceHeartbeatRequest = decode(request)?;
             let status = match beat.status.as_str() {
@@ -96,6 +101,7 @@ async fn serve(
                     .await?,
             )
         }
+
         "Maintain" => {
             let pb::MaintainServiceRequest { id, enable, reason } = decode(request)?;
             encode(
@@ -104,19 +110,19 @@ async fn serve(
                     .await?,
             )
         }
+
         "Local" => {
             let readable = caller.readable().await?;
             let mut instances = discovery.local();
-            instances.retain(|one| {
-                readable
-                    .as_ref()
-                    .is_none_or(|keys| keys.contains(one.key().as_bytes()))
-            });
+            if let Some(keys) = readable {
+                instances.retain(|instance| keys.contains(instance.key().as_bytes()));
+            }
             encode(&pb::LocalServicesResponse {
                 instances: instances.iter().map(Instance::to_json).collect(),
                 datacenters: discovery.datacenters(),
             })
         }
+
         "Find" => {
             let asked: pb::FindServiceRequest = decode(request)?;
             let query = Query {

@@ -58,6 +58,7 @@ impl HostServices {
             ..Options::default()
         });
         let client = client.map_err(|error| StartError::config("--socket", error.message))?;
+
         let is_member = members.is_none();
         let (leases, urls) = members.unwrap_or_else(|| (client.clone(), config.client_urls()));
         let links = Links {
@@ -71,7 +72,7 @@ impl HostServices {
             .map_err(|error| StartError::config("--other-datacenter", error.message))
     }
 
-    /// `server` has the other calls of the host's socket.
+    /// Connects discovery to the server. `server` has the other calls of the host's socket.
     pub fn new(
         discovery: Arc<Discovery>,
         role: Role,

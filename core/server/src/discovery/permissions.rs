@@ -1,6 +1,6 @@
-//! Asks the members which keys a caller may use, and remembers the answer.
+//! Asks the members which keys a client of service discovery may use, and remembers the answer for a moment.
 //!
-//! During an outage the last answer stays valid. Refused heartbeats would turn every TTL check critical.
+//! During an outage the last answer stays valid, because refused heartbeats would turn every TTL check critical.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -28,35 +28,37 @@ const MAX_CALLERS: usize = 4_096;
 
 /// A hash that two callers share only if they have the same rights. Tables keep it instead of a password or a token.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
-pub(super) struct Identity([u8; 32]);
+pub(super) struct CallerHash([u8; 32]);
 
-impl Identity {
-    pub fn of(access: &Option<LocalAccess>, credentials: &HeaderMap) -> Identity {
+impl CallerHash {
+    pub fn of(access: &Option<LocalAccess>, credentials: &HeaderMap) -> CallerHash {
         let access = format!("{access:?}");
         let headers = credentials
             .iter()
             .flat_map(|(name, value)| [name.as_ref(), value.as_bytes()]);
-        Identity::of_parts(headers.chain([access.as_bytes()]))
+        CallerHash::of_parts(headers.chain([access.as_bytes()]))
     }
 
-    pub fn of_parts<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> Identity {
-        let (mut hash, mut bytes) = (Context::new(&SHA256), [0; 32]);
+    pub fn of_parts<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> CallerHash {
+        let mut hash = Context::new(&SHA256);
         for part in parts {
             hash.update(&part.len().to_le_bytes());
             hash.update(part);
         }
+        let mut bytes = [0; 32];
         bytes.copy_from_slice(hash.finish().as_ref());
-        Identity(bytes)
+        CallerHash(bytes)
     }
 }
 
-pub(super) struct Keys {
+/// The keys that one caller may use.
+pub(super) struct PermittedKeys {
     pub readable: Arc<KeyRanges>,
     pub writable: Arc<KeyRanges>,
 }
 
 /// A value for each recent caller, with the time at which it was stored.
-pub(super) struct Recent<T>(Mutex<HashMap<Identity, (T, Instant)>>);
+pub(super) struct Recent<T>(Mutex<HashMap<CallerHash, (T, Instant)>>);
 
 impl<T> Default for Recent<T> {
     fn default() -> Self {
@@ -65,56 +67,66 @@ impl<T> Default for Recent<T> {
 }
 
 impl<T: Clone> Recent<T> {
-    pub fn get(&self, identity: Identity) -> Option<T> {
+    pub fn get(&self, hash: CallerHash) -> Option<T> {
         let table = self.0.lock().ignore_poison();
-        table.get(&identity).map(|(value, _)| value.clone())
+        table.get(&hash).map(|(value, _)| value.clone())
     }
 
-    /// A full table forgets its older half.
-    pub fn set(&self, identity: Identity, value: T) {
+    /// Stores a caller's value. A full table first forgets its older half.
+    pub fn set(&self, hash: CallerHash, value: T) {
         let mut table = self.0.lock().ignore_poison();
         if table.len() >= MAX_CALLERS {
             let mut times = Vec::from_iter(table.values().map(|(_, stored)| *stored));
-            let median = *times.select_nth_unstable(MAX_CALLERS / 2).1;
+            let (_, &mut median, _) = times.select_nth_unstable(MAX_CALLERS / 2);
             table.retain(|_, (_, stored)| *stored > median);
         }
-        table.insert(identity, (value, Instant::now()));
+        table.insert(hash, (value, Instant::now()));
     }
 
-    pub fn forget(&self, identity: Identity) {
-        self.0.lock().ignore_poison().remove(&identity);
+    pub fn forget(&self, hash: CallerHash) {
+        self.0.lock().ignore_poison().remove(&hash);
     }
 }
 
-/// The last answer for a caller, and its time. Whoever holds the lock asks for all concurrent calls.
-type Answer = tokio::sync::Mutex<(Arc<Keys>, Instant)>;
+/// What the members have last said about a caller.
+struct LastAnswer {
+    keys: Arc<PermittedKeys>,
+    asked_at: Instant,
+}
 
+/// The permissions of the recent callers. Whoever holds the lock of an answer asks for all concurrent calls.
 #[derive(Default)]
-pub(super) struct Permissions(Recent<Arc<Answer>>);
+pub(super) struct Permissions(Recent<Arc<tokio::sync::Mutex<LastAnswer>>>);
 
 impl Permissions {
-    pub async fn of(&self, identity: Identity, caller: &dyn Caller) -> Result<Arc<Keys>, Status> {
-        let Some(answer) = self.0.get(identity) else {
+    /// Returns the keys that a caller may use. It asks the members, as that caller, unless it has a fresh answer.
+    pub async fn of(&self, hash: CallerHash, caller: &dyn Caller) -> Result<Arc<PermittedKeys>, Status> {
+        let Some(answer) = self.0.get(hash) else {
             let keys = ask(caller).await?;
-            self.0
-                .set(identity, Arc::new(Answer::new((keys.clone(), Instant::now()))));
+            let first = LastAnswer {
+                keys: keys.clone(),
+                asked_at: Instant::now(),
+            };
+            self.0.set(hash, Arc::new(tokio::sync::Mutex::new(first)));
             return Ok(keys);
         };
+
         let mut last = answer.lock().await;
-        // The time moves only after the question, so a client that leaves in between prolongs nothing.
-        if last.1.elapsed() >= FRESH {
+        if last.asked_at.elapsed() >= FRESH {
             match timeout(PATIENCE, ask(caller)).await {
-                Ok(Ok(keys)) => last.0 = keys,
+                Ok(Ok(keys)) => last.keys = keys,
                 Ok(Err(status)) if !is_outage(&status) => {
-                    self.0.forget(identity);
+                    self.0.forget(hash);
                     return Err(status);
                 }
+                // The members are unavailable or slow, so the last answer stays.
                 _ => {}
             }
-            last.1 = Instant::now();
-            self.0.set(identity, answer.clone());
+            // The time moves only after the question, so a client that leaves in between prolongs nothing.
+            last.asked_at = Instant::now();
+            self.0.set(hash, answer.clone());
         }
-        Ok(last.0.clone())
+        Ok(last.keys.clone())
     }
 }
 
@@ -122,15 +134,17 @@ fn is_outage(status: &Status) -> bool {
     matches!(status.code(), Code::Unavailable | Code::DeadlineExceeded)
 }
 
-async fn ask(caller: &dyn Caller) -> Result<Arc<Keys>, Status> {
+async fn ask(caller: &dyn Caller) -> Result<Arc<PermittedKeys>, Status> {
     let response = caller.call("/cfgstore.v1.Access/Identity", Bytes::new()).await;
-    let response: IdentityResponse = decode(response.map_err(|status| match status.code() {
+    let response = response.map_err(|status| match status.code() {
         Code::Unimplemented => Status::failed_precondition(
             "cfgstore: the members do not report a user's permissions; upgrade them, or call without a login",
         ),
         _ => status,
-    })?)?;
-    Ok(Arc::new(Keys {
+    })?;
+
+    let response: IdentityResponse = decode(response)?;
+    Ok(Arc::new(PermittedKeys {
         readable: Arc::new(key_ranges(response.readable)),
         writable: Arc::new(key_ranges(response.writable)),
     }))

@@ -1,4 +1,8 @@
-//! The clients of a port, which have no unix user: a *stranger* has no token, and a *guest* has one.
+//! Decides with which rights the clients of the ports for DNS and for Consul's API use service discovery.
+//!
+//! Unlike the processes on the host's socket, these clients have no unix user. A *guest* sends a token, and has the
+//! rights of that login. A *stranger* sends none. It has all rights of the host if that is open to all, and else those
+//! of `--service-role`.
 
 use std::sync::{Arc, Mutex};
 
@@ -17,7 +21,7 @@ use tonic::codegen::http::{HeaderMap, HeaderValue};
 use tonic::{Code, Status};
 
 use super::HostServices;
-use super::permissions::{Identity, Keys, Recent};
+use super::permissions::{CallerHash, PermittedKeys, Recent};
 use crate::admission::TOKEN;
 use crate::errors;
 use crate::grpc::request::decode;
@@ -35,28 +39,26 @@ pub(super) type Logins = Recent<HeaderValue>;
 /// On a member, the keys that `--service-role` may read under a version of the users and roles.
 pub(super) type RoleKeys = Mutex<Option<(Arc<Auth>, Option<Arc<KeyRanges>>)>>;
 
-/// One connection, or the socket for UDP.
+/// Admits the clients of one connection, or of the socket for UDP.
 pub(super) struct Port(Arc<Stranger>);
 
 impl Port {
     pub fn new(host: Arc<HostServices>, peer: Arc<Peer>, protocol: &str) -> Port {
-        let with = |local| {
+        let peer_with = |access| {
             Arc::new(Peer {
-                local: Some(local),
+                local: Some(access),
                 ..Peer::clone(&peer)
             })
         };
-        let rule = |role: &String| {
-            Rule::new(
-                Subject::User(cfgstore_os::effective_user_id()),
-                protocol.to_owned(),
-                vec![role.clone()],
-            )
-        };
-        let rule = host.role.config().services.role.as_ref().map(rule);
+        // A stranger acts like a local process for which an access rule names the role.
+        let with_role = host.role.config().services.role.as_ref().map(|role| {
+            let subject = Subject::User(cfgstore_os::effective_user_id());
+            let rule = Rule::new(subject, protocol.to_owned(), vec![role.clone()]);
+            peer_with(LocalAccess::Rule(Arc::new(rule)))
+        });
         Port(Arc::new(Stranger {
-            as_owner: with(LocalAccess::Owner),
-            with_role: rule.map(|rule| with(LocalAccess::Rule(Arc::new(rule)))),
+            as_owner: peer_with(LocalAccess::Owner),
+            with_role,
             peer,
             host,
         }))
@@ -66,17 +68,24 @@ impl Port {
 impl Visitors for Port {
     fn admit<'a>(&'a self, token: Option<&'a str>) -> BoxFuture<'a, Result<Arc<dyn Caller>, Status>> {
         Box::pin(async move {
-            let Stranger { host, peer, .. } = &*self.0;
-            let Some(secret) = token.filter(|_| host.role.is_auth_enabled() == Some(true)) else {
-                self.0.acting_peer()?;
-                return Ok(self.0.clone() as Arc<dyn Caller>);
+            let Port(stranger) = self;
+            let Stranger { host, peer, .. } = &**stranger;
+            // A token counts only while authentication is enabled.
+            let secret = match token {
+                Some(secret) if host.role.is_auth_enabled() == Some(true) => secret,
+                _ => {
+                    stranger.acting_peer()?;
+                    return Ok(stranger.clone() as Arc<dyn Caller>);
+                }
             };
+
             let guest = Guest {
                 host: host.clone(),
                 peer: peer.clone(),
-                identity: Identity::of_parts([secret.as_bytes()]),
+                hash: CallerHash::of_parts([secret.as_bytes()]),
                 secret: secret.to_owned(),
             };
+            // This fails if the secret is wrong.
             guest.keys().await?;
             Ok(Arc::new(guest))
         })
@@ -93,22 +102,27 @@ impl Visitors for Port {
     }
 }
 
+/// Fails if the host serves only its socket, as it does with `--secure` while authentication is off.
 fn check_open(host: &HostServices) -> Result<(), Status> {
-    match host.role.is_closed() {
-        true => Err(Status::permission_denied(errors::CLOSED)),
-        false => Ok(()),
+    if host.role.is_closed() {
+        return Err(Status::permission_denied(errors::CLOSED));
     }
+    Ok(())
 }
 
-/// Its rights are decided anew for each call, because a blocking query may outlast a change of them.
+/// A client without a token. Its rights are decided anew for each call, because a blocking query may outlast a change
+/// of them.
 struct Stranger {
     host: Arc<HostServices>,
     peer: Arc<Peer>,
+    /// The same peer with all rights of the host.
     as_owner: Arc<Peer>,
+    /// The same peer with the rights of `--service-role`, if that is set.
     with_role: Option<Arc<Peer>>,
 }
 
 impl Stranger {
+    /// Returns the peer as which the stranger's calls are made now. Fails if it may make none.
     fn acting_peer(&self) -> Result<&Arc<Peer>, Status> {
         check_open(&self.host)?;
         if self.is_unrestricted() {
@@ -128,17 +142,18 @@ impl Stranger {
             .ok_or_else(|| Status::permission_denied(NO_ROLE))
     }
 
-    /// Needs no member, so that DNS also works after a restart during an outage.
+    /// Returns the keys that `--service-role` may read. This asks no member, so that DNS also works after a restart
+    /// during an outage.
     fn keys_of_role(&self) -> Option<Arc<KeyRanges>> {
         let role = self.host.role.config().services.role.as_ref()?;
         let ctx = match &self.host.role {
             Role::Agent(agent) => return agent.rights()?.roles.get(role).cloned().map(Arc::new),
             Role::Member(ctx) => ctx,
         };
-        let (auth, mut known) = (
-            ctx.member.state().auth().clone(),
-            self.host.role_keys.lock().ignore_poison(),
-        );
+
+        // The keys are computed again only if the users or roles have changed.
+        let auth = ctx.member.state().auth().clone();
+        let mut known = self.host.role_keys.lock().ignore_poison();
         known.take_if(|(version, _)| !Arc::ptr_eq(version, &auth));
         let (_, keys) = known.get_or_insert_with(|| (auth.clone(), keys_of_role(&auth, role).map(Arc::new)));
         keys.clone()
@@ -174,10 +189,8 @@ impl Caller for Stranger {
             if Arc::ptr_eq(peer, &self.as_owner) {
                 return Ok(None);
             }
-            let identity = Identity::of(&peer.local, &HeaderMap::new());
-            Ok(Some(
-                self.host.permissions.of(identity, self).await?.writable.clone(),
-            ))
+            let hash = CallerHash::of(&peer.local, &HeaderMap::new());
+            Ok(Some(self.host.permissions.of(hash, self).await?.writable.clone()))
         })
     }
 
@@ -187,46 +200,54 @@ impl Caller for Stranger {
     }
 }
 
+/// A client with a token.
 struct Guest {
     host: Arc<HostServices>,
     peer: Arc<Peer>,
     /// `USER:PASSWORD`, or the result of a login.
     secret: String,
-    identity: Identity,
+    hash: CallerHash,
 }
 
 impl Guest {
-    async fn keys(&self) -> Result<Arc<Keys>, Status> {
-        // The remembered rights would outlast `auth disable`.
+    async fn keys(&self) -> Result<Arc<PermittedKeys>, Status> {
+        // Without this check, the remembered rights would outlast `auth disable`.
         check_open(&self.host)?;
-        self.host.permissions.of(self.identity, self).await
+        self.host.permissions.of(self.hash, self).await
     }
 
+    /// Returns the token for the guest's calls. If its secret is a password, this logs in, unless it has already.
     async fn token(&self) -> Result<HeaderValue, Status> {
         let header = |token: &str| HeaderValue::try_from(token).map_err(|_| errors::invalid_token());
         let Some((name, password)) = self.secret.split_once(':') else {
             return header(&self.secret);
         };
-        if let Some(token) = self.host.logins.get(self.identity) {
+        if let Some(token) = self.host.logins.get(self.hash) {
             return Ok(token);
         }
-        let (name, password) = (name.to_owned(), password.to_owned());
-        let login = AuthenticateRequest { name, password }.encode_to_vec();
+
+        let login = AuthenticateRequest {
+            name: name.to_owned(),
+            password: password.to_owned(),
+        }
+        .encode_to_vec();
         let response = self
             .host
             .call_as(&self.peer, HeaderMap::new(), AUTHENTICATE, &login)
             .await;
-        let response: AuthenticateResponse = decode(response.map_err(|status| match status.code() {
+        let response = response.map_err(|status| match status.code() {
             Code::InvalidArgument | Code::Unknown => Status::unauthenticated(status.message()),
             _ => status,
-        })?)?;
+        })?;
+
+        let response: AuthenticateResponse = decode(response)?;
         let token = header(&response.token)?;
-        self.host.logins.set(self.identity, token.clone());
+        self.host.logins.set(self.hash, token.clone());
         Ok(token)
     }
 
     async fn attempt(&self, path: &'static str, request: &[u8]) -> Result<Bytes, Status> {
-        // A member would ignore the token, and the guest would avoid the rules for strangers.
+        // Without authentication, a member would ignore the token, and the guest would avoid the rules for strangers.
         if self.host.role.is_auth_enabled() != Some(true) {
             return Err(Status::unavailable(
                 "authentication has been disabled; repeat the request",
@@ -240,14 +261,15 @@ impl Guest {
 impl Caller for Guest {
     fn call(&self, path: &'static str, request: Bytes) -> BoxFuture<'_, Result<Bytes, Status>> {
         Box::pin(async move {
-            let has_old_login = self.host.logins.get(self.identity).is_some();
+            let has_old_login = self.host.logins.get(self.hash).is_some();
             let is_expired = |status: &Status| {
                 status.code() == Code::Unauthenticated
                     || status.message() == errors::of_auth(cfgstore_store::AuthError::OldRevision).message()
             };
+            // A remembered login may have expired, so the guest logs in again once.
             match self.attempt(path, &request).await {
                 Err(status) if has_old_login && is_expired(&status) => {
-                    self.host.logins.forget(self.identity);
+                    self.host.logins.forget(self.hash);
                     self.attempt(path, &request).await
                 }
                 result => result,

@@ -15,7 +15,7 @@ use tonic::Status;
 
 /// A larger message is inflated on another thread.
 const MAX_INLINE_BYTES: usize = 2 << 10;
-/// This much input or output counts as one of the 128 operations of a task's turn.
+/// Tokio lets a task do 128 operations before others get their turn. This much input or output counts as one of them.
 const INPUT_BYTES_PER_OPERATION: usize = 32;
 const OUTPUT_BYTES_PER_OPERATION: usize = 8 << 10;
 
@@ -37,7 +37,7 @@ impl Inflater {
         if message.len() <= MAX_INLINE_BYTES {
             return poll_inline(cx, message, limit);
         }
-        // As a task of its own, it does not keep the thread from others while its stream is not read.
+        // The work is a task of its own, so that it does not keep the thread from others while its stream is not read.
         let task = self
             .0
             .get_or_insert_with(|| tokio::spawn(on_thread(message.clone(), limit)));
@@ -49,7 +49,9 @@ impl Inflater {
 
 impl Drop for Inflater {
     fn drop(&mut self) {
-        self.0.iter().for_each(JoinHandle::abort);
+        if let Some(task) = &self.0 {
+            task.abort();
+        }
     }
 }
 
@@ -67,7 +69,8 @@ fn poll_inline(cx: &mut Context<'_>, message: &[u8], limit: usize) -> Poll<Resul
     ready!(coop::poll_proceed(cx)).made_progress();
     let inflated = inflate(message, limit);
     let output_bytes = inflated.as_ref().map_or(limit, Bytes::len);
-    for _ in 0..message.len() / INPUT_BYTES_PER_OPERATION + output_bytes / OUTPUT_BYTES_PER_OPERATION {
+    let operations = message.len() / INPUT_BYTES_PER_OPERATION + output_bytes / OUTPUT_BYTES_PER_OPERATION;
+    for _ in 0..operations {
         let Poll::Ready(operation) = coop::poll_proceed(cx) else {
             break;
         };
@@ -108,7 +111,8 @@ mod tests {
         let plain = vec![7; 2 * MAX_INLINE_BYTES];
         let mut encoder = GzEncoder::new(Vec::new(), Compression::none());
         encoder.write_all(&plain).unwrap();
-        let (message, mut inflater) = (Bytes::from(encoder.finish().unwrap()), Inflater::default());
+        let message = Bytes::from(encoder.finish().unwrap());
+        let mut inflater = Inflater::default();
         assert!(
             poll_fn(|cx| inflater.poll(cx, &message, plain.len()))
                 .now_or_never()

@@ -1,4 +1,4 @@
-//! Connects the JSON gateway to a member or an agent.
+//! Connects the JSON gateway, which turns HTTP requests into gRPC calls, to a member or an agent.
 
 use std::sync::Arc;
 
@@ -34,6 +34,7 @@ pub(crate) fn new(role: &Role, grpc: Arc<grpc::Server>) -> Gateway {
     Gateway::new(channel, Arc::new(Budgets { grpc, workers }), max_body_bytes)
 }
 
+/// Lends the gateway the server's memory budgets and worker threads for its conversions.
 struct Budgets {
     grpc: Arc<grpc::Server>,
     workers: Workers,
@@ -56,13 +57,14 @@ impl Resources for Budgets {
 }
 
 impl grpc::Channel {
-    /// Admits a request for the gateway as one of this connection, if it is a login or has a valid token. The gate
-    /// alone would admit strangers to some calls, and would refuse a watch only inside its stream.
+    /// Admits a request for the gateway as one of this connection, if it is a login or has a valid token. The usual
+    /// check of each call would admit strangers to some calls, and would refuse a watch only inside its stream.
     pub async fn admit_user(&self, ctx: &Context, head: &mut request::Parts) -> Result<(), Status> {
         if !names_user(head) {
             return Err(Status::unauthenticated("the request has no token: log in"));
         }
         if !LOGINS.contains(&head.uri.path()) {
+            // The token is checked as if for a call that every user may make.
             let of_any_user = rpc::properties("/cfgstore.v1.Access/Identity");
             let call = admission::admit(ctx, of_any_user, &metadata_of(&head.headers), &self.peer).await?;
             if let Some(refusal) = &call.refusal {

@@ -1,4 +1,7 @@
-//! Passes the calls that concern the process itself to its [`Supervisor`].
+//! Serves `/v3/local/NAME`: the calls that concern the process itself, such as a change of its role.
+//!
+//! Only root and the server's user may make them, on the host's socket. They are passed to the [`Supervisor`], the
+//! program that runs this server.
 
 use http_body_util::{BodyExt, Limited};
 use tokio::sync::oneshot;
@@ -14,15 +17,13 @@ use crate::supervisor::{LocalCall, Supervisor};
 
 pub(super) const PREFIX: &str = "/v3/local/";
 const MAX_BODY_BYTES: usize = 64 << 10;
-/// These change nothing, and `cfgctl` polls them.
+/// These calls are not audited, because they change nothing, and `cfgctl` polls them.
 const READS: [&str; 2] = ["role", "backups"];
 
 pub(super) async fn call(supervisor: &Supervisor, head: &Parts, body: &mut Body) -> Result<String, Status> {
     let peer = head.extensions.get::<Peer>().cloned().unwrap_or_default();
-    let (caller, path) = (
-        caller::anonymous(&head.headers, &peer),
-        head.uri.path().to_owned(),
-    );
+    let caller = caller::anonymous(&head.headers, &peer);
+    let path = head.uri.path().to_owned();
     let audit = supervisor.audit.clone();
     if !peer.is_unix || peer.local != Some(LocalAccess::Owner) {
         let status = Status::permission_denied(
@@ -31,6 +32,7 @@ pub(super) async fn call(supervisor: &Supervisor, head: &Parts, body: &mut Body)
         audit.record(Event::Refusal, &caller, &path, "", Some(&status));
         return Err(status);
     }
+
     let body = Limited::new(body, MAX_BODY_BYTES).collect().await;
     let (reply, response) = oneshot::channel();
     let call = LocalCall {
@@ -45,6 +47,7 @@ pub(super) async fn call(supervisor: &Supervisor, head: &Parts, body: &mut Body)
         .calls
         .try_send(call)
         .map_err(|_| errors::too_many_requests())?;
+
     // The call goes on if its caller leaves, so a task of its own records it.
     let answer = tokio::spawn(async move {
         let answer = response.await.unwrap_or_else(|_| Err(errors::stopped()));
@@ -53,5 +56,6 @@ pub(super) async fn call(supervisor: &Supervisor, head: &Parts, body: &mut Body)
         }
         answer
     });
-    Ok(answer.await.map_err(|_| errors::stopped())??.to_string())
+    let json = answer.await.map_err(|_| errors::stopped())??;
+    Ok(json.to_string())
 }

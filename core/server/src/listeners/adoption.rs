@@ -1,6 +1,8 @@
-//! Keeps a lock of the previous server until its holder resumes it or gives it up.
+//! Keeps the lock of a local process alive across a restart of the server, until its holder resumes it or gives it up.
 //!
-//! The server calls its own `Hold` in the holder's place, so members and agents apply their usual checks.
+//! A process holds a lock through a `Hold` stream on the host's socket, which ends with the server. The previous server
+//! leaves its locks in a [`Handover`], where a *mark* shows whether a holder still wants its lock. This server calls
+//! its own `Hold` in the holder's place, so members and agents apply their usual checks.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,9 +25,10 @@ use crate::net::caller::Peer;
 
 /// The time between two looks at a holder's mark, and between two attempts.
 const PAUSE: Duration = Duration::from_millis(100);
-/// A host that has just changed its role may be refused for a moment.
+/// A lock is given up after this many refusals. A host that has just changed its role may be refused for a moment.
 const MAX_REFUSALS: usize = 20;
 
+/// Holds one lock of the previous server, until the lock ends or its holder takes it back.
 pub(super) async fn run(
     lease: i64,
     lock: HeldLock,
@@ -33,29 +36,27 @@ pub(super) async fn run(
     rules: Rules,
     local: Arc<Endpoint>,
 ) {
-    let access = match rules
-        .with_sites()
-        .iter()
-        .find(|rule| Some(&rule.name) == lock.rule.as_ref())
-    {
-        Some(rule) => LocalAccess::Rule(rule.clone()),
-        None if lock.rule.is_none() || rules.is_empty() => LocalAccess::Owner,
-        None => LocalAccess::Refused,
-    };
     let peer = Peer {
-        local: Some(access),
+        local: Some(access_of_holder(&lock, &rules)),
         is_unix: true,
         is_adopter: true,
         ..Peer::default()
     };
-    let (server, peer) = (local.grpc.clone(), Arc::new(peer));
-    let mut agent = AgentClient::new(Channel { server, peer });
+    let mut agent = AgentClient::new(Channel {
+        server: local.grpc.clone(),
+        peer: Arc::new(peer),
+    });
+
     let adopted = async {
         let mut refusals = 0;
         while let Err(status) = keep(&mut agent, lease, &lock, &handover).await {
-            refusals += usize::from(status.code() != Code::Unavailable);
+            // An outage is no refusal, however long it lasts.
+            if status.code() != Code::Unavailable {
+                refusals += 1;
+            }
             if refusals == MAX_REFUSALS {
-                let (lock, reason) = (lock.name.escape_ascii(), status.message());
+                let lock = lock.name.escape_ascii();
+                let reason = status.message();
                 tracing::warn!(%lock, reason, "cannot take over a lock; it ends with its lease");
                 break;
             }
@@ -66,6 +67,8 @@ pub(super) async fn run(
         }
         handover.forget(lease);
     };
+
+    // The lock leaves the handover when its holder resumes it.
     let mut locks = handover.locks.subscribe();
     tokio::select! {
         () = adopted => {}
@@ -73,7 +76,20 @@ pub(super) async fn run(
     }
 }
 
-/// Returns when the lock has ended, or is not this server's to keep. Closing the stream leaves the lease alone.
+/// Returns the rights that the holder of a lock has under the present access rules.
+fn access_of_holder(lock: &HeldLock, rules: &Rules) -> LocalAccess {
+    let Some(name) = &lock.rule else {
+        return LocalAccess::Owner;
+    };
+    match rules.with_sites().iter().find(|rule| rule.name == *name) {
+        Some(rule) => LocalAccess::Rule(rule.clone()),
+        None if rules.is_empty() => LocalAccess::Owner,
+        None => LocalAccess::Refused,
+    }
+}
+
+/// Resumes a lock, and releases it once its holder's mark is gone. Returns when the lock has ended, or is not this
+/// server's to keep. Closing the stream leaves the lease alone.
 async fn keep(
     agent: &mut AgentClient<Channel>,
     lease: i64,
@@ -81,10 +97,15 @@ async fn keep(
     handover: &Handover,
 ) -> Result<(), Status> {
     let (requests, sent) = mpsc::unbounded_channel();
-    let (name, token) = (lock.name.clone().into(), lock.token);
-    let _ = requests.send(Some(Request::Resume(pb::Resume { name, token, lease })));
+    let resume = pb::Resume {
+        name: lock.name.clone().into(),
+        token: lock.token,
+        lease,
+    };
+    let _ = requests.send(Some(Request::Resume(resume)));
     let sent = UnboundedReceiverStream::new(sent).map(|request| pb::HoldRequest { request });
     let mut responses = agent.hold(sent).await?.into_inner();
+
     let mut is_held = false;
     loop {
         tokio::select! {

@@ -85,13 +85,15 @@ impl Listeners {
     ) -> Result<Listeners, StartError> {
         let own = [Http::Clients, Http::WithoutGrpc, Http::Monitoring];
         let own = own.map(|listener| Box::new(listener) as Box<dyn Listener>);
-        let (mut bound, mut addresses) = (Vec::new(), Vec::<ListenAddress>::new());
+        let mut bound = Vec::new();
+        let mut addresses = Vec::<ListenAddress>::new();
         for mut listener in own.into_iter().chain(others) {
             let ports = listener.bind(config).await?;
             addresses.extend(ports.iter().flat_map(|port| port.urls.clone()));
             bound.push((listener, ports));
         }
         let tls = config.start_client_tls(&addresses)?;
+
         let mut local = Http::HostSocket(rules.clone());
         let ports = local.bind(config).await?;
         bound.push((Box::new(local), ports));
@@ -125,8 +127,11 @@ impl Listeners {
             Role::Member(_) => ConnectionSlots::new(max_connections),
             Role::Agent(_) => ConnectionSlots::without_reserve(max_connections),
         };
-        let (remote, local) = ((remote, slots()), (local, slots()));
+        // The TCP ports share one pool of slots for connections, and the unix sockets another.
+        let remote_slots = slots();
+        let local_slots = slots();
         let addresses = AddressLimits::new(role.config(), max_connections);
+
         let mut serving = Serving::default();
         role.registry().register(&serving.dropped);
         let host = Host {
@@ -134,8 +139,8 @@ impl Listeners {
             mirror: mirror.clone(),
             services: services.clone(),
             remote: Entrance {
-                endpoint: remote.0.clone(),
-                slots: remote.1.clone(),
+                endpoint: remote.clone(),
+                slots: remote_slots.clone(),
                 addresses,
                 dropped: serving.dropped.clone(),
                 tls: None,
@@ -144,12 +149,18 @@ impl Listeners {
                 rules: None,
             },
         };
+
         for (mut listener, ports) in self.bound {
             let open = |port: Port| {
-                let tls = self.tls.clone().filter(|_| port.serves_tls());
-                let (serves_plain_text, is_loopback) = (port.serves_plain_text(), port.is_loopback());
+                let tls = if port.serves_tls() { self.tls.clone() } else { None };
+                let serves_plain_text = port.serves_plain_text();
+                let is_loopback = port.is_loopback();
+                // Only a unix socket has a file.
                 let (acceptor, file) = port.listener.into_acceptor();
-                let (endpoint, slots) = if file.is_some() { &local } else { &remote }.clone();
+                let (endpoint, slots) = match file {
+                    Some(_) => (local.clone(), local_slots.clone()),
+                    None => (remote.clone(), remote_slots.clone()),
+                };
                 let entrance = Entrance {
                     endpoint,
                     slots,
@@ -169,12 +180,15 @@ impl Listeners {
             serving.tasks.spawn(listener.serve(sockets, host.clone()));
         }
         serving.host = Some(host);
-        let (discovery, stopped) = (services.discovery.clone(), role.stop().stopped());
+
+        let discovery = services.discovery.clone();
+        let stopped = role.stop().stopped();
         serving.tasks.spawn(async move { discovery.run(stopped).await });
         serving
     }
 }
 
+/// How long a stopping server waits for the streams of locks to close.
 const LAST_RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The serving tasks. Dropping this aborts them and removes the unix socket files.

@@ -1,4 +1,7 @@
-//! What a listener receives: its sockets with their limits, and the server behind them.
+//! What a [`Listener`](super::Listener), the server of one protocol, gets to work with.
+//!
+//! Each [`Socket`] accepts connections within the limits that all protocols share, and the [`Host`] gives access to the
+//! member or agent behind them.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -31,7 +34,8 @@ use crate::net::per_address::AddressLimits;
 use crate::net::slots::ConnectionSlots;
 use crate::role::Role;
 
-/// Linux's default limit of a socket's queue. Clients that keep connecting must not delay a stop.
+/// A stopping socket still accepts this many connections, which is Linux's default limit of its queue. Without a bound,
+/// clients that keep connecting would delay the stop.
 const MAX_QUEUED: usize = 4_096;
 
 /// The member or agent that runs a listener.
@@ -47,9 +51,12 @@ pub struct Host {
 impl Host {
     /// Puts a port that was bound after the server's start under the server's limits.
     pub fn adopt(&self, port: tokio::net::TcpListener, tls: Option<ServerTls>) -> Socket {
-        let (address, mut entrance) = (port.local_addr(), self.remote.clone());
-        entrance.is_loopback = address.is_ok_and(|it| it.ip().is_loopback());
-        (entrance.serves_plain_text, entrance.tls) = (tls.is_none(), tls);
+        let entrance = Entrance {
+            is_loopback: port.local_addr().is_ok_and(|address| address.ip().is_loopback()),
+            serves_plain_text: tls.is_none(),
+            tls,
+            ..self.remote.clone()
+        };
         let acceptor = Acceptor::Tcp(port);
         Socket { acceptor, entrance }
     }
@@ -74,7 +81,7 @@ impl Host {
         self.role.registry()
     }
 
-    /// Returns `None` on an agent.
+    /// Returns the member's context, or `None` on an agent.
     pub fn member(&self) -> Option<&Arc<Context>> {
         match &self.role {
             Role::Member(ctx) => Some(ctx),
@@ -161,7 +168,8 @@ impl Socket {
                 let from = connection.ip();
                 match entrance.open(connection.unfiltered()).await {
                     Ok(connection) => {
-                        let (server, peer) = (entrance.endpoint.grpc.clone(), Arc::new(connection.peer()));
+                        let server = entrance.endpoint.grpc.clone();
+                        let peer = Arc::new(connection.peer());
                         serve(Box::new(connection), Channel { server, peer }).await;
                     }
                     Err(cause) => entrance.dropped.record(cause, from),
@@ -176,7 +184,8 @@ impl Socket {
         self,
         mut dispatch: impl FnMut(Connection, Arc<Entrance>) -> F,
     ) {
-        let (acceptor, entrance) = (self.acceptor, Arc::new(self.entrance));
+        let acceptor = self.acceptor;
+        let entrance = Arc::new(self.entrance);
         let mut admit = |connection: Connection, open: &mut JoinSet<()>| {
             let from = connection.ip();
             match connection.admit(&entrance.addresses, entrance.is_loopback) {
@@ -184,6 +193,7 @@ impl Socket {
                 None => entrance.dropped.record(Cause::AddressLimit, from),
             }
         };
+
         let mut open = JoinSet::new();
         let mut stopped = pin!(entrance.endpoint.role.stop().stopped());
         loop {
@@ -193,7 +203,9 @@ impl Socket {
                 Some(_) = open.join_next(), if !open.is_empty() => {}
             }
         }
-        // Closing the socket resets the connections in its queue, whose clients could not tell whether a write was applied.
+
+        // Closing the socket resets the connections in its queue, whose clients could not tell whether a write was
+        // applied. So those are still served.
         let queued = || unconstrained(acceptor.accept(&entrance.slots)).now_or_never();
         for connection in std::iter::from_fn(queued).take(MAX_QUEUED) {
             admit(connection, &mut open);
@@ -204,6 +216,7 @@ impl Socket {
 }
 
 impl Entrance {
+    /// Waits for a slot, and makes the TLS handshake if the socket has TLS.
     async fn open(&self, mut connection: Connection) -> Result<Connection, Cause> {
         let config = self.endpoint.role.config();
         if !connection.slot().clone().wait_for_client_slot().await {
@@ -215,7 +228,8 @@ impl Entrance {
                 config.handshake_timeout,
                 connection.start_tls_after(&[], tls, false),
             );
-            (connection, _) = secured.await.or(Err(Cause::Timeout))?.or(Err(Cause::Tls))?;
+            let handshake = secured.await.map_err(|_| Cause::Timeout)?;
+            (connection, _) = handshake.map_err(|_| Cause::Tls)?;
         }
         Ok(connection.with_write_timeout(config.unread_response_timeout))
     }

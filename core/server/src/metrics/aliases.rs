@@ -9,6 +9,7 @@ use super::page::Page;
 pub(super) fn write(page: &mut Page, samples: &Samples) {
     let version = env!("CARGO_PKG_VERSION");
     page.info("cfgstore_version", "Version of cfgstored.", "version", version);
+
     let mut families = samples.families().iter();
     if let Some(failing) =
         families.find(|family| std::ptr::eq(family.metric, &catalog::NOTIFICATIONS_FAILING))
@@ -29,7 +30,8 @@ mod tests {
 
     #[test]
     fn each_rule_has_its_state_under_the_other_name() {
-        let (mut samples, mut page) = (Samples::default(), Page::default());
+        let mut samples = Samples::default();
+        let mut page = Page::default();
         samples.add(&catalog::NOTIFICATIONS_FAILING, &["mail"], true);
         samples.add(&catalog::NOTIFICATIONS_FAILING, &["site"], false);
         write(&mut page, &samples);

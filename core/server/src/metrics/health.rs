@@ -113,6 +113,7 @@ impl Health {
             "Number of failed /health checks.",
             self.failures.load(Relaxed),
         );
+
         let checks = || {
             Kind::ALL
                 .into_iter()
@@ -125,6 +126,7 @@ impl Health {
             let last = counts(kind, check).last.load(Relaxed);
             page.sample(name, &[("type", kind.name()), ("name", check.name())], last);
         }
+
         let name = "etcd_server_healthchecks_total";
         page.family(name, "counter", "Number of health checks, by result.");
         for (kind, check) in checks() {

@@ -1,7 +1,7 @@
-//! Keeps keys that expire from taking the room of configuration.
+//! Keeps keys with a time to live, such as those of a cache, from taking the room that configuration needs.
 //!
-//! Together with their old revisions, they may use as much of the quota as stays free. So they never raise the alarm,
-//! and leave half of what the other keys do not need.
+//! Together with their old revisions, expiring keys may use as much of the store's quota as stays free. So they never
+//! raise the alarm of a full store, and use at most half of the room that the other keys leave.
 
 use cfgstore_common::is_key_lease;
 use cfgstore_store::{Put, State};
@@ -20,22 +20,24 @@ const SMALL_WRITE_BYTES: usize = 2_048;
 
 /// Returns the bytes that a put writes to a key that expires, or 0 for another key.
 pub(super) fn bytes_of_put(ctx: &Context, put: &Put) -> usize {
-    let (mut lease, mut value_bytes) = (put.lease, put.value.len());
+    let mut lease = put.lease;
+    let mut value_bytes = put.value.len();
     if (put.ignore_lease || put.ignore_value)
         && let Some(live) = ctx.member.state().get(&put.key)
     {
-        lease = if put.ignore_lease { live.lease() } else { lease };
+        if put.ignore_lease {
+            lease = live.lease();
+        }
         // Prolonging a key copies its value into a new revision.
-        value_bytes = if put.ignore_value {
-            live.value().len()
-        } else {
-            value_bytes
-        };
+        if put.ignore_value {
+            value_bytes = live.value().len();
+        }
     }
-    match is_key_lease(lease) {
-        true => PUT_COST_BYTES + put.key.len() + value_bytes,
-        false => 0,
+
+    if !is_key_lease(lease) {
+        return 0;
     }
+    PUT_COST_BYTES + put.key.len() + value_bytes
 }
 
 /// Checks that `cost_bytes` more bytes of expiring keys fit. Unless all history is to be kept, old revisions are
@@ -49,11 +51,13 @@ pub(super) async fn check_share(ctx: &Context, cost_bytes: usize) -> Result<(), 
         } else {
             0
         };
+        // The size includes the expiring keys, and as much again must stay free. So the new bytes count twice too.
         state.size_bytes() + used + reserved + 2 * cost_bytes as u64 <= quota
     };
     if cost_bytes == 0 || fits(&ctx.member.state()) {
         return Ok(());
     }
+
     let may_compact = ctx.config.auto_compaction.yields_to_quota(&ctx.member.state());
     let is_worthwhile = |state: &State| state.history_bytes() * WORTHWHILE > state.expiring_bytes();
     if may_compact {
@@ -66,10 +70,13 @@ pub(super) async fn check_share(ctx: &Context, cost_bytes: usize) -> Result<(), 
     if fits(&state) {
         return Ok(());
     }
-    let (used, free) = (state.expiring_bytes(), quota.saturating_sub(state.size_bytes()));
-    let remedy = match !may_compact && is_worthwhile(&state) {
-        true => "run `cfgctl compaction REVISION`, and set --auto-compaction-retention on the members",
-        false => "store less or for a shorter time, delete some, or raise --quota-backend-bytes",
+
+    let used = state.expiring_bytes();
+    let free = quota.saturating_sub(state.size_bytes());
+    let remedy = if !may_compact && is_worthwhile(&state) {
+        "run `cfgctl compaction REVISION`, and set --auto-compaction-retention on the members"
+    } else {
+        "store less or for a shorter time, delete some, or raise --quota-backend-bytes"
     };
     Err(Status::resource_exhausted(format!(
         "cfgstore: the quota for keys with a TTL is used up: they use {used} bytes, and about as much must stay free \

@@ -28,7 +28,8 @@ pub(crate) fn values(state: &State, caller: &Caller, name: &[u8]) -> Vec<Bytes> 
     readable.unwrap_or_default()
 }
 
-/// The oldest participant holds the lock, and so does every other that came before all writers.
+/// Returns the holders of a lock with readers and writers, the oldest first. The oldest participant holds it, and so
+/// does every other that came before all writers.
 fn of_read_write_lock<'a>(state: &'a State, base: &[u8]) -> Vec<&'a Record> {
     let queue_of = |set: &str| [base, set.trim_end_matches('/').as_bytes()].concat();
     let [participants, writers] = ReadWriteClaim::sets().map(queue_of);

@@ -1,7 +1,8 @@
 //! Admits the connections of ZooKeeper's clients.
 //!
-//! The first four bytes of a connection start a TLS handshake, or are a four-letter word, or are the length of the
-//! first packet. Read as a length, the first two exceed every packet limit.
+//! The first four bytes of a connection start a TLS handshake, or are a *four-letter word* (a command for monitoring,
+//! such as `ruok`), or are the length of the first packet. They cannot be confused: read as a length, the first two
+//! exceed every limit.
 
 use std::io;
 use std::sync::Arc;
@@ -16,7 +17,7 @@ use crate::net::budget::MemoryBudget;
 use crate::net::connection::{Connection, TLS_HANDSHAKE};
 use crate::net::dropped::Cause;
 
-/// Every response to a word without a list of clients is shorter than this.
+/// This much of the response to a word needs no memory budget. Every response without a list of clients is shorter.
 const SHORT_BYTES: usize = 2_048;
 
 /// A connection from which nothing has been read.
@@ -29,7 +30,9 @@ pub async fn accept<F: Future<Output = ()> + Send + 'static>(socket: Socket, ser
 }
 
 impl Arrival {
-    /// Starts TLS if necessary and reads four bytes. Returns `None` if `respond` knows them as a word, or if no slot is free.
+    /// Starts TLS if necessary and reads four bytes. Returns the stream, those bytes and the client's identity.
+    ///
+    /// Returns `None` if `respond` knows them as a word, or if no slot is free.
     pub async fn open(
         self,
         ctx: &Context,
@@ -37,8 +40,13 @@ impl Arrival {
         respond: impl FnOnce(&[u8; 4]) -> Option<String>,
     ) -> io::Result<Option<(Box<dyn Stream>, [u8; 4], Identity)>> {
         let Arrival(mut connection, port) = self;
-        let (config, slot) = (&ctx.config, connection.slot().clone());
-        let (mut first, mut subject, from) = ([0; 4], None, connection.ip());
+        let config = &ctx.config;
+        let slot = connection.slot().clone();
+        let from = connection.ip();
+
+        // Read the first bytes. If they begin a TLS handshake, or if the port requires one, read them again inside TLS.
+        let mut first = [0; 4];
+        let mut subject = None;
         let handshake = async {
             connection.read_exact(&mut first).await?;
             if let Some(tls) = &port.tls
@@ -54,6 +62,8 @@ impl Arrival {
         let limit = slot.limit_time(config.handshake_timeout);
         let opened = timeout(limit, handshake).await;
         let mut connection = opened.inspect_err(|_| port.dropped.record(Cause::Timeout, from))??;
+
+        // A four-letter word gets its response without a slot, and ends the connection.
         if let Some(text) = respond(&first) {
             let share = budget.share(Arc::default());
             if share.hold(text.len().saturating_sub(SHORT_BYTES)).is_ok() {
@@ -61,6 +71,7 @@ impl Arrival {
             }
             return Ok(None);
         }
+
         let identity = Identity::new(ctx, &connection, subject);
         if !slot.wait_for_client_slot().await {
             port.dropped.record(Cause::ConnectionLimit, from);

@@ -1,7 +1,8 @@
-//! Limits how much a connection reads in one round.
+//! Limits how much an HTTP/2 connection reads in one *round*, before the server handles what has arrived.
 //!
-//! `h2` reads until the socket is empty, and only then hands over the new streams. After a pause of the server, the
-//! socket can hold any number of cancelled calls and small frames. Here they wait in the socket instead of in memory.
+//! The crate `h2` reads until the socket is empty, and only then hands over the new streams. After a pause of the
+//! server, the socket can hold any number of cancelled calls and small frames. With this limit, they wait there instead
+//! of in memory.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};

@@ -1,4 +1,7 @@
-//! Transactions whose log entry also grants the leases of their expiring keys.
+//! Writes keys with a time to live.
+//!
+//! Each such key gets a lease of its own. The log entry of the transaction also grants those leases, so that the client
+//! needs no call for them.
 
 use cfgstore_common::key_lease_id;
 use cfgstore_proto::cfgstore::v1::WriteExpiringRequest;
@@ -15,8 +18,10 @@ use crate::service::session;
 use crate::{convert, errors};
 
 impl Kv {
+    /// Checks that the caller may run a transaction, and evaluates it without its `success` operations.
     pub async fn check_expiring(&self, request: Request<pb::TxnRequest>) -> Reply<pb::TxnResponse> {
-        let (call, request) = (request.call, request.message);
+        let call = request.call;
+        let request = request.message;
         self.check_size(&request)?;
         let mut txn = convert::txn(request)?;
         self.authorize(&call, &Command::Txn(txn.clone())).await?;
@@ -25,8 +30,10 @@ impl Kv {
         self.read_txn(&call, txn).await
     }
 
+    /// Runs a transaction in which each `success` operation has a time to live, or 0 for none.
     pub async fn write_expiring(&self, request: Request<WriteExpiringRequest>) -> Reply<pb::TxnResponse> {
-        let (call, WriteExpiringRequest { txn, ttl_secs }) = (request.call, request.message);
+        let call = request.call;
+        let WriteExpiringRequest { txn, ttl_secs } = request.message;
         let txn = txn.unwrap_or_default();
         self.check_size(&txn)?;
         let mut txn = convert::txn(txn)?;
@@ -45,23 +52,30 @@ impl Kv {
         if ttls_secs.len() != txn.success.len() {
             return Err(invalid());
         }
-        let (state, mut grants) = (self.ctx.member.state(), Vec::<LeaseGrant>::new());
+
+        let state = self.ctx.member.state();
+        let mut grants = Vec::<LeaseGrant>::new();
         for (op, &ttl_secs) in txn.success.iter_mut().zip(ttls_secs) {
-            match op {
-                _ if ttl_secs == 0 => {}
-                TxnOp::Put(put) if ttl_secs > 0 && put.lease == 0 => {
-                    let id = loop {
-                        let id = key_lease_id(rand::rng().random());
-                        if state.lease(id).is_none() && grants.iter().all(|grant| grant.id != id) {
-                            break id;
-                        }
-                    };
-                    put.lease = id;
-                    let ttl_secs = ttl_secs.max(self.ctx.config.min_lease_ttl_secs());
-                    grants.push(LeaseGrant { id, ttl_secs });
-                }
-                _ => return Err(invalid()),
+            if ttl_secs == 0 {
+                continue;
             }
+            let put = match op {
+                TxnOp::Put(put) if ttl_secs > 0 && put.lease == 0 => put,
+                _ => return Err(invalid()),
+            };
+
+            let unused_id = loop {
+                let id = key_lease_id(rand::rng().random());
+                if state.lease(id).is_none() && grants.iter().all(|grant| grant.id != id) {
+                    break id;
+                }
+            };
+            put.lease = unused_id;
+            let ttl_secs = ttl_secs.max(self.ctx.config.min_lease_ttl_secs());
+            grants.push(LeaseGrant {
+                id: unused_id,
+                ttl_secs,
+            });
         }
         Ok(grants)
     }

@@ -1,4 +1,8 @@
 //! Adds to a counter with an ordinary transaction, so that schemas and all other rules for writes apply.
+//!
+//! The member reads the counter, and proposes to replace that value by the sum. If another write comes first, it tries
+//! again with nested transactions, which also accept the next few values that the counter would reach by the same
+//! amount.
 
 use bytes::Bytes;
 use cfgstore_proto::cfgstore::v1::{IncrementRequest, IncrementResponse};
@@ -16,6 +20,7 @@ const MAX_ATTEMPTS: usize = 16;
 /// The number of successive values that a repeated attempt accepts. With only the value that it has read, a follower
 /// would lose every race against a leader that keeps counting.
 const EXPECTED_VALUES: usize = 8;
+/// Keys share this many locks, by their hash.
 const QUEUES: usize = 1_024;
 
 /// Lets the calls for one key take turns, because all but one of them would conflict.
@@ -27,7 +32,8 @@ impl Default for Turns {
     }
 }
 
-struct Attempt {
+/// One transaction that tries to increment the counter.
+struct IncrementAttempt {
     txn: Txn,
     grants: Vec<LeaseGrant>,
     /// What the transaction writes at each depth of its nesting.
@@ -35,18 +41,20 @@ struct Attempt {
 }
 
 impl Kv {
+    /// Adds to a counter. The response has `counted: false` if no attempt was possible, or if all have lost their race.
     pub async fn increment(&self, request: Request<IncrementRequest>) -> Reply<IncrementResponse> {
-        let (call, request) = (request.call, request.message);
+        let call = request.call;
+        let request = request.message;
         self.check_size(&request)?;
-        // Even a response without a write tells something about the keys.
+        // The rights are checked first, because even a response without a write tells something about the keys.
         self.authorize(&call, &Command::Txn(replacing(&request, None, 0)))
             .await?;
-        let turn = self.turns.0[cfgstore_common::fnv1a(&request.key) as usize % QUEUES]
-            .lock()
-            .await;
+
+        let queue = cfgstore_common::fnv1a(&request.key) as usize % QUEUES;
+        let turn = self.turns.0[queue].lock().await;
         let mut expected_values = 1;
         for _ in 0..MAX_ATTEMPTS {
-            let Some(Attempt { txn, grants, sums }) = self.plan(&request, expected_values)? else {
+            let Some(IncrementAttempt { txn, grants, sums }) = self.plan(&request, expected_values)? else {
                 break;
             };
             let (done, _) = self.commit_txn(&call, txn, &grants).await?;
@@ -71,31 +79,55 @@ impl Kv {
         }))
     }
 
-    fn plan(&self, request: &IncrementRequest, expected_values: usize) -> Result<Option<Attempt>, Status> {
-        let (state, amount) = (self.ctx.member.state(), request.amount);
+    /// Returns the transaction for the counter's present value, and for the next ones up to `expected_values`. Returns
+    /// `None` if the request's condition fails, if the value is no integer or would overflow, or if a missing key has
+    /// no time to live.
+    fn plan(
+        &self,
+        request: &IncrementRequest,
+        expected_values: usize,
+    ) -> Result<Option<IncrementAttempt>, Status> {
+        let state = self.ctx.member.state();
+        let amount = request.amount;
         if !request.if_key.is_empty()
             && state.get(&request.if_key).map_or(0, Record::mod_revision) != request.if_revision
         {
             return Ok(None);
         }
+
+        // A missing counter is only created as a key that expires.
         let Some(record) = state.get(&request.key) else {
-            let (mut txn, sums) = (replacing(request, None, amount), vec![amount]);
+            let mut txn = replacing(request, None, amount);
             let grants = self.attach_leases(&mut txn, &[request.ttl_secs])?;
-            return Ok((request.ttl_secs != 0).then_some(Attempt { txn, grants, sums }));
+            if request.ttl_secs == 0 {
+                return Ok(None);
+            }
+            return Ok(Some(IncrementAttempt {
+                txn,
+                grants,
+                sums: vec![amount],
+            }));
         };
+
+        // Each transaction falls back to that for the next value, so they are nested from the last to the first.
         let values = std::iter::successors(integer(record.value()), |value| value.checked_add(amount));
-        let (sums, grants) = (Vec::from_iter(values.skip(1).take(expected_values)), Vec::new());
-        let txn = sums.iter().rfold(None, |otherwise: Option<Txn>, &sum| {
-            Some(Txn {
-                failure: Vec::from_iter(otherwise.map(TxnOp::Txn)),
+        let sums: Vec<_> = values.skip(1).take(expected_values).collect();
+        let mut nested: Option<Txn> = None;
+        for &sum in sums.iter().rev() {
+            nested = Some(Txn {
+                failure: Vec::from_iter(nested.map(TxnOp::Txn)),
                 ..replacing(request, Some(sum - amount), sum)
-            })
-        });
-        Ok(txn.map(|txn| Attempt { txn, grants, sums }))
+            });
+        }
+        Ok(nested.map(|txn| IncrementAttempt {
+            txn,
+            grants: Vec::new(),
+            sums,
+        }))
     }
 }
 
-/// Returns the transaction that writes `sum` if the key has the value `old`, or else is absent.
+/// Returns the transaction that writes `sum` if the key has the value `old`. With `None`, the key must be absent.
 fn replacing(request: &IncrementRequest, old: Option<i64>, sum: i64) -> Txn {
     let text = |number: i64| Bytes::from(number.to_string());
     let expected = old.map_or(CompareTarget::Mod(0), |old| CompareTarget::Value(text(old)));
@@ -117,12 +149,16 @@ fn replacing(request: &IncrementRequest, old: Option<i64>, sum: i64) -> Txn {
     }
 }
 
-/// Accepts only the spelling with which [`replacing`] compares.
+/// Parses a counter. It accepts only the spelling with which [`replacing`] compares.
 fn integer(value: &[u8]) -> Option<i64> {
     let number: i64 = str::from_utf8(value).ok()?.parse().ok()?;
-    (number.to_string().as_bytes() == value).then_some(number)
+    if number.to_string().as_bytes() != value {
+        return None;
+    }
+    Some(number)
 }
 
+/// Returns how deeply the transaction that has succeeded is nested, or `None` if none has.
 fn depth_of_success(outcome: &TxnOutcome) -> Option<usize> {
     match outcome.responses.first() {
         Some(TxnOpOutcome::Txn(nested)) => Some(1 + depth_of_success(nested)?),
