@@ -1,4 +1,5 @@
-//! Keys in ranges and in messages.
+//! Two helpers for keys, which are arbitrary bytes: the end of the range that a prefix covers, and a key's form in a
+//! message.
 
 use bytes::Bytes;
 

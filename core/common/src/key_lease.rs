@@ -1,11 +1,13 @@
-//! Marks the leases of keys that expire.
+//! Tells the leases of expiring keys from all other leases, by a mark in their ids.
 //!
-//! A client grants such a lease for one write of one key, so the leader may revoke it once that key has left it. The
-//! mark is a part of the id, so it needs no new encoding, and etcd treats the lease like any other.
+//! A client grants such a lease for one write of one key. So the leader may revoke it early, once that key has been
+//! deleted or written again. Because the mark is a part of the id, it needs no new encoding, and etcd treats the lease
+//! like any other.
 
-/// The highest 24 bits. In an id that etcd chooses, the last byte of these is a part of the time, and is not 0
-/// between 2005 and 2039.
+/// The highest 24 bits of such an id. etcd never chooses them by itself: in its ids, the last byte of these is a part
+/// of the time, and is not 0 between 2005 and 2039.
 const MARK: i64 = 0x7e_c000 << 40;
+/// The other bits, which are random.
 const FREE_BITS: i64 = (1 << 40) - 1;
 
 /// All ids of such leases.

@@ -1,8 +1,11 @@
-//! The keys that belong to cfgstore itself, and the policy of each kind.
+//! The keys below `/_cfgstore/`, in which cfgstore keeps its own records, such as locks and change sets.
 //!
-//! Reserved keys are neither in the mirror nor in ZooKeeper's tree, and they have no schema and no seal. Those outside
-//! every namespace are otherwise ordinary keys. The state machine reads this table, and members of different versions
-//! must agree on it, so a change needs a new feature level.
+//! These reserved keys are neither in a host's mirror nor in ZooKeeper's tree, and they have no schema and no seal. A
+//! table divides them into namespaces, and says for each who may write it, which permissions cover it, and whether it
+//! has a history. A reserved key outside every namespace is otherwise an ordinary key.
+//!
+//! The state machine reads this table, and members of different versions must agree on it, so a change needs a new
+//! feature level.
 
 use History::{Except, Kept, NotKept};
 use Rights::{OfKey, OfName};
@@ -76,6 +79,7 @@ pub enum Rights {
     OfName,
 }
 
+/// Whether the change log keeps the changes of a namespace's keys.
 enum History {
     Kept,
     /// Kept unless the name contains these bytes.
@@ -96,9 +100,12 @@ impl Namespace {
     /// Returns the namespace of a key. An ordinary key costs one comparison.
     #[inline]
     pub fn of(key: &[u8]) -> Option<&'static Namespace> {
-        let rows: &[Namespace] = if is_reserved(key) { &NAMESPACES } else { &[] };
+        if !is_reserved(key) {
+            return None;
+        }
+        let rows: &[Namespace] = &NAMESPACES;
         rows.iter()
-            .find(|row| key == row.prefix || row.prefix.ends_with(b"/") && key.starts_with(row.prefix))
+            .find(|row| key == row.prefix || (row.prefix.ends_with(b"/") && key.starts_with(row.prefix)))
     }
 
     /// Returns whether the change log keeps the changes of a key of this namespace.

@@ -1,4 +1,5 @@
-//! Keeps other people's text from controlling a terminal.
+//! Prepares text for a terminal. Keys, values and comments are written by other people, and a control character in them
+//! could move the cursor or hide a line, so such characters are escaped.
 
 use std::borrow::Cow;
 use std::fmt::Write;

@@ -1,4 +1,4 @@
-//! The placeholder that stands for a redacted value.
+//! The placeholder that takes the place of a redacted value, which has been erased from a key's history.
 //!
 //! It is an ordinary JSON value, so etcd's backup format keeps it and every client can show it. Members must agree on
 //! it, so a change needs a new feature level.
@@ -14,8 +14,9 @@ pub fn placeholder(revision: i64) -> Vec<u8> {
 /// Returns whether a value is a placeholder.
 #[inline]
 pub fn is_placeholder(value: &[u8]) -> bool {
-    let number = value
-        .strip_prefix(START.as_bytes())
-        .and_then(|it| it.strip_suffix(END.as_bytes()));
-    number.is_some_and(|it| it.iter().all(u8::is_ascii_digit))
+    let Some(rest) = value.strip_prefix(START.as_bytes()) else {
+        return false;
+    };
+    let revision = rest.strip_suffix(END.as_bytes());
+    revision.is_some_and(|digits| digits.iter().all(u8::is_ascii_digit))
 }

@@ -1,6 +1,6 @@
-//! Finds the name that a misspelt one stands for.
+//! Finds the name that a misspelt one probably stands for, so that an error can ask "did you mean …?".
 
-/// Comparing two names takes quadratic time.
+/// Longer names match only exactly, because comparing two names takes quadratic time.
 const MAX_NAME_BYTES: usize = 64;
 
 /// Returns the name among `others` that equals `name`, or else differs least from it, by case or by a typo.
@@ -12,23 +12,26 @@ pub fn closest<'a>(name: &str, others: impl IntoIterator<Item = &'a str>) -> Opt
         3..6 => 1,
         _ => 2,
     };
+
     let distance = |other: &str| {
+        if other == name {
+            return Some(0);
+        }
         let is_comparable = other.len().max(name.len()) <= MAX_NAME_BYTES
             && other.chars().count().abs_diff(length) <= tolerance
             && !has_other_number(name, other);
-        match other == name {
-            true => Some(0),
-            false => is_comparable.then(|| strsim::osa_distance(&lower, &other.to_lowercase())),
-        }
+        is_comparable.then(|| strsim::osa_distance(&lower, &other.to_lowercase()))
     };
-    let near = others.into_iter().filter_map(|other| {
+
+    // The smallest distance wins. At the distance 0, the name itself comes before those that differ only in case.
+    let candidates = others.into_iter().filter_map(|other| {
         let distance = distance(other).filter(|distance| *distance <= tolerance)?;
         Some((distance, other != name, other))
     });
-    near.min().map(|(.., other)| other)
+    candidates.min().map(|(.., other)| other)
 }
 
-/// `user17` is not a misspelling of `user18`.
+/// Returns whether both names have digits, and those differ. `user17` is not a misspelling of `user18`.
 fn has_other_number(name: &str, other: &str) -> bool {
     let [name, other] = [name, other].map(|text| text.bytes().filter(u8::is_ascii_digit));
     name.clone().next().is_some() && other.clone().next().is_some() && !name.eq(other)

@@ -1,4 +1,5 @@
-//! ZooKeeper's description of a node, which the store computes and the protocol carries.
+//! The metadata that ZooKeeper's clients get for a node. cfgstore also serves ZooKeeper's protocol: the store computes
+//! this structure, and the protocol sends it. A zxid is ZooKeeper's number for a write.
 
 /// The metadata of a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

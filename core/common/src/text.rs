@@ -1,4 +1,6 @@
-//! Turns the bytes of a file that a person has saved into text.
+//! Turns the bytes of a file that a person has saved into text, whichever encoding and line ends the editor has used.
+//!
+//! Every reader of such files goes through [`decode`], so a file from Windows means the same as one from Linux.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -102,15 +104,19 @@ impl fmt::Display for Encoding {
 pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, TextError> {
     let encoding = Encoding::of(bytes);
     let units = bytes.chunks(encoding.unit_bytes());
+    // An incomplete code unit at the end is `None`.
     let whole = units.map(|unit| (unit.len() == encoding.unit_bytes()).then(|| encoding.unit(unit)));
+
     match encoding {
         Encoding::Plain | Encoding::MarkedUtf8 => {
+            // The usual file needs no copy.
             if let Ok(text) = std::str::from_utf8(bytes)
                 && !bytes.contains(&b'\r')
                 && !bytes.contains(&0)
             {
                 return Ok(text.trim_start_matches(MARK).into());
             }
+
             let characters = bytes.utf8_chunks().flat_map(|chunk| {
                 let broken = (!chunk.invalid().is_empty()).then_some(None);
                 chunk.valid().chars().map(Some).chain(broken)
@@ -141,12 +147,15 @@ pub fn decode_or_keep(bytes: &[u8]) -> Vec<u8> {
 
 const MARK: char = '\u{feff}';
 
+/// Builds the text, and turns every line end into `\n`. A character that could not be decoded is `None`, and fails with
+/// the cause `broken`. `max_bytes` is the most that the text can have.
 fn collect(
     characters: impl Iterator<Item = Option<char>>,
     max_bytes: usize,
     broken: TextCause,
 ) -> Result<Cow<'static, str>, TextError> {
     let mut text = String::with_capacity(max_bytes);
+    // This counts the CRs directly before the current character. Each has already been written as a line end.
     let mut returns = 0;
     for character in characters.skip_while(|&character| character == Some(MARK)) {
         match character {
@@ -155,6 +164,7 @@ fn collect(
                 text.push('\n');
             }
             Some('\n') if returns > 0 => {
+                // This LF adds nothing, and CR CR LF is only one line end.
                 text.truncate(text.len() - usize::from(returns > 1));
                 returns = 0;
             }

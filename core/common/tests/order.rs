@@ -18,7 +18,8 @@ fn read(path: &Path) -> String {
 
 /// Expands `a::{b, c::d}` to `a/b` and `a/c/d`.
 fn expand(tree: &str) -> Vec<String> {
-    let (mut parents, mut paths) = (vec![String::new()], Vec::new());
+    let mut parents = vec![String::new()];
+    let mut paths = Vec::new();
     for part in tree.replace("::", "/").split_inclusive(['{', ',', '}']) {
         let name = part.trim().split(['{', ',', '}', ' ', '\n']).next().unwrap();
         if part.ends_with('{') {
