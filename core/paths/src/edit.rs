@@ -1,4 +1,7 @@
-//! Changes the value at a path, and leaves every other byte of the document alone.
+//! Sets or removes the value at a path, such as `pool.size`, in a JSON document.
+//!
+//! The document is edited as text, and every other byte stays. So its layout, its order and the digits of its numbers
+//! survive.
 
 use std::ops::Range;
 
@@ -47,6 +50,7 @@ pub fn set(document: &[u8], path: &[u8], value: &[u8]) -> Result<Vec<u8>, EditEr
     if names.len() + json::depth(value) > MAX_DEPTH {
         return Err(EditError::TooDeep);
     }
+
     let mut current = json::parse(document).ok_or(EditError::NotJson)?;
     for (depth, name) in names.iter().enumerate() {
         let container = Container::of(current).ok_or_else(|| EditError::Scalar(name.clone()))?;
@@ -54,14 +58,17 @@ pub fn set(document: &[u8], path: &[u8], value: &[u8]) -> Result<Vec<u8>, EditEr
             current = container.items[position].value;
             continue;
         }
-        if let Some(number) = names[depth + 1..]
+
+        // The path leaves the document here. Its remaining segments become new objects around the value.
+        let remaining = &names[depth + 1..];
+        if let Some(number) = remaining
             .iter()
             .find(|name| path::index(name.as_bytes()).is_some())
         {
             return Err(EditError::NoList(number.clone()));
         }
         let wrap = |value, name: &String| json::object([(json::quote(name), value)]);
-        let value = names[depth + 1..].iter().rfold(value.to_owned(), wrap);
+        let value = remaining.iter().rfold(value.to_owned(), wrap);
         let (place, text) = append(document, current, &container, name, value)?;
         return Ok(splice(document, place, &text));
     }
@@ -75,14 +82,18 @@ pub fn remove(document: &[u8], path: &[u8]) -> Result<Vec<u8>, EditError> {
     let mut current = json::parse(document).ok_or(EditError::NotJson)?;
     for parent in parents {
         let container = Container::of(current).ok_or(EditError::Missing)?;
-        current = container.items[container.position(parent.as_bytes()).ok_or(EditError::Missing)?].value;
+        let position = container.position(parent.as_bytes()).ok_or(EditError::Missing)?;
+        current = container.items[position].value;
     }
     let container = Container::of(current).ok_or(EditError::Missing)?;
     let position = container.position(name.as_bytes()).ok_or(EditError::Missing)?;
+
+    // Earlier members of the same name go too, because one of them would take the place of the removed one.
     let items = &container.items;
-    let spans: Vec<_> = items.iter().map(|item| item_span(document, item)).collect();
-    // An earlier member of the same name would take the place of the removed one.
     let is_kept = |&index: &usize| index != position && items[index].decoded_name().as_deref() != Some(name);
+
+    // Each item that stays is copied with the comma and the white space before it, except for the first.
+    let spans: Vec<_> = items.iter().map(|item| item_span(document, item)).collect();
     let mut result = document[..spans[0].start].to_vec();
     for (count, index) in (0..items.len()).filter(is_kept).enumerate() {
         let start = if count == 0 {
@@ -96,6 +107,7 @@ pub fn remove(document: &[u8], path: &[u8]) -> Result<Vec<u8>, EditError> {
     Ok(result)
 }
 
+/// Returns the segments of a path without their escapes.
 fn names(path: &[u8]) -> Result<Vec<String>, EditError> {
     let name = |segment: std::borrow::Cow<[u8]>| {
         let name = String::from_utf8(segment.into_owned()).ok();
@@ -108,7 +120,8 @@ fn names(path: &[u8]) -> Result<Vec<String>, EditError> {
     Ok(names)
 }
 
-/// Returns where a new item of the container `text` goes, and its text in the layout of the item before it.
+/// Adds an item to a container, whose JSON is `text`. Returns the bytes of the document to replace, and their
+/// replacement.
 fn append(
     document: &[u8],
     text: &str,
@@ -119,20 +132,22 @@ fn append(
     let length = container.items.len();
     let is_next_index = !container.is_object && path::index(name.as_bytes()) == Some(length);
     let whole = span(document, text);
+
     let Some(last) = container.items.last() else {
-        // PHP writes an empty array as a list, so it must be able to become an object.
-        return Ok(match (container.is_object, is_next_index) {
-            (true, _) => (
-                whole.start + 1..whole.start + 1,
-                format!("{}:{value}", json::quote(name)),
-            ),
-            (false, true) => (whole.start + 1..whole.start + 1, value),
-            (false, false) if path::index(name.as_bytes()).is_none() => {
-                (whole, json::object([(json::quote(name), value)]))
-            }
-            (false, false) => return Err(outside(name, 0)),
-        });
+        let after_bracket = whole.start + 1..whole.start + 1;
+        return if container.is_object {
+            Ok((after_bracket, format!("{}:{value}", json::quote(name))))
+        } else if is_next_index {
+            Ok((after_bracket, value))
+        } else if path::index(name.as_bytes()).is_none() {
+            // PHP writes an empty array as a list, so an empty list must be able to become an object.
+            Ok((whole, json::object([(json::quote(name), value)])))
+        } else {
+            Err(outside(name, 0))
+        };
     };
+
+    // The new item gets the indentation of the last one, and the same spaces around its colon.
     let place = item_span(document, last);
     let between = |range: Range<usize>| &text[range.start - whole.start..range.end - whole.start];
     let before = between(whole.start..place.start);

@@ -1,4 +1,6 @@
 //! Finds the parts of a JSON text without decoding them.
+//!
+//! Each part is returned as a slice of the document, so it keeps its layout and the digits of its numbers.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -9,14 +11,17 @@ use serde_json::value::RawValue;
 
 use crate::path;
 
-/// The deepest nesting that the languages decode.
+/// The deepest nesting that the bindings for PHP, C and Python decode.
 pub const MAX_DEPTH: usize = 512;
 
 /// Returns the JSON text at `path`, or `None` if there is none or `document` is not JSON.
 pub fn find<'a>(document: &'a [u8], path: &[u8]) -> Option<&'a [u8]> {
     let mut value = parse(document)?;
     for (depth, segment) in path::segments(path).enumerate() {
-        let container = Container::of(value).filter(|_| depth < MAX_DEPTH)?;
+        if depth >= MAX_DEPTH {
+            return None;
+        }
+        let container = Container::of(value)?;
         value = container.items[container.position(&segment)?].value;
     }
     Some(value.as_bytes())
@@ -84,7 +89,9 @@ pub(crate) fn object<N: AsRef<str>, V: AsRef<str>>(members: impl IntoIterator<It
 
 /// Returns how many objects and lists of a JSON text lie inside each other.
 pub fn depth(text: &str) -> usize {
-    let (mut depth, mut deepest, mut is_in_string) = (0_usize, 0, false);
+    let mut depth = 0_usize;
+    let mut deepest = 0;
+    let mut is_in_string = false;
     let mut bytes = text.bytes();
     while let Some(byte) = bytes.next() {
         match (byte, is_in_string) {
@@ -101,7 +108,7 @@ pub fn depth(text: &str) -> usize {
 
 /// A member of an object or an item of a list. Both texts are parts of the document.
 pub(crate) struct Item<'a> {
-    /// With its quotes. An item of a list has none.
+    /// The name with its quotes. An item of a list has no name.
     pub name: Option<&'a str>,
     pub value: &'a str,
 }
@@ -126,7 +133,7 @@ pub(crate) struct Container<'a> {
 impl<'a> Container<'a> {
     /// Returns `None` for a scalar.
     pub fn of(value: &'a str) -> Option<Container<'a>> {
-        let items = serde_json::Deserializer::from_str(value).deserialize_any(Items);
+        let items = serde_json::Deserializer::from_str(value).deserialize_any(ItemsVisitor);
         Some(Container {
             is_object: value.starts_with('{'),
             items: items.ok()?,
@@ -143,9 +150,10 @@ impl<'a> Container<'a> {
     }
 }
 
-struct Items;
+/// Collects the items of one level for serde, and leaves each as text.
+struct ItemsVisitor;
 
-impl<'a> Visitor<'a> for Items {
+impl<'a> Visitor<'a> for ItemsVisitor {
     type Value = Vec<Item<'a>>;
 
     fn expecting(&self, formatter: &mut fmt::Formatter) -> fmt::Result {

@@ -1,4 +1,7 @@
-//! Several prefixes that are read as one.
+//! Layers: several prefixes that a program reads as one, such as `/shop/prod/` over `/shop/base/`.
+//!
+//! A key has the value of the first layer that has it. If the layers are merged, an object there only overrides some
+//! members of the objects in the later layers.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -98,9 +101,13 @@ impl Layers {
     pub fn combine<'a>(&self, values: impl IntoIterator<Item = &'a [u8]>) -> Option<Cow<'a, [u8]>> {
         let mut values = values.into_iter();
         let first = values.next()?;
+        if !self.merges {
+            return Some(Cow::Borrowed(first));
+        }
+
         // A value that is no object hides all later ones. So does a sealed one, which may override any of their members.
         let mut documents = Vec::new();
-        for value in std::iter::once(first).chain(values.filter(|_| self.merges)) {
+        for value in std::iter::once(first).chain(values) {
             let object = json::parse(value).filter(|text| text.starts_with('{'));
             documents.push(object.unwrap_or("null"));
             if object.is_none() || sealed::content(value).is_some() {
@@ -110,6 +117,8 @@ impl Layers {
         if documents.len() == 1 {
             return Some(Cow::Borrowed(first));
         }
+
+        // The last document is the base, and each earlier one is a patch for the result so far.
         let base = Cow::Borrowed(documents.pop()?);
         let merged = documents
             .iter()
@@ -118,7 +127,7 @@ impl Layers {
     }
 }
 
-/// Why a key has no value. It holds the refusal of the first layer that may not be read.
+/// Says that the caller may not read some layer of a key. It holds the refusal of the first such layer.
 pub enum Unreadable<R> {
     /// No other layer has the key, so a path may pass over it.
     Skippable(R),
@@ -126,10 +135,11 @@ pub enum Unreadable<R> {
     Final(R),
 }
 
-/// Adds what makes up the value of a key to `found`, in the order of the layers.
+/// Reads a key in every layer, and adds the entries that make up its value to `found`, in the order of the layers.
 ///
-/// `read` returns a layer's entry or its refusal. Its flag is false if an earlier layer hides this one, which must
-/// be readable all the same.
+/// `read` returns a layer's entry, `None` if the layer lacks the key, or the layer's refusal. Its outer error ends the
+/// search. Its second argument is false if an earlier layer hides this one. The entry is then not needed, but the layer
+/// must be readable all the same.
 #[inline(always)]
 pub fn search<L, T, R, E>(
     layers: impl Iterator<Item = L>,
@@ -137,7 +147,8 @@ pub fn search<L, T, R, E>(
     found: &mut impl Extend<T>,
     mut read: impl FnMut(L, bool) -> Result<Result<Option<T>, R>, E>,
 ) -> Result<Option<Unreadable<R>>, E> {
-    let (mut exists, mut refusal) = (false, None);
+    let mut exists = false;
+    let mut refusal = None;
     for layer in layers {
         let is_needed = merges || !exists;
         match read(layer, is_needed)? {
@@ -156,50 +167,72 @@ pub fn search<L, T, R, E>(
     }))
 }
 
-/// A name, and its last value in the target and in the patch.
-type Member<'a> = (&'a str, [Option<&'a str>; 2]);
+/// One name of two objects that are merged, with its last value in each.
+struct PairedMember<'a> {
+    /// The name with its quotes.
+    name: &'a str,
+    in_target: Option<&'a str>,
+    in_patch: Option<&'a str>,
+}
 
-/// Merges two objects. Recursion would overflow a thread of musl, which has 128 KiB.
+/// Applies a JSON merge patch to an object. It keeps its own stack, because recursion would overflow that of a thread
+/// of musl, which has 128 KiB.
 fn merge(target: &str, patch: &str) -> String {
-    let (targets, patches) = (Outline::of(target), Outline::of(patch));
+    let targets = Outline::of(target);
+    let patches = Outline::of(patch);
     let members = |target: &str, patch: &str| paired(targets.members(target), patches.members(patch));
+
     let mut text = String::from("{");
+    // For each object that is being written, this has the members that are still to come.
     let mut open = vec![members(target, patch).into_iter()];
     while let Some(innermost) = open.last_mut() {
-        let (name, value, target) = match innermost.next() {
-            None => {
-                open.pop();
-                text.push('}');
-                continue;
-            }
-            Some((_, [_, Some("null")] | [None, None])) => continue,
-            Some((name, [Some(old), None])) => (name, old, None),
-            Some((name, [old, Some(new)])) => (name, new, Some(old.unwrap_or("null"))),
+        let Some(member) = innermost.next() else {
+            open.pop();
+            text.push('}');
+            continue;
         };
-        text.extend([if text.ends_with('{') { "" } else { "," }, name, ":"]);
-        match target.filter(|_| value.starts_with('{') && open.len() < MAX_DEPTH) {
-            Some(target) => {
-                text.push('{');
-                open.push(members(target, value).into_iter());
-            }
-            None => text.push_str(value),
+        // A null in the patch removes the member.
+        let value = match (member.in_patch, member.in_target) {
+            (Some("null"), _) | (None, None) => continue,
+            (Some(value), _) | (None, Some(value)) => value,
+        };
+
+        text.extend([if text.ends_with('{') { "" } else { "," }, member.name, ":"]);
+        let is_nested_patch = member.in_patch.is_some() && value.starts_with('{');
+        if is_nested_patch && open.len() < MAX_DEPTH {
+            text.push('{');
+            open.push(members(member.in_target.unwrap_or("null"), value).into_iter());
+        } else {
+            text.push_str(value);
         }
     }
     text
 }
 
-fn paired<'a>(target: &[Item<'a>], patch: &[Item<'a>]) -> Vec<Member<'a>> {
-    let (mut result, mut positions) = (Vec::<Member>::new(), HashMap::new());
-    for (side, items) in [target, patch].into_iter().enumerate() {
+/// Pairs the members of two objects by name, in the order in which the names first occur.
+fn paired<'a>(target: &[Item<'a>], patch: &[Item<'a>]) -> Vec<PairedMember<'a>> {
+    let mut members = Vec::<PairedMember>::new();
+    let mut positions = HashMap::new();
+    for (items, is_patch) in [(target, false), (patch, true)] {
         for item in items {
+            // Names are compared without their escapes. One that cannot be decoded equals only its own spelling.
             let name = item.name.unwrap_or_default();
             let identity = item.decoded_name().ok_or(name);
-            let position = *positions.entry(identity).or_insert(result.len());
-            if position == result.len() {
-                result.push((name, [None; 2]));
+            let position = *positions.entry(identity).or_insert(members.len());
+            if position == members.len() {
+                members.push(PairedMember {
+                    name,
+                    in_target: None,
+                    in_patch: None,
+                });
             }
-            result[position].1[side] = Some(item.value);
+
+            if is_patch {
+                members[position].in_patch = Some(item.value);
+            } else {
+                members[position].in_target = Some(item.value);
+            }
         }
     }
-    result
+    members
 }

@@ -1,18 +1,20 @@
-//! The members of all objects of a JSON text, found in one pass.
+//! Finds the members of all objects in a JSON text in one pass, for the merging of layers.
 //!
-//! A parser that returns one level reads everything below it too. A descent with it would read a document once for each level.
+//! A parser that returns one level must still read everything below it. Descending with such a parser would read a
+//! document once for each level.
 
 use std::collections::HashMap;
 
 use crate::json::{Item, MAX_DEPTH};
 
-/// It omits the objects within lists, and those beyond [`MAX_DEPTH`].
+/// The members of each object of a text. It omits the objects within lists, and those beyond [`MAX_DEPTH`].
 pub(crate) struct Outline<'a> {
+    /// An object is identified by the address of its opening brace, so any slice of the text can be looked up.
     by_first_byte: HashMap<*const u8, Vec<Item<'a>>>,
 }
 
 /// An object whose end has not been read yet.
-struct Open<'a> {
+struct OpenObject<'a> {
     start: usize,
     members: Vec<Item<'a>>,
     /// The name of the member that is being read, and the offset after its colon.
@@ -23,15 +25,17 @@ impl<'a> Outline<'a> {
     /// `text` must be valid JSON.
     pub fn of(text: &'a str) -> Outline<'a> {
         let mut by_first_byte = HashMap::new();
-        let mut open = Vec::<Open>::new();
+        let mut open = Vec::<OpenObject>::new();
+        // Inside a list or a too deep object, brackets are only counted.
         let mut omitted_levels = 0_usize;
         let mut last_string = "";
+
         let mut bytes = text.bytes().enumerate();
         while let Some((at, byte)) = bytes.next() {
             let is_deepest = open.len() == MAX_DEPTH;
             match (byte, open.last_mut()) {
                 (b'"', _) => last_string = &text[at..=closing_quote(&mut bytes).unwrap_or(at)],
-                (b'{', _) if omitted_levels == 0 && !is_deepest => open.push(Open {
+                (b'{', _) if omitted_levels == 0 && !is_deepest => open.push(OpenObject {
                     start: at,
                     members: Vec::new(),
                     current: None,
@@ -65,6 +69,7 @@ impl<'a> Outline<'a> {
     }
 }
 
+/// Consumes the rest of a string, and returns the offset of its closing quote.
 fn closing_quote(bytes: &mut impl Iterator<Item = (usize, u8)>) -> Option<usize> {
     loop {
         match bytes.next()? {

@@ -1,4 +1,7 @@
-//! The syntax of paths. Dots separate the segments, `\.` is a literal dot, and `\\` is a literal backslash.
+//! The syntax of paths into documents. A name such as `database.pool.size` may be a key, or a path in the key
+//! `database.pool` or `database`.
+//!
+//! Dots separate the segments, `\.` is a literal dot, and `\\` is a literal backslash.
 
 use std::borrow::Cow;
 
@@ -10,6 +13,7 @@ pub const MAX_CANDIDATES: usize = 16;
 pub fn parent(mut name: &[u8]) -> Option<&[u8]> {
     loop {
         name = &name[..name.iter().rposition(|&byte| byte == b'.')?];
+        // The dot is escaped if an odd number of backslashes stands before it.
         if *name.last()? != b'\\' || name.iter().rev().take_while(|&&byte| byte == b'\\').count() % 2 == 0 {
             return Some(name);
         }

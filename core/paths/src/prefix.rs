@@ -1,4 +1,8 @@
-//! Where a prefix ends, and the list that its own key may hold: the names that a promotion leaves alone.
+//! Two rules about prefixes: whether one ends inside a word, and whether the key that equals a prefix is a promotion
+//! list.
+//!
+//! A promotion copies the settings of one prefix to another, as from staging to production. The prefix's own key may
+//! hold `{"not_promoted": [NAME, …]}`, with the names that a promotion leaves alone. That key is not a setting itself.
 
 use crate::json::{self, Container};
 
@@ -29,12 +33,15 @@ pub fn is_promotion_name(name: &[u8]) -> bool {
 
 /// Returns the names of a promotion list, if the value has exactly that shape.
 pub fn promotion_names(value: &[u8]) -> Option<Vec<String>> {
-    let names: Vec<String> = match &Container::of(json::parse(value)?)?.items[..] {
-        [only] if only.decoded_name()? == PROMOTION_LIST_MEMBER => serde_json::from_str(only.value).ok()?,
-        _ => return None,
+    let container = Container::of(json::parse(value)?)?;
+    let [only_member] = &container.items[..] else {
+        return None;
     };
-    names
-        .iter()
-        .all(|it| is_promotion_name(it.as_bytes()))
-        .then_some(names)
+    if only_member.decoded_name()? != PROMOTION_LIST_MEMBER {
+        return None;
+    }
+
+    let names: Vec<String> = serde_json::from_str(only_member.value).ok()?;
+    let are_valid = names.iter().all(|name| is_promotion_name(name.as_bytes()));
+    are_valid.then_some(names)
 }

@@ -1,6 +1,8 @@
-//! Sealed values as a reader without a keyring sees them: `{"$sealed":"v1.…"}`.
+//! Recognises sealed values without decrypting them. A sealed value is stored encrypted, in an envelope of the form
+//! `{"$sealed":"v1.…"}`.
 //!
-//! Callers must err in different directions, so "sealed" has four meanings:
+//! An application's own document may look similar, and each caller must err in its own safe direction. So there are
+//! four tests:
 //!
 //! - [`content`]: readers decrypt or refuse whatever begins like an envelope.
 //! - [`is_opaque`]: differences and messages do not look into an object of that shape, whatever its text.
@@ -12,7 +14,8 @@ pub const MEMBER: &str = "$sealed";
 /// The member in which an environment's secret lists its references.
 pub const USES: &str = "$uses";
 
-/// Returns whether an object with [`MEMBER`] has no other member, except for a list in [`USES`].
+/// Returns whether an object with [`MEMBER`] has no other member, except for a list in [`USES`]. The caller counts the
+/// members, because each has its own representation of JSON.
 pub fn is_opaque(member_count: usize, has_uses: bool) -> bool {
     member_count == 1 + usize::from(has_uses)
 }

@@ -1,4 +1,5 @@
-//! The keys below a prefix as one nested value. The rest of each key is split at its slashes.
+//! Arranges the keys below a prefix as one nested value. The rest of each key is split at its slashes, so the keys
+//! `db/host` and `db/port` become `{"db": {"host": …, "port": …}}`.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -28,6 +29,7 @@ pub struct Tree<'k, V> {
     pub value: Option<V>,
     /// In the order in which they were first met.
     pub children: Vec<(&'k [u8], Tree<'k, V>)>,
+    /// The index in `children` of each name.
     positions: HashMap<&'k [u8], usize>,
 }
 
@@ -39,7 +41,8 @@ impl<'k, V> Tree<'k, V> {
             if parts(key).nth(MAX_PARTS).is_some() {
                 return Err(TooManyParts(String::from_utf8_lossy(key).into_owned()));
             }
-            parts(key).fold(&mut root, Tree::child).value = Some(value);
+            let place = parts(key).fold(&mut root, Tree::child);
+            place.value = Some(value);
         }
         root.value = None;
         Ok(root)
@@ -80,17 +83,22 @@ pub fn to_json<'a>(entries: impl IntoIterator<Item = (&'a [u8], &'a [u8])>) -> R
     Ok(render(&Tree::of(settings)?, None).into_owned())
 }
 
-/// `inherited` is what a shorter key has at this place.
+/// Returns the JSON of one place in the tree. `inherited` is what the document of a shorter key has at this place.
 fn render<'a>(tree: &Tree<'a, &'a [u8]>, inherited: Option<&'a str>) -> Cow<'a, str> {
     let own = tree.value.map_or(inherited, json::parse);
-    if let Some(value) = tree.value.filter(|_| tree.children.is_empty()) {
-        return own.map_or_else(
-            || json::quote(&String::from_utf8_lossy(value)).into(),
-            Cow::Borrowed,
-        );
+    if let Some(value) = tree.value
+        && tree.children.is_empty()
+    {
+        return match own {
+            Some(json) => Cow::Borrowed(json),
+            None => json::quote(&String::from_utf8_lossy(value)).into(),
+        };
     }
+
+    // The members of the place's own value come first, except for those that a child replaces and inherits.
     let items = own.and_then(Container::of).map_or(Vec::new(), |own| own.items);
-    let (mut members, mut replaced) = (Vec::new(), HashMap::new());
+    let mut members = Vec::new();
+    let mut replaced = HashMap::new();
     for (index, item) in items.iter().enumerate() {
         let name = item.decoded_name().unwrap_or_else(|| index.to_string().into());
         if tree.get(name.as_bytes()).is_some() {
@@ -99,6 +107,7 @@ fn render<'a>(tree: &Tree<'a, &'a [u8]>, inherited: Option<&'a str>) -> Cow<'a, 
             members.push((json::quote(&name), Cow::Borrowed(item.value)));
         }
     }
+
     for (name, child) in &tree.children {
         let value = render(child, replaced.get(*name).copied());
         members.push((json::quote(&String::from_utf8_lossy(name)), value));

@@ -97,10 +97,8 @@ fn layers_hide_or_patch_later_ones() {
         let combined = layers(merge).combine(values.iter().map(|value| value.as_bytes()));
         combined.map(text)
     };
-    let (top, base) = (
-        r#"{"a":{"x":null,"y":2}, "l":[1]}"#,
-        r#"{"l":[2,3],"a":{"x":1,"z":1.0},"k":null}"#,
-    );
+    let top = r#"{"a":{"x":null,"y":2}, "l":[1]}"#;
+    let base = r#"{"l":[2,3],"a":{"x":1,"z":1.0},"k":null}"#;
     assert_eq!(combine(false, &[top, base]).unwrap(), top);
     assert_eq!(combine(true, &[top]).unwrap(), top);
     assert_eq!(
@@ -199,7 +197,8 @@ proptest! {
 
     #[test]
     fn edits_agree_with_decoded_documents(document in value(), path in "[ab0](\\.[ab0]){0,2}", new in value()) {
-        let (before, new_text) = (serde_json::to_vec_pretty(&document).unwrap(), new.to_string());
+        let before = serde_json::to_vec_pretty(&document).unwrap();
+        let new_text = new.to_string();
         let pointer = format!("/{}", path.replace('.', "/"));
         let found = json::find(&before, path.as_bytes()).map(|found| serde_json::from_slice::<Value>(found).unwrap());
         prop_assert_eq!(found.as_ref(), document.pointer(&pointer));
