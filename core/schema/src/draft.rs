@@ -1,4 +1,4 @@
-//! The versions of JSON Schema.
+//! The versions of JSON Schema, which are called drafts, and how a schema's `$schema` names one.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! Drafts a schema from a value.
+//! Writes a first JSON Schema for a key from its present value, as a starting point that people then tighten.
 
 use std::collections::HashMap;
 
@@ -49,11 +49,14 @@ pub fn infer(value: &[u8]) -> Result<Value, InferError> {
 
 /// Returns one schema for all the values at one place, such as the items of a list.
 fn describe(values: &[&Value], depth: usize) -> Value {
+    if depth == MAX_DEPTH {
+        return json!({});
+    }
+
     let mut types = Vec::from_iter(values.iter().copied().map(type_name));
     types.sort_unstable();
     types.dedup();
     let mut schema = match types[..] {
-        _ if depth == MAX_DEPTH => return json!({}),
         [] | ["null"] => return json!({}),
         // PHP writes an empty map as `[]`.
         ["array"] if values.iter().all(|value| **value == json!([])) => {
@@ -62,8 +65,10 @@ fn describe(values: &[&Value], depth: usize) -> Value {
         [only] => json!({ "type": only }),
         _ => json!({ "type": types }),
     };
-    // The map keeps the order in which the names first occur.
-    let (mut properties, mut members) = (Map::new(), HashMap::<&str, Vec<&Value>>::new());
+
+    // The members of all objects are grouped by name. `properties` keeps the order in which the names first occur.
+    let mut properties = Map::new();
+    let mut members = HashMap::<&str, Vec<&Value>>::new();
     for (name, member) in values.iter().filter_map(|value| value.as_object()).flatten() {
         properties.entry(name).or_insert(Value::Null);
         members.entry(name).or_default().push(member);
@@ -74,6 +79,7 @@ fn describe(values: &[&Value], depth: usize) -> Value {
     if !properties.is_empty() {
         schema["properties"] = properties.into();
     }
+
     let items = Vec::from_iter(values.iter().filter_map(|value| value.as_array()).flatten());
     if !items.is_empty() {
         schema["items"] = describe(&items, depth + 1);

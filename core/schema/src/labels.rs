@@ -1,4 +1,5 @@
-//! Searches the titles and descriptions of a schema.
+//! Searches the titles and descriptions in a JSON Schema, so that a search can find a setting by what its schema says
+//! about it.
 
 use std::collections::{HashSet, VecDeque};
 
@@ -19,16 +20,24 @@ pub struct Label {
 
 /// Returns the outermost title or description that contains `text`. Each subschema is visited at most once.
 pub fn find_label(schema: &[u8], text: &str, case_sensitive: bool) -> Option<Label> {
-    let fold = |text: &str| match case_sensitive {
-        true => text.to_owned(),
-        false => text.to_lowercase(),
+    let fold = |text: &str| {
+        if case_sensitive {
+            text.to_owned()
+        } else {
+            text.to_lowercase()
+        }
     };
-    let (root, wanted) = (serde_json::from_slice::<Value>(schema).ok()?, fold(text));
-    let (mut waiting, mut seen) = (VecDeque::from([(&root, String::new())]), HashSet::new());
+    let root = serde_json::from_slice::<Value>(schema).ok()?;
+    let wanted = fold(text);
+
+    // The search is breadth-first. References can form a cycle, so it remembers what it has seen.
+    let mut waiting = VecDeque::from([(&root, String::new())]);
+    let mut seen = HashSet::new();
     while let Some((schema, path)) = waiting.pop_front() {
         if !seen.insert(std::ptr::from_ref(schema)) {
             continue;
         }
+
         let mut labels = ["title", "description"]
             .into_iter()
             .filter_map(|name| schema[name].as_str());
@@ -36,35 +45,51 @@ pub fn find_label(schema: &[u8], text: &str, case_sensitive: bool) -> Option<Lab
             let text = clip(label);
             return Some(Label { path, text });
         }
-        let below = |name: &str| match path.as_str() {
-            "" => clip_to(name, MAX_PATH_BYTES),
-            path => clip_to(&format!("{path}.{name}"), MAX_PATH_BYTES),
-        };
-        for (keyword, content) in schema.as_object().into_iter().flatten() {
-            let parts = content
-                .as_array()
-                .map_or(std::slice::from_ref(content), Vec::as_slice);
-            let members = content.as_object().into_iter().flatten();
-            match keyword.as_str() {
-                "properties" => waiting.extend(
-                    members.map(|(name, part)| (part, below(&name.replace('\\', r"\\").replace('.', r"\.")))),
-                ),
-                "patternProperties" => waiting.extend(members.map(|(_, part)| (part, below("*")))),
-                "items" | "prefixItems" | "additionalProperties" => {
-                    waiting.extend(parts.iter().map(|part| (part, below("*"))));
-                }
-                "allOf" | "anyOf" | "oneOf" | "then" | "else" => {
-                    waiting.extend(parts.iter().map(|part| (part, path.clone())));
-                }
-                "$ref" => {
-                    let target = content
-                        .as_str()
-                        .and_then(|it| root.pointer(it.strip_prefix('#')?));
-                    waiting.extend(target.map(|part| (part, path.clone())));
-                }
-                _ => {}
-            }
-        }
+        add_subschemas(&root, schema, &path, &mut waiting);
     }
     None
+}
+
+/// Appends the direct subschemas of the schema for the field at `path`, each with the path of the field that it
+/// describes.
+fn add_subschemas<'a>(
+    root: &'a Value,
+    schema: &'a Value,
+    path: &str,
+    waiting: &mut VecDeque<(&'a Value, String)>,
+) {
+    let below = |name: &str| match path {
+        "" => clip_to(name, MAX_PATH_BYTES),
+        path => clip_to(&format!("{path}.{name}"), MAX_PATH_BYTES),
+    };
+
+    for (keyword, content) in schema.as_object().into_iter().flatten() {
+        // Depending on its keyword, the content is one subschema, a list of them, or an object of them.
+        let parts = content
+            .as_array()
+            .map_or(std::slice::from_ref(content), Vec::as_slice);
+        let members = content.as_object().into_iter().flatten();
+        match keyword.as_str() {
+            "properties" => {
+                for (name, part) in members {
+                    let escaped = name.replace('\\', r"\\").replace('.', r"\.");
+                    waiting.push_back((part, below(&escaped)));
+                }
+            }
+            "patternProperties" => waiting.extend(members.map(|(_, part)| (part, below("*")))),
+            "items" | "prefixItems" | "additionalProperties" => {
+                waiting.extend(parts.iter().map(|part| (part, below("*"))));
+            }
+            "allOf" | "anyOf" | "oneOf" | "then" | "else" => {
+                waiting.extend(parts.iter().map(|part| (part, path.to_owned())));
+            }
+            "$ref" => {
+                let pointer = content.as_str().and_then(|reference| reference.strip_prefix('#'));
+                if let Some(target) = pointer.and_then(|pointer| root.pointer(pointer)) {
+                    waiting.push_back((target, path.to_owned()));
+                }
+            }
+            _ => {}
+        }
+    }
 }

@@ -1,4 +1,7 @@
-//! The meta-schemas of the drafts, derived from the table of keywords, for schemas that refer to them.
+//! Builds the meta-schema of each draft of JSON Schema, which is the schema that valid schemas satisfy.
+//!
+//! A user's schema may refer to a meta-schema by its URI. Nothing is ever downloaded, so each one is derived from the
+//! table of keywords in `vocabulary.rs`.
 
 use std::sync::LazyLock;
 
@@ -15,13 +18,16 @@ pub(crate) fn schema(draft: Draft) -> &'static Value {
 }
 
 fn build(draft: Draft) -> Value {
+    // Each keyword of the draft is a property, whose schema follows from the kind of its value.
     let of = |holds| value_of(holds, draft);
     let terms = TERMS.iter().filter(|term| term.is_in(draft));
     let mut properties: Map<String, Value> =
         terms.map(|term| (term.name.to_owned(), of(term.holds))).collect();
     let mut meta = json!({ "type": ["object", "boolean"] });
     meta[draft.id_keyword()] = draft.uri().into();
-    let name = |pattern: &str| json!({ "type": "string", "pattern": pattern });
+
+    // Each draft has a few rules that the table does not express.
+    let matching = |pattern: &str| json!({ "type": "string", "pattern": pattern });
     match draft {
         Draft::V4 => {
             meta["type"] = "object".into();
@@ -35,17 +41,18 @@ fn build(draft: Draft) -> Value {
         Draft::V6 | Draft::V7 => {}
         Draft::V2019 => {
             meta["$recursiveAnchor"] = true.into();
-            properties["$anchor"] = name(r"^[A-Za-z][\w.:-]*$");
+            properties["$anchor"] = matching(r"^[A-Za-z][\w.:-]*$");
         }
         Draft::V2020 => {
             meta["$dynamicAnchor"] = "meta".into();
             for keyword in ["$anchor", "$dynamicAnchor"] {
-                properties[keyword] = name(r"^[A-Za-z_][\w.-]*$");
+                properties[keyword] = matching(r"^[A-Za-z_][\w.-]*$");
             }
         }
     }
+
     if draft >= Draft::V2019 {
-        properties["$id"] = name("^[^#]*#?$");
+        properties["$id"] = matching("^[^#]*#?$");
         properties.insert("dependencies".to_owned(), of(Holds::Dependencies));
     } else {
         // Other schemas refer to these by name.
@@ -62,6 +69,7 @@ fn build(draft: Draft) -> Value {
             "stringArray": of(Holds::Names),
         });
     }
+
     meta["properties"] = properties.into();
     meta
 }

@@ -1,4 +1,6 @@
-//! The keywords of all drafts, and what their values hold.
+//! The table of JSON Schema's keywords: in which drafts each exists, what kind of value it holds, and what it is for.
+//!
+//! Code that walks through a schema, the warnings and the meta-schemas all read this one table.
 
 use serde_json::{Map, Value};
 
@@ -15,15 +17,23 @@ pub(crate) enum Holds {
     /// An object whose members are schemas or lists of names.
     Dependencies,
     Any,
+    /// A list of any values.
     Values,
     Text,
+    /// A boolean.
     Flag,
     Number,
+    /// A number above 0.
     Positive,
+    /// An integer that is not negative.
     Count,
+    /// The name of a type, or a list of such names.
     Types,
+    /// A list of the names of properties.
     Names,
+    /// An object whose members are such lists.
     NameLists,
+    /// An object whose members are booleans.
     Vocabularies,
 }
 

@@ -23,37 +23,65 @@ const MAX_PLACES: usize = 3;
 /// Why a keyword checks nothing.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 enum Cause {
+    /// A `$schema` that names JSON Schema, but no draft of it.
     Unversioned,
     /// A `$schema` below an unknown keyword, where no subschema is expected.
     Misplaced(Draft),
+    /// In this draft, a `$ref` replaces the checks beside it.
     BesideRef(Draft),
+    /// The schema is written for this draft, which lacks the keyword.
     OtherDraft(Draft),
     /// The keyword works only together with this.
     Lacks(&'static str),
     /// The keyword applies only to this type, which `type` excludes.
     OtherType(&'static str),
+    /// The keyword only describes a string's content, as `format` does.
     Content,
+    /// No draft has the keyword.
     Unknown,
 }
 
-/// All places at which one keyword has one cause.
-struct Finding<'s> {
+/// A keyword that checks nothing, with all places at which it has the same cause.
+struct IdleKeyword<'s> {
     keyword: &'s str,
     cause: Cause,
+    /// The first places, as quoted JSON pointers.
     places: Vec<String>,
     count: usize,
 }
 
 /// Returns the warnings for the compiled subschemas, which include everything that a reference reaches.
 pub(crate) fn find(index: &Index<'_>, nodes: &[Node]) -> Vec<String> {
+    let mut findings = idle_keywords(index, nodes);
+    // Only unknown keywords can be numerous, and they must not displace the others.
+    findings.sort_by_key(|finding| finding.cause == Cause::Unknown);
+
+    let mut warnings: Vec<String> = findings
+        .iter()
+        .take(MAX_WARNINGS)
+        .map(IdleKeyword::text)
+        .collect();
+    if findings.len() > MAX_WARNINGS {
+        warnings.push(format!(
+            "{} more keywords check nothing",
+            findings.len() - MAX_WARNINGS
+        ));
+    }
+    warnings
+}
+
+/// Finds the keywords that check nothing, in the order in which they first occur.
+fn idle_keywords<'s>(index: &Index<'s>, nodes: &[Node]) -> Vec<IdleKeyword<'s>> {
+    // This tells whether a reference leads to a place, or to something inside it.
     let compiled: BTreeSet<&str> = nodes.iter().map(|node| &*node.pointer).collect();
     let holds_target = |at: &str| {
         let inside = format!("{at}/");
         let next = compiled.range(inside.as_str()..).next();
         compiled.contains(at) || next.is_some_and(|pointer| pointer.starts_with(&inside))
     };
-    let mut findings: Vec<Finding<'_>> = Vec::new();
-    let mut numbers = HashMap::new();
+
+    let mut findings: Vec<IdleKeyword<'_>> = Vec::new();
+    let mut positions = HashMap::new();
     for node in nodes {
         let Some(Value::Object(subschema)) = index.value_at(&node.pointer) else {
             continue;
@@ -68,34 +96,27 @@ pub(crate) fn find(index: &Index<'_>, nodes: &[Node]) -> Vec<String> {
             if cause == Cause::Unknown && holds_target(&at) {
                 continue;
             }
-            let number = *numbers.entry((keyword, cause)).or_insert(findings.len());
-            if number == findings.len() {
-                findings.push(Finding {
+
+            let position = *positions.entry((keyword, cause)).or_insert(findings.len());
+            if position == findings.len() {
+                findings.push(IdleKeyword {
                     keyword,
                     cause,
                     places: Vec::new(),
                     count: 0,
                 });
             }
-            let finding = &mut findings[number];
+            let finding = &mut findings[position];
             finding.count += 1;
             if finding.places.len() < MAX_PLACES {
                 finding.places.push(format!("{:?}", clip(&at)));
             }
         }
     }
-    // Only unknown keywords can be numerous, and they must not displace the others.
-    findings.sort_by_key(|finding| finding.cause == Cause::Unknown);
-    let mut warnings: Vec<String> = findings.iter().take(MAX_WARNINGS).map(Finding::text).collect();
-    if findings.len() > MAX_WARNINGS {
-        warnings.push(format!(
-            "{} more keywords check nothing",
-            findings.len() - MAX_WARNINGS
-        ));
-    }
-    warnings
+    findings
 }
 
+/// Returns why a keyword of a subschema checks nothing, or `None` if it does what its author expects.
 fn cause(keyword: &str, subschema: &Map<String, Value>, draft: Draft) -> Option<Cause> {
     if is_annotation(keyword) {
         return None;
@@ -107,20 +128,26 @@ fn cause(keyword: &str, subschema: &Map<String, Value>, draft: Draft) -> Option<
         Some(_) if is_hidden_by_ref(keyword, subschema, draft) => return Some(Cause::BesideRef(draft)),
         Some(_) => {}
     }
+
     if let Some(needed) = type_checked_by(keyword)
         && subschema.get("type").is_some_and(|types| !allows(types, needed))
     {
         return Some(Cause::OtherType(needed));
     }
+    if keyword == "$schema" {
+        let uri = subschema[keyword].as_str().unwrap_or_default();
+        if Draft::of_uri(uri) != Some(draft) {
+            return Some(Cause::Misplaced(draft));
+        }
+        return Draft::is_unversioned(uri).then_some(Cause::Unversioned);
+    }
+    missing_partner(keyword, subschema, draft).map(Cause::Lacks)
+}
+
+/// If a keyword works only together with another one that the subschema lacks, this names the other one.
+fn missing_partner(keyword: &str, subschema: &Map<String, Value>, draft: Draft) -> Option<&'static str> {
     let has = |name| subschema.contains_key(name);
     let (works, partner) = match keyword {
-        "$schema" => {
-            let uri = subschema[keyword].as_str().unwrap_or_default();
-            return match Draft::of_uri(uri) == Some(draft) {
-                true => Draft::is_unversioned(uri).then_some(Cause::Unversioned),
-                false => Some(Cause::Misplaced(draft)),
-            };
-        }
         "if" => (has("then") || has("else"), "\"then\" or \"else\""),
         "then" | "else" => (has("if"), "\"if\""),
         "minContains" | "maxContains" => (has("contains"), "\"contains\""),
@@ -132,7 +159,7 @@ fn cause(keyword: &str, subschema: &Map<String, Value>, draft: Draft) -> Option<
         "exclusiveMaximum" if draft == Draft::V4 => (has("maximum"), "\"maximum\""),
         _ => return None,
     };
-    (!works).then_some(Cause::Lacks(partner))
+    (!works).then_some(partner)
 }
 
 /// Returns the type of the values that a keyword checks, if it accepts all others.
@@ -165,12 +192,13 @@ fn allows(types: &Value, name: &str) -> bool {
     }
 }
 
-impl Finding<'_> {
+impl IdleKeyword<'_> {
     fn text(&self) -> String {
         let mut places = self.places.join(", ");
         if self.count > self.places.len() {
             places += &format!(" and {} more", self.count - self.places.len());
         }
+
         let why = match self.cause {
             Cause::Unversioned => {
                 let uri = Draft::V7.uri();

@@ -1,4 +1,6 @@
-//! Rewrites common expressions that the `regex` crate cannot read as they are.
+//! JSON Schema's patterns have JavaScript's syntax, of which the `regex` crate lacks some parts. This file rewrites the
+//! two that are common in schemas: look-aheads at the start, as in `^(?!admin)\w+$`, and braces and hyphens without an
+//! escape.
 
 /// Splits `source` into expressions that a text must match (`true`) or must not match (`false`).
 ///
@@ -10,7 +12,9 @@ pub(super) fn conditions(source: &str) -> Vec<(String, bool)> {
     let ["^", after @ ..] = &tokens[..] else {
         return whole();
     };
-    let (mut rest, mut conditions) = (after, Vec::new());
+
+    let mut rest = after;
+    let mut conditions = Vec::new();
     while let ["(", "?", kind @ ("=" | "!"), inside @ ..] = rest {
         let Some(end) = outside_groups(inside, ")") else {
             return whole();
@@ -18,6 +22,8 @@ pub(super) fn conditions(source: &str) -> Vec<(String, bool)> {
         conditions.push((format!("^(?:{})", inside[..end].concat()), *kind == "="));
         rest = &inside[end + 1..];
     }
+
+    // The split is wrong if a quantifier follows the look-ahead, or if the pattern has an alternative without it.
     let is_repeated = rest
         .first()
         .is_some_and(|token| token.starts_with(['*', '+', '?', '{']));
@@ -30,7 +36,8 @@ pub(super) fn conditions(source: &str) -> Vec<(String, bool)> {
 
 /// Returns the position of the first `wanted` that is in no group and no class.
 fn outside_groups(tokens: &[&str], wanted: &str) -> Option<usize> {
-    let (mut depth, mut in_class) = (0_usize, false);
+    let mut depth = 0_usize;
+    let mut in_class = false;
     tokens.iter().position(|token| {
         let is_found = !in_class && depth == 0 && *token == wanted;
         match (*token, in_class) {
@@ -52,7 +59,10 @@ fn tokens(source: &str) -> Vec<&str> {
             [b'\\', b'd' | b'D' | b'w' | b'W' | b's' | b'S', ..]
         )
     };
-    let (mut tokens, mut rest, mut in_class) = (Vec::new(), source, false);
+
+    let mut tokens = Vec::new();
+    let mut rest = source;
+    let mut in_class = false;
     while let Some(first) = rest.chars().next() {
         let length = match first {
             '\\' if matches!(rest.as_bytes(), [_, b'p' | b'P' | b'u', b'{', ..]) => {
@@ -64,18 +74,18 @@ fn tokens(source: &str) -> Vec<&str> {
         };
         let token;
         (token, rest) = rest.split_at(length);
-        if token == if in_class { "]" } else { "[" } {
+        let toggles_class = if in_class { "]" } else { "[" };
+        if token == toggles_class {
             in_class = !in_class;
         }
-        tokens.push(match token {
+
+        let is_beside_class = || is_class(rest) || tokens.last().is_some_and(|last: &&str| is_class(last));
+        let escaped = match token {
             "{" => r"\{",
-            "-" if in_class
-                && (is_class(rest) || tokens.last().is_some_and(|last: &&str| is_class(last))) =>
-            {
-                r"\-"
-            }
+            "-" if in_class && is_beside_class() => r"\-",
             token => token,
-        });
+        };
+        tokens.push(escaped);
     }
     tokens
 }
