@@ -1,34 +1,39 @@
-//! Builds a context from the `NAME=VALUE` that people type to try a flag.
+//! Builds the context for an evaluation from the `NAME=VALUE` pairs that people type to try a flag.
 
 use serde_json::{Map, Value as Json};
 
 use crate::MAX_DEPTH;
 
-/// Reads a typed value. One that is not JSON is a text.
+/// Reads a value that somebody has typed. A value that is not JSON is a text.
 pub fn typed_value(text: &str) -> Json {
-    // As a number, the version 2.10 would be 2.1.
-    let is_meant = |json: &Json| !json.is_f64() || !text.ends_with('0') || text.ends_with(".0");
-    serde_json::from_str(text)
-        .ok()
-        .filter(is_meant)
-        .unwrap_or_else(|| text.into())
+    let Ok(json) = serde_json::from_str::<Json>(text) else {
+        return text.into();
+    };
+
+    // As a number, the version 2.10 would be 2.1, so it stays a text.
+    let loses_last_zero = json.is_f64() && text.ends_with('0') && !text.ends_with(".0");
+    if loses_last_zero { text.into() } else { json }
 }
 
-/// Sets the attribute at a dotted path.
+/// Sets the attribute at a dotted path, such as `app.version`, and creates the objects on the way.
 pub fn set_attribute(context: &mut Map<String, Json>, path: &str, value: Json) {
-    // The plain name serves where the path is taken, as in `app=shop app.version=2`.
+    // With `app=shop app.version=2`, the value cannot be nested, because `app` is a text. So the whole path is also
+    // stored as one name, which a rule reads if it finds no nested attribute.
     context.insert(path.to_owned(), value.clone());
-    if let Some((first, rest)) = path
-        .split_once('.')
-        .filter(|it| it.1.split('.').count() < MAX_DEPTH)
-    {
-        let root = context.entry(first).or_insert(Json::Null);
-        let place = rest.split('.').try_fold(root, |place, part| match place {
-            Json::Null | Json::Object(_) => Some(&mut place[part]),
-            _ => None,
-        });
-        if let Some(place) = place {
-            *place = value;
-        }
+
+    let Some((first, rest)) = path.split_once('.') else {
+        return;
+    };
+    if rest.split('.').count() >= MAX_DEPTH {
+        return;
     }
+
+    let mut place = context.entry(first).or_insert(Json::Null);
+    for name in rest.split('.') {
+        if !matches!(place, Json::Null | Json::Object(_)) {
+            return;
+        }
+        place = &mut place[name];
+    }
+    *place = value;
 }

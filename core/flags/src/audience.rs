@@ -1,4 +1,5 @@
-//! Says in words who gets a flag, and when an edit changes that unexpectedly.
+//! Says in words who gets a feature flag, which is called its audience, and warns when an edit changes that
+//! unexpectedly.
 
 use serde_json::Value as Json;
 
@@ -12,10 +13,12 @@ pub fn audience(definition: &[u8]) -> String {
     with_state(is_on, &audience)
 }
 
+/// Adds to an audience whether the flag is on.
 pub(crate) fn with_state(is_on: bool, audience: &str) -> String {
-    match is_on {
-        true => format!("on {audience}"),
-        false => format!("off (when on, {audience})"),
+    if is_on {
+        format!("on {audience}")
+    } else {
+        format!("off (when on, {audience})")
     }
 }
 
@@ -33,34 +36,80 @@ pub fn summary(definition: &[u8]) -> (bool, String) {
 
 /// Returns a warning with both audiences, if an edit affects users whom it does not mention.
 pub fn audience_warning(before: &[u8], after: &[u8]) -> Option<String> {
-    let (old, new) = (Form::read(before)?, Form::read(after)?);
-    let has_only_users = new.share.is_none() && !new.users.is_empty();
-    let effect = if !new.conditions.is_empty() || old.audience() == new.audience() {
-        return None;
-    } else if !old.conditions.is_empty() {
-        match has_only_users || new.share == Some(0.0) {
-            true if old.share == Some(0.0) => return None,
-            true => "removing the last condition takes the flag from those who met it",
-            false => "removing the last condition opens the flag to those who did not meet it",
-        }
-    } else if has_only_users
-        && old.share.map_or(old.users.is_empty(), |share| share > 0.0)
-        && summary(before).0
-    {
-        "listing users without a percentage takes the flag from everybody else"
-    } else if new == Form::default() {
-        "a flag without users, conditions or a percentage is for everybody"
-    } else {
-        return None;
-    };
+    let effect = SideEffect::of_edit(before, after)?;
     Some(format!(
-        "{effect}. Before: {}. After: {}.",
+        "{}. Before: {}. After: {}.",
+        effect.sentence(),
         audience(before),
         audience(after)
     ))
 }
 
+/// What an edit of a flag does to users whom it does not mention.
+#[derive(Clone, Copy)]
+enum SideEffect {
+    /// The last condition is removed, and those who met it lose the flag.
+    TakenFromThoseWhoMetCondition,
+    /// The last condition is removed, and those who did not meet it get the flag.
+    OpenedBeyondCondition,
+    /// Only the listed users keep the flag.
+    TakenFromUnlistedUsers,
+    /// Nothing is left that restricts the flag.
+    OpenedToEverybody,
+}
+
+impl SideEffect {
+    /// Compares two definitions. A custom rule cannot be judged, so it has no side effect.
+    fn of_edit(before: &[u8], after: &[u8]) -> Option<SideEffect> {
+        let old = Form::read(before)?;
+        let new = Form::read(after)?;
+        if !new.conditions.is_empty() || old.audience() == new.audience() {
+            return None;
+        }
+
+        let has_only_users = new.share.is_none() && !new.users.is_empty();
+        if !old.conditions.is_empty() {
+            let excludes_unlisted = has_only_users || new.share == Some(0.0);
+            if !excludes_unlisted {
+                return Some(SideEffect::OpenedBeyondCondition);
+            }
+            // With a share of 0%, those who met the condition had nothing to lose.
+            if old.share == Some(0.0) {
+                return None;
+            }
+            return Some(SideEffect::TakenFromThoseWhoMetCondition);
+        }
+
+        let included_unlisted = old.share.map_or(old.users.is_empty(), |share| share > 0.0);
+        if has_only_users && included_unlisted {
+            let (was_on, _) = summary(before);
+            if was_on {
+                return Some(SideEffect::TakenFromUnlistedUsers);
+            }
+        }
+        (new == Form::default()).then_some(SideEffect::OpenedToEverybody)
+    }
+
+    fn sentence(self) -> &'static str {
+        match self {
+            SideEffect::TakenFromThoseWhoMetCondition => {
+                "removing the last condition takes the flag from those who met it"
+            }
+            SideEffect::OpenedBeyondCondition => {
+                "removing the last condition opens the flag to those who did not meet it"
+            }
+            SideEffect::TakenFromUnlistedUsers => {
+                "listing users without a percentage takes the flag from everybody else"
+            }
+            SideEffect::OpenedToEverybody => {
+                "a flag without users, conditions or a percentage is for everybody"
+            }
+        }
+    }
+}
+
 impl Form {
+    /// Names those who get the variant `on`, such as `3 listed users, and for 10% of all users`.
     pub(crate) fn audience(&self) -> String {
         let conditions = Vec::from_iter(self.conditions.iter().map(Condition::to_string)).join(" and ");
         let others = match (self.share, conditions.is_empty()) {
@@ -71,11 +120,13 @@ impl Form {
             (None | Some(100.0), false) => Some(format!("all with {conditions}")),
             (Some(share), false) => Some(format!("{share}% of those with {conditions}")),
         };
+
         let users = match &self.users[..] {
             [] => None,
             [user] => Some(format!("the user {user}")),
             users => Some(format!("{} listed users", users.len())),
         };
+
         match (users, others) {
             (Some(users), Some(others)) => format!("{users}, and for {others}"),
             (users, others) => users.or(others).unwrap_or_else(|| "nobody".to_owned()),

@@ -1,4 +1,5 @@
-//! Gives each user a place in a share: flagd's MurmurHash3 of deterministic CBOR (RFC 8949, section 4.2).
+//! The hash that places a user in a percentage rollout. As in flagd, it is the MurmurHash3 of the input in
+//! deterministic CBOR (RFC 8949, section 4.2).
 //!
 //! The result must never change, because that would move users between variants. `tests/flags.rs` has frozen vectors.
 
@@ -8,33 +9,42 @@ use smallvec::SmallVec;
 
 use crate::value::Value;
 
+/// An encoded value. A usual one needs no allocation.
 type Cbor = SmallVec<[u8; 128]>;
 
-/// Returns the number that decides the group of a subject in a release.
+// The major types of CBOR, which fill the upper three bits of an item's first byte.
+const UNSIGNED_INTEGER: u8 = 0;
+const NEGATIVE_INTEGER: u8 = 1;
+const TEXT: u8 = 3;
+const ARRAY: u8 = 4;
+
+/// Returns the number that decides to which group of a gradual release a subject, such as a user, belongs.
 pub fn hash_of_subject(release: i64, subject: &[u8]) -> u32 {
     hash_of_pair(&Value::Int(release), subject)
 }
 
-/// Hashes `[first, text]`.
+/// Hashes the list `[first, text]` without building it.
 pub(crate) fn hash_of_pair(first: &Value, text: &[u8]) -> u32 {
     let mut cbor = Cbor::new();
-    head(&mut cbor, 4, 2);
+    head(&mut cbor, ARRAY, 2);
     encode(first, &mut cbor);
     encode(&Value::Text(Cow::Borrowed(text)), &mut cbor);
     murmur3::murmur3_32_of_slice(&cbor, 0)
 }
 
-/// Returns `None` if the value contains an object.
+/// Hashes any value. Returns `None` if the value contains an object.
 pub(crate) fn hash(value: &Value) -> Option<u32> {
     let mut cbor = Cbor::new();
     encode(value, &mut cbor).then(|| murmur3::murmur3_32_of_slice(&cbor, 0))
 }
 
+/// Appends the CBOR of a value. Returns false if the value contains an object.
 fn encode(value: &Value, out: &mut Cbor) -> bool {
     match value {
         Value::Null => out.push(0xf6),
         Value::Bool(flag) => out.push(0xf4 + u8::from(*flag)),
         Value::Int(number) => integer(out, (*number).into()),
+        // A whole float is encoded as an integer, so that 7.0 and 7 have one hash.
         Value::Float(number)
             if number.fract() == 0.0 && (i64::MIN as f64..u64::MAX as f64).contains(number) =>
         {
@@ -42,11 +52,11 @@ fn encode(value: &Value, out: &mut Cbor) -> bool {
         }
         Value::Float(number) => float(out, *number),
         Value::Text(text) => {
-            head(out, 3, text.len() as u64);
+            head(out, TEXT, text.len() as u64);
             out.extend_from_slice(text);
         }
         Value::List(items) => {
-            head(out, 4, items.len() as u64);
+            head(out, ARRAY, items.len() as u64);
             return items.iter().all(|item| encode(item, out));
         }
         Value::Object => return false,
@@ -56,11 +66,12 @@ fn encode(value: &Value, out: &mut Cbor) -> bool {
 
 fn integer(out: &mut Cbor, number: i128) {
     match u64::try_from(number) {
-        Ok(number) => head(out, 0, number),
-        Err(_) => head(out, 1, (-1 - number) as u64),
+        Ok(number) => head(out, UNSIGNED_INTEGER, number),
+        Err(_) => head(out, NEGATIVE_INTEGER, (-1 - number) as u64),
     }
 }
 
+/// Appends the start of an item: its major type, and its number or length in as few bytes as possible.
 fn head(out: &mut Cbor, major_type: u8, argument: u64) {
     let (code, size) = match argument {
         0..24 => (argument as u8, 0),
@@ -75,7 +86,7 @@ fn head(out: &mut Cbor, major_type: u8, argument: u64) {
     }
 }
 
-/// Uses the shortest of the three widths that keeps the number.
+/// Appends a float in the shortest of the three widths that keeps its value.
 fn float(out: &mut Cbor, number: f64) {
     if let Some(bits) = half(number) {
         out.push(0xf9);
@@ -89,15 +100,16 @@ fn float(out: &mut Cbor, number: f64) {
     }
 }
 
-/// Returns the bits of IEEE 754's binary16, if that has the number.
+/// Returns the bits of the number as a 16-bit float (IEEE 754's binary16), or `None` if that would change its value.
 fn half(number: f64) -> Option<u16> {
     let sign = u16::from(number < 0.0) << 15;
     if !number.is_finite() {
         return Some(if number.is_nan() { 0x7e00 } else { sign | 0x7c00 });
     }
+
     let exponent = ((number.abs().to_bits() >> 52) as i32 - 1023).max(-14);
-    // The leading bit of a normal number carries into the exponent's field.
     let significand = number.abs() * 2_f64.powi(10 - exponent);
-    (exponent <= 15 && significand.fract() == 0.0)
-        .then(|| sign | ((((exponent + 14) as u16) << 10) + significand as u16))
+    let fits = exponent <= 15 && significand.fract() == 0.0;
+    // The leading bit of a normal number carries into the exponent's field, so the bias is 14 instead of 15.
+    fits.then(|| sign | ((((exponent + 14) as u16) << 10) + significand as u16))
 }

@@ -1,4 +1,7 @@
-//! Says in words what a write does to a flag, for everybody who reviews or follows it.
+//! Says in words what a write does to a feature flag, for everybody who reviews or follows the write.
+//!
+//! The main part is the flag's audience before and after, such as `on for 10% of all users`. Whatever the audiences
+//! do not show, such as a changed variant, is listed as a detail.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
@@ -11,7 +14,7 @@ use crate::audience::{summary, with_state};
 use crate::flag::{Flag, parse, targeting};
 use crate::form::{Form, switch};
 
-/// A longer value is easier to compare field by field.
+/// A field with a longer value is only said to differ, because such values are easier to compare side by side.
 const MAX_QUOTED_BYTES: usize = 120;
 
 /// A flag's audience before and after a write. The texts quote the flag, so escape them for their destination.
@@ -31,146 +34,239 @@ impl FlagChange {
     /// Returns `None` unless the key is in a folder of flags, and one of its values is a flag. The caller must have
     /// hidden any secret.
     pub fn of(key: &[u8], before: Option<&[u8]>, after: Option<&[u8]>) -> Option<FlagChange> {
-        key.windows(FOLDER.len()).find(|it| *it == FOLDER.as_bytes())?;
-        // A promotion that leaves the state alone compares only the other fields.
+        let is_in_folder = key.windows(FOLDER.len()).any(|part| part == FOLDER.as_bytes());
+        if !is_in_folder {
+            return None;
+        }
+
+        // A promotion that leaves the state alone passes both values without it, and compares only the other fields.
         let lacks_state = |value: Option<&[u8]>| Some(!parse(value?).ok()?.contains_key("state"));
-        let is_part = [before, after].map(lacks_state) == [Some(true); 2];
-        let [old, new] = [before, after].map(|value| value.map(|value| Version::of(value, is_part)));
-        old.iter().chain(&new).find(|it| it.is_flag)?;
-        let [before, after] = [&old, &new].map(|it| it.as_ref().map(|it| it.audience.clone()));
+        let omits_state = [before, after].map(lacks_state) == [Some(true); 2];
+        let old = before.map(|value| DescribedFlag::of(value, omits_state));
+        let new = after.map(|value| DescribedFlag::of(value, omits_state));
+        if !old.iter().chain(&new).any(|described| described.is_flag) {
+            return None;
+        }
+
+        let before = old.as_ref().map(|old| old.audience.clone());
+        let after = new.as_ref().map(|new| new.audience.clone());
         let is_edit = old.is_some() && new.is_some();
+        // A flag that is created or deleted is compared with a blank one, so that only its own parts are listed.
         let (old, new) = match (old, new) {
             (Some(old), Some(new)) => (old, new),
-            (old, new) => (Version::of(Form::NEW, false), old.or(new)?),
+            (old, new) => (DescribedFlag::of(Form::NEW, false), old.or(new)?),
         };
-        let (mut details, mut quotes_all) = (Vec::new(), true);
-        if old.is_flag && new.is_flag {
-            details.extend(new.users_beyond(&old, if is_edit { "users added" } else { "users" }));
-            details.extend(old.users_beyond(&new, "users removed"));
-            for name in BTreeSet::from_iter(old.fields.keys().chain(new.fields.keys())) {
-                match [&old, &new].map(|it| it.fields.get(name).map_or("(none)", String::as_str)) {
-                    [was, is] if was == is => {}
-                    [was, is] if was.len().max(is.len()) > MAX_QUOTED_BYTES => {
-                        details.push(format!("{name} differs"));
-                        quotes_all = false;
-                    }
-                    [was, is] if is_edit => details.push(format!("{name}: {was} → {is}")),
-                    [_, is] if new.fields.contains_key(name) => details.push(format!("{name}: {is}")),
-                    _ => {}
-                }
-            }
-            details.extend((is_edit && old.rule != new.rule).then(|| "the rule differs".to_owned()));
-        }
-        details.extend(new.mistake.iter().map(|cause| format!("invalid: {cause}")));
-        details.extend(
-            new.is_inverted()
-                .then(|| "note: the variants on and off do not mean true and false".to_owned()),
-        );
-        let is_plain = |it: &Version| it.is_flag && it.mistake.is_none() && !it.is_inverted();
-        let says_something = before != after || !details.is_empty();
+
+        let details = Details::between(&old, &new, is_edit);
+        let says_something = before != after || !details.lines.is_empty();
+        let complete = old.is_ordinary()
+            && new.is_ordinary()
+            && old.custom_rule == new.custom_rule
+            && details.quotes_all_values
+            && says_something;
         Some(FlagChange {
-            complete: is_plain(&old)
-                && is_plain(&new)
-                && old.rule == new.rule
-                && quotes_all
-                && says_something,
             before,
             after,
-            details,
+            details: details.lines,
+            complete,
         })
     }
 
     /// Returns the audiences with an arrow between them, after `shorten` has been applied to each.
     pub fn audiences(&self, shorten: impl Fn(&str) -> String) -> String {
-        Vec::from_iter(self.before.iter().chain(&self.after).map(|it| shorten(it))).join(" → ")
+        let audiences = self.before.iter().chain(&self.after);
+        Vec::from_iter(audiences.map(|audience| shorten(audience))).join(" → ")
     }
 }
 
-/// One value of the key, divided into what its audience says and what it does not.
+/// The parts of a change that the two audiences do not show.
+struct Details {
+    lines: Vec<String>,
+    /// This is false if a changed value was too long to quote.
+    quotes_all_values: bool,
+}
+
+impl Details {
+    /// `is_edit` says that the key has a value both before and after the write.
+    fn between(old: &DescribedFlag, new: &DescribedFlag, is_edit: bool) -> Details {
+        let mut details = Details {
+            lines: Vec::new(),
+            quotes_all_values: true,
+        };
+
+        if old.is_flag && new.is_flag {
+            let label_of_added = if is_edit { "users added" } else { "users" };
+            details.lines.extend(new.users_beyond(old, label_of_added));
+            details.lines.extend(old.users_beyond(new, "users removed"));
+            details.add_changed_fields(old, new, is_edit);
+            if is_edit && old.custom_rule != new.custom_rule {
+                details.lines.push("the rule differs".to_owned());
+            }
+        }
+
+        if let Some(cause) = &new.mistake {
+            details.lines.push(format!("invalid: {cause}"));
+        }
+        if new.is_inverted() {
+            let note = "note: the variants on and off do not mean true and false";
+            details.lines.push(note.to_owned());
+        }
+        details
+    }
+
+    fn add_changed_fields(&mut self, old: &DescribedFlag, new: &DescribedFlag, is_edit: bool) {
+        let names = BTreeSet::from_iter(old.fields.keys().chain(new.fields.keys()));
+        for name in names {
+            let [old_value, new_value] =
+                [old, new].map(|flag| flag.fields.get(name).map_or("(none)", String::as_str));
+            if old_value == new_value {
+                continue;
+            }
+
+            if old_value.len().max(new_value.len()) > MAX_QUOTED_BYTES {
+                self.lines.push(format!("{name} differs"));
+                self.quotes_all_values = false;
+            } else if is_edit {
+                self.lines.push(format!("{name}: {old_value} → {new_value}"));
+            } else if new.fields.contains_key(name) {
+                self.lines.push(format!("{name}: {new_value}"));
+            }
+        }
+    }
+}
+
+/// One value of the key, divided into its audience and the parts that the audience does not show.
 #[derive(Default)]
-struct Version {
+struct DescribedFlag {
+    /// Whether readers can evaluate the value as a flag.
     is_flag: bool,
+    /// Why writers refuse the value.
     mistake: Option<String>,
     audience: String,
+    /// The listed users, in quotes where necessary.
     users: Vec<String>,
     /// The variants and the fields that only describe the flag, as they are written.
     fields: BTreeMap<String, String>,
-    /// The default variant and a rule that no form expresses, as they are written.
-    rule: Option<[Option<String>; 2]>,
+    /// If no [`Form`] expresses the rule, these are `defaultVariant` and `targeting`, as they are written.
+    custom_rule: Option<[Option<String>; 2]>,
 }
 
-impl Version {
-    fn of(value: &[u8], is_part: bool) -> Version {
-        let whole = is_part.then(|| switch(value, true).ok()).flatten();
-        let definition = whole.as_deref().unwrap_or(value);
+impl DescribedFlag {
+    /// With `omits_state`, the value has no field `state`, and the audience does not say whether the flag is on.
+    fn of(value: &[u8], omits_state: bool) -> DescribedFlag {
+        // A definition compiles only with a state.
+        let with_any_state = if omits_state {
+            switch(value, true).ok()
+        } else {
+            None
+        };
+        let definition = with_any_state.as_deref().unwrap_or(value);
         let flag = match Flag::compile(b"", definition) {
             Ok(flag) => flag,
             Err(invalid) => {
-                return Version {
+                return DescribedFlag {
                     audience: "not a valid flag".to_owned(),
                     mistake: Some(invalid.to_string()),
-                    ..Version::default()
+                    ..DescribedFlag::default()
                 };
             }
         };
-        let raw: BTreeMap<String, &RawValue> = serde_json::from_slice(definition).unwrap_or_default();
-        let mut fields = BTreeMap::from_iter(raw.iter().map(|(name, it)| (word(name), it.get().to_owned())));
-        let [_, _, rule @ ..] =
-            ["state", "variants", "defaultVariant", "targeting"].map(|name| fields.remove(name));
-        let metadata = raw.get("metadata").filter(|_| !raw.contains_key("description"));
-        if let Some(Ok(mut rest)) =
-            metadata.map(|it| serde_json::from_str::<BTreeMap<String, &RawValue>>(it.get()))
-            && let Some(description) = rest.remove("description")
-        {
-            fields.insert("description".to_owned(), description.get().to_owned());
-            fields.remove("metadata");
-            let rest = serde_json::to_string(&rest).ok().filter(|_| !rest.is_empty());
-            fields.extend(rest.map(|it| ("metadata".to_owned(), it)));
+
+        // The audience covers the state and the rule, and each variant is compared as a field of its own.
+        let members: BTreeMap<String, &RawValue> = serde_json::from_slice(definition).unwrap_or_default();
+        let mut fields = BTreeMap::new();
+        for (name, json) in &members {
+            fields.insert(quoted_if_odd(name), json.get().to_owned());
         }
-        let variants = flag.variants().iter();
-        fields.extend(variants.map(|it| (format!("variant {}", word(&it.name)), it.json.clone())));
+        fields.remove("state");
+        fields.remove("variants");
+        let rule = [fields.remove("defaultVariant"), fields.remove("targeting")];
+        lift_description(&members, &mut fields);
+        for variant in flag.variants() {
+            let label = format!("variant {}", quoted_if_odd(&variant.name));
+            fields.insert(label, variant.json.clone());
+        }
+
         let form = Form::read(definition).map(|form| Form {
-            users: form.users.iter().map(|id| word(id)).collect(),
+            users: form.users.iter().map(|id| quoted_if_odd(id)).collect(),
             ..form
         });
-        let has_rule = form.is_none() && parse(definition).is_ok_and(|it| targeting(&it).is_some());
-        let (is_on, audience) = summary(definition);
-        let audience = (form.as_ref()).map_or(audience, |form| format!("for {}", form.audience()));
-        Version {
+        let has_custom_rule =
+            form.is_none() && parse(definition).is_ok_and(|members| targeting(&members).is_some());
+
+        let (is_on, mut audience) = summary(definition);
+        if let Some(form) = &form {
+            // Unlike the summary, this has the id of a single user in quotes where necessary.
+            audience = format!("for {}", form.audience());
+        }
+        if !omits_state {
+            audience = with_state(is_on, &audience);
+        }
+
+        DescribedFlag {
             is_flag: true,
             mistake: flag.check().err().map(|invalid| invalid.to_string()),
-            audience: if is_part {
-                audience
-            } else {
-                with_state(is_on, &audience)
-            },
+            audience,
             users: form.map(|form| form.users).unwrap_or_default(),
             fields,
-            rule: has_rule.then_some(rule),
+            custom_rule: has_custom_rule.then_some(rule),
         }
     }
 
-    /// An audience names those who get the variant `on`, and so misleads if that is `false`.
+    /// Returns whether the value is a valid flag whose audience can be taken at its word.
+    fn is_ordinary(&self) -> bool {
+        self.is_flag && self.mistake.is_none() && !self.is_inverted()
+    }
+
+    /// Returns whether `on` is false or `off` is true. An audience names those who get `on`, so it would then mislead.
     fn is_inverted(&self) -> bool {
-        let has = |name: &str, value: &str| self.fields.get(name).is_some_and(|it| it == value);
+        let has = |name: &str, value: &str| self.fields.get(name).is_some_and(|json| json == value);
         has("variant on", "false") || has("variant off", "true")
     }
 
-    /// Lists the users that `other` lacks, unless the audience names the only one.
-    fn users_beyond(&self, other: &Version, label: &str) -> Option<String> {
+    /// Lists the users that `other` lacks, unless there is only one user, whom the audience names already.
+    fn users_beyond(&self, other: &DescribedFlag, label: &str) -> Option<String> {
         let known = HashSet::<_>::from_iter(&other.users);
         let users = Vec::from_iter(self.users.iter().filter(|id| !known.contains(id)).cloned());
-        let is_named =
+        let is_named_by_audience =
             matches!(&self.users[..], [id] if self.audience.contains(&format!("for the user {id}")));
-        (!users.is_empty() && !is_named).then(|| format!("{label}: {}", users.join(", ")))
+        if users.is_empty() || is_named_by_audience {
+            return None;
+        }
+        Some(format!("{label}: {}", users.join(", ")))
+    }
+}
+
+/// If a flag has its description inside `metadata`, this makes it a field of its own, so that it is compared by itself.
+fn lift_description(members: &BTreeMap<String, &RawValue>, fields: &mut BTreeMap<String, String>) {
+    if members.contains_key("description") {
+        return;
+    }
+    let Some(metadata) = members.get("metadata") else {
+        return;
+    };
+    let Ok(mut metadata) = serde_json::from_str::<BTreeMap<String, &RawValue>>(metadata.get()) else {
+        return;
+    };
+    let Some(description) = metadata.remove("description") else {
+        return;
+    };
+
+    fields.insert("description".to_owned(), description.get().to_owned());
+    fields.remove("metadata");
+    if !metadata.is_empty()
+        && let Ok(rest) = serde_json::to_string(&metadata)
+    {
+        fields.insert("metadata".to_owned(), rest);
     }
 }
 
 /// Quotes a name that could otherwise pass for a part of the sentence.
-fn word(name: &str) -> String {
-    let is_plain = |it: char| it.is_alphanumeric() || "@._+-".contains(it);
-    match !name.is_empty() && name.chars().all(is_plain) {
-        true => name.to_owned(),
-        false => Json::from(name).to_string(),
+fn quoted_if_odd(name: &str) -> String {
+    let is_plain = |letter: char| letter.is_alphanumeric() || "@._+-".contains(letter);
+    if !name.is_empty() && name.chars().all(is_plain) {
+        name.to_owned()
+    } else {
+        Json::from(name).to_string()
     }
 }

@@ -1,4 +1,7 @@
-//! A condition as people write it, such as `country in DE,AT`, and its JsonLogic.
+//! A condition of a feature flag as people write it, such as `country in DE,AT`.
+//!
+//! A flag stores its rule as JsonLogic. This file parses a typed condition, translates it into JsonLogic and back,
+//! and warns of values that may not mean what their author thinks.
 
 use std::fmt;
 use std::str::FromStr;
@@ -32,7 +35,7 @@ pub struct Condition {
 /// Conditions that were typed with `and` between them.
 #[derive(Clone, Debug, Default)]
 pub struct Conditions {
-    /// Each as a stored flag would give it back.
+    /// The conditions, each in the spelling in which a stored flag would give it back.
     pub all: Vec<Condition>,
     /// See [`Condition::warning`].
     pub warnings: Vec<String>,
@@ -43,33 +46,38 @@ fn refusal(text: &str, cause: &str) -> Invalid {
 }
 
 impl Condition {
-    /// `contains` repeats its attribute for each value, so a short request could otherwise build a huge rule.
-    pub(crate) fn check_size(all: &[Condition]) -> Result<(), Invalid> {
-        let size = |it: &Condition| {
-            (it.attribute.len() + r#"{"in":["",{"merge":[{"var":""},[]]}]}"#.len())
-                * it.value.split(',').count()
-        };
-        let sizes = all
-            .iter()
-            .filter(|it| it.operator.ends_with("contains"))
-            .map(size);
-        match sizes.sum::<usize>() > MAX_DEFINITION_BYTES {
-            true => Err(Invalid::at(
+    /// Refuses conditions whose rule would be too large, before that rule is built. `contains` repeats its attribute
+    /// for each value, so a short request could otherwise build a huge rule.
+    pub(crate) fn check_size(conditions: &[Condition]) -> Result<(), Invalid> {
+        let mut rule_bytes = 0;
+        for condition in conditions {
+            if condition.operator.ends_with("contains") {
+                let bytes_per_value =
+                    condition.attribute.len() + r#"{"in":["",{"merge":[{"var":""},[]]}]}"#.len();
+                rule_bytes += bytes_per_value * condition.value.split(',').count();
+            }
+        }
+
+        if rule_bytes > MAX_DEFINITION_BYTES {
+            return Err(Invalid::at(
                 "",
                 "the rule is too large; expected fewer values after `contains`",
-            )),
-            false => Ok(()),
+            ));
         }
+        Ok(())
     }
 
-    /// Uses only flagd's operators, so that readers of every version can evaluate the rule.
+    /// Returns the condition as JsonLogic. It uses only flagd's operators, so that readers of every version can
+    /// evaluate the rule.
     pub(crate) fn to_rule(&self) -> Result<Json, Invalid> {
         let invalid = |cause: &str| refusal(&self.to_string(), cause);
-        let (attribute, operator) = (self.attribute.trim(), &*self.operator);
+        let attribute = self.attribute.trim();
+        let operator = self.operator.as_str();
         if attribute.is_empty() {
             return Err(invalid(EXPECTED));
         }
         Condition::check_size(std::slice::from_ref(self))?;
+
         let (items, rest) = operand::read(&self.value, LIST_OPERATORS.contains(&operator))
             .map_err(|cause| invalid(&cause))?;
         let ([first, ..], "") = (&items[..], rest.trim()) else {
@@ -77,6 +85,7 @@ impl Condition {
                 "expected one value or list; add a further condition, or use quotes",
             ));
         };
+
         let var = json!({ "var": attribute });
         Ok(match operator {
             "=" | "==" => equality(["==", "==="], attribute, first),
@@ -98,27 +107,32 @@ impl Condition {
         })
     }
 
-    /// Returns the condition that may have this rule. The caller must compare the two.
+    /// Undoes [`Condition::to_rule`]. A rule that somebody wrote by hand may only resemble a condition, so the caller
+    /// must check that the result has the same rule.
     pub(crate) fn guess(rule: &Json) -> Option<Condition> {
         let (name, arguments) = rule.as_object()?.iter().next()?;
-        let as_text = arguments[0].pointer("/cat/0");
-        let mut var = &as_text.unwrap_or(&arguments[0])["var"];
+        // A rule that compares the attribute as a text wraps it in `cat`.
+        let inside_cat = arguments[0].pointer("/cat/0");
+        let compares_text = inside_cat.is_some();
+        let mut var = &inside_cat.unwrap_or(&arguments[0])["var"];
         let list = |items: &mut dyn Iterator<Item = &Json>, may_be_number| {
             let texts = items.filter_map(Json::as_str);
             Vec::from_iter(texts.map(|text| operand::write(text, may_be_number))).join(",")
         };
+
         let (operator, value) = match (name.as_str(), &arguments[1]) {
             ("!", _) => {
                 let mut negated = Condition::guess(&arguments[0])?;
                 negated.operator.insert_str(0, "not ");
                 return Some(negated);
             }
+            // `contains` has one test for each value, and each test names the attribute.
             ("or", _) => {
                 var = &arguments[0]["in"][1]["merge"][0]["var"];
                 let mut items = arguments.as_array()?.iter().map(|test| &test["in"][0]);
                 ("contains".to_owned(), list(&mut items, true))
             }
-            ("in", Json::Array(items)) => ("in".to_owned(), list(&mut items.iter(), as_text.is_some())),
+            ("in", Json::Array(items)) => ("in".to_owned(), list(&mut items.iter(), compares_text)),
             ("sem_ver", Json::String(comparison)) => (
                 format!("version{comparison}"),
                 operand::write(arguments[2].as_str()?, true),
@@ -129,12 +143,15 @@ impl Condition {
                     "!==" => "!=",
                     other => other,
                 };
-                let text = value.as_str().map(|text| operand::write(text, as_text.is_some()));
+                let text = value.as_str().map(|text| operand::write(text, compares_text));
                 (operator.to_owned(), text.unwrap_or_else(|| value.to_string()))
             }
         };
+
+        // A `var` with a default is a list, which begins with the name.
+        let attribute = var.get(0).unwrap_or(var).as_str()?;
         Some(Condition {
-            attribute: var.get(0).unwrap_or(var).as_str()?.to_owned(),
+            attribute: attribute.to_owned(),
             operator,
             value,
         })
@@ -142,7 +159,8 @@ impl Condition {
 
     /// Returns a newly typed condition as a stored flag would give it back.
     pub(crate) fn normalized(mut self) -> Result<Condition, Invalid> {
-        // As numbers, the versions 2.1 and 2.10 are equal. `to_rule` allows that, so that stored rules stay editable.
+        // As numbers, the versions 2.1 and 2.10 are equal. So a new condition quotes such a value, or is refused.
+        // `to_rule` still allows the number, so that stored rules stay editable.
         if self.compares_version_with_decimal() {
             if !ORDER_OPERATORS.contains(&&*self.operator) {
                 self.value = Json::from(self.value.trim()).to_string();
@@ -154,21 +172,24 @@ impl Condition {
         Ok(Condition::guess(&self.to_rule()?).unwrap_or(self))
     }
 
+    /// Returns whether the attribute's name suggests a version, and the value is one number such as 2.10.
     fn compares_version_with_decimal(&self) -> bool {
-        serde_json::from_str(&self.value).is_ok_and(|number: serde_json::Number| number.is_f64())
-            && self
-                .attribute
-                .to_lowercase()
-                .replace("conversion", "")
-                .contains("version")
-            && !LIST_OPERATORS.contains(&&*self.operator)
+        let is_decimal =
+            serde_json::from_str(&self.value).is_ok_and(|number: serde_json::Number| number.is_f64());
+        if !is_decimal || LIST_OPERATORS.contains(&&*self.operator) {
+            return false;
+        }
+        let name = self.attribute.to_lowercase().replace("conversion", "");
+        name.contains("version")
     }
 
     /// Warns of a typed value with a second reading, such as 2.10, which is right for a price and wrong for a version.
     pub fn warning(&self) -> Option<String> {
-        let (operator, value) = (&*self.operator, self.value.trim());
+        let operator = self.operator.as_str();
+        let value = self.value.trim();
         let is_list = LIST_OPERATORS.contains(&operator);
         let (items, _) = operand::read(value, is_list).ok()?;
+
         if let Some(text) = operand::doubtful(&items, is_list) {
             return Some(format!(
                 "{} is taken as one string; if that is what you mean, quote it",
@@ -181,71 +202,88 @@ impl Condition {
                     .to_owned(),
             );
         }
-        let (number, decimals) = (value.parse::<f64>().ok()?, value.split_once('.')?.1);
+
+        // What remains to check is a decimal number that may be meant as a version.
+        let number = value.parse::<f64>().ok()?;
+        let (_, decimals) = value.split_once('.')?;
         let loses_zero = decimals.ends_with('0') && !decimals.starts_with('0');
         let is_doubtful = match operator {
             "=" | "==" | "!=" => loses_zero && !self.compares_version_with_decimal(),
             _ => ORDER_OPERATORS.contains(&operator) && (loses_zero || self.compares_version_with_decimal()),
         };
+        if !is_doubtful {
+            return None;
+        }
         let operator = operator.replace("==", "=");
-        is_doubtful.then(|| {
-            format!("{value} is the number {number}; if it is a version, write version{operator} {value}")
-        })
+        Some(format!(
+            "{value} is the number {number}; if it is a version, write version{operator} {value}"
+        ))
     }
 
-    /// Returns whether an earlier release may have stored this `=` or `in` as `stored`. It took a version for a number,
-    /// and quotes and brackets for parts of a value.
+    /// Returns whether `stored` may be this same `=` or `in`, as an earlier release of cfgstore has stored it. That
+    /// release took a version for a number, and quotes and brackets for parts of a value.
     pub fn repeats(&self, stored: &Condition) -> bool {
-        let [new, old] = [self, stored].map(|it| it.value.replace(['"', '\'', '[', ']', '(', ')'], ""));
+        let [new, old] =
+            [self, stored].map(|condition| condition.value.replace(['"', '\'', '[', ']', '(', ')'], ""));
         let is_same_number = stored.compares_version_with_decimal() && new.parse::<f64>() == old.parse();
-        (&self.attribute, &self.operator) == (&stored.attribute, &stored.operator)
+        self.attribute == stored.attribute
+            && self.operator == stored.operator
             && ["=", "in"].contains(&&*self.operator)
             && (new == old || is_same_number)
     }
 
-    /// Splits off the first condition of a text.
+    /// Parses the first condition of a text, and also returns the text after it.
     fn read(text: &str) -> Result<(Condition, &str), Invalid> {
         let (attribute, rest) = match (operand::string(text), word(text)) {
-            (Some(found), _) => found,
+            (Some((quoted_name, rest)), _) => (quoted_name, rest),
             (None, (name, rest)) if !name.starts_with(['(', '!']) && !name.contains("->") => {
                 (name.to_owned(), rest)
             }
             _ => return Err(refusal(text, EXPECTED)),
         };
+
         let (operator, value) = match word(rest) {
-            (not, rest) if is_among(not, &["not"]) => (format!("not {}", word(rest).0), word(rest).1),
+            (not, rest) if is_among(not, &["not"]) => {
+                let (negated, value) = word(rest);
+                (format!("not {negated}"), value)
+            }
             (operator, rest) => (operator.to_owned(), rest),
         };
         if value.is_empty() {
             return Err(refusal(text, EXPECTED));
         }
         let operator = operator.to_ascii_lowercase();
+
+        // The value is kept as it was typed, so it is parsed here only to find its end.
         let (_, rest) = operand::read(value, LIST_OPERATORS.contains(&&*operator))
             .map_err(|cause| refusal(text, &cause))?;
         let value = value[..value.len() - rest.len()].trim().to_owned();
-        Ok((
-            Condition {
-                attribute,
-                operator,
-                value,
-            },
-            rest,
-        ))
+        let condition = Condition {
+            attribute,
+            operator,
+            value,
+        };
+        Ok((condition, rest))
     }
 }
 
-/// Returns whether an attribute needs no quotes. `count(roles)` looks like an expression.
+/// Returns whether an attribute needs no quotes. One such as `count(roles)` needs them, because it looks like an
+/// expression.
 fn is_name(text: &str) -> bool {
     let is_syntax = |letter| "$()[]{}=<>!&|,+*%'\"`‘“„".contains(letter);
     !text.strip_prefix('$').unwrap_or(text).contains(is_syntax)
 }
 
+/// Returns the rule for `=` or `!=`. `loose` is JsonLogic's operator that converts types, and `strict` the one that
+/// does not.
 fn equality([loose, strict]: [&str; 2], attribute: &str, value: &Literal) -> Json {
-    let (var, text) = (json!({ "var": attribute }), &value.text);
+    let var = json!({ "var": attribute });
+    let text = &value.text;
+    let is_id = attribute == TARGETING_KEY || (text.len() > 15 && !text.contains('.'));
     match value.scalar() {
         Some(Json::Null) => json!({ strict: [var, null] }),
-        // An id is a text, and JsonLogic would compare it as a float.
-        Some(Json::Number(_)) if attribute == TARGETING_KEY || text.len() > 15 && !text.contains('.') => {
+        // An id is compared as a text, because JsonLogic would compare it as a float, which loses digits.
+        Some(Json::Number(_)) if is_id => {
             json!({ strict: [{ "cat": [var] }, text] })
         }
         Some(scalar) => json!({ loose: [var, scalar] }),
@@ -253,8 +291,9 @@ fn equality([loose, strict]: [&str; 2], attribute: &str, value: &Literal) -> Jso
     }
 }
 
+/// Returns the rule that the attribute is one of the items.
 fn is_in(var: Json, items: &[Literal]) -> Json {
-    // `in` compares types, and programs hold an id as a number or as a text.
+    // `in` compares types, and programs hold an id as a number or as a text. `cat` turns either into a text.
     let is_number = |item: &Literal| item.text.parse::<i64>().is_ok() || item.number().is_some();
     let var = if items.iter().any(is_number) {
         json!({ "cat": [var] })
@@ -264,6 +303,7 @@ fn is_in(var: Json, items: &[Literal]) -> Json {
     json!({ "in": [var, Vec::from_iter(items.iter().map(|item| &item.text))] })
 }
 
+/// Returns the rule that the attribute, which is a list, has one of the items.
 fn contains(var: &Json, items: &[Literal]) -> Json {
     // A rule cannot convert the items of a list, so it looks for a number in both types.
     let spellings = items.iter().flat_map(|Literal { text, .. }| {
@@ -284,10 +324,12 @@ impl FromStr for Conditions {
         let mut conditions = Conditions::default();
         loop {
             let (typed, rest) = Condition::read(text.trim())?;
+
             let name = &typed.attribute;
-            if word(text).0 == name
-                && (!is_name(name) || name.starts_with('$') && !name.starts_with("$flagd."))
-            {
+            let (first_word, _) = word(text);
+            let is_unquoted = first_word == name;
+            let looks_like_variable = name.starts_with('$') && !name.starts_with("$flagd.");
+            if is_unquoted && (!is_name(name) || looks_like_variable) {
                 conditions.warnings.push(format!(
                     "{} is taken as the attribute's exact name; if that is what you mean, quote it",
                     quoted(name)
@@ -295,6 +337,7 @@ impl FromStr for Conditions {
             }
             conditions.warnings.extend(typed.warning());
             conditions.all.push(typed.normalized()?);
+
             match word(rest) {
                 ("", _) => return Ok(conditions),
                 (joint, next) if is_among(joint, &["and", "&&"]) => text = next,
@@ -325,9 +368,10 @@ impl fmt::Display for Condition {
             operator,
             value,
         } = self;
-        match operand::is_word(attribute) && is_name(attribute) {
-            true => write!(f, "{attribute} {operator} {value}"),
-            false => write!(f, "{} {operator} {value}", json!(attribute)),
+        if operand::is_word(attribute) && is_name(attribute) {
+            write!(f, "{attribute} {operator} {value}")
+        } else {
+            write!(f, "{} {operator} {value}", json!(attribute))
         }
     }
 }

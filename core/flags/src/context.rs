@@ -1,4 +1,7 @@
-//! Reads the attributes that a rule names from the caller's own values, so that the others cost nothing.
+//! The context of an evaluation: the attributes of the user for whom a flag is evaluated.
+//!
+//! The attributes stay in the caller's own values, such as a PHP array. Only those that the rule names are converted,
+//! so the others cost nothing.
 
 use std::borrow::Cow;
 
@@ -11,13 +14,14 @@ use crate::value::Value;
 
 /// Limit for what one evaluation reads from its context. Each use of a value counts 16 bytes and its text.
 pub const MAX_CONTEXT_BYTES: usize = 64 << 10;
+/// What each value counts towards the limit, apart from its text.
 const VALUE_BYTES: usize = 16;
 
 /// The attribute that identifies the user.
 pub(crate) const TARGETING_KEY: &str = "targetingKey";
 
-/// The attributes of a user, or a value among them, in the types of a language. A text or an integer in place of all
-/// attributes is the `targetingKey`.
+/// The attributes of a user, or one value among them, in the types of the caller's language. If the whole context is
+/// a text or an integer, it is taken for the attribute `targetingKey`.
 pub trait Context<'a>: Sized {
     /// Returns a member of an object, or the item of a list whose index is `name`.
     fn member(&self, name: &str) -> Option<Self>;
@@ -45,12 +49,16 @@ pub enum Shape<'a, Items> {
     Other,
 }
 
-/// What an evaluation may still read.
-pub(crate) struct Budget(usize);
+/// Reads the attributes for one evaluation, and counts them against [`MAX_CONTEXT_BYTES`].
+pub(crate) struct AttributeReader {
+    left_bytes: usize,
+}
 
-impl Budget {
-    pub fn new() -> Budget {
-        Budget(MAX_CONTEXT_BYTES)
+impl AttributeReader {
+    pub fn new() -> AttributeReader {
+        AttributeReader {
+            left_bytes: MAX_CONTEXT_BYTES,
+        }
     }
 
     /// Returns the attribute at a path, or null.
@@ -59,6 +67,8 @@ impl Budget {
         if path != TARGETING_KEY {
             return Ok(value);
         }
+
+        // The caller may have passed the user's id in place of all attributes.
         let value = match value {
             Value::Null if matches!(context.shape(), Shape::Int(_) | Shape::Text(_)) => {
                 self.convert(context, 0)?
@@ -72,6 +82,7 @@ impl Budget {
         })
     }
 
+    /// Follows a dotted path through the context, and converts the value at its end.
     fn walk<'a, C: Context<'a>>(&mut self, context: &C, path: &str) -> Result<Value<'a>, Fault> {
         let mut found: Option<C> = None;
         for name in path.split(['.']) {
@@ -83,8 +94,10 @@ impl Budget {
             {
                 return self.convert(&flat, 0);
             }
+
             match (member, &found) {
                 (Some(member), _) => found = Some(member),
+                // As in JavaScript, a list and a text have a `length`.
                 (None, Some(parent)) if name == "length" => {
                     return Ok(match self.convert(parent, 0)? {
                         Value::List(items) => Value::Int(items.len() as i64),
@@ -104,6 +117,7 @@ impl Budget {
         found.map_or(Ok(Value::Null), |found| self.convert(&found, 0))
     }
 
+    /// Converts one of the caller's values. `depth` is the number of lists around it.
     fn convert<'a>(&mut self, node: &impl Context<'a>, depth: usize) -> Result<Value<'a>, Fault> {
         self.spend(VALUE_BYTES)?;
         Ok(match node.shape() {
@@ -111,7 +125,10 @@ impl Budget {
             Shape::Bool(flag) => Value::Bool(flag),
             Shape::Int(number) => Value::Int(number),
             Shape::Float(number) => Value::Float(number),
-            Shape::Text(text) => self.spend(text.len()).map(|()| Value::Text(text))?,
+            Shape::Text(text) => {
+                self.spend(text.len())?;
+                Value::Text(text)
+            }
             Shape::List(_) if depth == MAX_DEPTH => return Err(too_large()),
             Shape::List(items) => {
                 let items = items.map(|item| self.convert(&item, depth + 1));
@@ -124,7 +141,7 @@ impl Budget {
 
     #[inline]
     fn spend(&mut self, bytes: usize) -> Result<(), Fault> {
-        self.0 = self.0.checked_sub(bytes).ok_or_else(too_large)?;
+        self.left_bytes = self.left_bytes.checked_sub(bytes).ok_or_else(too_large)?;
         Ok(())
     }
 }
@@ -141,7 +158,7 @@ fn too_large() -> Fault {
     Fault::new(Code::InvalidContext, message)
 }
 
-/// Reads a context from JSON. No text is no context.
+/// Reads a context from JSON. An empty text is a context without attributes.
 pub fn parse_context(text: &[u8]) -> Result<Json, Fault> {
     if text.len() > MAX_CONTEXT_BYTES || depth(&String::from_utf8_lossy(text)) > MAX_DEPTH {
         return Err(too_large());

@@ -1,29 +1,33 @@
-//! Runs a rule for one context.
+//! Runs the compiled rule of a flag for one user. Applications do this on every read of a flag, so the usual rules
+//! allocate nothing.
 
 use crate::bucket;
-use crate::context::{Budget, Context, TARGETING_KEY};
+use crate::context::{AttributeReader, Context, TARGETING_KEY};
 use crate::operators::Operator;
 use crate::outcome::{Code, Fault};
 use crate::rule::{MAX_WEIGHT, Rule, fraction};
 use crate::value::Value;
 
+/// An explanation ends after this many steps.
 const MAX_NOTES: usize = 100;
 
+/// The state of one evaluation.
 pub(crate) struct Evaluation<'a, C> {
     /// The name of the flag.
     pub name: &'a Value<'a>,
     pub context: C,
     pub now_unix_ms: fn() -> u64,
-    pub budget: Budget,
+    pub reader: AttributeReader,
     /// Receives a sentence for each step, if somebody wants an explanation.
     pub notes: Option<Vec<String>>,
 }
 
 impl<'a, 'c: 'a, C: Context<'c>> Evaluation<'a, C> {
+    /// Returns the value of a rule, or of a part of one.
     pub fn run(&mut self, rule: &'a Rule) -> Result<Value<'a>, Fault> {
         match rule {
             Rule::Constant(value) => Ok(value.lend()),
-            Rule::List(rules) => Ok(Value::List(self.each(rules)?.into())),
+            Rule::List(rules) => Ok(Value::List(self.run_all(rules)?.into())),
             Rule::Var(path, default) => {
                 let default = default.first().map(|rule| self.run(rule)).transpose()?;
                 Ok(match (self.attribute(path)?, default) {
@@ -41,11 +45,11 @@ impl<'a, 'c: 'a, C: Context<'c>> Evaluation<'a, C> {
                 }
                 otherwise.first().map_or(Ok(Value::Null), |rule| self.run(rule))
             }
-            Rule::Until(end, rules) => {
+            Rule::Until(deciding_truth, rules) => {
                 let mut last = Value::Null;
                 for rule in rules {
                     last = self.run(rule)?;
-                    if last.is_true() == *end {
+                    if last.is_true() == *deciding_truth {
                         break;
                     }
                 }
@@ -53,18 +57,21 @@ impl<'a, 'c: 'a, C: Context<'c>> Evaluation<'a, C> {
             }
             Rule::Fractional(arguments) => match &**arguments {
                 Rule::Constant(Value::List(constants)) => self.fractional(constants),
-                Rule::List(rules) => self.each(rules).and_then(|values| self.fractional(&values)),
+                Rule::List(rules) => self.run_all(rules).and_then(|values| self.fractional(&values)),
                 _ => Ok(Value::Null),
             },
-            // The usual case needs no allocation.
+            // Most operators have two arguments, which need no allocation.
             Rule::Call(operator, rules) if rules.len() == 2 => {
                 let arguments = [self.run(&rules[0])?, self.run(&rules[1])?];
                 self.call(operator, &arguments)
             }
-            Rule::Call(operator, rules) => self.each(rules).and_then(|values| self.call(operator, &values)),
+            Rule::Call(operator, rules) => self
+                .run_all(rules)
+                .and_then(|values| self.call(operator, &values)),
         }
     }
 
+    /// Applies an operator to the values of its arguments.
     #[inline]
     fn call(
         &mut self,
@@ -82,6 +89,7 @@ impl<'a, 'c: 'a, C: Context<'c>> Evaluation<'a, C> {
             ),
         };
         let result = apply(arguments).ok_or_else(fault)?;
+
         self.note(|| match &Vec::from_iter(arguments.iter().map(Value::shown))[..] {
             [left, right] => format!("{left} {name} {right} gives {}", result.shown()),
             shown => format!("{name}({}) gives {}", shown.join(", "), result.shown()),
@@ -89,22 +97,26 @@ impl<'a, 'c: 'a, C: Context<'c>> Evaluation<'a, C> {
         Ok(result)
     }
 
-    fn each(&mut self, rules: &'a [Rule]) -> Result<Vec<Value<'a>>, Fault> {
+    fn run_all(&mut self, rules: &'a [Rule]) -> Result<Vec<Value<'a>>, Fault> {
         rules.iter().map(|rule| self.run(rule)).collect()
     }
 
+    /// Records a step. The sentence is built only if somebody wants an explanation.
     #[inline]
     fn note(&mut self, sentence: impl FnOnce() -> String) {
-        if let Some(notes) = self.notes.as_mut().filter(|notes| notes.len() < MAX_NOTES) {
+        if let Some(notes) = &mut self.notes
+            && notes.len() < MAX_NOTES
+        {
             notes.push(sentence());
         }
     }
 
+    /// Returns an attribute of the user, or one of the two that flagd defines. A missing one is null.
     fn attribute(&mut self, path: &str) -> Result<Value<'a>, Fault> {
         let value = match path {
             "$flagd.flagKey" => self.name.lend(),
             "$flagd.timestamp" => Value::Int(((self.now_unix_ms)() / 1_000).cast_signed()),
-            _ => self.budget.attribute(&self.context, path)?,
+            _ => self.reader.attribute(&self.context, path)?,
         };
         self.note(|| match &value {
             Value::Null => format!("{path} is missing"),
@@ -113,6 +125,8 @@ impl<'a, 'c: 'a, C: Context<'c>> Evaluation<'a, C> {
         Ok(value)
     }
 
+    /// Runs `missing` or `missing_some`, which list the paths whose attributes are null or empty. For `missing_some`,
+    /// the list is empty if at least `enough` attributes are present.
     fn missing(&mut self, paths: &'a [Box<str>], enough: &'a [Rule]) -> Result<Value<'a>, Fault> {
         let mut missing = Vec::new();
         for path in paths {
@@ -122,17 +136,19 @@ impl<'a, 'c: 'a, C: Context<'c>> Evaluation<'a, C> {
                 _ => {}
             }
         }
+
         let present = (paths.len() - missing.len()) as f64;
-        if self
-            .each(enough)?
-            .first()
-            .is_some_and(|enough| present >= enough.float())
-        {
+        let enough = self.run_all(enough)?;
+        if enough.first().is_some_and(|enough| present >= enough.float()) {
             missing.clear();
         }
         Ok(Value::List(missing.into()))
     }
 
+    /// Runs a percentage rollout, and returns the name of the chosen variant, or null.
+    ///
+    /// The arguments are fractions such as `["on", 10]`. Before them may stand the value to hash. Without one, the
+    /// flag's name and the user's id are hashed.
     fn fractional(&mut self, arguments: &[Value<'a>]) -> Result<Value<'a>, Fault> {
         let (hash, fractions) = match arguments {
             [] | [Value::Null, ..] => return Ok(Value::Null),
@@ -145,19 +161,25 @@ impl<'a, 'c: 'a, C: Context<'c>> Evaluation<'a, C> {
             },
             [input, fractions @ ..] => {
                 let message = "\"fractional\" cannot divide by an object; name one of its members";
-                (
-                    bucket::hash(input).ok_or_else(|| Fault::new(Code::General, message))?,
-                    fractions,
-                )
+                let hash = bucket::hash(input).ok_or_else(|| Fault::new(Code::General, message))?;
+                (hash, fractions)
             }
         };
-        let add = |sum: i64, value| {
-            sum.checked_add(fraction(value)?.1)
-                .filter(|sum| *sum <= MAX_WEIGHT)
+
+        // If a fraction is malformed or the weights are too large, no variant is chosen.
+        let add_weight = |sum: i64, argument| {
+            let (_, weight) = fraction(argument)?;
+            sum.checked_add(weight).filter(|sum| *sum <= MAX_WEIGHT)
         };
-        let total = fractions.iter().try_fold(0, add).unwrap_or(0);
-        let (bucket, mut end) = ((i64::from(hash) * total) >> 32, 0);
-        for (variant, weight) in fractions.iter().filter_map(fraction).filter(|_| total > 0) {
+        let total = fractions.iter().try_fold(0, add_weight).unwrap_or(0);
+        if total <= 0 {
+            return Ok(Value::Null);
+        }
+
+        // The hash is scaled to a bucket in `0..total`, and each variant has as many buckets as its weight.
+        let bucket = (i64::from(hash) * total) >> 32;
+        let mut end = 0;
+        for (variant, weight) in fractions.iter().filter_map(fraction) {
             end += weight;
             if bucket < end {
                 self.note(|| {

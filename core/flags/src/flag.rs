@@ -1,4 +1,8 @@
-//! A definition: its state, its variants and its rule.
+//! Compiles the JSON definition of a feature flag, and evaluates the result.
+//!
+//! A definition has a state (on or off), named variants with their values, and perhaps a rule that chooses a variant
+//! for each user. Some mistakes make it unusable. Others are only noted: readers tolerate them, as flagd does, and
+//! writers refuse them.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +11,7 @@ use serde_json::value::RawValue;
 use serde_json::{Map, Value as Json};
 
 use crate::MAX_DEPTH;
-use crate::context::{Budget, Context};
+use crate::context::{AttributeReader, Context};
 use crate::evaluation::Evaluation;
 use crate::outcome::{Code, Fault, Invalid, Outcome, Reason};
 use crate::rule::{Compiler, Rule};
@@ -17,7 +21,7 @@ use crate::value::{Value, quoted};
 pub const MAX_DEFINITION_BYTES: usize = 64 << 10;
 /// Limit for `targeting` without white space.
 const MAX_RULE_BYTES: usize = 16 << 10;
-/// The last three are common in flagd's files, and have no effect.
+/// The fields that a definition may have. The last three are common in flagd's files, and have no effect.
 const FIELDS: [&str; 8] = [
     "state",
     "variants",
@@ -57,20 +61,21 @@ impl Kind {
         }
     }
 
+    /// Returns whether a caller whose default has this kind can be given a variant of the other.
     #[inline]
     fn accepts(self, variant: Kind) -> bool {
         self == variant || self == Kind::Null || (self, variant) == (Kind::Float, Kind::Int)
     }
 
     fn name(self) -> &'static str {
-        [
-            "a boolean",
-            "an integer",
-            "a float",
-            "a text",
-            "a structure",
-            "null",
-        ][self as usize]
+        match self {
+            Kind::Bool => "a boolean",
+            Kind::Int => "an integer",
+            Kind::Float => "a float",
+            Kind::Text => "a text",
+            Kind::Structure => "a structure",
+            Kind::Null => "null",
+        }
     }
 }
 
@@ -88,12 +93,11 @@ pub struct Variant {
 }
 
 impl Variant {
+    /// Finds a variant in a list that is sorted by name.
     #[inline]
-    pub(crate) fn named<'a>(all: &'a [Variant], name: &[u8]) -> Option<&'a Variant> {
-        all.get(
-            all.binary_search_by(|variant| variant.name.as_bytes().cmp(name))
-                .ok()?,
-        )
+    pub(crate) fn named<'a>(variants: &'a [Variant], name: &[u8]) -> Option<&'a Variant> {
+        let position = variants.binary_search_by(|variant| variant.name.as_bytes().cmp(name));
+        variants.get(position.ok()?)
     }
 }
 
@@ -103,43 +107,47 @@ pub struct Flag {
     is_enabled: bool,
     /// In the order of their names.
     variants: Vec<Variant>,
+    /// The name of the variant that applies if no rule chooses one, or null.
     default: Value<'static>,
     pub(crate) rule: Option<Rule>,
+    /// The first mistake that readers tolerate and writers refuse.
     mistake: Option<Invalid>,
 }
 
 /// Returns the members of a definition.
 pub(crate) fn parse(definition: &[u8]) -> Result<Map<String, Json>, Invalid> {
-    let whole = |cause| Err(Invalid::at("", cause));
+    let refuse = |cause| Err(Invalid::at("", cause));
     if definition.len() > MAX_DEFINITION_BYTES {
-        return whole(format!(
+        return refuse(format!(
             "a flag has at most {MAX_DEFINITION_BYTES} bytes; keep large values in other keys"
         ));
     }
     if json::depth(&String::from_utf8_lossy(definition)) > MAX_DEPTH {
-        return whole(format!(
+        return refuse(format!(
             "a flag has at most {MAX_DEPTH} levels of objects and lists"
         ));
     }
+
     match serde_json::from_slice(definition) {
         Ok(Json::Object(members)) if members.contains_key("flags") && !members.contains_key("state") => {
-            whole("this is a whole file of flagd; use `cfgctl flag import`".to_owned())
+            refuse("this is a whole file of flagd; use `cfgctl flag import`".to_owned())
         }
         Ok(Json::Object(members)) => Ok(members),
-        Ok(_) => whole(
+        Ok(_) => refuse(
             "expected an object with \"state\" and \"variants\"; replace it with `cfgctl flag set --file`"
                 .to_owned(),
         ),
-        Err(error) => whole(format!("it is not JSON: {error}")),
+        Err(error) => refuse(format!("it is not JSON: {error}")),
     }
 }
 
-/// Returns the rule of a definition. flagd takes every empty value for none.
+/// Returns the rule of a definition. As in flagd, null and `{}` mean that there is none.
 pub(crate) fn targeting(members: &Map<String, Json>) -> Option<&Json> {
     let is_empty = |rule: &&Json| rule.is_null() || rule.as_object().is_some_and(Map::is_empty);
     members.get("targeting").filter(|rule| !is_empty(rule))
 }
 
+/// Reads the variants in the order of their names. Each value keeps the text in which it was written.
 fn variants(definition: &[u8]) -> Result<Vec<Variant>, Invalid> {
     let text = json::find(definition, b"variants").unwrap_or_default();
     let all: BTreeMap<String, &RawValue> = serde_json::from_slice(text).unwrap_or_default();
@@ -149,6 +157,7 @@ fn variants(definition: &[u8]) -> Result<Vec<Variant>, Invalid> {
             "expected an object such as {\"on\": true, \"off\": false}",
         ));
     }
+
     let variant = |(index, (name, json)): (usize, (String, &RawValue))| Variant {
         index,
         name,
@@ -159,7 +168,7 @@ fn variants(definition: &[u8]) -> Result<Vec<Variant>, Invalid> {
 }
 
 /// Notes the mistakes outside the rule.
-fn review(members: &Map<String, Json>, compiler: &mut Compiler) {
+fn note_mistakes(members: &Map<String, Json>, compiler: &mut Compiler) {
     for name in members.keys().filter(|name| !FIELDS.contains(&name.as_str())) {
         compiler.note(
             "",
@@ -170,6 +179,7 @@ fn review(members: &Map<String, Json>, compiler: &mut Compiler) {
             ),
         );
     }
+
     let first = &compiler.variants[0];
     for Variant { name, kind, .. } in compiler.variants {
         let place = "variants";
@@ -184,11 +194,12 @@ fn review(members: &Map<String, Json>, compiler: &mut Compiler) {
             compiler.note(place, format!("{one}, but {other}; give all variants one type"));
         }
     }
+
     let is_scalar = |value: &Json| value.is_string() || value.is_number() || value.is_boolean();
     let is_flat = |metadata: &Json| {
         metadata
             .as_object()
-            .is_some_and(|all| all.values().all(is_scalar))
+            .is_some_and(|entries| entries.values().all(is_scalar))
     };
     if !members.get("metadata").is_none_or(is_flat) {
         compiler.note(
@@ -207,12 +218,14 @@ impl Flag {
             Some("DISABLED") => false,
             _ => return Err(Invalid::at("state", "expected \"ENABLED\" or \"DISABLED\"")),
         };
+
         let variants = variants(definition)?;
         let mut compiler = Compiler {
             variants: &variants,
             mistake: None,
         };
-        review(&members, &mut compiler);
+        note_mistakes(&members, &mut compiler);
+
         let default = match members.get("defaultVariant").unwrap_or(&Json::Null) {
             Json::String(name) if !name.is_empty() => Value::owned(name.as_str()),
             Json::Bool(flag) => Value::Bool(*flag),
@@ -225,6 +238,7 @@ impl Flag {
             }
         };
         compiler.expect_variant("defaultVariant", &default);
+
         let rule = match targeting(&members) {
             Some(rule) if rule.to_string().len() > MAX_RULE_BYTES => {
                 let cause =
@@ -235,6 +249,7 @@ impl Flag {
             Some(_) => return Err(Invalid::at("targeting", "expected an object with one operator")),
             None => None,
         };
+
         Ok(Flag {
             name: Value::owned(name),
             is_enabled,
@@ -245,7 +260,8 @@ impl Flag {
         })
     }
 
-    /// Returns why writers refuse a flag that readers evaluate, such as the name of a variant that does not exist.
+    /// Fails if the flag has a mistake that readers tolerate and writers refuse, such as the name of a variant that
+    /// does not exist.
     pub fn check(&self) -> Result<(), Invalid> {
         self.mistake.clone().map_or(Ok(()), Err)
     }
@@ -290,11 +306,12 @@ impl Flag {
             name: &self.name,
             context,
             now_unix_ms,
-            budget: Budget::new(),
+            reader: AttributeReader::new(),
             notes,
         }
     }
 
+    /// Chooses the name of a variant, and looks it up. Without a name, the caller's default applies.
     fn run<'f: 'a, 'a, 'c: 'a>(
         &'f self,
         wanted: Kind,
@@ -309,17 +326,23 @@ impl Flag {
                 name => (name, Reason::TargetingMatch),
             },
         };
-        let variant = (!matches!(name, Value::Null)).then(|| self.variant(&name, wanted));
-        let variant = variant.transpose()?;
+
+        let variant = match name {
+            Value::Null => None,
+            _ => Some(self.variant(&name, wanted)?),
+        };
         Ok(Outcome { variant, reason })
     }
 
+    /// Returns the variant with this name, if its kind suits the caller.
     fn variant(&self, name: &Value, wanted: Kind) -> Result<&Variant, Fault> {
         let variant = name.word().and_then(|name| Variant::named(&self.variants, &name));
         match variant.filter(|variant| variant.kind != Kind::Null) {
             Some(variant) if wanted.accepts(variant.kind) => Ok(variant),
             Some(Variant { name, kind, .. }) => {
-                let (name, kind, wanted) = (quoted(name), kind.name(), wanted.name());
+                let name = quoted(name);
+                let kind = kind.name();
+                let wanted = wanted.name();
                 let message = format!(
                     "the variant {name} is {kind}, but the default is {wanted}; pass {kind}, and then the user"
                 );

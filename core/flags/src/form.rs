@@ -1,6 +1,8 @@
-//! The flags that cfgctl and the console show and change without JsonLogic.
+//! The simple form of a feature flag: listed users, conditions and a percentage.
 //!
-//! An edit replaces single fields of the definition, so its variants and metadata stay as they were written.
+//! A flag stores its rule as JsonLogic. cfgctl and the console show and change a [`Form`] instead, if the rule is
+//! exactly what some form generates. An edit replaces single fields of the definition, so its variants and metadata
+//! stay as they were written.
 
 use std::collections::HashSet;
 
@@ -21,9 +23,9 @@ use crate::value::quoted;
 /// there are none.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Form {
-    /// Values of `targetingKey`.
+    /// The ids of the users who always get `on`, as values of the attribute `targetingKey`.
     pub users: Vec<String>,
-    /// All must hold.
+    /// The conditions that any other user must all meet.
     pub conditions: Vec<Condition>,
     /// A percentage with at most four decimals.
     pub share: Option<f64>,
@@ -34,43 +36,52 @@ impl Form {
     pub const NEW: &[u8] =
         br#"{"state":"DISABLED","variants":{"on":true,"off":false},"defaultVariant":"on"}"#;
 
-    /// Returns `None` unless [`Form::write`] would give the same rule back.
+    /// Reads the form of a definition. Returns `None` unless [`Form::write`] would give the same rule back.
     pub fn read(definition: &[u8]) -> Option<Form> {
         let members = parse(definition).ok()?;
         let variants = members.get("variants")?;
-        let stored = (
-            members.get("defaultVariant")?.as_str()?,
-            targeting(&members).cloned(),
-        );
-        let form = Form::guess(stored.0, stored.1.as_ref())?;
-        (variants.get("on").and(variants.get("off")).is_some() && form.fields().ok()? == stored)
-            .then_some(form)
+        let default = members.get("defaultVariant")?.as_str()?;
+        let rule = targeting(&members);
+        let form = Form::guess(default, rule)?;
+        if variants.get("on").is_none() || variants.get("off").is_none() {
+            return None;
+        }
+
+        let (generated_default, generated_rule) = form.default_and_rule().ok()?;
+        let is_exact = generated_default == default && generated_rule.as_ref() == rule;
+        is_exact.then_some(form)
     }
 
+    /// Undoes [`Form::default_and_rule`]. For a custom rule, the result may be wrong.
     fn guess(default: &str, rule: Option<&Json>) -> Option<Form> {
         let mut form = Form::default();
         let Some(rule) = rule else {
             form.share = (default == "off").then_some(0.0);
             return Some(form);
         };
+
+        // The whole rule is `{"if": [USERS, "on", CONDITIONS, SHARE, "off"]}`, but each part may be absent.
         let mut branches = rule["if"]
             .as_array()
             .map_or(std::slice::from_ref(rule), Vec::as_slice);
         if let [first, _, rest @ ..] = branches
             && let Some(users) = first.pointer("/in/1")
         {
-            (form.users, branches) = (Vec::deserialize(users).ok()?, rest);
+            form.users = Vec::deserialize(users).ok()?;
+            branches = rest;
         }
         if let [first, rest @ ..] = branches
             && let Some(conditions) = first["and"].as_array()
         {
-            (form.conditions, branches) = (
-                conditions.iter().map(Condition::guess).collect::<Option<_>>()?,
-                rest,
-            );
+            form.conditions = conditions.iter().map(Condition::guess).collect::<Option<_>>()?;
+            branches = rest;
         }
-        let [on, off] = [0, 1].map(|index| branches.first()?["fractional"][index][1].as_f64());
-        form.share = on.zip(off).map(|(on, off)| on * 100.0 / (on + off));
+
+        // A share is `{"fractional": [["on", WEIGHT], ["off", WEIGHT]]}`.
+        let weight = |index: usize| branches.first()?["fractional"][index][1].as_f64();
+        if let (Some(on), Some(off)) = (weight(0), weight(1)) {
+            form.share = Some(on * 100.0 / (on + off));
+        }
         Some(form)
     }
 
@@ -83,9 +94,10 @@ impl Form {
         ))
     }
 
-    /// Returns the default variant and the rule.
-    fn fields(&self) -> Result<(&'static str, Option<Json>), Invalid> {
+    /// Returns the values of the fields `defaultVariant` and `targeting` that express this form.
+    fn default_and_rule(&self) -> Result<(&'static str, Option<Json>), Invalid> {
         let is_plain = self.users.is_empty() && self.conditions.is_empty();
+        // This is what an unlisted user gets who meets the conditions.
         let chosen = match self.share {
             None if is_plain => return Ok(("on", None)),
             Some(0.0) if is_plain => return Ok(("off", None)),
@@ -93,6 +105,7 @@ impl Form {
             None => json!("on"),
             Some(share) => fractional(share)?,
         };
+
         let mut branches = Vec::new();
         if !self.users.is_empty() {
             branches.extend([
@@ -105,50 +118,72 @@ impl Form {
             .iter()
             .map(Condition::to_rule)
             .collect::<Result<Vec<_>, _>>()?;
-        match conditions.is_empty() {
-            true => branches.push(chosen),
-            false => branches.extend([json!({ "and": conditions }), chosen, json!("off")]),
+        if conditions.is_empty() {
+            branches.push(chosen);
+        } else {
+            branches.extend([json!({ "and": conditions }), chosen, json!("off")]);
         }
         let rule = if is_plain {
             branches.remove(0)
         } else {
             json!({ "if": branches })
         };
-        // The default applies to visitors without an id, who belong only to the whole.
-        Ok((if self.share == Some(100.0) { "on" } else { "off" }, Some(rule)))
+
+        // The default applies to visitors without an id. They have no place in a share, so only 100% includes them.
+        let default = if self.share == Some(100.0) { "on" } else { "off" };
+        Ok((default, Some(rule)))
     }
 
     /// Returns the definition with this form in place of the one that it has.
     pub fn write(&self, definition: &[u8]) -> Result<Vec<u8>, Invalid> {
         let cause = "this flag has a custom rule or custom variants; change it as JSON";
         let before = Form::read(definition).ok_or_else(|| Invalid::at("", cause))?;
-        let mut chosen = HashSet::new();
-        let mut choices = self
-            .conditions
-            .iter()
-            .filter(|it| ["=", "in"].contains(&&*it.operator));
-        if let Some(Condition { attribute, .. }) = choices.find(|it| !chosen.insert(&it.attribute)) {
-            let cause =
-                format!("{attribute} has two conditions, and both would have to hold; remove the old one");
-            return Err(Invalid::at("", cause));
+        self.refuse_repeated_attribute()?;
+        Condition::check_size(&self.conditions)?;
+
+        // Only new conditions are normalized, because that may refuse or change one that is already stored.
+        let stored = HashSet::<&Condition>::from_iter(&before.conditions);
+        let mut form = self.clone();
+        for condition in &mut form.conditions {
+            if !stored.contains(&*condition) {
+                *condition = condition.clone().normalized()?;
+            }
         }
+
         // Removing the last user or condition must not turn a flag on for everybody.
         let is_emptied = *self == Form::default() && before.share.is_none() && before != *self;
-        Condition::check_size(&self.conditions)?;
-        let (mut form, stored) = (self.clone(), HashSet::<&Condition>::from_iter(&before.conditions));
-        for condition in form.conditions.iter_mut().filter(|it| !stored.contains(&**it)) {
-            *condition = condition.clone().normalized()?;
-        }
-        let (default, rule) = if is_emptied { ("off", None) } else { form.fields()? };
+        let (default, rule) = if is_emptied {
+            ("off", None)
+        } else {
+            form.default_and_rule()?
+        };
         let definition = set(definition, "defaultVariant", &default.into())?;
         match rule {
             Some(rule) => set(&definition, "targeting", &rule),
             None => Ok(edit::remove(&definition, b"targeting").unwrap_or(definition)),
         }
     }
+
+    /// Refuses a second `=` or `in` for one attribute. Its author probably meant to replace the first.
+    fn refuse_repeated_attribute(&self) -> Result<(), Invalid> {
+        let mut seen = HashSet::new();
+        for Condition {
+            attribute, operator, ..
+        } in &self.conditions
+        {
+            if ["=", "in"].contains(&operator.as_str()) && !seen.insert(attribute) {
+                let cause = format!(
+                    "{attribute} has two conditions, and both would have to hold; remove the old one"
+                );
+                return Err(Invalid::at("", cause));
+            }
+        }
+        Ok(())
+    }
 }
 
-/// A user's place does not depend on the sum of the weights, so that may change.
+/// Returns the rule that gives `on` to a percentage of the users. The weights add up to 100 or to a million. A user's
+/// place does not depend on that sum, so an edit may change it.
 fn fractional(share: f64) -> Result<Json, Invalid> {
     let millionths = (share * 1e4).round();
     if !(0.0..=100.0).contains(&share) || (millionths - share * 1e4).abs() > 1e-6 {
@@ -157,6 +192,7 @@ fn fractional(share: f64) -> Result<Json, Invalid> {
             "a percentage is from 0% to 100%, with at most four decimals",
         ));
     }
+
     let (on, total) = if share.fract() == 0.0 {
         (share as u32, 100)
     } else {
@@ -165,6 +201,7 @@ fn fractional(share: f64) -> Result<Json, Invalid> {
     Ok(json!({ "fractional": [["on", on], ["off", total - on]] }))
 }
 
+/// Returns the definition with one field replaced or added.
 fn set(definition: &[u8], field: &str, value: &Json) -> Result<Vec<u8>, Invalid> {
     let edited = edit::set(definition, field.as_bytes(), value.to_string().as_bytes());
     edited.map_err(|error| Invalid::at("", error.to_string()))
@@ -183,7 +220,8 @@ pub fn switch(definition: &[u8], is_on: bool) -> Result<Vec<u8>, Invalid> {
 /// Returns the value of a key with only its state changed to off, or `None` unless readers take it for a flag.
 pub fn turned_off(key: &[u8], value: &[u8]) -> Option<Vec<u8>> {
     let mut folders = key.split_inclusive(|byte| *byte == b'/');
-    folders.find(|it| *it == FOLDER.as_bytes())?;
-    Flag::compile(folders.next()?, value).ok()?;
+    folders.find(|folder| *folder == FOLDER.as_bytes())?;
+    let name = folders.next()?;
+    Flag::compile(name, value).ok()?;
     switch(value, false).ok()
 }

@@ -36,16 +36,21 @@ pub use flag::{Flag, Kind, MAX_DEFINITION_BYTES, Variant};
 pub use form::{Form, switch, turned_off};
 pub use outcome::{Code, Fault, Invalid, Outcome, Reason};
 
-/// The flags of a reader are the keys below its prefix and this.
+/// The folder that holds the flags. A reader with the prefix `/shop/` finds the flag `beta` in `/shop/flags/beta`.
 pub const FOLDER: &str = "flags/";
 
 /// Returns the name by which an application asks for the flag in a key.
 pub fn name_of(key: &str) -> Option<&str> {
     let is_folder = |prefix: &str| prefix.is_empty() || prefix.ends_with('/');
-    let mut starts = key.match_indices(FOLDER).filter(|(at, _)| is_folder(&key[..*at]));
-    let name = starts.next().map(|(at, _)| &key[at + FOLDER.len()..]);
-    // The name decides the users of a share, so it must not be ambiguous.
-    name.filter(|name| !name.is_empty() && starts.next().is_none())
+    let mut folders = key.match_indices(FOLDER).filter(|(at, _)| is_folder(&key[..*at]));
+    let (start, _) = folders.next()?;
+    let name = &key[start + FOLDER.len()..];
+
+    // The name decides which users are in a share, so a key with a second such folder has no certain name.
+    if name.is_empty() || folders.next().is_some() {
+        return None;
+    }
+    Some(name)
 }
 
 /// The deepest nesting of a definition or a context. A thread of musl has a stack of only 128 KiB.

@@ -1,10 +1,13 @@
-//! The syntax of a condition's values: quotes, lists, and what is ambiguous without quotes.
+//! Reads and writes the values in a typed condition of a flag, such as `DE,AT` in `country in DE,AT`.
+//!
+//! Quotes are optional. So this file also decides where an unquoted value ends, and which ones are ambiguous.
 
 use serde_json::Value as Json;
 
 use crate::value::quoted;
 
 pub(crate) const LIST_OPERATORS: [&str; 4] = ["in", "not in", "contains", "not contains"];
+/// The words with which people join two conditions.
 const JOINTS: [&str; 4] = ["and", "&&", "or", "||"];
 const CONSTANTS: [&str; 3] = ["true", "false", "null"];
 
@@ -17,8 +20,10 @@ pub(crate) struct Literal {
 impl Literal {
     /// Returns the number, boolean or null that an unquoted value spells.
     pub fn scalar(&self) -> Option<Json> {
-        (!self.is_quoted && !self.text.starts_with(['[', '{']))
-            .then(|| serde_json::from_str(&self.text).ok())?
+        if self.is_quoted || self.text.starts_with(['[', '{']) {
+            return None;
+        }
+        serde_json::from_str(&self.text).ok()
     }
 
     pub fn number(&self) -> Option<Json> {
@@ -32,6 +37,7 @@ pub(crate) fn word(text: &str) -> (&str, &str) {
     text.split_at(text.find(char::is_whitespace).unwrap_or(text.len()))
 }
 
+/// Returns whether a word is one of the keywords, in any case.
 pub(crate) fn is_among(word: &str, keywords: &[&str]) -> bool {
     keywords.iter().any(|keyword| keyword.eq_ignore_ascii_case(word))
 }
@@ -43,8 +49,12 @@ pub(crate) fn string(text: &str) -> Option<(String, &str)> {
             .split_once('\'')
             .map(|(string, rest)| (string.to_owned(), rest));
     }
+    if !text.starts_with('"') {
+        return None;
+    }
+
     let mut strings = serde_json::Deserializer::from_str(text).into_iter::<String>();
-    let string = text.starts_with('"').then(|| strings.next()?.ok())??;
+    let string = strings.next()?.ok()?;
     Some((string, &text[strings.byte_offset()..]))
 }
 
@@ -55,7 +65,12 @@ fn starts_further_condition(text: &str) -> bool {
     if !is_among(joint, &JOINTS) {
         return false;
     }
-    let (attribute, rest) = string(rest.trim_start()).map_or_else(|| word(rest), |(_, rest)| ("", rest));
+
+    // A quoted attribute cannot hide an operator, so its text does not matter.
+    let (attribute, rest) = match string(rest.trim_start()) {
+        Some((_, rest)) => ("", rest),
+        None => word(rest),
+    };
     let (operator, value) = match word(rest) {
         (not, rest) if is_among(not, &["not"]) => word(rest),
         other => other,
@@ -64,7 +79,8 @@ fn starts_further_condition(text: &str) -> bool {
     let symbol = operator.trim_start_matches("version").trim_start_matches('!');
     let is_operator = symbol.starts_with(['=', '<', '>', '^', '~'])
         || !value.is_empty() && is_among(&operator, &["in", "contains", "starts_with", "ends_with"]);
-    // In `plan=pro`, only the spaces are missing.
+
+    // `plan=pro` is a condition too, which only lacks its spaces.
     match attribute.find([',', '=', '<', '>']) {
         Some(at) => at > 0 && !attribute[at..].starts_with(','),
         None => is_operator,
@@ -78,42 +94,59 @@ fn ends_condition(rest: &str) -> bool {
 /// Splits off one value, or a list with commas. Brackets are syntax only around a whole list.
 pub(crate) fn read(text: &str, is_list: bool) -> Result<(Vec<Literal>, &str), String> {
     let text = text.trim_start();
-    for (opener, closer) in [('[', ']'), ('(', ')')] {
-        if is_list
-&& let Some(inner) = text.strip_prefix(opener)
-&& let (items, rest) = literals(inner, Some(closer))
-&& let Some(rest) = rest.strip_prefix(closer).filter(|rest| ends_condition(rest))
-// Analytics tools have values such as `(direct)`.
-&& (opener == '[' || items.len() > 1 || items[0].is_quoted || items[0].number().is_some())
-        {
-            return check(&items, is_list).map(|()| (items, rest));
-        }
-    }
-    let (items, rest) = literals(text, None);
-    check(&items, is_list).map(|()| (items, rest))
+    let bracketed = if is_list { bracketed_list(text) } else { None };
+    let (items, rest) = bracketed.unwrap_or_else(|| literals(text, None));
+    check(&items, is_list)?;
+    Ok((items, rest))
 }
 
+/// Splits off a list in `[ ]` or `( )`, if the condition ends after it.
+fn bracketed_list(text: &str) -> Option<(Vec<Literal>, &str)> {
+    let (inner, closer) = match text.strip_prefix('[') {
+        Some(inner) => (inner, ']'),
+        None => (text.strip_prefix('(')?, ')'),
+    };
+    let (items, rest) = literals(inner, Some(closer));
+    let rest = rest.strip_prefix(closer)?;
+    if !ends_condition(rest) {
+        return None;
+    }
+
+    // Analytics tools have values such as `(direct)`, so parentheses around one unquoted text belong to the value.
+    let is_one_bare_text = items.len() == 1 && !items[0].is_quoted && items[0].number().is_none();
+    if closer == ')' && is_one_bare_text {
+        return None;
+    }
+    Some((items, rest))
+}
+
+/// Returns the texts of the values that have no quotes.
+fn unquoted(items: &[Literal]) -> impl Iterator<Item = &str> {
+    let literals = items.iter().filter(|literal| !literal.is_quoted);
+    literals.map(|literal| literal.text.as_str())
+}
+
+/// Refuses values that cannot be what their author meant.
 fn check(items: &[Literal], is_list: bool) -> Result<(), String> {
-    let mut bare = items
-        .iter()
-        .filter(|item| !item.is_quoted)
-        .map(|item| &*item.text);
-    if bare.clone().any(str::is_empty) {
+    if unquoted(items).any(str::is_empty) {
         return Err("expected a value; the empty string is \"\"".to_owned());
     }
-    if !is_list && (items.len() > 1 || bare.any(|text| text.contains(" and ") || text.contains(" or "))) {
+
+    if is_list {
+        let is_odd = |text: &&str| text.contains(['"', '\n']) || CONSTANTS.contains(text);
+        if let Some(text) = unquoted(items).find(is_odd) {
+            return Err(format!(
+                "expected strings or numbers with commas between them; if {} is one string, quote it",
+                quoted(text)
+            ));
+        }
+    } else if items.len() > 1 || unquoted(items).any(|text| text.contains(" and ") || text.contains(" or ")) {
         return Err("expected one value; use `in`, a further condition, or quotes".to_owned());
     }
-    match bare.find(|text| is_list && (text.contains(['"', '\n']) || CONSTANTS.contains(text))) {
-        Some(text) => Err(format!(
-            "expected strings or numbers with commas between them; if {} is one string, quote it",
-            quoted(text)
-        )),
-        None => Ok(()),
-    }
+    Ok(())
 }
 
-/// Splits off at least one value.
+/// Splits off one or more values with commas between them. `closer` is the bracket that would end the list.
 fn literals(mut text: &str, closer: Option<char>) -> (Vec<Literal>, &str) {
     let mut items = Vec::new();
     loop {
@@ -126,41 +159,36 @@ fn literals(mut text: &str, closer: Option<char>) -> (Vec<Literal>, &str) {
     }
 }
 
+/// Splits off one value. Quotes are syntax only around a whole value.
 fn literal(text: &str, closer: Option<char>) -> (Literal, &str) {
     let is_separator = |letter: char| letter == ',' || Some(letter) == closer;
     if let Some((text, rest)) = string(text)
         && (rest.trim_start().starts_with(is_separator) || ends_condition(rest))
     {
-        return (
-            Literal {
-                text,
-                is_quoted: true,
-            },
-            rest,
-        );
+        let literal = Literal {
+            text,
+            is_quoted: true,
+        };
+        return (literal, rest);
     }
+
     let is_end = |&(at, letter): &(usize, char)| {
         // Looking ahead only once for each run of spaces keeps the work linear.
         let ends_word = letter.is_whitespace() && !text[..at].ends_with(char::is_whitespace);
-        is_separator(letter) || ends_word && starts_further_condition(&text[at..])
+        is_separator(letter) || (ends_word && starts_further_condition(&text[at..]))
     };
-    let (bare, rest) = text.split_at(text.char_indices().find(is_end).map_or(text.len(), |(at, _)| at));
-    (
-        Literal {
-            text: bare.trim_end().to_owned(),
-            is_quoted: false,
-        },
-        rest,
-    )
+    let end = text.char_indices().find(is_end).map_or(text.len(), |(at, _)| at);
+    let (bare, rest) = text.split_at(end);
+    let literal = Literal {
+        text: bare.trim_end().to_owned(),
+        is_quoted: false,
+    };
+    (literal, rest)
 }
 
 /// Returns the first unquoted value that may not be meant as one string.
 pub(crate) fn doubtful(items: &[Literal], is_list: bool) -> Option<&str> {
-    let mut bare = items
-        .iter()
-        .filter(|item| !item.is_quoted)
-        .map(|item| &*item.text);
-    bare.find(|text| {
+    unquoted(items).find(|text| {
         let has_other_separator = items.len() == 1 && (text.contains([' ', ';', '|']) || text.contains(".."));
         let has_comparison = text.trim_end_matches('=').contains(['=', '<', '>']);
         looks_like_syntax(text) || is_list && (has_other_separator || has_comparison)
@@ -175,16 +203,24 @@ fn looks_like_syntax(text: &str) -> bool {
             || is_among(word, &JOINTS)
             || is_among(word, &["xor", "contains", "starts_with", "ends_with", "|"])
     };
-    text.starts_with([
+    let has_odd_start = text.starts_with([
         '\'', '`', '‘', '’', '“', '”', '„', '«', '[', '(', '{', '=', '<', '>', '!', '*',
-    ]) || text.ends_with(['\'', ';', '*'])
-        || text.contains(|letter: char| letter == '"' || letter.is_control())
-        || text.contains("&&")
+    ]);
+    let has_odd_end = text.ends_with(['\'', ';', '*']);
+    let has_odd_letter = text.contains(|letter: char| letter == '"' || letter.is_control());
+    let has_unpaired_bracket = text.matches(['[', '(', '{']).count() != text.matches([']', ')', '}']).count();
+    let has_operator = text.contains("&&")
         || text.contains("||")
-        || text.matches(['[', '(', '{']).count() != text.matches([']', ')', '}']).count()
-        || text.contains(char::is_whitespace) && text.split_whitespace().any(is_operator)
-        || is_among(text, &CONSTANTS) && !CONSTANTS.contains(&text)
-        || text == "None"
+        || (text.contains(char::is_whitespace) && text.split_whitespace().any(is_operator));
+    // Other languages write `True`, `NULL` or `None`.
+    let is_foreign_constant = (is_among(text, &CONSTANTS) && !CONSTANTS.contains(&text)) || text == "None";
+
+    has_odd_start
+        || has_odd_end
+        || has_odd_letter
+        || has_unpaired_bracket
+        || has_operator
+        || is_foreign_constant
 }
 
 /// Returns whether a terminal shows the text as one word, without escapes.

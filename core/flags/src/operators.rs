@@ -1,4 +1,6 @@
-//! The operators that need only the values of their arguments.
+//! The operators of a flag's rule that need only the values of their arguments, such as `==`, `in` and `sem_ver`.
+//!
+//! Operators that read attributes or skip arguments, such as `var` and `if`, are in `evaluation.rs`.
 
 use std::cmp::Ordering;
 use std::ops::RangeInclusive;
@@ -7,12 +9,12 @@ use semver::Version;
 
 use crate::value::Value;
 
-/// It returns `None` for a division by zero and the like. Absent arguments are null.
+/// Computes the result of an operator, or `None` for a division by zero and the like. Absent arguments count as null.
 type Function = for<'a> fn(&[Value<'a>]) -> Option<Value<'a>>;
 
 pub(crate) struct Operator {
     pub name: &'static str,
-    /// The numbers of arguments that an author can have meant.
+    /// How many arguments make sense. Any other number is a mistake, which writers refuse.
     pub arguments: RangeInclusive<usize>,
     pub apply: Function,
 }
@@ -25,48 +27,50 @@ const fn row(name: &'static str, arguments: RangeInclusive<usize>, apply: Functi
     }
 }
 
-const ANY: RangeInclusive<usize> = 1..=usize::MAX;
+const ONE_OR_MORE: RangeInclusive<usize> = 1..=usize::MAX;
 
 #[rustfmt::skip]
 pub(crate) static OPERATORS: [Operator; 24] = [
-    row("==", 2..=2, |all| truth(at(all, 0).equals(at(all, 1)))),
-    row("!=", 2..=2, |all| truth(!at(all, 0).equals(at(all, 1)))),
-    row("===", 2..=2, |all| truth(at(all, 0).is_same(at(all, 1)))),
-    row("!==", 2..=2, |all| truth(!at(all, 0).is_same(at(all, 1)))),
-    row("<", 2..=3, |all| ordered(all, Ordering::is_lt)),
-    row("<=", 2..=3, |all| ordered(all, Ordering::is_le)),
-    row(">", 2..=3, |all| ordered(all, Ordering::is_gt)),
-    row(">=", 2..=3, |all| ordered(all, Ordering::is_ge)),
-    row("!", 1..=1, |all| truth(!at(all, 0).is_true())),
-    row("!!", 1..=1, |all| truth(at(all, 0).is_true())),
-    row("in", 2..=2, |all| truth(contains(at(all, 1), at(all, 0)))),
-    row("+", ANY, |all| Some(all.iter().fold(Value::Int(0), |a, b| calculate(&a, b, i64::checked_add, |a, b| a + b)))),
-    row("*", ANY, |all| Some(all.iter().fold(Value::Int(1), |a, b| calculate(&a, b, i64::checked_mul, |a, b| a * b)))),
+    row("==", 2..=2, |args| truth(at(args, 0).equals(at(args, 1)))),
+    row("!=", 2..=2, |args| truth(!at(args, 0).equals(at(args, 1)))),
+    row("===", 2..=2, |args| truth(at(args, 0).is_same(at(args, 1)))),
+    row("!==", 2..=2, |args| truth(!at(args, 0).is_same(at(args, 1)))),
+    row("<", 2..=3, |args| ordered(args, Ordering::is_lt)),
+    row("<=", 2..=3, |args| ordered(args, Ordering::is_le)),
+    row(">", 2..=3, |args| ordered(args, Ordering::is_gt)),
+    row(">=", 2..=3, |args| ordered(args, Ordering::is_ge)),
+    row("!", 1..=1, |args| truth(!at(args, 0).is_true())),
+    row("!!", 1..=1, |args| truth(at(args, 0).is_true())),
+    row("in", 2..=2, |args| truth(contains(at(args, 1), at(args, 0)))),
+    row("+", ONE_OR_MORE, add),
+    row("*", ONE_OR_MORE, multiply),
     row("-", 1..=2, subtract),
-    row("/", 2..=2, |all| (at(all, 1).float() != 0.0).then(|| Value::Float(at(all, 0).float() / at(all, 1).float()))),
+    row("/", 2..=2, divide),
     row("%", 2..=2, remainder),
-    row("min", ANY, |all| extreme(all, Ordering::Less)),
-    row("max", ANY, |all| extreme(all, Ordering::Greater)),
-    row("cat", ANY, |all| Some(Value::owned(Vec::from_iter(all.iter().map(Value::text)).concat()))),
+    row("min", ONE_OR_MORE, |args| extreme(args, Ordering::Less)),
+    row("max", ONE_OR_MORE, |args| extreme(args, Ordering::Greater)),
+    row("cat", ONE_OR_MORE, concatenate),
     row("substr", 2..=3, substring),
-    row("merge", ANY, merge),
-    row("starts_with", 2..=2, |all| of_texts(all, <[u8]>::starts_with)),
-    row("ends_with", 2..=2, |all| of_texts(all, <[u8]>::ends_with)),
-    row("sem_ver", 3..=3, |all| Some(compare_versions(all).map_or(Value::Null, Value::Bool))),
+    row("merge", ONE_OR_MORE, merge),
+    row("starts_with", 2..=2, |args| compare_texts(args, <[u8]>::starts_with)),
+    row("ends_with", 2..=2, |args| compare_texts(args, <[u8]>::ends_with)),
+    row("sem_ver", 3..=3, |args| Some(compare_versions(args).map_or(Value::Null, Value::Bool))),
 ];
 
-fn at<'v, 'a>(all: &'v [Value<'a>], index: usize) -> &'v Value<'a> {
+/// Returns an argument, or null if there are too few.
+fn at<'v, 'a>(args: &'v [Value<'a>], index: usize) -> &'v Value<'a> {
     static NULL: Value = Value::Null;
-    all.get(index).unwrap_or(&NULL)
+    args.get(index).unwrap_or(&NULL)
 }
 
 fn truth<'a>(holds: bool) -> Option<Value<'a>> {
     Some(Value::Bool(holds))
 }
 
-fn ordered<'a>(all: &[Value], is_wanted: fn(Ordering) -> bool) -> Option<Value<'a>> {
-    let holds = |index| at(all, index).order(at(all, index + 1)).is_some_and(is_wanted);
-    truth(holds(0) && (matches!(at(all, 2), Value::Null) || holds(1)))
+/// Tests `a < b` and the like. With a third argument, it tests `a < b < c`.
+fn ordered<'a>(args: &[Value], is_wanted: fn(Ordering) -> bool) -> Option<Value<'a>> {
+    let holds = |index| at(args, index).order(at(args, index + 1)).is_some_and(is_wanted);
+    truth(holds(0) && (matches!(at(args, 2), Value::Null) || holds(1)))
 }
 
 fn contains(whole: &Value, part: &Value) -> bool {
@@ -77,7 +81,7 @@ fn contains(whole: &Value, part: &Value) -> bool {
     }
 }
 
-/// An integer that overflows becomes a float.
+/// Applies an arithmetic operation. The result is an integer if both operands are, and if it does not overflow.
 fn calculate<'a>(
     left: &Value,
     right: &Value,
@@ -94,15 +98,39 @@ fn calculate<'a>(
     )
 }
 
-fn subtract<'a>(all: &[Value<'a>]) -> Option<Value<'a>> {
-    Some(match (at(all, 0), at(all, 1)) {
+fn add<'a>(args: &[Value<'a>]) -> Option<Value<'a>> {
+    let plus = |sum: Value<'a>, term: &Value<'a>| calculate(&sum, term, i64::checked_add, |a, b| a + b);
+    Some(args.iter().fold(Value::Int(0), plus))
+}
+
+fn multiply<'a>(args: &[Value<'a>]) -> Option<Value<'a>> {
+    let times =
+        |product: Value<'a>, factor: &Value<'a>| calculate(&product, factor, i64::checked_mul, |a, b| a * b);
+    Some(args.iter().fold(Value::Int(1), times))
+}
+
+/// Subtracts the second argument from the first, or negates a single one.
+fn subtract<'a>(args: &[Value<'a>]) -> Option<Value<'a>> {
+    Some(match (at(args, 0), at(args, 1)) {
         (only, Value::Null) => calculate(only, only, |a, _| a.checked_neg(), |a, _| -a),
         (left, right) => calculate(left, right, i64::checked_sub, |a, b| a - b),
     })
 }
 
-/// The result has the sign of the divisor.
-fn remainder<'a>(all: &[Value<'a>]) -> Option<Value<'a>> {
+fn divide<'a>(args: &[Value<'a>]) -> Option<Value<'a>> {
+    let divisor = at(args, 1).float();
+    if divisor == 0.0 {
+        return None;
+    }
+    Some(Value::Float(at(args, 0).float() / divisor))
+}
+
+/// As in Python, the remainder has the sign of the divisor.
+fn remainder<'a>(args: &[Value<'a>]) -> Option<Value<'a>> {
+    if at(args, 1).float() == 0.0 {
+        return None;
+    }
+
     let of_integers = |a: i64, b: i64| {
         let rest = a.checked_rem(b)?;
         Some(if rest != 0 && (rest < 0) != (b < 0) {
@@ -116,11 +144,12 @@ fn remainder<'a>(all: &[Value<'a>]) -> Option<Value<'a>> {
         rest if (rest < 0.0) != (b < 0.0) => rest + b,
         rest => rest,
     };
-    (at(all, 1).float() != 0.0).then(|| calculate(at(all, 0), at(all, 1), of_integers, of_floats))
+    Some(calculate(at(args, 0), at(args, 1), of_integers, of_floats))
 }
 
-fn extreme<'a>(all: &[Value], side: Ordering) -> Option<Value<'a>> {
-    let best = (all.iter().map(Value::number)).reduce(|best, next| {
+/// Returns the least or the greatest number.
+fn extreme<'a>(args: &[Value], side: Ordering) -> Option<Value<'a>> {
+    let best = args.iter().map(Value::number).reduce(|best, next| {
         if next.order(&best) == Some(side) {
             next
         } else {
@@ -130,54 +159,62 @@ fn extreme<'a>(all: &[Value], side: Ordering) -> Option<Value<'a>> {
     Some(best.unwrap_or(Value::Float(f64::NAN)))
 }
 
-/// A negative start or length counts from the end.
-fn substring<'a>(all: &[Value<'a>]) -> Option<Value<'a>> {
-    let text = at(all, 0).text();
+fn concatenate<'a>(args: &[Value<'a>]) -> Option<Value<'a>> {
+    let texts = Vec::from_iter(args.iter().map(Value::text));
+    Some(Value::owned(texts.concat()))
+}
+
+/// The arguments are a text, a start and perhaps a length, in characters. A negative number counts from the end.
+fn substring<'a>(args: &[Value<'a>]) -> Option<Value<'a>> {
+    let text = at(args, 0).text();
     let text = String::from_utf8_lossy(&text);
-    let (count, start, length) = (
-        text.chars().count() as f64,
-        at(all, 1).float(),
-        at(all, 2).float(),
-    );
+    let count = text.chars().count() as f64;
+    let start = at(args, 1).float();
+    let length = at(args, 2).float();
     if start == f64::INFINITY || length.is_infinite() {
         return None;
     }
+
     let start = if start < 0.0 { count + start.trunc() } else { start } as usize;
-    let length = match at(all, 2) {
+    let length = match at(args, 2) {
         Value::Null => count,
         _ if length <= -1.0 => count + length.trunc() - start as f64,
         _ => length,
     };
-    Some(Value::owned(String::from_iter(
-        text.chars().skip(start).take(length as usize),
-    )))
+    let characters = text.chars().skip(start).take(length as usize);
+    Some(Value::owned(String::from_iter(characters)))
 }
 
-fn merge<'a>(all: &[Value<'a>]) -> Option<Value<'a>> {
-    // This is how `contains` reads its list. A PHP array with gaps is a map, and would seem to contain nothing.
-    if matches!(all, [Value::Object, Value::List(rest)] if rest.is_empty()) {
+/// Joins lists and single values into one list.
+fn merge<'a>(args: &[Value<'a>]) -> Option<Value<'a>> {
+    // The condition `contains` merges its attribute with `[]`. A PHP array with gaps is a map, and would seem to
+    // contain nothing, so that case fails.
+    if matches!(args, [Value::Object, Value::List(rest)] if rest.is_empty()) {
         return None;
     }
-    let items = all.iter().flat_map(|value| match value {
+    let items = args.iter().flat_map(|value| match value {
         Value::List(items) => items,
         single => std::slice::from_ref(single),
     });
     Some(Value::List(items.cloned().collect()))
 }
 
-fn of_texts<'a>(all: &[Value], holds: fn(&[u8], &[u8]) -> bool) -> Option<Value<'a>> {
-    match all {
+/// Applies a test to two texts. For any other arguments, the result is null.
+fn compare_texts<'a>(args: &[Value], holds: fn(&[u8], &[u8]) -> bool) -> Option<Value<'a>> {
+    match args {
         [Value::Text(text), Value::Text(part)] => truth(holds(text, part)),
         _ => Some(Value::Null),
     }
 }
 
-/// Returns `None` unless the arguments are a version, a comparison and a version.
-pub(crate) fn compare_versions(all: &[Value]) -> Option<bool> {
-    let [left, Value::Text(comparison), right] = all else {
+/// Runs `sem_ver`. Returns `None` unless the arguments are a version, a comparison and a version.
+pub(crate) fn compare_versions(args: &[Value]) -> Option<bool> {
+    let [left, Value::Text(comparison), right] = args else {
         return None;
     };
-    let (left, right) = (version(left)?, version(right)?);
+    let left = version(left)?;
+    let right = version(right)?;
+
     let order = left.cmp_precedence(&right);
     Some(match &**comparison {
         b"=" => order.is_eq(),
@@ -192,14 +229,15 @@ pub(crate) fn compare_versions(all: &[Value]) -> Option<bool> {
     })
 }
 
-/// Also accepts `v1` and `1.2-beta`.
+/// Parses a semantic version. It may begin with `v`, and lack its last numbers, as in `v1` and `1.2-beta`.
 fn version(value: &Value) -> Option<Version> {
     let word = value.word()?;
     let text = str::from_utf8(&word).ok()?;
     let text = text.strip_prefix(['v', 'V']).unwrap_or(text);
     let (numbers, rest) = text.split_at(text.find(['-', '+']).unwrap_or(text.len()));
     match numbers.bytes().filter(|byte| *byte == b'.').count() {
-        dots @ 0..2 => Version::parse(&[numbers, &".0.0"[2 * dots..], rest].concat()).ok(),
+        0 => Version::parse(&[numbers, ".0.0", rest].concat()).ok(),
+        1 => Version::parse(&[numbers, ".0", rest].concat()).ok(),
         _ => Version::parse(text).ok(),
     }
 }

@@ -105,7 +105,7 @@ pub enum Reason {
 pub struct Outcome<'a> {
     /// `None` stands for the caller's default.
     pub variant: Option<&'a Variant>,
-    /// Why.
+    /// Why the evaluation has this variant, or none.
     pub reason: Reason,
 }
 
@@ -148,6 +148,7 @@ impl Outcome<'_> {
             "error": self.fault().map(|fault| fault.code.name()),
             "message": self.fault().map(|fault| &fault.message),
         });
+        // The value is inserted as text, so that it stays as it was written.
         let value = self.variant.map_or(default, |variant| &variant.json);
         format!("{{\"value\":{value},{}", &rest.to_string()[1..])
     }

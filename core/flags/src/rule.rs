@@ -1,4 +1,7 @@
-//! Compiles JsonLogic. The work of a rule is bounded by its size, because no operator is a loop.
+//! Compiles the rule of a flag from JsonLogic into a tree, and notes its mistakes.
+//!
+//! No operator is a loop, so the work of a rule is bounded by its size. A `place` is the path of a part in the
+//! definition, such as `targeting.if.0`, and appears in messages.
 
 use std::ops::RangeInclusive;
 
@@ -12,18 +15,23 @@ use crate::value::{Value, quoted};
 /// The greatest sum of the weights in `fractional`.
 pub(crate) const MAX_WEIGHT: i64 = i32::MAX as i64;
 
+/// A compiled rule, or a part of one.
 pub(crate) enum Rule {
     Constant(Value<'static>),
+    /// A list with at least one computed item.
     List(Vec<Rule>),
-    /// The path of an attribute, and at most one default.
+    /// `var`, with the path of an attribute, and at most one default.
     Var(Box<str>, Vec<Rule>),
-    /// The paths, and at most one number of them that is enough.
+    /// `missing` or `missing_some`, with the paths of attributes. The latter also has the number of them that is
+    /// enough.
     Missing(Vec<Box<str>>, Vec<Rule>),
+    /// `if`, with pairs of a condition and its branch, and perhaps a last branch for all other cases.
     If(Vec<Rule>),
-    /// `and` ends at the first false argument, and `or` at the first true one.
+    /// `and` (with false) or `or` (with true). It ends at the first argument that has this truth.
     Until(bool, Vec<Rule>),
-    /// The list of its arguments.
+    /// `fractional`, which is a percentage rollout, with the list of its arguments.
     Fractional(Box<Rule>),
+    /// An operator that needs only the values of its arguments.
     Call(&'static Operator, Vec<Rule>),
 }
 
@@ -34,23 +42,30 @@ pub(crate) struct Compiler<'a> {
 }
 
 impl Compiler<'_> {
+    /// Records a mistake, unless there is an earlier one.
     pub fn note(&mut self, place: &str, cause: String) {
         self.mistake.get_or_insert_with(|| Invalid::at(place, cause));
     }
 
     /// Notes a value that should name a variant, and does not.
     pub fn expect_variant(&mut self, place: &str, value: &Value) {
-        let (name, all) = (value.word().unwrap_or_default(), self.variants);
-        if self.mistake.is_none() && !matches!(value, Value::Null) && Variant::named(all, &name).is_none() {
-            let names = Vec::from_iter(all.iter().take(8).map(|variant| quoted(&variant.name))).join(", ");
-            self.note(
-                place,
-                format!("{} is not a variant; the flag has {names}", value.shown()),
-            );
+        let name = value.word().unwrap_or_default();
+        if self.mistake.is_some()
+            || matches!(value, Value::Null)
+            || Variant::named(self.variants, &name).is_some()
+        {
+            return;
         }
+
+        let first_variants = self.variants.iter().take(8);
+        let names = Vec::from_iter(first_variants.map(|variant| quoted(&variant.name))).join(", ");
+        self.note(
+            place,
+            format!("{} is not a variant; the flag has {names}", value.shown()),
+        );
     }
 
-    /// `is_result` says that the value of this part names the variant.
+    /// Compiles one part of a rule. `is_result` says that the value of this part names the chosen variant.
     pub fn compile(&mut self, json: &Json, place: &str, is_result: bool) -> Result<Rule, Invalid> {
         let constant = match json {
             Json::Null => Value::Null,
@@ -60,55 +75,73 @@ impl Compiler<'_> {
                 None => Value::Float(number.as_f64().unwrap_or(f64::NAN)),
             },
             Json::String(text) => Value::owned(text.as_str()),
-            Json::Array(items) => match list(self.each(items, place, |_| false)?) {
+            Json::Array(items) => match list(self.compile_all(items, place, |_| false)?) {
                 Rule::Constant(value) => value,
                 computed => return Ok(computed),
             },
             Json::Object(members) => {
-                let Some((name, arguments)) = members.iter().next().filter(|_| members.len() == 1) else {
+                let mut entries = members.iter();
+                let (Some((name, arguments)), None) = (entries.next(), entries.next()) else {
                     let cause = "an object must have exactly one operator; join several with \"and\"";
                     return Err(Invalid::at(place, cause));
                 };
+                // JsonLogic allows a single argument without a list around it.
                 let arguments = arguments
                     .as_array()
                     .map_or(std::slice::from_ref(arguments), Vec::as_slice);
                 return self.operation(name, arguments, place, is_result);
             }
         };
+
         if is_result {
             self.expect_variant(place, &constant);
         }
         Ok(Rule::Constant(constant))
     }
 
-    fn each(
+    /// Compiles the items of a list. `is_result` gets the index of each.
+    fn compile_all(
         &mut self,
-        all: &[Json],
+        items: &[Json],
         place: &str,
         is_result: impl Fn(usize) -> bool,
     ) -> Result<Vec<Rule>, Invalid> {
-        let mut rules = Vec::with_capacity(all.len());
-        for (index, json) in all.iter().enumerate() {
+        let mut rules = Vec::with_capacity(items.len());
+        for (index, json) in items.iter().enumerate() {
             rules.push(self.compile(json, &format!("{place}.{index}"), is_result(index))?);
         }
         Ok(rules)
     }
 
-    fn operation(&mut self, name: &str, all: &[Json], outer: &str, is_result: bool) -> Result<Rule, Invalid> {
-        let place = &format!("{outer}.{name}");
-        let paths = |all: &[Json]| all.iter().map(|json| path(json, place)).collect::<Result<_, _>>();
-        Ok(match (name, all) {
+    /// Compiles `{name: arguments}`, which is at `outer_place`.
+    fn operation(
+        &mut self,
+        name: &str,
+        arguments: &[Json],
+        outer_place: &str,
+        is_result: bool,
+    ) -> Result<Rule, Invalid> {
+        let place = &format!("{outer_place}.{name}");
+        let paths = |names: &[Json]| {
+            names
+                .iter()
+                .map(|json| path(json, place))
+                .collect::<Result<_, _>>()
+        };
+
+        Ok(match (name, arguments) {
             ("var", [name] | [name, _]) => {
-                let default = all
+                let default = arguments
                     .get(1)
                     .map(|json| self.compile(json, &format!("{place}.1"), is_result));
                 Rule::Var(path(name, place)?, Vec::from_iter(default.transpose()?))
             }
             ("missing", [Json::Array(names)]) => Rule::Missing(paths(names)?, Vec::new()),
             ("missing", names) => Rule::Missing(paths(names)?, Vec::new()),
-            ("missing_some", [_, Json::Array(names)]) => {
-                Rule::Missing(paths(names)?, self.each(&all[..1], place, |_| false)?)
-            }
+            ("missing_some", [_, Json::Array(names)]) => Rule::Missing(
+                paths(names)?,
+                self.compile_all(&arguments[..1], place, |_| false)?,
+            ),
             ("var", _) => {
                 return Err(Invalid::at(
                     place,
@@ -119,21 +152,21 @@ impl Compiler<'_> {
                 return Err(Invalid::at(place, "expected a number and a list of attributes"));
             }
             ("if" | "?:", _) => {
-                let is_branch = |index: usize| is_result && (index % 2 == 1 || index + 1 == all.len());
-                Rule::If(self.each(all, place, is_branch)?)
+                let is_branch = |index: usize| is_result && (index % 2 == 1 || index + 1 == arguments.len());
+                Rule::If(self.compile_all(arguments, place, is_branch)?)
             }
             ("and" | "or", [only]) => self.compile(only, &format!("{place}.0"), false)?,
-            ("and" | "or", _) => Rule::Until(name == "or", self.each(all, place, |_| false)?),
+            ("and" | "or", _) => Rule::Until(name == "or", self.compile_all(arguments, place, |_| false)?),
             ("fractional", _) => {
-                let rules = self.each(all, place, |_| false)?;
+                let rules = self.compile_all(arguments, place, |_| false)?;
                 self.check_fractions(&rules, place, is_result);
                 Rule::Fractional(list(rules).into())
             }
             _ => {
                 let operator = OPERATORS.iter().find(|operator| operator.name == name);
-                let operator = operator.ok_or_else(|| Invalid::at(outer, unknown(name)))?;
-                let rules = self.each(all, place, |_| false)?;
-                self.check_count(all.len(), &operator.arguments, place);
+                let operator = operator.ok_or_else(|| Invalid::at(outer_place, why_unknown(name)))?;
+                let rules = self.compile_all(arguments, place, |_| false)?;
+                self.check_count(arguments.len(), &operator.arguments, place);
                 if name == "sem_ver" {
                     self.check_versions(&rules, place);
                 }
@@ -142,11 +175,14 @@ impl Compiler<'_> {
         })
     }
 
+    /// Notes too few or too many arguments.
     fn check_count(&mut self, count: usize, allowed: &RangeInclusive<usize>, place: &str) {
-        let (word, limit) = match count {
-            _ if count < *allowed.start() => ("least", allowed.start()),
-            _ if count > *allowed.end() => ("most", allowed.end()),
-            _ => return,
+        let (word, limit) = if count < *allowed.start() {
+            ("least", allowed.start())
+        } else if count > *allowed.end() {
+            ("most", allowed.end())
+        } else {
+            return;
         };
         self.note(
             place,
@@ -154,28 +190,35 @@ impl Compiler<'_> {
         );
     }
 
+    /// Notes constant arguments with which `sem_ver` cannot work. A valid sample stands in for each computed one.
     fn check_versions(&mut self, rules: &[Rule], place: &str) {
-        let sample = |(rule, computed): (&Rule, &str)| match rule {
+        let constant_or_sample = |(rule, sample): (&Rule, &str)| match rule {
             Rule::Constant(value) => value.clone(),
-            _ => Value::owned(computed),
+            _ => Value::owned(sample),
         };
-        if compare_versions(&Vec::from_iter(rules.iter().zip(["1", "=", "1"]).map(sample))).is_none() {
+        let arguments = Vec::from_iter(rules.iter().zip(["1", "=", "1"]).map(constant_or_sample));
+        if compare_versions(&arguments).is_none() {
             let cause = "expected two versions such as \"2.1.0\" around one of =, !=, <, <=, >, >=, ^ and ~";
             self.note(place, cause.to_owned());
         }
     }
 
+    /// Notes mistakes in the constant arguments of `fractional`.
     fn check_fractions(&mut self, rules: &[Rule], place: &str, is_result: bool) {
-        let (mut total, mut is_computed) = (0_i64, false);
+        let mut total = 0_i64;
+        let mut has_computed_fraction = false;
         for (index, rule) in rules.iter().enumerate() {
-            let place = &format!("{place}.{index}");
-            let value = match rule {
-                Rule::Constant(value) if index > 0 || matches!(value, Value::List(_)) => value,
-                _ => {
-                    is_computed |= index > 0 || matches!(rule, Rule::List(_));
-                    continue;
-                }
+            // A first argument that is not a list is the value to hash.
+            let is_list = matches!(rule, Rule::List(_) | Rule::Constant(Value::List(_)));
+            if index == 0 && !is_list {
+                continue;
+            }
+            let Rule::Constant(value) = rule else {
+                has_computed_fraction = true;
+                continue;
             };
+
+            let place = &format!("{place}.{index}");
             match fraction(value) {
                 Some((variant, weight)) => {
                     total = total.saturating_add(weight);
@@ -189,7 +232,8 @@ impl Compiler<'_> {
                 ),
             }
         }
-        if total > MAX_WEIGHT || total == 0 && !is_computed {
+
+        if total > MAX_WEIGHT || (total == 0 && !has_computed_fraction) {
             self.note(
                 place,
                 format!("the sum of the weights is {total}; expected 1 to {MAX_WEIGHT}"),
@@ -209,6 +253,7 @@ pub(crate) fn fraction<'v, 'a>(value: &'v Value<'a>) -> Option<(&'v Value<'a>, i
     }
 }
 
+/// Returns the rule for a list, which is one constant if all its items are constant.
 fn list(rules: Vec<Rule>) -> Rule {
     let constant = |rule: &Rule| match rule {
         Rule::Constant(value) => Some(value.clone()),
@@ -220,13 +265,15 @@ fn list(rules: Vec<Rule>) -> Rule {
     }
 }
 
+/// Reads the path of an attribute.
 fn path(json: &Json, place: &str) -> Result<Box<str>, Invalid> {
     let name = json.as_str().filter(|name| !name.is_empty());
     let cause = "expected the name of an attribute, such as \"country\"; it cannot be computed";
     name.map(Box::from).ok_or_else(|| Invalid::at(place, cause))
 }
 
-fn unknown(name: &str) -> String {
+/// Says why a name is not accepted as an operator.
+fn why_unknown(name: &str) -> String {
     let why = match name {
         "map" | "filter" | "reduce" | "all" | "some" | "none" => {
             "is a loop, which a flag must not have; use \"in\", or compute an attribute in the application"

@@ -1,4 +1,7 @@
-//! The values of a rule, and how they convert and compare.
+//! The values with which the rule of a flag computes, and how they convert and compare.
+//!
+//! JsonLogic converts between types freely, much as JavaScript does. Where its implementations differ, this follows
+//! flagd's evaluator for Python, so that a user gets the same variant from both.
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
@@ -18,6 +21,7 @@ pub(crate) enum Value<'a> {
 }
 
 impl<'a> Value<'a> {
+    /// Returns a text that owns its bytes.
     pub fn owned(text: impl Into<Vec<u8>>) -> Value<'a> {
         Value::Text(Cow::Owned(text.into()))
     }
@@ -31,6 +35,7 @@ impl<'a> Value<'a> {
         }
     }
 
+    /// Returns whether the value counts as true in a condition.
     #[inline]
     pub fn is_true(&self) -> bool {
         match self {
@@ -48,7 +53,7 @@ impl<'a> Value<'a> {
         matches!(self, Value::Bool(_) | Value::Int(_) | Value::Float(_))
     }
 
-    /// Returns a boolean, an integer or a float.
+    /// Converts the value to a boolean, an integer or a float. What has no number becomes NaN.
     pub fn number(&self) -> Value<'static> {
         match self {
             Value::Null => Value::Int(0),
@@ -57,15 +62,18 @@ impl<'a> Value<'a> {
             Value::Float(number) => Value::Float(*number),
             Value::Text(text) => {
                 let text = str::from_utf8(text).unwrap_or_default().trim();
-                let is_word = text.ends_with(['f', 'F']);
-                Value::Float(text.parse().ok().filter(|_| !is_word).unwrap_or(f64::NAN))
+                // Rust would also parse the word `inf`.
+                if text.ends_with(['f', 'F']) {
+                    return Value::Float(f64::NAN);
+                }
+                Value::Float(text.parse().unwrap_or(f64::NAN))
             }
             Value::List(items) if items.len() < 2 => items.first().map_or(Value::Int(0), Value::number),
             Value::List(_) | Value::Object => Value::Float(f64::NAN),
         }
     }
 
-    /// Returns the number, unless it is a float.
+    /// Converts the value to an integer, unless its [`number`](Value::number) is a float.
     pub fn integer(&self) -> Option<i64> {
         match self.number() {
             Value::Bool(flag) => Some(flag.into()),
@@ -81,6 +89,7 @@ impl<'a> Value<'a> {
         }
     }
 
+    /// Converts the value to a text, as the operator `cat` does.
     pub fn text(&self) -> Cow<'_, [u8]> {
         Cow::Owned(match self {
             Value::Text(text) => return Cow::Borrowed(text),
@@ -113,7 +122,8 @@ impl<'a> Value<'a> {
             (Value::Text(left), Value::Text(right)) => left == right,
             (Value::Null, Value::Null) => true,
             (Value::List(left), Value::List(right)) => {
-                left.len() == right.len() && left.iter().zip(&**right).all(|(a, b)| a.is_same(b))
+                left.len() == right.len()
+                    && left.iter().zip(&**right).all(|(left, right)| left.is_same(right))
             }
             _ => self.is_number() && other.is_number() && self.order(other) == Some(Ordering::Equal),
         }
@@ -131,12 +141,14 @@ impl<'a> Value<'a> {
         }
     }
 
+    /// Compares for `<` and the like. A text is compared as one, unless the other value is a number. NaN has no order.
     pub fn order(&self, other: &Value) -> Option<Ordering> {
         let has_text = matches!(self, Value::Text(_)) || matches!(other, Value::Text(_));
         if has_text && !self.is_number() && !other.is_number() {
             return Some(self.text().cmp(&other.text()));
         }
-        // Integers above 2^53 can be equal as floats.
+
+        // Different integers above 2^53 can be equal as floats, so a tie is decided by the exact values.
         let exact = |value: &Value| value.integer().map_or_else(|| value.float() as i128, i128::from);
         let order = self.float().partial_cmp(&other.float())?;
         Some(order.then_with(|| exact(self).cmp(&exact(other))))
@@ -163,7 +175,7 @@ pub(crate) fn quoted(text: &str) -> String {
     serde_json::Value::from(start).to_string()
 }
 
-/// C's `%.15g`.
+/// Prints a float as C's `%.15g` does.
 fn fifteen_digits(number: f64) -> String {
     let scientific = format!("{number:.14e}");
     let Some((digits, exponent)) = scientific.split_once('e') else {

@@ -1,10 +1,12 @@
-//! Finds the parts of a valid rule that probably do not do what their author expects. Readers never run this.
+//! Finds the parts of a flag's valid rule that probably do not do what their author expects.
+//!
+//! The warnings are for people who write or try a flag. Applications that read it never run this code.
 
 use std::collections::BTreeSet;
 
 use serde_json::Value as Json;
 
-use crate::context::{Budget, TARGETING_KEY};
+use crate::context::{AttributeReader, TARGETING_KEY};
 use crate::flag::Flag;
 use crate::rule::Rule;
 use crate::value::{Value, quoted};
@@ -31,30 +33,15 @@ impl Flag {
 
     /// Returns warnings about the rule, and about the types of the attributes in `context`, which may be null.
     pub fn warnings(&self, context: &Json) -> BTreeSet<String> {
-        let (mut warnings, mut budget) = (BTreeSet::new(), Budget::new());
+        let mut warnings = BTreeSet::new();
+        let mut reader = AttributeReader::new();
         for part in self.parts() {
             match part {
-                Rule::Fractional(arguments) => warnings.extend(of_split(arguments)),
+                Rule::Fractional(arguments) => warnings.extend(split_warning(arguments)),
                 Rule::Call(operator, arguments)
                     if operator.name == "in" || COMPARISONS.contains(&operator.name) =>
                 {
-                    for (index, argument) in arguments.iter().enumerate() {
-                        let Some(path) = attribute_of(argument) else {
-                            continue;
-                        };
-                        let wants_list = (operator.name, index) == ("in", 1);
-                        let problem = match budget.attribute(&context, path) {
-                            _ if matches!(arguments.last(), Some(Rule::Constant(Value::Null))) => continue,
-                            Ok(Value::List(_)) if !wants_list => {
-                                "is a list, but the rule compares it as one value; test its items with `contains` or `not contains`"
-                            }
-                            Ok(Value::Object) => {
-                                "is a map, but the rule tests a value or a list; pass that instead"
-                            }
-                            _ => continue,
-                        };
-                        warnings.insert(format!("the attribute {} {problem}", quoted(path)));
-                    }
+                    warnings.extend(type_warnings(operator.name, arguments, context, &mut reader));
                 }
                 _ => {}
             }
@@ -62,6 +49,7 @@ impl Flag {
         warnings
     }
 
+    /// Returns the rule and all its parts, at any depth.
     fn parts(&self) -> impl Iterator<Item = &Rule> {
         let mut pending = Vec::from_iter(&self.rule);
         std::iter::from_fn(move || {
@@ -81,6 +69,40 @@ impl Flag {
     }
 }
 
+/// Warns of each attribute in a comparison that is a list or a map where the operator cannot use one.
+fn type_warnings(
+    operator: &str,
+    arguments: &[Rule],
+    context: &Json,
+    reader: &mut AttributeReader,
+) -> Vec<String> {
+    // A comparison with null only asks whether the attribute is present, which suits every type.
+    let tests_presence = matches!(arguments.last(), Some(Rule::Constant(Value::Null)));
+
+    let mut warnings = Vec::new();
+    for (index, argument) in arguments.iter().enumerate() {
+        let Some(path) = attribute_of(argument) else {
+            continue;
+        };
+        let value = reader.attribute(&context, path);
+        if tests_presence {
+            continue;
+        }
+
+        let wants_list = operator == "in" && index == 1;
+        let problem = match value {
+            Ok(Value::List(_)) if !wants_list => {
+                "is a list, but the rule compares it as one value; test its items with `contains` or `not contains`"
+            }
+            Ok(Value::Object) => "is a map, but the rule tests a value or a list; pass that instead",
+            _ => continue,
+        };
+        warnings.push(format!("the attribute {} {problem}", quoted(path)));
+    }
+    warnings
+}
+
+/// Returns the path of the attribute that an argument reads, also inside the `cat` or `merge` that a condition adds.
 fn attribute_of(rule: &Rule) -> Option<&str> {
     match rule {
         Rule::Var(path, _) => Some(path),
@@ -93,19 +115,22 @@ fn attribute_of(rule: &Rule) -> Option<&str> {
     }
 }
 
-/// The hash depends on the type, as in flagd, and changing that would move users.
-fn of_split(arguments: &Rule) -> Option<String> {
+/// Warns if a percentage split hashes an attribute that may be a number or a text. The hash depends on the type, as
+/// in flagd, and changing that would move users between variants.
+fn split_warning(arguments: &Rule) -> Option<String> {
     let Rule::List(arguments) = arguments else {
         return None;
     };
     let Rule::Var(path, _) = arguments.first()? else {
         return None;
     };
+    if &**path == TARGETING_KEY || path.starts_with("$flagd.") {
+        return None;
+    }
+
     let name = quoted(path);
-    (&**path != TARGETING_KEY && !path.starts_with("$flagd.")).then(|| {
-        format!(
-            "the split by {name} puts 7 and \"7\" in different buckets; if programs pass both types, split by \
-            {{\"cat\": [{{\"var\": {name}}}]}}, which gives numbers the buckets of strings"
-        )
-    })
+    Some(format!(
+        "the split by {name} puts 7 and \"7\" in different buckets; if programs pass both types, split by \
+        {{\"cat\": [{{\"var\": {name}}}]}}, which gives numbers the buckets of strings"
+    ))
 }

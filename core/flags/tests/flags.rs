@@ -46,13 +46,12 @@ fn the_bucketing_is_frozen() {
         let bucket = (hash * total) >> 32;
         let rule = json!({"fractional": [{"var": "input"}, ["off", bucket], ["on", 1], ["off", total - bucket - 1]]});
         let input: Value = serde_json::from_str(input).unwrap();
-        let is_on = match input.is_array() {
+        let is_on = if input.is_array() {
             // A list in the first place would be a variant.
-            true => {
-                let rule = json!({"fractional": [["off", bucket], ["on", 1], ["off", total - bucket - 1]]});
-                evaluate(&definition(rule), &input[1])
-            }
-            false => evaluate(&definition(rule), &json!({ "input": input })),
+            let rule = json!({"fractional": [["off", bucket], ["on", 1], ["off", total - bucket - 1]]});
+            evaluate(&definition(rule), &input[1])
+        } else {
+            evaluate(&definition(rule), &json!({ "input": input }))
         };
         assert_eq!(is_on, Ok(true), "{input}");
     }
@@ -330,7 +329,8 @@ fn a_printed_audience_parses_to_the_same_rule() {
 #[test]
 fn a_version_is_a_string_in_a_new_condition_and_a_stored_one_stays() {
     let stored = definition(json!({"if": [{"and": [{"==": [{"var": "version"}, 2.1]}]}, "on", "off"]}));
-    let (form, context) = (Form::read(&stored).unwrap(), json!({"version": "2.10"}));
+    let form = Form::read(&stored).unwrap();
+    let context = json!({"version": "2.10"});
     assert_eq!(form.write(&stored).unwrap(), stored);
     assert_eq!(evaluate(&enabled(&form), &context), Ok(false));
 }
@@ -347,7 +347,8 @@ fn described(before: Option<&[u8]>, after: Option<&[u8]>) -> Option<String> {
 fn a_change_is_described_with_all_that_differs() {
     let text = |flag: Vec<u8>| String::from_utf8(flag).unwrap();
     let listed = |users| text(enabled(&form(users, &[], None)));
-    let (three, custom) = (listed(&["a", "b", "c"]), text(definition(json!({"var": "x"}))));
+    let three = listed(&["a", "b", "c"]);
+    let custom = text(definition(json!({"var": "x"})));
     let some = text(enabled(&form(&[], &[], Some(10.0))));
     let more = text(enabled(&form(&[], &["country = DE"], Some(50.0))));
     let stateless = |flag: &str| flag.replace(r#""state":"ENABLED","#, "");
@@ -450,7 +451,8 @@ fn flags_that_read_the_same_give_every_user_the_same_result() {
     for users in [&[][..], &["a"], &["a", "b"], &["a", "c"], &["a, b", "c"]] {
         for conditions in [&[][..], &["x = on"]] {
             flags.extend(
-                [None, Some(0.0), Some(50.0), Some(100.0)].map(|it| enabled(&form(users, conditions, it))),
+                [None, Some(0.0), Some(50.0), Some(100.0)]
+                    .map(|share| enabled(&form(users, conditions, share))),
             );
         }
     }
@@ -469,7 +471,8 @@ fn flags_that_read_the_same_give_every_user_the_same_result() {
         Value::Null,
     ];
     let contexts = ids.map(|id| ["on", "off"].map(|x| json!({"targetingKey": id, "x": x})));
-    let results = |flag: &Vec<u8>| Vec::from_iter(contexts.iter().flatten().map(|it| evaluate(flag, it)));
+    let results =
+        |flag: &Vec<u8>| Vec::from_iter(contexts.iter().flatten().map(|context| evaluate(flag, context)));
     let results = Vec::from_iter(flags.iter().map(results));
     for before in flags.iter().step_by(7) {
         let mut seen = std::collections::HashMap::new();
@@ -486,11 +489,9 @@ fn flags_that_read_the_same_give_every_user_the_same_result() {
 
 #[test]
 fn only_an_unexpected_change_of_the_audience_gets_a_warning() {
-    let (everybody, bob, some) = (
-        Form::default(),
-        form(&["bob"], &[], None),
-        form(&[], &[], Some(5.0)),
-    );
+    let everybody = Form::default();
+    let bob = form(&["bob"], &[], None);
+    let some = form(&[], &[], Some(5.0));
     let germans = |share| form(&[], &["country = DE"], share);
     for (before, after, effect) in [
         (
@@ -548,10 +549,8 @@ fn a_value_that_resembles_syntax_is_a_string_with_a_warning_if_in_doubt() {
     ] {
         let Conditions { all, warnings } = format!("{text} and b = 1").parse().unwrap();
         assert_eq!((all.len(), !warnings.is_empty()), (2, warns), "{text}");
-        let (flag, context) = (
-            enabled(&form(&[], &[text], None)),
-            json!({ &all[0].attribute: value }),
-        );
+        let flag = enabled(&form(&[], &[text], None));
+        let context = json!({ &all[0].attribute: value });
         assert_eq!(evaluate(&flag, &context), Ok(true), "{text}");
         assert_eq!(Form::read(&flag).unwrap().conditions, all[..1], "{text}");
     }
