@@ -1,16 +1,18 @@
-//! PHP's ordered arrays, which PHP files and INI files both build.
+//! PHP's array, which is a list and an ordered map in one. The parsers of PHP files and of INI files both build it.
 
 use std::collections::HashMap;
 
 use crate::scanner::shortened;
 use crate::value::{Value, as_index};
 
-/// An integer key is held as its digits, because PHP makes no difference between `5` and `'5'`.
+/// Items in the order of their insertion. An integer key is held as its digits, because PHP makes no difference
+/// between `5` and `'5'`.
 #[derive(Clone)]
 pub(crate) struct Array<T> {
     items: Vec<T>,
     /// The position of each key. It is empty while the keys are 0, 1, 2… in order.
     positions: HashMap<String, usize>,
+    /// The largest integer key, after which an item without a key is numbered.
     largest_index: Option<i64>,
 }
 
@@ -29,7 +31,7 @@ impl<T> Array<T> {
         &self.items
     }
 
-    /// Returns the keys in any order, and none for a list.
+    /// Returns the keys in any order. A list stores none.
     pub fn stored_keys(&self) -> impl Iterator<Item = &String> {
         self.positions.keys()
     }
@@ -50,18 +52,25 @@ impl<T> Array<T> {
 
     /// Returns the item of a key, which is appended if it is missing.
     pub fn entry(&mut self, key: String, missing: impl FnOnce() -> T) -> &mut T {
-        let at = self.position(&key).unwrap_or_else(|| {
-            let (at, index) = (self.items.len(), as_index(&key));
-            if !self.positions.is_empty() || index != Some(at as i64) {
-                if self.positions.is_empty() {
-                    self.positions.extend((0..at).map(|at| (at.to_string(), at)));
-                }
-                self.positions.insert(key, at);
+        if let Some(at) = self.position(&key) {
+            return &mut self.items[at];
+        }
+
+        let at = self.items.len();
+        let index = as_index(&key);
+        let is_list = self.positions.is_empty();
+        let stays_list = is_list && index == Some(at as i64);
+        if !stays_list {
+            if is_list {
+                // The list becomes a map, so the keys of its items must be stored from now on.
+                self.positions
+                    .extend((0..at).map(|earlier| (earlier.to_string(), earlier)));
             }
-            self.largest_index = self.largest_index.max(index);
-            self.items.push(missing());
-            at
-        });
+            self.positions.insert(key, at);
+        }
+
+        self.largest_index = self.largest_index.max(index);
+        self.items.push(missing());
         &mut self.items[at]
     }
 
@@ -76,6 +85,7 @@ impl<T> Array<T> {
         }
     }
 
+    /// Returns the keys and items in their order.
     pub fn into_pairs(self) -> impl Iterator<Item = (String, T)> {
         let mut keys = vec![None; self.positions.len()];
         for (key, at) in self.positions {
@@ -96,6 +106,7 @@ impl<T> Array<T> {
             }
             return Value::Array(items);
         }
+
         let mut members = Vec::with_capacity(self.items.len());
         for (key, item) in self.into_pairs() {
             members.push((key, convert(item)));

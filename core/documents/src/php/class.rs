@@ -1,8 +1,25 @@
-//! A file that is one class of settings, such as Joomla's `configuration.php`.
+//! Reads a PHP file that is one class whose properties are the settings, such as Joomla's `configuration.php`.
 
-use super::datum::{Datum, Nested};
+use super::datum::{ArrayDatum, Datum};
 use super::{NO_CODE_IS_RUN, Parser, is_one_of, is_whitespace, is_word};
 use crate::error::ParseError;
+
+/// The words before a property's name, such as `public static ?int`.
+#[derive(Clone, Copy)]
+struct Modifiers<'a>(&'a str);
+
+impl Modifiers<'_> {
+    /// `wanted` has words with spaces between them.
+    fn has_one_of(self, wanted: &str) -> bool {
+        self.0.split(|c| !is_word(c)).any(|word| is_one_of(word, wanted))
+    }
+
+    fn is_untyped(self) -> bool {
+        self.0
+            .split_whitespace()
+            .all(|word| is_one_of(word, "public var static"))
+    }
+}
 
 impl Parser<'_> {
     /// Parses a class into what `get_class_vars()` returns: the public properties that have a value.
@@ -10,60 +27,80 @@ impl Parser<'_> {
         self.eat("final")?;
         self.expect("class")?;
         let name = self.name()?;
-        self.properties().map_err(|mut error| {
-            if let Some((cause, _)) = error.message.split_once(NO_CODE_IS_RUN) {
-                let guard = String::from_iter(self.guard.iter().map(|it| format!("define(\"{it}\", 1); ")));
-                error.message = format!(
-                    "{cause}{NO_CODE_IS_RUN}convert the file with `php -r '{guard}require \"FILE\"; echo json_encode(new {});'`, \
-                     after requiring the classes that it needs",
-                    self.names.in_namespace(name)
-                );
-            }
-            error
-        })
+        self.properties()
+            .map_err(|error| self.with_remedy_for_class(error, name))
     }
 
+    /// If the class needs execution, the usual command for converting a file would find no settings in it. This
+    /// replaces that command.
+    fn with_remedy_for_class(&self, mut error: ParseError, class: &str) -> ParseError {
+        if let Some((cause, _)) = error.message.split_once(NO_CODE_IS_RUN) {
+            let guard = self.guard_definition();
+            error.message = format!(
+                "{cause}{NO_CODE_IS_RUN}convert the file with `php -r '{guard}require \"FILE\"; echo json_encode(new {});'`, \
+                 after requiring the classes that it needs",
+                self.names.in_namespace(class)
+            );
+        }
+        error
+    }
+
+    /// Parses the body of the class, with its braces.
     fn properties(&mut self) -> Result<Datum, ParseError> {
         if !self.eat("{")? {
             return Err(self.needs_execution(self.scanner.offset(), "a class with a parent"));
         }
-        let mut all = Box::<Nested>::default();
+
+        let mut properties = Box::<ArrayDatum>::default();
         while !self.eat("}")? {
-            let start = self.scanner.offset();
-            let words = self
-                .scanner
-                .take_while(|c| is_word(c) || is_whitespace(c) || "?|".contains(c));
-            let has = |wanted| words.split(|c| !is_word(c)).any(|it| is_one_of(it, wanted));
-            if has("function const use") {
-                return Err(self.needs_execution(start, "a class with more than properties"));
-            }
-            let is_untyped = words
-                .split_whitespace()
-                .all(|it| is_one_of(it, "public var static"));
-            loop {
-                self.expect("$")?;
-                let name = self.variable_name()?;
-                let value = match self.eat("=")?.then(|| self.expression()).transpose()? {
-                    Some(Datum::Int(number)) if has("float") && !has("int") => {
-                        Some(Datum::Float(number as f64, None))
-                    }
-                    value => value.or(is_untyped.then_some(Datum::Null)),
-                };
-                if let Some(value) = value.filter(|_| !has("private protected")) {
-                    let depth = value.depth();
-                    *self.located(start, all.place(Some(name.to_owned()), depth))? = value;
-                }
-                if !self.eat(",")? {
-                    break;
-                }
-            }
-            self.expect(";")?;
+            self.property_declaration(&mut properties)?;
         }
-        if all.array.items().is_empty() {
+
+        if properties.array.items().is_empty() {
             return Err(self
                 .scanner
                 .error("the file has no value: its class has no public property"));
         }
-        Ok(Datum::Array(all))
+        Ok(Datum::Array(properties))
+    }
+
+    /// Parses one statement such as `public $a = 1, $b = 2;`, and adds its properties if they are public.
+    fn property_declaration(&mut self, properties: &mut ArrayDatum) -> Result<(), ParseError> {
+        let start = self.scanner.offset();
+        let words = self
+            .scanner
+            .take_while(|c| is_word(c) || is_whitespace(c) || "?|".contains(c));
+        let modifiers = Modifiers(words);
+        if modifiers.has_one_of("function const use") {
+            return Err(self.needs_execution(start, "a class with more than properties"));
+        }
+
+        let is_untyped = modifiers.is_untyped();
+        loop {
+            self.expect("$")?;
+            let name = self.variable_name()?;
+            if let Some(value) = self.initial_value(modifiers, is_untyped)?
+                && !modifiers.has_one_of("private protected")
+            {
+                let depth = value.depth();
+                *self.located(start, properties.place(Some(name.to_owned()), depth))? = value;
+            }
+            if !self.eat(",")? {
+                return self.expect(";");
+            }
+        }
+    }
+
+    /// Parses `= value`, if that follows. Without it, an untyped property is null, and a typed one has no value.
+    fn initial_value(&mut self, modifiers: Modifiers, is_untyped: bool) -> Result<Option<Datum>, ParseError> {
+        if !self.eat("=")? {
+            return Ok(is_untyped.then_some(Datum::Null));
+        }
+        Ok(Some(match self.expression()? {
+            Datum::Int(number) if modifiers.has_one_of("float") && !modifiers.has_one_of("int") => {
+                Datum::Float(number as f64, None)
+            }
+            value => value,
+        }))
     }
 }

@@ -1,4 +1,6 @@
-//! The constants that PHP defines. `tests/documents/as_php` compares them with those of PHP itself.
+//! The constants that PHP itself defines, such as `E_ALL`, which PHP files and INI files may use as values.
+//!
+//! `tests/documents/as_php` compares these tables with a real PHP.
 
 use std::collections::HashMap;
 use std::sync::LazyLock;
@@ -7,6 +9,7 @@ use super::datum::Datum;
 use crate::json;
 use crate::value::Value;
 
+/// What is known of a constant without running PHP.
 pub(crate) enum Constant {
     /// It has this value in every PHP 8 on 64-bit Linux.
     Fixed(Datum),
@@ -22,24 +25,28 @@ pub(crate) fn constant(name: &str) -> Option<Constant> {
             .map(|word| word.split_once('=').unwrap_or((word, "")))
             .collect()
     });
+
     let Some(text) = TABLE.get(name) else {
         let is_of_extension = EXTENSION_PREFIXES
             .split(' ')
             .any(|prefix| name.starts_with(prefix));
         return is_of_extension.then_some(Constant::Unresolved);
     };
+
+    // An unresolved name has the empty text, which is neither a string nor a number.
     Some(match json::parse(text) {
         Ok(Value::String(text)) => Constant::Fixed(Datum::String(text)),
         _ => Datum::of_numeric(text).map_or(Constant::Unresolved, Constant::Fixed),
     })
 }
 
-/// Only prefixes that no ordinary word has: `LOG_FILE` and `PHP_FPM` are text in an INI file.
+/// A name with one of these prefixes is taken for a constant of an extension. They are only prefixes that no ordinary
+/// word has, because words such as `LOG_FILE` and `PHP_FPM` are text in an INI file.
 const EXTENSION_PREFIXES: &str =
     "CURLOPT_ CURLAUTH_ CURLPROXY_ CURL_SSLVERSION_ CURL_HTTP_VERSION_ LDAP_OPT_ MHASH_ MYSQLI_ SODIUM_";
 
-/// Names with their values as JSON. `E_ALL` is the exception to the rule: PHP 8.4 took the unused bit of
-/// `E_STRICT` out of it, and the older value selects the same errors in every version.
+/// The constants that have one value in every PHP 8, as `NAME=JSON`. `E_ALL` is an exception: PHP 8.4 took the unused
+/// bit of `E_STRICT` out of it, but the older value selects the same errors in every version.
 const FIXED: &str = r#"
 CASE_LOWER=0 CASE_UPPER=1 DATE_ATOM="Y-m-d\\TH:i:sP" DATE_COOKIE="l,\u0020d-M-Y\u0020H:i:s\u0020T"
 DATE_ISO8601="Y-m-d\\TH:i:sO" DATE_RFC1036="D,\u0020d\u0020M\u0020y\u0020H:i:s\u0020O"
@@ -93,6 +100,7 @@ STR_PAD_RIGHT=1 UPLOAD_ERR_CANT_WRITE=7 UPLOAD_ERR_EXTENSION=8 UPLOAD_ERR_FORM_S
 UPLOAD_ERR_NO_FILE=4 UPLOAD_ERR_NO_TMP_DIR=6 UPLOAD_ERR_OK=0 UPLOAD_ERR_PARTIAL=3
 "#;
 
+/// The other constants that PHP is known to define. A file that uses one is refused.
 const UNRESOLVED: &str = "
 ABDAY_1 ABDAY_2 ABDAY_3 ABDAY_4 ABDAY_5 ABDAY_6 ABDAY_7 ABMON_1 ABMON_10 ABMON_11 ABMON_12 ABMON_2 ABMON_3
 ABMON_4 ABMON_5 ABMON_6 ABMON_7 ABMON_8 ABMON_9 ALT_DIGITS AM_STR ARRAY_FILTER_USE_BOTH ARRAY_FILTER_USE_KEY

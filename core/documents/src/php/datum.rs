@@ -1,4 +1,6 @@
-//! PHP's values, and its conversions between their types.
+//! The values with which the parser of PHP files computes, and PHP's conversions between their types.
+//!
+//! A conversion fails where PHP would warn, throw or lose a part of the value.
 
 use super::array::Array;
 use crate::number::Number;
@@ -14,6 +16,7 @@ pub(super) const UNCERTAIN: Refusal = "this depends on a value that other code m
 
 const NOT_FINITE: Refusal = "the number is beyond the range of a float, or is not a number";
 
+/// A PHP value. Once a file is parsed, its result becomes a document's [`Value`].
 #[derive(Clone, Default)]
 pub(crate) enum Datum {
     #[default]
@@ -23,22 +26,23 @@ pub(crate) enum Datum {
     /// A finite float, with its digits if it was written and not computed.
     Float(f64, Option<Number>),
     String(String),
-    Array(Box<Nested>),
+    Array(Box<ArrayDatum>),
 }
 
+/// An array as a PHP value, with what the parser knows about it.
 #[derive(Clone, Default)]
-pub(crate) struct Nested {
+pub(crate) struct ArrayDatum {
     pub array: Array<Datum>,
     /// Whether it was cast to an object.
     pub is_object: bool,
-    /// Whether skipped code may have set further items, here or deeper. Such a value is never an operand.
+    /// Whether skipped code may have set further items, here or deeper. Such a value cannot be an operand.
     pub is_partial: bool,
-    /// At least the depth of the deepest item. Variables can nest values deeper than the text is nested.
+    /// An upper bound for the depth of the items. With variables, values can nest deeper than the text does.
     pub inner_depth: usize,
 }
 
-impl Nested {
-    /// Returns the place of a key, or a new one at the end, for a value of the given depth.
+impl ArrayDatum {
+    /// Returns the slot in which to store a value of the given depth. Without a key, the slot is appended.
     pub fn place(&mut self, key: Option<String>, depth: usize) -> Result<&mut Datum, Refusal> {
         if depth >= MAX_DEPTH {
             return Err(TOO_DEEP);
@@ -52,9 +56,9 @@ impl Nested {
 impl Datum {
     /// Returns a value of which nothing is known. Items that are assigned to it later are known.
     pub fn unknown() -> Datum {
-        Datum::Array(Box::new(Nested {
+        Datum::Array(Box::new(ArrayDatum {
             is_partial: true,
-            ..Nested::default()
+            ..ArrayDatum::default()
         }))
     }
 
@@ -63,10 +67,10 @@ impl Datum {
     }
 
     pub fn of_float(value: f64) -> Result<Datum, Refusal> {
-        value
-            .is_finite()
-            .then_some(Datum::Float(value, None))
-            .ok_or(NOT_FINITE)
+        if !value.is_finite() {
+            return Err(NOT_FINITE);
+        }
+        Ok(Datum::Float(value, None))
     }
 
     /// Reads a decimal number that fills the text. An integer beyond 64 bits is a float.
@@ -98,7 +102,7 @@ impl Datum {
             Datum::Float(_, Some(digits)) => bytes += ALLOCATION + digits.as_str().len(),
             Datum::String(text) => bytes += ALLOCATION + text.len(),
             Datum::Array(nested) => {
-                bytes += 2 * ALLOCATION + size_of::<Nested>();
+                bytes += 2 * ALLOCATION + size_of::<ArrayDatum>();
                 bytes += nested
                     .array
                     .stored_keys()
@@ -112,6 +116,7 @@ impl Datum {
         bytes
     }
 
+    /// Converts to a boolean, as a condition does.
     pub fn is_true(&self) -> bool {
         match self {
             Datum::Null => false,
@@ -168,6 +173,7 @@ impl Datum {
         }
     }
 
+    /// Converts to the key of an array.
     pub fn into_key(self) -> Result<String, Refusal> {
         match self {
             Datum::String(text) => Ok(text),
@@ -209,6 +215,8 @@ pub(super) fn numeric_prefix(text: &str) -> &str {
     if !text[..end].contains(|c: char| c.is_ascii_digit()) {
         return "";
     }
+
+    // An exponent counts only if it has digits.
     if text[end..].starts_with(['e', 'E']) {
         let exponent = after_sign(end + 1);
         if after_digits(exponent) > exponent {

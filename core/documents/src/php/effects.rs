@@ -1,9 +1,11 @@
-//! Finds what a piece of code may change, from its tokens alone. In doubt, a use of a variable counts as a change.
+//! Finds which variables and constants a piece of PHP code may change, from its tokens alone.
 //!
-//! One thing is assumed: a function from another file changes only the arguments that it is given.
+//! When a file is imported without running it, such code is skipped, and what it may change is left out. In doubt, a
+//! use of a variable counts as a change. One thing is assumed: a function from another file changes only the arguments
+//! that it is given.
 
 use super::literals;
-use super::tokens::{ASSIGNMENTS, Kind, Token, near};
+use super::tokens::{ASSIGNMENTS, Token, TokenKind, near};
 use crate::scanner::Scanner;
 
 /// Constructs and common functions that take no argument by reference.
@@ -12,15 +14,25 @@ const READERS: &str = "if elseif while switch match isset empty array echo print
     file_get_contents dirname basename realpath sprintf implode explode trim ltrim rtrim strlen strpos substr \
     strtolower strtoupper intval urlencode rawurlencode parse_url date_default_timezone_set";
 
+/// Constructs that run other code in the same scope, which may change anything.
 const INCLUDES: &str = "include include_once require require_once eval";
 
+/// What a piece of code may change.
 #[derive(Default)]
 pub(super) struct Effects<'a> {
-    /// The variables, each with those of its leading keys that are single tokens.
-    pub writes: Vec<(&'a str, Vec<Token<'a>>)>,
+    pub writes: Vec<VariableWrite<'a>>,
+    /// The constants that the code may define.
     pub constants: Vec<String>,
     pub changes_any_variable: bool,
     pub defines_any_constant: bool,
+}
+
+/// A possible change of a variable, or of an item in it.
+pub(super) struct VariableWrite<'a> {
+    /// The name without its `$`.
+    pub name: &'a str,
+    /// The leading keys that are single tokens. For `$a['b'][f()]['c']`, that is only `'b'`.
+    pub keys: Vec<Token<'a>>,
 }
 
 impl<'a> Effects<'a> {
@@ -31,94 +43,138 @@ impl<'a> Effects<'a> {
             && !self.defines_any_constant
     }
 
+    /// Returns the names of the variables in [`Effects::writes`].
+    pub fn written_names(&self) -> impl Iterator<Item = &'a str> {
+        self.writes.iter().map(|write| write.name)
+    }
+
     /// Returns what a statement or an expression may change while it runs.
     pub fn of_code(tokens: &[Token<'a>]) -> Effects<'a> {
         let mut effects = Effects::default();
-        // For each open bracket, whether a variable that stands alone in it may be assigned.
+        // This says for each open bracket whether a variable that stands alone in it may be assigned.
         let mut brackets = Vec::new();
-        for (at, token) in tokens
-            .iter()
-            .enumerate()
-            .filter(|(_, token)| !token.is_in_function)
-        {
-            let (before, is_in_target) = (near(tokens, at, -1), brackets.last() == Some(&true));
+        for (at, token) in tokens.iter().enumerate() {
+            if token.is_in_function {
+                continue;
+            }
+
+            // `extract()` and `$$name` choose their variables at run time.
             effects.changes_any_variable |= token.is(INCLUDES) || token.is("extract $");
             effects.add_definition(tokens, at);
+
+            let before = near(tokens, at, -1);
+            let is_in_target = brackets.last() == Some(&true);
             match token.text {
-                "(" if before.kind != Kind::Symbol || before.is(") ] }") => {
+                // A call may take its arguments by reference.
+                "(" if before.kind != TokenKind::Symbol || before.is(") ] }") => {
                     brackets.push(!before.is(READERS))
                 }
-                "[" if before.kind == Kind::Variable || before.is("]") => brackets.push(false),
+                // A key, as in `$a[$key]`, is only read.
+                "[" if before.kind == TokenKind::Variable || before.is("]") => brackets.push(false),
+                // Other brackets may be the left side of an assignment, as in `[$a, $b] = …`.
                 "(" | "[" => brackets.push(is_in_target || near(tokens, at + token.span, 1).is("=")),
                 ")" | "]" => drop(brackets.pop()),
-                _ if token.kind == Kind::Variable => effects.add_use(tokens, at, is_in_target),
+                _ if token.kind == TokenKind::Variable => effects.add_use(tokens, at, is_in_target),
                 _ => {}
             }
         }
         effects
     }
 
-    /// Returns what may change at any time, through a reference or a function of this file. A function can be called
-    /// above its declaration.
+    /// Returns what may change at any time, through a reference or a function of this file. The position of such code
+    /// does not matter, because a function can be called above its declaration.
     pub fn of_file(tokens: &[Token<'a>]) -> Effects<'a> {
         let mut effects = Effects::default();
-        for part in tokens.split(|token| token.is(";")) {
-            let is_reference = |at| near(part, at, 0).is("&") && near(part, at, -1).is("= => ( [ , as");
-            let binds = (0..part.len()).any(|at| {
-                is_reference(at) || part[at].is("global static") && near(part, at, 1).text.starts_with('$')
-            });
-            for (at, token) in part.iter().enumerate() {
+        for statement in tokens.split(|token| token.is(";")) {
+            let binds = (0..statement.len()).any(|at| binds_variable(statement, at));
+            for (at, token) in statement.iter().enumerate() {
                 if token.is_in_function {
-                    effects.add_definition(part, at);
+                    effects.add_definition(statement, at);
                 }
+
                 if token.text == "$GLOBALS" {
-                    let key = near(part, at, 2);
-                    match string(key)
-                        .filter(|name| near(part, at, 1).span == 2 && name.len() + 2 == key.text.len())
-                    {
-                        Some(name) => effects.writes.push((&key.text[1..=name.len()], Vec::new())),
+                    match global_name(statement, at) {
+                        Some(name) => effects.add_whole_write(name),
                         None => effects.changes_any_variable = true,
                     }
-                } else if binds && token.kind == Kind::Variable {
-                    effects.writes.push((&token.text[1..], Vec::new()));
+                } else if binds && token.kind == TokenKind::Variable {
+                    effects.add_whole_write(&token.text[1..]);
                 }
-                effects.changes_any_variable |= binds && token.is("$") || token.is("EXTR_REFS");
+                effects.changes_any_variable |= (binds && token.is("$")) || token.is("EXTR_REFS");
             }
         }
         effects
     }
 
+    fn add_whole_write(&mut self, name: &'a str) {
+        self.writes.push(VariableWrite {
+            name,
+            keys: Vec::new(),
+        });
+    }
+
+    /// Records the constant that the token at `at` may define, if any.
     fn add_definition(&mut self, tokens: &[Token], at: usize) {
         self.defines_any_constant |= tokens[at].is(INCLUDES);
         if tokens[at].is("define") {
-            match string(near(tokens, at, 2)).filter(|_| near(tokens, at, 3).is(",")) {
-                Some(name) => self.constants.push(name),
-                None => self.defines_any_constant = true,
+            // The name is known only if it is one string, as in `define('NAME', …)`.
+            match string(near(tokens, at, 2)) {
+                Some(name) if near(tokens, at, 3).is(",") => self.constants.push(name),
+                _ => self.defines_any_constant = true,
             }
         } else if tokens[0].is("const") && near(tokens, at, 1).is("=") {
             self.constants.push(tokens[at].text.to_owned());
         }
     }
 
+    /// Records the variable at `at`, if this use may change it. `is_in_target` says that the brackets around it may
+    /// assign what stands alone in them.
     fn add_use(&mut self, tokens: &[Token<'a>], at: usize, is_in_target: bool) {
-        let (mut end, mut keys) = (at + 1, Vec::new());
+        // Pass the `[key]`s after the name. A key of several tokens is not known.
+        let mut end = at + 1;
+        let mut keys = Vec::new();
         while near(tokens, end, 0).is("[") {
-            keys.push((tokens[end].span == 2).then(|| tokens[end + 1]));
+            let is_one_token = tokens[end].span == 2;
+            keys.push(is_one_token.then(|| tokens[end + 1]));
             end += tokens[end].span + 1;
         }
-        let (before, next) = (near(tokens, at, -1), near(tokens, end, 0));
-        let stands_alone = (before.kind == Kind::Word || before.is("( [ , => : ...")) && next.is(", ) ]");
-        if next.is(ASSIGNMENTS) || before.is("++ -- as") || is_in_target && stands_alone {
-            self.writes.push((
-                &tokens[at].text[1..],
-                keys.into_iter().map_while(|key| key).collect(),
-            ));
+
+        let before = near(tokens, at, -1);
+        let next = near(tokens, end, 0);
+        let is_assigned = next.is(ASSIGNMENTS) || before.is("++ -- as");
+        let stands_alone =
+            (before.kind == TokenKind::Word || before.is("( [ , => : ...")) && next.is(", ) ]");
+        if is_assigned || (is_in_target && stands_alone) {
+            self.writes.push(VariableWrite {
+                name: &tokens[at].text[1..],
+                keys: keys.into_iter().map_while(|key| key).collect(),
+            });
         }
     }
 }
 
+/// Returns whether the token at `at` gives a variable a second name: `&` for a reference, `global` or `static`.
+fn binds_variable(tokens: &[Token], at: usize) -> bool {
+    let is_reference = tokens[at].is("&") && near(tokens, at, -1).is("= => ( [ , as");
+    is_reference || (tokens[at].is("global static") && near(tokens, at, 1).text.starts_with('$'))
+}
+
+/// Returns the name in the `$GLOBALS['name']` at `at`, if the key is one string without escapes.
+fn global_name<'a>(tokens: &[Token<'a>], at: usize) -> Option<&'a str> {
+    let key = near(tokens, at, 2);
+    let name = string(key)?;
+    let is_whole_key = near(tokens, at, 1).span == 2;
+    let has_no_escapes = name.len() + 2 == key.text.len();
+    if !is_whole_key || !has_no_escapes {
+        return None;
+    }
+    Some(&key.text[1..=name.len()])
+}
+
 /// Returns the value of a quoted string without variables.
 pub(super) fn string(token: Token) -> Option<String> {
-    let is_quoted = token.text.starts_with(['\'', '"']);
-    is_quoted.then(|| literals::quoted(&mut Scanner::new(token.text)).ok())?
+    if !token.text.starts_with(['\'', '"']) {
+        return None;
+    }
+    literals::quoted(&mut Scanner::new(token.text)).ok()
 }

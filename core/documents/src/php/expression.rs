@@ -1,9 +1,11 @@
-//! Expressions. Operators wait on a stack of their own, so only brackets recurse. The functions on that path do
-//! little else, which keeps their frames small.
+//! Parses an expression of a PHP file, and computes its value at once.
+//!
+//! An operator waits on an explicit stack until its right operand is complete, so only brackets recurse. Brackets may
+//! nest hundreds of levels deep. The functions on that path therefore do little else, which keeps their frames small.
 
 use super::array::repeated;
-use super::datum::{Datum, Nested, TOO_DEEP, UNCERTAIN};
-use super::operators::{self, BINARY, CASTS, Level};
+use super::datum::{ArrayDatum, Datum, TOO_DEEP, UNCERTAIN};
+use super::operators::{self, BINARY, CASTS, Precedence};
 use super::{Parser, literals};
 use crate::error::ParseError;
 use crate::scanner::is_blank;
@@ -12,11 +14,12 @@ use crate::value::{MAX_DEPTH, as_index};
 pub(super) type Parsed = Result<Datum, ParseError>;
 
 /// An operator whose right operand is not complete yet.
-struct Pending {
+struct PendingOperator {
     operator: &'static str,
-    level: Level,
+    level: Precedence,
+    /// The offset of the operator, for errors.
     start: usize,
-    /// A prefix operator has none.
+    /// The left operand. A prefix operator has none.
     left: Option<Datum>,
     /// The value between `?` and `:`.
     middle: Option<Datum>,
@@ -24,42 +27,44 @@ struct Pending {
 
 /// An array literal that is being read.
 #[derive(Default)]
-struct Literal {
-    nested: Box<Nested>,
+struct ArrayLiteral {
+    nested: Box<ArrayDatum>,
     /// The key of the next item, once its `=>` is read.
     key: Option<String>,
     /// The offset of the next item.
     start: usize,
     /// Whether the next item follows `...`.
     spreads: bool,
-    /// After `...`, a repeated key overrides a default on purpose.
+    /// Whether any item so far has followed `...`. After that, a repeated key overrides a default on purpose.
     has_spread: bool,
 }
 
 /// What follows an operand.
-enum Next {
+enum AfterOperand {
+    /// The expression has ended, and this is its value.
     End(Datum),
+    /// A binary operator was read, and its right operand comes next.
     Operand,
-    /// The middle of a conditional.
+    /// A `?` was read, and the part before the `:` comes next.
     Middle,
 }
 
 impl Parser<'_> {
     pub(super) fn expression(&mut self) -> Parsed {
-        self.expression_from(Level::WordOr)
+        self.expression_from(Precedence::WordOr)
     }
 
     /// Parses an expression up to an operator that is looser than `loosest`.
-    pub(super) fn expression_from(&mut self, loosest: Level) -> Parsed {
+    pub(super) fn expression_from(&mut self, loosest: Precedence) -> Parsed {
         let mut pending = Vec::new();
         self.nesting += 1;
         loop {
             self.prefixes(&mut pending)?;
             let operand = self.operand()?;
             match self.operator(&mut pending, operand, loosest)? {
-                Next::Operand => {}
-                Next::Middle => self.middle(&mut pending)?,
-                Next::End(value) => {
+                AfterOperand::Operand => {}
+                AfterOperand::Middle => self.middle(&mut pending)?,
+                AfterOperand::End(value) => {
                     self.nesting -= 1;
                     return Ok(value);
                 }
@@ -67,7 +72,8 @@ impl Parser<'_> {
         }
     }
 
-    fn prefixes(&mut self, pending: &mut Vec<Pending>) -> Result<(), ParseError> {
+    /// Reads the signs and casts before an operand, and puts them on the stack.
+    fn prefixes(&mut self, pending: &mut Vec<PendingOperator>) -> Result<(), ParseError> {
         loop {
             let start = self.skip()?;
             if self.nesting > MAX_DEPTH + 1 || pending.len() > MAX_DEPTH {
@@ -76,15 +82,16 @@ impl Parser<'_> {
             if self.is_at("++") || self.is_at("--") {
                 return Err(self.unexpected("a value"));
             }
+
             let sign = ["!", "~", "+", "-"]
                 .into_iter()
                 .find(|sign| self.scanner.eat(sign));
             let Some(operator) = sign.or_else(|| self.cast()) else {
                 return Ok(());
             };
-            pending.push(Pending {
+            pending.push(PendingOperator {
                 operator,
-                level: Level::Prefix,
+                level: Precedence::Prefix,
                 start,
                 left: None,
                 middle: None,
@@ -92,6 +99,7 @@ impl Parser<'_> {
         }
     }
 
+    /// Consumes a cast such as `(int)` if one comes next, and returns its type.
     fn cast(&mut self) -> Option<&'static str> {
         let rest = self.scanner.rest();
         let inner = rest.strip_prefix('(')?.trim_start_matches(is_blank);
@@ -106,58 +114,76 @@ impl Parser<'_> {
     /// Reads the operator after an operand, and applies the pending ones that bind tighter.
     fn operator(
         &mut self,
-        pending: &mut Vec<Pending>,
+        pending: &mut Vec<PendingOperator>,
         mut value: Datum,
-        loosest: Level,
-    ) -> Result<Next, ParseError> {
+        loosest: Precedence,
+    ) -> Result<AfterOperand, ParseError> {
         let start = self.skip()?;
-        let is_other = self.scanner.rest().starts_with([',', ']', ')', ';'])
-            || ["=>", "?>", "->", "?->", "++", "--"]
-                .iter()
-                .any(|token| self.is_at(token))
-            || self.is_at_fraction();
-        let found = BINARY
-            .iter()
-            .find(|(operator, level)| !is_other && *level >= loosest && self.is_at(operator));
-        let next = found.map(|&(_, level)| level);
+        let found = self.peek_binary_operator(loosest);
+        let next_level = found.map(|(_, level)| level);
         let mut has_middle = false;
         if let Some((operator, _)) = found {
             self.scanner.advance(operator.len());
-            has_middle = *operator == "?" && !self.eat(":")?;
+            has_middle = operator == "?" && !self.eat(":")?;
         }
-        let groups_right = matches!(next, Some(Level::Power | Level::Coalesce));
-        while let Some(top) =
-            pending.pop_if(|top| Some(top.level) > next || Some(top.level) == next && !groups_right)
-        {
-            let needs_parentheses = match top.level {
-                Level::Conditional => has_middle || top.middle.is_some(),
-                level => matches!(level, Level::Equality | Level::Order),
+
+        // At the end of the expression, the level is `None`, which is looser than all.
+        let groups_right = matches!(next_level, Some(Precedence::Power | Precedence::Coalesce));
+        let applies_first = |earlier: &mut PendingOperator| {
+            Some(earlier.level) > next_level || (Some(earlier.level) == next_level && !groups_right)
+        };
+        while let Some(earlier) = pending.pop_if(applies_first) {
+            let needs_parentheses = match earlier.level {
+                Precedence::Conditional => has_middle || earlier.middle.is_some(),
+                level => matches!(level, Precedence::Equality | Precedence::Order),
             };
-            if Some(top.level) == next && needs_parentheses {
+            if Some(earlier.level) == next_level && needs_parentheses {
                 return Err(self
                     .scanner
                     .error_at(start, "PHP 8 needs parentheses in a chain of these operators"));
             }
-            value = self.apply(top, value)?;
+            value = self.apply(earlier, value)?;
         }
-        let Some(&(operator, level)) = found else {
-            return Ok(Next::End(value));
+
+        let Some((operator, level)) = found else {
+            return Ok(AfterOperand::End(value));
         };
-        pending.push(Pending {
+        pending.push(PendingOperator {
             operator,
             level,
             start,
             left: Some(value),
             middle: None,
         });
-        Ok(if has_middle { Next::Middle } else { Next::Operand })
+        Ok(if has_middle {
+            AfterOperand::Middle
+        } else {
+            AfterOperand::Operand
+        })
     }
 
+    /// Returns the binary operator that comes next, unless it is looser than `loosest`.
+    fn peek_binary_operator(&self, loosest: Precedence) -> Option<(&'static str, Precedence)> {
+        // These usually follow an operand, or only begin like an operator.
+        let is_other_token = self.scanner.rest().starts_with([',', ']', ')', ';'])
+            || ["=>", "?>", "->", "?->", "++", "--"]
+                .iter()
+                .any(|token| self.is_at(token))
+            || self.is_at_fraction();
+        if is_other_token {
+            return None;
+        }
+        let mut operators = BINARY.iter().copied();
+        operators.find(|(operator, level)| *level >= loosest && self.is_at(operator))
+    }
+
+    /// Returns whether a number such as `.5` comes next.
     fn is_at_fraction(&self) -> bool {
         matches!(self.scanner.rest().as_bytes(), [b'.', b'0'..=b'9', ..])
     }
 
-    fn middle(&mut self, pending: &mut [Pending]) -> Result<(), ParseError> {
+    /// Parses the part of a conditional between `?` and `:`, and stores it with the pending `?`.
+    fn middle(&mut self, pending: &mut [PendingOperator]) -> Result<(), ParseError> {
         let middle = self.expression()?;
         if let Some(conditional) = pending.last_mut() {
             conditional.middle = Some(middle);
@@ -165,13 +191,17 @@ impl Parser<'_> {
         self.expect(":")
     }
 
-    fn apply(&mut self, pending: Pending, right: Datum) -> Parsed {
+    /// Computes the result of an operator whose right operand is complete.
+    fn apply(&mut self, pending: PendingOperator, right: Datum) -> Parsed {
         if right.is_partial() || pending.left.as_ref().is_some_and(Datum::is_partial) {
             return self.located(pending.start, Err(UNCERTAIN));
-        } else if pending.operator == "object" && self.skipping.is_on() {
+        }
+        if pending.operator == "object" && self.skipping.is_on() {
             return self.located(pending.start, Err("skipped code may change an object"));
         }
-        // These operators copy their right operand, which brackets can make them do many times.
+
+        // These operators copy their right operand. Brackets can make them do that many times, so the budget pays for
+        // it.
         match (pending.operator, &right) {
             (".", Datum::String(text)) => self.spend(text.len())?,
             ("+", Datum::Array(_)) => self.spend(right.memory_bytes())?,
@@ -180,6 +210,7 @@ impl Parser<'_> {
             }
             _ => {}
         }
+
         let result = match (pending.left, pending.middle) {
             (Some(condition), Some(middle)) => Ok(if condition.is_true() { middle } else { right }),
             (Some(left), None) => operators::binary(pending.operator, left, right),
@@ -199,12 +230,14 @@ impl Parser<'_> {
         }
     }
 
+    /// Parses an expression in brackets.
     fn enclosed(&mut self, close: &str) -> Parsed {
         self.scanner.next();
         let value = self.expression()?;
         self.expect(close).map(|()| value)
     }
 
+    /// Parses a string or a number.
     fn scalar(&mut self) -> Parsed {
         match self.scanner.peek() {
             Some('\'' | '"') => literals::quoted(&mut self.scanner).map(Datum::String),
@@ -213,15 +246,18 @@ impl Parser<'_> {
                 literals::heredoc(&mut self.scanner, literals::expand_next).map(Datum::String)
             }
             _ if self.eat_here("@") => {
-                let (start, name) = (self.skip()?, self.name()?);
+                // This silences the errors of a call, which is then refused by its name.
+                let start = self.skip()?;
+                let name = self.name()?;
                 Err(self.refuse_name(start, name))
             }
             _ => Err(self.unexpected("a value")),
         }
     }
 
+    /// Parses an array literal. Each round of the loop reads one expression, which turns out to be a key or a value.
     fn array(&mut self, open: &str, close: &str) -> Parsed {
-        let mut literal = Literal::default();
+        let mut literal = ArrayLiteral::default();
         self.expect(open)?;
         while self.begin_item(&mut literal, close)? {
             let may_skip = self.skipping.is_on() && literal.key.is_some();
@@ -235,16 +271,18 @@ impl Parser<'_> {
         Ok(Datum::Array(literal.nested))
     }
 
+    /// Parses the value after a key. If that needs execution, it is skipped and counts as unknown.
     fn skippable_item(&mut self) -> Parsed {
-        let (from, nesting) = (self.scanner, self.nesting);
+        let from = self.scanner;
+        let nesting = self.nesting;
         self.expression().or_else(|error| {
             self.nesting = nesting;
             self.skip_item(from, error)
         })
     }
 
-    /// Returns whether a key or a value follows.
-    fn begin_item(&mut self, literal: &mut Literal, close: &str) -> Result<bool, ParseError> {
+    /// Returns whether a key or a value follows. Otherwise it consumes the closing bracket.
+    fn begin_item(&mut self, literal: &mut ArrayLiteral, close: &str) -> Result<bool, ParseError> {
         if literal.key.is_some() {
             return Ok(true);
         }
@@ -253,21 +291,12 @@ impl Parser<'_> {
         Ok(literal.spreads || !self.scanner.eat(close))
     }
 
-    fn end_item(&mut self, literal: &mut Literal, value: Datum, close: &str) -> Result<(), ParseError> {
+    /// Adds an expression that was just read to the array: as items to spread, as a key, or as a value.
+    fn end_item(&mut self, literal: &mut ArrayLiteral, value: Datum, close: &str) -> Result<(), ParseError> {
         let start = literal.start;
         literal.nested.is_partial |= value.is_partial();
         if literal.spreads {
-            literal.has_spread = true;
-            self.spend(value.memory_bytes())?;
-            let spread = match value {
-                Datum::Array(spread) if !spread.is_object => spread,
-                _ => return Err(self.scanner.error_at(start, "expected an array after ...")),
-            };
-            for (key, item) in spread.array.into_pairs() {
-                let key = as_index(&key).is_none().then_some(key);
-                let depth = item.depth();
-                *self.located(start, literal.nested.place(key, depth))? = item;
-            }
+            self.spread_into(literal, value)?;
         } else if literal.key.is_none() && self.eat("=>")? {
             let key = self.located(start, value.into_key())?;
             if !literal.has_spread && literal.nested.array.get(&key).is_some() {
@@ -279,10 +308,29 @@ impl Parser<'_> {
             let depth = value.depth();
             *self.located(start, literal.nested.place(literal.key.take(), depth))? = value;
         }
+
         if self.eat(",")? || self.is_at(close) {
             Ok(())
         } else {
             Err(self.unexpected(&format!(", or {close} after the value")))
         }
+    }
+
+    /// Adds the items of the array after `...`. As in PHP, its integer keys are numbered anew.
+    fn spread_into(&mut self, literal: &mut ArrayLiteral, value: Datum) -> Result<(), ParseError> {
+        let start = literal.start;
+        literal.has_spread = true;
+        self.spend(value.memory_bytes())?;
+        let spread = match value {
+            Datum::Array(spread) if !spread.is_object => spread,
+            _ => return Err(self.scanner.error_at(start, "expected an array after ...")),
+        };
+
+        for (key, item) in spread.array.into_pairs() {
+            let key = as_index(&key).is_none().then_some(key);
+            let depth = item.depth();
+            *self.located(start, literal.nested.place(key, depth))? = item;
+        }
+        Ok(())
     }
 }

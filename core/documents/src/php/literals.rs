@@ -1,4 +1,5 @@
-//! Numbers and strings in PHP's source text.
+//! Reads the numbers and strings in a PHP file: quotes, heredocs and escapes. A string with a variable in it is
+//! refused.
 
 use super::datum::Datum;
 use crate::error::ParseError;
@@ -20,31 +21,45 @@ fn digits(scanner: &mut Scanner, base: u32) -> String {
     digits
 }
 
+/// Parses an integer in any of PHP's bases, or a float.
 pub(super) fn number(scanner: &mut Scanner) -> Result<Datum, ParseError> {
     let start = scanner.offset();
-    let of_base = |digits: &str, base| i64::from_str_radix(digits, base).ok().map(Datum::Int);
     let prefixes = [("0x", 16), ("0X", 16), ("0b", 2), ("0B", 2), ("0o", 8), ("0O", 8)];
-    let number = if let Some((_, base)) = prefixes.into_iter().find(|(prefix, _)| scanner.eat(prefix)) {
-        of_base(&digits(scanner, base), base)
-    } else {
-        let mut text = digits(scanner, 10);
-        if scanner.eat(".") {
-            text = format!("{text}.{}", digits(scanner, 10));
-        }
-        let marks = ["e+", "e-", "e", "E+", "E-", "E"];
-        if let Some(mark) = marks.into_iter().find(|mark| scanner.eat(mark)) {
-            text = format!("{text}{mark}{}", digits(scanner, 10));
-        }
-        if text.starts_with('0') && text.bytes().all(|byte| byte.is_ascii_digit()) {
-            of_base(&text, 8)
-        } else {
-            Datum::of_numeric(&text)
-        }
+    let number = match prefixes.into_iter().find(|(prefix, _)| scanner.eat(prefix)) {
+        Some((_, base)) => integer(&digits(scanner, base), base),
+        None => unprefixed_number(scanner),
     };
-    number.filter(|_| !scanner.peek().is_some_and(is_label)).ok_or_else(|| {
-        let message = "invalid number: expected an integer of 64 bits or a decimal number; a leading zero means octal";
-        scanner.error_at(start, message)
-    })
+
+    let is_followed_by_letter = scanner.peek().is_some_and(is_label);
+    match number {
+        Some(number) if !is_followed_by_letter => Ok(number),
+        _ => {
+            let message = "invalid number: expected an integer of 64 bits or a decimal number; a leading zero means octal";
+            Err(scanner.error_at(start, message))
+        }
+    }
+}
+
+/// Consumes a decimal number, or an octal integer that only has a leading zero.
+fn unprefixed_number(scanner: &mut Scanner) -> Option<Datum> {
+    let mut text = digits(scanner, 10);
+    if scanner.eat(".") {
+        text = format!("{text}.{}", digits(scanner, 10));
+    }
+    let exponent_marks = ["e+", "e-", "e", "E+", "E-", "E"];
+    if let Some(mark) = exponent_marks.into_iter().find(|mark| scanner.eat(mark)) {
+        text = format!("{text}{mark}{}", digits(scanner, 10));
+    }
+
+    if text.starts_with('0') && text.bytes().all(|byte| byte.is_ascii_digit()) {
+        integer(&text, 8)
+    } else {
+        Datum::of_numeric(&text)
+    }
+}
+
+fn integer(digits: &str, base: u32) -> Option<Datum> {
+    i64::from_str_radix(digits, base).ok().map(Datum::Int)
 }
 
 /// Parses a string in single or double quotes.
@@ -64,6 +79,7 @@ pub(super) fn quoted(scanner: &mut Scanner) -> Result<String, ParseError> {
                 }
             }
             _ => {
+                // Single quotes have only these two escapes.
                 if scanner.rest().starts_with("\\'") || scanner.rest().starts_with("\\\\") {
                     scanner.next();
                 }
@@ -75,7 +91,8 @@ pub(super) fn quoted(scanner: &mut Scanner) -> Result<String, ParseError> {
     utf8(scanner, start, text)
 }
 
-/// Parses a heredoc, whose characters `expand` consumes, or a nowdoc.
+/// Parses `<<<LABEL` and its lines. `expand` consumes each character or escape of a heredoc. A nowdoc, whose label is
+/// in single quotes, has no escapes.
 pub(super) fn heredoc(
     scanner: &mut Scanner,
     expand: fn(&mut Scanner, &mut Vec<u8>) -> Result<(), ParseError>,
@@ -91,24 +108,23 @@ pub(super) fn heredoc(
     if !label.starts_with(|c: char| !c.is_ascii_digit()) || !scanner.eat(quote) || !scanner.eat("\n") {
         return Err(scanner.error("expected a name and the end of the line after <<<"));
     }
-    let closing = scanner.rest().split('\n').enumerate().find_map(|(count, line)| {
-        let unindented = line.trim_start_matches(is_blank);
-        let closes = !unindented.strip_prefix(label)?.starts_with(is_label);
-        closes.then(|| (count, &line[..line.len() - unindented.len()]))
-    });
-    let (lines, indent) = closing.ok_or_else(|| scanner.error_at(start, "the heredoc is not closed"))?;
+
+    let (line_count, indent) = heredoc_end(scanner.rest(), label)
+        .ok_or_else(|| scanner.error_at(start, "the heredoc is not closed"))?;
     if indent.contains(' ') && indent.contains('\t') {
         return Err(scanner.error_at(
             start,
             "the end of this heredoc is indented with both tabs and spaces",
         ));
     }
+
+    // Each line loses as much indentation as the closing label has.
     let mut text = Vec::new();
-    for _ in 0..lines {
+    for _ in 0..line_count {
         let shared = indent
             .bytes()
             .zip(scanner.rest().bytes())
-            .take_while(|(a, b)| a == b)
+            .take_while(|(expected, found)| expected == found)
             .count();
         scanner.advance(shared);
         if shared < indent.len() && scanner.peek() != Some('\n') {
@@ -122,9 +138,24 @@ pub(super) fn heredoc(
         }
         push(scanner.next(), &mut text);
     }
+
+    // The last line break is not a part of the value.
     text.pop();
     scanner.advance(indent.len() + label.len());
     utf8(scanner, start, text)
+}
+
+/// Finds the line with the closing label. Returns the number of lines before it, and its indentation.
+fn heredoc_end<'a>(body: &'a str, label: &str) -> Option<(usize, &'a str)> {
+    for (count, line) in body.split('\n').enumerate() {
+        let unindented = line.trim_start_matches(is_blank);
+        if let Some(after_label) = unindented.strip_prefix(label)
+            && !after_label.starts_with(is_label)
+        {
+            return Some((count, &line[..line.len() - unindented.len()]));
+        }
+    }
+    None
 }
 
 fn utf8(scanner: &Scanner, start: usize, text: Vec<u8>) -> Result<String, ParseError> {
@@ -139,7 +170,8 @@ fn push(character: Option<char>, text: &mut Vec<u8>) {
 
 /// Consumes a character or an escape sequence of a double-quoted string or a heredoc.
 pub(super) fn expand_next(scanner: &mut Scanner, text: &mut Vec<u8>) -> Result<(), ParseError> {
-    let (start, rest) = (scanner.offset(), scanner.rest());
+    let start = scanner.offset();
+    let rest = scanner.rest();
     let begins_variable =
         |text: &str| text.starts_with(|c: char| c == '{' || is_label(c) && !c.is_ascii_digit());
     if rest.starts_with("{$") || rest.strip_prefix('$').is_some_and(begins_variable) {
@@ -148,30 +180,38 @@ pub(super) fn expand_next(scanner: &mut Scanner, text: &mut Vec<u8>) -> Result<(
             "a variable inside a string is not expanded: join the parts with a dot, or write \\$ for a dollar sign",
         ));
     }
+
     if !scanner.eat("\\") {
         push(scanner.next(), text);
         return Ok(());
     }
     if scanner.eat("u{") {
         let code = u32::from_str_radix(scanner.take_while(|c| c.is_ascii_hexdigit()), 16);
-        let character = code.ok().and_then(char::from_u32).filter(|_| scanner.eat("}"));
-        if character.is_none() {
+        let character = code.ok().and_then(char::from_u32);
+        if character.is_none() || !scanner.eat("}") {
             return Err(scanner.error_at(start, "expected \\u{…} with the number of a character"));
         }
         push(character, text);
         return Ok(());
     }
+    byte_escape(scanner, start, text)
+}
+
+/// Consumes what follows the backslash at `start`, in an escape that stands for one byte.
+fn byte_escape(scanner: &mut Scanner, start: usize, text: &mut Vec<u8>) -> Result<(), ParseError> {
     let rest = scanner.rest();
-    let coded = |skip: usize, most: usize, base: u32| {
-        let length = rest[skip..]
+    let numeric = |prefix_length: usize, max_digits: usize, base: u32| {
+        let digits = &rest[prefix_length..];
+        let digit_count = digits
             .chars()
-            .take(most)
+            .take(max_digits)
             .take_while(|c| c.is_digit(base))
             .count();
-        u32::from_str_radix(&rest[skip..skip + length], base)
-            .ok()
-            .map(|code| (skip + length, code))
+        let code = u32::from_str_radix(&digits[..digit_count], base).ok()?;
+        Some((prefix_length + digit_count, code))
     };
+
+    // Each arm gives the length of the escape after its backslash, and the byte.
     let escape = match scanner.peek() {
         Some('n') => Some((1, 0x0a)),
         Some('t') => Some((1, 0x09)),
@@ -180,14 +220,15 @@ pub(super) fn expand_next(scanner: &mut Scanner, text: &mut Vec<u8>) -> Result<(
         Some('e') => Some((1, 0x1b)),
         Some('f') => Some((1, 0x0c)),
         Some(c @ ('\\' | '$')) => Some((1, c.into())),
-        Some('x') => coded(1, 2, 16),
+        Some('x') => numeric(1, 2, 16),
         Some('{') => {
             // After a backslash, a brace begins no variable.
             text.push(b'\\');
             Some((1, '{'.into()))
         }
-        _ => coded(0, 3, 8),
+        _ => numeric(0, 3, 8),
     };
+
     // An unknown escape keeps its backslash.
     let (length, code) = escape.unwrap_or((0, '\\'.into()));
     scanner.advance(length);

@@ -45,8 +45,9 @@ const MAX_NAME_BYTES: usize = 1024;
 /// Separates the cause of a refusal from its remedy.
 const NO_CODE_IS_RUN: &str = ", and no code is run; ";
 
-/// Prints what a file returns, or else its only variable, or all variables by name. The parser cannot choose, because it
-/// stops at the first refusal. `serialize()` throws for a closure, which would become `{}`.
+/// PHP code that a refusal suggests for converting a file to JSON. It prints what the file returns, or else its only
+/// variable, or all variables by name. It must cover all three, because the parser stops at the first refusal and
+/// cannot know which applies. `serialize()` throws for a closure, which would otherwise become `{}`.
 const CONVERT: &str = "[$r, $v] = (fn () => [require \"FILE\", get_defined_vars()])(); \
     if (($r ?? 1) === 1) $r = count($v) > 1 ? $v : array_pop($v) ?? throw new Error(\"no settings\"); \
     serialize($r); echo json_encode($r, JSON_PRESERVE_ZERO_FRACTION | JSON_THROW_ON_ERROR);";
@@ -55,6 +56,7 @@ pub(crate) fn parse(text: &str, budget: &mut Budget) -> Result<Value, ParseError
     bounded(Parser::new(text, budget).file()?.into_value())
 }
 
+/// Refuses a value that is too large for a document.
 fn bounded(value: Value) -> Result<Value, ParseError> {
     if value.size_bytes() > MAX_DOCUMENT_BYTES {
         let message = format!("the value is too large; a document has at most {MAX_DOCUMENT_BYTES} bytes");
@@ -63,29 +65,40 @@ fn bounded(value: Value) -> Result<Value, ParseError> {
     Ok(value)
 }
 
+/// The state of reading one file. The modules of this folder each add the methods for a part of the grammar.
 struct Parser<'a> {
     scanner: Scanner<'a>,
     budget: &'a mut Budget,
     names: Names<'a>,
-    /// The constants that the file declares, with their positions among them.
-    constants: HashMap<String, (usize, Datum)>,
+    constants: HashMap<String, DeclaredConstant>,
+    /// Whether the file calls `define()`, which makes its value an object of all settings.
     has_define: bool,
     variables: HashMap<&'a str, Variable>,
-    /// The constant without which the file exits.
+    /// The constant without which the file exits, as `APP` in `defined('APP') or die();`.
     guard: Option<String>,
     /// The number of expressions that have begun and not ended.
     nesting: usize,
     skipping: Skipping<'a>,
 }
 
+/// A constant that the file declares.
+struct DeclaredConstant {
+    /// How many constants were declared before it.
+    position: usize,
+    value: Datum,
+}
+
+/// A variable that the file assigns.
 struct Variable {
     value: Datum,
     /// The offset of the first assignment.
     start: usize,
+    /// Whether another value was built from it. It may then be only a helper, and not a setting.
     is_read: bool,
 }
 
-/// PHP takes every character beyond ASCII for a letter. Here, a curly quote or a no-break space is an error.
+/// Returns whether a name may have this character. PHP takes every character beyond ASCII for a letter, but here a
+/// curly quote or a no-break space is an error.
 fn is_word(c: char) -> bool {
     c.is_alphanumeric() || c == '_'
 }
@@ -94,6 +107,7 @@ fn is_whitespace(c: char) -> bool {
     matches!(c, ' ' | '\t' | '\n')
 }
 
+/// Returns whether a word is in a list that has spaces between its words. As in PHP, case does not matter.
 fn is_one_of(word: &str, words: &str) -> bool {
     words.split(' ').any(|other| other.eq_ignore_ascii_case(word))
 }
@@ -145,6 +159,7 @@ impl<'a> Parser<'a> {
         Ok(self.eat_here(token))
     }
 
+    /// Like [`Parser::eat`], without skipping white space and comments first.
     fn eat_here(&mut self, token: &str) -> bool {
         let found = self.is_at(token);
         if found {
@@ -153,14 +168,16 @@ impl<'a> Parser<'a> {
         found
     }
 
+    /// Returns whether a symbol or a whole keyword comes next.
     fn is_at(&self, token: &str) -> bool {
-        self.scanner
-            .rest()
-            .split_at_checked(token.len())
-            .is_some_and(|(next, after)| {
-                next.eq_ignore_ascii_case(token)
-                    && !(token.ends_with(is_word) && after.starts_with(|c| is_word(c) || c == '\\'))
-            })
+        let Some((next, after)) = self.scanner.rest().split_at_checked(token.len()) else {
+            return false;
+        };
+        if !next.eq_ignore_ascii_case(token) {
+            return false;
+        }
+        let word_goes_on = token.ends_with(is_word) && after.starts_with(|c| is_word(c) || c == '\\');
+        !word_goes_on
     }
 
     fn expect(&mut self, token: &str) -> Result<(), ParseError> {
@@ -171,16 +188,17 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// Consumes a name with its backslashes. The last one may lead to the group of a `use`.
+    /// Consumes a name with its backslashes. It may end with one only before the group of a `use`, as in
+    /// `use App\{A, B}`.
     fn name(&mut self) -> Result<&'a str, ParseError> {
         let start = self.skip()?;
         let name = self.scanner.take_while(|c| is_word(c) || c == '\\');
-        let inner = name.strip_prefix('\\').unwrap_or(name);
-        let mut parts = inner
-            .strip_suffix('\\')
-            .filter(|_| self.is_at("{"))
-            .unwrap_or(inner)
-            .split('\\');
+
+        let mut inner = name.strip_prefix('\\').unwrap_or(name);
+        if self.is_at("{") {
+            inner = inner.strip_suffix('\\').unwrap_or(inner);
+        }
+        let mut parts = inner.split('\\');
         if name.len() > MAX_NAME_BYTES || !parts.all(|part| part.starts_with(|c: char| !c.is_ascii_digit())) {
             return Err(self.scanner.error_at(
                 start,
@@ -207,28 +225,29 @@ impl<'a> Parser<'a> {
         self.budget.spend(self.scanner.line(), bytes)
     }
 
+    /// Turns a refusal into an error at an offset.
     fn located<T>(&self, offset: usize, result: Result<T, Refusal>) -> Result<T, ParseError> {
         result.map_err(|refusal| self.scanner.error_at(offset, refusal))
     }
 
+    /// Returns the error for a place where `wanted` should come next, and does not.
     fn unexpected(&self, wanted: &str) -> ParseError {
-        let construct = match () {
-            () if self.is_at("->") || self.is_at("?->") => "a method or property (->)",
-            () if self.is_at("instanceof") => "instanceof",
-            () if self.is_at("`") => "a shell command in backticks",
-            () if self.is_at("?>") => {
-                return self
-                    .scanner
-                    .error(format!("expected {wanted}, but ?> ends PHP, also in a comment"));
-            }
-            () if self.scanner.peek().is_none() => {
-                return self
-                    .scanner
-                    .error(format!("expected {wanted} before the end of the file"));
-            }
-            () => return self.scanner.error(format!("expected {wanted}")),
-        };
-        self.needs_execution(self.scanner.offset(), construct)
+        let offset = self.scanner.offset();
+        if self.is_at("->") || self.is_at("?->") {
+            self.needs_execution(offset, "a method or property (->)")
+        } else if self.is_at("instanceof") {
+            self.needs_execution(offset, "instanceof")
+        } else if self.is_at("`") {
+            self.needs_execution(offset, "a shell command in backticks")
+        } else if self.is_at("?>") {
+            self.scanner
+                .error(format!("expected {wanted}, but ?> ends PHP, also in a comment"))
+        } else if self.scanner.peek().is_none() {
+            self.scanner
+                .error(format!("expected {wanted} before the end of the file"))
+        } else {
+            self.scanner.error(format!("expected {wanted}"))
+        }
     }
 
     /// Returns the error for a name that is neither a known constant nor followed by `::class`.
@@ -241,7 +260,7 @@ impl<'a> Parser<'a> {
         } else if self.is_at("(") {
             format!("the call of {name}()")
         } else if name.contains(char::is_lowercase) && !name.contains(['\\', ':']) {
-            // It may be a password.
+            // The message does not quote the word, because it may be a password.
             "a word without quotes".to_owned()
         } else {
             format!("the constant {name}")
@@ -249,6 +268,7 @@ impl<'a> Parser<'a> {
         self.needs_execution(start, &construct)
     }
 
+    /// Returns the error for a construct whose value only a run of PHP can tell, with a command that does so.
     fn needs_execution(&self, start: usize, construct: &str) -> ParseError {
         let is_configurator =
             |name: &str| name.starts_with("Symfony\\Config\\") || name.contains("\\Loader\\Configurator");
@@ -257,11 +277,7 @@ impl<'a> Parser<'a> {
         {
             "Symfony prints the result with `bin/console debug:config BUNDLE --format=json`".to_owned()
         } else {
-            let guard = self
-                .guard
-                .as_ref()
-                .map(|name| format!("define(\"{name}\", 1); "))
-                .unwrap_or_default();
+            let guard = self.guard_definition();
             format!(
                 "in Laravel use `php artisan cfgstore:import`, or else convert the file with `php -r '{guard}{CONVERT}'`"
             )
@@ -269,8 +285,17 @@ impl<'a> Parser<'a> {
         let message = format!("{construct} needs execution{NO_CODE_IS_RUN}{remedy}");
         self.scanner.error_at(start, message)
     }
+
+    /// Returns the PHP code that a suggested command needs, so that the file's guard does not make it exit.
+    fn guard_definition(&self) -> String {
+        match &self.guard {
+            Some(name) => format!("define(\"{name}\", 1); "),
+            None => String::new(),
+        }
+    }
 }
 
+/// PHP's keywords that could be mistaken for the name of a constant, a function or a class.
 const KEYWORDS: &str = "abstract array class clone die do echo empty eval exit final fn for foreach function global \
     goto if include include_once interface isset list match new parent print require require_once return self static \
     switch throw trait try unset while yield";

@@ -1,7 +1,8 @@
-//! Namespaces and imports.
+//! Resolves the names of classes and constants in a PHP file, as its `namespace` and `use` statements demand.
 
 use std::collections::HashMap;
 
+/// The current namespace, and the names that have been imported into it.
 #[derive(Default)]
 pub(super) struct Names<'a> {
     pub namespace: &'a str,
@@ -12,6 +13,7 @@ pub(super) struct Names<'a> {
 }
 
 impl Names<'_> {
+    /// Puts the current namespace before a name.
     pub fn in_namespace(&self, name: &str) -> String {
         match self.namespace {
             "" => name.to_owned(),
@@ -24,6 +26,7 @@ impl Names<'_> {
         let (first, rest) = name.split_at(name.find('\\').unwrap_or(name.len()));
         let first = first.to_ascii_lowercase();
         match (&first[..], rest.strip_prefix('\\')) {
+            // A name that begins with a backslash is already complete.
             ("", Some(full)) => full.to_owned(),
             ("namespace", Some(relative)) => self.in_namespace(relative),
             _ => match self.classes.get(&first) {
@@ -43,7 +46,7 @@ impl Names<'_> {
     }
 }
 
-/// Case matters in a constant's name, but not in its namespace.
+/// Returns the key under which a constant is stored. Case matters in a constant's name, but not in its namespace.
 pub(super) fn constant_key(full_name: &str) -> String {
     let (namespace, name) = full_name.split_at(full_name.rfind('\\').unwrap_or(0));
     namespace.to_ascii_lowercase() + name

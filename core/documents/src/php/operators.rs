@@ -1,13 +1,15 @@
-//! PHP 8's operators. Where PHP throws, warns or depends on its version, they refuse.
+//! Computes PHP 8's operators and casts, for the constant expressions of a settings file, such as `60 * 60`.
+//!
+//! Where PHP throws, warns or depends on its version, the operation is refused.
 
 use std::cmp::Ordering;
 
-use super::datum::{Datum, Nested, Refusal, is_space, numeric_prefix};
+use super::datum::{ArrayDatum, Datum, Refusal, is_space, numeric_prefix};
 use crate::number::Number;
 
 /// Precedences, from the loosest to the tightest.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Level {
+pub(super) enum Precedence {
     WordOr,
     WordXor,
     WordAnd,
@@ -28,37 +30,37 @@ pub(super) enum Level {
     Power,
 }
 
-/// Each operator comes before those that are its prefix.
-pub(super) const BINARY: [(&str, Level); 29] = [
-    ("**", Level::Power),
-    ("*", Level::Product),
-    ("/", Level::Product),
-    ("%", Level::Product),
-    ("+", Level::Sum),
-    ("-", Level::Sum),
-    ("<<", Level::Shift),
-    (">>", Level::Shift),
-    (".", Level::Concatenation),
-    ("===", Level::Equality),
-    ("!==", Level::Equality),
-    ("==", Level::Equality),
-    ("!=", Level::Equality),
-    ("<>", Level::Equality),
-    ("<=>", Level::Equality),
-    ("<=", Level::Order),
-    (">=", Level::Order),
-    ("<", Level::Order),
-    (">", Level::Order),
-    ("&&", Level::And),
-    ("||", Level::Or),
-    ("&", Level::BitAnd),
-    ("^", Level::BitXor),
-    ("|", Level::BitOr),
-    ("??", Level::Coalesce),
-    ("?", Level::Conditional),
-    ("and", Level::WordAnd),
-    ("xor", Level::WordXor),
-    ("or", Level::WordOr),
+/// The binary operators. The first match counts, so `**` comes before `*`, and so on.
+pub(super) const BINARY: [(&str, Precedence); 29] = [
+    ("**", Precedence::Power),
+    ("*", Precedence::Product),
+    ("/", Precedence::Product),
+    ("%", Precedence::Product),
+    ("+", Precedence::Sum),
+    ("-", Precedence::Sum),
+    ("<<", Precedence::Shift),
+    (">>", Precedence::Shift),
+    (".", Precedence::Concatenation),
+    ("===", Precedence::Equality),
+    ("!==", Precedence::Equality),
+    ("==", Precedence::Equality),
+    ("!=", Precedence::Equality),
+    ("<>", Precedence::Equality),
+    ("<=>", Precedence::Equality),
+    ("<=", Precedence::Order),
+    (">=", Precedence::Order),
+    ("<", Precedence::Order),
+    (">", Precedence::Order),
+    ("&&", Precedence::And),
+    ("||", Precedence::Or),
+    ("&", Precedence::BitAnd),
+    ("^", Precedence::BitXor),
+    ("|", Precedence::BitOr),
+    ("??", Precedence::Coalesce),
+    ("?", Precedence::Conditional),
+    ("and", Precedence::WordAnd),
+    ("xor", Precedence::WordXor),
+    ("or", Precedence::WordOr),
 ];
 
 pub(super) const CASTS: [&str; 9] = [
@@ -73,6 +75,7 @@ pub(super) fn prefix(operator: &str, operand: Datum) -> Result<Datum, Refusal> {
     Ok(match (operator, operand) {
         ("!", operand) => Datum::Bool(!operand.is_true()),
         ("+", operand) => operand.into_number()?,
+        // A negated float keeps the digits with which it was written.
         ("-", Datum::Float(value, Some(digits))) => {
             let digits = digits.as_str();
             let negated = digits
@@ -87,25 +90,34 @@ pub(super) fn prefix(operator: &str, operand: Datum) -> Result<Datum, Refusal> {
         ("-", operand) => binary("*", operand, Datum::Int(-1))?,
         ("~", operand @ (Datum::Int(_) | Datum::Float(..))) => Datum::Int(!operand.into_integer()?),
         ("~", _) => return Err("~ needs a number"),
+        (_, operand) => cast(operator, operand)?,
+    })
+}
+
+/// Converts a value to the type with one of the names in [`CASTS`].
+fn cast(type_name: &str, operand: Datum) -> Result<Datum, Refusal> {
+    Ok(match (type_name, operand) {
         ("string", operand) => Datum::String(operand.into_text()?),
         ("bool" | "boolean", operand) => Datum::Bool(operand.is_true()),
         ("array" | "object", Datum::Array(mut nested)) => {
-            nested.is_object = operator == "object";
+            nested.is_object = type_name == "object";
             Datum::Array(nested)
         }
         ("object", _) => return Err("expected an array after (object)"),
         ("array", Datum::Null) => Datum::Array(Box::default()),
         ("array", operand) => {
-            let mut nested = Nested::default();
+            let mut nested = ArrayDatum::default();
             *nested.place(None, 0)? = operand;
             Datum::Array(nested.into())
         }
-        (_, Datum::String(text)) => match (operator, numeric_prefix(text.trim_start_matches(is_space))) {
+
+        // The remaining casts are to a float or an integer. Of a string, only the number at its start counts.
+        (_, Datum::String(text)) => match (type_name, numeric_prefix(text.trim_start_matches(is_space))) {
             // The printer writes JSON's `-0` in this way.
             ("float" | "double", "-0") => Datum::Float(-0.0, Number::of_json("-0")),
             ("float" | "double", digits) => Datum::of_float(digits.parse().unwrap_or(0.0))?,
             (_, "") => Datum::Int(0),
-            (_, digits) => prefix(operator, Datum::String(digits.to_owned()).into_number()?)?,
+            (_, digits) => cast(type_name, Datum::String(digits.to_owned()).into_number()?)?,
         },
         ("float" | "double", operand) => Datum::of_float(operand.into_float()?)?,
         (_, Datum::Float(value, _)) => Datum::Int(Datum::Float(value.trunc(), None).into_integer()?),
@@ -123,6 +135,7 @@ pub(super) fn binary(operator: &str, left: Datum, right: Datum) -> Result<Datum,
         ("||" | "or", left, right) => Datum::Bool(left.is_true() || right.is_true()),
         ("xor", left, right) => Datum::Bool(left.is_true() != right.is_true()),
         (".", left, right) => Datum::String(left.into_text()? + &right.into_text()?),
+        // The union of two arrays keeps the left item where both have a key.
         ("+", Datum::Array(mut left), Datum::Array(right)) if !left.is_object && !right.is_object => {
             left.inner_depth = left.inner_depth.max(right.inner_depth);
             for (key, item) in right.array.into_pairs() {
@@ -139,21 +152,21 @@ pub(super) fn binary(operator: &str, left: Datum, right: Datum) -> Result<Datum,
             left.into_integer()?,
             right.into_integer()?,
         )?),
-        (_, Datum::Array(_), _) | (_, _, Datum::Array(_)) => {
-            return Err("comparing arrays is not supported; write the result");
-        }
-        ("===" | "!==", left, right) => {
-            let is_same = match (left, right) {
-                (Datum::String(left), Datum::String(right)) => left == right,
-                (left, right) => {
-                    std::mem::discriminant(&left) == std::mem::discriminant(&right)
-                        && compare(left, right)?.is_eq()
-                }
-            };
-            Datum::Bool(is_same == (operator == "==="))
-        }
-        ("<=>", left, right) => Datum::Int(compare(left, right)? as i64),
-        (_, left, right) => Datum::Bool(match compare(left, right)? {
+        (_, left, right) => comparison(operator, left, right)?,
+    })
+}
+
+/// Applies `==`, `<`, `<=>` and the like.
+fn comparison(operator: &str, left: Datum, right: Datum) -> Result<Datum, Refusal> {
+    if matches!(left, Datum::Array(_)) || matches!(right, Datum::Array(_)) {
+        return Err("comparing arrays is not supported; write the result");
+    }
+
+    Ok(match operator {
+        "===" => Datum::Bool(is_identical(left, right)?),
+        "!==" => Datum::Bool(!is_identical(left, right)?),
+        "<=>" => Datum::Int(compare(left, right)? as i64),
+        _ => Datum::Bool(match compare(left, right)? {
             Ordering::Less => matches!(operator, "<" | "<=" | "!=" | "<>"),
             Ordering::Equal => matches!(operator, "==" | "<=" | ">="),
             Ordering::Greater => matches!(operator, ">" | ">=" | "!=" | "<>"),
@@ -161,13 +174,24 @@ pub(super) fn binary(operator: &str, left: Datum, right: Datum) -> Result<Datum,
     })
 }
 
+/// Returns whether two scalars have the same type and value.
+fn is_identical(left: Datum, right: Datum) -> Result<bool, Refusal> {
+    if let (Datum::String(left), Datum::String(right)) = (&left, &right) {
+        return Ok(left == right);
+    }
+    let is_same_type = std::mem::discriminant(&left) == std::mem::discriminant(&right);
+    Ok(is_same_type && compare(left, right)?.is_eq())
+}
+
+/// Applies `+`, `-`, `*`, `/` or `**` to numbers. Integers give an integer if that is exact, and otherwise a float.
 fn arithmetic(operator: &str, left: Datum, right: Datum) -> Result<Datum, Refusal> {
     if let (&Datum::Int(left), &Datum::Int(right)) = (&left, &right) {
         let exact = match operator {
             "+" => left.checked_add(right),
             "-" => left.checked_sub(right),
             "*" => left.checked_mul(right),
-            "/" => left.checked_div(right).filter(|_| left % right == 0),
+            "/" if left.checked_rem(right) == Some(0) => left.checked_div(right),
+            "/" => None,
             _ if right >= 0 => return power(left, right),
             _ => None,
         };
@@ -175,7 +199,9 @@ fn arithmetic(operator: &str, left: Datum, right: Datum) -> Result<Datum, Refusa
             return Ok(Datum::Int(exact));
         }
     }
-    let (left, right) = (left.into_float()?, right.into_float()?);
+
+    let left = left.into_float()?;
+    let right = right.into_float()?;
     Datum::of_float(match operator {
         "+" => left + right,
         "-" => left - right,
@@ -186,11 +212,13 @@ fn arithmetic(operator: &str, left: Datum, right: Datum) -> Result<Datum, Refusa
     })
 }
 
-/// Squares and multiplies. PHP goes on with floats at the step that overflows, which decides the rounding.
+/// Raises an integer to a power by repeated squaring. PHP goes on with floats at the step that overflows, which decides
+/// the rounding, so this takes the same steps.
 fn power(mut base: i64, mut exponent: i64) -> Result<Datum, Refusal> {
     let mut result = 1i64;
     while exponent > 0 {
-        let (so_far, factor) = (result as f64, base as f64);
+        let so_far = result as f64;
+        let factor = base as f64;
         if exponent % 2 == 1 {
             exponent -= 1;
             match result.checked_mul(base) {
@@ -208,6 +236,7 @@ fn power(mut base: i64, mut exponent: i64) -> Result<Datum, Refusal> {
     Ok(Datum::Int(result))
 }
 
+/// Applies a bit operator, a shift or `%`.
 fn on_integers(operator: &str, left: i64, right: i64) -> Result<i64, Refusal> {
     Ok(match (operator, right) {
         ("&", _) => left & right,
@@ -222,7 +251,8 @@ fn on_integers(operator: &str, left: i64, right: i64) -> Result<i64, Refusal> {
     })
 }
 
-/// Compares scalars loosely.
+/// Compares scalars as PHP 8's `==` and `<` do: as booleans if one is a boolean or null, as numbers if both look like
+/// numbers, and otherwise as strings.
 fn compare(left: Datum, right: Datum) -> Result<Ordering, Refusal> {
     let is_numeric = |operand: &Datum| match operand {
         Datum::String(text) => {
@@ -231,6 +261,7 @@ fn compare(left: Datum, right: Datum) -> Result<Ordering, Refusal> {
         }
         _ => true,
     };
+
     Ok(match (&left, &right) {
         (Datum::Null, Datum::String(text)) => "".cmp(text),
         (Datum::String(text), Datum::Null) => text.as_str().cmp(""),
@@ -241,7 +272,8 @@ fn compare(left: Datum, right: Datum) -> Result<Ordering, Refusal> {
         (Datum::Int(left), Datum::Int(right)) => left.cmp(right),
         (Datum::String(_), _) | (_, Datum::String(_)) => {
             let are_strings = matches!((&left, &right), (Datum::String(_), Datum::String(_)));
-            let (left, right) = (left.into_number()?, right.into_number()?);
+            let left = left.into_number()?;
+            let right = right.into_number()?;
             let is_large =
                 |number: &Datum| matches!(number, Datum::Float(value, _) if value.abs() >= i64::MAX as f64);
             if are_strings && (is_large(&left) || is_large(&right)) {

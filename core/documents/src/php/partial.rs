@@ -1,20 +1,24 @@
-//! Reads the literal part of a file: skips what the parser refuses, and forgets every value that it may change.
+//! Imports the literal settings of a PHP file that also has code, such as `wp-config.php`.
+//!
+//! A statement or an array item that the parser refuses is skipped. Every value that the skipped code may change
+//! becomes unknown, and is left out of the result. So each setting that remains is certain, although nothing was run.
 
 use std::collections::HashSet;
 use std::fmt;
 
 use super::datum::Datum;
-use super::effects::{Effects, string};
+use super::effects::{Effects, VariableWrite, string};
 use super::names::constant_key;
-use super::tokens::{Kind, Token, WORD_OPERATORS, item_length, near, statement_length, tokens};
-use super::{NO_CODE_IS_RUN, Parser, is_word};
+use super::tokens::{Token, TokenKind, WORD_OPERATORS, item_length, near, statement_length, tokens};
+use super::{DeclaredConstant, NO_CODE_IS_RUN, Parser, is_word};
 use crate::budget::Budget;
 use crate::error::ParseError;
 use crate::scanner::{Scanner, shortened};
 use crate::value::{MAX_DEPTH, Value, as_index, join_path};
 
-/// Each refusal reads the file up to its position.
+/// Each refusal reads the file up to its position to find its line, so their number needs a bound.
 const MAX_REFUSALS: usize = 1000;
+/// This ends the reason for skipped code that makes all variables unknown.
 const LOSES_ALL: &str = "; it may change any variable, so earlier assignments are left out";
 
 /// What [`Format::parse_skipping_code`](crate::Format::parse_skipping_code) did not import.
@@ -39,9 +43,10 @@ pub struct SkippedCode {
 
 impl fmt::Display for SkippedCode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.line == self.last_line {
-            true => write!(f, "line {}", self.line),
-            false => write!(f, "lines {}-{}", self.line, self.last_line),
+        if self.line == self.last_line {
+            write!(f, "line {}", self.line)
+        } else {
+            write!(f, "lines {}-{}", self.line, self.last_line)
         }
     }
 }
@@ -49,13 +54,18 @@ impl fmt::Display for SkippedCode {
 /// The parser's state for skipping. The default skips nothing.
 #[derive(Default)]
 pub(super) struct Skipping<'a> {
+    /// The tokens of the whole file, which tell where refused code ends.
     tokens: &'a [Token<'a>],
+    /// What has been skipped so far.
     code: Vec<SkippedCode>,
     refusals: usize,
-    /// The variables that may change at any time.
+    /// The variables that a reference or a function may change at any time.
     shared: HashSet<&'a str>,
+    /// Whether that is true of every variable.
     shares_all: bool,
+    /// Whether skipped code may have defined a constant whose name is not known.
     pub may_have_defined_any: bool,
+    /// Whether skipped code may have ended the file, so that no later statement is certain to run.
     pub may_have_returned: bool,
 }
 
@@ -69,17 +79,22 @@ impl Skipping<'_> {
     }
 }
 
+/// Returns the certain part of a file's value, and what was left out.
 pub(crate) fn parse(text: &str, budget: &mut Budget) -> Result<(Value, Omissions), ParseError> {
     let tokens = tokens(text)?;
-    let (mut parser, effects) = (Parser::new(text, budget), Effects::of_file(&tokens));
+    let effects_at_any_time = Effects::of_file(&tokens);
+    let mut parser = Parser::new(text, budget);
     parser.skipping.tokens = &tokens;
-    parser.skipping.shared = effects.writes.iter().map(|(name, _)| *name).collect();
-    parser.skipping.shares_all = effects.changes_any_variable;
-    parser.forget(&effects);
-    let (value, mut paths) = (parser.file()?, Vec::new());
+    parser.skipping.shared = effects_at_any_time.written_names().collect();
+    parser.skipping.shares_all = effects_at_any_time.changes_any_variable;
+    parser.forget(&effects_at_any_time);
+
+    let value = parser.file()?;
+    let mut paths = Vec::new();
     let value = known_part(value, "", &mut paths, parser.budget)?;
     let code = parser.skipping.code;
     let Some(value) = value else {
+        // The error blames the last code that made all variables unknown, or else the last skipped code.
         let cause = code.iter().max_by_key(|code| code.reason.ends_with(LOSES_ALL));
         let (line, reason) = cause.map_or((0, ""), |last| (last.line, &last.reason));
         return Err(ParseError::new(
@@ -90,7 +105,8 @@ pub(crate) fn parse(text: &str, budget: &mut Budget) -> Result<(Value, Omissions
     Ok((super::bounded(value)?, Omissions { code, paths }))
 }
 
-/// A list is left out unless all of it is known, because a shorter list is another value.
+/// Returns what is certain of a value, and adds the paths of the rest to `omitted`. A list is left out unless all of it
+/// is known, because a shorter list is another value.
 fn known_part(
     value: Datum,
     path: &str,
@@ -101,11 +117,13 @@ fn known_part(
         Datum::Array(nested) if nested.is_partial => nested.array,
         known => return Ok(Some(known.into_value())),
     };
+    // An array without stored keys is a list, or a value of which nothing is known.
     if array.stored_keys().next().is_none() {
         budget.spend(0, path.len())?;
         omitted.push(path.to_owned());
         return Ok(None);
     }
+
     let mut members = Vec::new();
     for (key, item) in array.into_pairs() {
         if let Some(known) = known_part(item, &join_path(path, shortened(&key)), omitted, budget)? {
@@ -119,36 +137,26 @@ impl<'a> Parser<'a> {
     /// Skips the statement at `from`, which has caused `error`, or returns that error.
     pub(super) fn skip_statement(&mut self, from: Scanner<'a>, error: ParseError) -> Result<(), ParseError> {
         let code = self.refused_code(&from, statement_length, &error)?;
-        for (at, token) in code.iter().enumerate().filter(|(_, token)| !token.is_in_function) {
-            if token.is("goto __halt_compiler") || token.is("return") && !near(code, at, 1).is(";") {
-                let message = format!(
-                    "this `{}` cannot be skipped, because it decides the file's value",
-                    token.text
-                );
-                return Err(self.scanner.error_at(token.start, message));
-            }
-            self.skipping.may_have_returned |= token.is("return") || at == 0 && token.is("exit die throw");
-        }
+        self.note_early_end(code)?;
+
+        // Skipping must not hide a mistake in a `define()`, or lose an import on which later names depend.
         let after_call = near(code, near(code, 1, 0).span, 2);
         let lacks_semicolon =
-            code[0].is("define") && after_call.kind != Kind::Symbol && !after_call.is(WORD_OPERATORS);
-        if lacks_semicolon || code[0].is("use") && !self.skipping.may_have_returned {
+            code[0].is("define") && after_call.kind != TokenKind::Symbol && !after_call.is(WORD_OPERATORS);
+        if lacks_semicolon || (code[0].is("use") && !self.skipping.may_have_returned) {
             return Err(error);
         }
-        let effects = Effects::of_code(code);
+
         // A setting counts for the shape of the document, whether or not its value is known.
+        let effects = Effects::of_code(code);
         self.has_define |= code[0].is("define");
-        if let Some(name) = code[0]
-            .text
-            .strip_prefix('$')
-            .filter(|name| !super::is_predefined(name))
-            && effects
-                .writes
-                .first()
-                .is_some_and(|(written, _)| *written == name)
+        if let Some(name) = code[0].text.strip_prefix('$')
+            && !super::is_predefined(name)
+            && effects.written_names().next() == Some(name)
         {
             self.variable_to_assign(name, code[0].start);
         }
+
         let loses_all = effects.changes_any_variable && !self.variables.is_empty();
         self.forget(&effects);
         self.nesting = 0;
@@ -157,11 +165,27 @@ impl<'a> Parser<'a> {
         Ok(())
     }
 
+    /// Notes whether a skipped statement may end the file. Fails if it may jump, or return a value of its own.
+    fn note_early_end(&mut self, code: &[Token]) -> Result<(), ParseError> {
+        for (at, token) in code.iter().enumerate().filter(|(_, token)| !token.is_in_function) {
+            let returns_value = token.is("return") && !near(code, at, 1).is(";");
+            if token.is("goto __halt_compiler") || returns_value {
+                let message = format!(
+                    "this `{}` cannot be skipped, because it decides the file's value",
+                    token.text
+                );
+                return Err(self.scanner.error_at(token.start, message));
+            }
+            self.skipping.may_have_returned |= token.is("return") || (at == 0 && token.is("exit die throw"));
+        }
+        Ok(())
+    }
+
     /// Skips the value of an array's item if it changes nothing, and otherwise returns its error.
     pub(super) fn skip_item(&mut self, from: Scanner<'a>, error: ParseError) -> Result<Datum, ParseError> {
         let code = self.refused_code(&from, item_length, &error)?;
         if !Effects::of_code(code).is_empty() {
-            // Each enclosing item examines this code again.
+            // Each enclosing item examines this code again, so long code counts as several refusals.
             self.skipping.refusals += code.len() / 1000;
             return Err(error);
         }
@@ -169,6 +193,8 @@ impl<'a> Parser<'a> {
         Ok(Datum::unknown())
     }
 
+    /// Returns the tokens of the statement or item at `from`, whose number `length` finds. If it has no end, this
+    /// returns `error`.
     fn refused_code(
         &mut self,
         from: &Scanner,
@@ -180,42 +206,51 @@ impl<'a> Parser<'a> {
             let message = format!("more than {MAX_REFUSALS} pieces of code would be skipped; split the file");
             return Err(ParseError::new(from.line(), message));
         }
+
         let tokens = self.skipping.tokens;
         let rest = &tokens[tokens.partition_point(|token| token.start < from.offset())..];
-        let length = length(rest).filter(|&length| length > 0);
-        length.map(|length| &rest[..length]).ok_or_else(|| error.clone())
+        match length(rest) {
+            None | Some(0) => Err(error.clone()),
+            Some(length) => Ok(&rest[..length]),
+        }
     }
 
-    /// Moves behind `code`, and records it.
-    fn pass(&mut self, mut from: Scanner<'a>, code: &[Token], error: &ParseError, remark: &str) {
-        // Only an item or an assignment makes a variable a part of another. Strings name variables too.
+    /// Marks the variables from which skipped code builds another value, as parsing it would have done.
+    fn mark_as_read(&mut self, code: &[Token]) {
+        // Only an assignment or the item of an array makes a variable a part of another value.
         let used = match (self.nesting, code[0].kind) {
-            (0, Kind::Variable) => &code[1..],
+            (0, TokenKind::Variable) => &code[1..],
             (0, _) => &[],
             _ => code,
         };
+
+        // Every token is searched, because a string can name variables too.
         for token in used {
-            let names = token
-                .text
-                .split('$')
-                .skip(1)
-                .filter_map(|rest| rest.split(|c| !is_word(c)).next());
-            for name in names {
+            for after_dollar in token.text.split('$').skip(1) {
+                let name = after_dollar.split(|c| !is_word(c)).next().unwrap_or_default();
                 if let Some(variable) = self.variables.get_mut(name) {
                     variable.is_read = true;
                 }
             }
         }
+    }
+
+    /// Continues parsing after `code`, and records it as skipped. The reason is the cause of `error`, with `remark`.
+    fn pass(&mut self, mut from: Scanner<'a>, code: &[Token], error: &ParseError, remark: &str) {
+        self.mark_as_read(code);
+
         from.advance(code[0].start - from.offset());
         let line = from.line();
         from.advance(code[code.len() - 1].end() - from.offset());
+
         let cause = error.message.split(NO_CODE_IS_RUN).next().unwrap_or_default();
         let cause = if cause.starts_with("expected") {
             "this is not a literal assignment"
         } else {
             cause
         };
-        // These are items inside this code.
+
+        // Items that were skipped inside this code are covered by its own record.
         while self.skipping.code.pop_if(|inner| inner.line > line).is_some() {}
         self.skipping.code.push(SkippedCode {
             line,
@@ -225,25 +260,32 @@ impl<'a> Parser<'a> {
         self.scanner = from;
     }
 
+    /// Makes unknown whatever code with these effects may have changed.
     fn forget(&mut self, effects: &Effects) {
         self.skipping.may_have_defined_any |= effects.defines_any_constant;
-        // A constant keeps its first value.
+        // A constant keeps its first value, so only a new one becomes unknown.
         for name in &effects.constants {
             for key in [constant_key(name), constant_key(&self.names.in_namespace(name))] {
                 let position = self.constants.len();
-                self.constants.entry(key).or_insert((position, Datum::unknown()));
+                self.constants.entry(key).or_insert(DeclaredConstant {
+                    position,
+                    value: Datum::unknown(),
+                });
             }
         }
+
         if effects.changes_any_variable {
-            self.variables
-                .values_mut()
-                .for_each(|variable| variable.value = Datum::unknown());
+            for variable in self.variables.values_mut() {
+                variable.value = Datum::unknown();
+            }
         }
-        let written: HashSet<&str> = effects.writes.iter().map(|(name, _)| *name).collect();
-        for (name, keys) in &effects.writes {
+
+        // Of an array, only the item is forgotten to which the known leading keys lead.
+        let written: HashSet<&str> = effects.written_names().collect();
+        for VariableWrite { name, keys } in &effects.writes {
             let known_key = |token: &Token| match token.kind {
-                Kind::Variable if written.contains(&token.text[1..]) => None,
-                Kind::Variable => match &self.variables.get(&token.text[1..])?.value {
+                TokenKind::Variable if written.contains(&token.text[1..]) => None,
+                TokenKind::Variable => match &self.variables.get(&token.text[1..])?.value {
                     Datum::Int(index) => Some(index.to_string()),
                     _ => None,
                 },
@@ -257,6 +299,7 @@ impl<'a> Parser<'a> {
     }
 }
 
+/// Makes the item at a path unknown, and marks the arrays around it as partial.
 fn forget_item(value: &mut Datum, keys: &[String]) {
     match (value, keys) {
         (Datum::Array(nested), [key, rest @ ..]) => {

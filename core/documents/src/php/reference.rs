@@ -1,4 +1,8 @@
-//! Operands that name something: variables, constants and classes.
+//! Parses the operands in a PHP file that name something, and looks up their values: `$variable['key']`, constants and
+//! `Name::class`.
+//!
+//! A key is an expression, so parsing it recurses. The work before and after that is in functions of its own, which
+//! keeps the frames on the recursive path small.
 
 use super::constants::{Constant, constant};
 use super::datum::{Datum, TOO_DEEP, UNCERTAIN};
@@ -23,6 +27,7 @@ impl Parser<'_> {
         Ok(keys)
     }
 
+    /// Returns whether the bracket that was just opened closes at once. `depth` is the number of keys before it.
     fn is_key_missing(&mut self, depth: usize) -> Result<bool, ParseError> {
         self.skip()?;
         if depth >= MAX_DEPTH {
@@ -32,11 +37,13 @@ impl Parser<'_> {
         }
     }
 
+    /// Adds a key that was just read to `keys`, and consumes its `]`.
     fn end_key(&mut self, key: Option<Datum>, keys: &mut Vec<Option<String>>) -> Result<(), ParseError> {
         keys.push(self.located(self.scanner.offset(), key.map(Datum::into_key).transpose())?);
         self.expect("]")
     }
 
+    /// Parses `$name` with any keys after it, and returns a copy of that value.
     pub(super) fn variable(&mut self) -> Parsed {
         let start = self.scanner.offset();
         self.scanner.next();
@@ -46,11 +53,11 @@ impl Parser<'_> {
     }
 
     fn read_variable(&mut self, start: usize, name: &str, keys: &[Option<String>]) -> Parsed {
-        let variable = self.variables.get_mut(name);
-        let Some(value) = variable.and_then(|variable| {
-            variable.is_read = true;
-            item(&variable.value, keys)
-        }) else {
+        let Some(variable) = self.variables.get_mut(name) else {
+            return Err(self.unassigned(start, name));
+        };
+        variable.is_read = true;
+        let Some(value) = item(&variable.value, keys) else {
             return Err(self.unassigned(start, name));
         };
         if value.is_partial() {
@@ -60,6 +67,7 @@ impl Parser<'_> {
         Ok(value.clone())
     }
 
+    /// Returns the error for reading a variable, or an item of it, that the file has not assigned.
     pub(super) fn unassigned(&self, start: usize, name: &str) -> ParseError {
         if self.skipping.is_on() {
             return self.scanner.error_at(start, UNCERTAIN);
@@ -75,6 +83,7 @@ impl Parser<'_> {
         )
     }
 
+    /// Parses an operand that begins with a name: a constant with any keys after it, or `Name::class`.
     pub(super) fn named(&mut self) -> Parsed {
         let start = self.scanner.offset();
         let name = self.name()?;
@@ -86,26 +95,31 @@ impl Parser<'_> {
         if keys.is_empty() && self.eat_here("::") {
             return self.class_name(start, name);
         }
-        let built_in = match &name.strip_prefix('\\').unwrap_or(name).to_ascii_lowercase()[..] {
-            _ if self.is_at("(") => return Err(self.refuse_name(start, name)),
+        if self.is_at("(") {
+            return Err(self.refuse_name(start, name));
+        }
+
+        // A keyword cannot be declared. Any other name may be a constant of the file, or else one of PHP's own.
+        let keyword = match &name.strip_prefix('\\').unwrap_or(name).to_ascii_lowercase()[..] {
             "true" => Some(Datum::Bool(true)),
             "false" => Some(Datum::Bool(false)),
             "null" => Some(Datum::Null),
             "__namespace__" => Some(Datum::String(self.names.namespace.to_owned())),
             _ => None,
         };
-        let candidates = if built_in.is_some() {
+        let candidates = if keyword.is_some() {
             Vec::new()
         } else {
             self.names.of_constant(name)
         };
-        let built_in = built_in.or_else(|| match constant(candidates.last()?)? {
+        let built_in = keyword.or_else(|| match constant(candidates.last()?)? {
             Constant::Fixed(value) => Some(value),
             Constant::Unresolved => None,
         });
         let declared = candidates
             .iter()
-            .find_map(|name| Some(&self.constants.get(name)?.1));
+            .find_map(|name| Some(&self.constants.get(name)?.value));
+
         let Some(value) = declared.or(built_in.as_ref()).and_then(|value| item(value, keys)) else {
             return Err(self.refuse_name(start, name));
         };
@@ -122,22 +136,22 @@ impl Parser<'_> {
     fn class_name(&mut self, start: usize, class: &str) -> Parsed {
         let member = if self.eat("$")? { "$…" } else { self.name()? };
         self.skip()?;
-        let (shown, is_call) = (
-            format!("{}::{}", shortened(class), shortened(member)),
-            self.is_at("("),
-        );
-        if is_call {
+
+        let shown = format!("{}::{}", shortened(class), shortened(member));
+        if self.is_at("(") {
             return Err(self.needs_execution(start, &format!("the call of {shown}()")));
         }
         if !member.eq_ignore_ascii_case("class") || is_one_of(class, KEYWORDS) {
             return Err(self.needs_execution(start, &format!("the class constant {shown}")));
         }
+
         let full_name = self.names.resolve(class);
         self.spend(full_name.len())?;
         Ok(Datum::String(full_name))
     }
 }
 
+/// Follows keys through nested arrays.
 fn item<'a>(value: &'a Datum, keys: &[Option<String>]) -> Option<&'a Datum> {
     keys.iter().try_fold(value, |value, key| match value {
         Datum::Array(nested) if !nested.is_object => nested.array.get(key.as_ref()?),

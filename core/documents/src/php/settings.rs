@@ -1,8 +1,8 @@
-//! The constants and variables that a file sets, which are its value unless it returns one.
+//! Collects the constants and variables that a PHP file sets. Unless the file has a `return`, they make up its value.
 
 use super::constants::constant;
-use super::datum::{Datum, Nested};
-use super::{Parser, Variable, is_one_of, is_word};
+use super::datum::{ArrayDatum, Datum};
+use super::{DeclaredConstant, Parser, Variable, is_one_of, is_word};
 use crate::error::ParseError;
 use crate::scanner::shortened;
 
@@ -26,26 +26,33 @@ impl<'a> Parser<'a> {
         self.add_constant(start, name, value)
     }
 
+    /// Declares a constant. Fails if it may exist already, because PHP would then keep the first value.
     pub(super) fn add_constant(&mut self, start: usize, key: String, value: Datum) -> Result<(), ParseError> {
-        let earlier = self.constants.get(&key);
-        let problem = if earlier.map_or(self.skipping.may_have_defined_any, |(_, value)| {
-            value.is_partial()
-        }) {
-            "may already be defined by skipped code"
-        } else if earlier.is_some() || constant(&key).is_some() || is_one_of(&key, "true false null") {
-            "is already defined"
-        } else {
-            self.spend(key.len())?;
-            self.constants.insert(key, (self.constants.len(), value));
-            return Ok(());
+        let refusal = |problem: &str| {
+            self.scanner
+                .error_at(start, format!("the constant {} {problem}", shortened(&key)))
         };
-        Err(self
-            .scanner
-            .error_at(start, format!("the constant {} {problem}", shortened(&key))))
+        let earlier = self.constants.get(&key);
+        let skipped_code_may_define_it = match earlier {
+            Some(earlier) => earlier.value.is_partial(),
+            None => self.skipping.may_have_defined_any,
+        };
+        if skipped_code_may_define_it {
+            return Err(refusal("may already be defined by skipped code"));
+        }
+        if earlier.is_some() || constant(&key).is_some() || is_one_of(&key, "true false null") {
+            return Err(refusal("is already defined"));
+        }
+
+        self.spend(key.len())?;
+        let position = self.constants.len();
+        self.constants.insert(key, DeclaredConstant { position, value });
+        Ok(())
     }
 
+    /// Returns a variable, which is created if this is its first assignment.
     pub(super) fn variable_to_assign(&mut self, name: &'a str, start: usize) -> &mut Variable {
-        // Skipped code, or the application, may have assigned it.
+        // In a file with code, skipped code or the application may have assigned the variable before.
         let value = if self.skipping.is_on() {
             Datum::unknown()
         } else {
@@ -58,47 +65,91 @@ impl<'a> Parser<'a> {
         })
     }
 
-    /// Returns the file's only variable, apart from scalars that went into it, or else all settings by name.
+    /// Returns the value of a file that has no `return`: that of its main variable, or else all settings by name.
     pub(super) fn settings(&mut self) -> Result<Datum, ParseError> {
-        let is_array = |value: &Datum| matches!(value, Datum::Array(nested) if !nested.is_partial || !nested.array.items().is_empty());
-        let is_alone = self.variables.len() == 1;
-        let mut results = self
-            .variables
-            .values_mut()
-            .filter(|it| is_alone || !it.is_read || is_array(&it.value));
-        if let (Some(only), None, false) = (results.next(), results.next(), self.has_define)
-            && (!self.skipping.is_on() || is_array(&only.value))
-        {
-            return Ok(std::mem::take(&mut only.value));
+        if let Some(value) = self.take_main_variable() {
+            return Ok(value);
         }
-        let constants = self
-            .constants
-            .drain()
-            .map(|(name, (position, value))| ((0, position), name, value));
-        let variables = self
-            .variables
-            .drain()
-            .map(|(name, it)| ((it.start, 0), name.to_owned(), it.value));
-        let mut settings: Vec<_> = constants.chain(variables).collect();
+
+        let settings = self.take_all_settings();
         if settings.is_empty() {
             return Err(self
                 .scanner
                 .error("the file has no value: expected return […];, an assignment or define()"));
         }
-        settings.sort_by_key(|(order, ..)| *order);
-        let mut all = Box::<Nested>::default();
-        for ((start, _), name, value) in settings {
-            if all.array.get(&name).is_some() {
+
+        let mut by_name = Box::<ArrayDatum>::default();
+        for Setting {
+            start, name, value, ..
+        } in settings
+        {
+            if by_name.array.get(&name).is_some() {
                 let message = format!(
                     "{} names both a constant and a variable; rename one",
                     shortened(&name)
                 );
                 return Err(self.scanner.error_at(start, message));
             }
-            all.is_partial |= value.is_partial();
+            by_name.is_partial |= value.is_partial();
             let depth = value.depth();
-            *self.located(start, all.place(Some(name), depth))? = value;
+            *self.located(start, by_name.place(Some(name), depth))? = value;
         }
-        Ok(Datum::Array(all))
+        Ok(Datum::Array(by_name))
     }
+
+    /// If the file only builds one variable, such as `$config`, this returns its value. Scalar variables that went into
+    /// another value do not count.
+    fn take_main_variable(&mut self) -> Option<Datum> {
+        if self.has_define {
+            return None;
+        }
+
+        let is_alone = self.variables.len() == 1;
+        let mut candidates = self
+            .variables
+            .values_mut()
+            .filter(|variable| is_alone || !variable.is_read || is_certainly_array(&variable.value));
+        let (Some(only), None) = (candidates.next(), candidates.next()) else {
+            return None;
+        };
+        if self.skipping.is_on() && !is_certainly_array(&only.value) {
+            return None;
+        }
+        Some(std::mem::take(&mut only.value))
+    }
+
+    /// Returns the constants and then the variables, each in the order of the file.
+    fn take_all_settings(&mut self) -> Vec<Setting> {
+        let constants = self.constants.drain().map(|(name, constant)| Setting {
+            start: 0,
+            position: constant.position,
+            name,
+            value: constant.value,
+        });
+        let variables = self.variables.drain().map(|(name, variable)| Setting {
+            start: variable.start,
+            position: 0,
+            name: name.to_owned(),
+            value: variable.value,
+        });
+
+        let mut settings = Vec::from_iter(constants.chain(variables));
+        settings.sort_by_key(|setting| (setting.start, setting.position));
+        settings
+    }
+}
+
+/// A constant or a variable, as a member of the file's value.
+struct Setting {
+    /// The offset of a variable's first assignment, or 0 for a constant.
+    start: usize,
+    /// The position of a constant among the constants, or 0 for a variable.
+    position: usize,
+    name: String,
+    value: Datum,
+}
+
+/// An unknown value is held as a partial array without items, so that one does not count.
+fn is_certainly_array(value: &Datum) -> bool {
+    matches!(value, Datum::Array(nested) if !nested.is_partial || !nested.array.items().is_empty())
 }

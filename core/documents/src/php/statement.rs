@@ -1,71 +1,69 @@
-//! The statements of a file.
+//! Parses the statements of a PHP settings file, and carries out the few that need no execution: `return`, assignments,
+//! `define()`, `const`, `namespace`, `use`, `declare`, and a guard against a direct request for the file.
 
 use super::datum::{Datum, Refusal, UNCERTAIN};
 use super::names::{Names, constant_key};
-use super::operators::{self, Level};
+use super::operators::{self, Precedence};
 use super::{Parser, is_one_of, is_whitespace, is_word};
 use crate::error::ParseError;
 use crate::scanner::shortened;
 
 impl<'a> Parser<'a> {
+    /// Parses the whole file, and returns its value.
     pub(super) fn file(&mut self) -> Result<Datum, ParseError> {
+        self.opening_tag()?;
+
+        let mut returned = None;
+        let mut is_in_namespace_block = false;
+        loop {
+            let start = self.skip()?;
+            if self.scanner.peek().is_none() || self.is_at("?>") {
+                break;
+            }
+            if self.eat_here(";") {
+                continue;
+            }
+            if is_in_namespace_block && self.eat_here("}") {
+                is_in_namespace_block = false;
+                continue;
+            }
+            if returned.is_some() {
+                return Err(self.scanner.error("unexpected text after the return statement"));
+            }
+
+            if !self.skipping.may_have_returned && !self.is_at("return;") && self.eat_here("return") {
+                returned = Some(self.returned()?);
+                self.end_statement()?;
+            } else if self.is_at_class_of_settings() {
+                returned = Some(self.class_of_settings(start)?);
+            } else if self.eat_here("namespace") {
+                is_in_namespace_block |= self.namespace()?;
+            } else {
+                let from = self.scanner;
+                self.whole_statement(start)
+                    .or_else(|error| self.skip_statement(from, error))?;
+            }
+        }
+        if is_in_namespace_block {
+            return Err(self.unexpected("}"));
+        }
+
+        self.end_of_file()?;
+        returned.map_or_else(|| self.settings(), Ok)
+    }
+
+    fn opening_tag(&mut self) -> Result<(), ParseError> {
         self.scanner.take_while(is_whitespace);
         if !self.eat_here("<?php") || !self.scanner.peek().is_none_or(is_whitespace) {
             return Err(self
                 .scanner
                 .error("expected <?php and a space or a line end at the beginning of the file"));
         }
-        let (mut returned, mut is_in_block) = (None, false);
-        loop {
-            let start = self.skip()?;
-            if self.scanner.peek().is_none() || self.is_at("?>") {
-                break;
-            } else if self.eat_here(";") {
-                continue;
-            } else if is_in_block && self.eat_here("}") {
-                is_in_block = false;
-                continue;
-            } else if returned.is_some() {
-                return Err(self.scanner.error("unexpected text after the return statement"));
-            } else if !self.skipping.may_have_returned && !self.is_at("return;") && self.eat_here("return") {
-                returned = Some(self.returned()?);
-            } else if !self.skipping.is_on()
-                && self.variables.is_empty()
-                && self.constants.is_empty()
-                && (self.is_at("class") || self.is_at("final"))
-            {
-                returned = Some(self.class()?);
-                self.skip()?;
-                if self.scanner.peek().is_some_and(|c| !"?;}".contains(c)) {
-                    return Err(self.needs_execution(start, "`class`"));
-                }
-                continue;
-            } else if self.eat_here("namespace") {
-                self.skip()?;
-                let namespace = if self.is_at("{") {
-                    ""
-                } else {
-                    self.declared_name(true)?
-                };
-                self.names = Names {
-                    namespace,
-                    ..Names::default()
-                };
-                if self.eat("{")? {
-                    is_in_block = true;
-                    continue;
-                }
-            } else {
-                let from = self.scanner;
-                self.whole_statement(start)
-                    .or_else(|error| self.skip_statement(from, error))?;
-                continue;
-            }
-            self.end_statement()?;
-        }
-        if is_in_block {
-            return Err(self.unexpected("}"));
-        }
+        Ok(())
+    }
+
+    /// Consumes the optional closing tag, after which only white space may follow.
+    fn end_of_file(&mut self) -> Result<(), ParseError> {
         self.scanner.eat("?>");
         self.scanner.take_while(char::is_whitespace);
         if self.scanner.peek().is_some() {
@@ -73,9 +71,49 @@ impl<'a> Parser<'a> {
                 .scanner
                 .error("unexpected text after ?>, which ends PHP, also in a comment"));
         }
-        returned.map_or_else(|| self.settings(), Ok)
+        Ok(())
     }
 
+    /// A class is the file's value only if no other setting precedes it.
+    fn is_at_class_of_settings(&self) -> bool {
+        !self.skipping.is_on()
+            && self.variables.is_empty()
+            && self.constants.is_empty()
+            && (self.is_at("class") || self.is_at("final"))
+    }
+
+    /// Parses a class, which must be the last statement of the file.
+    fn class_of_settings(&mut self, start: usize) -> Result<Datum, ParseError> {
+        let properties = self.class()?;
+        self.skip()?;
+        if self.scanner.peek().is_some_and(|c| !"?;}".contains(c)) {
+            return Err(self.needs_execution(start, "`class`"));
+        }
+        Ok(properties)
+    }
+
+    /// Parses what follows the keyword `namespace`, and returns whether that opens a block.
+    fn namespace(&mut self) -> Result<bool, ParseError> {
+        self.skip()?;
+        let namespace = if self.is_at("{") {
+            ""
+        } else {
+            self.declared_name(true)?
+        };
+        // Imports end with their namespace.
+        self.names = Names {
+            namespace,
+            ..Names::default()
+        };
+
+        if self.eat("{")? {
+            return Ok(true);
+        }
+        self.end_statement()?;
+        Ok(false)
+    }
+
+    /// Parses any other statement, up to and including its end.
     fn whole_statement(&mut self, start: usize) -> Result<(), ParseError> {
         if self.skipping.may_have_returned {
             Err(self.scanner.error("the file may have ended before this line"))
@@ -108,6 +146,7 @@ impl<'a> Parser<'a> {
         } else if self.eat_here("declare") {
             self.directives()
         } else if let Some(constant) = self.eat_defined()? {
+            // A call of `defined()` is accepted only in the guard `defined('APP') or exit`.
             if !(self.eat("or")? || self.eat("||")?) || !self.eat_exit(constant)? {
                 return Err(self.needs_execution(start, "the call of defined()"));
             }
@@ -121,21 +160,21 @@ impl<'a> Parser<'a> {
         }
     }
 
+    /// Parses the value after `return`.
     fn returned(&mut self) -> Result<Datum, ParseError> {
         self.skip()?;
         // A variable that is returned as a whole needs no copy, and so nothing of the budget.
-        let whole = self
-            .scanner
-            .rest()
-            .strip_prefix('$')
-            .and_then(|rest| rest.split_once(';'));
-        if let Some((name, variable)) = whole.and_then(|(name, _)| self.variables.remove_entry(name)) {
+        if let Some(after_dollar) = self.scanner.rest().strip_prefix('$')
+            && let Some((name, _)) = after_dollar.split_once(';')
+            && let Some(variable) = self.variables.remove(name)
+        {
             self.scanner.advance(1 + name.len());
             return Ok(variable.value);
         }
         self.expression()
     }
 
+    /// Parses and carries out an assignment such as `$a['b'] .= 'c'`, after its `$`.
     fn assignment(&mut self, start: usize) -> Result<(), ParseError> {
         let name = self.variable_name()?;
         let keys = self.keys()?;
@@ -145,8 +184,9 @@ impl<'a> Parser<'a> {
         };
         let right = match token {
             "++" | "--" => Datum::Int(1),
-            _ => self.expression_from(Level::Conditional)?,
+            _ => self.expression_from(Precedence::Conditional)?,
         };
+
         if token != "=" && !self.variables.contains_key(name) {
             return Err(self.unassigned(start, name));
         }
@@ -154,18 +194,16 @@ impl<'a> Parser<'a> {
             let message = format!("a reference or a function may change ${}", shortened(name));
             return Err(self.scanner.error_at(start, message));
         }
-        let result = assign(
-            &mut self.variable_to_assign(name, start).value,
-            keys,
-            token,
-            right,
-        );
+
+        let variable = self.variable_to_assign(name, start);
+        let result = assign(&mut variable.value, keys, token, right);
         self.located(start, result)
     }
 
     /// Consumes the name that a statement declares.
     fn declared_name(&mut self, may_be_qualified: bool) -> Result<&'a str, ParseError> {
-        let (start, name) = (self.skip()?, self.name()?);
+        let start = self.skip()?;
+        let name = self.name()?;
         let is_complete = name.starts_with(is_word) && name.ends_with(is_word);
         if !is_complete || !may_be_qualified && name.contains('\\') || is_one_of(name, "true false null") {
             return Err(self.scanner.error_at(start, "this name cannot be declared"));
@@ -173,6 +211,7 @@ impl<'a> Parser<'a> {
         Ok(name)
     }
 
+    /// Parses the arguments of `declare`, which do not affect the file's value.
     fn directives(&mut self) -> Result<(), ParseError> {
         self.expect("(")?;
         loop {
@@ -187,9 +226,11 @@ impl<'a> Parser<'a> {
         }
     }
 
+    /// Parses what follows the keyword `const`.
     fn constant_declarations(&mut self) -> Result<(), ParseError> {
         loop {
-            let (start, name) = (self.skip()?, self.declared_name(false)?);
+            let start = self.skip()?;
+            let name = self.declared_name(false)?;
             let key = constant_key(&self.names.in_namespace(name));
             self.expect("=")?;
             let value = self.expression()?;
@@ -204,11 +245,13 @@ impl<'a> Parser<'a> {
         }
     }
 
+    /// Consumes the `function` or `const` of a `use`. Without one, a class or a namespace is imported.
     fn import_kind(&mut self) -> Result<Option<&'static str>, ParseError> {
         self.skip()?;
         Ok(["function", "const"].into_iter().find(|kind| self.eat_here(kind)))
     }
 
+    /// Parses what follows the keyword `use`: names, or groups such as `App\{A, B}`.
     fn imports(&mut self) -> Result<(), ParseError> {
         let kind = self.import_kind()?;
         loop {
@@ -232,6 +275,7 @@ impl<'a> Parser<'a> {
         }
     }
 
+    /// Records one imported name, under the alias after `as` or else under its last part.
     fn import(&mut self, kind: Option<&str>, full_name: String) -> Result<(), ParseError> {
         let start = self.scanner.offset();
         self.spend(full_name.len())?;
@@ -241,9 +285,11 @@ impl<'a> Parser<'a> {
         } else {
             last
         };
+
         let (imports, key) = match kind {
             None => (&mut self.names.classes, alias.to_ascii_lowercase()),
             Some("const") => (&mut self.names.constants, alias.to_owned()),
+            // No function is ever called, so its name does not matter.
             Some(_) => return Ok(()),
         };
         if imports.contains_key(&key) {
@@ -284,20 +330,27 @@ impl<'a> Parser<'a> {
     /// Consumes the exit that happens without `constant`.
     fn eat_exit(&mut self, constant: Datum) -> Result<bool, ParseError> {
         let exits = self.eat("die")? || self.eat("exit")?;
-        // The name becomes a part of a shell command.
-        if let (true, Datum::String(name)) = (exits, constant)
+        if !exits {
+            return Ok(false);
+        }
+
+        // Messages put the name into a shell command, so only a plain word is kept.
+        if let Datum::String(name) = constant
             && name.chars().all(is_word)
         {
             self.guard = Some(shortened(&name).to_owned());
         }
-        if exits && self.eat("(")? && !self.eat(")")? {
+
+        if self.eat("(")? && !self.eat(")")? {
             self.expression()?;
             self.expect(")")?;
         }
-        Ok(exits)
+        Ok(true)
     }
 }
 
+/// Applies an operator such as `=` or `.=` to the item at `keys` in a variable's value. As in PHP, missing arrays on
+/// the way are created, and a key of `None` appends.
 fn assign(
     mut place: &mut Datum,
     keys: Vec<Option<String>>,
@@ -312,6 +365,7 @@ fn assign(
         depth -= 1;
         place = match place {
             Datum::Array(nested) if !nested.is_object => {
+                // Skipped code may have set this item, so a missing one is unknown, and not null.
                 if nested.is_partial {
                     let key = key
                         .clone()
@@ -324,6 +378,7 @@ fn assign(
             _ => return Err("this assigns an item of a value that is not an array"),
         };
     }
+
     *place = match (token, std::mem::take(place)) {
         ("=", _) => right,
         (_, left) if left.is_partial() || right.is_partial() => return Err(UNCERTAIN),

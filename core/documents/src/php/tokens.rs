@@ -1,16 +1,20 @@
-//! Splits any PHP code into tokens, so that code which the parser refuses can be skipped or shown.
+//! Splits any PHP code into tokens, also code that the parser refuses.
+//!
+//! The parser itself works on characters. Tokens serve to find the end and the effects of code that is skipped, and to
+//! decide what an error message may show of a line.
 
 use super::{is_one_of, is_whitespace, is_word, literals, skip};
 use crate::error::ParseError;
 use crate::scanner::Scanner;
 
 const MAX_TOKENS: usize = 200_000;
+// These lists have spaces between their items. A symbol comes before those that are its prefix.
 pub(super) const ASSIGNMENTS: &str = "**= ??= <<= >>= .= += -= *= /= %= |= &= ^= ++ -- =";
 const OTHER_SYMBOLS: &str = "=== !== <=> ?-> ... == != <= >= => -> :: && ?>";
 pub(super) const WORD_OPERATORS: &str = "and or xor as instanceof";
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum TokenKind {
     Variable,
     Word,
     /// A name after `->` or `::`, which is never a keyword.
@@ -23,18 +27,21 @@ pub(super) enum Kind {
 
 #[derive(Clone, Copy, Default)]
 pub(super) struct Token<'a> {
-    pub kind: Kind,
+    pub kind: TokenKind,
     pub text: &'a str,
+    /// The offset in the file.
     pub start: usize,
     /// For an opening bracket, the distance in tokens to the closing one. Otherwise 0.
     pub span: usize,
+    /// Whether the token belongs to a function or a closure, and so runs only when that is called.
     pub is_in_function: bool,
 }
 
 impl Token<'_> {
     /// Returns whether this is one of some keywords, functions or symbols, which are separated by spaces.
     pub fn is(self, words: &str) -> bool {
-        matches!(self.kind, Kind::Word | Kind::Symbol) && is_one_of(self.text.trim_start_matches('\\'), words)
+        matches!(self.kind, TokenKind::Word | TokenKind::Symbol)
+            && is_one_of(self.text.trim_start_matches('\\'), words)
     }
 
     pub fn end(self) -> usize {
@@ -52,103 +59,131 @@ pub(super) fn near<'a>(tokens: &[Token<'a>], at: usize, distance: isize) -> Toke
 
 /// Returns the tokens of a file. Fails where a quote, a bracket or a semicolon is evidently missing.
 pub(super) fn tokens(text: &str) -> Result<Vec<Token<'_>>, ParseError> {
-    let (mut scanner, mut tokens) = (Scanner::new(text), Vec::<Token>::new());
-    let (mut open, mut awaits_body) = (Vec::<usize>::new(), false);
+    let mut scanner = Scanner::new(text);
     scanner.take_while(is_whitespace);
-    if !scanner
-        .take_while(|c| !is_whitespace(c))
-        .eq_ignore_ascii_case("<?php")
-    {
+    let first_word = scanner.take_while(|c| !is_whitespace(c));
+    if !first_word.eq_ignore_ascii_case("<?php") {
         return Err(scanner.error("expected <?php and a space or a line end at the beginning of the file"));
     }
+
+    let mut tokens = Vec::<Token>::new();
+    // These are the indexes of the tokens that have opened a bracket which is not closed yet.
+    let mut open_brackets = Vec::<usize>::new();
+    // This is true between the keyword `function` and the brace of its body.
+    let mut awaits_body = false;
     loop {
-        let (start, count, last) = (skip(&mut scanner)?, tokens.len(), near(&tokens, tokens.len(), -1));
+        let start = skip(&mut scanner)?;
+        let index = tokens.len();
+        let last = near(&tokens, index, -1);
         if scanner.peek().is_none() || last.text == "?>" {
-            return match open.pop() {
+            return match open_brackets.pop() {
                 Some(_) if last.is("?>") => {
                     Err(scanner.error_at(last.start, "?> inside a block cannot be skipped"))
                 }
                 Some(at) => Err(scanner.error_at(tokens[at].start, "the bracket is not closed")),
                 None => Ok(tokens),
             };
-        } else if count == MAX_TOKENS {
+        }
+        if index == MAX_TOKENS {
             return Err(scanner.error(format!(
                 "the code has more than {MAX_TOKENS} tokens; split the file"
             )));
         }
+
         let kind = match next(&mut scanner)? {
-            Kind::Word if last.is("-> ?-> ::") => Kind::Member,
+            TokenKind::Word if last.is("-> ?-> ::") => TokenKind::Member,
             kind => kind,
         };
-        let text = &text[start..scanner.offset()];
-        let is_in_function = awaits_body || open.last().is_some_and(|&at| tokens[at].is_in_function);
         let token = Token {
             kind,
-            text,
+            text: &text[start..scanner.offset()],
             start,
             span: 0,
-            is_in_function,
+            is_in_function: awaits_body || open_brackets.last().is_some_and(|&at| tokens[at].is_in_function),
         };
-        if matches!(last.kind, Kind::Literal | Kind::Variable)
-            && kind != Kind::Symbol
-            && !token.is(WORD_OPERATORS)
-        {
+        let follows_operand = matches!(last.kind, TokenKind::Literal | TokenKind::Variable);
+        if follows_operand && kind != TokenKind::Symbol && !token.is(WORD_OPERATORS) {
             return Err(scanner.error_at(start, "expected ; or an operator"));
         }
-        awaits_body =
-            token.is("function") || awaits_body && !token.is("{ ;") && !(last.is("function") && text == ":");
+
+        // In `f(function: 1)`, the keyword is only the name of an argument.
+        let ends_header = token.is("{ ;") || (last.is("function") && token.text == ":");
+        awaits_body = token.is("function") || (awaits_body && !ends_header);
+
         if token.is("( [ {") {
-            open.push(count);
+            open_brackets.push(index);
         } else if token.is(") ] }") {
-            let fits = |&at: &usize| matches!((tokens[at].text, text), ("(", ")") | ("[", "]") | ("{", "}"));
-            let at = open
-                .pop()
-                .filter(fits)
-                .ok_or_else(|| scanner.error_at(start, "this bracket matches no open one"))?;
-            tokens[at].span = count - at;
+            let fits = |&at: &usize| {
+                matches!(
+                    (tokens[at].text, token.text),
+                    ("(", ")") | ("[", "]") | ("{", "}")
+                )
+            };
+            let Some(opening) = open_brackets.pop().filter(fits) else {
+                return Err(scanner.error_at(start, "this bracket matches no open one"));
+            };
+            tokens[opening].span = index - opening;
         }
         tokens.push(token);
     }
 }
 
-fn next(scanner: &mut Scanner) -> Result<Kind, ParseError> {
-    let (start, rest) = (scanner.offset(), scanner.rest());
+/// Consumes one token, and returns its kind.
+fn next(scanner: &mut Scanner) -> Result<TokenKind, ParseError> {
+    let start = scanner.offset();
+    if pass_literal(scanner)? {
+        return Ok(TokenKind::Literal);
+    }
+    if scanner.eat("$") {
+        let name = scanner.take_while(is_word);
+        return Ok(if name.is_empty() {
+            TokenKind::Symbol
+        } else {
+            TokenKind::Variable
+        });
+    }
+    if !scanner.take_while(|c| is_word(c) || c == '\\').is_empty() {
+        return Ok(TokenKind::Word);
+    }
+
+    // The most common symbols begin no longer one, which saves the search.
+    let may_be_long = !scanner.rest().starts_with([';', ',', '(', ')', '[', ']']);
+    let mut long_symbols = OTHER_SYMBOLS.split(' ').chain(ASSIGNMENTS.split(' '));
+    if may_be_long && long_symbols.any(|symbol| scanner.eat(symbol)) {
+        return Ok(TokenKind::Symbol);
+    }
+    match scanner.next() {
+        Some(c) if c.is_ascii_punctuation() => Ok(TokenKind::Symbol),
+        _ => Err(scanner.error_at(start, "unexpected character")),
+    }
+}
+
+/// Consumes a string or a number if one comes next, and returns whether one did.
+fn pass_literal(scanner: &mut Scanner) -> Result<bool, ParseError> {
+    let start = scanner.offset();
+    let rest = scanner.rest();
     if rest.starts_with('\'') {
         literals::quoted(scanner)?;
     } else if rest.starts_with("<<<") {
         literals::heredoc(scanner, |scanner, _| pass_in_string(scanner))?;
     } else if scanner.eat("\"") || scanner.eat("`") {
-        while !scanner.eat(&rest[..1]) {
-            scanner
-                .peek()
-                .ok_or_else(|| scanner.error_at(start, "the string is not closed"))?;
+        let quote = &rest[..1];
+        while !scanner.eat(quote) {
+            if scanner.peek().is_none() {
+                return Err(scanner.error_at(start, "the string is not closed"));
+            }
             pass_in_string(scanner)?;
         }
     } else if rest.starts_with(|c: char| c.is_ascii_digit()) {
         scanner.take_while(is_word);
-    } else if scanner.eat("$") {
-        return Ok(if scanner.take_while(is_word).is_empty() {
-            Kind::Symbol
-        } else {
-            Kind::Variable
-        });
-    } else if !scanner.take_while(|c| is_word(c) || c == '\\').is_empty() {
-        return Ok(Kind::Word);
-    } else if !rest.starts_with([';', ',', '(', ')', '[', ']'])
-        && OTHER_SYMBOLS
-            .split(' ')
-            .chain(ASSIGNMENTS.split(' '))
-            .any(|symbol| scanner.eat(symbol))
-        || scanner.next().is_some_and(|c| c.is_ascii_punctuation())
-    {
-        return Ok(Kind::Symbol);
     } else {
-        return Err(scanner.error_at(start, "unexpected character"));
+        return Ok(false);
     }
-    Ok(Kind::Literal)
+    Ok(true)
 }
 
-/// Consumes a character, an escape or a `{$variable}` of a string. Other code in braces could assign something.
+/// Consumes a character, an escape or a `{$variable}` of a string. Other code in braces is refused, because it could
+/// assign something.
 fn pass_in_string(scanner: &mut Scanner) -> Result<(), ParseError> {
     let start = scanner.offset();
     if scanner.eat("{$") || scanner.eat("${") {
@@ -170,19 +205,29 @@ fn pass_in_string(scanner: &mut Scanner) -> Result<(), ParseError> {
 
 /// Returns the number of tokens in the first statement, with all its branches.
 pub(super) fn statement_length(tokens: &[Token]) -> Option<usize> {
-    let (mut at, mut colon_blocks, mut has_do) = (0, 0, false);
+    let mut at = 0;
+    // This counts the open blocks of the form `if (…): … endif;`.
+    let mut colon_blocks = 0;
+    let mut has_do = false;
     loop {
-        let (before, token) = (near(tokens, at, -1), *tokens.get(at)?);
+        // Each round passes one token, or one pair of brackets with all that is in it.
+        let before = near(tokens, at, -1);
+        let token = *tokens.get(at)?;
         at += token.span + 1;
         let next = near(tokens, at, 0);
+
         has_do |= token.is("do");
-        colon_blocks +=
-            i32::from(before.is("if while for foreach switch declare") && token.is("(") && next.is(":"));
-        colon_blocks -= i32::from(token.is("endif endwhile endfor endforeach endswitch enddeclare"));
-        // After a closure or `match`, the expression goes on with an operator.
-        let ends_block = token.is("{") && (next.kind != Kind::Symbol || matches!(next.text, "" | "}"));
+        if before.is("if while for foreach switch declare") && token.is("(") && next.is(":") {
+            colon_blocks += 1;
+        }
+        if token.is("endif endwhile endfor endforeach endswitch enddeclare") {
+            colon_blocks -= 1;
+        }
+
+        // Braces end a statement unless an operator follows, as it may after a closure or `match`.
+        let ends_block = token.is("{") && (next.kind != TokenKind::Symbol || matches!(next.text, "" | "}"));
         let goes_on =
-            next.is("else elseif catch finally") || next.is(WORD_OPERATORS) || has_do && next.is("while");
+            next.is("else elseif catch finally") || next.is(WORD_OPERATORS) || (has_do && next.is("while"));
         if (token.is("; ?>") || ends_block) && colon_blocks == 0 && !goes_on {
             return Some(at - usize::from(token.is("?>")));
         }
