@@ -1,4 +1,5 @@
-//! The bound on what a few bytes of input can expand to.
+//! Limits how far documents may grow while they are parsed. With YAML's aliases or references to variables, a few
+//! bytes of input could otherwise expand to gigabytes.
 
 use crate::error::ParseError;
 
@@ -20,7 +21,7 @@ impl Default for Budget {
 }
 
 impl Budget {
-    /// Takes the memory of a copy, before the copy is made.
+    /// Charges the memory of a copy, before the copy is made. `line` is the place of the error, if too little is left.
     pub(crate) fn spend(&mut self, line: usize, bytes: usize) -> Result<(), ParseError> {
         self.left_bytes = self.left_bytes.checked_sub(bytes).ok_or_else(|| {
             let message = format!(

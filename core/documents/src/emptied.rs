@@ -1,61 +1,102 @@
-//! Finds what remains when settings are removed or commented out, and has a value that its author may not expect.
+//! Warns when the settings of a file, or of a section, have all been removed or commented out.
+//!
+//! Documents are merged in layers, and the author probably expects the lower layer to apply again. But what remains is
+//! `null` in YAML and `[]` in PHP, and both override the lower layer. Only an empty object leaves it alone.
 
 use crate::format::Format;
 use crate::value::Value;
 
+/// Returns the warning for a file, given its text and the value that was parsed from it.
 pub(crate) fn warning(format: Format, text: &str, value: &Value) -> Option<String> {
-    if *value == Value::Object(Vec::new()) {
-        let is_written_out = match format {
-            Format::Json | Format::Php => true,
-            Format::Yaml => text.lines().any(|line| yaml_code(line).contains('{')),
-            Format::Ini | Format::Env | Format::Toml | Format::Properties => false,
-        };
-        return (!is_written_out).then(|| "it has no settings, so its value is {}".to_owned());
-    }
-    if format == Format::Php && *value == Value::Array(Vec::new()) {
-        return Some(
-            "it has no settings, so its value is [], which overrides a lower layer and Laravel's file; (object) [] would \
-             keep them"
-                .to_owned(),
-        );
-    }
-    // The other formats have an empty object there, which leaves the value of a lower layer alone.
-    let (line, result) = match format {
-        Format::Yaml => (only_comments(text, yaml_code, is_empty_in_yaml)?, "null"),
-        Format::Php => (only_comments(text, php_code, is_empty_in_php)?, "[]"),
-        _ => return None,
-    };
-    let remedy = if format == Format::Php {
-        "(object) []"
-    } else {
-        "{}"
-    };
-    Some(format!(
-        "line {line}: only comments follow, so the value is {result}, which overrides that of a lower layer; {remedy} \
-         would keep that"
-    ))
+    Emptied::find(format, text, value).map(Emptied::sentence)
 }
 
-/// Returns the first line that begins a value of comments alone. `is_empty` gets its code, and that of the next line.
+/// What is left where settings have been removed.
+enum Emptied {
+    /// The whole file is `{}`, although it does not say so.
+    ImplicitObject,
+    /// The whole PHP file is `[]`.
+    PhpFile,
+    /// The YAML name on this line has only comments below it.
+    YamlSection { line: usize },
+    /// The PHP array that begins on this line has only comments in it.
+    PhpSection { line: usize },
+}
+
+impl Emptied {
+    fn find(format: Format, text: &str, value: &Value) -> Option<Emptied> {
+        if *value == Value::Object(Vec::new()) {
+            let is_written_out = match format {
+                Format::Json | Format::Php => true,
+                Format::Yaml => text.lines().any(|line| yaml_code(line).contains('{')),
+                Format::Ini | Format::Env | Format::Toml | Format::Properties => false,
+            };
+            return (!is_written_out).then_some(Emptied::ImplicitObject);
+        }
+
+        match format {
+            Format::Php if *value == Value::Array(Vec::new()) => Some(Emptied::PhpFile),
+            Format::Php => {
+                only_comments(text, php_code, is_empty_in_php).map(|line| Emptied::PhpSection { line })
+            }
+            Format::Yaml => {
+                only_comments(text, yaml_code, is_empty_in_yaml).map(|line| Emptied::YamlSection { line })
+            }
+            // In the other formats, an emptied section is an empty object, which leaves a lower layer alone.
+            _ => None,
+        }
+    }
+
+    fn sentence(self) -> String {
+        let of_section = |line: usize, result: &str, remedy: &str| {
+            format!(
+                "line {line}: only comments follow, so the value is {result}, which overrides that of a lower layer; \
+                 {remedy} would keep that"
+            )
+        };
+        match self {
+            Emptied::ImplicitObject => "it has no settings, so its value is {}".to_owned(),
+            Emptied::PhpFile => {
+                "it has no settings, so its value is [], which overrides a lower layer and Laravel's file; (object) [] \
+                 would keep them"
+                    .to_owned()
+            }
+            Emptied::YamlSection { line } => of_section(line, "null", "{}"),
+            Emptied::PhpSection { line } => of_section(line, "[]", "(object) []"),
+        }
+    }
+}
+
+/// Returns the number of the first line that begins a value which consists of comments alone.
+///
+/// `code_of` removes the comment from a line. `is_empty` gets two consecutive lines of code, and says whether the
+/// first begins a value that has ended before the second.
 fn only_comments(text: &str, code_of: fn(&str) -> &str, is_empty: fn(&str, &str) -> bool) -> Option<usize> {
-    let (mut last, mut has_comment) = (("", 0), false);
+    let mut previous_code = "";
+    let mut previous_number = 0;
+    let mut has_comment_since = false;
     for (line, number) in text.lines().zip(1..) {
         let code = code_of(line).trim_end();
         if !code.is_empty() {
-            if has_comment && is_empty(last.0, code) {
-                return Some(last.1);
+            if has_comment_since && is_empty(previous_code, code) {
+                return Some(previous_number);
             }
-            (last, has_comment) = ((code, number), false);
+            previous_code = code;
+            previous_number = number;
+            has_comment_since = false;
         }
-        has_comment |= code != line.trim_end();
+        has_comment_since |= code != line.trim_end();
     }
-    (has_comment && is_empty(last.0, "")).then_some(last.1)
+
+    // The end of the file also ends a value.
+    (has_comment_since && is_empty(previous_code, "")).then_some(previous_number)
 }
 
+/// Returns a line of YAML without its comment.
 fn yaml_code(line: &str) -> &str {
     let is_start = |&at: &usize| at == 0 || line[..at].ends_with([' ', '\t']);
     let comment = line.match_indices('#').map(|(at, _)| at).find(is_start);
-    // A quote before it may have begun a string.
+    // After an odd number of quotes, the # may be inside a string.
     let is_outside = |&at: &usize| line[..at].matches(['"', '\'']).count().is_multiple_of(2);
     &line[..comment.filter(is_outside).unwrap_or(line.len())]
 }
@@ -67,12 +108,13 @@ fn is_empty_in_yaml(code: &str, next: &str) -> bool {
     code.ends_with(':') && indent(next) <= indent(code) && !is_item
 }
 
+/// Returns a line of PHP without its comment. A line that begins with `*` continues a block comment.
 fn php_code(line: &str) -> &str {
-    let starts = ["//", "/*", "#"].into_iter().filter_map(|start| line.find(start));
-    match line.trim_start().starts_with('*') {
-        true => "",
-        false => &line[..starts.min().unwrap_or(line.len())],
+    if line.trim_start().starts_with('*') {
+        return "";
     }
+    let comment_starts = ["//", "/*", "#"].into_iter().filter_map(|start| line.find(start));
+    &line[..comment_starts.min().unwrap_or(line.len())]
 }
 
 fn is_empty_in_php(code: &str, next: &str) -> bool {

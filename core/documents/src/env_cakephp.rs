@@ -1,6 +1,7 @@
-//! Reads and spells the lines of a `.env` file for josegonzalez/dotenv and m1/env, which CakePHP uses.
+//! Reads and writes the lines of a `.env` file as CakePHP understands them. It uses josegonzalez/dotenv and m1/env.
 //!
-//! Their values have types, but a variable is text. So a value is what `(string) env('NAME')` gives.
+//! These libraries give values types, but a variable in cfgstore is text. So a value here is what
+//! `(string) env('NAME')` gives in the application. A line whose result is uncertain is refused.
 
 use std::collections::BTreeMap;
 
@@ -17,19 +18,46 @@ const MAX_FLOAT_DIGITS: usize = 14;
 /// The reader's regular expression needs stack for each escape, and PHP's runs out after a few thousand.
 const MAX_ESCAPES: usize = 2000;
 
-/// The names of earlier lines, and whether each is a boolean.
-type Earlier<'a> = BTreeMap<&'a str, bool>;
+/// The names that earlier lines have assigned, and for each whether CakePHP takes its value for a boolean.
+type EarlierNames<'a> = BTreeMap<&'a str, bool>;
 
+/// The value of one line.
+struct TypedValue {
+    pieces: Vec<Piece>,
+    /// The text of a boolean depends on where a later line refers to it.
+    is_boolean: bool,
+}
+
+impl TypedValue {
+    fn text(text: &str) -> TypedValue {
+        TypedValue {
+            pieces: literal(text),
+            is_boolean: false,
+        }
+    }
+
+    /// `text` is what PHP's cast to a string gives.
+    fn boolean(text: &str) -> TypedValue {
+        TypedValue {
+            pieces: literal(text),
+            is_boolean: true,
+        }
+    }
+}
+
+/// Reads all assignments. `bytes` is the file as it was saved, and `text` is the decoded file.
 pub(crate) fn entries(bytes: &[u8], text: &str) -> Result<Vec<Placed>, ParseError> {
-    let (encoding, mut earlier) = (Encoding::of(bytes), Earlier::new());
+    let encoding = Encoding::of(bytes);
     if encoding != Encoding::Plain {
         return Err(ParseError::new(
             1,
             format!("CakePHP refuses {encoding}; save the file as plain UTF-8"),
         ));
     }
+
+    let mut earlier = EarlierNames::new();
     each_line(text, |line| {
-        // The reader needs no space after this word.
+        // CakePHP needs no space after `export`.
         let line = line.strip_prefix("export").unwrap_or(line);
         let (name, written) = line.split_once('=').ok_or(NO_ASSIGNMENT)?;
         let name = trimmed(name);
@@ -38,7 +66,8 @@ pub(crate) fn entries(bytes: &[u8], text: &str) -> Result<Vec<Placed>, ParseErro
                 "CakePHP refuses this name; use the letters A to Z, digits and _, and no digit first",
             );
         }
-        let (pieces, is_boolean) = value(trimmed(written), &earlier)?;
+
+        let TypedValue { pieces, is_boolean } = value(trimmed(written), &earlier)?;
         earlier.insert(name, is_boolean);
         Ok(Some(Entry {
             name: name.to_owned(),
@@ -53,8 +82,8 @@ fn is_name(name: &str) -> bool {
         && !name.starts_with(|c: char| c.is_ascii_digit())
 }
 
-/// Also returns whether the value is a boolean.
-fn value(written: &str, earlier: &Earlier) -> Result<(Vec<Piece>, bool), &'static str> {
+/// Reads what follows the `=`.
+fn value(written: &str, earlier: &EarlierNames) -> Result<TypedValue, &'static str> {
     if let Some(quote @ ('\'' | '"')) = written.chars().next() {
         let inner = until_quote(&written[1..], quote, |_| true).ok_or(UNCLOSED)?;
         let text = inner
@@ -64,75 +93,89 @@ fn value(written: &str, earlier: &Earlier) -> Result<(Vec<Piece>, bool), &'stati
             .replace("\\'", "'");
         return match quote {
             '"' => expanded(&text, earlier, false),
-            _ => Ok((literal(&text), false)),
+            _ => Ok(TypedValue::text(&text)),
         };
     }
+
+    // Without quotes, the value may be a boolean, null or a number.
     let text = without_comment(written);
     match text.to_ascii_lowercase().as_str() {
-        "true" | "yes" => Ok((literal("1"), true)),
-        "false" | "no" => Ok((Vec::new(), true)),
-        _ if text == "null" || text.starts_with('#') => Ok((Vec::new(), false)),
+        "true" | "yes" => Ok(TypedValue::boolean("1")),
+        "false" | "no" => Ok(TypedValue::boolean("")),
+        _ if text == "null" || text.starts_with('#') => Ok(TypedValue::text("")),
         _ => match number(text.trim_matches([' ', '\t', '\x0b', '\x0c']))? {
-            Some(number) => Ok((literal(&number), false)),
+            Some(number) => Ok(TypedValue::text(&number)),
             None => expanded(text, earlier, true),
         },
     }
 }
 
-/// Returns PHP's text for a number, which has lost its needless zeros.
+/// Returns the text that PHP prints for a number, which has lost its needless zeros, or `None` for any other value.
 fn number(text: &str) -> Result<Option<String>, &'static str> {
-    let is_decimal = text.chars().all(|c| c.is_ascii_digit() || "+-.eE".contains(c));
-    let Some(float) = text.parse::<f64>().ok().filter(|_| is_decimal) else {
+    if !text.chars().all(|c| c.is_ascii_digit() || "+-.eE".contains(c)) {
+        return Ok(None);
+    }
+    let Ok(float) = text.parse::<f64>() else {
         return Ok(None);
     };
-    let printed = if text.contains('.') {
+
+    if text.contains('.') {
         // PHP rounds a longer number, and writes a smaller one with an exponent.
-        Some(float.to_string()).filter(|it| {
-            (1..=MAX_FLOAT_DIGITS).contains(&it.bytes().filter(u8::is_ascii_digit).count())
-                && !it.trim_start_matches('-').starts_with("0.0000")
-        })
-    } else {
-        text.parse::<i64>().ok().map(|it| it.to_string())
-    };
-    printed.map(Some).ok_or(
-        "CakePHP reads this value as a number, and may change its digits; put the intended value in quotes",
-    )
+        let printed = float.to_string();
+        let digit_count = printed.bytes().filter(u8::is_ascii_digit).count();
+        let is_tiny = printed.trim_start_matches('-').starts_with("0.0000");
+        if (1..=MAX_FLOAT_DIGITS).contains(&digit_count) && !is_tiny {
+            return Ok(Some(printed));
+        }
+    } else if let Ok(integer) = text.parse::<i64>() {
+        return Ok(Some(integer.to_string()));
+    }
+    Err("CakePHP reads this value as a number, and may change its digits; put the intended value in quotes")
 }
 
-fn expanded(text: &str, earlier: &Earlier, is_bare: bool) -> Result<(Vec<Piece>, bool), &'static str> {
-    let (pieces, mut references, mut has_boolean) = (with_references(text), 0, false);
+/// Reads a value in which `${NAME}` refers to an earlier line. `is_bare` says that it has no quotes.
+fn expanded(text: &str, earlier: &EarlierNames, is_bare: bool) -> Result<TypedValue, &'static str> {
+    let pieces = with_references(text);
+    let mut reference_count = 0;
+    let mut has_boolean = false;
     for piece in &pieces {
         if let Piece::Reference(name, _) = piece {
-            references += 1;
+            reference_count += 1;
             has_boolean |= earlier.get(name.as_str()).ok_or(
                 "CakePHP refuses a reference that no earlier line defines; define it above, or use single quotes",
             )?;
         }
     }
-    // The reader takes anything between ${ and } for a reference.
-    if text
-        .rsplit_once('}')
-        .is_some_and(|it| it.0.matches("${").count() > references)
+
+    // CakePHP takes anything between ${ and } for a reference, but `pieces` has only those with a valid name.
+    if let Some((before_last_brace, _)) = text.rsplit_once('}')
+        && before_last_brace.matches("${").count() > reference_count
     {
-        Err("only a name may stand between ${ and }; write the value itself, in single quotes")
-    } else if has_boolean && !(is_bare && pieces.len() == 1) {
-        Err("the text that CakePHP gives a boolean depends on where it is used; write the value itself")
-    } else {
-        Ok((pieces, has_boolean))
+        return Err("only a name may stand between ${ and }; write the value itself, in single quotes");
     }
+    let is_one_bare_reference = is_bare && pieces.len() == 1;
+    if has_boolean && !is_one_bare_reference {
+        return Err(
+            "the text that CakePHP gives a boolean depends on where it is used; write the value itself",
+        );
+    }
+    Ok(TypedValue {
+        pieces,
+        is_boolean: has_boolean,
+    })
 }
 
-/// Returns lines that may have this value, the best first. Quotes keep a number from changing its type.
+/// Returns lines that may assign this value, the best first. The caller checks which of them is read back correctly.
+/// Quotes come first, because they keep a number from changing its type.
 pub(crate) fn spellings(name: &str, value: &str) -> Vec<String> {
-    let quoted = ['\'', '"'].map(|quote| {
+    let line = |written: &str| format!("export {name}={written}\n");
+    let mut lines = Vec::new();
+    for quote in ['\'', '"'] {
         let escaped = value.replace(quote, &format!("\\{quote}")).replace('\n', "\\n");
-        format!("{quote}{escaped}{quote}")
-    });
-    let quoted = quoted
-        .into_iter()
-        .filter(|it| it.matches('\\').count() <= MAX_ESCAPES);
-    quoted
-        .chain([value.to_owned()])
-        .map(|it| format!("export {name}={it}\n"))
-        .collect()
+        if escaped.matches('\\').count() <= MAX_ESCAPES {
+            lines.push(line(&format!("{quote}{escaped}{quote}")));
+        }
+    }
+    lines.push(line(value));
+    lines
 }

@@ -1,4 +1,5 @@
-//! Reads and spells the lines of a `.env` file for CodeIgniter 4.
+//! Reads and writes the lines of a `.env` file as CodeIgniter 4 understands them, so that a variable has the same value
+//! in cfgstore as in the application.
 
 use cfgstore_common::text::Encoding;
 
@@ -12,30 +13,31 @@ use crate::error::ParseError;
 /// CodeIgniter's regular expression needs stack for each byte in quotes, and PHP's runs out soon after this.
 const MAX_QUOTED_BYTES: usize = 6000;
 
+/// Reads all assignments. `bytes` is the file as it was saved, and `text` is the decoded file.
 pub(crate) fn entries(bytes: &[u8], text: &str) -> Result<Vec<Placed>, ParseError> {
     check_saving(bytes, text)?;
-    // CodeIgniter ignores a line without =.
-    each_line(text, |line| {
-        line.split_once('=')
-            .map(|(name, value)| entry(trimmed(name), trimmed(value)))
-            .transpose()
+    each_line(text, |line| match line.split_once('=') {
+        Some((name, value)) => entry(trimmed(name), trimmed(value)).map(Some),
+        // CodeIgniter ignores a line without =.
+        None => Ok(None),
     })
 }
 
-/// CodeIgniter does not decode the file, so it would not see the variables that an editor shows.
+/// Refuses encodings and line ends that CodeIgniter misreads. It does not decode the file, so it would not see the
+/// variables that an editor shows.
 fn check_saving(bytes: &[u8], text: &str) -> Result<(), ParseError> {
     let encoding = Encoding::of(bytes);
-    let begins_with_name = text.lines().next().is_some_and(|it| it.contains('='));
-    if encoding.unit_bytes() > 1 || encoding == Encoding::MarkedUtf8 && begins_with_name {
+    // A byte order mark does harm only if it joins a name on the first line.
+    let begins_with_name = text.lines().next().is_some_and(|line| line.contains('='));
+    if encoding.unit_bytes() > 1 || (encoding == Encoding::MarkedUtf8 && begins_with_name) {
         return Err(ParseError::new(
             1,
             format!("CodeIgniter misreads {encoding}; save the file as plain UTF-8"),
         ));
     }
-    match bytes
-        .split(|&it| it == b'\n')
-        .position(|it| it.trim_ascii().contains(&b'\r'))
-    {
+
+    let mut lines = bytes.split(|&byte| byte == b'\n');
+    match lines.position(|line| line.trim_ascii().contains(&b'\r')) {
         Some(index) => Err(ParseError::new(
             index + 1,
             "a carriage return (CR) alone ends no line for CodeIgniter; save the file with LF",
@@ -47,7 +49,7 @@ fn check_saving(bytes: &[u8], text: &str) -> Result<(), ParseError> {
 fn entry(name: &str, value: &str) -> Result<Entry, &'static str> {
     let exported = name
         .strip_prefix("export")
-        .filter(|it| it.starts_with([' ', '\t']));
+        .filter(|rest| rest.starts_with([' ', '\t']));
     let name = exported
         .unwrap_or(name)
         .trim_start_matches([' ', '\t'])
@@ -57,10 +59,12 @@ fn entry(name: &str, value: &str) -> Result<Entry, &'static str> {
     if name.is_empty() || !name.chars().all(is_allowed) {
         return Err(NO_ASSIGNMENT);
     }
+
     let pieces = Some(with_references(&unquoted(value)?));
     Ok(Entry { name, pieces })
 }
 
+/// Returns a value without its quotes, escapes and comment.
 fn unquoted(value: &str) -> Result<String, &'static str> {
     match value.chars().next() {
         Some(quote @ ('\'' | '"')) if !value[1..].contains(quote) => Err(UNCLOSED),
@@ -78,10 +82,15 @@ fn unquoted(value: &str) -> Result<String, &'static str> {
     }
 }
 
-/// Returns lines that may have this value, the best first.
+/// Returns lines that may assign this value, the best first. The caller checks which of them is read back correctly.
 pub(crate) fn spellings(name: &str, value: &str) -> Vec<String> {
-    let escaped = value.replace('\\', "\\\\").replace('\'', "\\'");
-    let quoted = (value.len() <= MAX_QUOTED_BYTES).then(|| format!("{name}='{escaped}'\n"));
-    let bare = (!value.starts_with(['\'', '"'])).then(|| format!("{name}={value}\n"));
-    quoted.into_iter().chain(bare).collect()
+    let mut lines = Vec::new();
+    if value.len() <= MAX_QUOTED_BYTES {
+        let escaped = value.replace('\\', "\\\\").replace('\'', "\\'");
+        lines.push(format!("{name}='{escaped}'\n"));
+    }
+    if !value.starts_with(['\'', '"']) {
+        lines.push(format!("{name}={value}\n"));
+    }
+    lines
 }

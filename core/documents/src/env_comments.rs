@@ -1,4 +1,4 @@
-//! Finds the comment above each assignment of a `.env` file.
+//! Finds the comment above each assignment of a `.env` file, which can then serve as the variable's description.
 
 use crate::env::{is_name_char, placed_entries};
 use crate::env_entry::{Dialect, Placed};
@@ -10,12 +10,14 @@ use crate::format::decoded;
 /// Commented-out assignments, rulers, headings between rulers and the markers of Symfony Flex are left out.
 pub fn env_comments(bytes: &[u8], dialect: Dialect) -> Result<Vec<(String, String)>, ParseError> {
     let text = decoded(bytes)?;
-    let all = Vec::from_iter(text.lines());
+    let all_lines = Vec::from_iter(text.lines());
 
-    let (mut comments, mut done) = (Vec::new(), 0);
+    let mut comments = Vec::new();
+    let mut previous_end = 0;
     for Placed { entry, lines } in placed_entries(bytes, dialect)? {
-        let comment = comment_in(all.get(done..lines.start() - 1).unwrap_or_default(), &entry.name);
-        done = *lines.end();
+        let lines_above = all_lines.get(previous_end..lines.start() - 1).unwrap_or_default();
+        let comment = comment_in(lines_above, &entry.name);
+        previous_end = *lines.end();
         if !comment.is_empty() {
             comments.push((entry.name, comment));
         }
@@ -23,19 +25,20 @@ pub fn env_comments(bytes: &[u8], dialect: Dialect) -> Result<Vec<(String, Strin
     Ok(comments)
 }
 
-/// `lines` are those between the previous assignment and that of `name`.
+/// Returns the comment that describes `name`. `lines` are those between the previous assignment and that of `name`.
 fn comment_in(lines: &[&str], name: &str) -> String {
     let mut words: Vec<&str> = Vec::new();
+    // A commented-out value may have several lines. This is its quote, while those are skipped.
     let mut open_quote: Option<char> = None;
     for line in lines.iter().map(|line| line.trim()) {
         let text = line.trim_matches('#').trim();
+        let is_flex_marker = line.starts_with("###>") || line.starts_with("###<");
         if let Some(quote) = open_quote {
-            open_quote = open_quote.filter(|_| !has_closing(text, quote));
-        } else if !line.starts_with('#')
-            || line.starts_with("###>")
-            || line.starts_with("###<")
-            || is_heading(text)
-        {
+            if has_closing(text, quote) {
+                open_quote = None;
+            }
+        } else if !line.starts_with('#') || is_flex_marker || is_heading(text) {
+            // What stands above a blank line, a marker or a heading is not about this variable.
             words.clear();
         } else if let Some((assigned, value)) = assignment(text) {
             // The text above another variable describes that one.
@@ -70,10 +73,11 @@ fn assignment(text: &str) -> Option<(&str, &str)> {
     let name = name.trim_matches(['"', '\'']);
     let is_allowed =
         |character: char| is_name_char(character) || character.is_alphanumeric() || character == '-';
-    // "0 = no limit" explains a value.
+    // A name needs a letter, because a comment such as "0 = no limit" explains a value.
     (name.chars().all(is_allowed) && name.contains(char::is_alphabetic)).then_some((name, value.trim_start()))
 }
 
+/// Returns whether the text has the quote outside an escape.
 fn has_closing(text: &str, quote: char) -> bool {
     text.replace("\\\\", "").replace("\\\"", "").contains(quote)
 }

@@ -1,6 +1,7 @@
-//! Reads an `env_file` of Docker Compose.
+//! Reads an `env_file` as Docker Compose does, so that a variable has the same value in cfgstore as in the container.
 //!
-//! Compose also takes values from its shell, and from the finished `.env` beside it. A line that depends on either is refused.
+//! Compose also takes values from its shell, and from the finished `.env` beside it. A line that depends on either is
+//! refused, because its value cannot be known from this file.
 
 use std::collections::HashSet;
 
@@ -13,30 +14,28 @@ const BLANKS: [char; 6] = [' ', '\t', '\x0b', '\x0c', '\u{85}', '\u{a0}'];
 const NO_ASSIGNMENT: &str = "expected NAME=value; Compose takes a name without a value from its shell";
 const UNSUPPORTED: &str = "of Compose's references, only $NAME, ${NAME}, ${NAME:-text} and ${NAME:?text} can be imported; write $$ for a dollar sign";
 
+/// Reads all assignments. `bytes` is the file as it was saved, and `text` is the decoded file, whose lines end with LF.
 pub(crate) fn entries(bytes: &[u8], text: &str) -> Result<Vec<Placed>, ParseError> {
-    let mut lines = bytes.split(|it| *it == b'\n');
-    let is_utf8 = str::from_utf8(bytes).is_ok() && !bytes.contains(&0);
-    if let Some(index) = lines.position(|it| is_utf8 && it.trim_ascii().contains(&b'\r')) {
-        return Err(ParseError::new(
-            index + 1,
-            "a carriage return (CR) alone ends no line for Compose; save the file with LF",
-        ));
-    }
-    let (mut entries, mut rest, mut line) = (Vec::new(), text, 1);
+    check_line_ends(bytes)?;
     let has_returns = bytes.contains(&b'\r');
-    let breaks_between = |start: &str, end: &str| start[..start.len() - end.len()].matches('\n').count();
+
+    let mut entries = Vec::new();
+    let mut rest = text;
+    let mut line = 1;
     loop {
         let start = rest.trim_start();
         line += breaks_between(rest, start);
         if start.is_empty() {
-            return check_references(&entries).map(|()| entries);
-        } else if start.starts_with('#') {
-            rest = split_line(start).1;
+            break;
+        }
+        if start.starts_with('#') {
+            (_, rest) = split_line(start);
             continue;
         }
+
         let (entry, after) = entry(start).map_err(|message| ParseError::new(line, message))?;
-        let last = line + breaks_between(start, after);
-        if last > line && has_returns {
+        let last_line = line + breaks_between(start, after);
+        if last_line > line && has_returns {
             return Err(ParseError::new(
                 line,
                 "Compose keeps each carriage return (CR) in a value of several lines; save the file with LF",
@@ -44,12 +43,35 @@ pub(crate) fn entries(bytes: &[u8], text: &str) -> Result<Vec<Placed>, ParseErro
         }
         entries.push(Placed {
             entry,
-            lines: line..=last,
+            lines: line..=last_line,
         });
-        (rest, line) = (after, last);
+        rest = after;
+        line = last_line;
     }
+
+    check_references(&entries)?;
+    Ok(entries)
 }
 
+/// Refuses a CR without LF, which ends a line in the decoded text, but not for Compose.
+fn check_line_ends(bytes: &[u8]) -> Result<(), ParseError> {
+    let is_utf8 = str::from_utf8(bytes).is_ok() && !bytes.contains(&0);
+    let mut lines = bytes.split(|byte| *byte == b'\n');
+    if is_utf8 && let Some(index) = lines.position(|line| line.trim_ascii().contains(&b'\r')) {
+        return Err(ParseError::new(
+            index + 1,
+            "a carriage return (CR) alone ends no line for Compose; save the file with LF",
+        ));
+    }
+    Ok(())
+}
+
+/// Counts the line breaks in `text` before `rest`, which is its end.
+fn breaks_between(text: &str, rest: &str) -> usize {
+    text[..text.len() - rest.len()].matches('\n').count()
+}
+
+/// Splits a text before its first line break.
 fn split_line(text: &str) -> (&str, &str) {
     text.split_at(text.find('\n').unwrap_or(text.len()))
 }
@@ -58,55 +80,51 @@ fn split_line(text: &str) -> (&str, &str) {
 fn entry(text: &str) -> Result<(Entry, &str), &'static str> {
     let exported = text
         .strip_prefix("export")
-        .filter(|it| it.starts_with([' ', '\t']));
-    let (name, value) = exported
+        .filter(|rest| rest.starts_with([' ', '\t']));
+    let (name, after_name) = exported
         .unwrap_or(text)
         .split_once(['=', ':'])
         .ok_or(NO_ASSIGNMENT)?;
-    let (name, value) = (name.trim_matches(BLANKS), value.trim_start_matches(BLANKS));
-    if name.is_empty()
-        || !name
-            .chars()
-            .all(|c| is_name_char(c) || c.is_alphanumeric() || c == '-')
-    {
+    let name = name.trim_matches(BLANKS);
+    let is_allowed = |c: char| is_name_char(c) || c.is_alphanumeric() || c == '-';
+    if name.is_empty() || !name.chars().all(is_allowed) {
         return Err(NO_ASSIGNMENT);
     }
-    let (pieces, rest) = match value.chars().next() {
-        Some(quote @ ('\'' | '"')) => {
-            let (inner, after) = unquoted(&value[1..], quote)?;
-            let (tail, rest) = split_line(after);
-            if tail.trim_start().chars().next().is_some_and(|it| it != '#') {
-                return Err("text follows the closing quote; put the whole value in one pair of quotes");
-            }
-            (
-                if quote == '"' {
-                    with_references(&inner)?
-                } else {
-                    literal(&inner)
-                },
-                rest,
-            )
-        }
-        _ => {
-            let (line, rest) = split_line(value);
-            (
-                with_references(line.split_once(" #").map_or(line, |it| it.0).trim_end())?,
-                rest,
-            )
-        }
+
+    let (pieces, rest) = value(after_name.trim_start_matches(BLANKS))?;
+    let entry = Entry {
+        name: name.into(),
+        pieces: Some(pieces),
     };
-    Ok((
-        Entry {
-            name: name.into(),
-            pieces: Some(pieces),
-        },
-        rest,
-    ))
+    Ok((entry, rest))
+}
+
+/// Returns the value at the start of a text, and the text after its last line.
+fn value(text: &str) -> Result<(Vec<Piece>, &str), &'static str> {
+    let Some(quote @ ('\'' | '"')) = text.chars().next() else {
+        let (line, rest) = split_line(text);
+        let before_comment = line.split_once(" #").map_or(line, |(before, _)| before);
+        return Ok((with_references(before_comment.trim_end())?, rest));
+    };
+
+    let (inner, after_quote) = unquoted(&text[1..], quote)?;
+    let (tail, rest) = split_line(after_quote);
+    let tail = tail.trim_start();
+    if !tail.is_empty() && !tail.starts_with('#') {
+        return Err("text follows the closing quote; put the whole value in one pair of quotes");
+    }
+    let pieces = if quote == '"' {
+        with_references(&inner)?
+    } else {
+        literal(&inner)
+    };
+    Ok((pieces, rest))
 }
 
 /// Returns the text before the closing quote without its escapes, and the text after it. `\$` becomes `$$`.
 fn unquoted(text: &str, quote: char) -> Result<(String, &str), &'static str> {
-    let (mut inner, mut characters) = (String::new(), text.chars());
+    let mut inner = String::new();
+    let mut characters = text.chars();
     let unclosed = "a quote is not closed; add the second one";
     loop {
         match characters.next().ok_or(unclosed)? {
@@ -131,8 +149,10 @@ fn unquoted(text: &str, quote: char) -> Result<(String, &str), &'static str> {
     }
 }
 
+/// Splits a value into texts and references. `$$` is a dollar sign.
 fn with_references(mut rest: &str) -> Result<Vec<Piece>, &'static str> {
-    let (mut pieces, mut text) = (Vec::new(), String::new());
+    let mut pieces = Vec::new();
+    let mut text = String::new();
     while let Some((before, after)) = rest.split_once('$') {
         text.push_str(before);
         if let Some((piece, after)) = reference(after)? {
@@ -155,10 +175,11 @@ fn reference(text: &str) -> Result<Option<(Piece, &str)>, &'static str> {
             split_name(text).map(|(name, rest)| (Piece::Reference(name.into(), IfEmpty::Nothing), rest))
         );
     };
-    let (inner, rest) = braced
-        .split_once('}')
-        .filter(|it| !it.0.contains(['$', '{', '\n']))
-        .ok_or(UNSUPPORTED)?;
+
+    let (inner, rest) = braced.split_once('}').ok_or(UNSUPPORTED)?;
+    if inner.contains(['$', '{', '\n']) {
+        return Err(UNSUPPORTED);
+    }
     let (name, form) = split_name(inner).ok_or(UNSUPPORTED)?;
     let if_empty = match form.split_at_checked(2) {
         _ if form.is_empty() => IfEmpty::Nothing,
@@ -169,26 +190,28 @@ fn reference(text: &str) -> Result<Option<(Piece, &str)>, &'static str> {
     Ok(Some((Piece::Reference(name.into(), if_empty), rest)))
 }
 
+/// Splits off the name of a variable, if the text begins with one.
 fn split_name(text: &str) -> Option<(&str, &str)> {
-    let end = text
-        .find(|c: char| !c.is_ascii_alphanumeric() && c != '_')
-        .unwrap_or(text.len());
-    text.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_')
-        .then(|| text.split_at(end))
+    if !text.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_') {
+        return None;
+    }
+    let end = text.find(|c: char| !c.is_ascii_alphanumeric() && c != '_');
+    Some(text.split_at(end.unwrap_or(text.len())))
 }
 
-/// No message names the target, which may be the end of a password.
+/// Refuses a reference whose value does not come from the lines above it. No message names the target, because what
+/// looks like one may be the end of a password.
 fn check_references(entries: &[Placed]) -> Result<(), ParseError> {
-    let all: HashSet<_> = entries.iter().map(|it| &it.entry.name).collect();
-    let mut from_here = HashSet::new();
+    let all_names: HashSet<_> = entries.iter().map(|placed| &placed.entry.name).collect();
+    let mut set_here_or_later = HashSet::new();
     for Placed { entry, lines } in entries.iter().rev() {
-        from_here.insert(&entry.name);
+        set_here_or_later.insert(&entry.name);
         for piece in entry.pieces.iter().flatten() {
             let problem = match piece {
-                Piece::Reference(name, _) if from_here.contains(name) => {
+                Piece::Reference(name, _) if set_here_or_later.contains(name) => {
                     "a $ refers to a variable that this or a later line sets; set that only once, above this line"
                 }
-                Piece::Reference(name, IfEmpty::Nothing | IfEmpty::Fail) if !all.contains(name) => {
+                Piece::Reference(name, IfEmpty::Nothing | IfEmpty::Fail) if !all_names.contains(name) => {
                     "a $ refers to a variable that the file lacks, which Compose takes from its shell or leaves empty; write the value that the container has, in single quotes"
                 }
                 _ => continue,

@@ -1,11 +1,11 @@
-//! The lines of a `.env` file before their references are resolved.
+//! The types for the assignments of a `.env` file, before their references to other variables are resolved.
 
 use std::ops::RangeInclusive;
 
-/// Whose meaning a form has where the readers of `.env` files disagree.
+/// The program that reads a `.env` file. The format has no specification, so this decides what a disputed form means.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Dialect {
-    /// Such a form is refused.
+    /// The reader is not known. A form on which phpdotenv and Symfony disagree is refused.
     Common,
     /// vlucas/phpdotenv 5, which Laravel uses.
     Phpdotenv,
@@ -24,7 +24,7 @@ pub enum Dialect {
 pub struct Entry {
     /// The name as written.
     pub name: String,
-    /// The value. phpdotenv takes a name without `=` to remove the variable.
+    /// The value. It is `None` for a name without `=`, which makes phpdotenv remove the variable.
     pub pieces: Option<Vec<Piece>>,
 }
 
@@ -45,7 +45,7 @@ pub enum Piece {
     Command,
 }
 
-/// The forms of a reference.
+/// What a reference does if its variable is empty or undefined.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum IfEmpty {
     /// `${NAME}`

@@ -4,7 +4,7 @@ use crate::env::is_name_char;
 use crate::env_entry::{Entry, IfEmpty, Piece, Placed};
 use crate::error::ParseError;
 
-/// The name is not quoted, because the line may be a part of a value.
+/// This message does not quote the name, because the line may be a part of a secret value.
 pub(crate) const NO_ASSIGNMENT: &str =
     "expected NAME=value, with a valid name and the whole value on one line";
 pub(crate) const UNCLOSED: &str = "a quote is not closed on its line; add the second one there";
@@ -27,14 +27,14 @@ pub(crate) fn each_line<'a>(
     Ok(entries)
 }
 
-/// PHP's `trim`.
+/// Trims a line as PHP's `trim` does.
 pub(crate) fn trimmed(text: &str) -> &str {
     text.trim_matches([' ', '\t', '\x0b'])
 }
 
-/// In a value without quotes, only a `#` after a space begins a comment.
+/// Removes the comment from a value without quotes. There, only a `#` after a space begins one.
 pub(crate) fn without_comment(value: &str) -> &str {
-    trimmed(value.split_once(" #").map_or(value, |it| it.0))
+    trimmed(value.split_once(" #").map_or(value, |(before, _)| before))
 }
 
 /// Returns the text before the closing quote, unless a backslash precedes a character that is no escape.
@@ -44,28 +44,37 @@ pub(crate) fn until_quote(text: &str, quote: char, is_escape: impl Fn(char) -> b
         let (at, c) = characters.next()?;
         if c == quote {
             return Some(&text[..at]);
-        } else if c == '\\' && !is_escape(characters.next()?.1) {
-            return None;
+        }
+        if c == '\\' {
+            let (_, escaped) = characters.next()?;
+            if !is_escape(escaped) {
+                return None;
+            }
         }
     }
 }
 
+/// Returns the pieces of a value that has no references. An empty value has none.
 pub(crate) fn literal(text: &str) -> Vec<Piece> {
-    Vec::from_iter((!text.is_empty()).then(|| Piece::Text(text.to_owned())))
+    if text.is_empty() {
+        return Vec::new();
+    }
+    vec![Piece::Text(text.to_owned())]
 }
 
 /// Splits a value at each `${NAME}`. Neither reader has an escape for that.
 pub(crate) fn with_references(text: &str) -> Vec<Piece> {
-    let (mut pieces, mut done) = (Vec::new(), 0);
+    let mut pieces = Vec::new();
+    let mut text_start = 0;
     for (at, _) in text.match_indices("${") {
         let inner = &text[at + 2..];
         let (name, rest) = inner.split_at(inner.find(|c| !is_name_char(c)).unwrap_or(inner.len()));
         if !name.is_empty() && rest.starts_with('}') {
-            pieces.extend(literal(&text[done..at]));
+            pieces.extend(literal(&text[text_start..at]));
             pieces.push(Piece::Reference(name.to_owned(), IfEmpty::Nothing));
-            done = text.len() - rest.len() + 1;
+            text_start = text.len() - rest.len() + 1;
         }
     }
-    pieces.extend(literal(&text[done..]));
+    pieces.extend(literal(&text[text_start..]));
     pieces
 }

@@ -1,7 +1,8 @@
-//! Writes `.env` files that phpdotenv, Symfony Dotenv and `sh` read alike.
+//! Writes `.env` files. [`print()`] writes a whole document so that phpdotenv, Symfony Dotenv and `sh` read it alike.
+//! [`env_line`] writes one assignment for one known reader.
 //!
-//! It refuses control characters other than tab and LF. In a value that has an apostrophe or LF, it also refuses a
-//! backtick, some backslashes and some forms of `$`.
+//! [`print()`] refuses control characters other than tab and LF. A value with an apostrophe or LF needs double quotes,
+//! and there it also refuses a backtick, some backslashes and some forms of `$`.
 
 use crate::budget::Budget;
 use crate::env::{self, is_name_char, unclosed_for_phpdotenv};
@@ -26,32 +27,12 @@ pub(crate) fn print(value: &Value) -> Result<String, PrintError> {
 
 /// Returns the line of a variable, or the reason why there is none.
 fn line(name: &str, value: &Value) -> Result<String, String> {
-    // Only phpdotenv reads a name with a dot. The other readers report it, so nothing is misread.
-    let is_allowed = |at, c: char| is_name_char(c) && (at > 0 || c == '_' || c.is_ascii_alphabetic());
-    let rule = "a name in a .env file has letters, digits, _ and . only, a letter or _ first";
-    if let Some((_, c)) = name.char_indices().find(|&(at, c)| !is_allowed(at, c)) {
-        return Err(format!("{rule}, and this one has {c:?}"));
-    }
-    if name.is_empty() {
-        return Err(rule.into());
-    }
+    check_name(name)?;
     let Value::String(text) = value else {
         return Err("a .env file holds strings only".into());
     };
-    match text.chars().find(|c| c.is_control() && !matches!(c, '\n' | '\t')) {
-        Some('\r') => {
-            return Err(
-                "a .env file can't hold a carriage return (CR) that both PHP and sh read back".into(),
-            );
-        }
-        Some(c) => {
-            return Err(format!(
-                "a .env file can't hold a control character (U+{:04X})",
-                u32::from(c)
-            ));
-        }
-        None => {}
-    }
+    check_controls(text)?;
+
     // phpdotenv allows no line break in single quotes, and does not join quoted parts.
     let needs_double = "an apostrophe (') or a line break needs double quotes in a .env file, and there";
     let line = if !text.contains(['\'', '\n']) {
@@ -63,8 +44,9 @@ fn line(name: &str, value: &Value) -> Result<String, String> {
     } else {
         format!("{name}=\"{}\"", escaped(text))
     };
-    let line = ended(line);
-    // The parser knows the escapes on which the readers disagree.
+    let line = with_line_end(line);
+
+    // The line is read back, because the parser knows the escapes on which the readers disagree.
     if let Err(error) = env::parse(&line, &mut Budget::default()) {
         let cause = error.message.split("; ").next().unwrap_or_default();
         return Err(format!("{needs_double} {cause}"));
@@ -72,13 +54,42 @@ fn line(name: &str, value: &Value) -> Result<String, String> {
     Ok(line)
 }
 
+fn check_name(name: &str) -> Result<(), String> {
+    // Only phpdotenv reads a name with a dot. The other readers report it, so nothing is misread.
+    let is_allowed = |at, c: char| is_name_char(c) && (at > 0 || c == '_' || c.is_ascii_alphabetic());
+    let rule = "a name in a .env file has letters, digits, _ and . only, a letter or _ first";
+    if let Some((_, c)) = name.char_indices().find(|&(at, c)| !is_allowed(at, c)) {
+        return Err(format!("{rule}, and this one has {c:?}"));
+    }
+    if name.is_empty() {
+        return Err(rule.into());
+    }
+    Ok(())
+}
+
+fn check_controls(text: &str) -> Result<(), String> {
+    match text.chars().find(|c| c.is_control() && !matches!(c, '\n' | '\t')) {
+        Some('\r') => {
+            Err("a .env file can't hold a carriage return (CR) that both PHP and sh read back".into())
+        }
+        Some(c) => Err(format!(
+            "a .env file can't hold a control character (U+{:04X})",
+            u32::from(c)
+        )),
+        None => Ok(()),
+    }
+}
+
+/// Escapes a text for double quotes.
 fn escaped(text: &str) -> String {
     text.replace('\\', "\\\\")
         .replace('"', "\\\"")
         .replace('$', "\\$")
 }
 
-fn ended(line: String) -> String {
+/// Ends a line. If phpdotenv would think that a double quote is still open, and drop the next lines, a comment closes
+/// it.
+fn with_line_end(line: String) -> String {
     match unclosed_for_phpdotenv(&line, 0, None) {
         Some(_) => line + " # phpdotenv needs this \"\n",
         None => line + "\n",
@@ -87,26 +98,29 @@ fn ended(line: String) -> String {
 
 /// Returns a line that is read as these pieces, if the dialect has one. It is not meant for `sh`.
 pub fn env_line(name: &str, pieces: &[Piece], dialect: Dialect) -> Option<String> {
-    let lines = match dialect {
+    let candidates = match dialect {
         Dialect::Common | Dialect::Phpdotenv | Dialect::Symfony | Dialect::Compose => {
             spellings(name, pieces, dialect)
         }
         Dialect::Codeigniter => env_codeigniter::spellings(name, &spelled(pieces, str::to_owned)),
         Dialect::Cakephp => env_cakephp::spellings(name, &spelled(pieces, str::to_owned)),
     };
-    // CakePHP and Compose read a reference only after the line of its target.
-    let targets = Vec::from_iter(pieces.iter().filter_map(|piece| match piece {
+
+    // Each candidate is read back. CakePHP and Compose accept a reference only after a line that defines its target.
+    let target_lines = Vec::from_iter(pieces.iter().filter_map(|piece| match piece {
         Piece::Reference(name, _) if matches!(dialect, Dialect::Cakephp | Dialect::Compose) => {
             Some(format!("export {name}=\n"))
         }
         _ => None,
     }));
-    lines.into_iter().find(|line| {
-        let entries = env::env_entries((targets.concat() + line).as_bytes(), dialect).unwrap_or_default();
-        matches!(entries.get(targets.len()..), Some([read]) if read.pieces.as_deref() == Some(pieces))
+    candidates.into_iter().find(|line| {
+        let file = target_lines.concat() + line;
+        let entries = env::env_entries(file.as_bytes(), dialect).unwrap_or_default();
+        matches!(entries.get(target_lines.len()..), Some([read]) if read.pieces.as_deref() == Some(pieces))
     })
 }
 
+/// Joins the pieces of a value. `spell` quotes or escapes each text among them.
 fn spelled(pieces: &[Piece], spell: fn(&str) -> String) -> String {
     String::from_iter(pieces.iter().map(|piece| match piece {
         Piece::Text(text) => spell(text),
@@ -116,20 +130,21 @@ fn spelled(pieces: &[Piece], spell: fn(&str) -> String) -> String {
     }))
 }
 
+/// Returns lines that may assign this value for phpdotenv, Symfony or Compose, the best first.
 fn spellings(name: &str, pieces: &[Piece], dialect: Dialect) -> Vec<String> {
-    let in_double_quotes = format!(
-        "\"{}\"",
-        spelled(pieces, |it| escaped(it).replace('\n', "\\n").replace('\r', "\\r"))
-    );
+    let escape = |text: &str| escaped(text).replace('\n', "\\n").replace('\r', "\\r");
+    let in_double_quotes = format!("\"{}\"", spelled(pieces, escape));
     let usual = match pieces {
         [] => String::new(),
         [Piece::Text(text)] if text.chars().all(|c| is_name_char(c) || "-+/:@,=".contains(c)) => text.clone(),
         [Piece::Text(text)] if !text.contains(['\'', '\n', '\r']) => format!("'{text}'"),
         _ => in_double_quotes.clone(),
     };
-    let other = match dialect {
-        Dialect::Symfony => Some(spelled(pieces, |it| {
-            format!("'{}'", it.replace('\'', r#"'"'"'"#).replace('\r', r#"'"\r"'"#))
+
+    let fallback = match dialect {
+        // Symfony joins quoted parts, as a shell does.
+        Dialect::Symfony => Some(spelled(pieces, |text| {
+            format!("'{}'", text.replace('\'', r#"'"'"'"#).replace('\r', r#"'"\r"'"#))
         })),
         // A last backslash would escape a single quote.
         Dialect::Compose => Some(in_double_quotes),
@@ -137,8 +152,8 @@ fn spellings(name: &str, pieces: &[Piece], dialect: Dialect) -> Vec<String> {
     };
     [usual]
         .into_iter()
-        .chain(other)
-        .map(|value| ended(format!("{name}={value}")))
+        .chain(fallback)
+        .map(|value| with_line_end(format!("{name}={value}")))
         .collect()
 }
 

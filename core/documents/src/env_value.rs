@@ -1,6 +1,9 @@
-//! Reads one value of a `.env` file, and refuses each disputed form that its dialect does not settle.
+//! Reads one value of a `.env` file: what follows the `=`, with its quotes, escapes and references.
 //!
-//! A message has the form "cause; remedy". The printer quotes the cause.
+//! The two common readers, phpdotenv and Symfony Dotenv, disagree on many forms. If the dialect names one of them, a
+//! form has that reader's meaning. Otherwise a disputed form is refused.
+//!
+//! Each message has the form "cause; remedy", because `env_print.rs` quotes the cause alone.
 
 use indexmap::IndexMap;
 
@@ -12,6 +15,7 @@ use crate::error::ParseError;
 use crate::pasted::{CURLY_QUOTE, invisible_in_value, is_curly_quote, is_invisible};
 use crate::scanner::{Scanner, is_blank};
 
+/// The byte order mark.
 pub(crate) const MARK: char = '\u{feff}';
 pub(crate) const MARK_INSIDE: &str =
     "a byte order mark (U+FEFF) inside the file, as if two files were joined; remove it";
@@ -21,6 +25,7 @@ const HASH: &str = "this # begins a comment for phpdotenv, but is text for Symfo
 const INNER_QUOTE: &str = "Symfony removes this quote inside a value, but phpdotenv does not; \
                            put the whole value in quotes of the other kind, or write \\\" in double quotes";
 
+/// Collects one value from a scanner that stands after the `=`.
 pub(crate) struct ValueReader<'r, 'a> {
     scanner: &'r mut Scanner<'a>,
     dialect: Dialect,
@@ -32,20 +37,18 @@ pub(crate) struct ValueReader<'r, 'a> {
 }
 
 impl<'r, 'a> ValueReader<'r, 'a> {
+    /// Reads a value in the common dialect, and replaces each reference by the value of an earlier line.
     pub fn resolved(
         scanner: &'r mut Scanner<'a>,
         variables: &'r IndexMap<&'a str, String>,
         budget: &'r mut Budget,
     ) -> Result<String, ParseError> {
-        let earlier = Some((variables, budget));
-        Ok(ValueReader {
-            earlier,
-            ..ValueReader::new(scanner, Common)
-        }
-        .read()?
-        .value)
+        let mut reader = ValueReader::new(scanner, Common);
+        reader.earlier = Some((variables, budget));
+        Ok(reader.read()?.value)
     }
 
+    /// Reads a value, and keeps its references as pieces.
     pub fn pieces(scanner: &'r mut Scanner<'a>, dialect: Dialect) -> Result<Vec<Piece>, ParseError> {
         let mut reader = ValueReader::new(scanner, dialect).read()?;
         reader.end_text(None);
@@ -62,9 +65,13 @@ impl<'r, 'a> ValueReader<'r, 'a> {
         }
     }
 
+    /// Turns the text that has been collected into a piece, and appends `next` after it.
     fn end_text(&mut self, next: Option<Piece>) {
-        let text = Some(std::mem::take(&mut self.value)).filter(|it| !it.is_empty());
-        self.pieces.extend(text.map(Piece::Text).into_iter().chain(next));
+        let text = std::mem::take(&mut self.value);
+        if !text.is_empty() {
+            self.pieces.push(Piece::Text(text));
+        }
+        self.pieces.extend(next);
     }
 
     /// Reads from after the `=` to the comment or the end of the line.
@@ -86,16 +93,18 @@ impl<'r, 'a> ValueReader<'r, 'a> {
 
     /// Reads a quoted part, and what Symfony joins to it as a shell does: `'it'\''s'`, `"${A}"/path`.
     fn quoted(&mut self) -> Result<(), ParseError> {
-        let mut previous = None;
+        let mut previous_quote = None;
         loop {
             let open = self.scanner.offset();
             if self.scanner.eat("\\'") {
                 self.value.push('\'');
-                previous = None;
+                previous_quote = None;
                 continue;
             }
+
             match self.scanner.peek() {
-                quote @ Some('\'' | '"') if quote == previous && self.dialect != Symfony => {
+                // Two parts in the same quotes, as in `"{"a":1}"`, are probably one text with quotes in it.
+                quote @ Some('\'' | '"') if quote == previous_quote && self.dialect != Symfony => {
                     return Err(self.scanner.error(INNER_QUOTE));
                 }
                 Some('\'') => {
@@ -106,16 +115,17 @@ impl<'r, 'a> ValueReader<'r, 'a> {
                             .error_at(open, "this ' is not closed; add the second '"));
                     };
                     self.value.push_str(text);
-                    previous = Some('\'');
+                    previous_quote = Some('\'');
                 }
                 Some('"') => {
                     self.double_quoted()?;
-                    previous = Some('"');
+                    previous_quote = Some('"');
                 }
                 Some(c) if !is_blank(c) || self.dialect == Symfony => return self.unquoted(true),
                 _ => break,
             }
         }
+
         self.scanner.take_while(is_blank);
         match self.scanner.peek() {
             None | Some('\n' | '#' | MARK) => Ok(()),
@@ -125,21 +135,29 @@ impl<'r, 'a> ValueReader<'r, 'a> {
         }
     }
 
-    fn unquoted(&mut self, after_quote: bool) -> Result<(), ParseError> {
+    /// Returns the unquoted part that comes next, without consuming it.
+    fn peek_unquoted(&self) -> &'a str {
         let rest = self.scanner.rest();
         let stop = rest.char_indices().find(|&(at, c)| match c {
             '#' => self.dialect == Phpdotenv || rest[..at].ends_with(is_blank),
             '\'' | '"' => self.dialect == Symfony && !rest[..at].ends_with('\\'),
             _ => c == '\n',
         });
-        let text = rest[..stop.map_or(rest.len(), |(at, _)| at)].trim_end_matches(is_blank);
+        rest[..stop.map_or(rest.len(), |(at, _)| at)].trim_end_matches(is_blank)
+    }
+
+    /// Reads a part without quotes. `after_quote` says that it is joined to a quoted part.
+    fn unquoted(&mut self, after_quote: bool) -> Result<(), ParseError> {
+        let text = self.peek_unquoted();
         let start = self.scanner.offset();
         let end = start + text.len();
+
         while self.scanner.offset() < end {
             let at = self.scanner.offset();
             let Some(c) = self.scanner.next() else { break };
             let after = &text[self.scanner.offset() - start..];
             let is_edge = at == start || after.is_empty();
+
             let problem = match c {
                 '$' => {
                     self.dollar(after)?;
@@ -152,6 +170,7 @@ impl<'r, 'a> ValueReader<'r, 'a> {
                         .extend(if escapes { self.scanner.next() } else { Some(c) });
                     continue;
                 }
+                // For a known reader, these are text. But phpdotenv does not join text to a quoted part.
                 '#' | '\'' | '"' | '\\'
                     if self.dialect == Symfony || self.dialect == Phpdotenv && !after_quote =>
                 {
@@ -180,64 +199,72 @@ impl<'r, 'a> ValueReader<'r, 'a> {
         Ok(())
     }
 
+    /// Reads a part in double quotes, where references and escapes have a meaning.
     fn double_quoted(&mut self) -> Result<(), ParseError> {
         let open = self.scanner.offset();
         self.scanner.next();
         let rest = self.scanner.rest();
-        let mut is_escaped = false;
-        let close = rest.bytes().position(|byte| {
-            let closes = byte == b'"' && !is_escaped;
-            is_escaped = byte == b'\\' && !is_escaped;
-            closes
-        });
-        let Some(length) = close else {
+        let Some(length) = closing_double_quote(rest) else {
             return Err(self
                 .scanner
                 .error_at(open, "this \" is not closed; add the second \""));
         };
-        let (mut line_break, mut has_plain_backslash) = (None, false);
+
+        let mut first_escaped_break = None;
+        let mut has_plain_backslash = false;
         while self.scanner.offset() <= open + length {
             let at = self.scanner.offset();
-            let text = &rest[at - open - 1..length];
+            let unread = &rest[at - open - 1..length];
             match self.scanner.next() {
-                Some('$') => self.dollar(&text[1..])?,
-                Some('\\') => {
-                    if let Some((length, meaning)) = settled_escape(self.dialect, &text[1..]) {
-                        self.value.push_str(meaning);
-                        self.scanner.advance(length);
-                        continue;
-                    }
-                    if let Some(cause) = disputed_escape(&text[1..]) {
-                        let message = format!(
-                            "{cause}; put the value in single quotes, with the characters themselves"
-                        );
-                        return Err(self.scanner.error_at(at, message));
-                    }
-                    match self.scanner.next() {
-                        Some(c @ ('"' | '\\' | '$')) => self.value.push(c),
-                        Some(c @ ('n' | 'r')) => {
-                            line_break.get_or_insert(at);
-                            self.value.push(if c == 'n' { '\n' } else { '\r' });
-                        }
-                        // Only Symfony accepts an unknown escape, and keeps it.
-                        other => {
-                            has_plain_backslash = true;
-                            self.value.push('\\');
-                            self.value.extend(other);
-                        }
-                    }
-                }
+                Some('$') => self.dollar(&unread[1..])?,
+                Some('\\') => match self.escape(at, &unread[1..])? {
+                    Escape::LineBreak => first_escaped_break = first_escaped_break.or(Some(at)),
+                    Escape::Unknown => has_plain_backslash = true,
+                    Escape::Other => {}
+                },
                 other => self.value.extend(other),
             }
         }
         self.scanner.next();
-        match line_break {
+
+        // In a path such as "C:\dir\new", the \n is hardly meant as a line break.
+        match first_escaped_break {
             Some(at) if has_plain_backslash && self.dialect != Symfony => Err(self.scanner.error_at(
                 at,
                 "this \\n or \\r would be a line break, although another \\ in the value is text; \
                  put the value in single quotes, or write \\\\ for each backslash",
             )),
             _ => Ok(()),
+        }
+    }
+
+    /// Handles a backslash in double quotes that was just read at the offset `at`. `after` is the rest of the part.
+    fn escape(&mut self, at: usize, after: &str) -> Result<Escape, ParseError> {
+        if let Some((length, meaning)) = settled_escape(self.dialect, after) {
+            self.value.push_str(meaning);
+            self.scanner.advance(length);
+            return Ok(Escape::Other);
+        }
+        if let Some(cause) = disputed_escape(after) {
+            let message = format!("{cause}; put the value in single quotes, with the characters themselves");
+            return Err(self.scanner.error_at(at, message));
+        }
+
+        match self.scanner.next() {
+            Some(c @ ('"' | '\\' | '$')) => {
+                self.value.push(c);
+                Ok(Escape::Other)
+            }
+            Some(c @ ('n' | 'r')) => {
+                self.value.push(if c == 'n' { '\n' } else { '\r' });
+                Ok(Escape::LineBreak)
+            }
+            // Only Symfony accepts an unknown escape, and keeps it.
+            other => {
+                self.value.push('\\');
+                self.value.extend(other);
+                Ok(Escape::Unknown)
+            }
         }
     }
 
@@ -248,18 +275,25 @@ impl<'r, 'a> ValueReader<'r, 'a> {
         let inner = braced.unwrap_or(after);
         let (name, tail) = inner.split_at(inner.find(|c| !is_name_char(c)).unwrap_or(inner.len()));
         let has_default = tail.starts_with(":-") || tail.starts_with(":=");
+
+        // `${NAME:?message}` has the meaning that sh gives it, except for phpdotenv, which keeps it as text.
         let is_required =
             braced.is_some() && !name.is_empty() && tail.starts_with(":?") && self.dialect != Phpdotenv;
-        if is_required && let Some((_, rest)) = tail.split_once('}').filter(|it| !it.0.contains('{')) {
+        if is_required
+            && let Some((message, rest)) = tail.split_once('}')
+            && !message.contains('{')
+        {
             return self.reference(at, name, IfEmpty::Fail, rest);
-        } else if self.dialect == Symfony {
+        }
+        if self.dialect == Symfony {
             return self.symfony_dollar(after);
         }
+
         let problem = match braced {
             Some(_) if !name.is_empty() && tail.starts_with('}') => {
                 return self.reference(at, name, IfEmpty::Nothing, &tail[1..]);
             }
-            // phpdotenv would compute the name in `${A${B}}`.
+            // For phpdotenv, any other $ is text, except in `${A${B}}`, where it would compute the name.
             _ if self.dialect == Phpdotenv && !(braced.is_some() && tail.starts_with("${")) => {
                 self.value.push('$');
                 return Ok(());
@@ -289,20 +323,23 @@ impl<'r, 'a> ValueReader<'r, 'a> {
         Err(self.scanner.error_at(at, problem))
     }
 
-    /// For Symfony, the braces and even the name are optional.
+    /// Handles a `$` as Symfony does, for which the braces and even the name are optional.
     fn symfony_dollar(&mut self, after: &str) -> Result<(), ParseError> {
+        let is_braced = after.starts_with('{');
         let inner = after.strip_prefix('{').unwrap_or(after);
-        let (is_braced, name) = (inner.len() < after.len(), symfony_name(inner));
+        let name = symfony_name(inner);
         let tail = &inner[name.len()..];
         let has_default = tail.starts_with(":-") || tail.starts_with(":=");
-        let (default, rest) = tail.split_at(if has_default {
+        let default_length = if has_default {
             tail.find('}').unwrap_or(tail.len())
         } else {
             0
-        });
-        if after.starts_with('(')
-            && self.scanner.rest().chars().find(|c| matches!(c, ')' | '\n')) == Some(')')
-        {
+        };
+        let (default, rest) = tail.split_at(default_length);
+        let is_command = after.starts_with('(')
+            && self.scanner.rest().chars().find(|c| matches!(c, ')' | '\n')) == Some(')');
+
+        if is_command {
             self.end_text(Some(Piece::Command));
         } else if name.is_empty() && !has_default && !rest.starts_with('}') {
             self.value.push('$');
@@ -324,12 +361,15 @@ impl<'r, 'a> ValueReader<'r, 'a> {
         Ok(())
     }
 
+    /// Consumes a reference whose `$` is at the offset `at`, and keeps or resolves it. `after` is the text after its
+    /// `}`.
     fn reference(&mut self, at: usize, name: &str, if_empty: IfEmpty, after: &str) -> Result<(), ParseError> {
         self.scanner.take_until("}");
         let Some((variables, budget)) = &mut self.earlier else {
             self.end_text(Some(Piece::Reference(name.to_owned(), if_empty)));
             return Ok(());
         };
+
         let Some(value) = variables.get(name) else {
             let message = format!(
                 "no earlier line defines the variable {:?}, so its value would depend on the machine; \
@@ -345,6 +385,7 @@ impl<'r, 'a> ValueReader<'r, 'a> {
             ));
         }
         budget.spend(self.scanner.line(), value.len())?;
+
         // After substituting, Symfony halves pairs of backslashes, and phpdotenv looks at a preceding $ again.
         if value.contains("\\\\")
             || value.ends_with('\\') && after.starts_with(['\\', '$'])
@@ -361,7 +402,27 @@ impl<'r, 'a> ValueReader<'r, 'a> {
     }
 }
 
-/// Returns the length and meaning of a [`disputed_escape`] for one reader.
+/// What a backslash in double quotes has turned out to be.
+enum Escape {
+    /// It began `\n` or `\r`.
+    LineBreak,
+    /// It began no escape, and stays in the value.
+    Unknown,
+    Other,
+}
+
+/// Returns the offset of the first double quote that is not escaped.
+fn closing_double_quote(text: &str) -> Option<usize> {
+    let mut is_escaped = false;
+    text.bytes().position(|byte| {
+        let closes = byte == b'"' && !is_escaped;
+        is_escaped = byte == b'\\' && !is_escaped;
+        closes
+    })
+}
+
+/// If the dialect settles a [`disputed_escape`], this returns how many bytes after the backslash belong to the escape,
+/// and the text that it stands for.
 fn settled_escape(dialect: Dialect, after: &str) -> Option<(usize, &'static str)> {
     Some(match (dialect, after.as_bytes()) {
         (Phpdotenv, [b't', ..]) => (1, "\t"),
@@ -413,11 +474,8 @@ pub fn is_symfony_name(name: &str) -> bool {
 
 /// Returns the start of the text that Symfony takes for the name of a variable.
 fn symfony_name(text: &str) -> &str {
-    if !text
-        .strip_prefix('_')
-        .unwrap_or(text)
-        .starts_with(|c: char| c.is_ascii_alphabetic())
-    {
+    let after_underscore = text.strip_prefix('_').unwrap_or(text);
+    if !after_underscore.starts_with(|c: char| c.is_ascii_alphabetic()) {
         return "";
     }
     &text[..text.find(|c| c == '.' || !is_name_char(c)).unwrap_or(text.len())]

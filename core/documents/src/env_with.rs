@@ -1,21 +1,21 @@
-//! Puts assignments into a `.env` file, and leaves everything else as it was saved.
+//! Puts assignments into a `.env` file that somebody else has written. Its other lines, its encoding and its line ends
+//! stay as they were saved.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cfgstore_common::text::Encoding;
-
 use crate::env::{env_entries, placed_entries};
-use crate::env_entry::{Dialect, Entry, Piece};
-use crate::env_without::{LINE_ENDS, encoded, saved_lines, without_marks};
+use crate::env_entry::{Dialect, Entry, Piece, Placed};
+use crate::env_without::SavedEnvFile;
 use crate::error::ParseError;
 use crate::format::decoded;
 
 const EXPORT: &str = "export ";
 
-/// Returns the file with these lines from [`env_line`](crate::env_line), each with its name. A line takes the place of
-/// the first assignment to its name, and the other ones go. Lines for new names follow at the end, in their order.
-/// But if another assignment refers to one before that, all lines that are still to come precede it.
-/// The comments that are `outdated` go too.
+/// Returns the file with new assignments. Each is a name and its line from [`env_line`](crate::env_line).
+///
+/// A new line takes the place of the first assignment to its name, and any further ones are removed. Lines for new
+/// names follow at the end, in their order. But if an assignment that stays refers to a name that is not written yet,
+/// all remaining new lines are put before it. Comments for which `is_outdated` holds are removed.
 ///
 /// Fails if the other assignments would then be read differently.
 pub fn env_with(
@@ -24,92 +24,63 @@ pub fn env_with(
     assignments: &[(String, String)],
     is_outdated: impl Fn(&str) -> bool,
 ) -> Result<Vec<u8>, ParseError> {
-    let (text, encoding) = (decoded(bytes)?, Encoding::of(bytes));
+    let text = decoded(bytes)?;
     let lines = Vec::from_iter(text.lines().map(str::trim));
-    let placed = placed_entries(bytes, dialect)?;
-    let mut name_by_line = BTreeMap::new();
-    for assignment in &placed {
-        name_by_line.extend(
-            assignment
-                .lines
-                .clone()
-                .map(|number| (number, &assignment.entry.name)),
-        );
+    let old_assignments = placed_entries(bytes, dialect)?;
+    let mut assignment_by_line = BTreeMap::new();
+    for assignment in &old_assignments {
+        assignment_by_line.extend(assignment.lines.clone().map(|number| (number, assignment)));
     }
-
-    let entry_by_first_line = BTreeMap::from_iter(
-        placed
-            .iter()
-            .map(|assignment| (*assignment.lines.start(), &assignment.entry)),
-    );
-
-    let body = without_marks(bytes, encoding);
-    let ends = LINE_ENDS.map(|end| encoded(end, encoding));
-    let saved = saved_lines(body, &ends, encoding);
-    let usual_end = ends
-        .iter()
-        .find(|end| saved.first().is_some_and(|line| line.ends_with(end)));
-    let usual_end = usual_end.cloned().unwrap_or_else(|| encoded("\n", encoding));
-
-    // A shell may read a file whose lines begin with this word.
-    let is_exported = |number: usize| lines.get(number - 1).is_some_and(|line| line.starts_with(EXPORT));
-    let in_style = |line: &str, needs_export: bool| {
-        let prefix = if needs_export && !line.starts_with(EXPORT) {
-            EXPORT
-        } else {
-            ""
-        };
-        let line = line.strip_suffix('\n').unwrap_or(line);
-        [encoded(&format!("{prefix}{line}"), encoding), usual_end.clone()].concat()
-    };
-
     let new_lines = BTreeMap::from_iter(assignments.iter().map(|(name, line)| (name, line)));
-    let are_all_exported = !placed.is_empty()
-        && placed
+
+    // If the lines begin with `export`, a shell may read the file, so the new lines need that word too.
+    let is_exported = |number: usize| lines.get(number - 1).is_some_and(|line| line.starts_with(EXPORT));
+    let are_all_exported = !old_assignments.is_empty()
+        && old_assignments
             .iter()
             .all(|assignment| is_exported(*assignment.lines.start()));
+
+    // Copy the file line by line, and replace the assignments that have a new line.
+    let saved = SavedEnvFile::of(bytes);
+    let mut file = saved.byte_order_marks.to_vec();
     let mut written = BTreeSet::new();
-    let mut file = bytes[..bytes.len() - body.len()].to_vec();
-    for ((line, saved), number) in lines.iter().zip(&saved).zip(1..) {
-        let is_missing = |target: &String| new_lines.contains_key(target) && !written.contains(target);
-        if let Some(entry) = entry_by_first_line.get(&number)
-            && !new_lines.contains_key(&entry.name)
-            && targets_of(entry).any(is_missing)
-        {
-            for (name, line) in assignments {
-                if written.insert(name) {
-                    file.extend(in_style(line, are_all_exported));
-                }
+    for ((line, saved_line), number) in lines.iter().zip(&saved.lines).zip(1..) {
+        let Some(assignment) = assignment_by_line.get(&number) else {
+            if !(line.starts_with('#') && is_outdated(line)) {
+                file.extend(*saved_line);
             }
+            continue;
+        };
+
+        let name = &assignment.entry.name;
+        if let Some(new_line) = new_lines.get(name) {
+            if written.insert(name) {
+                file.extend(in_style_of(&saved, new_line, is_exported(number)));
+            }
+            continue;
         }
 
-        match name_by_line.get(&number) {
-            Some(name) if new_lines.contains_key(name) => {
-                if written.insert(*name) {
-                    file.extend(in_style(new_lines[name], is_exported(number)));
+        let is_still_to_come = |target: &String| new_lines.contains_key(target) && !written.contains(target);
+        if number == *assignment.lines.start() && targets_of(&assignment.entry).any(is_still_to_come) {
+            for (new_name, new_line) in assignments {
+                if written.insert(new_name) {
+                    file.extend(in_style_of(&saved, new_line, are_all_exported));
                 }
             }
-            None if line.starts_with('#') && is_outdated(line) => {}
-            _ => file.extend(*saved),
         }
+        file.extend(*saved_line);
     }
 
-    for (_, line) in assignments.iter().filter(|(name, _)| !written.contains(name)) {
-        let has_open_line =
-            file.len() > bytes.len() - body.len() && !ends.iter().any(|end| file.ends_with(end));
+    // Append the lines that have found no place yet.
+    for (_, new_line) in assignments.iter().filter(|(name, _)| !written.contains(name)) {
+        let has_open_line = file.len() > saved.byte_order_marks.len() && !saved.has_line_end(&file);
         if has_open_line {
-            file.extend(&usual_end);
+            file.extend(&saved.usual_line_end);
         }
-        file.extend(in_style(line, are_all_exported));
+        file.extend(in_style_of(&saved, new_line, are_all_exported));
     }
 
-    let is_other = |entry: &&Entry| !new_lines.contains_key(&entry.name);
-    let others_before = Vec::from_iter(placed.iter().map(|assignment| &assignment.entry).filter(is_other));
-    let is_as_meant = |after: Vec<Entry>| {
-        after.len() == others_before.len() + new_lines.len()
-            && after.iter().filter(is_other).eq(others_before)
-    };
-    if env_entries(&file, dialect).is_ok_and(is_as_meant) {
+    if is_read_as_meant(&file, dialect, &old_assignments, &new_lines) {
         return Ok(file);
     }
     Err(ParseError::new(
@@ -118,6 +89,35 @@ pub fn env_with(
     ))
 }
 
+/// Returns a new line in the encoding of a file, and with its kind of line end.
+fn in_style_of(saved: &SavedEnvFile, line: &str, needs_export: bool) -> Vec<u8> {
+    let prefix = if needs_export && !line.starts_with(EXPORT) {
+        EXPORT
+    } else {
+        ""
+    };
+    let line = line.strip_suffix('\n').unwrap_or(line);
+    saved.encode_line(&format!("{prefix}{line}"))
+}
+
+/// Returns whether the new file has one assignment for each new line, and all other assignments as they were.
+fn is_read_as_meant(
+    file: &[u8],
+    dialect: Dialect,
+    old_assignments: &[Placed],
+    new_lines: &BTreeMap<&String, &String>,
+) -> bool {
+    let Ok(entries) = env_entries(file, dialect) else {
+        return false;
+    };
+    let is_other = |entry: &&Entry| !new_lines.contains_key(&entry.name);
+    let old_entries = old_assignments.iter().map(|assignment| &assignment.entry);
+    let others_before = Vec::from_iter(old_entries.filter(is_other));
+    entries.len() == others_before.len() + new_lines.len()
+        && entries.iter().filter(is_other).eq(others_before)
+}
+
+/// Returns the names to which a value refers.
 fn targets_of(entry: &Entry) -> impl Iterator<Item = &String> {
     entry.pieces.iter().flatten().filter_map(|piece| match piece {
         Piece::Reference(name, _) => Some(name),

@@ -1,4 +1,5 @@
-//! Removes assignments from a `.env` file, and keeps its other bytes.
+//! Removes assignments from a `.env` file that somebody else has written. Its other lines, its encoding and its line
+//! ends stay as they were saved.
 
 use std::collections::BTreeSet;
 
@@ -9,8 +10,8 @@ use crate::env_entry::Dialect;
 use crate::error::ParseError;
 use crate::format::decoded;
 
-/// What decoding takes for one line end, the longest first.
-pub(crate) const LINE_ENDS: [&str; 4] = ["\r\r\n", "\r\n", "\r", "\n"];
+/// The sequences that count as one line end when a file is decoded, the longest first.
+const LINE_ENDS: [&str; 4] = ["\r\r\n", "\r\n", "\r", "\n"];
 
 /// Returns the file without any assignment of the chosen names, and with `# {comment}` as its first line unless it
 /// has that line. Where the removal joins runs of blank lines, the first run stays.
@@ -24,31 +25,36 @@ pub fn env_without(
 ) -> Result<Vec<u8>, ParseError> {
     let (removed, kept): (Vec<_>, Vec<_>) = placed_entries(bytes, dialect)?
         .into_iter()
-        .partition(|it| is_removed(&it.entry.name));
-    let removed = BTreeSet::from_iter(removed.into_iter().flat_map(|it| it.lines));
-    let (text, encoding, comment) = (decoded(bytes)?, Encoding::of(bytes), format!("# {comment}"));
-    let body = without_marks(bytes, encoding);
-    let (mut file, mut lines) = (bytes[..bytes.len() - body.len()].to_vec(), Vec::new());
-    let ends = LINE_ENDS.map(|it| encoded(it, encoding));
-    let saved = saved_lines(body, &ends, encoding);
-    let (mut follows_blank, mut drops_blanks) = (false, false);
-    for ((line, saved), number) in text.lines().map(str::trim).zip(&saved).zip(1..) {
-        if removed.contains(&number) {
+        .partition(|assignment| is_removed(&assignment.entry.name));
+    let removed_numbers = BTreeSet::from_iter(removed.into_iter().flat_map(|assignment| assignment.lines));
+    let text = decoded(bytes)?;
+    let saved = SavedEnvFile::of(bytes);
+    let comment = format!("# {comment}");
+
+    // Collect the lines that stay. If a removed line follows a blank one, the blank lines after it are dropped too.
+    let mut remaining: Vec<u8> = Vec::new();
+    let mut has_comment = false;
+    let mut follows_blank = false;
+    let mut drops_blanks = false;
+    for ((line, saved_line), number) in text.lines().map(str::trim).zip(&saved.lines).zip(1..) {
+        if removed_numbers.contains(&number) {
             drops_blanks = follows_blank;
         } else if !(drops_blanks && line.is_empty()) {
-            (follows_blank, drops_blanks) = (line.is_empty(), false);
-            lines.push((line, *saved));
+            follows_blank = line.is_empty();
+            drops_blanks = false;
+            has_comment |= line == comment.trim();
+            remaining.extend(*saved_line);
         }
     }
-    if lines.iter().all(|it| it.0 != comment.trim()) {
-        let end = ends
-            .into_iter()
-            .find(|end| saved.first().is_some_and(|it| it.ends_with(end)));
-        file.extend(encoded(&comment, encoding));
-        file.extend(end.unwrap_or_else(|| encoded("\n", encoding)));
+
+    let mut file = saved.byte_order_marks.to_vec();
+    if !has_comment {
+        file.extend(saved.encode_line(&comment));
     }
-    file.extend(lines.into_iter().flat_map(|it| it.1));
-    if env_entries(&file, dialect).is_ok_and(|read| read.iter().eq(kept.iter().map(|it| &it.entry))) {
+    file.extend(remaining);
+
+    let kept_entries = kept.iter().map(|assignment| &assignment.entry);
+    if env_entries(&file, dialect).is_ok_and(|entries| entries.iter().eq(kept_entries)) {
         return Ok(file);
     }
     Err(ParseError::new(
@@ -57,8 +63,52 @@ pub fn env_without(
     ))
 }
 
+/// The bytes of a `.env` file, divided into lines without being decoded, so that a line can be copied unchanged.
+pub(crate) struct SavedEnvFile<'a> {
+    /// The bytes before the first line.
+    pub byte_order_marks: &'a [u8],
+    /// The bytes of each line, with its end.
+    pub lines: Vec<&'a [u8]>,
+    /// The end of the first line, or else LF. New lines get this end too.
+    pub usual_line_end: Vec<u8>,
+    encoding: Encoding,
+    /// [`LINE_ENDS`] in the file's encoding.
+    line_ends: [Vec<u8>; 4],
+}
+
+impl<'a> SavedEnvFile<'a> {
+    pub fn of(bytes: &'a [u8]) -> SavedEnvFile<'a> {
+        let encoding = Encoding::of(bytes);
+        let body = without_marks(bytes, encoding);
+        let line_ends = LINE_ENDS.map(|end| encoded(end, encoding));
+        let lines = split_lines(body, &line_ends, encoding);
+
+        let first_line = lines.first().copied().unwrap_or_default();
+        let first_end = line_ends.iter().find(|end| first_line.ends_with(end));
+        SavedEnvFile {
+            byte_order_marks: &bytes[..bytes.len() - body.len()],
+            lines,
+            usual_line_end: first_end.cloned().unwrap_or_else(|| encoded("\n", encoding)),
+            encoding,
+            line_ends,
+        }
+    }
+
+    /// Returns a text as a line of this file: in its encoding, and with its usual line end.
+    pub fn encode_line(&self, text: &str) -> Vec<u8> {
+        let mut line = encoded(text, self.encoding);
+        line.extend(&self.usual_line_end);
+        line
+    }
+
+    /// Returns whether bytes in this file's encoding end with a line end.
+    pub fn has_line_end(&self, bytes: &[u8]) -> bool {
+        self.line_ends.iter().any(|end| bytes.ends_with(end))
+    }
+}
+
 /// Returns what follows the byte order marks.
-pub(crate) fn without_marks(mut bytes: &[u8], encoding: Encoding) -> &[u8] {
+fn without_marks(mut bytes: &[u8], encoding: Encoding) -> &[u8] {
     let mark = encoded("\u{feff}", encoding);
     while let Some(rest) = bytes.strip_prefix(&*mark) {
         bytes = rest;
@@ -67,12 +117,13 @@ pub(crate) fn without_marks(mut bytes: &[u8], encoding: Encoding) -> &[u8] {
 }
 
 /// Returns the bytes of each line, with its end.
-pub(crate) fn saved_lines<'a>(mut rest: &'a [u8], ends: &[Vec<u8>], encoding: Encoding) -> Vec<&'a [u8]> {
+fn split_lines<'a>(mut rest: &'a [u8], line_ends: &[Vec<u8>], encoding: Encoding) -> Vec<&'a [u8]> {
     let mut lines = Vec::new();
     while !rest.is_empty() {
-        let length = (0..rest.len())
-            .step_by(encoding.unit_bytes())
-            .find_map(|at| Some(at + ends.iter().find(|it| rest[at..].starts_with(it))?.len()));
+        let length = (0..rest.len()).step_by(encoding.unit_bytes()).find_map(|at| {
+            let end = line_ends.iter().find(|end| rest[at..].starts_with(end))?;
+            Some(at + end.len())
+        });
         let (line, after) = rest.split_at(length.unwrap_or(rest.len()));
         lines.push(line);
         rest = after;
@@ -80,8 +131,9 @@ pub(crate) fn saved_lines<'a>(mut rest: &'a [u8], ends: &[Vec<u8>], encoding: En
     lines
 }
 
-pub(crate) fn encoded(text: &str, encoding: Encoding) -> Vec<u8> {
-    let (utf16, utf32) = (text.encode_utf16(), text.chars().map(u32::from));
+fn encoded(text: &str, encoding: Encoding) -> Vec<u8> {
+    let utf16 = text.encode_utf16();
+    let utf32 = text.chars().map(u32::from);
     match encoding {
         Encoding::Plain | Encoding::MarkedUtf8 => text.into(),
         Encoding::Utf16 { big_endian: true } => utf16.flat_map(u16::to_be_bytes).collect(),

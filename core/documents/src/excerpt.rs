@@ -1,4 +1,6 @@
-//! Shows where in a file an error is, without showing a value.
+//! Shows the line of a file in which a parser found an error, with a mark below the place.
+//!
+//! Any value in the line may be a secret, so values are masked, as in `PHRASE=***#***`.
 
 use std::fmt::Write;
 use std::ops::Range;
@@ -9,15 +11,18 @@ use crate::error::ParseError;
 use crate::php::excerpt::code_in;
 
 const MASK: &str = "***";
+/// The most bytes at the start of a line that can count as a name and its separator.
 const MAX_NAME: usize = 60;
-/// The most characters of indentation, and of punctuation at either end of a value, that are shown.
+/// The most characters of indentation that are shown.
 const MAX_INDENT: usize = 16;
+/// The most characters of punctuation that are shown at either end of a value.
 const MAX_EDGE: usize = 4;
 /// The most characters that are shown on either side of the mark.
 const MAX_CONTEXT: usize = 100;
 
 impl ParseError {
-    /// For a secret, this gives only the position. A message may quote a name, and the end of `PASSWORD=ab$cd` looks like one.
+    /// Describes an error in a secret, and gives only its position. The message may quote the name of a variable, and
+    /// the end of `PASSWORD=ab$cd` looks like one.
     pub fn describe_secret(&self, file: &[u8]) -> String {
         let position = match (self.line, self.column) {
             (0, _) => return self.describe(file),
@@ -34,7 +39,8 @@ impl ParseError {
     /// or digit. A line of well-formed PHP keeps its code.
     pub fn describe(&self, file: &[u8]) -> String {
         let mut described = self.to_string();
-        // An error in the encoding has a line too.
+
+        // Find the line. An error in the encoding has one too, so invalid bytes are replaced.
         let lossy = String::from_utf8_lossy(file);
         let Ok(text) = text::decode(file).or_else(|_| text::decode(lossy.as_bytes())) else {
             return described;
@@ -45,6 +51,8 @@ impl ParseError {
         if line.trim_ascii().is_empty() {
             return described;
         }
+
+        // Name the first character that is hard to see, unless the message does.
         let odd = line
             .char_indices()
             .find_map(|(at, c)| Some((at, c, odd_name(c)?)));
@@ -54,16 +62,21 @@ impl ParseError {
                 let _ = write!(described, "; the line has {name} ({code})");
             }
         }
+
+        // Without a column, the mark goes to an odd character or an invalid byte, or else to the start of the text.
         let marked = match self.column.checked_sub(1) {
             Some(index) => line.char_indices().nth(index).map_or(line.len(), |(at, _)| at),
             None => (odd.map(|(at, ..)| at))
                 .or_else(|| line.find(char::REPLACEMENT_CHARACTER))
                 .unwrap_or(line.len() - line.trim_ascii_start().len()),
         };
-        let start = line.as_ptr().addr() - text.as_ptr().addr();
-        let (shown, column) = masked(line, marked, code_in(&text, start..start + line.len()).as_deref());
+        let line_start = line.as_ptr().addr() - text.as_ptr().addr();
+        let is_php_code = code_in(&text, line_start..line_start + line.len());
+        let (shown, column) = masked(line, marked, is_php_code.as_deref());
+
         let number = self.line.to_string();
-        let (gutter, indent) = (" ".repeat(number.len()), " ".repeat(column));
+        let gutter = " ".repeat(number.len());
+        let indent = " ".repeat(column);
         format!("{described}\n    {number} | {shown}\n    {gutter} | {indent}^")
     }
 }
@@ -84,16 +97,25 @@ fn odd_name(character: char) -> Option<&'static str> {
     })
 }
 
-/// Returns the line with its value masked, and the column in it of the byte `marked`.
+/// Returns the line with its value masked, and the column in which the byte `marked` then appears.
+///
+/// For PHP, `is_code` says of each byte whether it may be shown. In other formats, the value is all that follows the
+/// name, apart from the punctuation at its ends.
 fn masked(line: &str, marked: usize, is_code: Option<&[bool]>) -> (String, usize) {
     let is_edge = |c: &char| "\"'{}[](),;- ".contains(*c);
     let indent = line.len() - line.trim_ascii_start().len();
-    let value = indent + name_bytes(&line[indent..]);
-    let opening = line[value..].chars().take(MAX_EDGE).take_while(is_edge).count();
+    let value_start = indent + name_bytes(&line[indent..]);
+    let opening = line[value_start..]
+        .chars()
+        .take(MAX_EDGE)
+        .take_while(is_edge)
+        .count();
     let closing = line.chars().rev().take(MAX_EDGE).take_while(is_edge).count();
-    let hidden: Range<usize> = value + opening..line.len() - closing;
+    let hidden: Range<usize> = value_start + opening..line.len() - closing;
 
-    let (mut shown, mut column) = (String::new(), None);
+    // A run of hidden characters becomes one mask, so that its length stays hidden too.
+    let mut shown = String::new();
+    let mut column = None;
     for (at, character) in line.char_indices().skip(indent.saturating_sub(MAX_INDENT)) {
         let is_value = is_code.map_or(hidden.contains(&at), |is_code| !is_code[at]);
         let is_hidden = is_value && (at != marked || character.is_alphanumeric());
@@ -109,6 +131,8 @@ fn masked(line: &str, marked: usize, is_code: Option<&[bool]>) -> (String, usize
             _ => shown.push('?'),
         }
     }
+
+    // Keep only the part around the mark.
     let column = column.unwrap_or(shown.len());
     let cut = column.saturating_sub(MAX_CONTEXT);
     shown.truncate(column + MAX_CONTEXT);
@@ -116,32 +140,38 @@ fn masked(line: &str, marked: usize, is_code: Option<&[bool]>) -> (String, usize
 }
 
 /// Returns the length of a leading `name =`, `"name":`, `'name' =>`, `$name['key'] =` or `define('NAME',`, or 0.
-/// A line within a secret of several lines,
-/// such as `user:password` or base64 that ends in `=`, does not count as one.
+///
+/// A line within a secret of several lines, such as `user:password` or base64 that ends in `=`, has no such name.
 fn name_bytes(line: &str) -> usize {
+    // Skip what may stand before a name.
     let rest = line.trim_start_matches(['-', '{', ' ']);
     let rest = rest.strip_prefix("export ").unwrap_or(rest);
-    let defined = rest.strip_prefix("define(").map(str::trim_ascii_start);
-    let rest = defined.unwrap_or(rest);
+    let inside_define = rest.strip_prefix("define(").map(str::trim_ascii_start);
+    let rest = inside_define.unwrap_or(rest);
+
+    // Skip the name and its quotes.
     let marks = if rest.starts_with('$') { "_.-[]'\"$" } else { "_.-" };
-    let name = rest.strip_prefix(['"', '\'', '$']).unwrap_or(rest);
-    let after = name.trim_start_matches(|c: char| c.is_ascii_alphanumeric() || marks.contains(c));
-    let unquoted = after.strip_prefix(['"', '\'']);
-    let rest = unquoted.unwrap_or(after).trim_start_matches(' ');
-    let value = if defined.is_some() {
+    let from_name = rest.strip_prefix(['"', '\'', '$']).unwrap_or(rest);
+    let after_name = from_name.trim_start_matches(|c: char| c.is_ascii_alphanumeric() || marks.contains(c));
+    if after_name.len() == from_name.len() {
+        return 0;
+    }
+    let after_quote = after_name.strip_prefix(['"', '\'']);
+    let rest = after_quote.unwrap_or(after_name).trim_start_matches(' ');
+
+    // Skip the separator, if it really looks like one.
+    let value = if inside_define.is_some() {
         rest.strip_prefix(',')
     } else if let Some(value) = rest.strip_prefix(':') {
-        Some(value).filter(|value| unquoted.is_some() || value.chars().next().is_none_or(char::is_whitespace))
+        let is_separator = after_quote.is_some() || value.chars().next().is_none_or(char::is_whitespace);
+        is_separator.then_some(value)
     } else {
         let value = rest.strip_prefix("=>").or_else(|| rest.strip_prefix('='));
         value.filter(|value| !value.starts_with('=') && value.contains(char::is_alphanumeric))
     };
+
     let length = value.map_or(0, |value| line.len() - value.len());
-    if after.len() < name.len() && length <= MAX_NAME {
-        length
-    } else {
-        0
-    }
+    if length <= MAX_NAME { length } else { 0 }
 }
 
 #[cfg(test)]

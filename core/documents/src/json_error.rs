@@ -1,4 +1,7 @@
-//! Finds the cause when a text is not JSON. No message quotes a value.
+//! Explains why a text is not JSON, in terms of the mistakes that people usually make.
+//!
+//! The parser in `json.rs` calls one function of this file for each situation in which it cannot go on. No message
+//! quotes a value, because any value may be a secret.
 
 use crate::error::ParseError;
 use crate::json::is_json;
@@ -15,7 +18,8 @@ pub(crate) struct Bracket {
 impl Bracket {
     /// Consumes the opening bracket.
     pub fn open(scanner: &mut Scanner, closer: char) -> Bracket {
-        let (line, offset) = (scanner.line(), scanner.offset());
+        let line = scanner.line();
+        let offset = scanner.offset();
         scanner.next();
         Bracket { closer, line, offset }
     }
@@ -25,7 +29,8 @@ fn at(scanner: &Scanner, offset: usize, cause: &str) -> ParseError {
     scanner.error_at(offset, format!("not JSON: {cause}"))
 }
 
-/// Returns an error at the next character. Some characters tell the cause wherever they are.
+/// Returns an error at the next character. Some characters reveal the mistake wherever they stand. For all others,
+/// the cause is `otherwise`.
 fn unexpected(scanner: &Scanner, otherwise: &str) -> ParseError {
     let rest = scanner.rest();
     let cause = match scanner.peek() {
@@ -50,6 +55,7 @@ fn begins_value(rest: &str) -> bool {
             .any(|word| rest.starts_with(word))
 }
 
+/// Explains text that follows a complete document.
 pub(crate) fn after_document(scanner: &Scanner) -> ParseError {
     let cause = match scanner.peek() {
         Some(',') => "a comma after the end of the document; remove it, or put several values in [ ]",
@@ -63,7 +69,7 @@ pub(crate) fn after_document(scanner: &Scanner) -> ParseError {
     unexpected(scanner, cause)
 }
 
-/// Neither a comma nor the closing bracket follows the item that ends at the offset `end`.
+/// Explains why neither a comma nor the closing bracket follows the item that ends at the offset `end`.
 pub(crate) fn after_item(scanner: &Scanner, open: Bracket, end: usize) -> ParseError {
     match scanner.peek() {
         None | Some(']' | '}') => not_closed(scanner, open),
@@ -89,6 +95,7 @@ pub(crate) fn trailing_comma(scanner: &Scanner, comma: usize) -> ParseError {
     at(scanner, comma, "a trailing comma after the last item; remove it")
 }
 
+/// Explains the end of the file, or the wrong closing bracket, inside `open`.
 pub(crate) fn not_closed(scanner: &Scanner, open: Bracket) -> ParseError {
     let Bracket { closer, line, offset } = open;
     let opener = if closer == ']' { '[' } else { '{' };
@@ -103,6 +110,7 @@ pub(crate) fn not_closed(scanner: &Scanner, open: Bracket) -> ParseError {
     }
 }
 
+/// Explains what stands in place of a member's name.
 pub(crate) fn no_name(scanner: &Scanner) -> ParseError {
     let cause = match scanner.peek() {
         Some(',') => "an extra comma; remove it",
@@ -118,7 +126,7 @@ pub(crate) fn no_colon(scanner: &Scanner) -> ParseError {
     unexpected(scanner, "a colon is missing after the name")
 }
 
-/// The scanner has just read `word`, which may be empty.
+/// Explains what stands in place of a value. The scanner has just read it as `word`, which may be empty.
 pub(crate) fn no_value(scanner: &Scanner, word: &str) -> ParseError {
     let unsigned = word.trim_start_matches(['+', '-']).to_ascii_lowercase();
     let cause = match unsigned.as_str() {
@@ -142,29 +150,28 @@ pub(crate) fn no_value(scanner: &Scanner, word: &str) -> ParseError {
     at(scanner, scanner.offset() - word.len(), cause)
 }
 
-/// `quoted` comes next. It ends with its closing quote, or with the text.
+/// Finds the first mistake in an invalid string. `quoted` is the text that comes next, from its opening quote to its
+/// closing quote or the end of the file.
 pub(crate) fn bad_string(scanner: &Scanner, quoted: &str) -> ParseError {
     let bytes = quoted.as_bytes();
-    let unit = |i: usize| {
-        let digits = quoted.get(i..i + 6)?.strip_prefix("\\u")?;
-        digits
-            .chars()
-            .try_fold(0, |unit, c| Some(unit * 16 + c.to_digit(16)?))
-    };
-    let mut i = 1;
+    let mut offset = 1;
     let cause = loop {
-        i += match (&bytes[i..], unit(i)) {
+        // Each arm either names a mistake, or gives the length of a valid character or escape.
+        offset += match (&bytes[offset..], escaped_unit(quoted, offset)) {
             ([] | [b'\\'], _) => return at(scanner, scanner.offset(), "the string is not closed"),
-            ([b'\n' | b'\r', ..], _) if quoted[..i].trim_end_matches([',', ' ']).ends_with("\\\"") => {
+            ([b'\n' | b'\r', ..], _) if quoted[..offset].trim_end_matches([',', ' ']).ends_with("\\\"") => {
                 break "the string is not closed, because a backslash escapes its quote; write \\\\ for a backslash";
             }
             ([b'\n' | b'\r', ..], _) => break "a line break in a string; close the string, or write \\n",
             ([b'\t', ..], _) => break "a tab in a string; write \\t",
             ([byte @ ..0x20, ..], _) => {
                 let cause = format!("the control character U+{byte:04X} in a string; write \\u{byte:04x}");
-                return at(scanner, scanner.offset() + i, &cause);
+                return at(scanner, scanner.offset() + offset, &cause);
             }
-            (_, Some(0xd800..0xdc00)) if matches!(unit(i + 6), Some(0xdc00..0xe000)) => 12,
+            // These are both halves of a surrogate pair.
+            (_, Some(0xd800..0xdc00)) if matches!(escaped_unit(quoted, offset + 6), Some(0xdc00..0xe000)) => {
+                12
+            }
             (_, Some(0xd800..0xe000)) => {
                 break "a lone surrogate, which is half of a character; write both \\u escapes, or the character";
             }
@@ -176,7 +183,15 @@ pub(crate) fn bad_string(scanner: &Scanner, quoted: &str) -> ParseError {
             _ => 1,
         };
     };
-    at(scanner, scanner.offset() + i, cause)
+    at(scanner, scanner.offset() + offset, cause)
+}
+
+/// Returns the UTF-16 code unit of a `\uXXXX` at this offset, if there is one.
+fn escaped_unit(text: &str, offset: usize) -> Option<u32> {
+    let digits = text.get(offset..offset + 6)?.strip_prefix("\\u")?;
+    digits
+        .chars()
+        .try_fold(0, |unit, c| Some(unit * 16 + c.to_digit(16)?))
 }
 
 #[cfg(test)]

@@ -1,4 +1,7 @@
-//! What word processors and web pages leave in a file: characters that would silently join an unquoted value, and fences.
+//! Recognises what gets into a file when its text is pasted from a word processor or a web page.
+//!
+//! Curly quotes and invisible characters would silently become a part of an unquoted value. The fences of a Markdown
+//! code block would cause a puzzling syntax error.
 
 use crate::error::ParseError;
 
@@ -22,21 +25,30 @@ pub(crate) fn invisible_in_value(c: char) -> String {
     )
 }
 
+/// Returns whether a line opens or closes a Markdown code block.
 pub(crate) fn is_fence(line: &str) -> bool {
     let language = line.trim_start_matches(['`', '~']).trim();
     (line.starts_with("```") || line.starts_with("~~~"))
         && language.chars().all(|c| c.is_ascii_alphanumeric() || c == '.')
 }
 
-/// Returns the error for the fence of a Markdown code block, which was copied with the file. If a string of the format
-/// may have such a line, only the first and the last line count, and that of another error.
+/// Returns a better error for a file that could not be parsed, if it was copied with the fences of a Markdown code
+/// block.
+///
+/// `error_line` is the line of the parser's own error. If a string of the format may contain a fence, only that line
+/// and the file's first and last line are examined.
 pub(crate) fn fence(text: &str, may_be_in_string: bool, error_line: usize) -> Option<ParseError> {
     let lines = || text.lines().zip(1..).filter(|(line, _)| !line.trim().is_empty());
-    let (first, last) = (lines().next()?.1, lines().last()?.1);
-    let (_, number) = lines().find(|&(line, number)| match number == first || number == error_line {
-        true => is_fence(line.trim_start()),
-        // An indented fence may end a code block inside a value.
-        false => (number == last || !may_be_in_string) && is_fence(line),
+    let (_, first_number) = lines().next()?;
+    let (_, last_number) = lines().last()?;
+
+    let (_, number) = lines().find(|&(line, number)| {
+        if number == first_number || number == error_line {
+            is_fence(line.trim_start())
+        } else {
+            // Elsewhere an indented fence does not count, because it may end a code block inside a value.
+            (number == last_number || !may_be_in_string) && is_fence(line)
+        }
     })?;
     let message =
         "a Markdown fence (``` or ~~~) is not a part of the file; keep only the lines between the two fences";

@@ -17,8 +17,8 @@ use crate::value::{Value, join_path};
 pub(crate) fn parse(text: &str) -> Result<Value, ParseError> {
     let mut scanner = Scanner::new(text);
     let mut members = IndexMap::new();
-    // The number of members before the last line with which Spring Boot begins another document.
-    let mut earlier = 0;
+    // Spring Boot begins another document at a line `#---`. This many members stand before the last such line.
+    let mut earlier_count = 0;
     loop {
         skip_blanks(&mut scanner);
         let start = scanner.offset();
@@ -26,7 +26,7 @@ pub(crate) fn parse(text: &str) -> Result<Value, ParseError> {
             None => return Ok(Value::Object(members.into_iter().collect())),
             Some('\n' | '#' | '!') => {
                 if matches!(scanner.take_while(|c| c != '\n').trim_end(), "#---" | "!---") {
-                    earlier = members.len();
+                    earlier_count = members.len();
                 }
                 scanner.next();
                 continue;
@@ -34,8 +34,12 @@ pub(crate) fn parse(text: &str) -> Result<Value, ParseError> {
             Some('\u{feff}') => return Err(scanner.error(crate::env_value::MARK_INSIDE)),
             Some(_) => {}
         }
+
         let name = string(&mut scanner, |c| is_blank(c) || matches!(c, '=' | ':' | '\n'))?;
-        if members.get_index_of(&name).is_some_and(|index| index < earlier) {
+        if members
+            .get_index_of(&name)
+            .is_some_and(|index| index < earlier_count)
+        {
             let message = format!(
                 "the name {:?} occurs again after #---, where Spring Boot begins the document of another profile; \
                  put each document in a file of its own",
@@ -43,23 +47,33 @@ pub(crate) fn parse(text: &str) -> Result<Value, ParseError> {
             );
             return Err(scanner.error_at(start, message));
         }
+
         skip_blanks(&mut scanner);
         if scanner.eat("=") || scanner.eat(":") {
             skip_blanks(&mut scanner);
         }
-        // Beside the separator, Java takes a no-break space for a part of the name or of the value.
-        let mut before_value = text[start..scanner.offset()].chars().chain(scanner.peek());
-        if let Some(c) = before_value.find(|&c| !c.is_ascii() && is_invisible(c)) {
-            let code = u32::from(c);
-            let message = format!(
-                "an invisible character (U+{code:04X}) in the name or before the value; remove it, or write \
-                 \\u{code:04X} to keep it"
-            );
-            return Err(scanner.error_at(start + text[start..].find(c).unwrap_or(0), message));
-        }
+        refuse_invisible(&scanner, text, start)?;
+
         // As in Java, the last value of a repeated name counts.
         members.insert(name, Value::String(string(&mut scanner, |c| c == '\n')?));
     }
+}
+
+/// Refuses an invisible character between the start of a line and its value, at which the scanner stands. Beside the
+/// separator, Java would take a no-break space for a part of the name or of the value.
+fn refuse_invisible(scanner: &Scanner, text: &str, line_start: usize) -> Result<(), ParseError> {
+    let mut before_value = text[line_start..scanner.offset()].chars().chain(scanner.peek());
+    let Some(invisible) = before_value.find(|&c| !c.is_ascii() && is_invisible(c)) else {
+        return Ok(());
+    };
+
+    let code = u32::from(invisible);
+    let message = format!(
+        "an invisible character (U+{code:04X}) in the name or before the value; remove it, or write \
+         \\u{code:04X} to keep it"
+    );
+    let offset = line_start + text[line_start..].find(invisible).unwrap_or(0);
+    Err(scanner.error_at(offset, message))
 }
 
 fn is_blank(c: char) -> bool {
@@ -78,6 +92,7 @@ fn skip_continuations(scanner: &mut Scanner) {
     }
 }
 
+/// Reads a name or a value up to the first unescaped character for which `is_end` holds.
 fn string(scanner: &mut Scanner, is_end: impl Fn(char) -> bool) -> Result<String, ParseError> {
     let mut text = String::new();
     loop {
@@ -106,23 +121,26 @@ fn unicode(scanner: &mut Scanner) -> Result<char, &'static str> {
     let first = code_unit(scanner)?;
     skip_continuations(scanner);
     let is_pair = (0xd800..0xdc00).contains(&first) && scanner.eat("\\u");
-    let second = is_pair.then(|| code_unit(scanner)).transpose()?;
+    let second = if is_pair { Some(code_unit(scanner)?) } else { None };
     char::decode_utf16([first].into_iter().chain(second))
         .next()
         .and_then(Result::ok)
         .ok_or("this \\u is half of a surrogate pair, which is no character; add the other half")
 }
 
+/// Reads four hexadecimal digits, between which the line may be continued.
 fn code_unit(scanner: &mut Scanner) -> Result<u16, &'static str> {
-    (0..4).try_fold(0, |unit, _| {
+    let mut unit = 0;
+    for _ in 0..4 {
         skip_continuations(scanner);
-        match scanner.next().and_then(|c| c.to_digit(16)) {
-            Some(digit) => Ok(unit << 4 | digit as u16),
-            None => {
-                Err("\\u needs four hexadecimal digits; write \\\\ for a backslash, as in a Windows path")
-            }
-        }
-    })
+        let Some(digit) = scanner.next().and_then(|c| c.to_digit(16)) else {
+            return Err(
+                "\\u needs four hexadecimal digits; write \\\\ for a backslash, as in a Windows path",
+            );
+        };
+        unit = unit << 4 | digit as u16;
+    }
+    Ok(unit)
 }
 
 /// Writes only ASCII, so Java reads the file alike as Latin-1 and as UTF-8.
@@ -149,6 +167,7 @@ pub(crate) fn print(value: &Value) -> Result<String, PrintError> {
     Ok(out)
 }
 
+/// Appends a name or a value. `is_special` says which further characters need a backslash, given their offsets.
 fn escape(text: &str, is_special: impl Fn(usize, char) -> bool, out: &mut String) {
     for (at, c) in text.char_indices() {
         match c {

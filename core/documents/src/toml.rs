@@ -18,12 +18,14 @@ use crate::value::{MAX_DEPTH, Value, too_deep};
 /// How deep arrays and inline tables may nest, as in the `toml` crate. Each level costs kilobytes of stack.
 pub(crate) const MAX_BRACKETS: usize = 80;
 
-/// Two bytes of a dotted name create a table, which takes some hundred bytes of memory.
+/// Limit for the tables that dotted names create. Two bytes of input create one, which takes some hundred bytes of
+/// memory.
 const MAX_IMPLIED_TABLES: usize = 200_000;
 
 pub(crate) fn parse(text: &str) -> Result<Value, ParseError> {
     let source = Source::new(text);
-    let (mut events, mut error) = (Vec::new(), None);
+    let mut events = Vec::new();
+    let mut error = None;
     let mut keep = |event: Event| {
         use EventKind::{Comment, KeySep, Newline, ValueSep, Whitespace};
         if !matches!(event.kind(), Comment | KeySep | Newline | ValueSep | Whitespace) {
@@ -33,7 +35,8 @@ pub(crate) fn parse(text: &str) -> Result<Value, ParseError> {
     let mut validated = ValidateWhitespace::new(&mut keep, source);
     let mut guarded = RecursionGuard::new(&mut validated, MAX_BRACKETS as u32);
     parse_document(&source.lex().into_vec(), &mut guarded, &mut error);
-    let mut reader = Reader {
+
+    let mut reader = TableBuilder {
         text,
         events: &events,
         implied_tables: 0,
@@ -42,13 +45,15 @@ pub(crate) fn parse(text: &str) -> Result<Value, ParseError> {
     reader.document()
 }
 
+/// A table to which later lines may still add members.
 #[derive(Default)]
 struct Table<'a> {
     members: IndexMap<Cow<'a, str>, Node<'a>>,
     defined_by: Option<Definition>,
 }
 
-/// A table is defined once. One that only the header of a child has mentioned is not yet defined.
+/// How a table was defined, which TOML allows only once. A table that only the header of a child has mentioned is not
+/// yet defined.
 #[derive(Clone, Copy, PartialEq)]
 enum Definition {
     Header,
@@ -59,6 +64,7 @@ enum Node<'a> {
     /// What follows an `=`. Nothing can be added to it.
     Complete(Value),
     Table(Table<'a>),
+    /// An array to which each `[[name]]` appends a table.
     Tables(Vec<Table<'a>>),
 }
 
@@ -77,28 +83,31 @@ impl Table<'_> {
     }
 }
 
-/// Reads the events of a document whose syntax is valid. Each `depth` counts the enclosing arrays and tables.
-struct Reader<'a> {
+/// Builds the tables from the events of a document whose syntax is valid. Each `depth` counts the enclosing arrays and
+/// tables.
+struct TableBuilder<'a> {
     text: &'a str,
     events: &'a [Event],
     implied_tables: usize,
 }
 
-impl<'a> Reader<'a> {
+impl<'a> TableBuilder<'a> {
     fn document(&mut self) -> Result<Value, ParseError> {
         let mut root = Table::default();
         self.pairs(&mut root, 1)?;
+
+        // Each round reads a header, `[name]` or `[[name]]`, and the pairs below it.
         while let Some(open) = self.events.split_off_first() {
             let mut depth = 1;
             let (parent, last) = self.path(&mut root, &mut depth, Definition::Header)?;
             let is_array = open.kind() == EventKind::ArrayTableOpen;
-            let node = parent
-                .members
-                .entry(self.name(last)?)
-                .or_insert_with(|| match is_array {
-                    true => Node::Tables(Vec::new()),
-                    false => Node::Table(Table::default()),
-                });
+            let node = parent.members.entry(self.name(last)?).or_insert_with(|| {
+                if is_array {
+                    Node::Tables(Vec::new())
+                } else {
+                    Node::Table(Table::default())
+                }
+            });
             let table = match node {
                 Node::Tables(tables) if is_array => {
                     let index = tables.len();
@@ -114,6 +123,7 @@ impl<'a> Reader<'a> {
         Ok(root.into_value())
     }
 
+    /// Reads `name = value` pairs into a table, until something else comes.
     fn pairs(&mut self, table: &mut Table<'a>, depth: usize) -> Result<(), ParseError> {
         while self.next_is(EventKind::SimpleKey) {
             let mut depth = depth;
@@ -126,7 +136,8 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// Reads a dotted name and the `=` or `]` after it. Returns its last part and the table that holds it.
+    /// Reads a dotted name and the `=` or `]` after it. Returns the table that holds its last part, and that part.
+    /// `within` says whether the name stands in a header.
     fn path<'t>(
         &mut self,
         mut table: &'t mut Table<'a>,
@@ -144,6 +155,8 @@ impl<'a> Reader<'a> {
                     format!("dotted names create more than {MAX_IMPLIED_TABLES} tables; split the file");
                 return Err(self.error(part, message));
             }
+
+            // A header may pass through any table. A dotted name may not enter one that a header has defined.
             let child = match (node, within) {
                 (Node::Table(child), Definition::Header) => Some(child),
                 (Node::Table(child), Definition::DottedName) => {
@@ -167,7 +180,8 @@ impl<'a> Reader<'a> {
         let event = self.next()?;
         let value = match event.kind() {
             EventKind::ArrayOpen => {
-                let (depth, mut items) = (self.deeper(depth, event)?, Vec::new());
+                let depth = self.deeper(depth, event)?;
+                let mut items = Vec::new();
                 while !self.next_is(EventKind::ArrayClose) {
                     items.push(self.value(depth)?);
                 }
@@ -180,44 +194,52 @@ impl<'a> Reader<'a> {
             }
             _ => return self.scalar(event),
         };
+        // This is the closing bracket.
         self.next()?;
         Ok(value)
     }
 
     fn scalar(&self, event: Event) -> Result<Value, ParseError> {
-        let (mut text, mut error) = (Cow::Borrowed(""), None);
+        let mut text = Cow::Borrowed("");
+        let mut error = None;
         let kind = self.raw(event).decode_scalar(&mut text, &mut error);
         self.check(error)?;
-        let (value, problem) = match kind {
-            ScalarKind::String => return Ok(Value::String(text.into_owned())),
-            ScalarKind::Boolean(value) => return Ok(Value::Bool(value)),
-            ScalarKind::DateTime => (
-                text.parse::<toml_datetime::Datetime>()
-                    .ok()
-                    .map(|_| Value::String(text.into_owned())),
-                "not a valid date or time, such as 2024-01-31T12:00:00Z; put text in quotes",
-            ),
-            ScalarKind::Float => (
-                Number::of_decimal(&text).map(Value::Number),
-                "not a finite 64-bit float, and JSON has no inf or nan; put text in quotes",
-            ),
+
+        match kind {
+            ScalarKind::String => Ok(Value::String(text.into_owned())),
+            ScalarKind::Boolean(value) => Ok(Value::Bool(value)),
+            ScalarKind::DateTime => {
+                if text.parse::<toml_datetime::Datetime>().is_err() {
+                    let problem =
+                        "not a valid date or time, such as 2024-01-31T12:00:00Z; put text in quotes";
+                    return Err(self.error(event, problem));
+                }
+                Ok(Value::String(text.into_owned()))
+            }
+            ScalarKind::Float => {
+                let problem = "not a finite 64-bit float, and JSON has no inf or nan; put text in quotes";
+                let number = Number::of_decimal(&text);
+                number
+                    .map(Value::Number)
+                    .ok_or_else(|| self.error(event, problem))
+            }
             ScalarKind::Integer(radix) => {
-                // PHP would read the JSON text -0 as a float.
+                // A decimal integer keeps its digits, except -0, which PHP would read from JSON as a float.
                 let number = match radix.value() {
                     10 if text != "-0" => Number::of_decimal(&text),
                     base => Number::of_digits(false, &text, base),
                 };
-                (
-                    number.map(Value::Number),
-                    "not a valid 64-bit integer; put text in quotes",
-                )
+                let problem = "not a valid 64-bit integer; put text in quotes";
+                number
+                    .map(Value::Number)
+                    .ok_or_else(|| self.error(event, problem))
             }
-        };
-        value.ok_or_else(|| self.error(event, problem))
+        }
     }
 
     fn name(&self, event: Event) -> Result<Cow<'a, str>, ParseError> {
-        let (mut name, mut error) = (Cow::Borrowed(""), None);
+        let mut name = Cow::Borrowed("");
+        let mut error = None;
         self.raw(event).decode_key(&mut name, &mut error);
         self.check(error)?;
         Ok(name)
@@ -237,6 +259,7 @@ impl<'a> Reader<'a> {
         self.events.first().is_some_and(|event| event.kind() == kind)
     }
 
+    /// Returns the depth inside one more array or table, unless that is too deep.
     fn deeper(&self, depth: usize, event: Event) -> Result<usize, ParseError> {
         if depth >= MAX_DEPTH {
             return Err(self.error(event, too_deep(0).message));

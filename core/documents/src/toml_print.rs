@@ -25,60 +25,66 @@ pub(crate) fn print(value: &Value) -> Result<String, PrintError> {
     Ok(out)
 }
 
+/// Refuses the first part of a value that TOML cannot hold. `path` has the names and indexes that lead to the value.
 fn check<'a>(value: &'a Value, path: &mut Vec<Cow<'a, str>>) -> Result<(), PrintError> {
-    let is_too_deep = path.len() > MAX_BRACKETS;
-    let mut child = |name, value| {
+    if let Some(problem) = problem_of(value, path.len()) {
+        let path = path
+            .iter()
+            .fold(String::new(), |path, name| join_path(&path, name));
+        return Err(PrintError::new(path, format!("{problem}; use another format")));
+    }
+
+    let mut check_child = |name, child| {
         path.push(name);
-        check(value, path)?;
+        check(child, path)?;
         path.pop();
         Ok(())
     };
-    let problem = match value {
-        _ if is_too_deep => format!("not every TOML reader accepts more than {MAX_BRACKETS} levels"),
-        Value::Null => "TOML has no null".to_owned(),
-        Value::Number(number) if number.as_str() == "-0" => "TOML reads the integer -0 as 0".to_owned(),
+    match value {
+        Value::Array(items) => items
+            .iter()
+            .enumerate()
+            .try_for_each(|(index, item)| check_child(index.to_string().into(), item)),
+        Value::Object(members) => members
+            .iter()
+            .try_for_each(|(name, member)| check_child(name.into(), member)),
+        _ => Ok(()),
+    }
+}
+
+/// Returns why TOML cannot hold a value at this depth, without looking at its children.
+fn problem_of(value: &Value, depth: usize) -> Option<String> {
+    if depth > MAX_BRACKETS {
+        return Some(format!(
+            "not every TOML reader accepts more than {MAX_BRACKETS} levels"
+        ));
+    }
+    match value {
+        Value::Null => Some("TOML has no null".to_owned()),
+        Value::Number(number) if number.as_str() == "-0" => Some("TOML reads the integer -0 as 0".to_owned()),
         Value::Number(number)
             if number.as_integer().is_none() && !number.as_str().contains(['.', 'e', 'E']) =>
         {
-            "an integer in TOML has at most 64 bits".to_owned()
+            Some("an integer in TOML has at most 64 bits".to_owned())
         }
-        Value::Array(items) => {
-            return items
-                .iter()
-                .enumerate()
-                .try_for_each(|(i, item)| child(i.to_string().into(), item));
-        }
-        Value::Object(members) => {
-            return members
-                .iter()
-                .try_for_each(|(name, value)| child(name.into(), value));
-        }
-        _ => return Ok(()),
-    };
-    let path = path
-        .iter()
-        .fold(String::new(), |path, name| join_path(&path, name));
-    Err(PrintError::new(path, format!("{problem}; use another format")))
+        _ => None,
+    }
 }
 
 /// Writes the members of a table. `prefix` is its header and a dot, or empty for the root.
 fn table(prefix: &str, members: &[(String, Value)], out: &mut String) {
     // A pair after a header would belong to that header, so only the tables at the end get headers.
     let is_pair = |(name, value): &(String, Value)| {
-        prefix.len() + name.len() > MAX_HEADER_BYTES
-            || match value {
-                Value::Object(_) => false,
-                Value::Array(items) => {
-                    items.is_empty() || !items.iter().all(|item| matches!(item, Value::Object(_)))
-                }
-                _ => true,
-            }
+        prefix.len() + name.len() > MAX_HEADER_BYTES || !may_have_header(value)
     };
-    let (pairs, sections) = members.split_at(members.iter().rposition(is_pair).map_or(0, |last| last + 1));
+    let pair_count = members.iter().rposition(is_pair).map_or(0, |last| last + 1);
+    let (pairs, sections) = members.split_at(pair_count);
+
     for (name, value) in pairs {
         pair(name, value, out);
         out.push('\n');
     }
+
     for (name, value) in sections {
         let mut header = prefix.to_owned();
         key(name, &mut header);
@@ -95,12 +101,22 @@ fn table(prefix: &str, members: &[(String, Value)], out: &mut String) {
     }
 }
 
+/// Returns whether a value is a table or an array of tables.
+fn may_have_header(value: &Value) -> bool {
+    match value {
+        Value::Object(_) => true,
+        Value::Array(items) => !items.is_empty() && items.iter().all(|item| matches!(item, Value::Object(_))),
+        _ => false,
+    }
+}
+
 fn pair(name: &str, value: &Value, out: &mut String) {
     key(name, out);
     out.push_str(" = ");
     inline(value, out);
 }
 
+/// Writes a value on one line.
 fn inline(value: &Value, out: &mut String) {
     match value {
         Value::String(text) => quote(text, out),

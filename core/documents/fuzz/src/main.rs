@@ -1,4 +1,5 @@
-//! Parses each input in the format that `$FORMAT` names, and checks what must hold for any bytes.
+//! The fuzzer of the document parsers and of feature flags. It parses each input in the format that `$FORMAT` names,
+//! and checks what must hold for any bytes.
 
 #![no_main]
 
@@ -9,7 +10,7 @@ use std::sync::LazyLock;
 use cfgstore_common::printable_lines;
 use cfgstore_documents::{Budget, Format, MAX_DOCUMENT_BYTES, Value};
 
-/// `None` stands for flags.
+/// The format under test. It is `None` for `FORMAT=flag`, which tests feature flags.
 static FORMAT: LazyLock<Option<Format>> = LazyLock::new(|| {
     let name = std::env::var("FORMAT").expect("$FORMAT is set");
     (name != "flag").then(|| Format::of_extension(&name).expect("$FORMAT names a format"))

@@ -19,6 +19,7 @@ use crate::php::array::{Array, repeated};
 use crate::scanner::{Scanner, is_blank, shortened};
 use crate::value::{Value, as_index};
 
+/// What a name stands for in a section, or at the top of the file.
 enum Member {
     Value(Value),
     /// The lines `name[] = …` and `name[index] = …`.
@@ -27,6 +28,7 @@ enum Member {
 
 pub(crate) fn parse(text: &str) -> Result<Value, ParseError> {
     let scanner = &mut Scanner::new(text);
+    // The settings before the first section are members of the document, beside the sections.
     let mut top = entries(scanner)?;
     while scanner.eat("[") {
         let start = scanner.offset();
@@ -40,18 +42,22 @@ pub(crate) fn parse(text: &str) -> Result<Value, ParseError> {
     Ok(into_value(top))
 }
 
-/// Returns the INI in a `.php` file whose first line only keeps a web server from showing it, such as `; <?php exit; ?>`.
+/// Some applications keep INI in a `.php` file, whose first line only keeps a web server from showing it, such as
+/// `; <?php exit; ?>`. This returns the INI of such a file, and `None` for ordinary PHP.
 pub(crate) fn behind_guard(text: &str) -> Option<&str> {
-    let (first, rest) = text.split_at(text.find('\n')?);
-    let code = first.strip_prefix("<?php").unwrap_or_default().trim();
-    match (code.starts_with("exit") || code.starts_with("die")) && code.ends_with("?>") && rest.contains('=')
-    {
-        true => Some(rest),
-        false => text.trim_start().starts_with(';').then_some(text),
+    let (first_line, rest) = text.split_at(text.find('\n')?);
+    let code = first_line.strip_prefix("<?php").unwrap_or_default().trim();
+    let only_exits = (code.starts_with("exit") || code.starts_with("die")) && code.ends_with("?>");
+    if only_exits && rest.contains('=') {
+        return Some(rest);
     }
+
+    // A guard after a semicolon is a comment in INI, so it can stay.
+    text.trim_start().starts_with(';').then_some(text)
 }
 
 fn into_value(members: Array<Member>) -> Value {
+    // An empty section is an object, although PHP's empty array would be a list.
     let is_empty = members.items().is_empty();
     members.into_value(is_empty, |member| match member {
         Member::Value(value) => value,
@@ -84,6 +90,7 @@ fn entries(scanner: &mut Scanner) -> Result<Array<Member>, ParseError> {
     }
 }
 
+/// Parses one line `name = value` or `name[index] = value`, and adds it to `members`.
 fn entry(scanner: &mut Scanner, members: &mut Array<Member>) -> Result<(), ParseError> {
     let start = scanner.offset();
     let name = scanner.take_while(is_name_character).trim_end_matches(' ');
@@ -103,6 +110,7 @@ fn entry(scanner: &mut Scanner, members: &mut Array<Member>) -> Result<(), Parse
     if let Some(reason) = misread_name(name, index.is_some()) {
         return Err(scanner.error_at(start, format!("the name {:?} {reason}", shortened(name))));
     }
+
     let value = value::value(scanner)?;
     let Some(index) = index else {
         if members.get(name).is_some() {
@@ -112,6 +120,8 @@ fn entry(scanner: &mut Scanner, members: &mut Array<Member>) -> Result<(), Parse
         members.entry(name.to_owned(), || Member::Value(value));
         return Ok(());
     };
+
+    // With brackets, the value is an item of an array. Empty brackets append it.
     let Member::Items(items) = members.entry(name.to_owned(), || Member::Items(Box::default())) else {
         return Err(scanner.error_at(start, repeated(name)));
     };
@@ -128,7 +138,7 @@ fn entry(scanner: &mut Scanner, members: &mut Array<Member>) -> Result<(), Parse
     Ok(())
 }
 
-/// PHP also allows invisible characters, which are never meant to be a part of a name.
+/// Returns whether a name may have this character. PHP also allows invisible ones, but nobody means to write them.
 fn is_name_character(c: char) -> bool {
     c == ' ' || !("=;&|^$~(){}!\"[\u{feff}\u{200b}".contains(c) || c.is_whitespace() || is_unprintable(c))
 }

@@ -22,9 +22,13 @@ pub(crate) fn print(value: &Value) -> Result<String, PrintError> {
         ));
     };
     check_not_list("", members)?;
+
+    // A setting after a section would belong to that section. To keep the order, only the objects at the end become
+    // sections, and earlier ones are written as `name[key] = value`.
     let is_section = |(_, value): &&(String, Value)| matches!(value, Value::Object(_));
-    let (plain, sections) =
-        members.split_at(members.len() - members.iter().rev().take_while(is_section).count());
+    let section_count = members.iter().rev().take_while(is_section).count();
+    let (plain, sections) = members.split_at(members.len() - section_count);
+
     let mut out = String::new();
     print_members("", plain, &mut out)?;
     for (name, value) in sections {
@@ -64,7 +68,7 @@ fn print_members(path: &str, members: &[(String, Value)], out: &mut String) -> R
     Ok(())
 }
 
-/// The path of an error starts below the member.
+/// Prints one setting, or one line for each item of an array. The path of an error is relative to the member.
 fn print_member(name: &str, value: &Value, out: &mut String) -> Result<(), PrintError> {
     let is_name = !name.is_empty()
         && name.trim() == name
@@ -73,24 +77,19 @@ fn print_member(name: &str, value: &Value, out: &mut String) -> Result<(), Print
     if !is_name || misread_name(name, value.is_nested()).is_some() {
         return Err(refusal("", "this name is not allowed in INI"));
     }
+
     match value {
         Value::Array(items) if !items.is_empty() => {
-            for (i, item) in items.iter().enumerate() {
-                out.extend([name, "[] = ", &scalar(&i.to_string(), item)?, "\n"]);
+            for (index, item) in items.iter().enumerate() {
+                out.extend([name, "[] = ", &scalar(&index.to_string(), item)?, "\n"]);
             }
         }
         Value::Object(members) if !members.is_empty() => {
             check_not_list("", members)?;
             for (index, item) in members {
                 let path = join_path("", index);
-                out.extend([
-                    name,
-                    "[",
-                    &bracketed(&path, index)?,
-                    "] = ",
-                    &scalar(&path, item)?,
-                    "\n",
-                ]);
+                let key = bracketed(&path, index)?;
+                out.extend([name, "[", &key, "] = ", &scalar(&path, item)?, "\n"]);
             }
         }
         value => out.extend([name, " = ", &scalar("", value)?, "\n"]),
@@ -98,6 +97,8 @@ fn print_member(name: &str, value: &Value, out: &mut String) -> Result<(), Print
     Ok(())
 }
 
+/// Returns a section's name or an array's key as it must stand in brackets. One that PHP would take for a constant gets
+/// quotes.
 fn bracketed(path: &str, name: &str) -> Result<String, PrintError> {
     if name.is_empty() {
         return Err(refusal(path, "an empty name is not allowed in INI"));
@@ -139,6 +140,7 @@ fn quoted(path: &str, text: &str) -> Result<String, PrintError> {
             "INI has no escape for a carriage return, which would be read back as a line feed",
         ));
     }
+
     if !text.contains('\'') {
         return Ok(format!("'{text}'"));
     }

@@ -1,4 +1,7 @@
-//! What stands after `=` and between brackets: parts that are joined, constants and bit operators.
+//! Parses the value after `=` in an INI file, and the text between brackets, as PHP does.
+//!
+//! PHP joins adjacent words and quoted parts, replaces constants such as `E_ALL`, and computes bit operators. Where
+//! that would silently change what the author wrote, the value is refused.
 
 use crate::error::ParseError;
 use crate::number::Number;
@@ -10,12 +13,17 @@ use crate::value::{MAX_DEPTH, Value, too_deep};
 
 const QUOTE_IT: &str = "put the value in quotes";
 
+/// Returns the value of a word such as `yes`, `off` or `null`.
 pub(super) fn keyword(word: &str) -> Option<Value> {
     let is_any = |words: &[&str]| words.iter().any(|other| other.eq_ignore_ascii_case(word));
-    match () {
-        () if is_any(&["true", "on", "yes"]) => Some(Value::Bool(true)),
-        () if is_any(&["false", "off", "no", "none"]) => Some(Value::Bool(false)),
-        () => is_any(&["null"]).then_some(Value::Null),
+    if is_any(&["true", "on", "yes"]) {
+        Some(Value::Bool(true))
+    } else if is_any(&["false", "off", "no", "none"]) {
+        Some(Value::Bool(false))
+    } else if is_any(&["null"]) {
+        Some(Value::Null)
+    } else {
+        None
     }
 }
 
@@ -42,20 +50,24 @@ fn ends_value(rest: &str) -> bool {
 /// Parses a value up to the end of its line or a comment.
 pub(super) fn value(scanner: &mut Scanner) -> Result<Value, ParseError> {
     scanner.take_while(is_blank);
+
+    // An empty value and a keyword have their meaning only if they stand alone.
     let rest = scanner.rest();
     let after = rest
         .strip_prefix("''")
         .unwrap_or_else(|| rest.trim_start_matches(is_word_character));
     let first = &rest[..rest.len() - after.len()];
-    let whole = if matches!(first, "" | "''") {
-        Some(Value::String(String::new()))
-    } else {
-        keyword(first)
-    };
-    if let Some(value) = whole.filter(|_| ends_value(after.trim_start_matches(is_blank))) {
-        scanner.advance(first.len());
-        return Ok(value);
+    if ends_value(after.trim_start_matches(is_blank)) {
+        let lone_value = match first {
+            "" | "''" => Some(Value::String(String::new())),
+            word => keyword(word),
+        };
+        if let Some(value) = lone_value {
+            scanner.advance(first.len());
+            return Ok(value);
+        }
     }
+
     let value = expression(scanner, 0)?;
     if ends_value(scanner.rest()) {
         Ok(value)
@@ -77,17 +89,19 @@ fn expression(scanner: &mut Scanner, depth: usize) -> Result<Value, ParseError> 
         let start = scanner.offset();
         scanner.next();
         let right = operand(scanner, depth)?;
-        let (a, b) = (integer(scanner, start, &left)?, integer(scanner, start, &right)?);
+        let left_bits = integer(scanner, start, &left)?;
+        let right_bits = integer(scanner, start, &right)?;
         let result = match operator {
-            '|' => a | b,
-            '&' => a & b,
-            _ => a ^ b,
+            '|' => left_bits | right_bits,
+            '&' => left_bits & right_bits,
+            _ => left_bits ^ right_bits,
         };
         left = Value::String(result.to_string());
     }
     Ok(left)
 }
 
+/// Parses an expression in parentheses, an operand after `~` or `!`, or plain parts.
 fn operand(scanner: &mut Scanner, depth: usize) -> Result<Value, ParseError> {
     scanner.take_while(is_blank);
     let start = scanner.offset();
@@ -97,6 +111,7 @@ fn operand(scanner: &mut Scanner, depth: usize) -> Result<Value, ParseError> {
     if depth >= MAX_DEPTH {
         return Err(too_deep(scanner.line()));
     }
+
     scanner.next();
     if mark == '(' {
         let value = expression(scanner, depth + 1)?;
@@ -106,19 +121,15 @@ fn operand(scanner: &mut Scanner, depth: usize) -> Result<Value, ParseError> {
         scanner.take_while(is_blank);
         return Ok(value);
     }
+
     let value = operand(scanner, depth + 1)?;
-    let value = integer(scanner, start, &value)?;
-    Ok(Value::String(
-        if mark == '~' {
-            !value
-        } else {
-            i32::from(value == 0)
-        }
-        .to_string(),
-    ))
+    let bits = integer(scanner, start, &value)?;
+    let result = if mark == '~' { !bits } else { i32::from(bits == 0) };
+    Ok(Value::String(result.to_string()))
 }
 
-/// Returns an operand. PHP would take any text for 0, and so turn the password `a&b` into `"0"`.
+/// Converts an operand of the operator at the offset `operator`. Text is refused, because PHP would take it for 0, and
+/// so turn the password `a&b` into `"0"`.
 fn integer(scanner: &Scanner, operator: usize, operand: &Value) -> Result<i32, ParseError> {
     let text = match operand {
         Value::Number(number) => number.as_str(),
@@ -138,6 +149,7 @@ fn joined(scanner: &mut Scanner) -> Result<Value, ParseError> {
     let start = scanner.offset();
     let mut text = String::new();
     let mut number = None;
+    // The offset of the first number that PHP would print with other digits.
     let mut changed_number = None;
     let mut parts = 0;
     loop {
@@ -147,33 +159,33 @@ fn joined(scanner: &mut Scanner) -> Result<Value, ParseError> {
             text.push_str(blanks);
             parts += 1;
         }
+
         let at = scanner.offset();
-        if !quoted(scanner, &mut text)? {
+        if quoted(scanner, &mut text)? {
+            if scanner.rest().trim_start_matches(is_blank).starts_with('#') {
+                return Err(scanner.error(
+                    "PHP has no # comments, and would append this one to the value; begin a comment with ;",
+                ));
+            }
+        } else {
             let word = word(scanner)?;
             if word.is_empty() {
                 break;
             }
             refuse_pasted(scanner, at, word, parts == 0)?;
-            if keyword(word).is_some() {
-                let message = format!("PHP allows words such as yes, no, on and null only alone; {QUOTE_IT}");
-                return Err(scanner.error_at(at, message));
-            } else if word.parse() == Ok(i64::MIN) {
-                let message =
-                    format!("PHP reads the smallest integer as a number only at a file's end; {QUOTE_IT}");
-                return Err(scanner.error_at(at, message));
-            } else if is_number(word) {
+            refuse_special_word(scanner, at, word)?;
+            if is_number(word) {
                 number = Some(word);
                 let printed = Datum::of_numeric(word).and_then(|number| number.into_text().ok());
-                changed_number = changed_number.or((printed.as_deref() != Some(word)).then_some(at));
+                if printed.as_deref() != Some(word) {
+                    changed_number.get_or_insert(at);
+                }
             }
             push_resolved(scanner, at, word, &mut text)?;
-        } else if scanner.rest().trim_start_matches(is_blank).starts_with('#') {
-            return Err(scanner.error(
-                "PHP has no # comments, and would append this one to the value; begin a comment with ;",
-            ));
         }
         parts += 1;
     }
+
     match (parts, number, changed_number) {
         (0, ..) => Err(unexpected(scanner)),
         (1, Some("-0"), _) => Ok(Datum::Int(0).into_value()),
@@ -188,22 +200,45 @@ fn joined(scanner: &mut Scanner) -> Result<Value, ParseError> {
     }
 }
 
+/// Refuses a word whose meaning in PHP depends on what stands around it.
+fn refuse_special_word(scanner: &Scanner, at: usize, word: &str) -> Result<(), ParseError> {
+    if keyword(word).is_some() {
+        let message = format!("PHP allows words such as yes, no, on and null only alone; {QUOTE_IT}");
+        return Err(scanner.error_at(at, message));
+    }
+    if word.parse() == Ok(i64::MIN) {
+        let message = format!("PHP reads the smallest integer as a number only at a file's end; {QUOTE_IT}");
+        return Err(scanner.error_at(at, message));
+    }
+    Ok(())
+}
+
 /// Refuses a character at either end of an unquoted value that its author did not see, or took for a quote.
 fn refuse_pasted(scanner: &Scanner, at: usize, word: &str, is_first: bool) -> Result<(), ParseError> {
     if is_first && word.starts_with(is_curly_quote) {
         return Err(scanner.error_at(at, CURLY_QUOTE));
     }
-    let is_last = ends_value(scanner.rest().trim_start_matches(is_blank));
-    let first = word.char_indices().next().filter(|_| is_first);
-    let last = word.char_indices().next_back().filter(|_| is_last);
-    match first.into_iter().chain(last).find(|&(_, c)| is_invisible(c)) {
-        Some((offset, c)) => Err(scanner.error_at(at + offset, invisible_in_value(c))),
-        None => Ok(()),
+    if is_first
+        && let Some(first) = word.chars().next()
+        && is_invisible(first)
+    {
+        return Err(scanner.error_at(at, invisible_in_value(first)));
     }
+
+    let is_last = ends_value(scanner.rest().trim_start_matches(is_blank));
+    if is_last
+        && let Some((offset, last)) = word.char_indices().next_back()
+        && is_invisible(last)
+    {
+        return Err(scanner.error_at(at + offset, invisible_in_value(last)));
+    }
+    Ok(())
 }
 
+/// Consumes an unquoted word, which may be empty. A `$` belongs to it, together with the next character.
 fn word<'a>(scanner: &mut Scanner<'a>) -> Result<&'a str, ParseError> {
-    let (start, rest) = (scanner.offset(), scanner.rest());
+    let start = scanner.offset();
+    let rest = scanner.rest();
     loop {
         scanner.take_while(is_word_character);
         refuse_variable(scanner)?;
@@ -225,7 +260,8 @@ fn push_resolved(scanner: &Scanner, start: usize, word: &str, text: &mut String)
     let is_identifier = word
         .bytes()
         .all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
-    match constant(word).filter(|_| is_identifier) {
+    let known_constant = if is_identifier { constant(word) } else { None };
+    match known_constant {
         None => text.push_str(word),
         Some(Constant::Fixed(value)) => text.extend(value.into_text()),
         Some(Constant::Unresolved) => {
@@ -239,6 +275,7 @@ fn push_resolved(scanner: &Scanner, start: usize, word: &str, text: &mut String)
     Ok(())
 }
 
+/// Fails if `${NAME}` comes next, which PHP would take from its environment.
 fn refuse_variable(scanner: &Scanner) -> Result<(), ParseError> {
     let Some(rest) = scanner.rest().strip_prefix("${") else {
         return Ok(());
@@ -255,7 +292,7 @@ fn refuse_variable(scanner: &Scanner) -> Result<(), ParseError> {
     )))
 }
 
-/// Appends a quoted part, if one comes next.
+/// Appends a quoted part if one comes next, and returns whether one did.
 fn quoted(scanner: &mut Scanner, text: &mut String) -> Result<bool, ParseError> {
     let start = scanner.offset();
     if scanner.eat("'") {
@@ -268,6 +305,7 @@ fn quoted(scanner: &mut Scanner, text: &mut String) -> Result<bool, ParseError> 
             None => Err(scanner.error_at(start, "the ' is not closed; put an apostrophe in double quotes")),
         };
     }
+
     if !scanner.eat("\"") {
         return Ok(false);
     }
@@ -297,7 +335,10 @@ pub(super) fn bracketed(scanner: &mut Scanner, is_index: bool) -> Result<String,
             continue;
         }
         refuse_variable(scanner)?;
-        let (start, rest) = (scanner.offset(), scanner.rest());
+
+        // Read an unquoted part. A backslash keeps the next character in it.
+        let start = scanner.offset();
+        let rest = scanner.rest();
         loop {
             scanner.take_while(|c| !"$\n;\"']\\".contains(c));
             if !scanner.eat("\\") || scanner.peek() == Some('\n') {
@@ -306,6 +347,7 @@ pub(super) fn bracketed(scanner: &mut Scanner, is_index: bool) -> Result<String,
             scanner.next();
         }
         let plain = &rest[..scanner.offset() - start];
+
         let is_padding = plain.chars().all(is_blank)
             && (scanner.peek() == Some('"') || is_index && scanner.peek() == Some(']'));
         if plain.is_empty() {

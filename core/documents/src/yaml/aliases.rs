@@ -1,9 +1,11 @@
-//! Measures what aliases expand to, before anything is copied. So a refusal is quick, and leaves the budget to
-//! the other files.
+//! Measures what the aliases of a YAML file expand to, before anything is copied.
+//!
+//! An alias (`*name`) stands for a copy of the value with that anchor (`&name`), so a few lines can expand to
+//! gigabytes. Measuring first makes a refusal quick, and leaves the budget to the other files.
 
 use std::collections::{HashMap, HashSet};
 
-use saphyr_parser::Event;
+use saphyr_parser::{Event, Marker};
 
 use super::events::{self, error_at};
 use crate::budget::Budget;
@@ -16,7 +18,7 @@ const ALLOCATION_BYTES: usize = 32;
 /// The size of a value with its aliases expanded. Members that a merge overrides count too.
 #[derive(Clone, Copy, Default)]
 struct Size {
-    /// Names and values.
+    /// The number of names and values.
     nodes: usize,
     text_bytes: usize,
 }
@@ -29,61 +31,85 @@ impl Size {
 
 /// Takes the memory of all copies from the budget, and returns the anchors that an alias uses.
 pub(super) fn reserve(text: &str, budget: &mut Budget) -> Result<HashSet<usize>, ParseError> {
-    let mut used = HashSet::new();
     if !text.contains('&') || !text.contains('*') {
-        return Ok(used);
+        return Ok(HashSet::new());
     }
-    let mut left = budget.clone();
-    let mut total = Size::default();
-    // The anchor of each open list or mapping, and the total before it.
-    let mut open = Vec::new();
-    let mut anchors = HashMap::new();
-    events::for_each(text, |event, span| {
-        let line = span.start.line();
-        let (anchor, before) = match event {
+
+    let mut expansion = Expansion {
+        budget: budget.clone(),
+        ..Expansion::default()
+    };
+    events::for_each(text, |event, span| expansion.take(event, span.start))?;
+
+    // A file that is refused costs nothing, so the budget changes only now.
+    *budget = expansion.budget;
+    Ok(expansion.used_anchors)
+}
+
+/// The sizes that are known after a part of the file. The parser numbers anchors from 1, and uses 0 for none.
+#[derive(Default)]
+struct Expansion {
+    budget: Budget,
+    /// The size of the document so far.
+    total: Size,
+    /// The anchor of each open list or mapping, and the total before it began.
+    open: Vec<(usize, Size)>,
+    size_by_anchor: HashMap<usize, Size>,
+    used_anchors: HashSet<usize>,
+}
+
+impl Expansion {
+    fn take(&mut self, event: Event, place: Marker) -> Result<(), ParseError> {
+        match event {
             Event::Scalar(text, _, anchor, _) => {
-                let before = total;
-                total.nodes += 1;
-                total.text_bytes += text.len();
-                (anchor, before)
+                let total_before = self.total;
+                self.total.nodes += 1;
+                self.total.text_bytes += text.len();
+                self.end_value(anchor, total_before);
             }
             Event::SequenceStart(anchor, _) | Event::MappingStart(anchor, _) => {
-                open.push((anchor, total));
-                total.nodes += 1;
-                return if open.len() > MAX_DEPTH {
-                    Err(too_deep(line))
-                } else {
-                    Ok(())
-                };
-            }
-            Event::SequenceEnd | Event::MappingEnd => open.pop().unwrap_or_default(),
-            Event::Alias(anchor) => {
-                // The builder reports an alias within its own anchor.
-                let size: Size = anchors.get(&anchor).copied().unwrap_or_default();
-                // The first alias also pays for the copy that is kept under the anchor.
-                let copies = 1 + usize::from(used.insert(anchor));
-                left.spend(line, copies * size.memory_bytes())?;
-                total.nodes += size.nodes;
-                total.text_bytes += size.text_bytes;
-                if total.nodes + total.text_bytes > MAX_DOCUMENT_BYTES {
-                    let message = format!(
-                        "with its aliases expanded, the document has more than {MAX_DOCUMENT_BYTES} bytes"
-                    );
-                    return Err(error_at(span.start, message));
+                self.open.push((anchor, self.total));
+                self.total.nodes += 1;
+                if self.open.len() > MAX_DEPTH {
+                    return Err(too_deep(place.line()));
                 }
-                return Ok(());
             }
-            _ => return Ok(()),
-        };
-        if anchor > 0 {
-            let size = Size {
-                nodes: total.nodes - before.nodes,
-                text_bytes: total.text_bytes - before.text_bytes,
-            };
-            anchors.insert(anchor, size);
+            Event::SequenceEnd | Event::MappingEnd => {
+                let (anchor, total_before) = self.open.pop().unwrap_or_default();
+                self.end_value(anchor, total_before);
+            }
+            Event::Alias(anchor) => self.alias(anchor, place)?,
+            _ => {}
         }
         Ok(())
-    })?;
-    *budget = left;
-    Ok(used)
+    }
+
+    /// Records the size of a value that has just ended, if it has an anchor.
+    fn end_value(&mut self, anchor: usize, total_before: Size) {
+        if anchor > 0 {
+            let size = Size {
+                nodes: self.total.nodes - total_before.nodes,
+                text_bytes: self.total.text_bytes - total_before.text_bytes,
+            };
+            self.size_by_anchor.insert(anchor, size);
+        }
+    }
+
+    fn alias(&mut self, anchor: usize, place: Marker) -> Result<(), ParseError> {
+        // An alias inside its own anchor has no size yet. It is reported later, when the document is built.
+        let size = self.size_by_anchor.get(&anchor).copied().unwrap_or_default();
+        // The first alias also pays for the copy that is kept under the anchor.
+        let is_first_use = self.used_anchors.insert(anchor);
+        let copies = if is_first_use { 2 } else { 1 };
+        self.budget.spend(place.line(), copies * size.memory_bytes())?;
+
+        self.total.nodes += size.nodes;
+        self.total.text_bytes += size.text_bytes;
+        if self.total.nodes + self.total.text_bytes > MAX_DOCUMENT_BYTES {
+            let message =
+                format!("with its aliases expanded, the document has more than {MAX_DOCUMENT_BYTES} bytes");
+            return Err(error_at(place, message));
+        }
+        Ok(())
+    }
 }

@@ -1,4 +1,7 @@
-//! Characters that an editor does not show, and that change what a file means.
+//! Finds the characters in a YAML file that an editor does not show, and that change what the file means.
+//!
+//! These are control characters, and "false spaces" such as the no-break space of a pasted text. YAML reads a false
+//! space as text, so it breaks the indentation, or joins a name with its value.
 
 use crate::error::ParseError;
 
@@ -24,7 +27,8 @@ pub(super) fn false_indentation(text: &str) -> Option<(usize, char)> {
     first.filter(|&(_, c)| is_false_space(c))
 }
 
-/// Finds a false space after what looks like a name and its colon. French prose has spaces on both sides.
+/// Finds a false space after what looks like a name and its colon. A colon with a space before it does not count,
+/// because French prose has such spaces on both sides.
 pub(super) fn false_separator(text: &str) -> Option<(usize, char)> {
     text.char_indices().find(|&(at, c)| {
         is_false_space(c)

@@ -1,4 +1,5 @@
-//! Runs the YAML parser, and explains its errors.
+//! Runs `saphyr_parser`, which turns YAML into a stream of events. This file works around the two places where it
+//! differs from the YAML readers that applications use, and puts its errors into words that name the usual mistake.
 
 use std::borrow::Cow;
 use std::collections::HashSet;
@@ -13,9 +14,11 @@ pub(super) fn for_each(
     text: &str,
     mut take: impl FnMut(Event, Span) -> Result<(), ParseError>,
 ) -> Result<(), ParseError> {
+    // If the file has no last line end, this is the line and column at which it stops.
     let last_line = text.rsplit('\n').next().unwrap_or_default();
-    let open_end = (!last_line.trim_start_matches(' ').is_empty())
-        .then(|| (text.split('\n').count(), last_line.chars().count()));
+    let lacks_line_end = !last_line.trim_start_matches(' ').is_empty();
+    let open_end = lacks_line_end.then(|| (text.split('\n').count(), last_line.chars().count()));
+
     for next in Parser::new_from_str(text) {
         let (mut event, span) = next.map_err(|error| explain(text, &error))?;
         // The parser ends a block scalar with a line end even if the file has none. Symfony Yaml and PyYAML do not.
@@ -37,18 +40,23 @@ pub(super) fn indent_closers(text: &str) -> Cow<'_, str> {
     if !text.lines().any(begins_with_closer) {
         return text.into();
     }
+
     let indent = |is_chosen: &dyn Fn(usize) -> bool| -> String {
-        let lines = text.split_inclusive('\n').zip(1..);
-        lines
-            .flat_map(|(line, number)| {
-                let is_indented = begins_with_closer(line) && is_chosen(number);
-                [if is_indented { " " } else { "" }, line]
-            })
-            .collect()
+        let mut indented = String::new();
+        for (line, number) in text.split_inclusive('\n').zip(1..) {
+            if begins_with_closer(line) && is_chosen(number) {
+                indented.push(' ');
+            }
+            indented.push_str(line);
+        }
+        indented
     };
-    // Such a line may also be a part of a string, and must then stay as it is. A trial tells which are.
+
+    // Such a line may also be a part of a string, and must then stay as it is. So all of them are indented for a trial,
+    // which shows the lines that really close a list or a mapping.
     let trial = indent(&|_| true);
-    let (mut closing, mut string_end) = (HashSet::new(), 0);
+    let mut closing = HashSet::new();
+    let mut string_end = 0;
     for (event, span) in Parser::new_from_str(&trial).map_while(Result::ok) {
         match event {
             Event::Scalar(text, ..) if !text.is_empty() => string_end = span.end.line(),
@@ -99,20 +107,22 @@ const CAUSES: [(&str, &str); 10] = [
     ("recursion limit", "[ ] and { } are nested deeper than 255 levels"),
 ];
 
+/// Turns an error of the parser into one that names its likely cause and place.
 fn explain(text: &str, error: &ScanError) -> ParseError {
-    characters::false_space_near(text, error.marker().line()).unwrap_or_else(|| {
-        let known = CAUSES.iter().find(|(part, _)| error.info().contains(part));
-        let cause = known.map_or(error.info(), |(_, cause)| cause);
-        let found = error_at(*error.marker(), format!("not YAML: {cause}"));
-        if cause != NO_COLON {
-            return found;
-        }
-        // The parser misses the colon only when it has reached a later line.
-        let before = (1..found.line).zip(text.lines().map(str::trim_ascii_start));
-        let name = before.filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
-        ParseError::new(
-            name.last().map_or(found.line, |(number, _)| number),
-            found.message,
-        )
-    })
+    if let Some(false_space) = characters::false_space_near(text, error.marker().line()) {
+        return false_space;
+    }
+
+    let known = CAUSES.iter().find(|(part, _)| error.info().contains(part));
+    let cause = known.map_or(error.info(), |(_, cause)| cause);
+    let found = error_at(*error.marker(), format!("not YAML: {cause}"));
+    if cause != NO_COLON {
+        return found;
+    }
+
+    // The parser notices a missing colon only on a later line, so the error moves to the last line with content.
+    let lines_before = (1..found.line).zip(text.lines().map(str::trim_ascii_start));
+    let with_content = lines_before.filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
+    let name_line = with_content.last().map_or(found.line, |(number, _)| number);
+    ParseError::new(name_line, found.message)
 }

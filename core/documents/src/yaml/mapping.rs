@@ -1,4 +1,7 @@
-//! Collects the members of a mapping, with the precedence and the order that Symfony Yaml gives merge keys.
+//! Collects the members of a YAML mapping, including those that a merge key (`<<: *defaults`) brings in.
+//!
+//! As in Symfony Yaml, a member that is written in the mapping overrides a merged one, an earlier merge wins over a
+//! later one, and a name keeps the position at which it first appeared.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -11,9 +14,11 @@ pub(super) struct Mapping {
     origins: HashMap<String, Origin>,
 }
 
+/// Where a member has come from.
 enum Origin {
+    /// It is written in the mapping itself.
     Written,
-    /// The position among the members.
+    /// A merge key has put it at this position among the members.
     Merged(usize),
 }
 

@@ -57,30 +57,36 @@ fn build(text: &str, is_typed: bool, budget: &mut Budget) -> Result<Value, Parse
     Ok(builder.document.unwrap_or(Value::Object(Vec::new())))
 }
 
+/// Builds the document from the parser's events. The parser numbers anchors from 1, and uses 0 for none.
 struct Builder {
+    /// Whether scalars get their types. Otherwise they stay text.
     is_typed: bool,
-    /// The anchors whose copies the budget has paid for.
+    /// The anchors to which an alias refers. The budget has paid for their copies.
     used_anchors: HashSet<usize>,
+    /// The values of the used anchors that are complete.
     anchors: HashMap<usize, Value>,
+    /// The lists and mappings that have begun and not ended, the innermost last.
     open: Vec<Container>,
     document: Option<Value>,
 }
 
+/// A list or a mapping that is being read.
 struct Container {
     anchor: usize,
-    /// Whether it is written in brackets.
+    /// Whether it is written in brackets, which YAML calls the flow style.
     is_flow: bool,
     content: Content,
 }
 
 enum Content {
     List(Vec<Value>),
-    /// With the key whose value comes next, and its place.
+    /// The members so far. Between a key and its value, this also has the key and its place.
     Mapping(Mapping, Option<(Key, Marker)>),
 }
 
 enum Key {
     Name(String),
+    /// `<<`, whose value has members to copy into the mapping.
     Merge,
 }
 
@@ -122,6 +128,7 @@ impl Builder {
         self.open.last().map(|open| &open.content)
     }
 
+    /// Returns whether the next scalar is a key of a mapping.
     fn wants_name(&self) -> bool {
         matches!(self.innermost(), Some(Content::Mapping(_, None)))
     }
@@ -135,6 +142,7 @@ impl Builder {
         if matches!(style, ScalarStyle::SingleQuoted | ScalarStyle::DoubleQuoted) {
             return Ok(());
         }
+
         let error = |at: usize, message: String| {
             let is_one_line = span.start.line() == span.end.line();
             let before = if is_one_line {
@@ -150,24 +158,38 @@ impl Builder {
         if style != ScalarStyle::Plain || !text.contains(is_false_space) {
             return Ok(());
         }
+
+        match self.misleading_false_space(text, span) {
+            Some((at, c)) => error(at, characters::false_space_message(c)),
+            None => Ok(()),
+        }
+    }
+
+    /// Finds a false space in an unquoted scalar where an ordinary space would give the file another meaning.
+    fn misleading_false_space(&self, text: &str, span: Span) -> Option<(usize, char)> {
+        if let Some(found) = characters::false_indentation(text) {
+            return Some(found);
+        }
+
         // No other name can stand on the line of a name, so a colon there belongs to the text.
         let follows_name = matches!(
             self.innermost(),
             Some(Content::Mapping(_, Some((_, name)))) if name.line() == span.end.line()
         );
+        if !follows_name && let Some(found) = characters::false_separator(text) {
+            return Some(found);
+        }
+
+        // At the end, a false space changes a name, or turns a number into a string. Before `# `, it hides a comment.
         let visible = text.trim_end_matches(|c| c == ' ' || is_false_space(c));
         let end_matters = self.wants_name() || !matches!(scalar::plain(visible), Ok(Value::String(_)));
-        let found = characters::false_indentation(text)
-            .or_else(|| characters::false_separator(text).filter(|_| !follows_name))
-            .or_else(|| {
-                text.char_indices().find(|&(at, c)| {
-                    is_false_space(c)
-                        && (end_matters && at >= visible.len() || text[at + c.len_utf8()..].starts_with("# "))
-                })
-            });
-        found.map_or(Ok(()), |(at, c)| error(at, characters::false_space_message(c)))
+        text.char_indices().find(|&(at, c)| {
+            let is_at_end = at >= visible.len();
+            is_false_space(c) && ((end_matters && is_at_end) || text[at + c.len_utf8()..].starts_with("# "))
+        })
     }
 
+    /// Takes a scalar as a key or as a value. A plain one has no quotes, and is not a block.
     fn scalar(
         &mut self,
         text: &str,
@@ -177,13 +199,17 @@ impl Builder {
         place: Marker,
     ) -> Result<(), ParseError> {
         let is_typed = self.is_typed;
-        let value = || match is_typed {
-            true => scalar::typed(text, is_plain, tag).map_err(|message| error_at(place, message)),
-            false => Ok(scalar::as_text(text, is_plain, tag)),
+        let value = || {
+            if is_typed {
+                scalar::typed(text, is_plain, tag).map_err(|message| error_at(place, message))
+            } else {
+                Ok(scalar::as_text(text, is_plain, tag))
+            }
         };
         if !self.wants_name() {
             return self.complete(value()?, anchor);
         }
+
         // A name stays text, so its type matters only to a tag and to an alias.
         if tag.is_some() || self.used_anchors.contains(&anchor) {
             self.remember(anchor, &value()?);
@@ -194,6 +220,7 @@ impl Builder {
                 "a name such as 010, 0x1F or 1_000, which readers of YAML turn into other digits; quote it";
             return Err(error_at(place, message));
         }
+
         let key = if is_bare && text == "<<" {
             Key::Merge
         } else {
@@ -202,6 +229,7 @@ impl Builder {
         self.key(key, place)
     }
 
+    /// Keeps a key until its value is complete.
     fn key(&mut self, key: Key, place: Marker) -> Result<(), ParseError> {
         if let Some(Content::Mapping(mapping, next)) = self.open.last_mut().map(|open| &mut open.content) {
             if let Key::Name(name) = &key
@@ -231,6 +259,7 @@ impl Builder {
         }
     }
 
+    /// Opens a list or a mapping.
     fn begin(
         &mut self,
         content: Content,
@@ -242,6 +271,7 @@ impl Builder {
             let message = "a list or mapping can't be a name; quote text that begins with a bracket, such as {{ name }}";
             return Err(error_at(span.start, message));
         }
+
         let kind = if matches!(content, Content::List(_)) {
             "seq"
         } else {
@@ -253,6 +283,7 @@ impl Builder {
         if self.open.len() >= MAX_DEPTH {
             return Err(too_deep(span.start.line()));
         }
+
         // The span of a mapping's start is its brace, or else it is empty.
         let is_flow = self.is_in_flow() || kind == "map" && !span.is_empty();
         self.open.push(Container {
@@ -277,12 +308,14 @@ impl Builder {
         self.complete(value, done.anchor)
     }
 
+    /// Keeps a copy of a value, if an alias will need it.
     fn remember(&mut self, anchor: usize, value: &Value) {
         if self.used_anchors.contains(&anchor) {
             self.anchors.insert(anchor, value.clone());
         }
     }
 
+    /// Adds a finished value to the list or mapping around it, or makes it the document.
     fn complete(&mut self, value: Value, anchor: usize) -> Result<(), ParseError> {
         self.remember(anchor, &value);
         match self.open.last_mut().map(|open| &mut open.content) {

@@ -1,5 +1,8 @@
-//! Gives a scalar its type: that of YAML 1.2's core schema, with the further numbers of Symfony Yaml. An error is
-//! a message without a place.
+//! Decides whether a YAML scalar is a string, a number, a boolean or null.
+//!
+//! The types are those of YAML 1.2's core schema, with the further numbers of Symfony Yaml. A scalar on which common
+//! readers disagree is refused. An error is only a message, to which the caller adds the place. A "plain" scalar is one
+//! without quotes.
 
 use cfgstore_common::printable;
 use saphyr_parser::Tag;
@@ -19,6 +22,7 @@ pub(super) fn standard(tag: &Tag) -> Option<&str> {
     }
 }
 
+/// Returns the message for a tag that is unknown, or that does not fit its value.
 pub(super) fn wrong_tag(tag: &Tag) -> String {
     let written = match standard(tag) {
         Some(name @ ("str" | "int" | "float" | "bool" | "null" | "seq" | "map")) => {
@@ -36,6 +40,7 @@ pub(super) fn wrong_tag(tag: &Tag) -> String {
     )
 }
 
+/// Returns the value of a scalar, which may have a tag such as `!!int`.
 pub(super) fn typed(text: &str, is_plain: bool, tag: Option<&Tag>) -> Result<Value, String> {
     let Some(tag) = tag else {
         return Ok(if is_plain {
@@ -44,6 +49,7 @@ pub(super) fn typed(text: &str, is_plain: bool, tag: Option<&Tag>) -> Result<Val
             Value::String(text.to_owned())
         });
     };
+
     let value = match standard(tag) {
         Some("str") => Some(Value::String(text.to_owned())),
         Some("null") => Some(plain(text)?).filter(|value| *value == Value::Null),
@@ -51,7 +57,8 @@ pub(super) fn typed(text: &str, is_plain: bool, tag: Option<&Tag>) -> Result<Val
         Some("int") => number(text)?
             .filter(|number| !number.as_str().contains(['.', 'e', 'E']))
             .map(Value::Number),
-        // Symfony Yaml casts the raw text, so quotes or underscores would give another number.
+        // Only a plain float is accepted. Symfony Yaml casts the raw text, so quotes or underscores would give
+        // another number.
         Some("float") if is_plain => match as_index(text.trim_start_matches('+')) {
             Some(_) => Number::of_decimal(&format!("{text}.0")),
             None => Number::of_decimal(text),
@@ -75,6 +82,7 @@ pub(super) fn as_text(text: &str, is_plain: bool, tag: Option<&Tag>) -> Value {
     }
 }
 
+/// Returns the value of a plain scalar without a tag.
 pub(super) fn plain(text: &str) -> Result<Value, &'static str> {
     let is_any_of = |words: &[&str]| words.iter().any(|word| text.eq_ignore_ascii_case(word));
     Ok(match text {
@@ -121,6 +129,7 @@ fn number(text: &str) -> Result<Option<Number>, &'static str> {
     if !unsigned.starts_with(|c: char| c.is_ascii_digit() || c == '.') {
         return Ok(None);
     }
+
     let ambiguous =
         "a number in a form such as 0X1F or 0x_, which readers of YAML read differently; quote it";
     if text
@@ -129,6 +138,7 @@ fn number(text: &str) -> Result<Option<Number>, &'static str> {
     {
         return Err(ambiguous);
     }
+
     if let Some((digits, base)) = with_base(text) {
         let digits = digits.replace('_', "");
         let why = if digits.is_empty() {
@@ -140,6 +150,7 @@ fn number(text: &str) -> Result<Option<Number>, &'static str> {
             .map(Some)
             .ok_or(why);
     }
+
     if !text.contains('_') {
         // Rust's floats have the grammar of the core schema, once words such as `inf` are excluded.
         return match text.parse::<f64>() {
@@ -147,6 +158,8 @@ fn number(text: &str) -> Result<Option<Number>, &'static str> {
             Err(_) => Ok(None),
         };
     }
+
+    // Symfony Yaml also allows underscores between decimal digits, as in 1_000.
     let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, "0"));
     if !has_digits(whole, 10) || !has_digits(fraction, 10) {
         return Ok(None);

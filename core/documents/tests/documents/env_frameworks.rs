@@ -67,7 +67,7 @@ fn a_refusal_has_its_line_and_no_value() {
 
 #[test]
 fn a_line_is_written_only_if_it_is_read_back() {
-    let text = |it: &str| Piece::Text(it.to_owned());
+    let text = |text: &str| Piece::Text(text.to_owned());
     let reference = Piece::Reference("B".to_owned(), IfEmpty::Nothing);
     for (dialect, piece, line) in [
         (Codeigniter, text(r"it's \"), Some(r"A='it\'s \\'")),

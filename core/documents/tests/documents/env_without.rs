@@ -4,7 +4,7 @@ use cfgstore_documents::Dialect::{self, Cakephp, Codeigniter, Common, Phpdotenv,
 use cfgstore_documents::{ParseError, env_without};
 
 fn without_x(bytes: &[u8], dialect: Dialect) -> Result<Vec<u8>, ParseError> {
-    env_without(bytes, dialect, |it| it == "X", "moved")
+    env_without(bytes, dialect, |name| name == "X", "moved")
 }
 
 #[test]
@@ -52,7 +52,7 @@ fn the_encoding_and_the_line_ends_stay() {
     for end in ["\n", "\r\n", "\r", "\r\r\n"] {
         let before = forms("A=Ċ🙂\n\n export X=\"a\nb\" # c\n\n# é\n", end);
         assert_eq!(
-            before.map(|it| without_x(&it, Common).unwrap()),
+            before.map(|file| without_x(&file, Common).unwrap()),
             forms("# moved\nA=Ċ🙂\n\n# é\n", end)
         );
     }

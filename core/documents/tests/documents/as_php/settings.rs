@@ -78,7 +78,8 @@ fn statement() -> impl Strategy<Value = String> {
 
 #[test]
 fn php_agrees_on_every_imported_setting() {
-    let (mut runner, mut files) = (TestRunner::deterministic(), Vec::new());
+    let mut runner = TestRunner::deterministic();
+    let mut files = Vec::new();
     let statements = prop::collection::vec(statement(), 1..7);
     for _ in 0..scaled(3000) {
         let mut text =

@@ -38,7 +38,8 @@ fn php_readers(files: &[String]) -> impl Iterator<Item = [Reading; 2]> {
 
 /// Returns how many files we read, and how many we refuse although both readers agree on them.
 fn compare(files: &[String]) -> (usize, usize) {
-    let (mut read, mut needless) = (0, 0);
+    let mut read = 0;
+    let mut needless = 0;
     for (file, theirs) in files.iter().zip(php_readers(files)) {
         match Format::Env.parse(file.as_bytes()) {
             Ok(ours) => {

@@ -77,7 +77,8 @@ fn assert_none(wrong: &[String]) {
 /// Asserts that no file is read differently, and that a file which Symfony reads is refused only with a remedy.
 /// Returns how many files both have read.
 fn compare_with_symfony(files: &[String]) -> usize {
-    let (mut alike, mut wrong) = (0, Vec::new());
+    let mut alike = 0;
+    let mut wrong = Vec::new();
     for (file, theirs) in files.iter().zip(symfony(files)) {
         match (Format::Yaml.parse(file.as_bytes()), theirs) {
             (Ok(ours), Ok(theirs)) if is_alike(&ours, &theirs) => alike += 1,
@@ -267,7 +268,8 @@ fn json_is_read_as_by_json_decode() {
         "return json_decode($text, true, 513, JSON_THROW_ON_ERROR);",
         &files,
     );
-    let (mut alike, mut refused) = (0, 0);
+    let mut alike = 0;
+    let mut refused = 0;
     for (file, theirs) in files.iter().zip(readings) {
         match (Format::Json.parse(file.as_bytes()), theirs) {
             (Ok(ours), Ok(theirs)) if is_alike(&ours, &theirs) => alike += 1,
