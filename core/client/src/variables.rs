@@ -1,4 +1,8 @@
 //! Turns keys into environment variables, for `cfgctl exec` and the PHP extension.
+//!
+//! Each leaf of a document becomes one variable: `host` in the key `database` gives `DATABASE_HOST`. The members of the
+//! key `env` keep their names. Keys come in layers, of which the first wins. A variable that cannot or must not be set
+//! is reported as a [`Problem`].
 
 pub mod php;
 mod problem;
@@ -11,6 +15,7 @@ use cfgstore_environment::{MAX_VARIABLE_BYTES, check_name};
 use cfgstore_seal::is_envelope;
 
 use crate::error::{Error, ErrorKind, Result};
+use problem::Flaw;
 pub use problem::{Problem, Reason};
 
 /// The key that `apply` makes of a file `.env`. Its members are variables already.
@@ -20,7 +25,8 @@ pub const DOTENV_KEY: &[u8] = b"env";
 /// which shells export for `cfgctl` alone.
 pub const EXEC_KEYRING: &str = "CFGSTORE_EXEC_KEYRING";
 
-/// Linux takes no more, whatever the size of the stack. This also bounds the work for long names with many leaves.
+/// Linux accepts no larger environment, whatever the size of the stack. This also bounds the work for long names with
+/// many leaves.
 const MAX_ENVIRONMENT_BYTES: usize = 6 << 20;
 
 /// The variables by which the loader, a shell, an interpreter or a common tool finds code to run, or decides
@@ -55,11 +61,12 @@ pub struct Variable {
     rank: Rank,
 }
 
-/// The lowest one wins: the first layer, and in it a member of `env`, because Laravel's `app.name` is meant to
-/// repeat `APP_NAME`.
+/// Decides between several values for one name. The lowest rank wins: the first layer, and in it a member of `env`,
+/// because Laravel's `app.name` is meant to repeat `APP_NAME`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Rank {
     layer: usize,
+    /// Whether the name was built from a key and a path, and is not that of a member of `env`.
     is_derived: bool,
 }
 
@@ -68,7 +75,8 @@ struct Rank {
 pub struct Variables {
     /// The candidates for each name.
     by_name: BTreeMap<String, Vec<Variable>>,
-    /// Members such as `database.host`, which arrive under that name too.
+    /// The members of `env` that have a dot, such as `database.host`. Each is set under that name, and as
+    /// `database_host`.
     as_written: Vec<(String, Variable)>,
     problems: Vec<Problem>,
     size_bytes: usize,
@@ -77,7 +85,7 @@ pub struct Variables {
 impl Variables {
     /// Adds the leaves of `key`, whose part after the prefix is `name`.
     pub fn add(&mut self, layer: usize, key: &[u8], name: &[u8], value: &[u8]) -> Result<()> {
-        let key = printable(&String::from_utf8_lossy(key)).into_owned();
+        let mut key = printable(&String::from_utf8_lossy(key)).into_owned();
         let is_derived = name != DOTENV_KEY;
         let rank = Rank { layer, is_derived };
         let Ok(text) = str::from_utf8(name) else {
@@ -85,23 +93,16 @@ impl Variables {
                 .push(Problem::of_document(format!("the name of {key} is not UTF-8")));
             return Ok(());
         };
+
         match Value::of_stored(value) {
             Ok(Value::Object(members)) if name == DOTENV_KEY => {
-                members.iter().try_for_each(|(name, member)| {
-                    let mut origin = format!("{key}.{}", printable(name));
-                    self.add_leaves(rank, &mut origin, &mut with_underscores(name), member)?;
-                    if name.contains('.') && check_name(name.as_bytes()).is_ok() {
-                        let added = self.by_name.get(&with_underscores(name)).and_then(|it| it.last());
-                        self.as_written.extend(
-                            added
-                                .filter(|it| it.origin == origin)
-                                .map(|it| (name.clone(), it.clone())),
-                        );
-                    }
-                    Ok(())
-                })
+                for (name, member) in &members {
+                    self.add_dotenv_member(rank, &key, name, member)?;
+                }
+                Ok(())
             }
-            Ok(document) => self.add_leaves(rank, &mut { key }, &mut upper_case(text), &document),
+            Ok(document) => self.add_leaves(rank, &mut key, &mut upper_case(text), &document),
+            // Binary data is one variable.
             Err(_) if str::from_utf8(value).is_err() => {
                 self.insert(rank, &key, &upper_case(text), value.into())
             }
@@ -113,6 +114,25 @@ impl Variables {
         }
     }
 
+    /// Adds a member of the key `env`. Its name keeps its case.
+    fn add_dotenv_member(&mut self, rank: Rank, key: &str, name: &str, member: &Value) -> Result<()> {
+        let mut origin = format!("{key}.{}", printable(name));
+        self.add_leaves(rank, &mut origin, &mut with_underscores(name), member)?;
+
+        // If a member with a dot has just become one variable, that also gets the name as it is written.
+        if name.contains('.')
+            && check_name(name.as_bytes()).is_ok()
+            && let Some(candidates) = self.by_name.get(&with_underscores(name))
+            && let Some(added) = candidates.last()
+            && added.origin == origin
+        {
+            self.as_written.push((name.to_owned(), added.clone()));
+        }
+        Ok(())
+    }
+
+    /// Adds a variable for each leaf of a value. `origin` and `name` grow by one part for each level, and are restored
+    /// afterwards.
     fn add_leaves(
         &mut self,
         rank: Rank,
@@ -137,13 +157,15 @@ impl Variables {
             Value::Null => return self.insert(rank, origin, name, Vec::new()),
             _ => return self.insert(rank, origin, name, value.to_json().into()),
         };
-        let lengths = (origin.len(), name.len());
+
+        let origin_length = origin.len();
+        let name_length = name.len();
         for (part, child) in children {
             origin.extend([".", &printable(&part)]);
             name.extend([if name.is_empty() { "" } else { "_" }, &upper_case(&part)]);
             self.add_leaves(rank, origin, name, child)?;
-            origin.truncate(lengths.0);
-            name.truncate(lengths.1);
+            origin.truncate(origin_length);
+            name.truncate(name_length);
         }
         Ok(())
     }
@@ -162,6 +184,7 @@ impl Variables {
         Ok(())
     }
 
+    /// Counts a variable towards the limit. It takes two more bytes, for its `=` and its final zero.
     fn spend(&mut self, origin: &str, bytes: usize) -> Result<()> {
         self.size_bytes += bytes + 2;
         if self.size_bytes > MAX_ENVIRONMENT_BYTES {
@@ -179,61 +202,81 @@ impl Variables {
     /// Returns each name with the value of its first layer, or all reasons why that is no environment.
     /// `refusal` returns why a name is not accepted, as a clause that follows the name.
     pub fn checked(self, refusal: impl Fn(&str) -> Option<String>) -> Result<BTreeMap<String, Variable>> {
-        let (usable, problems) = self.choose(|name| Some((Reason::Reserved, refusal(name)?)));
-        Problem::refuse(&problems).map(|()| usable)
+        let Chosen { usable, problems } = self.choose(|name| Some((Reason::Reserved, refusal(name)?)));
+        Problem::refuse(&problems)?;
+        Ok(usable)
     }
 
-    /// Returns the usable variables, and what is wrong with the others.
-    fn choose(
-        self,
-        refusal: impl Fn(&str) -> Option<(Reason, String)>,
-    ) -> (BTreeMap<String, Variable>, Vec<Problem>) {
-        let (mut chosen, mut problems) = (BTreeMap::new(), self.problems);
+    /// Picks one value for each name, and checks it. `refusal` says why a name is not accepted.
+    fn choose(self, refusal: impl Fn(&str) -> Option<(Reason, String)>) -> Chosen {
+        let mut usable = BTreeMap::new();
+        let mut problems = self.problems;
         for (name, mut candidates) in self.by_name {
-            // A new `DB.HOST` must not displace the `DB_HOST` that is in use.
-            let as_written = format!(".{name}");
-            candidates.sort_by_key(|variable| (variable.rank, !variable.origin.ends_with(&as_written)));
+            // At the same rank, the member with exactly this name wins. A new `DB.HOST` must not displace the `DB_HOST`
+            // that is in use.
+            let exact_ending = format!(".{name}");
+            candidates.sort_by_key(|variable| (variable.rank, !variable.origin.ends_with(&exact_ending)));
             let variable = candidates.remove(0);
-            let (origin, mut is_usable) = (&variable.origin, true);
-            let mut report = |reason, text: &str| {
-                is_usable &= reason == Reason::Duplicate;
-                problems.push(Problem::new(&name, reason, format!("{origin} {text}")));
-            };
-            if let Some(other) = candidates.first().filter(|other| other.rank == variable.rank) {
-                let text = format!("and {} both give {name}; rename one", other.origin);
-                report(Reason::Duplicate, &text);
-            }
-            if variable.value.contains(&0) {
-                let text = "contains a zero byte, which a variable cannot hold";
-                report(Reason::MalformedValue, text);
-            }
-            if name.len() + variable.value.len() + 2 > MAX_VARIABLE_BYTES {
-                let text = format!(
-                    "has {} bytes; the kernel's limit for a variable with its name is {MAX_VARIABLE_BYTES}",
-                    variable.value.len()
-                );
-                report(Reason::MalformedValue, &text);
-            }
-            if name.is_empty() {
-                report(Reason::MalformedName, "gives a variable without a name");
-            } else if let Some((reason, clause)) = refusal(&name) {
-                report(reason, &format!("gives {name}, {clause}"));
+
+            let mut is_usable = true;
+            for flaw in flaws_of(&name, &variable, candidates.first(), &refusal) {
+                let problem = flaw.into_problem(&name, &variable.origin);
+                is_usable &= problem.reason == Reason::Duplicate;
+                problems.push(problem);
             }
             if is_usable {
-                chosen.insert(name, variable);
+                usable.insert(name, variable);
             }
         }
-        // The second name shares the verdict on the first, so it cannot make a request fail.
+
+        // A name with a dot is set only if its form with underscores is. It is not checked again, so it cannot make a
+        // request fail.
         for (name, variable) in self.as_written {
-            if chosen
-                .get(&with_underscores(&name))
-                .is_some_and(|it| it.origin == variable.origin)
-            {
-                chosen.insert(name, variable);
+            let twin = usable.get(&with_underscores(&name));
+            if twin.is_some_and(|twin| twin.origin == variable.origin) {
+                usable.insert(name, variable);
             }
         }
-        (chosen, problems)
+        Chosen { usable, problems }
     }
+}
+
+/// The result of [`Variables::choose`].
+struct Chosen {
+    usable: BTreeMap<String, Variable>,
+    /// What is wrong with the other variables, and with whole documents.
+    problems: Vec<Problem>,
+}
+
+/// Checks the value that was picked for a name. `runner_up` is the next best candidate.
+fn flaws_of<'a>(
+    name: &str,
+    variable: &Variable,
+    runner_up: Option<&'a Variable>,
+    refusal: impl Fn(&str) -> Option<(Reason, String)>,
+) -> Vec<Flaw<'a>> {
+    let mut flaws = Vec::new();
+    if let Some(other) = runner_up
+        && other.rank == variable.rank
+    {
+        flaws.push(Flaw::Duplicate {
+            other_origin: &other.origin,
+        });
+    }
+    if variable.value.contains(&0) {
+        flaws.push(Flaw::ZeroByte);
+    }
+    if name.len() + variable.value.len() + 2 > MAX_VARIABLE_BYTES {
+        flaws.push(Flaw::TooLong {
+            value_bytes: variable.value.len(),
+        });
+    }
+    if name.is_empty() {
+        flaws.push(Flaw::EmptyName);
+    } else if let Some((reason, clause)) = refusal(name) {
+        flaws.push(Flaw::RefusedName { reason, clause });
+    }
+    flaws
 }
 
 fn with_underscores(name: &str) -> String {

@@ -1,4 +1,5 @@
-//! The files through which `cfgctl entrypoint` gives one store to all processes of its container.
+//! In a container, `cfgctl entrypoint` starts the application, and must give the same store to all other processes too.
+//! It does so through the files that are named here, in a directory below `/dev/shm`.
 //!
 //! Variables would not reach cron or `docker exec`, and only `/dev/shm` is writable in every container. The containers
 //! of a pod share it, so the directory is named after the mount namespace.
@@ -38,7 +39,8 @@ pub const STARTED_BY_ENTRYPOINT: &str = "CFGSTORE_STARTED_BY_ENTRYPOINT";
 pub const RUN_VARIABLE: &str = "CFGSTORE_CONTAINER_RUN";
 /// Tells the agent the id of the store from which the container has an exported copy.
 pub const EXPORTED_FROM_VARIABLE: &str = "CFGSTORE_CONTAINER_EXPORTED_FROM";
-/// A symbolic link with the name of each has the entrypoint's value.
+/// The variables that the entrypoint applies for all processes. For each, the directory has a symbolic link with the
+/// variable's name, whose target is the value.
 pub const APPLIED_VARIABLES: [&str; 3] = [ENVIRONMENT_VARIABLE, "CFGSTORE_CONFIG", "CFGSTORE_LINKS"];
 const MAX_START_WAIT: Duration = Duration::from_secs(20);
 /// The kernel's fixed number for the machine's own namespace of process ids.
@@ -50,20 +52,32 @@ pub fn dir() -> std::io::Result<PathBuf> {
     Ok(format!("{PREFIX}{namespace}").into())
 }
 
-/// Returns one of the files, if it exists. On a host, one that a stranger could have made is ignored. In a container,
-/// ignoring it would start a private store, so reading the settings fails instead.
+/// Returns one of the files, if it exists.
+///
+/// On a host, a directory that an untrusted user could have made is ignored. In a container, ignoring it would start a
+/// private store, so the file is returned, and reading the settings then fails.
 pub fn file(name: &str) -> Option<PathBuf> {
     let dir = dir().ok()?;
-    let found = dir.symlink_metadata().ok()?;
-    let is_contained = || {
-        std::fs::metadata("/proc/self/ns/pid").is_ok_and(|it| it.ino() != FIRST_PID_NAMESPACE)
-            && !runs_systemd()
-    };
-    let counts = found.is_dir() && (trust::is_trusted(found.uid()) || is_contained());
-    Some(dir.join(name)).filter(|it| counts && it.symlink_metadata().is_ok())
+    let metadata = dir.symlink_metadata().ok()?;
+    if !metadata.is_dir() {
+        return None;
+    }
+    if !trust::is_trusted(metadata.uid()) && !is_contained() {
+        return None;
+    }
+
+    let file = dir.join(name);
+    file.symlink_metadata().is_ok().then_some(file)
 }
 
-/// Lets a command of `docker exec` wait for the join, as the container's own does. Returns whether that has finished.
+/// Returns whether this process runs in an application's container. A container with systemd counts as a host.
+fn is_contained() -> bool {
+    let namespace = std::fs::metadata("/proc/self/ns/pid");
+    namespace.is_ok_and(|namespace| namespace.ino() != FIRST_PID_NAMESPACE) && !runs_systemd()
+}
+
+/// Waits until the entrypoint has joined the cluster, as the container's own command does. This is for commands of
+/// `docker exec`. Returns false if the time runs out first.
 pub fn await_start() -> bool {
     let deadline = Instant::now() + MAX_START_WAIT;
     while file(STARTING).is_some() {
@@ -77,9 +91,10 @@ pub fn await_start() -> bool {
 
 /// Returns a variable, unless the entrypoint has applied that value for all processes.
 pub fn own_variable(name: &str) -> Option<OsString> {
-    environment::variable(name).filter(|it| !it.is_empty() && !is_applied(name, it.as_ref()))
+    environment::variable(name).filter(|value| !value.is_empty() && !is_applied(name, value.as_ref()))
 }
 
+/// Returns whether the entrypoint's symbolic link with this name has this target.
 pub(crate) fn is_applied(name: &str, value: &Path) -> bool {
-    file(name).is_some_and(|link| link.read_link().is_ok_and(|it| it == value))
+    file(name).is_some_and(|link| link.read_link().is_ok_and(|target| target == value))
 }

@@ -1,4 +1,8 @@
-//! Paths of cfgstore's files on a host.
+//! Where cfgstore keeps its files on a host: which data directory a client uses by default, and the paths within it.
+//!
+//! The host's server, `cfgstored`, keeps its socket there, and links to its mirrors. A mirror is a copy of the keys in
+//! shared memory. Besides the main one, each local access rule and each site's unix user has one with only the keys
+//! that it may read.
 
 mod denial;
 mod process;
@@ -122,17 +126,15 @@ fn resolve_data_dir(variable: impl Fn(&str) -> Option<PathBuf>, use_system: bool
 /// digits. The digits are a hash of the sorted addresses, so programs that use the same members share one
 /// agent.
 pub fn agent_dir(data_dir: &Path, members: &[MemberAddress]) -> PathBuf {
-    let mut names: Vec<String> = members
-        .iter()
-        .map(|member| {
-            if member.tls {
-                member.url()
-            } else {
-                member.authority()
-            }
-            .to_ascii_lowercase()
-        })
-        .collect();
+    let name_of = |member: &MemberAddress| {
+        let name = if member.tls {
+            member.url()
+        } else {
+            member.authority()
+        };
+        name.to_ascii_lowercase()
+    };
+    let mut names: Vec<String> = members.iter().map(name_of).collect();
     names.sort_unstable();
     names.dedup();
     // The name must be the same in every version and language.
@@ -187,12 +189,13 @@ impl HostPaths {
             && (Path::new(SERVICE_DIR).is_dir() || self.awaits_service())
     }
 
-    /// A unit can be enabled without being started, as when policy-rc.d forbids that. So clients keep starting the
-    /// store until the service has taken over its directory.
+    /// Returns whether the service is enabled and owns the directory, as early in a boot. Being enabled is not enough,
+    /// because policy-rc.d can forbid the start. So clients keep starting the store until the service has taken it
+    /// over.
     fn awaits_service(&self) -> bool {
         let is_of_service =
             |owner| cfgstore_os::User::named(SERVICE_USER).is_some_and(|user| user.uid == owner);
-        is_service_enabled() && self.data_dir.metadata().is_ok_and(|it| is_of_service(it.uid()))
+        is_service_enabled() && self.data_dir.metadata().is_ok_and(|dir| is_of_service(dir.uid()))
     }
 
     /// Returns whether the host has created or joined a cluster.
@@ -247,25 +250,29 @@ impl HostPaths {
         (path.file_name()).is_some_and(|name| name.as_bytes().starts_with(RULE_MIRROR.as_bytes()))
     }
 
-    /// Searches for the link of the access rule that applies to this process, or else for that of its sites. The
-    /// latter only adds rights, so a process takes it only if it may not enter the `main` mirror.
+    /// Searches for the link to the mirror that this process should read in place of the `main` one.
+    ///
+    /// An access rule that applies to the process comes first. The mirror of a site's unix user only adds rights, so
+    /// the process takes that one only if it may not enter the main mirror.
     pub fn own_link(&self, main: Option<&Path>) -> Option<PathBuf> {
         let process = Process::current();
-        self.rule_link_of(&process).or_else(|| {
-            let link = self.site_link(process.uid);
-            let main = main.map_or_else(|| self.mirror_link(), Path::to_owned);
-            let is_denied = || {
-                main.join(".")
-                    .metadata()
-                    .is_err_and(|it| it.kind() == std::io::ErrorKind::PermissionDenied)
-            };
-            (link.exists() && is_denied()).then_some(link)
-        })
+        if let Some(link) = self.rule_link_of(&process) {
+            return Some(link);
+        }
+
+        let site_link = self.site_link(process.uid);
+        if !site_link.exists() {
+            return None;
+        }
+        let main = main.map_or_else(|| self.mirror_link(), Path::to_owned);
+        denial::may_not_enter(&main).then_some(site_link)
     }
 
     /// Searches for the link of the access rule that applies to a process.
     pub fn rule_link_of(&self, process: &Process) -> Option<PathBuf> {
-        let subjects = process.subjects(self.lock().metadata().ok()?.uid());
+        // The server's user owns the lock file.
+        let server_user = self.lock().metadata().ok()?.uid();
+        let subjects = process.subjects(server_user);
         subjects
             .iter()
             .map(|subject| self.rule_link(subject))
@@ -277,11 +284,12 @@ impl HostPaths {
         self.data_dir.join(format!("{SITE_MIRROR}{uid}"))
     }
 
-    /// Lists those links with their users, if this process may list the directory.
+    /// Lists the links of all sites' unix users, with those users, if this process may list the directory.
     pub fn site_links(&self) -> Vec<(u32, PathBuf)> {
         let entries = self.data_dir.read_dir().into_iter().flatten().flatten();
         entries
-            .filter_map(|it| Some((user_of_site_link(&it.path())?, it.path())))
+            .map(|entry| entry.path())
+            .filter_map(|link| Some((user_of_site_link(&link)?, link)))
             .collect()
     }
 
@@ -292,7 +300,7 @@ impl HostPaths {
         links
     }
 
-    /// Returns whether a path has the name of such a link. It need not exist.
+    /// Returns whether a path has the name of one of the [`HostPaths::filtered_links`]. It need not exist.
     pub fn is_filtered_link(path: &Path) -> bool {
         Self::is_rule_link(path) || user_of_site_link(path).is_some()
     }
@@ -328,12 +336,10 @@ impl HostPaths {
     }
 }
 
+/// Returns the user id at the end of a link's name, if that is the name of a site's link.
 fn user_of_site_link(link: &Path) -> Option<u32> {
-    link.file_name()?
-        .to_str()?
-        .strip_prefix(SITE_MIRROR)?
-        .parse()
-        .ok()
+    let name = link.file_name()?.to_str()?;
+    name.strip_prefix(SITE_MIRROR)?.parse().ok()
 }
 
 #[cfg(test)]

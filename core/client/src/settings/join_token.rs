@@ -1,4 +1,8 @@
-//! The token in the environment, with which the host's server joins a cluster at its first start.
+//! Finds the join token in a process's environment: in `CFGSTORE_JOIN_TOKEN`, or in the file that
+//! `CFGSTORE_JOIN_TOKEN_FILE` names.
+//!
+//! A client passes the token to the host's server when it starts that, and the server joins the token's cluster. A
+//! process with a token must never end up with a private store, or with another cluster.
 
 use std::fs::File;
 use std::io::Read;
@@ -20,8 +24,18 @@ pub const FILE_VARIABLE: &str = "CFGSTORE_JOIN_TOKEN_FILE";
 pub const PIPED: &str = "-";
 const MAX_FILE_BYTES: u64 = 16 << 10;
 
-static CAPTURED: OnceLock<Option<(Result<Secret>, Option<PathBuf>)>> = OnceLock::new();
+/// The token that the environment had when [`capture`] was called.
+static CAPTURED: OnceLock<Option<ConfiguredToken>> = OnceLock::new();
 static IGNORED: OnceLock<()> = OnceLock::new();
+
+/// A token that the environment names.
+#[derive(Clone)]
+struct ConfiguredToken {
+    /// The token, or why it is unusable.
+    token: Result<Secret>,
+    /// The file from which it was read, unless the variable has the token itself.
+    file: Option<PathBuf>,
+}
 
 /// Keeps the token for a web server's workers, which lack its environment and may be unable to read the file.
 pub fn capture() {
@@ -43,24 +57,43 @@ pub fn is_set() -> bool {
 /// Returns the token. A file is read again, because its token may have been replaced.
 pub fn read() -> Option<Result<Secret>> {
     let captured = CAPTURED.get().cloned().flatten();
-    let newest =
-        |(token, file): (_, Option<PathBuf>)| file.and_then(|it| read_file(&it).ok()).map_or(token, Ok);
-    match (of_environment(), captured) {
-        _ if !is_set() => None,
-        // Apache's workers have the variable, but not the permissions of their parent.
-        (Some((Err(_), own)), Some((token, file))) if own == file => Some(token),
-        (Some((token, _)), _) => Some(token),
-        (None, captured) => captured.map(newest),
+    let current = of_environment();
+    if !is_set() {
+        return None;
+    }
+
+    match (current, captured) {
+        // Apache's workers have the variable, but lack the permission with which their parent has read the file.
+        (Some(current), Some(captured)) if current.token.is_err() && current.file == captured.file => {
+            Some(captured.token)
+        }
+        (Some(current), _) => Some(current.token),
+        (None, Some(captured)) => match captured.file.as_deref().map(read_file) {
+            Some(Ok(newest)) => Some(Ok(newest)),
+            _ => Some(captured.token),
+        },
+        (None, None) => None,
     }
 }
 
-fn of_environment() -> Option<(Result<Secret>, Option<PathBuf>)> {
-    // A container that lacks its secret must not start a private store.
-    let empty = || Error::invalid(format!("{VARIABLE} is empty; set it to a token, or remove it"));
+fn of_environment() -> Option<ConfiguredToken> {
     match (variable(VARIABLE), path_variable(FILE_VARIABLE)) {
-        (Some(token), _) if !token.is_empty() => Some((Ok(Secret::new(token.to_string_lossy())), None)),
-        (_, Some(file)) => Some((read_file(&file), Some(file))),
-        (token, None) => token.map(|_| (Err(empty()), None)),
+        (Some(text), _) if !text.is_empty() => Some(ConfiguredToken {
+            token: Ok(Secret::new(text.to_string_lossy())),
+            file: None,
+        }),
+        (_, Some(file)) => Some(ConfiguredToken {
+            token: read_file(&file),
+            file: Some(file),
+        }),
+        // An empty variable is an error, because a container that lacks its secret must not start a private store.
+        (Some(_), None) => Some(ConfiguredToken {
+            token: Err(Error::invalid(format!(
+                "{VARIABLE} is empty; set it to a token, or remove it"
+            ))),
+            file: None,
+        }),
+        (None, None) => None,
     }
 }
 
@@ -68,12 +101,14 @@ fn read_file(path: &Path) -> Result<Secret> {
     // The path is not quoted, because it may be a token in the wrong variable.
     let failed = |why: &str| Error::invalid(format!("cannot read the file in {FILE_VARIABLE}: {why}"));
     let mut bytes = Vec::new();
+    // A named pipe must not block the program.
     let file = File::options()
         .read(true)
         .custom_flags(libc::O_NONBLOCK)
         .open(path);
     file.and_then(|file| file.take(MAX_FILE_BYTES).read_to_end(&mut bytes))
         .map_err(|error| failed(&cfgstore_os::container::explain_unreadable(&error)))?;
+
     match cfgstore_common::text::decode(&bytes) {
         Ok(text) if !text.is_empty() && !text.contains('\0') => Ok(Secret::new(text)),
         _ => Err(failed(
@@ -86,11 +121,16 @@ fn read_file(path: &Path) -> Result<Secret> {
 /// asks nobody, so it also works during an outage.
 pub fn of_other_cluster(paths: &HostPaths) -> Option<Token> {
     let known = read_file(&paths.data_dir().join(cfgstore_os::data_dir::KNOWN_CLUSTERS)).ok()?;
-    let token = Token::parse(read()?.ok()?.expose().as_bytes()).ok()?;
-    (token.kind != Kind::User && !token.is_listed_in(known.expose()) && paths.has_joined()).then_some(token)
+    let secret = read()?.ok()?;
+    let token = Token::parse(secret.expose().as_bytes()).ok()?;
+    if token.kind == Kind::User || token.is_listed_in(known.expose()) || !paths.has_joined() {
+        return None;
+    }
+    Some(token)
 }
 
-/// Fails if the server that has answered a process with a token has a private store, or belongs to another cluster.
+/// Checks the server that has answered a process with a token. Fails if that server has a private store, or belongs to
+/// another cluster.
 pub(crate) fn check_joined(paths: &HostPaths) -> Result<()> {
     if let Some(token) = of_other_cluster(paths) {
         return Err(Error::invalid(
@@ -102,15 +142,17 @@ pub(crate) fn check_joined(paths: &HostPaths) -> Result<()> {
             .hint("correct or remove the token, or run `cfgctl leave --force` and `cfgctl join`"),
         ));
     }
-    // One without any store serves a seed until it has joined.
+
+    // A server without any store is still joining, and serves a seed until then.
     let role = cfgstore_os::data_dir::role(paths.data_dir());
-    (role.has_joined || !role.has_store).then_some(()).ok_or_else(|| {
-        Error::invalid(
+    if role.has_store && !role.has_joined {
+        return Err(Error::invalid(
             cause!(
                 "{VARIABLE} is set, but the server in {} was started without it and has a private store",
                 paths.data_dir().display()
             )
             .hint("run `cfgctl join`"),
-        )
-    })
+        ));
+    }
+    Ok(())
 }

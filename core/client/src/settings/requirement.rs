@@ -1,4 +1,8 @@
-//! Keeps a host that lacks its endpoints from starting an empty store of its own unnoticed.
+//! The setting `require_endpoints`.
+//!
+//! A client without endpoints starts a store of its own on its host. That is convenient for development. But a
+//! production host that has lost its settings would silently run on an empty store, so this setting makes the client
+//! warn or fail.
 
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
@@ -48,8 +52,11 @@ impl RequireEndpoints {
 
     /// Returns whether the start of the host's own store deserves a warning.
     pub fn warns(self, data_dir: &Path) -> bool {
-        match self.max(RequireEndpoints::of_environment()) {
-            _ if RequireEndpoints::is_met_by_joining(data_dir) => false,
+        let effective = self.max(RequireEndpoints::of_environment());
+        if RequireEndpoints::is_met_by_joining(data_dir) {
+            return false;
+        }
+        match effective {
             RequireEndpoints::Auto => cfgstore_os::container::is_inside(),
             chosen => chosen == RequireEndpoints::Warn,
         }
@@ -62,8 +69,12 @@ impl RequireEndpoints {
 
     /// Fails if endpoints are required and there are none, or if a private store would take the place of a container's.
     pub fn check(self, endpoints: &str, data_dir: Option<&Path>) -> Result<()> {
-        if self.max(RequireEndpoints::of_environment()) == RequireEndpoints::On
-            && endpoints.trim().is_empty()
+        if !endpoints.trim().is_empty() {
+            return Ok(());
+        }
+
+        let effective = self.max(RequireEndpoints::of_environment());
+        if effective == RequireEndpoints::On
             && !RequireEndpoints::is_met_by_joining(data_dir.unwrap_or(&default_data_dir()))
         {
             return Err(Error::invalid(
@@ -72,9 +83,10 @@ impl RequireEndpoints {
                  in the program's own settings, or join a cluster with CFGSTORE_JOIN_TOKEN or `cfgctl join`",
             ));
         }
-        // An entrypoint keeps the token to itself, so a server in another directory would start with an empty store.
-        if self.max(RequireEndpoints::of_environment()) != RequireEndpoints::Off
-            && endpoints.trim().is_empty()
+
+        // A container's entrypoint keeps the join token to itself, so a server in another directory would start with an
+        // empty store.
+        if effective != RequireEndpoints::Off
             && let Some(dir) = data_dir.map(Path::to_owned).or_else(data_dir_variable)
             && container::file(container::AGENT).is_some()
             && !RequireEndpoints::is_met_by_joining(&dir)

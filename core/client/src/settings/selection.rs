@@ -1,4 +1,7 @@
-//! The choice of a store, and the settings file that makes it for all programs of a host.
+//! Decides which store a program uses, and as whom.
+//!
+//! A program may name a store itself. Otherwise the host's settings file, `/etc/cfgstore/client.conf`, chooses one for
+//! all programs. This file also parses that file's `name = value` lines.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -42,36 +45,45 @@ impl Selection {
         if let Some(file) = container::own_variable(FILE_VARIABLE) {
             return read(file.as_ref());
         }
-        match container::file(container::SETTINGS) {
-            Some(file) => match trust::check(&file) {
-                Ok(()) => read(&file),
-                Err(trust::UntrustedPath { owner, .. }) => Err(Error::new(
+
+        if let Some(file) = container::file(container::SETTINGS) {
+            if let Err(trust::UntrustedPath { owner, .. }) = trust::check(&file) {
+                return Err(Error::new(
                     ErrorKind::Denied,
                     cause!("this container's entrypoint runs as user {owner}, whom other users cannot trust")
                         .hint("run this program as that user, or start the entrypoint before the container changes its user"),
-                )),
-            },
-            // A closed /etc/cfgstore also counts as absent, because it may hold only the keys of a member.
-            None if Path::new(DEFAULT_FILE).symlink_metadata().is_ok() => read(Path::new(DEFAULT_FILE)),
-            None => Ok(Selection::default()),
+                ));
+            }
+            return read(&file);
         }
+
+        // If /etc/cfgstore is closed to this user, the file counts as absent. The folder may hold only the keys of a
+        // member.
+        if Path::new(DEFAULT_FILE).symlink_metadata().is_err() {
+            return Ok(Selection::default());
+        }
+        read(Path::new(DEFAULT_FILE))
     }
 
     /// Completes a program's own settings with those of the host, unless the program has chosen a store by its
     /// endpoints or a data directory. The host's credentials therefore never reach another store.
     pub fn completed(self, of_host: impl FnOnce() -> Result<Selection>) -> Result<Selection> {
-        let data_dir = self.data_dir.clone().or_else(host::data_dir_variable);
-        if !self.endpoints.trim().is_empty()
-            || data_dir.is_some_and(|it| !container::is_applied(container::VOLUME, &it))
-        {
+        if !self.endpoints.trim().is_empty() {
             return Ok(self);
         }
+        // The directory that a container's entrypoint was given is not a choice of this program.
+        let data_dir = self.data_dir.clone().or_else(host::data_dir_variable);
+        if data_dir.is_some_and(|dir| !container::is_applied(container::VOLUME, &dir)) {
+            return Ok(self);
+        }
+
         let host = of_host()?;
-        // `docker exec` passes on the login that the container's agent already uses.
-        let is_agents = host.endpoints.contains(container::PREFIX)
+        // `docker exec` passes on the container's variables. The login in them is meant for the container's agent,
+        // which already uses it.
+        let is_login_of_agent = host.endpoints.contains(container::PREFIX)
             && environment::variable("CFGSTORE_ENDPOINTS").is_some();
         Ok(Selection {
-            security: if is_agents {
+            security: if is_login_of_agent {
                 host.security
             } else {
                 self.security.or(host.security)
@@ -90,6 +102,7 @@ impl Selection {
         Ok(selected)
     }
 
+    /// Applies one line of the settings file. An empty value leaves the setting unset.
     fn set(&mut self, name: &str, value: &str) -> std::result::Result<(), String> {
         let text = (!value.is_empty()).then(|| value.to_owned());
         let path = || match text.clone().map(PathBuf::from) {
@@ -150,6 +163,7 @@ fn parse(bytes: &[u8]) -> std::result::Result<Selection, String> {
     let is_wide = Encoding::of(bytes).unit_bytes() > 1;
     let text =
         text::decode(if is_wide { bytes } else { lossy.as_bytes() }).map_err(|error| error.to_string())?;
+
     let mut selection = Selection::default();
     let mut seen: Vec<(&str, usize)> = Vec::new();
     for (line, number) in text.lines().zip(1..) {

@@ -1,4 +1,7 @@
-//! The text of a token: `cfg1_`, and then unpadded base64url of these bytes:
+//! The token with which a server, a host or a person joins a cluster. It says where the members are, which CA to
+//! expect, and has a secret that proves the invitation.
+//!
+//! Its text is `cfg1_`, and then unpadded base64url of these bytes:
 //!
 //! | bytes | content |
 //! |---|---|
@@ -48,6 +51,7 @@ pub struct Token {
     pub kind: Kind,
     /// The members' client ports, as `host:port`.
     pub endpoints: Vec<String>,
+    /// The SHA-256 of the CA's certificate.
     authority: Vec<u8>,
     /// The id and the secret.
     random: [u8; 24],
@@ -62,6 +66,7 @@ impl Token {
     /// Creates a token for the CA with this certificate.
     pub fn new(kind: Kind, mut endpoints: Vec<String>, authority_pem: &str, random: [u8; 24]) -> Token {
         let hash = cfgstore_tls::fingerprint(authority_pem.as_bytes());
+        // The fingerprint is in hexadecimal, and the token has its bytes.
         let authority = (0..32)
             .flat_map(|at| u8::from_str_radix(&hash[2 * at..][..2], 16))
             .collect();
@@ -90,11 +95,15 @@ impl Token {
     fn decode(encoded: &str) -> Option<Token> {
         let bytes = URL_SAFE_NO_PAD.decode(encoded).ok()?;
         let (sum, content) = bytes.split_first_chunk()?;
+        if *sum != crc32c::crc32c(content).to_le_bytes() {
+            return None;
+        }
+
         let (kind, rest) = content.split_first()?;
         let (authority, rest) = rest.split_at_checked(32)?;
         let (random, endpoints) = rest.split_first_chunk()?;
         let endpoints = str::from_utf8(endpoints).ok()?.split(',').take(MAX_ENDPOINTS);
-        (*sum == crc32c::crc32c(content).to_le_bytes()).then_some(Token {
+        Some(Token {
             kind: *Kind::ALL.get(usize::from(*kind))?,
             endpoints: endpoints.map(str::to_owned).collect(),
             authority: authority.to_vec(),
@@ -135,7 +144,7 @@ impl Token {
         let own = [self.id(), hex(&self.authority)];
         own.iter()
             .chain(&self.endpoints)
-            .any(|it| lines.lines().any(|line| line == it))
+            .any(|name| lines.lines().any(|line| line == name))
     }
 
     /// Returns whether the text is exactly the certificate of this token's CA.

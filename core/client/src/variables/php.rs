@@ -1,4 +1,8 @@
-//! The rules of PHP's setting `cfgstore.env`, which the extension applies and `cfgctl doctor` checks.
+//! Decides which stored variables may reach a PHP script.
+//!
+//! The setting `cfgstore.env` names keys whose members become the variables of each request, and `cfgstore.env_allow`
+//! limits their names. Whoever may write such a key must not thereby control PHP or the web server, so some names are
+//! reserved. The extension applies these rules, and `cfgctl doctor` checks them.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +11,7 @@ use cfgstore_documents::Value;
 use cfgstore_environment::Name;
 use cfgstore_seal::is_envelope;
 
-use super::{DOTENV_KEY, Problem, Reason, Variable, Variables, matches, runs_code};
+use super::{Chosen, DOTENV_KEY, Problem, Reason, Variable, Variables, matches, runs_code};
 use crate::error::{Error, ErrorKind, Result};
 
 /// The names by which a web server describes a request, and those that choose a proxy, trusted certificates or PHP
@@ -29,12 +33,13 @@ const RESERVED: &[&str] = &[
 /// Laravel's standard `.env` has this name, which only PHP's development server reads.
 const HARMLESS: &str = "PHP_CLI_SERVER_WORKERS";
 
-/// These only look like the loader's or PHP's own names. `cfgstore.env` leaves them out, as released.
+/// Ordinary names that only look like the loader's or PHP's own. A declared environment accepts them. `cfgstore.env`
+/// still leaves them out, because that is its released behaviour.
 const USUAL: [&str; 4] = ["LD_CLIENT_ID", "LD_CLIENT_SIDE_ID", "LD_SDK_KEY", "PHP_VERSION"];
 
 /// Returns whether a declared environment refuses a name. `allowed` has the exceptions in its declaration.
 pub fn is_reserved(name: &str, allowed: &[String]) -> bool {
-    controls_programs(name) && !USUAL.contains(&name) && !allowed.iter().any(|it| it == name)
+    controls_programs(name) && !USUAL.contains(&name) && !allowed.iter().any(|exception| exception == name)
 }
 
 fn controls_programs(name: &str) -> bool {
@@ -47,11 +52,10 @@ pub const DOCUMENTS: [&str; 3] = ["secret/env", "secrets/env", "env"];
 /// Returns the environment that replaces one of the [`DOCUMENTS`], once it is declared.
 pub fn successor(key: &[u8]) -> Option<Name> {
     let key = str::from_utf8(key).ok()?.strip_prefix('/')?;
-    DOCUMENTS
+    let prefix = DOCUMENTS
         .iter()
-        .find_map(|it| key.strip_suffix(it)?.strip_suffix('/'))?
-        .parse()
-        .ok()
+        .find_map(|document| key.strip_suffix(document)?.strip_suffix('/'))?;
+    prefix.parse().ok()
 }
 
 /// Returns the items of `cfgstore.env` or `cfgstore.env_allow`.
@@ -72,7 +76,7 @@ pub fn missing(key: &str) -> Error {
 pub fn problems(key: &str, value: &[u8], allowed: &str) -> Vec<Problem> {
     let mut variables = Variables::default();
     match variables.add_for_php(0, key, value) {
-        Ok(()) => variables.choose(|name| refusal(name, allowed)).1,
+        Ok(()) => variables.choose(|name| refusal(name, allowed)).problems,
         Err(error) => vec![Problem::of_document(error.message)],
     }
 }
@@ -98,30 +102,42 @@ impl Variables {
     /// Returns the variables under this value of `cfgstore.env_allow`, and why others are left out. Fails with the
     /// problems that [fail requests](Problem::fails_requests).
     pub fn checked_for_php(self, allowed: &str) -> Result<(BTreeMap<String, Variable>, Vec<Problem>)> {
-        let (usable, problems) = self.choose(|name| refusal(name, allowed));
+        let Chosen { usable, problems } = self.choose(|name| refusal(name, allowed));
         let (fatal, left_out): (Vec<_>, _) = problems.into_iter().partition(Problem::fails_requests);
-        Problem::refuse(&fatal).map(|()| (usable, left_out))
+        Problem::refuse(&fatal)?;
+        Ok((usable, left_out))
     }
 }
 
+/// Returns why a name is not accepted under this value of `cfgstore.env_allow`, with a clause that follows the name.
 fn refusal(name: &str, allowed: &str) -> Option<(Reason, String)> {
-    let is_covered = matches(name, items(allowed));
-    let clause = if name.bytes().all(|byte| byte.is_ascii_digit()) {
+    if name.bytes().all(|byte| byte.is_ascii_digit()) {
         let clause = "which PHP would take for an array index; rename it";
         return Some((Reason::MalformedName, clause.to_owned()));
-    } else if items(allowed).any(|item| item == name) {
+    }
+    // Only an exact item allows a reserved name. A pattern with `*` does not.
+    if items(allowed).any(|item| item == name) {
         return None;
-    } else if controls_programs(name) {
+    }
+
+    let is_covered = matches(name, items(allowed));
+    let is_dangerous = controls_programs(name);
+    if is_covered && !is_dangerous {
+        return None;
+    }
+
+    let reason = if is_covered {
+        Reason::Reserved
+    } else {
+        Reason::NotAllowed
+    };
+    let clause = if is_dangerous {
         "can control PHP, the web server or other programs"
     } else {
-        (!is_covered).then_some("is not allowed")?
+        "is not allowed"
     };
     Some((
-        if is_covered {
-            Reason::Reserved
-        } else {
-            Reason::NotAllowed
-        },
+        reason,
         format!("which {clause}; remove it, or set cfgstore.env_allow=\"{allowed},{name}\""),
     ))
 }

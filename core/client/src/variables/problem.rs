@@ -1,7 +1,10 @@
-//! What keeps a stored value from becoming a variable.
+//! The reasons why a stored value cannot become an environment variable, and their messages.
+
+use cfgstore_environment::MAX_VARIABLE_BYTES;
 
 use crate::error::{Error, ErrorKind, Result};
 
+/// An error lists this many problems, and only counts the rest.
 const MAX_LISTED: usize = 20;
 
 /// The kind of a [`Problem`].
@@ -34,6 +37,52 @@ pub struct Problem {
     pub message: String,
 }
 
+/// What is wrong with one variable, before it is put into words.
+pub(super) enum Flaw<'a> {
+    /// Another member of the same rank gives the same name.
+    Duplicate {
+        other_origin: &'a str,
+    },
+    ZeroByte,
+    TooLong {
+        value_bytes: usize,
+    },
+    EmptyName,
+    /// The caller does not accept the name. The clause says why, and follows the name in the message.
+    RefusedName {
+        reason: Reason,
+        clause: String,
+    },
+}
+
+impl Flaw<'_> {
+    /// `origin` is the key and the path from which the variable `name` comes.
+    pub(super) fn into_problem(self, name: &str, origin: &str) -> Problem {
+        let (reason, text) = match self {
+            Flaw::Duplicate { other_origin } => (
+                Reason::Duplicate,
+                format!("and {other_origin} both give {name}; rename one"),
+            ),
+            Flaw::ZeroByte => (
+                Reason::MalformedValue,
+                "contains a zero byte, which a variable cannot hold".to_owned(),
+            ),
+            Flaw::TooLong { value_bytes } => (
+                Reason::MalformedValue,
+                format!(
+                    "has {value_bytes} bytes; the kernel's limit for a variable with its name is {MAX_VARIABLE_BYTES}"
+                ),
+            ),
+            Flaw::EmptyName => (
+                Reason::MalformedName,
+                "gives a variable without a name".to_owned(),
+            ),
+            Flaw::RefusedName { reason, clause } => (reason, format!("gives {name}, {clause}")),
+        };
+        Problem::new(name, reason, format!("{origin} {text}"))
+    }
+}
+
 impl Problem {
     pub(super) fn new(name: &str, reason: Reason, message: String) -> Problem {
         let name = Some(name.to_owned());
@@ -62,9 +111,12 @@ impl Problem {
 
     /// Returns the messages of the first problems, and a line that counts the rest.
     pub fn lines(problems: &[Problem]) -> Vec<String> {
-        let listed = problems.iter().take(MAX_LISTED).map(|it| it.message.clone());
-        let more = (problems.len() > MAX_LISTED).then(|| format!("and {} more", problems.len() - MAX_LISTED));
-        listed.chain(more).collect()
+        let listed = problems.iter().take(MAX_LISTED);
+        let mut lines = Vec::from_iter(listed.map(|problem| problem.message.clone()));
+        if problems.len() > MAX_LISTED {
+            lines.push(format!("and {} more", problems.len() - MAX_LISTED));
+        }
+        lines
     }
 
     /// Fails if there is any problem.

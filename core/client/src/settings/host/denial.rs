@@ -1,5 +1,9 @@
-//! Finds out why this process may not use a server's socket or mirror.
+//! Explains why the system has denied this process the socket or the mirror of the host's server.
+//!
+//! "Permission denied" alone does not say what to do. So this file finds the directory that is closed, and concludes
+//! the cause from its owner, its mode and its access list.
 
+use std::fs::Metadata;
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -16,63 +20,122 @@ pub fn explain_denial(path: &Path) -> String {
     explain_for_host(path) + cfgstore_os::container::entrypoint_advice()
 }
 
+/// Returns whether this process is denied entry to a directory.
+pub(super) fn may_not_enter(dir: &Path) -> bool {
+    let entered = dir.join(".").metadata();
+    entered.is_err_and(|error| error.kind() == ErrorKind::PermissionDenied)
+}
+
 fn explain_for_host(path: &Path) -> String {
     let user = sys::user_name(effective_user_id());
-    let rule = format!(
-        "for a site that this user runs, add --unix-user {user} to `sudo cfgctl env link`. For other keys, create a \
-         role, give cfgstored a rule such as --local-access user:{user}=ROLE (also a line of the file local-access in \
-         its data directory), and restart it. An administrator uses sudo"
-    );
     let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
-    let is_denied = |dir: &Path| {
-        let entered = dir.join(".").metadata();
-        entered.is_err_and(|error| error.kind() == ErrorKind::PermissionDenied)
-    };
+
+    // The outermost directory that cannot be entered is to blame, or else the path itself.
     let closed = path
         .ancestors()
-        .filter(|dir| is_denied(dir))
+        .filter(|dir| may_not_enter(dir))
         .last()
         .unwrap_or(&path);
-    let Ok(found) = closed.metadata() else {
+    let Ok(metadata) = closed.metadata() else {
         return format!(
             "user {user} may not search a directory that {} leads through",
             closed.display()
         );
     };
-    let (name, mode) = (closed.display(), found.mode() & 0o777);
-    let word = shell_word(closed);
-    let (owner, group) = (sys::user_name(found.uid()), cfgstore_os::group_name(found.gid()));
-    let is_in_group = sys::group_ids().contains(&found.gid());
-    let store = path.parent().unwrap_or(&path);
 
-    if !closed.starts_with(store) || found.uid() == effective_user_id() {
-        format!(
-            "user {user} may not use {name}, which belongs to {owner}:{group} and has mode {mode:o}: change its owner \
-             or mode, or choose another directory"
-        )
-    } else if sys::has_access_list(store) && mode & GROUP_BITS == 0 && closed == store {
-        format!(
-            "the mode {mode:o} of {name} disables the --local-access rules and the unix users of this host: restart cfgstored"
-        )
-    } else if sys::has_access_list(store) {
-        format!(
-            "this host has access rules or links with unix users, and none grants access to user {user}: {rule}"
-        )
-    } else if closed == store && (found.uid(), found.gid()) == (0, 0) {
-        format!(
-            "{name} belongs to root, as it does when root uses the store first: run `cfgctl stop --data-dir {word}` \
-             and `chown -R {user}: {word}` as root"
-        )
-    } else if mode & GROUP_BITS != 0 && !is_in_group {
-        format!("{name} is accessible only to user {owner} and the group {group}: {rule}")
-    } else if closed == store && is_in_group {
-        format!("{name} has mode {mode:o}, which excludes the group {group}: run `chmod 750 {word}`")
-    } else if closed == store {
-        format!("{name} has mode {mode:o}, which grants access only to user {owner}: {rule}")
-    } else {
-        format!(
-            "cfgstored grants access to its group {group} only while authentication is disabled and the directory of its \
-             socket has mode 750; otherwise, {rule}"
-        )
+    let data_dir = path.parent().unwrap_or(&path);
+    DenialCause::find(closed, &metadata, data_dir).sentence(&user, closed, &metadata)
+}
+
+/// Why a directory or a socket is closed to this user.
+#[derive(Clone, Copy)]
+enum DenialCause {
+    /// It lies above the data directory, or belongs to this user, so the server has not closed it.
+    OrdinaryPermissions,
+    /// The data directory has an access list, but a mode without rights for the group disables that list.
+    AccessListDisabled,
+    /// The access list has no entry for this user.
+    NotInAccessList,
+    /// Root has created the data directory, by using the store first.
+    CreatedByRoot,
+    /// It is open to a group to which this user does not belong.
+    NotInGroup,
+    /// This user is in the data directory's group, but the mode excludes that group.
+    GroupExcluded,
+    /// The data directory is open only to its owner.
+    OwnerOnly,
+    /// The server has closed its socket or mirror to its group.
+    ClosedByServer,
+}
+
+impl DenialCause {
+    /// `metadata` is that of `closed`, the path that is to blame.
+    fn find(closed: &Path, metadata: &Metadata, data_dir: &Path) -> DenialCause {
+        let is_in_group = sys::group_ids().contains(&metadata.gid());
+        let is_open_to_group = metadata.mode() & GROUP_BITS != 0;
+        let is_data_dir = closed == data_dir;
+
+        if !closed.starts_with(data_dir) || metadata.uid() == effective_user_id() {
+            DenialCause::OrdinaryPermissions
+        } else if sys::has_access_list(data_dir) {
+            if is_data_dir && !is_open_to_group {
+                DenialCause::AccessListDisabled
+            } else {
+                DenialCause::NotInAccessList
+            }
+        } else if is_data_dir && metadata.uid() == 0 && metadata.gid() == 0 {
+            DenialCause::CreatedByRoot
+        } else if is_open_to_group && !is_in_group {
+            DenialCause::NotInGroup
+        } else if is_data_dir && is_in_group {
+            DenialCause::GroupExcluded
+        } else if is_data_dir {
+            DenialCause::OwnerOnly
+        } else {
+            DenialCause::ClosedByServer
+        }
+    }
+
+    fn sentence(self, user: &str, closed: &Path, metadata: &Metadata) -> String {
+        let name = closed.display();
+        let word = shell_word(closed);
+        let mode = metadata.mode() & 0o777;
+        let owner = sys::user_name(metadata.uid());
+        let group = cfgstore_os::group_name(metadata.gid());
+        let how_to_grant = format!(
+            "for a site that this user runs, add --unix-user {user} to `sudo cfgctl env link`. For other keys, create a \
+             role, give cfgstored a rule such as --local-access user:{user}=ROLE (also a line of the file local-access in \
+             its data directory), and restart it. An administrator uses sudo"
+        );
+
+        match self {
+            DenialCause::OrdinaryPermissions => format!(
+                "user {user} may not use {name}, which belongs to {owner}:{group} and has mode {mode:o}: change its owner \
+                 or mode, or choose another directory"
+            ),
+            DenialCause::AccessListDisabled => format!(
+                "the mode {mode:o} of {name} disables the --local-access rules and the unix users of this host: restart cfgstored"
+            ),
+            DenialCause::NotInAccessList => format!(
+                "this host has access rules or links with unix users, and none grants access to user {user}: {how_to_grant}"
+            ),
+            DenialCause::CreatedByRoot => format!(
+                "{name} belongs to root, as it does when root uses the store first: run `cfgctl stop --data-dir {word}` \
+                 and `chown -R {user}: {word}` as root"
+            ),
+            DenialCause::NotInGroup => {
+                format!("{name} is accessible only to user {owner} and the group {group}: {how_to_grant}")
+            }
+            DenialCause::GroupExcluded => {
+                format!("{name} has mode {mode:o}, which excludes the group {group}: run `chmod 750 {word}`")
+            }
+            DenialCause::OwnerOnly => {
+                format!("{name} has mode {mode:o}, which grants access only to user {owner}: {how_to_grant}")
+            }
+            DenialCause::ClosedByServer => format!(
+                "cfgstored grants access to its group {group} only while authentication is disabled and the directory of its \
+                 socket has mode 750; otherwise, {how_to_grant}"
+            ),
+        }
     }
 }
