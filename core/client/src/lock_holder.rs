@@ -1,4 +1,4 @@
-//! Who holds a lock, as callers are told.
+//! The description of a lock's holder, which a refusal and the list of locks show to other callers.
 
 use std::fmt;
 

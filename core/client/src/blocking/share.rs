@@ -1,4 +1,5 @@
-//! Shared work for a blocking client.
+//! The blocking form of [`crate::Client::share`], with which workers divide a fixed number of parts among themselves.
+//! Each call runs its asynchronous counterpart to its end.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,7 @@
-//! Locks that rest on the lease of another lock. All of them end together, and for good.
+//! Locks that have no lease of their own, but rest on that of another lock.
+//!
+//! A worker of shared work, for example, has one lock with a lease, and a dependent lock for each of its parts. When
+//! the main lock is released or lost, all its dependents end with it, and none of them can recover.
 
 use std::sync::{Arc, Weak};
 
@@ -9,16 +12,16 @@ use tokio::sync::watch;
 use super::{Hold, Lock, RELEASED};
 use crate::error::Result;
 
-/// Refers to a lock without keeping it.
+/// Refers to the main lock without keeping it held.
 #[derive(Clone)]
 pub(crate) struct WeakLock {
     hold: Weak<Hold>,
-    /// Why the lock has ended. The hold cannot tell, because it can recover from a stall, and because a call of a
-    /// dependent lock can keep it beyond the release.
+    /// Why the main lock has ended, once it has. Its hold cannot be asked for that: a hold can recover from a stall,
+    /// and a running call of a dependent lock can keep it alive beyond the release.
     end: watch::Sender<Option<String>>,
 }
 
-/// Belongs to the lock on which others depend, and ends them when it is dropped.
+/// The main lock owns this. Dropping it ends all dependent locks.
 pub(super) struct Anchor(WeakLock);
 
 impl Drop for Anchor {
@@ -33,12 +36,15 @@ pub(crate) trait Part: Send + Sync {
     fn give_up(&self) -> BoxFuture<'_, Result<()>>;
 }
 
+/// What makes a [`Lock`] a dependent one.
 pub(super) struct Dependent {
+    /// The main lock.
     on: WeakLock,
     pub part: Option<Box<dyn Part>>,
 }
 
 impl Lock {
+    /// Makes this a main lock, and returns the handle from which dependent locks are created.
     pub(crate) fn weak(&mut self) -> WeakLock {
         let anchor = self.anchor.get_or_insert_with(|| {
             Anchor(WeakLock {
@@ -49,7 +55,7 @@ impl Lock {
         anchor.0.clone()
     }
 
-    /// Returns `None` unless this lock shares its lease.
+    /// Returns the handle of the main lock, if this lock is a main lock or a dependent one.
     pub(super) fn shared(&self) -> Option<&WeakLock> {
         let own = self.anchor.as_ref().map(|anchor| &anchor.0);
         own.or_else(|| Some(&self.dependent.as_ref()?.on))
@@ -118,7 +124,7 @@ impl WeakLock {
 }
 
 impl Dependent {
-    /// Returns `None` once the other lock has ended or the part is given up.
+    /// Returns what keeps the main lock's lease, or `None` once that lock has ended or the part is given up.
     pub fn hold(&self) -> Option<Arc<Hold>> {
         if self.on.end.borrow().is_some() || self.part.as_ref().is_some_and(|part| part.is_given_up()) {
             return None;

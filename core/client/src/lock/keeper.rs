@@ -1,4 +1,4 @@
-//! The task that follows the stream of a lock at the host's agent.
+//! The background task that watches over a lock which the host's agent keeps for this client, through one gRPC stream.
 //!
 //! The agent renews the lease, but an agent that stalls cannot say that it has stopped doing so. The keeper
 //! therefore asks how long the lease is valid, and counts each answer from the time of its question. When the
@@ -40,6 +40,7 @@ pub(super) struct Knowledge {
     pub waiting_since: Option<Instant>,
     /// `None` from the stop of an agent until the lock is resumed.
     pub link: Option<Link>,
+    /// Set once the lock has ended for good.
     pub end: Option<End>,
 }
 
@@ -143,8 +144,10 @@ impl Stream {
     }
 }
 
+/// The task for one lock.
 pub(super) struct Keeper {
     pub client: Client,
+    /// What the next agent needs to take the lock over.
     pub lock: pb::Resume,
     /// The store in which the lock was acquired, or 0 if its agent did not say.
     pub cluster_id: u64,
@@ -155,7 +158,7 @@ pub(super) struct Keeper {
 }
 
 impl Keeper {
-    /// Runs until the lock ends.
+    /// Follows the lock from agent to agent, until it ends.
     pub async fn run(self, mut stream: Stream) {
         let end = loop {
             let followed = tokio::select! {
@@ -173,6 +176,7 @@ impl Keeper {
                 Err(reason) => break End::Lost(reason),
             }
         };
+
         if matches!(end, End::Released) {
             stream.finish(&self.client);
         }
@@ -182,13 +186,15 @@ impl Keeper {
 
     /// Returns when a quarter of the remaining validity will have passed.
     fn next_question(&self) -> Instant {
-        let (now, valid_until) = (Instant::now(), self.knowledge.borrow().valid_until);
+        let now = Instant::now();
+        let valid_until = self.knowledge.borrow().valid_until;
         if now >= valid_until {
             return now;
         }
         now + ((valid_until - now) / 4).max(PAUSE)
     }
 
+    /// Notes that an answer is awaited from now on, unless an earlier one still is. Returns the present time.
     fn start_waiting(&self) -> Instant {
         let now = Instant::now();
         self.knowledge.send_modify(|known| {
@@ -197,20 +203,29 @@ impl Keeper {
         now
     }
 
+    /// Notes that the agent has gone, and that the next one is awaited.
     fn detach(&self, valid_until: Instant) {
         self.knowledge.send_modify(|known| {
-            (known.valid_until, known.link, known.waiting_since) = (valid_until, None, Some(Instant::now()));
+            known.valid_until = valid_until;
+            known.link = None;
+            known.waiting_since = Some(Instant::now());
         });
     }
 
+    /// Notes an answer about the lease's validity.
     fn learn(&self, valid_until: Instant) {
-        self.knowledge
-            .send_modify(|known| (known.valid_until, known.waiting_since) = (valid_until, None));
+        self.knowledge.send_modify(|known| {
+            known.valid_until = valid_until;
+            known.waiting_since = None;
+        });
     }
 
-    /// Checks the lock until it ends, or until the agent stops and leaves it to this client.
+    /// Asks the agent again and again how long the lock is valid. Returns `Ok` when the agent stops and leaves the lock
+    /// to this client, and `Err` when the lock ends.
     async fn follow(&self, stream: &mut Stream) -> Result<(), End> {
-        let (mut ask_at, mut unanswered) = (self.next_question(), None);
+        let mut ask_at = self.next_question();
+        // This is when the question was sent that has no answer yet.
+        let mut unanswered = None;
         loop {
             let message = tokio::select! {
                 biased;
@@ -221,9 +236,11 @@ impl Keeper {
                     continue;
                 }
             };
+
             // An agent that ends the stream in any other way than by detaching may have revoked the lease.
             let message = match message.map_err(|status| Failure::of(&status)) {
-                // An entrypoint restarts a crashed agent, which can tell. Until then, the lock does not count as valid.
+                // In a container, the entrypoint restarts a crashed agent, and the new one can tell whether the lock is
+                // still held. Until then, it does not count as valid.
                 Err(failure) if failure.broken && container::file(container::SETTINGS).is_some() => {
                     self.detach(Instant::now());
                     return Ok(());
@@ -232,6 +249,7 @@ impl Keeper {
             };
             let message =
                 message.ok_or_else(|| End::Lost("the agent closed the lock's stream".to_owned()))?;
+
             match message.response {
                 Some(Response::Valid(validity)) => {
                     stream.asked_at = unanswered.take().unwrap_or(stream.asked_at);
@@ -249,7 +267,7 @@ impl Keeper {
         }
     }
 
-    /// Learns the validity by renewing the lease through the agent, until the lease has ended.
+    /// For an agent that answers no checks, this learns the validity by renewing the lease, until the lease has ended.
     async fn renew(&self) -> End {
         loop {
             sleep_until(self.next_question()).await;
@@ -275,6 +293,7 @@ impl Keeper {
         }
     }
 
+    /// Makes one attempt. Returns `None` if it is worth trying again, and fails with the reason if the lock is lost.
     async fn try_to_resume(&self) -> Result<Option<Stream>, String> {
         let deadline = self.client.deadline();
         let connection = if self.client.always_driven() {
@@ -286,10 +305,12 @@ impl Keeper {
         let Ok(connection) = connection else {
             return Ok(None);
         };
+
         let resume = Request::Resume(self.lock.clone());
         match Stream::open(&self.client, connection.clone(), resume).await {
             Ok((stream, Some(Response::Acquired(held)))) => {
-                if self.cluster_id != 0 && ![0, self.cluster_id].contains(&held.cluster_id) {
+                let are_both_known = self.cluster_id != 0 && held.cluster_id != 0;
+                if are_both_known && held.cluster_id != self.cluster_id {
                     return Err(super::RESTORED.to_owned());
                 }
                 self.knowledge.send_replace(stream.knowledge(held.valid_ms));

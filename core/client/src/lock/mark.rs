@@ -1,8 +1,9 @@
-//! Shows the next agent that a lock is still in use, while its holder makes no call.
+//! When a host's agent restarts, the new one must find out which of the old one's locks are still in use, although
+//! their holders may be busy and make no call.
 //!
-//! The holder locks the byte of the agent's file [`LOCK_HOLDERS`] whose offset is the lease id. A process id would
-//! not do: a php-fpm worker outlives its request, a process keeps its id through `exec`, and an agent cannot see into
-//! other containers.
+//! So a holder leaves a mark: it locks the byte of the agent's file [`LOCK_HOLDERS`] whose offset is the lease id. A
+//! process id would not do: a php-fpm worker outlives its request, a process keeps its id through `exec`, and an agent
+//! cannot see into other containers.
 
 use std::os::fd::AsFd;
 use std::path::Path;
@@ -18,6 +19,7 @@ use crate::client::Client;
 use crate::fork::SocketFd;
 use crate::transport::endpoint::Endpoint;
 
+/// The mark of one lock.
 #[derive(Clone)]
 pub(super) struct Mark {
     /// If the file is out of reach, only the holder itself can resume the lock.
@@ -27,8 +29,10 @@ pub(super) struct Mark {
 
 impl Mark {
     pub fn set(client: &Client, held: &pb::Acquired) -> Mark {
-        let (file, lease) = (open(client, Path::new(&held.data_dir)), held.lease);
-        let mark = Mark { file, lease };
+        let mark = Mark {
+            file: open(client, Path::new(&held.data_dir)),
+            lease: held.lease,
+        };
         mark.lock(ByteLock::Shared);
         mark
     }
@@ -44,19 +48,24 @@ impl Mark {
     }
 }
 
+/// Opens the agent's file. The locks of one client share one descriptor.
 fn open(client: &Client, data_dir: &Path) -> Option<Arc<SocketFd>> {
-    let (Endpoint::Unix(socket), true) = (&client.connections().endpoints()[0], data_dir.is_absolute())
-    else {
+    let Endpoint::Unix(socket) = &client.connections().endpoints()[0] else {
         return None;
     };
+    if !data_dir.is_absolute() {
+        return None;
+    }
     let mut shared = client.lock_holders().lock().ignore_poison();
-    shared.upgrade().or_else(|| {
-        let flags = OFlags::CLOEXEC | OFlags::NOFOLLOW | OFlags::NONBLOCK;
-        let open = |path| rustix::fs::open(path, flags, Mode::empty()).ok();
-        // A container may have the agent's directory at another path.
-        let file = open(socket.with_file_name(LOCK_HOLDERS)).or_else(|| open(data_dir.join(LOCK_HOLDERS)))?;
-        let file = Arc::new(SocketFd::duplicate(file.as_fd()).ok()?);
-        *shared = Arc::downgrade(&file);
-        Some(file)
-    })
+    if let Some(file) = shared.upgrade() {
+        return Some(file);
+    }
+
+    // A container may have the agent's directory at another path, so the place beside the socket is tried first.
+    let flags = OFlags::CLOEXEC | OFlags::NOFOLLOW | OFlags::NONBLOCK;
+    let open = |path| rustix::fs::open(path, flags, Mode::empty()).ok();
+    let file = open(socket.with_file_name(LOCK_HOLDERS)).or_else(|| open(data_dir.join(LOCK_HOLDERS)))?;
+    let file = Arc::new(SocketFd::duplicate(file.as_fd()).ok()?);
+    *shared = Arc::downgrade(&file);
+    Some(file)
 }

@@ -1,4 +1,7 @@
-//! Finds out who holds a lock that was refused.
+//! Finds out who holds a lock that a caller did not get, so that the error can name that process.
+//!
+//! The callers of a lock form a queue of keys below its name. The oldest key holds the lock, and its value describes
+//! the holder.
 
 use bytes::Bytes;
 use cfgstore_proto::cfgstore::v1::LockHolders;
@@ -52,6 +55,7 @@ pub(super) async fn read_holder(client: &Client, name: &[u8], own_lease: i64) ->
     }
 }
 
+/// Reads the oldest key in the queue of a lock.
 async fn holding_entry(client: &Client, name: &[u8]) -> Result<Option<KeyValue>> {
     let first = async |request| {
         let found = client.read_range(Call::read("lock", b""), request).await;

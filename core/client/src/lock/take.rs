@@ -1,4 +1,8 @@
-//! Takes a lock with one call and one commit, which only members of cfgstore offer.
+//! Takes a lock with the call `Locks/Take`, which only members of cfgstore offer.
+//!
+//! In one commit, the member grants a lease and adds an entry to the lock's queue. The call is a stream: its first
+//! response says that the lock is acquired, refused or queued for, and a queued caller gets another when its turn
+//! comes.
 
 use std::sync::atomic::AtomicI64;
 use std::sync::atomic::Ordering::Relaxed;
@@ -26,6 +30,9 @@ use crate::transport::connection::Connection;
 use crate::transport::refusal::{Effect, Failure};
 use crate::transport::replaced::StoreRevision;
 
+/// Takes the lock with the full name `key`. `name` is for messages, and `holder` is the value that describes the
+/// caller.
+///
 /// Fails with [`Unsupported`](ErrorKind::Unsupported) at etcd and at older members.
 pub(super) async fn take(
     client: &Client,
@@ -40,15 +47,18 @@ pub(super) async fn take(
             Ok(joined) => joined,
             Err(refusal) => return Ok(Err(refusal)),
         };
+
         if call.latest.state() == State::Queued {
             let deadline = *wait_deadline.get_or_insert(Instant::now() + options.wait.min(LONGEST_WAIT));
             match timeout_at(deadline, wait(client, key, &hold, &mut call)).await {
                 Ok(true) => {}
-                // The next entry needs another lease. If the failure lasts, the next call reports it.
+                // The place in the queue is lost, so the caller joins again with another lease. If the failure lasts,
+                // that call reports it.
                 Ok(false) => continue,
                 Err(_) => return Box::pin(give_up(client, key, &hold)).await.map(Err),
             }
         }
+
         if call.latest.state() != State::Acquired || hold.lost().is_some() {
             return Err(ended_during_wait(name));
         }
@@ -128,7 +138,8 @@ impl OpenCall {
         connection: Connection,
         request: TakeRequest,
     ) -> std::result::Result<Response<Self>, Status> {
-        let (mut locks, sent_at) = (on!(LocksClient, connection.clone()), Instant::now());
+        let mut locks = on!(LocksClient, connection.clone());
+        let sent_at = Instant::now();
         let mut responses = locks.take(request).await?.into_inner();
         Ok(Response::new(OpenCall {
             connection,
@@ -156,11 +167,11 @@ async fn join(
     options: &LockOptions,
 ) -> Result<Answer<(LeaseHold, OpenCall)>> {
     client.connections().test_shared(client.deadline()).await?;
-    let unclaimed = Unclaimed {
+    let unclaimed = UnclaimedLease {
         client,
         lease: AtomicI64::new(0),
     };
-    // The ids stay below those of expiring keys, even after many attempts.
+    // Each attempt has a new lease id. The shift keeps the ids below those of expiring keys, even after many attempts.
     let next_lease = AtomicI64::new((random()? >> 2).cast_signed() + 1);
     let attempt = |connection| {
         let request = TakeRequest {
@@ -172,37 +183,40 @@ async fn join(
         };
         unclaimed.attempt(connection, request)
     };
+
     // Each attempt undoes the previous one, so the call is repeated like a read.
     let call = client.call(Call::read("lock", b""), attempt).await?;
     if call.latest.state() == State::Refused {
         unclaimed.lease.store(0, Relaxed);
         return Ok(Err(LockRefusal::reported(call.latest.holders)));
     }
-    let (lease, ttl) = (
-        unclaimed.lease.load(Relaxed),
-        Duration::from_secs(call.latest.ttl_secs.unsigned_abs()),
-    );
+
+    let lease = unclaimed.lease.load(Relaxed);
+    let ttl = Duration::from_secs(call.latest.ttl_secs.unsigned_abs());
     let mut since = call.sent_at;
     if since.elapsed() > ttl / 3 {
-        // A slow commit has used up time that the caller needs.
+        // A slow commit has used up much of the lease's time, so the lease is renewed before the caller relies on it.
         since = Instant::now();
         client
             .lease_renew(lease)
             .await?
             .ok_or_else(|| ended_during_wait(name))?;
     }
+
     unclaimed.lease.store(0, Relaxed);
     let hold = LeaseHold::renewing(client, lease, since, ttl, Some(call.position().cluster_id));
     Ok(Ok((hold, call)))
 }
 
-/// A lease that may be in the queue although nobody renews it, or 0. It is revoked on drop.
-struct Unclaimed<'a> {
+/// The lease of the latest attempt to join the queue, while it may be in the queue although nobody renews it. Otherwise
+/// it is 0. Such a lease is revoked on drop, as when the call fails or is cancelled.
+struct UnclaimedLease<'a> {
     client: &'a Client,
     lease: AtomicI64,
 }
 
-impl Unclaimed<'_> {
+impl UnclaimedLease<'_> {
+    /// Revokes the lease of the previous attempt, and sends the request.
     async fn attempt(
         &self,
         connection: Connection,
@@ -210,13 +224,14 @@ impl Unclaimed<'_> {
     ) -> std::result::Result<Response<OpenCall>, Status> {
         let id = self.lease.load(Relaxed);
         if id != 0 {
-            // Its entry would make the lock look held.
+            // The previous attempt's entry would make the lock look held.
             let mut leases = on!(LeaseClient, connection.clone());
             match leases.lease_revoke(LeaseRevokeRequest { id }).await {
                 Err(status) if status.code() != Code::NotFound => return Err(status),
                 _ => {}
             }
         }
+
         self.lease.store(request.lease, Relaxed);
         OpenCall::open(connection, request).await.inspect_err(|status| {
             if Failure::of(status).effect != Effect::Unknown {
@@ -226,7 +241,7 @@ impl Unclaimed<'_> {
     }
 }
 
-impl Drop for Unclaimed<'_> {
+impl Drop for UnclaimedLease<'_> {
     fn drop(&mut self) {
         match *self.lease.get_mut() {
             0 => {}

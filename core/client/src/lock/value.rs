@@ -22,8 +22,9 @@ const END_OF_TIME_UNIX_MS: i64 = 253_402_300_800_000;
 /// A random name of this process. Two containers can have the same host name and process id.
 static INSTANCE: ForkLocal<String> = ForkLocal::new();
 
+/// The stored form of a [`LockHolder`].
 #[derive(Serialize, Deserialize)]
-struct Value {
+struct HolderRecord {
     v: u32,
     host: String,
     pid: u32,
@@ -35,7 +36,7 @@ struct Value {
 /// Describes this process as a caller that asks for a lock now.
 pub(crate) fn describe_caller(client: &Client) -> Result<Bytes> {
     let instance = INSTANCE.get_or_try_init(|| sys::random().map(|number| format!("{number:016x}")))?;
-    let value = Value {
+    let value = HolderRecord {
         v: VERSION,
         host: harmless(&sys::host_name(), LockHolder::MAX_HOST_BYTES),
         pid: std::process::id(),
@@ -52,7 +53,7 @@ pub(crate) fn parse_holder(value: &[u8]) -> Option<LockHolder> {
     if value.len() > MAX_HOLDER_BYTES {
         return None;
     }
-    let value: Value = serde_json::from_slice(value).ok()?;
+    let value: HolderRecord = serde_json::from_slice(value).ok()?;
     if value.v != VERSION || !(0..END_OF_TIME_UNIX_MS).contains(&value.since_ms) {
         return None;
     }
@@ -80,7 +81,7 @@ fn harmless(text: &str, max_bytes: usize) -> String {
     text.chars().take(max_bytes).map(replace).collect()
 }
 
-/// chrono's own clock panics before 1970.
+/// Returns the time. This does not use chrono's clock, which panics before 1970.
 fn now_unix_ms() -> i64 {
     let elapsed = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
     elapsed.as_millis().try_into().unwrap_or(i64::MAX)
@@ -92,7 +93,7 @@ mod tests {
 
     #[test]
     fn the_longest_description_fits() {
-        let value = Value {
+        let value = HolderRecord {
             v: VERSION,
             host: "\"".repeat(LockHolder::MAX_HOST_BYTES),
             pid: u32::MAX,

@@ -1,8 +1,10 @@
-//! The name of the lock that keeps a reader's or writer's lease alive: `…##rwlock/holds/[try-]<read|write>-<random>`.
+//! Builds and parses the names of "holds". A hold is the ordinary lock that keeps the lease of a reader, a writer or a
+//! queue's worker alive.
 //!
-//! It tells a member to add the caller to its sets in the same commit, and to refuse by a read one that does not wait.
-//! Older servers and etcd see an ordinary lock, and leave both to the client. `…##queue/holds/take-<random>` enters a
-//! worker into its queue in the same way.
+//! The name says what the caller wants: `…##rwlock/holds/[try-]<read|write>-<random>` for a reader-writer lock, and
+//! `…##queue/holds/take-<random>` for a queue. A member that reads this adds the caller to the right sets of keys in
+//! the same commit, and refuses by a read a caller that does not wait. Older servers and etcd see only an ordinary
+//! lock, and leave both steps to the client.
 
 use super::keys::{HOLDS, PARTICIPANTS, WAITING, WRITERS};
 
@@ -18,9 +20,10 @@ pub struct ReadWriteClaim {
     pub waits: bool,
 }
 
-/// Splits the name of a hold into the prefix of its recipe, which must be of this kind, and the rest.
+/// Splits the name of a hold into the prefix of its lock or queue, which must end with `kind`, and the last part.
 fn split<'a>(name: &'a [u8], kind: &[u8]) -> Option<(&'a [u8], &'a [u8])> {
-    let (set, own) = name.split_at(name.iter().rposition(|&byte| byte == b'/')? + 1);
+    let last_slash = name.iter().rposition(|&byte| byte == b'/')?;
+    let (set, own) = name.split_at(last_slash + 1);
     let base = set.strip_suffix(HOLDS.as_bytes())?;
     base.ends_with(kind).then_some((base, own))
 }
@@ -35,21 +38,29 @@ pub fn sets_of_hold(name: &[u8]) -> Option<(&'static [&'static str], &[u8])> {
 
 /// Returns whether the holder of one lock can keep out a caller of the other. Any reader may have become a writer.
 pub fn locks_contend(name: &[u8], other: &[u8]) -> bool {
-    name == other
-        || split(name, READ_WRITE)
-            .zip(split(other, READ_WRITE))
-            .is_some_and(|(a, b)| a.0 == b.0)
+    if name == other {
+        return true;
+    }
+    match (split(name, READ_WRITE), split(other, READ_WRITE)) {
+        (Some((base, _)), Some((other_base, _))) => base == other_base,
+        _ => false,
+    }
 }
 
 impl ReadWriteClaim {
     /// Returns the claim in the name of a hold, and the prefix of its sets.
     pub fn parse(name: &[u8]) -> Option<(ReadWriteClaim, &[u8])> {
         let (base, own) = split(name, READ_WRITE)?;
+        let waits = !own.starts_with(b"try-");
         let kind = own.strip_prefix(b"try-").unwrap_or(own);
-        let (writes, waits) = (kind.starts_with(b"write-"), kind == own);
-        (writes || kind.starts_with(b"read-")).then_some((ReadWriteClaim { writes, waits }, base))
+        let writes = kind.starts_with(b"write-");
+        if !writes && !kind.starts_with(b"read-") {
+            return None;
+        }
+        Some((ReadWriteClaim { writes, waits }, base))
     }
 
+    /// Returns the start of the last part of the hold's name, such as `try-read-`.
     pub(super) fn tag(self) -> String {
         let kind = if self.writes { "write-" } else { "read-" };
         [if self.waits { "" } else { "try-" }, kind].concat()
@@ -57,7 +68,11 @@ impl ReadWriteClaim {
 
     /// Returns the sets that the caller joins. The first is that of all participants.
     pub(super) fn joins(self) -> &'static [&'static str] {
-        &[PARTICIPANTS, WRITERS][..=self.writes.into()]
+        if self.writes {
+            &[PARTICIPANTS, WRITERS]
+        } else {
+            &[PARTICIPANTS]
+        }
     }
 
     /// Returns the set of all participants, whose values describe them, and the set of the writers.

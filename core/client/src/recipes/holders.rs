@@ -1,4 +1,8 @@
-//! Tells the holders of a reader-writer lock or a semaphore from its waiters, and reads them for a refusal.
+//! Decides which participants of a reader-writer lock or a semaphore hold it, and which only wait. A refusal uses this
+//! to name a holder.
+//!
+//! Each participant has a key on its lease, whose create revision is its place in line. A writer, and a waiter for a
+//! permit, also has a key in a second set.
 
 use cfgstore_proto::etcdserverpb::{RangeRequest, RangeResponse};
 use cfgstore_proto::mvccpb::KeyValue;

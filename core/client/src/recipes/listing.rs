@@ -1,4 +1,7 @@
 //! Lists the holders and waiters of locks, reader-writer locks and semaphores.
+//!
+//! The store keeps no such list. Each caller has keys on its lease below the lock's name, so this file reads those
+//! keys, groups them by lock, and works out from their order who holds it.
 
 mod read;
 
@@ -73,7 +76,7 @@ pub struct LockCaller {
 
 /// What a key says about its caller.
 #[derive(Clone, Copy, PartialEq)]
-enum Role {
+enum KeyRole {
     /// It takes part, and the key's value describes it.
     Caller,
     /// It is a writer of a reader-writer lock, or waits for a permit.
@@ -81,15 +84,15 @@ enum Role {
 }
 
 /// The lock to which a key belongs.
-struct Place {
+struct KeyPlace {
     name: Bytes,
     kind: LockKind,
-    role: Role,
+    role: KeyRole,
 }
 
-/// The keys of one lock, by [`Role`].
+/// The keys of one lock, by [`KeyRole`].
 #[derive(Default)]
-struct Entries {
+struct LockKeys {
     callers: Vec<KeyValue>,
     marked: Vec<KeyValue>,
 }
@@ -102,13 +105,13 @@ impl Client {
         let is_wanted = |key: &Bytes| place_of(key).is_some_and(|place| place.name.starts_with(&prefix));
         let keys = read::leased_keys(self, &[LOCK_PREFIX, &prefix].concat(), is_wanted).await?;
 
-        let mut locks: BTreeMap<(Bytes, LockKind), Entries> = BTreeMap::new();
+        let mut locks: BTreeMap<(Bytes, LockKind), LockKeys> = BTreeMap::new();
         for kv in keys {
             let Some(place) = place_of(&kv.key) else { continue };
             let entries = locks.entry((place.name, place.kind)).or_default();
             match place.role {
-                Role::Caller => entries.callers.push(kv),
-                Role::Marked => entries.marked.push(kv),
+                KeyRole::Caller => entries.callers.push(kv),
+                KeyRole::Marked => entries.marked.push(kv),
             }
         }
 
@@ -119,8 +122,9 @@ impl Client {
     }
 }
 
-/// Returns `None` for a key that says nothing about the callers of a lock.
-fn place_of(key: &Bytes) -> Option<Place> {
+/// Finds the lock to which a key belongs. The key is `NAME/LEASE` for an exclusive lock, and `NAME##KIND/SET/LEASE` for
+/// the others. Returns `None` for a key that says nothing about the callers of a lock.
+fn place_of(key: &Bytes) -> Option<KeyPlace> {
     let path = key.strip_prefix(LOCK_PREFIX)?;
     let (queue, lease) = path.split_at(path.iter().rposition(|&byte| byte == b'/')? + 1);
     if lease.is_empty() || !lease.iter().all(u8::is_ascii_hexdigit) {
@@ -128,7 +132,7 @@ fn place_of(key: &Bytes) -> Option<Place> {
     }
 
     let find = |mark: &str| queue.windows(mark.len()).position(|part| part == mark.as_bytes());
-    let place = |name_bytes: usize, kind, role| Place {
+    let place = |name_bytes: usize, kind, role| KeyPlace {
         name: key.slice_ref(&queue[..name_bytes]),
         kind,
         role,
@@ -139,8 +143,8 @@ fn place_of(key: &Bytes) -> Option<Place> {
     ] {
         let Some(name_bytes) = find(mark) else { continue };
         return match &queue[name_bytes + mark.len()..] {
-            set if set == PARTICIPANTS.as_bytes() => Some(place(name_bytes, kind, Role::Caller)),
-            set if set == marked_set.as_bytes() => Some(place(name_bytes, kind, Role::Marked)),
+            set if set == PARTICIPANTS.as_bytes() => Some(place(name_bytes, kind, KeyRole::Caller)),
+            set if set == marked_set.as_bytes() => Some(place(name_bytes, kind, KeyRole::Marked)),
             _ => None,
         };
     }
@@ -148,10 +152,10 @@ fn place_of(key: &Bytes) -> Option<Place> {
     if OTHER_RECIPES.into_iter().any(|mark| find(mark).is_some()) {
         return None;
     }
-    Some(place(queue.len() - 1, LockKind::Exclusive, Role::Caller))
+    Some(place(queue.len() - 1, LockKind::Exclusive, KeyRole::Caller))
 }
 
-impl Entries {
+impl LockKeys {
     fn into_lock(mut self, name: Bytes, kind: LockKind) -> ListedLock {
         self.callers.sort_by_key(|caller| caller.create_revision);
         let mut lock = ListedLock {

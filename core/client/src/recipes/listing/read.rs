@@ -1,4 +1,7 @@
-//! Reads the keys of locks, but not the jobs of the queues that lie among them.
+//! Reads the keys of locks for a listing.
+//!
+//! The jobs of queues lie among those keys, and may be many and large. So the names are read first, skipping each
+//! queue's jobs, and then only the wanted values.
 
 use bytes::Bytes;
 use cfgstore_common::namespace::JOBS;
@@ -61,8 +64,8 @@ pub(super) async fn leased_keys(
     }
 
     let mut found = Vec::new();
-    for some in keys.chunks(VALUES_PER_CALL) {
-        found.extend(with_values(client, some, read_at).await?);
+    for batch in keys.chunks(VALUES_PER_CALL) {
+        found.extend(with_values(client, batch, read_at).await?);
     }
     Ok(found)
 }
@@ -85,6 +88,7 @@ async fn readable_spans(client: &Client, prefix: &[u8]) -> Result<Vec<Span>> {
         let end = match &range.range_end[..] {
             // A permission on one key covers no queue.
             [] => continue,
+            // In etcd's format, this range has no end.
             [0] => whole.end.clone(),
             _ => range.range_end.min(whole.end.clone()),
         };
@@ -107,6 +111,7 @@ fn key_after(key: &[u8]) -> Bytes {
     }
 }
 
+/// Reads several keys at a revision, in one transaction.
 async fn with_values(client: &Client, keys: &[Bytes], revision: i64) -> Result<Vec<KeyValue>> {
     let read = |key: &Bytes| RequestOp {
         request: Some(Request::RequestRange(RangeRequest {

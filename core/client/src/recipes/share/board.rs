@@ -1,4 +1,7 @@
-//! The keys of shared work, and what they say.
+//! The keys through which workers share a fixed number of parts of some work, and their parsed form, the [`Board`].
+//!
+//! Each worker has one key that admits it. Each part has a queue of keys: the oldest belongs to the part's owner, or
+//! primary, and the others to its standbys. All keys are on their workers' leases, so they go when a worker ends.
 
 use bytes::Bytes;
 use cfgstore_proto::etcdserverpb::RangeRequest;
@@ -11,10 +14,10 @@ use crate::recipes::keys::Keys;
 pub(super) const STATE: &str = "state/";
 /// The admitted workers. Each value is the [`Shape`].
 pub(super) const WORKERS: &str = "state/workers/";
-/// The entries of all queues. A value is empty or a [`Request`].
+/// The entries of all queues. A value is empty or a [`RoleRequest`].
 const PARTS: &str = "state/parts/";
 
-// Every call reads all keys, and every change wakes all waiting workers.
+// These limits are low, because every call reads all keys, and every change wakes all waiting workers.
 const MAX_PARTS: i64 = 1024;
 const MAX_STANDBYS: i64 = 4;
 pub(super) const MAX_WORKERS: usize = 256;
@@ -29,10 +32,12 @@ pub(super) struct Shape {
 impl Shape {
     pub fn new(parts: i64, standbys: i64) -> Result<Shape> {
         let checked = |name, number: i64, min, max| {
-            let kind = match number {
-                _ if number < min => ErrorKind::InvalidArgument,
-                _ if number > max => ErrorKind::TooLarge,
-                _ => return Ok(number as usize),
+            let kind = if number < min {
+                ErrorKind::InvalidArgument
+            } else if number > max {
+                ErrorKind::TooLarge
+            } else {
+                return Ok(number as usize);
             };
             Err(Error::new(
                 kind,
@@ -52,20 +57,21 @@ impl Shape {
 
 /// A worker's key in the queue of a part.
 #[derive(Debug, Clone)]
-pub(super) struct Entry {
+pub(super) struct QueueEntry {
     pub key: Bytes,
     /// The worker's lease.
     pub worker: i64,
-    /// The create revision.
+    /// The create revision, which orders the queue and is the owner's fencing token.
     pub token: i64,
     /// The revision of the last write.
     pub written: i64,
-    pub request: Option<Request>,
+    pub request: Option<RoleRequest>,
 }
 
-/// Asks the worker of an older entry for its role.
+/// The value with which a worker asks the worker of an older entry in the same queue to hand over its role.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Request {
+pub(super) struct RoleRequest {
+    /// Whether the role is that of the primary, and not that of a standby.
     pub for_primary: bool,
     /// The token of that entry.
     pub token: i64,
@@ -73,16 +79,16 @@ pub(super) struct Request {
     pub is_ready: bool,
 }
 
-impl Request {
+impl RoleRequest {
     pub fn text(self) -> String {
         let role = if self.for_primary { "primary" } else { "standby" };
         let state = if self.is_ready { "ready" } else { "preparing" };
         format!("{role} {} {state}", self.token)
     }
 
-    fn parse(value: &[u8]) -> Option<Request> {
+    fn parse(value: &[u8]) -> Option<RoleRequest> {
         let mut words = std::str::from_utf8(value).ok()?.split(' ');
-        Some(Request {
+        Some(RoleRequest {
             for_primary: words.next()? == "primary",
             token: words.next()?.parse().ok()?,
             is_ready: words.next()? == "ready",
@@ -95,7 +101,7 @@ pub(super) struct Board {
     /// The leases of the workers, oldest worker first.
     pub workers: Vec<i64>,
     /// The entries of each part, oldest first.
-    pub queues: Vec<Vec<Entry>>,
+    pub queues: Vec<Vec<QueueEntry>>,
     pub standbys: usize,
 }
 
@@ -104,22 +110,24 @@ impl Board {
     pub fn read(keys: &Keys, shape: Shape, kvs: &[KeyValue]) -> Board {
         let mut workers: Vec<_> = workers(keys, kvs).collect();
         workers.sort_by_key(|kv| kv.create_revision);
+
         let mut queues = vec![Vec::new(); shape.parts];
         let prefix = keys.entry(PARTS, "");
         for kv in kvs {
             if let Some(queue) = part_of(&kv.key, &prefix).and_then(|part| queues.get_mut(part)) {
-                queue.push(Entry {
+                queue.push(QueueEntry {
                     key: kv.key.clone(),
                     worker: kv.lease,
                     token: kv.create_revision,
                     written: kv.mod_revision,
-                    request: Request::parse(&kv.value),
+                    request: RoleRequest::parse(&kv.value),
                 });
             }
         }
         for queue in &mut queues {
             queue.sort_by_key(|entry| entry.token);
         }
+
         Board {
             workers: workers.iter().map(|kv| kv.lease).collect(),
             queues,
@@ -128,6 +136,7 @@ impl Board {
     }
 }
 
+/// Selects the keys of [`WORKERS`].
 pub(super) fn workers<'a>(keys: &Keys, kvs: &'a [KeyValue]) -> impl Iterator<Item = &'a KeyValue> + use<'a> {
     let prefix = keys.entry(WORKERS, "");
     kvs.iter().filter(move |kv| kv.key.starts_with(&prefix))
@@ -139,11 +148,14 @@ pub(super) fn new_key(keys: &Keys, part: usize, lease: i64, revision: i64) -> By
     keys.entry(PARTS, format!("{part}-{lease:x}-{revision}"))
 }
 
+/// Returns the number of the part in a key that [`new_key`] has made.
 fn part_of(key: &[u8], prefix: &[u8]) -> Option<usize> {
     let name = std::str::from_utf8(key.strip_prefix(prefix)?).ok()?;
-    name.split_once('-')?.0.parse().ok()
+    let (part, _) = name.split_once('-')?;
+    part.parse().ok()
 }
 
+/// Returns the request for all keys of a set, with their values.
 pub(super) fn with_values(keys: &Keys, set: &str) -> RangeRequest {
     RangeRequest {
         keys_only: false,

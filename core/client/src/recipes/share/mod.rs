@@ -41,7 +41,7 @@ use crate::lock::{self, Lock, WeakLock};
 use crate::sys::random;
 use crate::transport::replaced::StoreRevision;
 use board::{STATE, Shape, WORKERS};
-use worker::{Next, Owned, Worker};
+use worker::{Decision, OwnedPart, Worker};
 
 const KIND: &str = "share";
 /// A worker that loses a race pauses for a random time, whose bound doubles with each loss within these limits.
@@ -50,9 +50,9 @@ const MAX_BACKOFF: Duration = Duration::from_millis(320);
 
 /// One worker's place in shared work. See [`Client::share`].
 #[derive(Clone)]
-pub struct Share(Arc<Inner>);
+pub struct Share(Arc<ShareState>);
 
-struct Inner {
+struct ShareState {
     me: Participant,
     lock: WeakLock,
     /// Never locked during a wait, so that signal handlers may use the share.
@@ -86,7 +86,7 @@ impl Client {
     ) -> Result<(Lock, Share)> {
         let shape = Shape::new(parts, standbys)?;
         let (mut lock, me) = Participant::join(self, Keys::new(self, KIND, name)?, ttl, &[], b"").await?;
-        let share = Share(Arc::new(Inner {
+        let share = Share(Arc::new(ShareState {
             worker: Mutex::new(Worker::new(me.keys.clone(), me.lease, shape, ttl)),
             lock: lock.weak(),
             me,
@@ -104,9 +104,11 @@ impl Client {
     /// [`LockLost`](crate::ErrorKind::LockLost) once the worker has ended. After any other error, the parts of the
     /// previous result are still held, and the call can be repeated.
     pub async fn rebalance(&self, share: &Share, wait: Duration) -> Result<Assignment> {
-        let Inner { me, lock, .. } = &*share.0;
+        let ShareState { me, lock, .. } = &*share.0;
         me.check_process()?;
         let _turn = share.turn()?;
+
+        // The worker must be alive before, during and after the work.
         let mut alive = lock.dependent(me.keys.label(), None);
         alive.confirm().await?;
         let (roles, revision) = tokio::select! {
@@ -115,6 +117,7 @@ impl Client {
             settled = Box::pin(share.settle(self, wait)) => settled.map_err(|error| share.end_if_gone(error).without_effect())?,
         };
         alive.confirm().await?;
+
         // Nothing may wait or fail from here on, because the next call assumes that the caller saw this result.
         let parts = roles
             .primary
@@ -148,6 +151,7 @@ impl Share {
         self.0.worker.lock().ignore_poison()
     }
 
+    /// Admits one call of [`Client::rebalance`] at a time.
     fn turn(&self) -> Result<Turn<'_>> {
         if self.0.is_rebalancing.swap(true, SeqCst) {
             let label = self.0.me.keys.label();
@@ -158,7 +162,8 @@ impl Share {
         Ok(Turn(&self.0.is_rebalancing))
     }
 
-    /// The server can report the worker's end before the hold of its lease notices anything.
+    /// Ends the worker's locks if an error says that the worker has ended. The server can report that before the hold
+    /// of the lease notices anything.
     fn end_if_gone(&self, error: Error) -> Error {
         if error.kind == ErrorKind::LockLost {
             self.0.lock.end(GONE);
@@ -166,6 +171,7 @@ impl Share {
         error
     }
 
+    /// Adds the worker to the admitted ones, and tries again if another worker was faster.
     async fn enter(&self, client: &Client) -> Result<Option<()>> {
         let me = &self.0.me;
         let mut waiter = Waiter::new(client, me, Duration::ZERO);
@@ -179,26 +185,30 @@ impl Share {
         }
     }
 
-    /// Returns the worker's roles, and the revision at which it has them.
+    /// Reads and writes until the worker has nothing to change, and waits for a change of its roles. Returns the roles,
+    /// and the revision at which it has them.
     async fn settle(&self, client: &Client, wait: Duration) -> Result<(worker::Roles, i64)> {
         let me = &self.0.me;
         let mut waiter = Waiter::new(client, me, wait);
-        let (mut backoff, mut is_full) = (FIRST_BACKOFF, false);
+        let mut backoff = FIRST_BACKOFF;
+        let mut is_store_full = false;
         loop {
             let [state] = waiter.read([board::with_values(&me.keys, STATE)]).await?;
-            // Claims can wait for the next call, so a worker that keeps losing races does not overrun its wait for them.
-            // Nor does a full store, which refuses them, keep the worker from its own parts.
-            let may_claim = !take(&mut is_full) && (backoff < MAX_BACKOFF || !waiter.is_over());
+
+            // Claims for more work can wait for the next call. So they are left out when a full store has just refused
+            // them, and when the worker keeps losing races although its time is over.
+            let was_refused = take(&mut is_store_full);
+            let may_claim = !was_refused && (backoff < MAX_BACKOFF || !waiter.is_over());
             let next = self
                 .worker()
                 .next(&state.kvs, waiter.revision, Instant::now(), may_claim)?;
             match next {
-                Next::Write(step) => match self.write(client, step, &mut backoff).await {
+                Decision::Write(step) => match self.write(client, step, &mut backoff).await {
                     Ok(()) => {}
-                    Err(error) if error.kind == ErrorKind::Exhausted && may_claim => is_full = true,
+                    Err(error) if error.kind == ErrorKind::Exhausted && may_claim => is_store_full = true,
                     Err(error) => waiter.retry_after(error.without_effect()).await?,
                 },
-                Next::Settled(roles) => {
+                Decision::Settled(roles) => {
                     let is_new = roles != *self.worker().reported();
                     if is_new || !waiter.changed(me.keys.all(STATE)).await? {
                         return Ok((roles, waiter.revision));
@@ -219,7 +229,8 @@ impl Share {
         Ok(())
     }
 
-    fn lock_of(&self, client: &Client, owned: &Owned) -> (i64, Lock) {
+    /// Returns the number of a part, and the lock through which the caller holds it.
+    fn lock_of(&self, client: &Client, owned: &OwnedPart) -> (i64, Lock) {
         let part = Part {
             client: client.clone(),
             share: self.clone(),
@@ -251,7 +262,7 @@ impl Drop for Turn<'_> {
 struct Part {
     client: Client,
     share: Share,
-    owned: Owned,
+    owned: OwnedPart,
 }
 
 impl lock::Part for Part {
@@ -261,7 +272,7 @@ impl lock::Part for Part {
 
     /// If the request fails, the next call of [`Client::rebalance`] removes the key.
     fn give_up(&self) -> BoxFuture<'_, Result<()>> {
-        let Owned { key, token, .. } = &self.owned;
+        let OwnedPart { key, token, .. } = &self.owned;
         self.owned.give_up();
         let step = Step {
             conditions: vec![created_at(key.clone(), *token)],

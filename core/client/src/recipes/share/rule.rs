@@ -1,31 +1,37 @@
-//! Decides how one worker changes its own entries.
+//! The rule by which workers balance shared work without a coordinator. Each worker applies it to the [`Board`] that it
+//! has read, and changes only its own entries.
 //!
-//! A worker with too little joins a queue and asks an older entry for its role. Nobody gives up a role unasked, so a
-//! worker that makes no calls attracts no work, and no part moves back and forth.
+//! Each part of the work has a queue, whose first entry is the primary and whose others are standbys. A worker with too
+//! little joins a queue, and asks an older entry for its role. Nobody gives up a role unasked, so a worker that makes
+//! no calls attracts no work, and no part moves back and forth. Workers are identified by their leases.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use super::board::{Board, Entry, Request};
+use super::board::{Board, QueueEntry, RoleRequest};
 
 /// A change of a worker's entry in one queue.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Move {
     /// Writes the entry. A new one is the last of its queue.
-    Write(Option<Request>),
+    Write(Option<RoleRequest>),
+    /// Removes the entry.
     Leave,
     /// Moves the entry to the end of its queue.
     Requeue,
 }
 
-/// The request of a queue that is being served, with the positions of the asked and the asking entry.
+/// The request that is being served in a queue.
 struct Handover {
-    request: Request,
+    request: RoleRequest,
+    /// The position of the entry that is asked for its role.
     from: usize,
+    /// The position of the entry that asks.
     to: usize,
 }
 
-pub(super) fn position(queue: &[Entry], worker: i64) -> Option<usize> {
+/// Returns the position of a worker's entry in a queue.
+pub(super) fn position(queue: &[QueueEntry], worker: i64) -> Option<usize> {
     queue.iter().position(|entry| entry.worker == worker)
 }
 
@@ -41,24 +47,33 @@ fn hash(part: usize, worker: i64) -> u64 {
 impl Board {
     /// Returns what the entry at `at` owes to the handover in its queue. `is_prepared` says whether its worker has
     /// been told that it is a standby of this part.
-    pub fn duty(&self, queue: &[Entry], at: usize, is_prepared: bool) -> Option<Move> {
+    pub fn duty(&self, queue: &[QueueEntry], at: usize, is_prepared: bool) -> Option<Move> {
         let Handover { request, from, to } = self.handover(queue)?;
+
+        // First the asking worker prepares as a standby, and says that it is ready.
         if !request.is_ready {
-            let ready = Request {
+            if at != to || !is_prepared {
+                return None;
+            }
+            let ready = RoleRequest {
                 is_ready: true,
                 ..request
             };
-            return (at == to && is_prepared).then_some(Move::Write(Some(ready)));
+            return Some(Move::Write(Some(ready)));
         }
+
+        // Then the standbys between the primary and the asking worker move behind that worker.
         if request.for_primary && 0 < at && at < to {
             return Some(Move::Requeue);
         }
+
         // The primary goes last, so that the part passes directly to the worker that asked for it.
-        (at == from && (!request.for_primary || to == 1)).then(|| self.step_down(queue))
+        let is_asker_next = !request.for_primary || to == 1;
+        (at == from && is_asker_next).then(|| self.step_down(queue))
     }
 
     /// Returns how an entry gives up its role. It stays as a standby if the queue needs one.
-    pub fn step_down(&self, queue: &[Entry]) -> Move {
+    pub fn step_down(&self, queue: &[QueueEntry]) -> Move {
         if self.is_overfull(queue) {
             Move::Leave
         } else {
@@ -67,7 +82,7 @@ impl Board {
     }
 
     /// Returns whether the queue lacks an owner or a standby, and `me` could be that.
-    pub fn has_vacancy(&self, queue: &[Entry], me: i64) -> bool {
+    pub fn has_vacancy(&self, queue: &[QueueEntry], me: i64) -> bool {
         queue.len() < self.full_length() && position(queue, me).is_none()
     }
 
@@ -83,7 +98,9 @@ impl Board {
             let queue = &self.queues[part];
             (!queue.is_empty(), position(queue, me).is_none(), hash(part, me))
         });
-        let (primaries, copies) = self.loads();
+
+        // A worker looks for roles as a standby only when it has enough parts of its own.
+        let BoardLoads { primaries, copies } = self.loads();
         let claims = self.claim_primaries(me, &open, primaries, is_overdue);
         if !claims.is_empty() {
             return claims;
@@ -92,6 +109,8 @@ impl Board {
         self.claim_standbys(me, &open, copies, is_overdue)
     }
 
+    /// While `me` has less than its share, it takes parts without an owner, and asks for those whose owner has too
+    /// many. `open` has the candidates, the best first.
     fn claim_primaries(&self, me: i64, open: &[usize], loads: Loads, is_overdue: bool) -> Vec<(usize, Move)> {
         let mut surplus = self.surplus(loads);
         let mut claims = Vec::new();
@@ -104,7 +123,7 @@ impl Board {
                     if has_too_few && surplus.of(owner.worker) > 0 && self.handover(queue).is_none() =>
                 {
                     surplus.add(owner.worker, -1);
-                    Some(Request {
+                    Some(RoleRequest {
                         for_primary: true,
                         token: owner.token,
                         is_ready: self.standbys == 0,
@@ -118,6 +137,8 @@ impl Board {
         claims
     }
 
+    /// Evens out the number of entries that each worker has. `open` has the queues that `me` could join, the best
+    /// first.
     fn claim_standbys(
         &self,
         me: i64,
@@ -125,11 +146,16 @@ impl Board {
         mut copies: Loads,
         is_overdue: bool,
     ) -> Vec<(usize, Move)> {
-        let (total, workers) = (self.queues.len() * self.full_length(), self.workers.len());
-        let (floor, ceiling) = ((total / workers) as isize, total.div_ceil(workers) as isize);
+        // With an even spread, every worker has between `floor` and `ceiling` entries.
+        let total = self.queues.len() * self.full_length();
+        let floor = (total / self.workers.len()) as isize;
+        let ceiling = total.div_ceil(self.workers.len()) as isize;
         let mut claims = Vec::new();
+
+        // Fill vacancies, unless a worker with fewer entries could do so.
         for &part in open {
-            let (queue, mine) = (&self.queues[part], copies.of(me));
+            let queue = &self.queues[part];
+            let mine = copies.of(me);
             let is_better = |&other: &i64| copies.of(other) < mine && position(queue, other).is_none();
             if self.has_vacancy(queue, me)
                 && (is_overdue || mine < floor || !self.workers.iter().any(is_better))
@@ -138,8 +164,11 @@ impl Board {
                 claims.push((part, Move::Write(None)));
             }
         }
+
+        // In a full queue, ask for the role of a standby that has clearly more entries.
         for &part in open {
-            let (queue, mine) = (&self.queues[part], copies.of(me));
+            let queue = &self.queues[part];
+            let mine = copies.of(me);
             if mine < ceiling
                 && queue.len() == self.standbys + 1
                 && self.handover(queue).is_none()
@@ -148,7 +177,7 @@ impl Board {
             {
                 copies.add(busiest.worker, -1);
                 copies.add(me, 1);
-                let request = Request {
+                let request = RoleRequest {
                     for_primary: false,
                     token: busiest.token,
                     is_ready: false,
@@ -160,10 +189,13 @@ impl Board {
     }
 
     /// Counts each worker's parts, and its entries of either role, as they are after the present handovers.
-    fn loads(&self) -> (Loads, Loads) {
-        let (mut primaries, mut copies) = (Loads::default(), Loads::default());
+    fn loads(&self) -> BoardLoads {
+        let mut primaries = Loads::default();
+        let mut copies = Loads::default();
         for queue in self.queues.iter().filter(|queue| !queue.is_empty()) {
-            queue.iter().for_each(|entry| copies.add(entry.worker, 1));
+            for entry in queue {
+                copies.add(entry.worker, 1);
+            }
             let mut primary = 0;
             if let Some(Handover { request, from, to }) = self.handover(queue) {
                 if request.for_primary {
@@ -175,46 +207,57 @@ impl Board {
             }
             primaries.add(queue[primary].worker, 1);
         }
-        (primaries, copies)
+        BoardLoads { primaries, copies }
     }
 
-    /// Subtracts each worker's share of the parts. The remainder stays with those that have most, which saves moves.
+    /// Returns how many parts each worker has beyond its share, which may be negative. If the parts do not divide
+    /// evenly, the remainder stays with the workers that have most, which saves moves.
     fn surplus(&self, mut primaries: Loads) -> Loads {
         let mut ranking = self.workers.clone();
         ranking.sort_by_key(|&worker| Reverse(primaries.of(worker)));
-        let (each, remainder) = (
-            self.queues.len() / ranking.len(),
-            self.queues.len() % ranking.len(),
-        );
+        let each = self.queues.len() / ranking.len();
+        let remainder = self.queues.len() % ranking.len();
         for (rank, worker) in ranking.into_iter().enumerate() {
             primaries.add(worker, -((each + usize::from(rank < remainder)) as isize));
         }
         primaries
     }
 
-    /// A request lapses when the asked entry goes, and one for a standby's role also when any other entry goes.
-    fn handover(&self, queue: &[Entry]) -> Option<Handover> {
+    /// Returns the request that a queue serves: the most recently written one that has not lapsed. A request lapses
+    /// when the asked entry goes. One for a standby's role also lapses when any other entry goes, because there is room
+    /// then.
+    fn handover(&self, queue: &[QueueEntry]) -> Option<Handover> {
         let requests = queue.iter().enumerate().filter_map(|(to, entry)| {
             let request = entry.request?;
             let from = queue[..to]
                 .iter()
                 .position(|asked| asked.token == request.token)?;
-            let is_open = match request.for_primary {
-                true => from == 0,
-                false => from > 0 && self.is_overfull(queue),
+            let is_open = if request.for_primary {
+                from == 0
+            } else {
+                from > 0 && self.is_overfull(queue)
             };
             is_open.then_some(Handover { request, from, to })
         });
         requests.max_by_key(|handover| queue[handover.to].written)
     }
 
+    /// Returns the length of a queue with its primary and all standbys. A worker is in a queue only once.
     fn full_length(&self) -> usize {
         self.workers.len().min(self.standbys + 1)
     }
 
-    fn is_overfull(&self, queue: &[Entry]) -> bool {
+    fn is_overfull(&self, queue: &[QueueEntry]) -> bool {
         queue.len() > self.standbys + 1
     }
+}
+
+/// How much work each worker has.
+struct BoardLoads {
+    /// The parts that it owns.
+    primaries: Loads,
+    /// Its entries, as the primary or as a standby.
+    copies: Loads,
 }
 
 /// A number for each worker.

@@ -1,4 +1,7 @@
-//! One worker's memory, and its next step for the keys that it has read.
+//! The state of one worker of shared work, which decides on its next transaction from the keys that it has read.
+//!
+//! `rule.rs` says which moves balance the work. This file makes them safe: a part is handed over only after the caller
+//! has been told to stop working on it, and a transaction that commits late does no harm. It does no I/O.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +15,7 @@ use cfgstore_proto::etcdserverpb::request_op::Request as Operation;
 use cfgstore_proto::mvccpb::KeyValue;
 use tokio::time::Instant;
 
-use super::board::{self, Board, Entry, MAX_WORKERS, Request, STATE, Shape, WORKERS};
+use super::board::{self, Board, MAX_WORKERS, QueueEntry, RoleRequest, STATE, Shape, WORKERS};
 use super::rule::{Move, position};
 use crate::data::keyspace::printable;
 use crate::error::{Error, ErrorKind, Result};
@@ -28,17 +31,19 @@ pub(super) struct Worker {
     shape: Shape,
     /// How long a vacancy is left to the workers for which it is meant.
     patience: Duration,
+    /// Since when some queue has had a vacancy that this worker could fill.
     vacant_since: Option<Instant>,
     /// The parts for which the caller may have a lock, while their keys exist.
-    owned: BTreeMap<usize, Owned>,
+    owned: BTreeMap<usize, OwnedPart>,
     /// For each part, the revision at which the worker last decided to remove an entry that was not the owner.
     left_at: Vec<i64>,
+    /// The roles that the caller has last been told.
     reported: Roles,
 }
 
 /// The ownership of one part under one token.
 #[derive(Debug, Clone)]
-pub(super) struct Owned {
+pub(super) struct OwnedPart {
     pub part: usize,
     pub key: Bytes,
     pub token: i64,
@@ -46,7 +51,7 @@ pub(super) struct Owned {
     given_up: Arc<AtomicBool>,
 }
 
-impl Owned {
+impl OwnedPart {
     pub fn is_given_up(&self) -> bool {
         self.given_up.load(SeqCst)
     }
@@ -56,8 +61,8 @@ impl Owned {
     }
 }
 
-impl PartialEq for Owned {
-    fn eq(&self, other: &Owned) -> bool {
+impl PartialEq for OwnedPart {
+    fn eq(&self, other: &OwnedPart) -> bool {
         (self.part, self.token) == (other.part, other.token)
     }
 }
@@ -65,12 +70,14 @@ impl PartialEq for Owned {
 /// What the caller should work on, in order of the parts.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct Roles {
-    pub primary: Vec<Owned>,
+    pub primary: Vec<OwnedPart>,
     pub standby: Vec<usize>,
 }
 
-pub(super) enum Next {
-    /// Send this and read again. Its one read finds a key of another worker if that one was faster.
+/// What the worker does next.
+pub(super) enum Decision {
+    /// The worker must send this transaction, and read again. If another worker was faster, the transaction's one read
+    /// returns a key of that worker.
     Write(Step),
     /// The worker has nothing to change.
     Settled(Roles),
@@ -105,7 +112,9 @@ impl Worker {
         if workers.iter().any(|kv| kv.lease == self.lease) {
             return Ok(None);
         }
-        let (label, shape) = (self.keys.label(), self.shape.text());
+
+        let label = self.keys.label();
+        let shape = self.shape.text();
         if let Some(other) = workers.iter().find(|kv| kv.value != shape) {
             return Err(Error::invalid(format!(
                 "{label}: its workers use {}, not \"{shape}\"; pass their numbers, or stop all of them first",
@@ -117,6 +126,7 @@ impl Worker {
                 format!("{label}: it has {MAX_WORKERS} workers, which is the limit; run fewer workers");
             return Err(Error::new(ErrorKind::Exhausted, message));
         }
+
         let key = self.keys.entry(WORKERS, format!("{:x}", self.lease));
         Ok(Some(self.step(
             WORKERS,
@@ -126,33 +136,50 @@ impl Worker {
     }
 
     /// Decides on the keys of [`STATE`] at `revision`. Unless `may_claim`, the worker makes only the moves that it owes.
-    pub fn next(&mut self, kvs: &[KeyValue], revision: i64, now: Instant, may_claim: bool) -> Result<Next> {
+    pub fn next(
+        &mut self,
+        kvs: &[KeyValue],
+        revision: i64,
+        now: Instant,
+        may_claim: bool,
+    ) -> Result<Decision> {
         if let Some(step) = self.admission(kvs, revision)? {
-            return Ok(Next::Write(step));
+            return Ok(Decision::Write(step));
         }
+
+        // What the worker owes to others comes before its claims for more work.
         let board = Board::read(&self.keys, self.shape, kvs);
         self.forget_lost(&board);
         let (roles, mut moves) = self.roles_and_duties(&board, revision);
         if moves.is_empty() && may_claim {
-            let has_vacancy = board
-                .queues
-                .iter()
-                .any(|queue| board.has_vacancy(queue, self.lease));
-            self.vacant_since = has_vacancy.then(|| self.vacant_since.unwrap_or(now));
-            let is_overdue = self
-                .vacant_since
-                .is_some_and(|since| now - since >= self.patience);
+            let is_overdue = self.is_vacancy_overdue(&board, now);
             moves = board.claims(self.lease, is_overdue);
         }
         if moves.is_empty() {
-            return Ok(Next::Settled(roles));
+            return Ok(Decision::Settled(roles));
         }
+
         let moves = moves.into_iter().take(MAX_MOVES_PER_STEP);
         let writes =
             moves.flat_map(|(part, change)| self.writes(&board.queues[part], part, change, revision));
-        Ok(Next::Write(self.step(STATE, revision, writes.collect())))
+        Ok(Decision::Write(self.step(STATE, revision, writes.collect())))
     }
 
+    /// Notes whether there is a vacancy, and returns whether the other workers have left it open for too long.
+    fn is_vacancy_overdue(&mut self, board: &Board, now: Instant) -> bool {
+        let has_vacancy = board
+            .queues
+            .iter()
+            .any(|queue| board.has_vacancy(queue, self.lease));
+        if !has_vacancy {
+            self.vacant_since = None;
+            return false;
+        }
+        let since = *self.vacant_since.get_or_insert(now);
+        now - since >= self.patience
+    }
+
+    /// Gives up the parts whose keys are gone.
     fn forget_lost(&mut self, board: &Board) {
         self.owned.retain(|&part, owned| {
             let exists = board.queues[part]
@@ -167,17 +194,21 @@ impl Worker {
 
     /// Returns the roles that the worker has if it need not move, and the moves that it owes to others.
     fn roles_and_duties(&mut self, board: &Board, revision: i64) -> (Roles, Vec<(usize, Move)>) {
-        let (mut roles, mut duties) = (Roles::default(), Vec::new());
+        let mut roles = Roles::default();
+        let mut duties = Vec::new();
         for (part, queue) in board.queues.iter().enumerate() {
             let Some(at) = position(queue, self.lease) else {
                 continue;
             };
-            let mut duty = board.duty(queue, at, self.reported.standby.binary_search(&part).is_ok());
+            let is_prepared = self.reported.standby.binary_search(&part).is_ok();
+            let mut duty = board.duty(queue, at, is_prepared);
+
             if at == 0 && queue[0].written <= self.left_at[part] {
-                // A deletion has promoted this entry, so the step that removes it can still commit. A write prevents that.
+                // The worker had decided to remove this entry, and then the deletion of older ones made it the owner.
+                // That removal can still commit, so the entry is not safe to use until a new write has invalidated it.
                 duty = Some(Move::Write(None));
             } else if at == 0 {
-                let owned = self.owned.entry(part).or_insert_with(|| Owned {
+                let owned = self.owned.entry(part).or_insert_with(|| OwnedPart {
                     part,
                     key: queue[0].key.clone(),
                     token: queue[0].token,
@@ -192,9 +223,11 @@ impl Worker {
                     // The caller must first learn of its demotion, and have until its next call to act on it.
                     duty = None;
                 } else {
+                    // The caller knows that it no longer has the part, so the handover can go ahead.
                     owned.give_up();
                 }
             }
+
             if at > 0 && matches!(duty, Some(Move::Leave | Move::Requeue)) {
                 self.left_at[part] = revision;
             }
@@ -206,13 +239,14 @@ impl Worker {
         (roles, duties)
     }
 
-    fn writes(&self, queue: &[Entry], part: usize, change: Move, revision: i64) -> Vec<Operation> {
+    /// Returns the operations that make a move in the queue of a part.
+    fn writes(&self, queue: &[QueueEntry], part: usize, change: Move, revision: i64) -> Vec<Operation> {
         let own = position(queue, self.lease).map(|at| queue[at].key.clone());
         let new = board::new_key(&self.keys, part, self.lease, revision);
         let remove = own.clone().map(|key| delete(single(key))).into_iter();
         match change {
             Move::Write(request) => {
-                let value = request.map(Request::text).unwrap_or_default();
+                let value = request.map(RoleRequest::text).unwrap_or_default();
                 vec![put(own.unwrap_or(new), value, self.lease)]
             }
             Move::Leave => remove.collect(),
@@ -220,7 +254,9 @@ impl Worker {
         }
     }
 
-    /// The condition puts the decisions of all workers in one order. It also keeps a step that commits late, or twice,
+    /// Returns a transaction that applies `writes` only if no key of `set` was written after `revision`.
+    ///
+    /// That condition puts the decisions of all workers in one order. It also keeps a step that commits late, or twice,
     /// from touching a key that was written after its decision. It does not see deletions.
     fn step(&self, set: &str, revision: i64, writes: Vec<Operation>) -> Step {
         let newer = RangeRequest {

@@ -70,9 +70,10 @@ fn the_end_of_a_worker_is_final_and_frees_its_parts() {
         let (mut worker, share) = client.share(b"s", 2, 0, NOW.ttl).unwrap();
         let mut parts = rebalance(&share, TIMEOUT);
         client.delete(worker.key(), &DeleteOptions::default()).unwrap();
-        let noticed = match by_release {
-            true => kind(parts.remove(&0).unwrap().release()),
-            false => kind(share.rebalance(NOW.wait)),
+        let noticed = if by_release {
+            kind(parts.remove(&0).unwrap().release())
+        } else {
+            kind(share.rebalance(NOW.wait))
         };
         assert_eq!(noticed, Some(ErrorKind::LockLost));
         assert!(!parts.values_mut().any(Lock::is_held) && !worker.is_held());

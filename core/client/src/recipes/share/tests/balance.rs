@@ -8,8 +8,8 @@ use tokio::time::Instant;
 use super::{Server, Shape, Step, TTL, Worker, spread};
 use crate::error::ErrorKind;
 use crate::recipes::requests::put;
-use crate::recipes::share::board::{MAX_WORKERS, Request, new_key};
-use crate::recipes::share::worker::{Next, Roles};
+use crate::recipes::share::board::{MAX_WORKERS, RoleRequest, new_key};
+use crate::recipes::share::worker::{Decision, Roles};
 
 struct Group {
     server: Server,
@@ -53,8 +53,8 @@ impl Group {
         for writes in 0..100 {
             let (kvs, revision) = self.server.read();
             match worker.next(&kvs, revision, self.now, true).unwrap() {
-                Next::Write(step) => self.server.write(step),
-                Next::Settled(roles) => {
+                Decision::Write(step) => self.server.write(step),
+                Decision::Settled(roles) => {
                     let before = worker.reported().clone();
                     let gained = roles
                         .primary
@@ -170,7 +170,7 @@ fn a_worker_that_makes_no_calls_keeps_its_parts_and_gets_no_others() {
 fn a_late_step_of_a_standby_does_not_remove_it_once_it_is_primary() {
     let mut group = Group::new(3, 1, 0);
     let [primary, standby, asker] = [(); 3].map(|()| group.join(group.shape).unwrap());
-    let request = Request {
+    let request = RoleRequest {
         for_primary: true,
         token: group.server.store.revision() + 1,
         is_ready: true,
@@ -191,7 +191,7 @@ fn a_late_step_of_a_standby_does_not_remove_it_once_it_is_primary() {
         });
     }
     let (kvs, revision) = group.server.read();
-    let Ok(Next::Write(late)) = group.workers[1].1.next(&kvs, revision, group.now, true) else {
+    let Ok(Decision::Write(late)) = group.workers[1].1.next(&kvs, revision, group.now, true) else {
         panic!("the standby does not make way for the worker that asks");
     };
     group.remove(0);
@@ -209,7 +209,7 @@ fn a_worker_that_may_not_claim_still_hands_over() {
     let writes = |group: &mut Group, index: usize| {
         let (kvs, revision) = group.server.read();
         let next = group.workers[index].1.next(&kvs, revision, group.now, false);
-        matches!(next.unwrap(), Next::Write(_))
+        matches!(next.unwrap(), Decision::Write(_))
     };
     for index in 0..2 {
         group.join(group.shape).unwrap();

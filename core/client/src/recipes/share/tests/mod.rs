@@ -12,7 +12,7 @@ use cfgstore_store::{self as store, Caller, Command, CommandError, Store, TxnOp}
 
 use super::KIND;
 use super::board::{self, STATE, Shape};
-use super::worker::{Owned, Worker};
+use super::worker::{OwnedPart, Worker};
 use crate::client::Client;
 use crate::recipes::keys::Keys;
 use crate::recipes::requests::Step;
@@ -44,7 +44,8 @@ impl Server {
     /// Returns a new lease, and a worker on it that is not admitted yet.
     fn worker(&mut self, shape: Shape) -> (i64, Worker) {
         self.leases += 1;
-        let (id, ttl_secs) = (self.leases, TTL.as_secs() as i64);
+        let id = self.leases;
+        let ttl_secs = TTL.as_secs() as i64;
         self.apply(Command::LeaseGrant(store::LeaseGrant { id, ttl_secs }))
             .unwrap();
         (id, Worker::new(self.keys.clone(), id, shape, TTL))
@@ -116,7 +117,7 @@ impl Server {
     }
 
     /// Returns whether a transaction that requires this part would commit.
-    fn accepts(&self, owned: &Owned) -> bool {
+    fn accepts(&self, owned: &OwnedPart) -> bool {
         (self.store.state().get(&owned.key)).is_some_and(|record| record.create_revision() == owned.token)
     }
 }

@@ -8,8 +8,8 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tokio::time::Instant;
 
-use super::{KeyValue, Owned, Server, Shape, Step, TTL, Worker, spread};
-use crate::recipes::share::worker::{Next, Roles};
+use super::{KeyValue, OwnedPart, Server, Shape, Step, TTL, Worker, spread};
+use crate::recipes::share::worker::{Decision, Roles};
 
 const TICK: Duration = Duration::from_millis(25);
 const TTL_TICKS: u32 = (TTL.as_millis() / TICK.as_millis()) as u32;
@@ -53,7 +53,7 @@ struct World {
     /// Requests whose senders have stopped waiting, with the time of their arrival.
     late: Vec<(u32, Step)>,
     /// For each part, the latest lock that any worker got, with its lease.
-    latest: Vec<Option<(Owned, i64)>>,
+    latest: Vec<Option<(OwnedPart, i64)>>,
     /// When each part last had an owner.
     owned_at: Vec<u32>,
 }
@@ -75,9 +75,8 @@ impl World {
         let spared = self.random.random_range(0..self.processes.len());
         for (index, process) in self.processes.iter_mut().enumerate() {
             let faults = [Fault::Paused, Fault::Hung, Fault::CutOff, Fault::Killed];
-            if let Some(&fault) = faults
-                .get(self.random.random_range(0..9))
-                .filter(|_| index != spared)
+            if let Some(&fault) = faults.get(self.random.random_range(0..9))
+                && index != spared
             {
                 process.fault = Some((fault, self.now + self.random.random_range(1..FAULT_TICKS)));
             }
@@ -140,8 +139,8 @@ impl World {
                     .next(&kvs, revision, self.start + TICK * self.now, true)
                     .unwrap()
                 {
-                    Next::Write(step) => Phase::Writing(step),
-                    Next::Settled(roles) => return self.report(index, roles),
+                    Decision::Write(step) => Phase::Writing(step),
+                    Decision::Settled(roles) => return self.report(index, roles),
                 }
             }
             Phase::Writing(step) => {
