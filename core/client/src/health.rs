@@ -1,4 +1,7 @@
-//! The terms of a verdict on health. The server's `features/status` decides, and sends their names.
+//! The vocabulary in which a cluster's health is reported: how urgent a finding is, what it is about, and the states of
+//! members and hosts.
+//!
+//! The server's `features/status` decides what is wrong, and sends these terms by name. Commands and metrics show them.
 
 use cfgstore_proto::ErrorCode;
 pub use cfgstore_proto::cfgstore::v1::ClusterFinding as Finding;
@@ -16,6 +19,7 @@ pub const INIT_AUTH: &str =
 pub const UNSTALL: &str =
     "check that member's disk, and the firewalls, MTU and bandwidth of its links to the others";
 
+/// Declares enums whose variants are sent and parsed by their names in lower case.
 macro_rules! named {
     ($($(#[$doc:meta])* $name:ident { $($variant:ident),+ })+) => {$(
         $(#[$doc])*
@@ -34,7 +38,7 @@ macro_rules! named {
 
             /// Returns `None` for a name that this version does not know.
             pub fn of(name: &str) -> Option<$name> {
-                $name::ALL.iter().copied().find(|it| it.name() == name)
+                $name::ALL.iter().copied().find(|value| value.name() == name)
             }
         }
     )+};
@@ -78,7 +82,7 @@ impl Topic {
     }
 }
 
-/// Judges a warning in a server's status.
+/// Turns a warning in a server's status into a finding, with the urgency and the remedy that its code calls for.
 pub fn of_warning(code: Option<ErrorCode>, message: String) -> Finding {
     match code {
         Some(ErrorCode::CertificateExpired) => Topic::Certificate.problem(message, RENEW),
@@ -94,8 +98,10 @@ pub fn of_warning(code: Option<ErrorCode>, message: String) -> Finding {
 
 /// Puts the most urgent findings first, and sets the verdict.
 pub fn conclude(mut status: ClusterStatus) -> ClusterStatus {
-    let level = |it: &Finding| Level::of(&it.level);
-    status.findings.sort_by_key(|it| std::cmp::Reverse(level(it)));
+    let level = |finding: &Finding| Level::of(&finding.level);
+    status
+        .findings
+        .sort_by_key(|finding| std::cmp::Reverse(level(finding)));
     status.healthy = status.findings.first().and_then(level) != Some(Level::Problem);
     status
 }

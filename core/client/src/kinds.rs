@@ -1,4 +1,5 @@
-//! Enums whose numbers and names the language bindings share.
+//! A macro for the enums that the bindings for PHP, C and Python expose, such as the kinds of error. Each binding needs
+//! every variant's number and name, and this keeps them in one declaration.
 
 /// Declares an enum with its list and its names. A variant's name is its identifier, unless `as` gives another.
 macro_rules! kinds {
@@ -14,6 +15,7 @@ macro_rules! kinds {
 
             /// Returns the kind's name.
             pub fn name(self) -> &'static str {
+                // The list has the name after `as` if there is one, and then the identifier. Its first item counts.
                 match self { $($kind::$variant => [$($name,)? stringify!($variant)][0],)* }
             }
         }

@@ -1,4 +1,7 @@
-//! An error's text, as a cause and a hint.
+//! The text of an error, kept in two parts: what went wrong, and a hint about what to do next.
+//!
+//! `cfgctl` shows the hint on its own, and other callers get one sentence. A server sends the whole sentence, and
+//! repeats the hint in the metadata. For a plain string, the hint is guessed.
 
 mod legacy;
 
@@ -40,11 +43,16 @@ impl Message {
 
     /// Separates a text from the hint with which it ends. Any other text stays whole.
     pub fn ending_in(text: &str, hint: &str) -> Message {
-        let split = ["; ", ": ", ". ", ", "].into_iter().find_map(|separator| {
-            let cause = text.strip_suffix(hint)?.strip_suffix(separator)?;
-            (!hint.is_empty()).then(|| Message::new(cause).hint_after(separator, hint))
-        });
-        split.unwrap_or_else(|| Message::new(text))
+        if !hint.is_empty()
+            && let Some(before_hint) = text.strip_suffix(hint)
+        {
+            for separator in ["; ", ": ", ". ", ", "] {
+                if let Some(cause) = before_hint.strip_suffix(separator) {
+                    return Message::new(cause).hint_after(separator, hint);
+                }
+            }
+        }
+        Message::new(text)
     }
 
     /// Guesses the hint of another crate's error, but only after the user's `name` in it.
@@ -60,10 +68,16 @@ impl Message {
 
     /// Like [`Message::hint()`], after a colon, a comma or a full stop.
     pub fn hint_after(mut self, separator: &'static str, hint: impl Into<String>) -> Message {
-        match hint.into() {
-            hint if hint.is_empty() => {}
-            hint if self.hint.is_empty() => (self.separator, self.hint) = (separator, hint),
-            hint => self.hint.extend([separator, &hint]),
+        let hint = hint.into();
+        if hint.is_empty() {
+            return self;
+        }
+
+        if self.hint.is_empty() {
+            self.separator = separator;
+            self.hint = hint;
+        } else {
+            self.hint.extend([separator, &hint]);
         }
         self
     }
@@ -73,6 +87,7 @@ impl Message {
         self.followed_by(": ", reason.into())
     }
 
+    /// Appends `link` and another message. The first hint of the two begins the hint of the result.
     pub(crate) fn followed_by(mut self, link: &str, next: Message) -> Message {
         let end = if self.hint.is_empty() {
             &mut self.cause
@@ -96,8 +111,13 @@ impl Message {
         status
     }
 
+    /// Reverses [`Message::into_status`]. If the server has not stated a hint, it is guessed.
     pub(crate) fn of_status(status: &Status) -> Message {
-        match status.metadata().get_bin(HINT_METADATA).map(|it| it.to_bytes()) {
+        match status
+            .metadata()
+            .get_bin(HINT_METADATA)
+            .map(|hint| hint.to_bytes())
+        {
             Some(Ok(hint)) => Message::ending_in(status.message(), &String::from_utf8_lossy(&hint)),
             _ => status.message().into(),
         }
@@ -108,7 +128,8 @@ impl Message {
 impl<T: Into<String>> From<T> for Message {
     fn from(text: T) -> Message {
         let text = text.into();
-        match legacy::split_next_step(&text).1 {
+        let (_, next_step) = legacy::split_next_step(&text);
+        match next_step {
             Some(hint) => Message::ending_in(&text, hint),
             None => Message::new(text),
         }

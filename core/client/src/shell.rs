@@ -1,4 +1,4 @@
-//! Quotes the words of commands that people copy.
+//! Quotes a path or a name for a shell, so that a command which a message suggests can be copied and run safely.
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
@@ -14,6 +14,7 @@ pub fn shell_word(word: impl AsRef<OsStr>) -> String {
         Ok(text) if !text.contains(is_unprintable) => {
             format!("'{}'", text.replace('\'', r"'\''"))
         }
+        // Only this form of quotes has escapes for control characters and other bytes.
         _ => format!("$'{}'", word.escape_ascii()),
     }
 }

@@ -1,4 +1,4 @@
-//! The violations of schemas that a server reports.
+//! The list of places at which written values violate their JSON schemas, as a server reports it with a refusal.
 
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_proto::cfgstore::v1::Violation;

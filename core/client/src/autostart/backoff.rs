@@ -1,4 +1,5 @@
-//! Delays the next start after a failed one, so that a caller's retry loop does not spawn a process per iteration.
+//! A client starts the host's server, `cfgstored`, if none runs. This file delays the next start after a failed one, so
+//! that a caller's retry loop does not spawn a process per iteration.
 //!
 //! From the third failure on, the delay also applies to new clients of the same process.
 
@@ -22,9 +23,10 @@ const FORGET_AFTER: Duration = Duration::from_secs(60);
 
 /// The failures of this process, by the hash of the settings. They outlive a client, because a program may create
 /// one for each attempt.
-static FAILURES: ForkLocal<Mutex<HashMap<u64, Failure>>> = ForkLocal::new();
+static FAILURES: ForkLocal<Mutex<HashMap<u64, FailedStart>>> = ForkLocal::new();
 
-struct Failure {
+/// The latest failure to start the server with one set of settings.
+struct FailedStart {
     at: Instant,
     in_a_row: u32,
     error: Error,
@@ -33,7 +35,9 @@ struct Failure {
 /// One client's view of the failed starts with its settings.
 #[derive(Debug)]
 pub(super) struct Backoff {
+    /// The hash of the settings.
     key: u64,
+    /// Whether a start by this client has ever failed.
     has_failed: AtomicBool,
 }
 
@@ -50,24 +54,32 @@ impl Backoff {
 
     /// Returns the error of the last start, if it is too early for the next one.
     pub fn check(&self, now: Instant) -> Result<(), Error> {
-        match failures().get(&self.key) {
-            Some(last)
-                if (self.has_failed.load(Ordering::Relaxed) || last.in_a_row >= FAILURES_FOR_ALL_CLIENTS)
-                    && now - last.at < delay(last.in_a_row) =>
-            {
-                Err(last.error.clone())
-            }
-            _ => Ok(()),
+        let failures = failures();
+        let Some(last) = failures.get(&self.key) else {
+            return Ok(());
+        };
+        let applies_to_this_client =
+            self.has_failed.load(Ordering::Relaxed) || last.in_a_row >= FAILURES_FOR_ALL_CLIENTS;
+        if applies_to_this_client && now - last.at < delay(last.in_a_row) {
+            return Err(last.error.clone());
         }
+        Ok(())
     }
 
+    /// Records a failed start, which lengthens the delay.
     pub fn failed(&self, now: Instant, error: Error) {
         self.has_failed.store(true, Ordering::Relaxed);
         let mut failures = failures();
         failures.retain(|_, failure| now - failure.at < FORGET_AFTER);
         let in_a_row = failures.get(&self.key).map_or(0, |last| last.in_a_row) + 1;
-        let at = now;
-        failures.insert(self.key, Failure { at, in_a_row, error });
+        failures.insert(
+            self.key,
+            FailedStart {
+                at: now,
+                in_a_row,
+                error,
+            },
+        );
     }
 
     pub fn succeeded(&self) {
@@ -75,7 +87,7 @@ impl Backoff {
     }
 }
 
-fn failures() -> MutexGuard<'static, HashMap<u64, Failure>> {
+fn failures() -> MutexGuard<'static, HashMap<u64, FailedStart>> {
     let Ok(failures) = FAILURES.get_or_try_init(|| Ok::<_, Infallible>(Mutex::default()));
     failures.lock().ignore_poison()
 }
@@ -90,7 +102,8 @@ mod tests {
 
     #[test]
     fn the_delay_doubles_and_then_applies_to_new_clients() {
-        let (backoff, mut now) = (Backoff::new("settings"), Instant::now());
+        let backoff = Backoff::new("settings");
+        let mut now = Instant::now();
         for (delay_secs, delays_new_client) in [(1, false), (2, false), (4, true), (8, true), (8, true)] {
             backoff.failed(now, Error::invalid("no start"));
             now += Duration::from_secs(delay_secs);

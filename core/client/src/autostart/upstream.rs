@@ -1,4 +1,7 @@
-//! Tells a new `cfgstored` whom to follow. Secrets go through a pipe, because `/proc` shows arguments and variables.
+//! When a client starts the host's server, `cfgstored`, this file adds to the command which cluster that server
+//! follows, and how it logs in.
+//!
+//! Passwords and tokens go through a pipe, because `/proc` shows a process's arguments and variables.
 
 use std::io::{self, Write};
 use std::path::PathBuf;
@@ -16,6 +19,7 @@ pub fn pass_members(
     login: Option<&Credentials>,
 ) -> Result<()> {
     command.arg("--endpoints").arg(members.join(","));
+
     for (flag, file) in [
         ("--cacert", &tls.ca_file),
         ("--cert", &tls.cert_file),
@@ -29,6 +33,7 @@ pub fn pass_members(
     }
     command.args(tls.server_name.iter().map(|name| format!("--server-name={name}")));
     command.args(tls.skip_verify.then_some("--insecure-skip-tls-verify"));
+
     if let Some(Credentials { user, password }) = login {
         let secret = password.read()?;
         command.arg(format!("--user={user}"));
@@ -50,6 +55,7 @@ pub fn pass_token(command: &mut Command, token: &Secret) -> Result<()> {
     Ok(())
 }
 
+/// Returns a function that turns an I/O error about `what` into the error of the start.
 fn fault(what: &str) -> impl Fn(io::Error) -> Error {
     move |error| {
         Error::new(

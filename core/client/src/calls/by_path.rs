@@ -1,4 +1,4 @@
-//! Writes by path.
+//! Changes one field of a JSON document, given a name such as `database.port`.
 //!
 //! The client reads the document, changes its text, and writes it back unless somebody else has written it
 //! meanwhile. So schemas and history see an ordinary put, a sealed value is opened only here, and etcd works too.
@@ -31,8 +31,8 @@ pub struct PathOptions {
     pub comment: String,
 }
 
-/// What a name refers to.
-struct Resolved<'a> {
+/// The key and the path to which a name refers. `a.b.c` may be a key, the path `c` in `a.b`, or the path `b.c` in `a`.
+struct ResolvedName<'a> {
     /// The longest key at the start of the name that exists. The path is `None` if that is the name itself.
     found: Option<(KeyValue, Option<&'a [u8]>)>,
     /// The conditions under which this is still so.
@@ -53,7 +53,10 @@ impl Client {
     ) -> Result<i64> {
         let what = if json.is_some() { "set" } else { "remove" };
         let whole = [prefix, name].concat();
-        let (deadline, mut pause) = (self.deadline(), FIRST_PAUSE);
+        let deadline = self.deadline();
+        let mut pause = FIRST_PAUSE;
+
+        // A conflict means that another client has changed the document since it was read.
         loop {
             let txn = self.path_txn(prefix, name, json, options).await?;
             match self.commit(what, &whole, txn).await {
@@ -81,20 +84,28 @@ impl Client {
         json: Option<&[u8]>,
         options: &PathOptions,
     ) -> Result<Txn> {
-        options.if_revision.map(checked_revision).transpose()?;
+        if let Some(revision) = options.if_revision {
+            checked_revision(revision)?;
+        }
         check_key(name)?;
         let name = &[prefix, name].concat()[..];
-        let Resolved { found, unchanged } = self.resolve(name, prefix.len()).await?;
-        let (key, current) = found
-            .as_ref()
-            .map_or((name, 0), |(kv, _)| (&kv.key, kv.mod_revision));
-        if let Some(wanted) = options.if_revision.filter(|&wanted| wanted != current) {
+        let ResolvedName { found, unchanged } = self.resolve(name, prefix.len()).await?;
+
+        let (key, current) = match &found {
+            Some((kv, _)) => (&kv.key[..], kv.mod_revision),
+            None => (name, 0),
+        };
+        if let Some(wanted) = options.if_revision
+            && wanted != current
+        {
             let key = key.to_vec();
             return Err(Error::conflict(vec![RevisionConflict { key, wanted, current }]));
         }
+
         let unchanged = unchanged.comment(&options.comment);
         match (found, json) {
             (Some((kv, path)), _) => changed(unchanged, kv, path, json),
+            // Only a name without a dot creates a key.
             (None, Some(json)) if path::parent(&name[prefix.len()..]).is_none() => {
                 Ok(unchanged.put(name, json.to_vec()))
             }
@@ -102,9 +113,11 @@ impl Client {
         }
     }
 
-    /// As for reads, a key that the caller may not read does not count, unless it may read none.
-    async fn resolve<'a>(&self, name: &'a [u8], prefix_length: usize) -> Result<Resolved<'a>> {
-        let (mut unchanged, mut denial) = (Txn::new(), None);
+    /// Finds the longest key at the start of `name` that exists. As for reads, a key that the caller may not read is
+    /// passed over, unless the caller may read none of the candidates.
+    async fn resolve<'a>(&self, name: &'a [u8], prefix_length: usize) -> Result<ResolvedName<'a>> {
+        let mut unchanged = Txn::new();
+        let mut denial = None;
         let documents = path::documents(&name[prefix_length..])
             .map(|(key, path)| (&name[..prefix_length + key.len()], Some(path)));
         for (key, path) in std::iter::once((name, None)).chain(documents) {
@@ -112,16 +125,17 @@ impl Client {
                 Ok(Some(kv)) => {
                     unchanged = unchanged.if_revision(key, kv.mod_revision);
                     let found = Some((kv, path));
-                    return Ok(Resolved { found, unchanged });
+                    return Ok(ResolvedName { found, unchanged });
                 }
                 Ok(None) => unchanged = unchanged.if_absent(key),
                 Err(error) if error.kind == ErrorKind::Denied => denial = Some(error),
                 Err(error) => return Err(error),
             }
         }
+
         match denial {
             Some(error) if unchanged.is_empty() => Err(error),
-            _ => Ok(Resolved {
+            _ => Ok(ResolvedName {
                 found: None,
                 unchanged,
             }),
@@ -130,7 +144,8 @@ impl Client {
 
     /// Reads a key. A sealed document is refused unless this client can open it and would seal it again.
     async fn get_for_change(&self, key: &[u8], needs_value: bool) -> Result<Option<KeyValue>> {
-        let (keyspace, full_key) = (self.keyspace(), self.keyspace().key(key)?);
+        let keyspace = self.keyspace();
+        let full_key = keyspace.key(key)?;
         let request = RangeRequest {
             key: full_key.clone(),
             keys_only: !needs_value,
@@ -142,9 +157,11 @@ impl Client {
         if !needs_value {
             return Ok(Some(KeyValue::without_value(stored, keyspace)));
         }
+
         if cfgstore_seal::is_managed(&stored.value) {
             return Err(Error::managed_secret(&full_key));
         }
+        // Sealing an empty value shows whether this client's keyring covers the key.
         if is_envelope(&stored.value) && !is_envelope(&keyspace.seal(&full_key, Bytes::new())?) {
             let message = format!(
                 "key {} is sealed; change it with a keyring whose patterns cover it",
@@ -152,6 +169,7 @@ impl Client {
             );
             return Err(Error::new(ErrorKind::Sealed, message));
         }
+
         match KeyValue::from_wire(stored, keyspace) {
             KeyValue {
                 unopened: Some(error),
@@ -183,7 +201,8 @@ fn changed(txn: Txn, kv: KeyValue, path: Option<&[u8]>, json: Option<&[u8]>) -> 
             EditError::Missing => ErrorKind::NotFound,
             _ => ErrorKind::InvalidArgument,
         };
-        let (path, key) = (printable(path.unwrap_or_default()), printable(&kv.key));
+        let path = printable(path.unwrap_or_default());
+        let key = printable(&kv.key);
         Error::new(kind, format!("cannot change {path} in key {key}: {error}"))
     })?;
     Ok(txn.put_with_lease(&kv.key, value, kv.lease))

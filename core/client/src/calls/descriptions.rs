@@ -1,4 +1,5 @@
-//! What keys mean, for people. The keys are absolute, so the client's prefix does not apply.
+//! Stores descriptions, which tell people what a key is for. The keys are absolute, so the client's prefix does not
+//! apply.
 
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_proto::cfgstore::v1::keys_client::KeysClient;

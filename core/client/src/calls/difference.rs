@@ -34,26 +34,35 @@ impl Client {
     }
 }
 
+/// The states of one key at the two revisions. `None` means that it did not exist.
+#[derive(Default)]
+struct BothStates {
+    before: Option<KeyAt>,
+    after: Option<KeyAt>,
+}
+
+/// Pairs the keys of two revisions by name, and returns those that differ.
 fn differences(before: Vec<KeyAt>, after: Vec<KeyAt>) -> Vec<KeyDifference> {
-    let mut keys: BTreeMap<Bytes, (Option<KeyAt>, Option<KeyAt>)> = BTreeMap::new();
-    for at in before {
-        let key = at.key.clone();
-        keys.entry(key).or_default().0 = Some(at);
+    let mut keys: BTreeMap<Bytes, BothStates> = BTreeMap::new();
+    for state in before {
+        let states = keys.entry(state.key.clone()).or_default();
+        states.before = Some(state);
     }
-    for at in after {
-        let key = at.key.clone();
-        keys.entry(key).or_default().1 = Some(at);
+    for state in after {
+        let states = keys.entry(state.key.clone()).or_default();
+        states.after = Some(state);
     }
-    let each = keys.into_iter().map(|(key, (before, after))| {
-        let unopened = |at: &Option<KeyAt>| at.as_ref()?.unopened.clone();
+
+    let all = keys.into_iter().map(|(key, BothStates { before, after })| {
+        let unopened = |state: &Option<KeyAt>| state.as_ref()?.unopened.clone();
         KeyDifference {
             key,
             unopened: unopened(&before).or_else(|| unopened(&after)),
-            before: before.map(|at| at.value),
-            after: after.map(|at| at.value),
+            before: before.map(|state| state.value),
+            after: after.map(|state| state.value),
         }
     });
-    each.filter(|difference| !difference.is_none()).collect()
+    all.filter(|difference| !difference.is_none()).collect()
 }
 
 #[cfg(test)]

@@ -1,7 +1,11 @@
-//! Declared environments. Their names and keys are absolute, so the client's prefix and keyring do not apply.
+//! The calls for environments. An environment, such as `shop/prod`, holds an application's variables, each in a key
+//! below one folder. The server encrypts and decrypts its secrets.
+//!
+//! The names and keys of environments are absolute, so the client's prefix and keyring do not apply.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use cfgstore_common::redacted::is_placeholder;
 use cfgstore_common::{closest, prefix_range_end};
 use cfgstore_environment::{Declaration, Name, Stored, Text, check_name};
@@ -28,17 +32,21 @@ pub type Variables = BTreeMap<String, Stored>;
 
 /// Says that an environment does not exist, and suggests one of the others.
 pub fn undeclared<'a>(environment: &Name, others: impl IntoIterator<Item = &'a str>) -> Message {
-    cause!("the environment {environment} does not exist").hint(match closest(environment.as_str(), others) {
+    let hint = match closest(environment.as_str(), others) {
         Some(other) if other != environment.as_str() => format!("did you mean {other}?"),
         _ => "`cfgctl env import` creates one, and `cfgctl env list` shows the others".to_owned(),
-    })
+    };
+    cause!("the environment {environment} does not exist").hint(hint)
 }
 
-/// Keeps one variable, and all that are needed to resolve it.
+/// Returns one variable, and all to which it refers, directly or through others.
 pub fn needed_for(name: &str, variables: &Variables) -> Variables {
-    let (mut needed, mut waiting) = (Variables::new(), BTreeSet::from([name]));
+    let mut needed = Variables::new();
+    let mut waiting = BTreeSet::from([name]);
     while let Some(name) = waiting.pop_first() {
-        if let Some(value) = variables.get(name).filter(|_| !needed.contains_key(name)) {
+        if let Some(value) = variables.get(name)
+            && !needed.contains_key(name)
+        {
             needed.insert(name.to_owned(), value.clone());
             waiting.extend(value.uses());
         }
@@ -49,38 +57,27 @@ pub fn needed_for(name: &str, variables: &Variables) -> Variables {
 impl Client {
     /// Lists the environments in which the caller may read or write a variable.
     pub async fn environments(&self) -> Result<Vec<Environment>> {
-        let (call, request) = (
-            Call::read("listing the environments", b""),
-            pb::ListEnvironmentsRequest {},
-        );
-        Ok(send!(self, call, EnvironmentsClient, list, request)
-            .await?
-            .environments)
+        let call = Call::read("listing the environments", b"");
+        let request = pb::ListEnvironmentsRequest {};
+        let response = send!(self, call, EnvironmentsClient, list, request).await?;
+        Ok(response.environments)
     }
 
     /// Returns an environment, or fails with [`NotFound`](ErrorKind::NotFound).
     pub async fn environment(&self, environment: &Name) -> Result<Environment> {
         let all = self.environments().await?;
-        let missing = || {
-            Error::new(
-                ErrorKind::NotFound,
-                undeclared(environment, all.iter().map(|it| it.name.as_str())),
-            )
-        };
-        all.iter()
-            .find(|it| it.name == environment.as_str())
-            .cloned()
-            .ok_or_else(missing)
+        if let Some(found) = all.iter().find(|known| known.name == environment.as_str()) {
+            return Ok(found.clone());
+        }
+        let others = all.iter().map(|known| known.name.as_str());
+        Err(Error::new(ErrorKind::NotFound, undeclared(environment, others)))
     }
 
     /// Creates an environment unless it exists, and changes the reserved names that it allows. Returns the revision.
     pub async fn declare_environment(&self, request: DeclareEnvironmentRequest) -> Result<i64> {
         let call = Call::write("declaring the environment", b"");
-        Ok(send!(self, call, EnvironmentsClient, declare, request)
-            .await?
-            .header
-            .unwrap_or_default()
-            .revision)
+        let response = send!(self, call, EnvironmentsClient, declare, request).await?;
+        Ok(response.header.unwrap_or_default().revision)
     }
 
     /// Deletes an environment with its variables. Returns the revision.
@@ -89,11 +86,8 @@ impl Client {
             environment: environment.to_string(),
         };
         let call = Call::write("deleting the environment", b"");
-        Ok(send!(self, call, EnvironmentsClient, delete, request)
-            .await?
-            .header
-            .unwrap_or_default()
-            .revision)
+        let response = send!(self, call, EnvironmentsClient, delete, request).await?;
+        Ok(response.header.unwrap_or_default().revision)
     }
 
     /// Sets and deletes variables in one revision, or proposes that. The server encrypts the secrets.
@@ -102,10 +96,8 @@ impl Client {
         request: WriteVariablesRequest,
         comment: &str,
     ) -> Result<WriteVariablesResponse> {
-        let (call, comment) = (
-            Call::new("writing variables", b"", !request.dry_run),
-            Comment::new(comment)?,
-        );
+        let call = Call::new("writing variables", b"", !request.dry_run);
+        let comment = Comment::new(comment)?;
         let response = send!(self, call, EnvironmentsClient, write, request, comment).await?;
         self.record_cluster_id(response.header.as_ref());
         Ok(response)
@@ -124,49 +116,59 @@ impl Client {
     /// Reads an environment's variables as they were stored at a revision, or now for 0. Redacted ones are left out.
     pub async fn variables(&self, environment: &Name, revision: i64) -> Result<Variables> {
         let folder = environment.folder();
-        let (key, range_end) = (folder.clone().into(), prefix_range_end(folder.as_bytes()));
-        let entries: Vec<_> = if revision == 0 {
-            let found = self
-                .range_as_is(RangeRequest {
-                    key,
-                    range_end,
-                    ..Default::default()
-                })
-                .await?;
-            found.kvs.into_iter().map(|it| (it.key, it.value)).collect()
-        } else {
-            let (call, request) = (
-                Call::read("reading variables", b""),
-                pb::AtRequest {
-                    key,
-                    range_end,
-                    revision,
-                },
-            );
-            let found = send!(self, call, HistoryClient, at, request).await?;
-            let kept = found.keys.into_iter().filter(|it| !is_placeholder(&it.value));
-            kept.map(|it| (it.key, it.value)).collect()
-        };
-        let Some((_, entries)) = entries
-            .split_first()
-            .filter(|(it, _)| it.0 == folder && Declaration::is_entry(&it.0, &it.1))
-        else {
+        let entries = self.entries_below(&folder, revision).await?;
+
+        // The key of the folder itself holds the environment's declaration, and sorts before all variables.
+        let is_declared = entries
+            .first()
+            .is_some_and(|(key, value)| *key == folder && Declaration::is_entry(key, value));
+        if !is_declared {
+            // If the environment does not exist now either, this call has the better error.
             self.environment(environment).await?;
             return Err(Error::new(
                 ErrorKind::NotFound,
                 cause!("{environment} did not exist at revision {revision}"),
             ));
-        };
-        let variables = entries.iter().map(|(key, value)| {
+        }
+
+        let mut variables = Variables::new();
+        for (key, value) in &entries[1..] {
             let name = check_name(&key[folder.len()..])?;
-            Ok((name.to_owned(), Stored::parse(value).map_err(|it| it.of(name))?))
-        });
-        variables.collect()
+            let stored = Stored::parse(value).map_err(|problem| problem.of(name))?;
+            variables.insert(name.to_owned(), stored);
+        }
+        Ok(variables)
+    }
+
+    /// Reads the keys and values in a folder at a revision, or now for 0. Redacted values are left out.
+    async fn entries_below(&self, folder: &str, revision: i64) -> Result<Vec<(Bytes, Bytes)>> {
+        let key = Bytes::from(folder.to_owned());
+        let range_end = prefix_range_end(folder.as_bytes());
+        if revision == 0 {
+            let request = RangeRequest {
+                key,
+                range_end,
+                ..Default::default()
+            };
+            let found = self.range_as_is(request).await?;
+            return Ok(found.kvs.into_iter().map(|kv| (kv.key, kv.value)).collect());
+        }
+
+        let call = Call::read("reading variables", b"");
+        let request = pb::AtRequest {
+            key,
+            range_end,
+            revision,
+        };
+        let found = send!(self, call, HistoryClient, at, request).await?;
+        let kept = found.keys.into_iter().filter(|past| !is_placeholder(&past.value));
+        Ok(kept.map(|past| (past.key, past.value)).collect())
     }
 
     /// Returns the texts of variables. The server decrypts the secrets among them, which needs a permission and is audited.
     pub async fn reveal(&self, environment: &Name, variables: Variables) -> Result<BTreeMap<String, Text>> {
-        let (mut texts, mut secrets) = (BTreeMap::new(), Vec::new());
+        let mut texts = BTreeMap::new();
+        let mut secrets = Vec::new();
         for (name, value) in variables {
             match value {
                 Stored::Plain(text) => drop(texts.insert(name, text)),
@@ -176,9 +178,12 @@ impl Client {
                 }),
             }
         }
-        // A whole environment in base64 may exceed the limit of a request.
-        let bytes: usize = secrets.iter().map(|it| it.stored.len()).sum();
-        for part in secrets.chunks(if bytes < 1 << 20 { usize::MAX } else { 4 }) {
+
+        // A whole environment in base64 may exceed the limit of a request, so a large one is sent a few secrets at a
+        // time.
+        let total_bytes: usize = secrets.iter().map(|secret| secret.stored.len()).sum();
+        let secrets_per_call = if total_bytes < 1 << 20 { usize::MAX } else { 4 };
+        for part in secrets.chunks(secrets_per_call) {
             let request = pb::RevealRequest {
                 environment: environment.to_string(),
                 variables: part.to_vec(),
@@ -187,10 +192,8 @@ impl Client {
             let call = Call::read("revealing secrets", b"");
             let revealed = send!(self, call, EnvironmentsClient, reveal, request).await?;
             for (secret, template) in part.iter().zip(revealed.templates) {
-                texts.insert(
-                    secret.name.clone(),
-                    Text::parse(&template).map_err(|it| it.of(&secret.name))?,
-                );
+                let text = Text::parse(&template).map_err(|problem| problem.of(&secret.name))?;
+                texts.insert(secret.name.clone(), text);
             }
         }
         Ok(texts)

@@ -1,4 +1,8 @@
-//! Keys that expire. Each write of such a key grants a lease for that key alone, which nobody renews.
+//! Writes keys that expire, such as a framework's cached values and locks.
+//!
+//! Each write of such a key grants a lease for that key alone, which nobody renews. A member of cfgstore grants it
+//! together with the write. At etcd and older servers, the client grants the leases first, and revokes them if the
+//! write fails.
 
 use std::time::Duration;
 
@@ -44,18 +48,19 @@ impl Client {
     /// Returns the time until a key expires, or `None` if it does not. Fails with [`ErrorKind::NotFound`] if the key
     /// does not exist.
     pub async fn ttl(&self, key: &[u8]) -> Result<Option<Duration>> {
-        let mut ended = 0;
+        // If the key's lease has ended between the two calls, the key is read again.
+        let mut ended_lease = 0;
         loop {
             let found = self.range(&Range::key(key).keys_only()).await?;
             let lease = match found.kvs.first().ok_or_else(|| missing(key))?.lease {
                 0 => return Ok(None),
-                lease if lease == ended => return Ok(Some(Duration::ZERO)),
+                lease if lease == ended_lease => return Ok(Some(Duration::ZERO)),
                 lease => lease,
             };
             match self.lease_time(lease, false).await? {
                 Some(time) => return Ok(Some(time.remaining)),
                 // The key has expired, or was written again.
-                None => ended = lease,
+                None => ended_lease = lease,
             }
         }
     }
@@ -79,18 +84,21 @@ impl Client {
             if_key: self.keyspace().key(if_key)?,
             if_revision: checked_revision(if_revision)?,
         };
+        // The server cannot add to a value that this client would seal.
         if self.keyspace().seal(&request.key, Bytes::from("1"))? != "1" {
             return Ok(None);
         }
+
         let call = Call::write("increment", key);
         let response = match send!(self, call, ExpiringKeysClient, increment, request).await {
             Err(error) if error.kind == ErrorKind::Unsupported => return Ok(None),
             response => response?,
         };
         self.record_cluster_id(response.header.as_ref());
-        Ok(response
-            .counted
-            .then(|| (response.sum, revision(response.header))))
+        if !response.counted {
+            return Ok(None);
+        }
+        Ok(Some((response.sum, revision(response.header))))
     }
 
     /// Sends the request of a transaction with expiring keys. etcd and older servers need a call for each lease.
@@ -106,10 +114,12 @@ impl Client {
                 format!("a transaction may write at most {MAX_EXPIRING_WRITES} keys with a ttl; split it");
             return Err(Error::new(ErrorKind::TooLarge, message));
         }
+
         match self.send_with_ttls(call, txn, request.clone(), comment).await {
             Err(error) if error.kind == ErrorKind::Unsupported => {}
             response => return response,
         }
+
         let mut leases = Vec::new();
         let response = match self.attach_leases(call, txn, &mut request, &mut leases).await {
             Ok(()) => send!(self, call, KvClient, txn, request, comment).await,
@@ -118,6 +128,8 @@ impl Client {
         self.settle_leases(&leases, response).await
     }
 
+    /// Lets a member of cfgstore grant the leases and write the keys in one step, after a read has checked the
+    /// conditions.
     async fn send_with_ttls(
         &self,
         call: Call<'_>,
@@ -127,7 +139,8 @@ impl Client {
     ) -> Result<TxnResponse> {
         // This read refuses a held lock without a commit. It also waits for the end of an election, and fails in an
         // outage, where a write would leave it unknown whether a lock is taken.
-        let (read, mut without_values) = (Call::read(call.name, call.about), request.clone());
+        let read = Call::read(call.name, call.about);
+        let mut without_values = request.clone();
         for op in &mut without_values.success {
             if let Some(Request::RequestPut(put)) = &mut op.request {
                 put.value.clear();
@@ -138,6 +151,7 @@ impl Client {
         if !checked.succeeded {
             return Ok(checked);
         }
+
         let mut request = WriteExpiringRequest {
             ttl_secs: vec![0; request.success.len()],
             txn: Some(request),
@@ -156,10 +170,12 @@ impl Client {
         request: &mut TxnRequest,
         leases: &mut Vec<i64>,
     ) -> Result<()> {
-        // The first lease must not run out while the others are granted.
+        // All leases are granted at once, so that the first does not run out while the others are granted.
         let grants = txn
             .expiring()
             .map(async |(position, ttl)| (position, self.grant_key_lease(call, ttl).await));
+
+        // Even after a failure, every granted lease must reach `leases`, so that it is revoked.
         let mut outcome = Ok(());
         for (position, granted) in join_all(grants).await {
             match (granted, &mut request.success[position].request) {
@@ -173,8 +189,9 @@ impl Client {
         outcome
     }
 
+    /// Grants a lease with a random id, and tries another id if that one is taken.
     async fn grant_key_lease(&self, write: Call<'_>, ttl: Duration) -> Result<i64> {
-        // Whatever becomes of the lease, the key is not written. So the grant is repeated like a read.
+        // A grant alone writes no key, whatever its outcome. So the grant is repeated like a read.
         let call = Call::read(write.name, write.about);
         loop {
             match self.grant_for(call, key_lease_id(random()?), ttl).await {
@@ -185,7 +202,8 @@ impl Client {
         }
     }
 
-    /// Revokes the leases of a transaction that certainly has not used them. If that fails, they expire.
+    /// Passes on the outcome of a transaction, and revokes its leases if it certainly has not used them. If that fails,
+    /// they expire.
     async fn settle_leases(&self, leases: &[i64], outcome: Result<TxnResponse>) -> Result<TxnResponse> {
         match &outcome {
             Ok(response) if response.succeeded => {}
@@ -194,6 +212,8 @@ impl Client {
             Err(error) if matches!(error.kind, ErrorKind::Unavailable | ErrorKind::Timeout) => {}
             _ => drop(join_all(leases.iter().map(|&lease| self.lease_revoke(lease))).await),
         }
+
+        // What the server has not found is one of the leases.
         outcome.map_err(|error| match error.kind {
             ErrorKind::NotFound => Error::new(
                 ErrorKind::Timeout,

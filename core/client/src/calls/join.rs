@@ -1,4 +1,7 @@
-//! Join tokens, invitations, the identities of hosts and people, and the encryption keys that they get.
+//! The calls that administer who belongs to a cluster: join tokens, invitations, the identities of hosts and people,
+//! and the encryption keys that they get.
+//!
+//! Each call only passes its request on to the server, so a macro generates them from one table.
 
 use cfgstore_proto::cfgstore::v1 as pb;
 use pb::access_client::AccessClient;
@@ -13,6 +16,9 @@ use crate::client::Client;
 use crate::error::Result;
 use crate::transport::call::{Call, send};
 
+/// Defines a method of [`Client`] for each line
+/// `method(Request) -> Response = Service.rpc, read|write "name in errors";`. A `read` is repeated after a failure with
+/// an unknown outcome, and a `write` is not.
 macro_rules! calls {
     ($($name:ident($request:ident) -> $response:ident = $service:ident.$method:ident, $kind:ident $what:literal;)+) => {
         impl Client {$(

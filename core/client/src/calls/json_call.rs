@@ -1,4 +1,7 @@
-//! One call for every method of the JSON gateway, so that the bindings need no code for each.
+//! Calls any method of the server by its name, with a request and a response in JSON.
+//!
+//! The server offers every gRPC method through a JSON gateway too. With this one call, the bindings for PHP, C and
+//! Python need no code for each method.
 
 use bytes::Bytes;
 use cfgstore_paths::json;
@@ -18,7 +21,7 @@ use crate::transport::http::{MAX_BODY_BYTES, fetch, json_status};
 
 const MAX_NAME_BYTES: usize = 128;
 
-/// The streams that only the caller ends.
+/// The methods whose streams only the caller ends. They are refused, because this call returns only at the end.
 const ENDLESS: [&str; 5] = [
     "watch",
     "election/observe",
@@ -36,14 +39,16 @@ impl Client {
         let name = checked_name(method)?;
         let request = if request.is_empty() { "{}".into() } else { request };
         check_request(&name, &request)?;
+
         let path = format!("/v3/{name}");
         let known = RPCS.iter().find(|rpc| rpc.json_paths().contains(&path));
         // A snapshot only reads, although an agent does not repeat its stream.
         let writes = name != "maintenance/snapshot" && known.is_none_or(|rpc| !rpc.retryable);
-        let missing = match known {
+        let why_missing = match known {
             Some(_) => "it lacks this JSON path, as do older members and agents, and etcd without TLS",
             None => "there is no such method; check its name",
         };
+
         let attempt = |connection: Connection| {
             let mut post = Request::post(format!("{}v3/{name}", connection.origin()))
                 .header(header::CONTENT_TYPE, "application/json")
@@ -54,7 +59,7 @@ impl Client {
             }
             let body = Body::new(Full::new(request.clone()));
             async move {
-                let response = fetch(connection, post, body, missing).await?;
+                let response = fetch(connection, post, body, why_missing).await?;
                 response.map(as_one_value).transpose().map(Response::new)
             }
         };
@@ -63,14 +68,17 @@ impl Client {
             about: name.as_bytes(),
             writes,
         };
-        self.call(call, attempt).await?.ok_or_else(|| {
-            let message = format!("the response of {name} is larger than {MAX_BODY_BYTES} bytes");
-            match writes {
-                true => Error::new(ErrorKind::Internal, message + "; its writes have happened")
-                    .with_unknown_effect(),
-                false => Error::new(ErrorKind::TooLarge, message + "; ask for less at once"),
-            }
-        })
+        let response = self.call(call, attempt).await?;
+        response.ok_or_else(|| response_too_large(&name, writes))
+    }
+}
+
+fn response_too_large(name: &str, writes: bool) -> Error {
+    let message = format!("the response of {name} is larger than {MAX_BODY_BYTES} bytes");
+    if writes {
+        Error::new(ErrorKind::Internal, message + "; its writes have happened").with_unknown_effect()
+    } else {
+        Error::new(ErrorKind::TooLarge, message + "; ask for less at once")
     }
 }
 
@@ -91,9 +99,10 @@ fn checked_name(method: &[u8]) -> Result<String> {
     Ok(String::from_utf8_lossy(method).to_ascii_lowercase())
 }
 
-/// The server would ignore text after the first object, or take it for a second request.
+/// Refuses an endless stream, and a request that is not exactly one JSON object. The server would ignore text after the
+/// first object, or take it for a second request.
 fn check_request(name: &str, request: &[u8]) -> Result<()> {
-    // Decoding a deep request would overflow a small stack.
+    // The request is never decoded into a tree, because a deep one would overflow a small stack.
     let follows = || matches!(json::find(request, b"follow"), Some(b"true"));
     let problem = match serde_json::from_slice::<&RawValue>(request) {
         Err(error) => format!("the request is not JSON: {error}"),
@@ -106,13 +115,15 @@ fn check_request(name: &str, request: &[u8]) -> Result<()> {
     Err(Error::invalid(format!("cannot call {name}: {problem}")))
 }
 
-/// Only a stream has lines: one for each message, and a last one if it fails.
+/// Returns a single response as it is, and the messages of a stream as a list. Only a stream has lines: one for each
+/// message, and a last one if it fails.
 fn as_one_value(body: Bytes) -> std::result::Result<Bytes, Status> {
     let invalid = || Status::unknown("the response is not the JSON of a gateway");
     if body.last().is_some_and(|last| *last != b'\n') {
         let is_object = json::parse(&body).is_some_and(|text| text.starts_with('{'));
         return if is_object { Ok(body) } else { Err(invalid()) };
     }
+
     let lines = body.split_inclusive(|byte| *byte == b'\n');
     let messages = lines
         .map(|line| json::find(line, b"result").ok_or_else(|| json_status(line).unwrap_or_else(invalid)));

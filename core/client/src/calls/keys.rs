@@ -1,4 +1,6 @@
-//! Reads, writes and transactions.
+//! The basic calls of a client: get, range, put, delete and transactions.
+//!
+//! Each adds the client's prefix to its keys, and seals or opens values with the client's keyring.
 
 use bytes::Bytes;
 use cfgstore_proto::etcdserverpb as pb;
@@ -14,8 +16,7 @@ use crate::transport::call::{Call, send};
 
 impl Client {
     /// Returns the current value, or `None` if the key does not exist. Fails with
-    /// [`ErrorKind::Sealed`](crate::ErrorKind::Sealed) if
-    /// the value cannot be decrypted.
+    /// [`ErrorKind::Sealed`](crate::ErrorKind::Sealed) if the value cannot be decrypted.
     pub async fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<KeyValue>> {
         let key = key.as_ref();
         let request = pb::RangeRequest {
@@ -40,6 +41,8 @@ impl Client {
         let call = Call::read("range", &range.start);
         let request = range.to_wire(&span);
         let mut response = self.read_range(call, request.clone()).await?;
+
+        // A range may include cfgstore's reserved keys, which the caller does not see.
         let received = response.kvs.len();
         response.kvs.retain(|kv| span.wants(&kv.key));
         let hidden = received - response.kvs.len();
@@ -61,6 +64,7 @@ impl Client {
             response.count = shown + rest.count;
             response.more = rest.more;
         }
+
         let kvs = response
             .kvs
             .into_iter()
@@ -106,6 +110,7 @@ impl Client {
         options: &PutOptions,
     ) -> Result<i64> {
         let key = key.as_ref();
+        // A condition and a time to live need a transaction.
         if options.if_revision.is_some() || options.ttl.is_some() {
             let mut txn = match options.ttl {
                 None => Txn::new().put_with_lease(key, value, options.lease),
@@ -114,11 +119,10 @@ impl Client {
             if let Some(if_revision) = options.if_revision {
                 txn = txn.if_revision(key, if_revision);
             }
-            return Ok(self
-                .commit("put", key, txn.comment(&options.comment))
-                .await?
-                .revision);
+            let outcome = self.commit("put", key, txn.comment(&options.comment)).await?;
+            return Ok(outcome.revision);
         }
+
         let whole_key = self.keyspace().key(key)?;
         let request = pb::PutRequest {
             value: self.keyspace().seal(&whole_key, value.into())?,
@@ -149,6 +153,7 @@ impl Client {
                 deleted: if_revision != 0,
             });
         }
+
         let request = pb::DeleteRangeRequest {
             key: self.keyspace().key(key)?,
             ..Default::default()
@@ -170,6 +175,7 @@ impl Client {
         self.commit("transaction", b"", txn).await
     }
 
+    /// Commits a transaction. In errors, the call is named as "`name` of `about`".
     pub(crate) async fn commit(&self, name: &str, about: &[u8], txn: Txn) -> Result<TxnOutcome> {
         let writes = txn.writes();
         let request = txn.to_wire(self.keyspace())?;

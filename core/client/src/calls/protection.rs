@@ -1,4 +1,7 @@
-//! Protected prefixes, whose keys change only through change sets.
+//! Sets and lists the rules of protected prefixes, whose keys change only through reviewed change sets.
+//!
+//! An older member silently ignores the parts of a rule that it does not know, which would weaken the protection. So
+//! support is checked before a rule is set, and the stored rule is checked afterwards.
 
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_proto::cfgstore::v1::protection_client::ProtectionClient;
@@ -15,17 +18,30 @@ impl Client {
     /// A rule that requires a release fails with [`Unsupported`](ErrorKind::Unsupported) if the server has no releases.
     pub async fn protect(&self, rule: &ProtectionRule) -> Result<()> {
         let prefix = self.keyspace().joined(&rule.prefix)?;
+        self.check_rule_is_supported(rule).await?;
+
+        let request = pb::SetProtectionRequest {
+            rule: Some(ProtectionRule {
+                prefix: prefix.clone(),
+                ..rule.clone()
+            }),
+        };
+        let call = Call::write("protection", &rule.prefix);
+        send!(self, call, ProtectionClient, set, request).await?;
+
+        // During an upgrade, the check and the write can reach members of different versions.
+        self.check_rule_is_stored_whole(rule, &prefix).await
+    }
+
+    /// Fails if the member would ignore a part of the rule.
+    async fn check_rule_is_supported(&self, rule: &ProtectionRule) -> Result<()> {
         if rule.compare_responses {
             self.check_can_compare().await?;
         }
-        let names_kill_switch = rule
-            .kill_switch_role
-            .as_ref()
-            .is_some_and(|role| !role.is_empty());
-        if names_kill_switch && !self.list_protection().await?.has_kill_switches {
+        if names_kill_switch(rule) && !self.list_protection().await?.has_kill_switches {
             return Err(no_kill_switch("nothing was changed"));
         }
-        // An older server would ignore the field. No release has the id 0, so any other error means nothing.
+        // This only tests whether the server has releases. No release has the id 0, so any other error means nothing.
         if rule.require_release
             && let Err(error) = self.release_status(0).await
             && error.kind == ErrorKind::Unsupported
@@ -35,26 +51,24 @@ impl Client {
                 "the rule was not set, because the server has no releases; upgrade all members and this host's agent",
             ));
         }
-        let request = pb::SetProtectionRequest {
-            rule: Some(ProtectionRule {
-                prefix: prefix.clone(),
-                ..rule.clone()
-            }),
-        };
-        let call = Call::write("protection", &rule.prefix);
-        send!(self, call, ProtectionClient, set, request).await?;
-        // During an upgrade, the two calls can reach members of different versions.
+        Ok(())
+    }
+
+    /// Fails if the rule that is stored for the full `prefix` lacks a part of `rule`.
+    async fn check_rule_is_stored_whole(&self, rule: &ProtectionRule, prefix: &[u8]) -> Result<()> {
         let lacks_comparison = |stored: &ProtectionRule| stored.prefix == prefix && !stored.compare_responses;
         if rule.compare_responses && self.protection().await?.iter().any(lacks_comparison) {
             return Err(cannot_compare("the rule was stored without the comparison"));
         }
+
         let lacks_kill_switch =
             |stored: &ProtectionRule| stored.prefix == prefix && stored.kill_switch_role.is_none();
-        if names_kill_switch && self.protection().await?.iter().any(lacks_kill_switch) {
+        if names_kill_switch(rule) && self.protection().await?.iter().any(lacks_kill_switch) {
             return Err(no_kill_switch("only the rest of the rule was stored"));
         }
-        let is_weakened = |stored: &ProtectionRule| stored.prefix == prefix && !stored.require_release;
-        if rule.require_release && self.protection().await?.iter().any(is_weakened) {
+
+        let lacks_release = |stored: &ProtectionRule| stored.prefix == prefix && !stored.require_release;
+        if rule.require_release && self.protection().await?.iter().any(lacks_release) {
             return Err(Error::new(
                 ErrorKind::Unsupported,
                 "an older member has stored the rule without requiring a release; upgrade all members, and set it again",
@@ -81,10 +95,10 @@ impl Client {
 
     /// Fails if the member would ignore `compare_responses`. The next call may reach another one, so check its result too.
     pub(crate) async fn check_can_compare(&self) -> Result<()> {
-        match self.list_protection().await?.can_compare_responses {
-            true => Ok(()),
-            false => Err(cannot_compare("nothing was changed")),
+        if !self.list_protection().await?.can_compare_responses {
+            return Err(cannot_compare("nothing was changed"));
         }
+        Ok(())
     }
 
     async fn list_protection(&self) -> Result<pb::ListProtectionResponse> {
@@ -92,6 +106,13 @@ impl Client {
         let call = Call::read("listing the protected prefixes", b"");
         send!(self, call, ProtectionClient, list, request).await
     }
+}
+
+/// Returns whether the rule names a role that may turn flags off without a review.
+fn names_kill_switch(rule: &ProtectionRule) -> bool {
+    rule.kill_switch_role
+        .as_ref()
+        .is_some_and(|role| !role.is_empty())
 }
 
 fn no_kill_switch(effect: &str) -> Error {

@@ -26,10 +26,10 @@ use crate::transport::call::{Call, send};
 
 /// The default of `--max-txn-ops`. It limits the sum of the longest lists from a transaction to its innermost one.
 const MAX_TXN_OPS: usize = 128;
-/// Three levels of this length stay within that limit.
+/// A large transfer nests its writes in transactions of this length. Three levels of them stay within [`MAX_TXN_OPS`].
 const GROUP: usize = 40;
 const MAX_KEYS: usize = GROUP.pow(3);
-/// Every release accepts an apply with this many entries.
+/// The number of entries that every release of the server accepts in one call of [`Client::apply`].
 const MAX_APPLIED: usize = 10_000;
 
 /// A request for [`Client::transfer`].
@@ -75,7 +75,8 @@ pub struct Transferred {
 
 /// What a transfer has read, and what it would write. The three lists correspond to each other.
 #[derive(Default)]
-struct Plan {
+struct TransferPlan {
+    /// The revision at which both sides were read.
     read_at: i64,
     sources: Vec<mvccpb::KeyValue>,
     keys: Vec<TransferredKey>,
@@ -97,7 +98,7 @@ impl Client {
     pub async fn transfer_if_unchanged(&self, transfer: &Transfer, since: i64) -> Result<Transferred> {
         let (from, to) = self.spans(transfer)?;
         let comment = Comment::new(&transfer.comment)?;
-        let Plan {
+        let TransferPlan {
             read_at,
             sources,
             mut keys,
@@ -109,7 +110,8 @@ impl Client {
             return Ok(Transferred { revision, keys });
         }
 
-        // No key has a negative revision. The server checks size and permissions even if a condition is false.
+        // A dry run sends the real transaction with a condition that fails, because no key has a negative revision. The
+        // server still checks its size and the permissions.
         let newest = if transfer.dry_run { -1 } else { read_at.min(since) };
         let mut request = transaction(&sources, &puts, [&from, &to].map(|span| not_after(span, newest)));
         if transfer.moves {
@@ -120,6 +122,7 @@ impl Client {
             });
             request.success.push(operation(delete));
         }
+
         let call = Call::new(
             if transfer.moves { "move" } else { "copy" },
             &transfer.source,
@@ -128,9 +131,11 @@ impl Client {
         let response = send!(self, call, KvClient, txn, request, comment).await;
         let response = response.map_err(|error| with_limits(error, &puts))?;
         self.record_cluster_id(response.header.as_ref());
+
         if transfer.dry_run {
             self.check_schemas(&keys, &puts).await?;
         } else if response.succeeded {
+            // In a large transfer, the put of a key is skipped if its source has been deleted meanwhile.
             let mut written = Vec::new();
             collect_written(&response, &mut written);
             let mut written = written.into_iter();
@@ -161,7 +166,8 @@ impl Client {
         Ok(txn)
     }
 
-    async fn plan_transfer(&self, transfer: &Transfer, from: &Span, to: &Span) -> Result<Plan> {
+    /// Reads both sides at one revision, and prepares the puts.
+    async fn plan_transfer(&self, transfer: &Transfer, from: &Span, to: &Span) -> Result<TransferPlan> {
         let mut sources = reading(from);
         sources.limit = MAX_KEYS as i64;
         let sources = self.range_as_is(sources).await?;
@@ -175,18 +181,23 @@ impl Client {
                 ),
             ));
         }
-        let (read_at, sources) = (revision(sources.header), sources.kvs);
+        let read_at = revision(sources.header);
+        let sources = sources.kvs;
         if sources.is_empty() {
-            return Ok(Plan {
+            return Ok(TransferPlan {
                 read_at,
-                ..Plan::default()
+                ..TransferPlan::default()
             });
         }
+
         let mut targets = reading(to);
-        (targets.revision, targets.keys_only) = (read_at, true);
+        targets.revision = read_at;
+        targets.keys_only = true;
         let targets = self.range_as_is(targets).await?.kvs;
         let existing: HashMap<Bytes, i64> = targets.into_iter().map(|kv| (kv.key, kv.mod_revision)).collect();
-        let (mut keys, mut puts) = (Vec::new(), Vec::new());
+
+        let mut keys = Vec::new();
+        let mut puts = Vec::new();
         for kv in &sources {
             let target = Bytes::from([&transfer.target, &kv.key[from.key.len()..]].concat());
             let key = self.keyspace().key(&target)?;
@@ -203,10 +214,11 @@ impl Client {
                 ..Default::default()
             });
         }
+
         if !transfer.replaces {
             check_absent(&keys)?;
         }
-        Ok(Plan {
+        Ok(TransferPlan {
             read_at,
             sources,
             keys,
@@ -215,6 +227,7 @@ impl Client {
         })
     }
 
+    /// Returns the full ranges of the source and the target. Fails if they overlap, or include reserved keys.
     fn spans(&self, transfer: &Transfer) -> Result<(Span, Span)> {
         let span = |name: &[u8]| {
             let range = if transfer.is_prefix {
@@ -232,7 +245,8 @@ impl Client {
             }
             Ok(span)
         };
-        let (source, target) = (&transfer.source, &transfer.target);
+
+        let Transfer { source, target, .. } = transfer;
         let spans = (span(source)?, span(target)?);
         if source == target {
             return Err(Error::invalid(format!(
@@ -250,15 +264,18 @@ impl Client {
         Ok(spans)
     }
 
-    /// A seal is bound to the name of its key, so a sealed value is opened and sealed again.
+    /// Returns the value to write at `target`. A seal is bound to the name of its key, so a sealed value is opened and
+    /// sealed again. The declaration of an environment and a secret that the server manages cannot be copied.
     fn value_for(&self, source: &mvccpb::KeyValue, target: &[u8]) -> Result<Bytes> {
         if Declaration::is_entry(&source.key, &source.value) {
             return Err(Problem::Declaration
                 .of(&String::from_utf8_lossy(&source.key))
                 .into());
-        } else if cfgstore_seal::is_managed(&source.value) {
+        }
+        if cfgstore_seal::is_managed(&source.value) {
             return Err(Error::managed_secret(&source.key));
         }
+
         let (plain, unopened) = self.keyspace().open(&source.key, source.value.clone());
         if let Some(error) = unopened {
             return Err(*error);
@@ -276,7 +293,8 @@ impl Client {
         Ok(value)
     }
 
-    /// A transaction reports the violations only of the puts that it executes, so a dry run asks separately.
+    /// Checks the values of a dry run against the schemas of their targets. This needs calls of its own, because a
+    /// transaction reports violations only for the puts that it executes.
     async fn check_schemas(&self, keys: &[TransferredKey], puts: &[pb::PutRequest]) -> Result<()> {
         for (keys, puts) in keys.chunks(MAX_APPLIED).zip(puts.chunks(MAX_APPLIED)) {
             let entries = keys.iter().zip(puts);
@@ -304,6 +322,7 @@ fn reading(span: &Span) -> pb::RangeRequest {
     }
 }
 
+/// Fails if any target exists.
 fn check_absent(keys: &[TransferredKey]) -> Result<()> {
     let mut existing = keys.iter().filter(|key| key.replaced);
     let Some(first) = existing.next().map(|key| printable(&key.target)) else {
@@ -316,6 +335,7 @@ fn check_absent(keys: &[TransferredKey]) -> Result<()> {
     Err(Error::new(ErrorKind::Conflict, message))
 }
 
+/// If a request was too large, this explains which limits apply.
 fn with_limits(error: Error, puts: &[pb::PutRequest]) -> Error {
     if error.kind != ErrorKind::TooLarge {
         return error;
@@ -332,8 +352,11 @@ fn with_limits(error: Error, puts: &[pb::PutRequest]) -> Error {
     error.with_message(cause!("{message}").hint(hint))
 }
 
-/// Returns the transaction that writes `puts`. `unchanged` cannot notice a deletion, so each source needs a
-/// condition too. If one list cannot hold these, each guards its own put, and no deleted key comes back.
+/// Returns the transaction that writes `puts`.
+///
+/// The conditions `unchanged` say that neither side has a newer key. They cannot notice a deletion, so each source
+/// needs a condition too. If there are too many for one list, each of them guards only its own put, in a nested
+/// transaction. A deleted key then still does not come back.
 fn transaction(
     sources: &[mvccpb::KeyValue],
     puts: &[pb::PutRequest],
@@ -351,6 +374,7 @@ fn transaction(
     if unchanged.len() + sources.len() <= MAX_TXN_OPS {
         return txn(unchanged.into_iter().chain(exists).collect(), puts.collect());
     }
+
     let nested = |compare, success| operation(Request::RequestTxn(txn(compare, success)));
     let mut level: Vec<_> = exists
         .zip(puts)
@@ -383,6 +407,7 @@ fn operation(request: Request) -> pb::RequestOp {
     }
 }
 
+/// Returns the condition that no key in a span was written after a revision.
 fn not_after(span: &Span, revision: i64) -> pb::Compare {
     pb::Compare {
         range_end: span.range_end.clone(),

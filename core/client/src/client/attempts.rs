@@ -29,8 +29,8 @@ impl Client {
             call,
             deadline: self.deadline(),
             backoff: Duration::from_millis(10),
-            last: None,
-            reason: None,
+            last_transport_error: None,
+            last_server_error: None,
             rejected_tokens: 0,
         };
         loop {
@@ -60,24 +60,33 @@ impl Client {
     }
 }
 
-/// The state of a call between its attempts. It is apart from [`Client::call`], which is compiled for each method.
+/// The state of a call between its attempts. The logic is here, and not in [`Client::call`], because that is generic
+/// and so is compiled again for each method.
 struct Attempts<'a> {
     client: &'a Client,
     call: Call<'a>,
     deadline: Instant,
+    /// The pause before the next attempt.
     backoff: Duration,
-    /// The latest transport error.
-    last: Option<Error>,
-    /// The latest server error, which is more informative.
-    reason: Option<Error>,
+    last_transport_error: Option<Error>,
+    /// This says more than a transport error, so it is preferred in messages.
+    last_server_error: Option<Error>,
     rejected_tokens: usize,
 }
 
 impl Attempts<'_> {
+    /// Adds to an error what has gone wrong in an earlier attempt.
     fn after_previous(&self, error: Error) -> Error {
-        with_previous(self.reason.as_ref().or(self.last.as_ref()), error)
+        with_previous(
+            self.last_server_error
+                .as_ref()
+                .or(self.last_transport_error.as_ref()),
+            error,
+        )
     }
 
+    /// Returns the connection for the next attempt. Before a write, an existing one is tested, because a write that
+    /// fails on a dead connection could not be repeated.
     async fn connection(&self) -> Result<Connection> {
         if self.call.writes {
             let tested = self.client.connections().test_shared(self.deadline).await;
@@ -95,58 +104,68 @@ impl Attempts<'_> {
         status: Option<RpcStatus>,
         began: Instant,
     ) -> Result<Option<Instant>> {
-        let (client, call) = (self.client, self.call);
-        let error = match status {
-            Some(status) => {
-                let failure = connection.failure(&status);
-                let needs_login = failure.needs_login();
-                self.rejected_tokens += usize::from(needs_login);
-                let read_elsewhere = failure.read_may_succeed_elsewhere();
-                let mut error = call.error(connection, &failure);
-                error.violations = client.below_prefix(failure.violations);
-                let retry = match failure.effect {
-                    Effect::Refused => false,
-                    Effect::NotDone => self.rejected_tokens < MAX_REJECTED_TOKENS,
-                    Effect::Unknown => !call.writes && read_elsewhere,
-                };
-                if failure.broken || (retry && !needs_login) {
-                    client.connections().abandon(connection);
-                }
-                if !retry {
-                    return Err(error);
-                }
-                if needs_login {
-                    return Ok(None);
-                }
-                if failure.broken {
-                    with_previous(self.reason.as_ref(), self.last.insert(error).clone())
-                } else {
-                    self.reason.insert(error).clone()
-                }
+        let Some(status) = status else {
+            let error = self.timed_out(connection);
+            if self.call.writes {
+                return Err(error);
             }
-            None => {
-                client.connections().abandon(connection);
-                let bound = client.options().call_timeout;
-                let error = self.after_previous(call.timed_out(&connection.endpoint().to_string(), bound));
-                if call.writes {
-                    return Err(error);
-                }
-                error
-            }
+            return self.next_attempt(began).map(Some).ok_or(error);
         };
+
+        let failure = connection.failure(&status);
+        let needs_login = failure.needs_login();
+        self.rejected_tokens += usize::from(needs_login);
+        let may_retry = match failure.effect {
+            Effect::Refused => false,
+            Effect::NotDone => self.rejected_tokens < MAX_REJECTED_TOKENS,
+            Effect::Unknown => !self.call.writes && failure.read_may_succeed_elsewhere(),
+        };
+        let mut error = self.call.error(connection, &failure);
+        error.violations = self.client.below_prefix(failure.violations);
+
+        // A retry gets another connection, unless this one only needs a new login.
+        if failure.broken || (may_retry && !needs_login) {
+            self.client.connections().abandon(connection);
+        }
+        if !may_retry {
+            return Err(error);
+        }
+        if needs_login {
+            return Ok(None);
+        }
+
+        let error = if failure.broken {
+            self.last_transport_error = Some(error.clone());
+            with_previous(self.last_server_error.as_ref(), error)
+        } else {
+            self.last_server_error = Some(error.clone());
+            error
+        };
+        self.next_attempt(began).map(Some).ok_or(error)
+    }
+
+    /// Gives up a connection that has not answered in time, and returns the error for that.
+    fn timed_out(&self, connection: &Connection) -> Error {
+        self.client.connections().abandon(connection);
+        let bound = self.client.options().call_timeout;
+        self.after_previous(self.call.timed_out(&connection.endpoint().to_string(), bound))
+    }
+
+    /// Returns the time of the next attempt, or `None` if too little time is left. The last attempt started at `began`.
+    fn next_attempt(&mut self, began: Instant) -> Option<Instant> {
         let next = Instant::now() + jittered(self.backoff);
         // Do not retry a write that is likely to hit the deadline: a definite failure would become an
         // unknown outcome. On a busy host, an attempt can take far longer than the previous one.
-        let expected_duration = if call.writes {
-            began.elapsed().max(client.options().call_timeout / 20)
+        let expected_duration = if self.call.writes {
+            began.elapsed().max(self.client.options().call_timeout / 20)
         } else {
             Duration::ZERO
         };
         if next + expected_duration >= self.deadline {
-            return Err(error);
+            return None;
         }
         self.backoff = (self.backoff * 2).min(Duration::from_millis(500));
-        Ok(Some(next))
+        Some(next)
     }
 }
 
@@ -160,9 +179,14 @@ fn with_previous(before: Option<&Error>, error: Error) -> Error {
     let link = "; before that, ";
     let exact = format!("{error}{link}{before}");
     let for_people = error.for_people().followed_by(link, before.for_people());
+
     Error {
         kind: if is_cut_off { before.kind } else { error.kind },
-        code: error.code.or(before.code.filter(|_| is_cut_off)),
+        code: if is_cut_off {
+            error.code.or(before.code)
+        } else {
+            error.code
+        },
         ..error.with_texts(String::new(), exact, for_people)
     }
 }
@@ -219,8 +243,8 @@ mod tests {
                 call: Call::write("put", b"a"),
                 deadline: Instant::now() + Duration::from_millis(left_ms),
                 backoff: Duration::from_millis(10),
-                last: None,
-                reason: None,
+                last_transport_error: None,
+                last_server_error: None,
                 rejected_tokens: 0,
             };
             let refusal = crate::transport::upstream::not_sent("", None);

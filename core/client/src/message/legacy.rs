@@ -1,6 +1,8 @@
-//! Guesses the hint of a message that does not state it, such as one of an older server.
+//! Guesses which part of an error message is its hint, such as "put it again" in "it is gone: put it again".
+//!
+//! Newer code states its hints. This guess is for the messages that do not, such as those of an older server.
 
-/// How the next step in a message begins. Add no verb: give the message its hint instead.
+/// The verbs with which a hint begins. Do not extend this list: give a new message an explicit hint instead.
 const NEXT_STEPS: &str = "accept acquire add advance apply are ask begin bind call change check chmod choose \
     close combine configure connect contact convert copy correct create define delete deregister destroy disarm \
     discard drop edit encode encrypt enlarge export extract find follow free get give go grant import install join \
@@ -17,7 +19,11 @@ pub(super) fn split_next_step(message: &str) -> (&str, Option<&str>) {
     if message.contains('\n') {
         return (message, None);
     }
-    let (mut closers, mut clause_start) = (Vec::new(), None);
+
+    // These are the characters that would close the open quotes and parentheses.
+    let mut closers = Vec::new();
+    // The hint begins at the last semicolon or full stop, even if its instruction comes after a later colon or comma.
+    let mut clause_start = None;
     let mut characters = message.char_indices();
     while let Some((at, character)) = characters.next() {
         match (character, closers.last().copied()) {
@@ -42,6 +48,7 @@ pub(super) fn split_next_step(message: &str) -> (&str, Option<&str>) {
     (message, None)
 }
 
+/// Returns whether the text after a punctuation mark gives an instruction.
 fn is_next_step(clause: &str, separator: char) -> bool {
     let (first, rest) = clause.split_once(' ').unwrap_or((clause, ""));
     let begins_clause = separator != ':';
@@ -50,12 +57,12 @@ fn is_next_step(clause: &str, separator: char) -> bool {
         '.' => return false,
         // Most commas join the items of a list, such as `put, set or delete`.
         ',' => {
-            return ["retry ", "try again", "review the "]
-                .iter()
-                .any(|it| clause.starts_with(it));
+            let starts = ["retry ", "try again", "review the "];
+            return starts.iter().any(|start| clause.starts_with(start));
         }
         _ => first,
     };
+
     match first.trim_end_matches(',') {
         "if" | "unless" | "first" | "to" | "for" | "otherwise" | "`cfgctl" | "`sudo" => begins_clause,
         option if option.starts_with("--") => begins_clause,

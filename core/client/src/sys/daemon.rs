@@ -1,4 +1,7 @@
 //! Starts a process that is detached from this one, and inherits as little of its state as possible.
+//!
+//! A client starts the host's server in this way, from inside an application such as a PHP worker. It forks twice: the
+//! first child, the [`Starter`], opens a new session and forks the daemon.
 
 use std::io;
 use std::os::unix::process::CommandExt;
@@ -48,12 +51,18 @@ impl Drop for Starter {
         }
         let _ = self.0.kill();
         let _ = self.0.wait();
+
+        // If the daemon has become this process's own child, its group is kept in a free slot, to be reaped later.
         let group = self.0.id().cast_signed();
         if has_child_after_reaping(group) {
-            let _ = ADOPTED.iter().any(|slot| {
-                slot.compare_exchange(0, group, Ordering::Relaxed, Ordering::Relaxed)
+            for slot in &ADOPTED {
+                if slot
+                    .compare_exchange(0, group, Ordering::Relaxed, Ordering::Relaxed)
                     .is_ok()
-            });
+                {
+                    break;
+                }
+            }
         }
     }
 }
@@ -63,6 +72,7 @@ pub fn start_in_background(command: &mut Command) -> io::Result<()> {
     Starter::with_reset(command, inherited::reset_for_job).map(drop)
 }
 
+/// Reaps the adopted daemons that have exited, and frees their slots.
 fn reap_adopted() {
     for slot in &ADOPTED {
         let group = slot.load(Ordering::Relaxed);
@@ -84,7 +94,7 @@ fn has_child_after_reaping(group: libc::pid_t) -> bool {
     }
 }
 
-/// Runs in the forked child, and returns only in the daemon.
+/// Runs in the starter, and forks the daemon. It returns only in the daemon, while the starter waits for that to end.
 fn detach(client: libc::pid_t) -> io::Result<()> {
     // The program's handlers must not run in its copies.
     cfgstore_os::block_all_signals();
@@ -102,6 +112,7 @@ fn detach(client: libc::pid_t) -> io::Result<()> {
     if daemon == 0 {
         return Ok(());
     }
+
     // `Command::spawn` and the reader of the daemon's output wait until all copies of their pipes are closed.
     inherited::close_descriptors(0, Closing::Now);
     // SAFETY: the calls are async-signal-safe, and the status is not asked for.

@@ -74,7 +74,8 @@ fn raise_limits() {
 /// worker.
 fn reset_scheduling() {
     const IOPRIO_WHO_PROCESS: libc::c_long = 1;
-    let (this_process, default): (libc::c_long, libc::c_long) = (0, 0);
+    let this_process: libc::c_long = 0;
+    let default: libc::c_long = 0;
     // SAFETY: both structs consist of integers, and outlive the calls that read them.
     unsafe {
         let parameters: libc::sched_param = std::mem::zeroed();
@@ -119,7 +120,8 @@ fn reset_oom_score(is_for_another_user: bool) {
 fn keep_effective_ids() -> io::Result<()> {
     // SAFETY: the calls take no pointers. `exec` sets the saved ids to the effective ones.
     unsafe {
-        let (user, group) = (libc::geteuid(), libc::getegid());
+        let user = libc::geteuid();
+        let group = libc::getegid();
         if libc::getgid() != group {
             check(libc::setresgid(group, group, group))?;
         }

@@ -1,4 +1,6 @@
-//! Describes a single call, builds its attempts and words its errors.
+//! What the client knows about one call to a server: its name, its key, and whether it writes.
+//!
+//! This decides how a failure is worded, and whether the call may be repeated. The macro `send!` makes such a call.
 
 use std::time::Duration;
 
@@ -60,6 +62,7 @@ impl Call<'_> {
         } else {
             failure.kind
         };
+
         let next = if maybe_committed {
             MAY_HAVE_HAPPENED
         } else {
@@ -68,6 +71,9 @@ impl Call<'_> {
         // An agent passes on the message of its own client, which has the advice already.
         let is_given = failure.hint.contains(next) || failure.text.ends_with(next);
         let reply = Message::ending_in(&failure.text, &failure.hint).hint(if is_given { "" } else { next });
+
+        // The error has two texts: an exact one that begins with the call, and one for people that begins with the
+        // cause.
         let at = connection.endpoint().to_string();
         let call = format!("{} failed at {at}: ", self.describe());
         let mut for_people = reply.clone();
@@ -81,6 +87,7 @@ impl Call<'_> {
         }
     }
 
+    /// Words a cause for people. The call and the server's address follow in parentheses, but only where they help.
     fn cause_first(&self, cause: &str, at: &str, failure: &Failure) -> String {
         use ErrorKind::{Corrupt, Tls, TooLarge, Unauthenticated, Unsupported};
         let text = ["cfgstore: ", "cfgstore agent: ", "etcdserver: ", "mvcc: "]
@@ -102,6 +109,7 @@ impl Call<'_> {
         }
     }
 
+    /// Returns the error for a server at `at` that has not responded within `bound`.
     pub fn timed_out(&self, at: &str, bound: Duration) -> Error {
         let message = cause!(
             "{} got no response from {at} within {:.1} s",
@@ -141,7 +149,9 @@ pub(crate) use send;
 
 /// Makes a member without a leader refuse or end the stream.
 pub(crate) fn needing_leader<T>(message: T) -> Request<T> {
-    let (mut request, yes) = (Request::new(message), MetadataValue::from_static("true"));
-    request.metadata_mut().insert("hasleader", yes);
+    let mut request = Request::new(message);
+    request
+        .metadata_mut()
+        .insert("hasleader", MetadataValue::from_static("true"));
     request
 }

@@ -1,4 +1,7 @@
-//! Recognises etcd, which does not tell a client that it was restored from a backup.
+//! Finds out whether a server is etcd, and whether it was restored from a backup.
+//!
+//! After a restore, revisions go back, and a client must notice that. But etcd does not tell a client that it was
+//! restored.
 
 use cfgstore_proto::cfgstore::v1::ListRetentionRequest;
 use cfgstore_proto::cfgstore::v1::history_client::HistoryClient;
@@ -10,7 +13,7 @@ use tonic::{Code, Status};
 use crate::transport::call::on;
 use crate::transport::connection::Connection;
 
-/// Makes a call that every release of cfgstore offers to every user.
+/// Returns whether the server is etcd. It tries a call that every release of cfgstore offers to every user.
 pub(crate) async fn is_etcd(connection: Connection) -> Result<bool, Status> {
     match on!(HistoryClient, connection)
         .list_retention(ListRetentionRequest::default())
@@ -28,6 +31,7 @@ pub(crate) async fn is_restored(connection: &Connection, oldest: &KeyValue) -> R
     if !is_etcd(connection.clone()).await? {
         return Ok(false);
     }
+
     let request = pb::RangeRequest {
         key: oldest.key.clone(),
         ..Default::default()
@@ -36,8 +40,11 @@ pub(crate) async fn is_restored(connection: &Connection, oldest: &KeyValue) -> R
         .range(request)
         .await?
         .into_inner();
-    Ok(found.kvs.first().is_some_and(|found| {
-        let are_unchanged = found.version == 1 && oldest.version == 1;
-        found.create_revision == oldest.create_revision && (!are_unchanged || found.value == oldest.value)
-    }))
+    let Some(found) = found.kvs.first() else {
+        return Ok(false);
+    };
+
+    // The values can be compared only if the key has never been written again.
+    let are_unchanged = found.version == 1 && oldest.version == 1;
+    Ok(found.create_revision == oldest.create_revision && (!are_unchanged || found.value == oldest.value))
 }

@@ -1,7 +1,7 @@
-//! Lets the frames that are nearly ready join a write.
+//! A wrapper for a connection's socket, which makes the HTTP/2 frames of one request leave in one write.
 //!
 //! hyper passes a request's message to `h2` in another task, which runs only once the headers are being written. Each
-//! call would then take two packets, and wake the server twice.
+//! call would then take two packets, and wake the server twice. So the wrapper yields once before each write.
 
 use std::io;
 use std::pin::Pin;
@@ -44,7 +44,8 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Gathering<S> {
         cx: &mut Context<'_>,
         bufs: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        if !std::mem::replace(&mut self.has_yielded, true) {
+        if !self.has_yielded {
+            self.has_yielded = true;
             cx.waker().wake_by_ref();
             return Poll::Pending;
         }

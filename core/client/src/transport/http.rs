@@ -33,6 +33,7 @@ pub(crate) async fn fetch(
         Err(error) if error.cause == ONLY_GRPC => return Err(Status::unimplemented(missing)),
         Err(error) => return Err(Status::from_error(error.into())),
     };
+
     let body = match Limited::new(body, MAX_BODY_BYTES).collect().await {
         Err(error) if error.is::<LengthLimitError>() => return Ok(None),
         body => body.map_err(Status::from_error)?.to_bytes(),
@@ -40,6 +41,8 @@ pub(crate) async fn fetch(
     if head.status == StatusCode::OK && !head.headers.contains_key(Status::GRPC_STATUS) {
         return Ok(Some(body));
     }
+
+    // The request has failed. The JSON gateway reports a gRPC status, and for any other page the HTTP status must do.
     if let Some(mut status) = json_status(&body) {
         status.metadata_mut().as_mut().extend(head.headers);
         return Err(status);

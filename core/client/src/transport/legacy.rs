@@ -12,6 +12,7 @@ pub(crate) const NOTHING_SENT: &str = "cfgstore agent: nothing was sent: ";
 pub const TLS_FAILED: &str = "cfgstore agent: TLS: ";
 const AUTH_INIT: &str = "run `cfgctl auth init` on a member's host";
 
+/// Returns the code that a newer server would have sent with this error.
 pub(crate) fn error_code(code: Code, text: &str) -> Option<ErrorCode> {
     let starts = |start| {
         text.strip_prefix("cfgstore: ")
@@ -19,10 +20,10 @@ pub(crate) fn error_code(code: Code, text: &str) -> Option<ErrorCode> {
     };
     Some(match code {
         // An agent's connection errors quote no keys.
-        Code::Unavailable if text.starts_with(NOTHING_SENT) => match text.contains(AUTH_INIT) {
-            true => ErrorCode::AuthDisabled,
-            false => ErrorCode::NotSent,
-        },
+        Code::Unavailable if text.starts_with(NOTHING_SENT) && text.contains(AUTH_INIT) => {
+            ErrorCode::AuthDisabled
+        }
+        Code::Unavailable if text.starts_with(NOTHING_SENT) => ErrorCode::NotSent,
         Code::FailedPrecondition if text.starts_with(TLS_FAILED) => return tls_code(text),
         // This message begins with a key, which could imitate the prefixes below.
         Code::FailedPrecondition if text.ends_with("publish the change set instead") => ErrorCode::KeyExpires,
@@ -49,6 +50,7 @@ pub(crate) fn error_code(code: Code, text: &str) -> Option<ErrorCode> {
     })
 }
 
+/// Recognises the refusals of a protected key that are about a release.
 fn release_code(text: &str) -> Option<ErrorCode> {
     if text.ends_with("start one instead of publishing") {
         return Some(ErrorCode::ReleaseRequired);
@@ -58,18 +60,22 @@ fn release_code(text: &str) -> Option<ErrorCode> {
     id.parse().ok().map(ErrorCode::KeyFrozen)
 }
 
+/// Recognises an agent's failed TLS handshake.
 pub(crate) fn tls_code(text: &str) -> Option<ErrorCode> {
-    Some(
-        match text.strip_prefix(TLS_FAILED)?.ends_with("has expired: renew it") {
-            true => ErrorCode::CertificateExpired,
-            false => ErrorCode::TlsFailed,
-        },
-    )
+    let cause = text.strip_prefix(TLS_FAILED)?;
+    if cause.ends_with("has expired: renew it") {
+        Some(ErrorCode::CertificateExpired)
+    } else {
+        Some(ErrorCode::TlsFailed)
+    }
 }
 
+/// Returns the code that a newer server would have sent with this warning in its status.
 pub(crate) fn warning_code(text: &str) -> Option<ErrorCode> {
+    if text.starts_with("backups: ") {
+        return Some(ErrorCode::BackupProblem);
+    }
     match text.rsplit_once(") ") {
-        _ if text.starts_with("backups: ") => Some(ErrorCode::BackupProblem),
         Some((_, end)) if end.starts_with("expired ") => Some(ErrorCode::CertificateExpired),
         Some((_, end)) if end.starts_with("expires in ") => Some(ErrorCode::CertificateExpiring),
         _ => text.ends_with(AUTH_INIT).then_some(ErrorCode::AuthDisabled),

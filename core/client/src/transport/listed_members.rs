@@ -33,6 +33,8 @@ pub(crate) fn address_of(id: u64, reached: &MemberAddress, members: &[pb::Member
     usable_address(member, reached)
 }
 
+/// Returns a member's first address that uses TLS exactly if `reached` does. An address such as `localhost` counts only
+/// if `reached` is local too, because it would otherwise lead to the wrong machine.
 fn usable_address(member: &pb::Member, reached: &MemberAddress) -> Option<MemberAddress> {
     addresses(member).find(|address| address.tls == reached.tls && (!is_local(address) || is_local(reached)))
 }

@@ -1,4 +1,4 @@
-//! The socket below TLS.
+//! A wrapper for the socket on which a TLS connection sends its records.
 
 use std::io;
 use std::pin::Pin;
@@ -8,8 +8,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use crate::transport::endpoint::Socket;
 
-/// A socket without a vectored write, because the handshake runs on the application's thread,
-/// where `writev` could raise SIGPIPE.
+/// Passes reads and writes on to the socket, but hides its vectored write. The handshake runs on the application's
+/// thread, where `writev` could raise SIGPIPE and end the application.
 pub(crate) struct Records(pub Socket);
 
 impl AsyncRead for Records {

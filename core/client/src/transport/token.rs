@@ -1,4 +1,4 @@
-//! The token that identifies a user's calls.
+//! The token that a server returns for a login, and that the client then sends in a header of each call.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,6 +16,7 @@ pub(crate) fn has_token(headers: &HeaderMap) -> bool {
 pub(crate) struct Token {
     /// `None` for etcd 3.4 while authentication is off, because it then rejects every token.
     pub header: Option<HeaderValue>,
+    /// Set once a server has refused the token, as after it has expired.
     pub rejected: AtomicBool,
 }
 

@@ -17,6 +17,7 @@ const HEARTBEAT: Duration = Duration::from_millis(100);
 /// After this long without a heartbeat, a waiting call takes the turn.
 const PATIENCE: Duration = Duration::from_millis(500);
 
+/// A mutex that passes to a waiter if its holder is no longer polled.
 #[derive(Default)]
 pub(super) struct Turn {
     /// A lock whose holder is no longer polled is replaced with a new one.
@@ -47,6 +48,9 @@ impl Turn {
             if let Ok(turn) = timeout(PATIENCE, awaited.clone().lock_owned()).await {
                 return turn;
             }
+
+            // Without a heartbeat in all that time, the holder is stuck. Only the first waiter to notice replaces the
+            // lock.
             let mut current = self.lock.lock().ignore_poison();
             if Arc::ptr_eq(&current, &awaited) && self.heartbeats.load(Ordering::Relaxed) == heartbeats {
                 *current = Arc::default();

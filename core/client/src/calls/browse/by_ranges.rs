@@ -1,4 +1,6 @@
-//! Computes the pages of the `Keys` service from ranges, for servers that lack it.
+//! Lists and searches keys at a server that lacks cfgstore's `Keys` service, such as etcd.
+//!
+//! The client reads the keys with ordinary range requests, and builds the same pages as that service would.
 
 use bytes::Bytes;
 use cfgstore_proto::etcdserverpb::{RangeRequest, RangeResponse, ResponseHeader};
@@ -23,34 +25,39 @@ pub(super) async fn list(
     with_sizes: bool,
 ) -> Result<ListKeysResponse> {
     let mut listing = Listing::new(request);
-    let mut reader = Reader::new(client, 0, with_sizes);
+    let mut reader = RangeReader::new(client, 0, with_sizes);
     'page: for span in spans(client, &request.prefix, &request.cursor).await? {
         let mut rest = Some(span);
         while let Some(span) = rest {
             let range = reader.read(&span).await?;
             rest = rest_of(&span, &range);
-            let mut kvs = &range.kvs[..];
-            while let Some(kv) = kvs.first() {
-                let mut used = 1;
-                match listing.add(&span, &kv.key, kv.value.len(), kv.mod_revision) {
-                    Next::Key => {}
+
+            // Each round adds one key, or one folder with all its keys.
+            let mut unlisted = &range.kvs[..];
+            while let Some(kv) = unlisted.first() {
+                let listed_keys = match listing.add(&span, &kv.key, kv.value.len(), kv.mod_revision) {
+                    Next::Key => 1,
                     Next::Full => break 'page,
                     Next::Folder(inside, after) => {
-                        used = kvs.partition_point(|kv| kv.key < inside.end);
-                        if used < kvs.len() || !range.more {
-                            listing.count(used as u64);
+                        let keys_in_folder = unlisted.partition_point(|kv| kv.key < inside.end);
+                        let has_whole_folder = keys_in_folder < unlisted.len() || !range.more;
+                        if has_whole_folder {
+                            listing.count(keys_in_folder as u64);
                         } else {
+                            // The server counts the keys of a large folder, and the next range begins after it.
                             listing.count(reader.count(&inside).await?);
                             rest = after;
                             // Most of a large range would be skipped if the next folder is large too.
                             reader.limit = (reader.limit / 4).max(FIRST_RANGE_KEYS);
                         }
+                        keys_in_folder
                     }
-                }
-                kvs = &kvs[used..];
+                };
+                unlisted = &unlisted[listed_keys..];
             }
         }
     }
+
     Ok(ListKeysResponse {
         header: reader.header,
         ..listing.page
@@ -59,7 +66,7 @@ pub(super) async fn list(
 
 pub(super) async fn search(client: &Client, request: &SearchKeysRequest) -> Result<SearchKeysResponse> {
     let mut search = Search::new(request)?;
-    let mut reader = Reader::new(client, request.revision, request.scope() != Scope::Names);
+    let mut reader = RangeReader::new(client, request.revision, request.scope() != Scope::Names);
     'page: for span in spans(client, &request.prefix, &request.cursor).await? {
         let mut rest = Some(span);
         while let Some(span) = rest {
@@ -79,9 +86,13 @@ pub(super) async fn search(client: &Client, request: &SearchKeysRequest) -> Resu
     })
 }
 
+/// Returns the parts of a prefix, from `cursor` on, that the client may read.
 async fn spans(client: &Client, prefix: &Bytes, cursor: &Bytes) -> Result<Spans> {
     let readable = match client.readable().await {
-        Ok(ranges) => ranges.into_iter().map(|it| (it.key, it.range_end)).collect(),
+        Ok(ranges) => ranges
+            .into_iter()
+            .map(|range| (range.key, range.range_end))
+            .collect(),
         // An agent of etcd does not tell which keys its user may read, but the prefix may be among them.
         Err(error) if error.kind == ErrorKind::Denied => vec![(Bytes::new(), Bytes::from_static(b"\0"))],
         Err(error) => return Err(error),
@@ -89,23 +100,28 @@ async fn spans(client: &Client, prefix: &Bytes, cursor: &Bytes) -> Result<Spans>
     Ok(Spans::new(readable, prefix, cursor))
 }
 
+/// Returns the part of a span that a range has not reached because of its limit.
 fn rest_of(span: &Span, range: &RangeResponse) -> Option<Span> {
-    span.after(&range.kvs.last().filter(|_| range.more)?.key)
+    if !range.more {
+        return None;
+    }
+    span.after(&range.kvs.last()?.key)
 }
 
-/// Reads ranges at one revision.
-struct Reader<'a> {
+/// Reads ranges at one revision, and adapts their length to the size of the values.
+struct RangeReader<'a> {
     client: &'a Client,
     /// 0 until the first response fixes it.
     revision: i64,
     header: Option<ResponseHeader>,
     with_values: bool,
+    /// The number of keys for which the next range asks.
     limit: i64,
 }
 
-impl Reader<'_> {
-    fn new(client: &Client, revision: i64, with_values: bool) -> Reader<'_> {
-        Reader {
+impl RangeReader<'_> {
+    fn new(client: &Client, revision: i64, with_values: bool) -> RangeReader<'_> {
+        RangeReader {
             client,
             revision,
             header: None,
@@ -125,6 +141,7 @@ impl Reader<'_> {
 
     /// Reads the first keys of a span.
     async fn read(&mut self, span: &Span) -> Result<RangeResponse> {
+        // If the response would be too large, the request is repeated for fewer keys.
         let range = loop {
             let request = RangeRequest {
                 limit: self.limit,
@@ -140,13 +157,15 @@ impl Reader<'_> {
                 range => break range?,
             }
         };
+
         self.header = range.header;
         if self.revision <= 0 {
             self.revision = crate::data::kv::revision(range.header);
         }
-        self.limit = match prost::Message::encoded_len(&range) < RANGE_BYTES {
-            true => (self.limit * 2).min(MAX_RANGE_KEYS),
-            false => (self.limit / 2).max(1),
+        self.limit = if prost::Message::encoded_len(&range) < RANGE_BYTES {
+            (self.limit * 2).min(MAX_RANGE_KEYS)
+        } else {
+            (self.limit / 2).max(1)
         };
         Ok(range)
     }

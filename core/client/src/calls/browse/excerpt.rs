@@ -1,4 +1,5 @@
-//! Describes where a text was found in a value.
+//! Describes where a search has found its text in a value: with a short excerpt, and in JSON with the path of the
+//! field.
 
 use std::ops::Range;
 
@@ -10,11 +11,14 @@ const CONTEXT_BYTES: usize = 40;
 /// A longer or deeper path is omitted.
 const MAX_PATH_BYTES: usize = 256;
 
-/// The excerpt stays within the line, or in a JSON document within the name or the scalar, because their neighbours
-/// may be secrets.
+/// Describes the match at the bytes `found`. The excerpt stays within the line, or in a JSON document within the name
+/// or the scalar, because their neighbours may be secrets.
 pub(super) fn of(value: &[u8], found: Range<usize>) -> ValueMatch {
     let (path, token) = locate(value, found.start).unwrap_or_else(|| (String::new(), line(value, &found)));
-    let (start, end) = (token.start.min(found.start), token.end.max(found.end));
+    let start = token.start.min(found.start);
+    let end = token.end.max(found.end);
+
+    // Take some bytes on each side, and cut no UTF-8 character in half.
     let mut from = found.start.saturating_sub(CONTEXT_BYTES).max(start);
     let mut to = (found.end + CONTEXT_BYTES).min(end);
     let is_inside_character = |at: usize| value.get(at).is_some_and(|byte| byte & 0xc0 == 0x80);
@@ -24,6 +28,7 @@ pub(super) fn of(value: &[u8], found: Range<usize>) -> ValueMatch {
     while to > found.end && is_inside_character(to) {
         to -= 1;
     }
+
     let shown = &value[from..to];
     let cut = |is_cut| if is_cut { "…" } else { "" };
     ValueMatch {
@@ -32,6 +37,7 @@ pub(super) fn of(value: &[u8], found: Range<usize>) -> ValueMatch {
     }
 }
 
+/// Returns the extent of the line around a match.
 fn line(text: &[u8], found: &Range<usize>) -> Range<usize> {
     let is_end = |byte: &u8| matches!(byte, b'\n' | b'\r');
     let start = text[..found.start]
@@ -50,16 +56,20 @@ fn decoded(text: &[u8]) -> String {
     serde_json::from_slice(text).unwrap_or_else(|_| String::from_utf8_lossy(text).into_owned())
 }
 
-enum Level {
-    /// The name of the current member, once it has been read.
+/// The position of a scan inside one open JSON object or array.
+enum OpenBracket {
+    /// The extent of the current member's name, once it has been read.
     Object(Option<Range<usize>>),
+    /// The index of the current item.
     Array(usize),
 }
 
 /// Returns the path and the extent of the token at an offset of a JSON object or array. The text is not validated.
 fn locate(json: &[u8], offset: usize) -> Option<(String, Range<usize>)> {
     let mut levels = Vec::new();
-    let (mut token, mut hidden_levels) = (0..0, 0_usize);
+    // Levels that are too deep for a path are only counted, which bounds the memory.
+    let mut hidden_levels = 0_usize;
+    let mut token = 0..0;
     while token.end <= offset {
         let start = token.end;
         token = start..start + token_bytes(&json[start..]);
@@ -69,25 +79,31 @@ fn locate(json: &[u8], offset: usize) -> Option<(String, Range<usize>)> {
             (b'}' | b']', _) if hidden_levels > 0 => hidden_levels -= 1,
             _ if hidden_levels > 0 => {}
             (b'{' | b'[', _) if is_deepest => hidden_levels = 1,
-            (b'{', _) => levels.push(Level::Object(None)),
-            (b'[', _) => levels.push(Level::Array(0)),
+            (b'{', _) => levels.push(OpenBracket::Object(None)),
+            (b'[', _) => levels.push(OpenBracket::Array(0)),
             (byte, _) if byte.is_ascii_whitespace() => {}
+            // Anything else outside all brackets shows that the text is not such a document.
             (_, None) => return None,
             (b'}' | b']', _) => drop(levels.pop()),
-            (b',', Some(Level::Object(name))) => *name = None,
-            (b',', Some(Level::Array(index))) => *index += 1,
-            (b'"', Some(Level::Object(name @ None))) => *name = Some(token.clone()),
+            (b',', Some(OpenBracket::Object(name))) => *name = None,
+            (b',', Some(OpenBracket::Array(index))) => *index += 1,
+            (b'"', Some(OpenBracket::Object(name @ None))) => *name = Some(token.clone()),
             _ => {}
         }
     }
+
     let steps = levels.into_iter().filter_map(|level| match level {
-        // A read takes the path in this form.
-        Level::Object(name) => name.map(|name| decoded(&json[name]).replace('\\', r"\\").replace('.', r"\.")),
-        Level::Array(index) => Some(index.to_string()),
+        // Dots are escaped, so that the path can be passed to a read.
+        OpenBracket::Object(name) => {
+            name.map(|name| decoded(&json[name]).replace('\\', r"\\").replace('.', r"\."))
+        }
+        OpenBracket::Array(index) => Some(index.to_string()),
     });
-    let path = Some(steps.collect::<Vec<_>>().join("."));
-    let path = path.filter(|path| path.len() <= MAX_PATH_BYTES && hidden_levels == 0);
-    Some((path.unwrap_or_default(), token))
+    let path = steps.collect::<Vec<_>>().join(".");
+    if path.len() > MAX_PATH_BYTES || hidden_levels > 0 {
+        return Some((String::new(), token));
+    }
+    Some((path, token))
 }
 
 /// Returns the length of the string, scalar or single character with which a text begins.

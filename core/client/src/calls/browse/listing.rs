@@ -1,4 +1,6 @@
-//! Builds one page of keys and folders.
+//! Builds one page of a listing, which shows keys like a directory: all keys below a certain slash become one folder.
+//!
+//! The caller reads the keys in their order and adds them. Servers and clients share this code, so their pages agree.
 
 use bytes::Bytes;
 
@@ -8,8 +10,10 @@ use super::{KeyEntry, ListKeysRequest, ListKeysResponse, MAX_PAGE_BYTES, Span, p
 #[derive(Debug)]
 pub struct Listing {
     prefix_bytes: usize,
+    /// The slash after the prefix at which a name is cut to a folder, counted from 1.
     depth: usize,
     max_entries: usize,
+    /// The size of all names so far.
     name_bytes: usize,
     /// The result so far, without a header.
     pub page: ListKeysResponse,
@@ -43,8 +47,10 @@ impl Listing {
         let mut slashes = (self.prefix_bytes..key.len()).filter(|&at| key[at] == b'/');
         let slash = slashes.nth(self.depth - 1);
         let name = Bytes::copy_from_slice(slash.map_or(key, |at| &key[..=at]));
+
+        // A folder may be on the page already, because it continues in the next span if the caller may read only parts
+        // of it.
         let entries = &mut self.page.entries;
-        // A folder continues in the next span if the caller may read only parts of it.
         if entries.last().is_none_or(|last| last.name != name) {
             if entries.len() >= self.max_entries || self.name_bytes >= MAX_PAGE_BYTES {
                 self.page.cursor = name;
@@ -56,10 +62,12 @@ impl Listing {
                 ..KeyEntry::default()
             };
             if slash.is_none() {
-                (entry.size_bytes, entry.mod_revision) = (size_bytes as u64, mod_revision);
+                entry.size_bytes = size_bytes as u64;
+                entry.mod_revision = mod_revision;
             }
             entries.push(entry);
         }
+
         if slash.is_none() {
             return Next::Key;
         }

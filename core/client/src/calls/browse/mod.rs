@@ -34,6 +34,7 @@ const MAX_PAGE_ITEMS: usize = 10_000;
 /// A page ends when its names and excerpts reach this size.
 const MAX_PAGE_BYTES: usize = 1 << 20;
 
+/// Returns how many items a page has for the limit in a request, where 0 asks for as many as possible.
 fn page_items(limit: u32) -> usize {
     match limit as usize {
         0 => MAX_PAGE_ITEMS,

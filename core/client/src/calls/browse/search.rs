@@ -1,4 +1,7 @@
-//! Builds one page of the keys that contain a text.
+//! Builds one page of a search for the keys whose names or values contain a text.
+//!
+//! The caller reads the keys in their order and passes each in. Servers and clients share this code, so their pages
+//! agree.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -21,7 +24,9 @@ const KEY_COST_BYTES: usize = 128;
 /// A page that is being filled from keys in their order.
 #[derive(Debug)]
 pub struct Search {
+    /// The pattern for names, or `None` if they are not searched.
     in_names: Option<Regex>,
+    /// The same for values. It also matches the text where JSON has escaped some of its characters.
     in_values: Option<Regex>,
     max_matches: usize,
     searched_bytes: usize,
@@ -45,16 +50,28 @@ impl Search {
         }
         let scope = Scope::try_from(request.scope)
             .map_err(|_| Error::invalid(format!("the scope {} is unknown", request.scope)))?;
+
         let ignores_case = !request.case_sensitive;
         let compile = |pattern: String| {
             let regex = RegexBuilder::new(&pattern).case_insensitive(ignores_case).build();
             regex.map_err(|error| Error::invalid(format!("cannot search for this text: {error}")))
         };
-        let in_names = || compile(regex::escape(text));
-        let in_values = || compile(text.chars().map(|it| spellings(it, ignores_case)).collect());
+        let in_names = match scope {
+            Scope::Values => None,
+            _ => Some(compile(regex::escape(text))?),
+        };
+        let in_values = match scope {
+            Scope::Names => None,
+            _ => Some(compile(
+                text.chars()
+                    .map(|character| spellings(character, ignores_case))
+                    .collect(),
+            )?),
+        };
+
         Ok(Search {
-            in_names: (scope != Scope::Values).then(in_names).transpose()?,
-            in_values: (scope != Scope::Names).then(in_values).transpose()?,
+            in_names,
+            in_values,
             max_matches: page_items(request.limit),
             searched_bytes: 0,
             found_bytes: 0,
@@ -71,15 +88,21 @@ impl Search {
             self.page.cursor = Bytes::copy_from_slice(key);
             return ControlFlow::Break(());
         }
+
         self.searched_bytes += KEY_COST_BYTES + key.len();
-        let in_name = self.in_names.as_ref().is_some_and(|text| text.is_match(key));
+        let in_name = self
+            .in_names
+            .as_ref()
+            .is_some_and(|pattern| pattern.is_match(key));
         let mut in_value = None;
-        if let Some(text) = &self.in_values
+        // An encrypted value is not searched.
+        if let Some(pattern) = &self.in_values
             && !cfgstore_seal::is_envelope(value)
         {
             self.searched_bytes += value.len();
-            in_value = text.find(value).map(|found| excerpt::of(value, found.range()));
+            in_value = pattern.find(value).map(|found| excerpt::of(value, found.range()));
         }
+
         if in_name || in_value.is_some() {
             self.found_bytes += key.len() + in_value.as_ref().map_or(0, prost::Message::encoded_len);
             self.page.matches.push(KeyMatch {
@@ -99,11 +122,15 @@ fn spellings(character: char, ignores_case: bool) -> String {
     if character.is_ascii_alphanumeric() {
         return character.to_string();
     }
+
+    // Some characters have a short escape, such as `\n`.
     let mut patterns = Vec::new();
-    let short = "\"\\/\x08\x0c\n\r\t".chars().zip("\"\\/bfnrt".chars());
-    for (_, letter) in short.filter(|&(escaped, _)| escaped == character) {
+    let short_escapes = "\"\\/\x08\x0c\n\r\t".chars().zip("\"\\/bfnrt".chars());
+    for (_, letter) in short_escapes.filter(|&(escaped, _)| escaped == character) {
         patterns.push(regex::escape(&format!("\\{letter}")));
     }
+
+    // Any character may be written as `\uXXXX`. The regex cannot ignore its case there, so each case is listed.
     let mut cases = BTreeSet::from([character]);
     if ignores_case {
         let upper = only(character.to_uppercase()).unwrap_or(character);
@@ -114,10 +141,15 @@ fn spellings(character: char, ignores_case: bool) -> String {
         let escape = |unit: &u16| format!(r"\\u(?i:{unit:04x})");
         patterns.push(case.encode_utf16(&mut [0; 2]).iter().map(escape).collect());
     }
+
     patterns.push(regex::escape(&character.to_string()));
     format!("(?:{})", patterns.join("|"))
 }
 
+/// Returns the character if there is exactly one. A change of case can give several, as `SS` for `ß`.
 fn only(mut characters: impl Iterator<Item = char>) -> Option<char> {
-    characters.next().filter(|_| characters.next().is_none())
+    match (characters.next(), characters.next()) {
+        (Some(character), None) => Some(character),
+        _ => None,
+    }
 }

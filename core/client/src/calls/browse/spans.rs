@@ -1,4 +1,5 @@
-//! The parts of the key space that a listing or a search visits.
+//! Computes the ranges of keys that a listing or a search visits: those below its prefix that the caller may read,
+//! without the reserved keys in which cfgstore keeps its own records.
 
 use bytes::Bytes;
 use cfgstore_common::namespace::RESERVED_PREFIX;
@@ -62,13 +63,18 @@ impl Spans {
     /// `(key, range_end)` pairs in any order. Reserved keys are omitted unless the prefix names them.
     pub fn new(mut readable: Vec<(Bytes, Bytes)>, prefix: &Bytes, cursor: &Bytes) -> Spans {
         readable.sort();
-        let (mut start, end) = (prefix.max(cursor).clone().max(ZERO), end_of_prefix(prefix));
+        // `start` moves to the end of each span, so that overlapping ranges give no key twice.
+        let mut start = prefix.max(cursor).clone().max(ZERO);
+        let end = end_of_prefix(prefix);
+
         let mut spans = Vec::new();
         for (key, range_end) in readable {
+            let is_single_key = range_end.is_empty();
             let range = Span {
-                end: match range_end.is_empty() {
-                    true => [&key[..], b"\0"].concat().into(),
-                    false => range_end,
+                end: if is_single_key {
+                    [&key[..], b"\0"].concat().into()
+                } else {
+                    range_end
                 },
                 start: key,
             };
@@ -76,12 +82,15 @@ impl Spans {
                 continue;
             };
             start = span.end.clone();
+
             if prefix.starts_with(RESERVED_PREFIX) {
                 spans.push(span);
             } else {
                 spans.extend(span.within(&ZERO, &Bytes::from_static(RESERVED_PREFIX)));
                 spans.extend(span.starting_at(&after_reserved()));
             }
+
+            // A span without an end leaves nothing for the later ranges.
             if start == ZERO {
                 break;
             }

@@ -1,4 +1,4 @@
-//! Finds the key or prefix that a misspelt name stands for.
+//! Finds the key or prefix that a misspelt name probably stands for, so that an error can ask "did you mean …?".
 
 use cfgstore_common::closest;
 use cfgstore_paths::path;
@@ -52,10 +52,12 @@ impl<List: AsyncFnMut(&str, u32) -> Option<Vec<String>>> Suggestions<List> {
         None
     }
 
-    /// Corrects the parts of `name` from left to right.
+    /// Corrects the parts of `name` from left to right, beginning at `root`, which is a slash or nothing.
     async fn below(&mut self, root: &str, name: &str) -> Option<String> {
         let mut parts = name.split('/').filter(|part| !part.is_empty());
-        let (last, mut parent) = (parts.next_back()?, root.to_owned());
+        let last = parts.next_back()?;
+
+        let mut parent = root.to_owned();
         for part in parts {
             if self.has_keys(&format!("{parent}{part}/")).await {
                 parent += part;
@@ -65,46 +67,32 @@ impl<List: AsyncFnMut(&str, u32) -> Option<Vec<String>>> Suggestions<List> {
             }
             parent.push('/');
         }
+
+        // The last part may be a key, a folder, or a path into a key, such as `database.host`.
         let stem = last.split('.').next().unwrap_or(last);
         let children = self.children(&parent, stem).await?;
-        let keys = || {
-            children
-                .iter()
-                .map(String::as_str)
-                .filter(|child| !child.ends_with('/'))
-        };
-        // The name may be a path into a misspelt key.
-        let documents = path::documents(last.as_bytes()).map(|(document, _)| document.len());
-        let splits = Vec::from_iter(
-            [last.len()]
-                .into_iter()
-                .chain(documents)
-                .map(|at| last.split_at(at)),
-        );
-        let has_key = splits.iter().any(|(key, _)| keys().any(|known| known == *key));
-        let key = match has_key {
-            true => Some(last.to_owned()),
-            false => (splits.iter()).find_map(|(key, path)| Some(format!("{}{path}", closest(key, keys())?))),
-        };
+        let (key, is_exact_key) = closest_key_or_path(last, &children);
         let folder = closest(last, folders(&children));
-        let prefers_folder = name.ends_with('/') || (folder == Some(last) && !has_key);
+
+        let prefers_folder = name.ends_with('/') || (folder == Some(last) && !is_exact_key);
         let folder = folder.map(|folder| format!("{folder}/"));
-        Some(
-            parent
-                + &if prefers_folder {
-                    folder.or(key)
-                } else {
-                    key.or(folder)
-                }?,
-        )
+        let corrected = if prefers_folder {
+            folder.or(key)
+        } else {
+            key.or(folder)
+        };
+        Some(parent + &corrected?)
     }
 
     /// Returns the keys and folders in `parent`. Of very many, it returns the first, and those that begin like `near`.
     async fn children(&mut self, parent: &str, near: &str) -> Option<Vec<String>> {
-        let (length, mut children) = (near.chars().count(), Vec::new());
+        // Each listing shares a longer start with `near`, until one is complete.
+        let length = near.chars().count();
         let mut shared_lengths = vec![0, length.div_ceil(2), length.saturating_sub(2), length];
         shared_lengths.sort_unstable();
         shared_lengths.dedup();
+
+        let mut children = Vec::new();
         for shared in shared_lengths {
             let start = String::from_iter(parent.chars().chain(near.chars().take(shared)));
             let page = self.names(&start, self.page_names).await?;
@@ -119,6 +107,7 @@ impl<List: AsyncFnMut(&str, u32) -> Option<Vec<String>>> Suggestions<List> {
         Some(children)
     }
 
+    /// Makes one listing, unless the search has used up its number of them. A failure ends the search.
     async fn names(&mut self, prefix: &str, limit: u32) -> Option<Vec<String>> {
         self.listings_left = self.listings_left.checked_sub(1)?;
         let names = (self.list)(prefix, limit).await;
@@ -129,6 +118,31 @@ impl<List: AsyncFnMut(&str, u32) -> Option<Vec<String>>> Suggestions<List> {
     }
 }
 
+/// Corrects a name that is a key among `children`, or a path into one. Also returns whether it was correct already.
+fn closest_key_or_path(name: &str, children: &[String]) -> (Option<String>, bool) {
+    let keys = || {
+        children
+            .iter()
+            .map(String::as_str)
+            .filter(|child| !child.ends_with('/'))
+    };
+
+    // These are all ways to read the name as a key and a path, the longest key first.
+    let mut readings = vec![(name, "")];
+    for (key, _) in path::documents(name.as_bytes()) {
+        readings.push(name.split_at(key.len()));
+    }
+
+    if readings.iter().any(|(key, _)| keys().any(|known| known == *key)) {
+        return (Some(name.to_owned()), true);
+    }
+    let corrected = readings
+        .iter()
+        .find_map(|(key, path)| Some(format!("{}{path}", closest(key, keys())?)));
+    (corrected, false)
+}
+
+/// Returns the names of the folders among `children`, without their slashes.
 fn folders(children: &[String]) -> impl Iterator<Item = &str> {
     children.iter().filter_map(|child| child.strip_suffix('/'))
 }

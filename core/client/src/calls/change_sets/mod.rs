@@ -20,6 +20,7 @@ pub use releases::{ReleasePlan, ReleaseProgress, ReleaseStep, ReleaseVerdict, Re
 pub use timelines::{Timeline, TimelineOutcome, TimelineStep, TimelineStepKind};
 pub use types::{ChangeSet, ChangeSetState, Period, ProposedChange, Requirement, Review, Schedule};
 
+/// Returns the request for a list of change sets in these states, or for only the scheduled ones.
 fn listing(states: &[ChangeSetState], scheduled: bool) -> pb::ListChangeSetsRequest {
     pb::ListChangeSetsRequest {
         states: states.iter().map(|&state| state.into()).collect(),
@@ -118,19 +119,26 @@ impl Client {
             ..listing(states, running_at.is_some())
         };
         let mut found = self.list_change_sets(request, 0).await?;
-        // An older member ignores both filters, and then only the common prefix of a change set's keys tells.
-        let contains = |key: &[u8]| {
-            key == span.key || key > &span.key[..] && (span.range_end[..] == [0] || key < &span.range_end[..])
+
+        // An older member ignores both filters, so they are applied again. Of a change set's keys, a listing has only
+        // the common prefix.
+        let is_unbounded = span.range_end[..] == [0];
+        let is_in_range = |key: &[u8]| {
+            key == span.key || (key > &span.key[..] && (is_unbounded || key < &span.range_end[..]))
         };
-        found.retain(|it| contains(&it.prefix) || it.keys > 1 && span.key.starts_with(&it.prefix));
-        found.retain(|it| {
-            running_at.is_none_or(|at| {
-                it.period.is_some() && it.state == ChangeSetState::Published && it.revision <= at
-            })
+        found.retain(|set| {
+            let may_reach_into_range = set.keys > 1 && span.key.starts_with(&set.prefix);
+            is_in_range(&set.prefix) || may_reach_into_range
         });
+        if let Some(revision) = running_at {
+            found.retain(|set| {
+                set.period.is_some() && set.state == ChangeSetState::Published && set.revision <= revision
+            });
+        }
         Ok(found)
     }
 
+    /// Reads page after page, until there are `limit` change sets or no more. A limit of 0 reads all.
     async fn list_change_sets(
         &self,
         filter: pb::ListChangeSetsRequest,
@@ -185,6 +193,7 @@ impl Client {
             .await
     }
 
+    /// Sends an approval or a rejection. `period` and `digest` are what the reviewer has seen.
     async fn review(
         &self,
         name: &str,
@@ -243,10 +252,13 @@ impl Client {
         if must_compare {
             self.check_can_compare().await?;
         }
+
         let schedule = Some(schedule);
         let request = pb::ScheduleChangeSetRequest { id, schedule };
         let call = Call::write("scheduling the change set", b"");
         let set = self.change_set_of(send!(self, call, ChangeSetsClient, schedule, request).await)?;
+
+        // During an upgrade, this call may have reached an older member than the check did, which drops the comparison.
         if must_compare && set.schedule.as_ref().is_some_and(|stored| !compares(stored)) {
             return Err(cannot_compare(match self.unschedule(id, "").await {
                 Ok(_) => "the release was unscheduled",
@@ -271,9 +283,9 @@ impl Client {
         from_permanent: bool,
     ) -> Result<ChangeSet> {
         if from_permanent {
-            // An older member would ignore the option, but refuses this call.
-            self.send_timelines(Vec::new(), self.change_set(id).await?.prefix, false)
-                .await?;
+            // An older member would ignore the option. It also lacks timelines, so asking for them makes it fail first.
+            let prefix = self.change_set(id).await?.prefix;
+            self.send_timelines(Vec::new(), prefix, false).await?;
         }
         let period = Some(period);
         let request = pb::SetPeriodRequest {
@@ -367,6 +379,7 @@ impl Client {
         response.map(drop)
     }
 
+    /// Converts a response into its change set.
     fn change_set_of(&self, response: Result<pb::ChangeSetResponse>) -> Result<ChangeSet> {
         let response = response?;
         self.record_cluster_id(response.header.as_ref());

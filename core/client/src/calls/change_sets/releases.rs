@@ -17,6 +17,8 @@ use crate::transport::call::{Call, send};
 pub use cfgstore_proto::cfgstore::v1::release_progress::Verdict as ReleaseVerdict;
 pub use cfgstore_proto::cfgstore::v1::{ReleasePlan, ReleaseProgress, ReleaseStep, RequestCounts};
 
+/// Returns whether a release must compare the responses under the old and the new values. An older member would ignore
+/// that.
 pub(super) fn compares_responses(plan: &ReleasePlan) -> bool {
     plan.compare_responses && plan.expected_difference.trim().is_empty()
 }
@@ -31,9 +33,12 @@ impl Client {
         if must_compare {
             self.check_can_compare().await?;
         }
+
         let request = pb::StartReleaseRequest { id, plan: Some(plan) };
         let call = Call::write("starting the release", b"");
         let set = self.change_set_of(send!(self, call, ReleasesClient, start, request).await)?;
+
+        // During an upgrade, this call may have reached an older member than the check did, which drops the comparison.
         let stored = set.release.as_ref().and_then(|release| release.plan.as_ref());
         if must_compare && !stored.is_some_and(compares_responses) {
             let undone = self

@@ -1,4 +1,7 @@
-//! What the pending starts and ends would make of a write.
+//! Asks how scheduled change sets will affect some keys, so that a writer can be warned before it collides with one.
+//!
+//! A change set can have a start and an end in the future. A key's timeline has its value now, after a write, and after
+//! each such step.
 
 use std::collections::BTreeMap;
 
@@ -12,11 +15,13 @@ use crate::client::Client;
 use crate::error::{ErrorKind, Result};
 use crate::transport::call::{Call, send};
 
-/// Stands for a secret. A sealed value is one field and differs after each write, so its content does not matter.
+/// This is sent in place of a secret. A sealed value counts as one field and differs after each write, so its content
+/// does not matter for a timeline.
 const SECRET: &[u8] = br#"{"$sealed":"v1.new.AA.AA"}"#;
-/// With an older member, each change set costs a call.
+/// With an older member, each change set costs a call, so only this many are examined.
 const MAX_EXAMINED: usize = 20;
 
+/// The new value of each full key. `None` deletes the key.
 type Writes<'a> = BTreeMap<Bytes, &'a Option<Bytes>>;
 
 impl Client {
@@ -32,46 +37,62 @@ impl Client {
             .await
     }
 
+    /// `is_written` asks for the timelines of the keys as they are, and ignores the values in `writes`.
     async fn timelines_of(
         &self,
         writes: &[(Bytes, Option<Bytes>)],
         is_written: bool,
     ) -> Result<Vec<Timeline>> {
-        let full = writes
+        let with_full_keys = writes
             .iter()
             .map(|(key, value)| Ok((self.keyspace().key(key)?, value)));
-        let writes: Writes<'_> = full.collect::<Result<_>>()?;
+        let writes: Writes<'_> = with_full_keys.collect::<Result<_>>()?;
         let Some((first, last)) = writes.keys().next().zip(writes.keys().next_back()) else {
             return Ok(Vec::new());
         };
-        let prefix = first.slice(..first.iter().zip(last).take_while(|(a, b)| a == b).count());
-        let scheduled = match self.send_timelines(Vec::new(), prefix, false).await {
+
+        // The first call sends no values. It asks which keys below the common prefix have a pending step.
+        let shared_bytes = first
+            .iter()
+            .zip(last)
+            .take_while(|(left, right)| left == right)
+            .count();
+        let scheduled = match self
+            .send_timelines(Vec::new(), first.slice(..shared_bytes), false)
+            .await
+        {
             Err(error) if error.kind == ErrorKind::Unsupported => return self.steps_only(&writes).await,
             found => found?,
         };
-        let write = |key: &Bytes| {
-            let is_plain = |value: &Bytes| {
-                scheduled.sealed_keys.binary_search(key).is_err()
-                    && self
-                        .keyspace()
-                        .seal(key, value.clone())
-                        .is_ok_and(|stored| stored == value)
-            };
-            let proposed = (*writes.get(key)?)
-                .clone()
-                .map(|it| if is_plain(&it) { it } else { SECRET.into() });
-            Some(pb::Difference {
+
+        // The second call sends the writes of only those keys.
+        let mut affected = Vec::new();
+        for key in &scheduled.keys {
+            let Some(&value) = writes.get(key) else { continue };
+            affected.push(pb::Difference {
                 key: key.clone(),
-                proposed,
+                proposed: value
+                    .as_ref()
+                    .map(|value| self.hidden_if_secret(key, value, &scheduled.sealed_keys)),
                 ..Default::default()
-            })
-        };
-        match Vec::from_iter(scheduled.keys.iter().filter_map(write)) {
-            writes if writes.is_empty() => Ok(Vec::new()),
-            writes => Ok(self
-                .send_timelines(writes, Bytes::new(), is_written)
-                .await?
-                .timelines),
+            });
+        }
+        if affected.is_empty() {
+            return Ok(Vec::new());
+        }
+        let response = self.send_timelines(affected, Bytes::new(), is_written).await?;
+        Ok(response.timelines)
+    }
+
+    /// Returns [`SECRET`] in place of a value whose key is among the sorted `sealed_keys`, or that this client would
+    /// seal.
+    fn hidden_if_secret(&self, key: &Bytes, value: &Bytes, sealed_keys: &[Bytes]) -> Bytes {
+        if sealed_keys.binary_search(key).is_ok() {
+            return SECRET.into();
+        }
+        match self.keyspace().seal(key, value.clone()) {
+            Ok(stored) if stored == *value => stored,
+            _ => SECRET.into(),
         }
     }
 
@@ -90,18 +111,18 @@ impl Client {
         send!(self, call, ChangeSetsClient, timelines, request).await
     }
 
+    /// Builds timelines without values from the list of scheduled change sets, for a member that cannot compute them.
     async fn steps_only(&self, writes: &Writes<'_>) -> Result<Vec<Timeline>> {
         let mut sets = self.scheduled_change_sets().await?;
         sets.retain(|set| {
-            writes
-                .range(set.prefix.clone()..)
-                .next()
-                .is_some_and(|it| it.0.starts_with(&set.prefix))
+            let first_write_from_prefix = writes.range(set.prefix.clone()..).next();
+            first_write_from_prefix.is_some_and(|(key, _)| key.starts_with(&set.prefix))
         });
+
         let mut steps = BTreeMap::<_, Vec<_>>::new();
         for set in sets.iter().take(MAX_EXAMINED).rev() {
             let (kind, at_unix_ms) = match &set.schedule {
-                Some(it) => (TimelineStepKind::Start, it.at_unix_ms),
+                Some(schedule) => (TimelineStepKind::Start, schedule.at_unix_ms),
                 None => (TimelineStepKind::End, set.period.unwrap_or_default().end_unix_ms),
             };
             let step = TimelineStep {
@@ -111,16 +132,14 @@ impl Client {
                 merges: set.period.is_some(),
                 ..Default::default()
             };
-            let keys = self
-                .change_set(set.id)
-                .await?
-                .differences
-                .into_iter()
-                .map(|it| it.change.key);
+            // A listing lacks the keys of a change set.
+            let differences = self.change_set(set.id).await?.differences;
+            let keys = differences.into_iter().map(|difference| difference.change.key);
             for key in keys.filter(|key| writes.contains_key(key)) {
                 steps.entry(key).or_default().push(step.clone());
             }
         }
+
         let timeline = |(key, steps)| Timeline {
             key,
             steps,

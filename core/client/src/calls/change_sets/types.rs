@@ -1,4 +1,6 @@
-//! A change set as a client sees it. It can reach beyond the client's prefix, so all its keys are full keys.
+//! A change set as a client sees it: a proposal to change several keys, with its reviews.
+//!
+//! A change set can reach beyond the client's prefix, so all its keys are full keys.
 
 use bytes::Bytes;
 use cfgstore_proto::cfgstore::v1 as pb;
@@ -109,6 +111,8 @@ impl ChangeSet {
             );
             Error::new(ErrorKind::Unsupported, message)
         })?;
+
+        // The first step is the proposal itself. Later steps of a kind that this version does not know are left out.
         let mut steps = wire.steps.into_iter();
         let proposal = steps.next().unwrap_or_default();
         let review = |step: pb::ChangeSetStep| {
@@ -124,6 +128,7 @@ impl ChangeSet {
             approved_by: wire.approved_by,
         };
         let change = |wire| ProposedChange::from_wire(keyspace, wire);
+
         Ok(ChangeSet {
             id: wire.id,
             state,
@@ -153,6 +158,7 @@ impl ChangeSet {
 }
 
 impl ProposedChange {
+    /// Decrypts the values. The first failure to do so is kept in `unopened`.
     fn from_wire(keyspace: &Keyspace, wire: pb::Difference) -> ProposedChange {
         let opened = KeyDifference::opened(keyspace, wire.key.clone(), wire.base, wire.proposed);
         let (current, unopened) = wire.current.map(|value| keyspace.open(&wire.key, value)).unzip();

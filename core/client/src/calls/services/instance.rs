@@ -1,4 +1,5 @@
-//! An instance of a service as the store holds it: its key and its value.
+//! How the store holds one instance of a service, for service discovery: a JSON record in the key
+//! `/services/NAME/ID@HOST`. The instance's host writes it, and look-ups on all hosts read it.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +9,8 @@ use serde::{Deserialize, Serialize};
 /// The keys of all instances begin with this. A client's prefix does not apply.
 pub const PREFIX: &str = "/services/";
 
-/// What remains can neither separate the parts of a key nor be refused by ZooKeeper's clients.
+/// The characters that are percent-encoded in the parts of a key. The others can neither separate those parts nor be
+/// refused by ZooKeeper's clients.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'-')
     .remove(b'_')
@@ -112,13 +114,13 @@ pub struct Instance {
     pub port: u16,
     /// The worst state of its checks.
     pub status: Health,
-    /// Look-ups can demand them.
+    /// Labels that a look-up can demand.
     #[serde(default)]
     pub tags: Vec<String>,
     /// Whatever its clients need to know.
     #[serde(default)]
     pub meta: BTreeMap<String, String>,
-    /// Its share of the choices.
+    /// How often it is chosen, relative to the other instances.
     #[serde(default)]
     pub weights: Weights,
     /// Its checks, and one more during maintenance.

@@ -58,7 +58,7 @@ impl Client {
             status: status.name().to_owned(),
             note: note.to_owned(),
         };
-        // Repeating it does no harm.
+        // A repeated heartbeat does no harm, so the call is retried like a read.
         let call = Call::read("heartbeat", id.as_bytes());
         send!(self, call, ServicesClient, heartbeat, request).await
     }
@@ -76,10 +76,8 @@ impl Client {
 
     /// Lists the instances of this host that the caller may read.
     pub async fn local_services(&self) -> Result<LocalServices> {
-        let (call, request) = (
-            Call::read("listing this host's services", b""),
-            pb::LocalServicesRequest {},
-        );
+        let call = Call::read("listing this host's services", b"");
+        let request = pb::LocalServicesRequest {};
         let response = send!(self, call, ServicesClient, local, request).await?;
         Ok(LocalServices {
             instances: read_all(&response.instances)?,
@@ -102,6 +100,7 @@ impl Client {
     }
 }
 
+/// Parses the instances that the agent has sent as JSON.
 fn read_all(instances: &[String]) -> Result<Vec<Instance>> {
     let read = |json: &String| serde_json::from_str(json);
     let all: serde_json::Result<_> = instances.iter().map(read).collect();

@@ -1,4 +1,4 @@
-//! Which instances a look-up wants, and the weighted choice of one.
+//! For service discovery: which instances a look-up wants, and the random choice of one of them by weight.
 
 use super::Instance;
 
@@ -34,18 +34,20 @@ pub struct Choice {
 }
 
 impl Choice {
-    /// If no instance has a weight, all healthy ones are equal: a weight of 0 makes an instance the last resort.
+    /// Prepares the weights. A weight of 0 makes an instance the last resort: if no instance has a weight, all healthy
+    /// ones are equal.
     pub fn of(instances: &[Instance]) -> Choice {
         let has_weights = instances.iter().any(|instance| instance.weight() > 0);
+        let mut ends = Vec::with_capacity(instances.len());
         let mut sum = 0;
-        let end = |instance: &Instance| {
-            sum += match has_weights {
-                true => u64::from(instance.weight()),
-                false => u64::from(instance.is_healthy()),
+        for instance in instances {
+            sum += if has_weights {
+                u64::from(instance.weight())
+            } else {
+                u64::from(instance.is_healthy())
             };
-            sum
-        };
-        let ends = Vec::from_iter(instances.iter().map(end));
+            ends.push(sum);
+        }
         let is_even = ends.iter().copied().eq(1..=sum);
         Choice { ends, is_even }
     }
@@ -54,10 +56,12 @@ impl Choice {
     #[inline]
     pub fn pick(&self, random: u64) -> Option<usize> {
         let total = *self.ends.last().filter(|total| **total > 0)?;
+        // This scales the random number to `0..total`.
         let point = ((u128::from(random) * u128::from(total)) >> 64) as u64;
-        Some(match self.is_even {
-            true => point as usize,
-            false => self.ends.partition_point(|end| *end <= point),
+        Some(if self.is_even {
+            point as usize
+        } else {
+            self.ends.partition_point(|end| *end <= point)
         })
     }
 }

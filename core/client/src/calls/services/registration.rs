@@ -1,4 +1,8 @@
-//! What a program or a file tells its host about an instance, and the limits on it.
+//! The registration with which a program or a file announces an instance of a service to its host, with its health
+//! checks.
+//!
+//! People write registrations as JSON, so this file accepts several spellings, fills in defaults and enforces the
+//! limits.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -37,11 +41,11 @@ pub struct Registration {
     pub address: String,
     /// 0 if it has none.
     pub port: u16,
-    /// Look-ups can demand them.
+    /// Labels that a look-up can demand.
     pub tags: Vec<String>,
     /// Whatever its clients need to know.
     pub meta: BTreeMap<String, String>,
-    /// Its share of the choices.
+    /// How often it is chosen, relative to the other instances.
     pub weights: Weights,
     /// Without a check, it is healthy while its host is.
     #[serde(alias = "check", deserialize_with = "one_or_more")]
@@ -94,34 +98,36 @@ impl Registration {
             return Err(too_large());
         }
         if cfgstore_paths::json::depth(&String::from_utf8_lossy(json)) > MAX_DEPTH {
-            return Err(wrong(&format_args!(
+            return Err(invalid_registration(&format_args!(
                 "it is nested more than {MAX_DEPTH} levels deep"
             )));
         }
-        let value = serde_json::from_slice(json).map_err(|error| wrong(&error))?;
+        let value = serde_json::from_slice(json).map_err(|error| invalid_registration(&error))?;
         Registration::from_value(value)
     }
 
     /// Reads a JSON object. Its errors have no position, which would mislead a caller who wrote no JSON.
     pub fn from_value(value: Value) -> Result<Registration> {
         let Value::Object(fields) = &value else {
-            return Err(wrong(&"it must be an object with at least a name"));
+            return Err(invalid_registration(&"it must be an object with at least a name"));
         };
         if ["service", "services", "Name", "Service"]
             .iter()
             .any(|name| fields.contains_key(*name))
         {
-            return Err(wrong(
+            return Err(invalid_registration(
                 &"it is a definition for Consul; send it with `consul services register`, or rewrite it as docs/consul.md shows",
             ));
         }
+
+        // Serde's error does not name the field, so each field is tried alone to find it.
         Registration::deserialize(&value).map_err(|error| {
             let is_wrong = |(name, field): &(&String, &Value)| {
                 Registration::deserialize(serde_json::json!({ *name: field })).is_err()
             };
             match fields.iter().find(is_wrong) {
-                Some((name, _)) => wrong(&format!("{name}: {error}")),
-                None => wrong(&error),
+                Some((name, _)) => invalid_registration(&format!("{name}: {error}")),
+                None => invalid_registration(&error),
             }
         })
     }
@@ -138,6 +144,7 @@ impl Registration {
         }
         check_name("the name of a service", &self.name)?;
         check_name("the id of an instance", &self.id)?;
+
         if !self.address.is_empty() && !is_address(&self.address) {
             return Err(Error::invalid(
                 cause!(
@@ -154,24 +161,35 @@ impl Registration {
         if self.weights.passing == 0 {
             return Err(Error::invalid("the weight for passing must be at least 1"));
         }
-        let (is_alone, mut ids) = (self.checks.len() == 1, BTreeSet::new());
+
+        self.complete_checks()?;
+        if self.to_json().len() > MAX_REGISTRATION_BYTES {
+            return Err(too_large());
+        }
+        Ok(self)
+    }
+
+    /// Gives an id to each check that lacks one, and validates them all.
+    fn complete_checks(&mut self) -> Result<()> {
+        let is_alone = self.checks.len() == 1;
+        let mut ids = BTreeSet::new();
         for (index, check) in self.checks.iter_mut().enumerate() {
-            match (check.id.is_empty(), is_alone) {
-                (true, true) => check.id = format!("service:{}", self.id),
-                (true, false) => check.id = format!("service:{}:{}", self.id, index + 1),
-                (false, _) => {}
+            if check.id.is_empty() {
+                check.id = if is_alone {
+                    format!("service:{}", self.id)
+                } else {
+                    format!("service:{}:{}", self.id, index + 1)
+                };
             }
             check_text("the id of a check", &check.id, 2 * MAX_NAME_BYTES)?;
+
             let refuse = |reason| Error::invalid(cause!("check \"{}\"", check.id).because(reason));
             check.validate().map_err(refuse)?;
             if check.id.starts_with(MAINTENANCE_CHECK) || !ids.insert(check.id.clone()) {
                 return Err(refuse("the id is in use; choose another"));
             }
         }
-        match self.to_json().len() > MAX_REGISTRATION_BYTES {
-            true => Err(too_large()),
-            false => Ok(self),
-        }
+        Ok(())
     }
 }
 
@@ -194,17 +212,15 @@ impl Check {
     fn validate(&self) -> std::result::Result<(), &'static str> {
         let is_short = |time: Option<Duration>| time.is_some_and(|time| time < MIN_INTERVAL);
         let has_request = !self.method.is_empty() || !self.headers.is_empty() || self.tls_skip_verify;
+        let times = [self.ttl, self.interval, self.timeout, self.remove_after];
+
         if self.kinds().count() != 1 {
             Err("give exactly one of ttl, http, tcp and command")
         } else if [self.interval, self.remove_after].into_iter().any(is_short) {
             Err("interval and remove_after must be at least 1 s")
         } else if [self.ttl, self.timeout].contains(&Some(Duration::ZERO)) {
             Err("ttl and timeout must be longer than 0")
-        } else if [self.ttl, self.interval, self.timeout, self.remove_after]
-            .into_iter()
-            .max()
-            > Some(Some(MAX_TIME))
-        {
+        } else if times.into_iter().flatten().any(|time| time > MAX_TIME) {
             Err("its times must be at most 30 days")
         } else if self.ttl.is_some() && self.interval.or(self.timeout).is_some() {
             Err("a TTL check waits for heartbeats, so it has no interval and no timeout")
@@ -224,12 +240,12 @@ pub fn check_name(what: &str, name: &str) -> Result<()> {
 }
 
 fn check_text(what: &str, text: &str, max_bytes: usize) -> Result<()> {
-    match (1..=max_bytes).contains(&text.len()) && !text.chars().any(is_unprintable) {
-        true => Ok(()),
-        false => Err(Error::invalid(format!(
+    if !(1..=max_bytes).contains(&text.len()) || text.chars().any(is_unprintable) {
+        return Err(Error::invalid(format!(
             "{what} must have 1 to {max_bytes} bytes, and no control characters"
-        ))),
+        )));
     }
+    Ok(())
 }
 
 /// Returns whether `text` is an IP address or a host name.
@@ -240,7 +256,7 @@ pub fn is_address(text: &str) -> bool {
     text.parse::<IpAddr>().is_ok() || name.len() <= 253 && name.split('.').all(is_label)
 }
 
-fn wrong(reason: &dyn std::fmt::Display) -> Error {
+fn invalid_registration(reason: &dyn std::fmt::Display) -> Error {
     let reason = reason.to_string();
     Error::invalid(cause!("the registration is not valid: {}", printable(&reason)))
 }
@@ -251,19 +267,23 @@ fn too_large() -> Error {
     ))
 }
 
+/// Reads one check, or a list of them.
 fn one_or_more<'de, D: Deserializer<'de>>(input: D) -> std::result::Result<Vec<Check>, D::Error> {
     let checks = match Value::deserialize(input)? {
         Value::Null => Vec::new(),
         Value::Array(checks) => checks,
         check => vec![check],
     };
-    let read = |check: Value| match check.is_object() {
-        true => Check::deserialize(check).map_err(D::Error::custom),
-        false => Err(D::Error::custom("a check is an object, such as {\"ttl\": 10}")),
+    let read = |check: Value| {
+        if !check.is_object() {
+            return Err(D::Error::custom("a check is an object, such as {\"ttl\": 10}"));
+        }
+        Check::deserialize(check).map_err(D::Error::custom)
     };
     checks.into_iter().map(read).collect()
 }
 
+/// Reads the target of a TCP check. `true` becomes the empty text, which stands for the instance's own address.
 fn text_or_true<'de, D: Deserializer<'de>>(input: D) -> std::result::Result<Option<String>, D::Error> {
     match Value::deserialize(input)? {
         Value::Null => Ok(None),
@@ -273,7 +293,7 @@ fn text_or_true<'de, D: Deserializer<'de>>(input: D) -> std::result::Result<Opti
     }
 }
 
-/// A number of seconds, or text such as `1m30s`.
+/// Reads a time as a number of seconds, or as text such as `1m30s`, and writes it as seconds.
 mod time {
     use super::*;
 
