@@ -1,4 +1,7 @@
-//! The keys that have changed between two generations.
+//! Lists the keys that have changed between two generations (published versions) of a mirror.
+//!
+//! A reader that caches decoded values uses this to drop only those that are outdated. Each record in a generation's
+//! file says in which generation its key last changed.
 
 use crate::format::{Header, Record, age, record_size};
 
@@ -45,12 +48,16 @@ impl<'a> Changed<'a> {
     /// too old, a full copy lies between them, or a publisher of an earlier release wrote the file.
     #[inline]
     pub fn keys_since(&self, mark: Mark) -> Option<impl Iterator<Item = &'a [u8]> + use<'a>> {
-        let (header, generation) = (&self.header, self.generation());
+        let header = &self.header;
+        let generation = self.generation();
         let distance = u32::try_from(generation.checked_sub(mark.generation)?).ok()?;
         if mark.mirror_id != header.mirror_id || distance > header.tracked_generations {
             return None;
         }
-        let mut rest = (self.file).get(header.records_offset as usize..header.values_offset as usize)?;
+
+        let mut rest = self
+            .file
+            .get(header.records_offset as usize..header.values_offset as usize)?;
         let records = std::iter::from_fn(move || {
             let (record, key) = rest.split_first_chunk()?;
             let record = Record::decode(record);

@@ -2,8 +2,11 @@
 //! the others. `core/mirror/formats/mirror.md` specifies the protocol.
 //!
 //! A *hold* is a read lock of an open file description. Usually that is the description of the mapping, so the hold
-//! lasts exactly as long as the mapping, also in forked children. A reader that parks locks a second description, and
-//! only while it reads.
+//! lasts exactly as long as the mapping, also in forked children. A reader that *parks* keeps its mappings while it is
+//! idle, but lets the publisher free them. It locks a second description, and only while it reads.
+//!
+//! A file that can be freed has two names. Readers that take holds open the second one. Whoever opens the first name
+//! may read without a hold, so the publisher never frees that file.
 
 use std::fs::{File, Metadata};
 use std::os::fd::AsRawFd;
@@ -30,7 +33,8 @@ pub(crate) fn second_number(number: u64) -> u64 {
 pub(crate) struct Opened {
     pub file: File,
     pub metadata: Metadata,
-    /// If present, it has one hold. Otherwise the file stays usable for as long as it is mapped.
+    /// For a reader that parks, the counter of holds, which starts at one. Without it, the file stays usable for as long
+    /// as it is mapped.
     pub holds: Option<Holds>,
 }
 
@@ -50,12 +54,20 @@ pub(crate) fn open(first: &Path, second: &Path, owner: u32, parks: bool) -> Resu
 
 fn open_held(path: &Path, owner: u32, parks: bool) -> Option<Opened> {
     let (file, metadata) = trust::open_file(path, Some(owner)).ok()?;
-    let holds = parks.then(|| Holds::open(path, owner, &metadata)).flatten();
+    let holds = if parks {
+        Holds::open(path, owner, &metadata)
+    } else {
+        None
+    };
     if holds.is_none() {
         sys::lock_file(&file, Lock::Shared).ok()?;
     }
-    // The publisher frees only files without a name.
-    (file.metadata().ok()?.nlink() > 0).then_some(Opened {
+
+    // The publisher frees only files without a name. So if this one still has a name, the hold came in time.
+    if file.metadata().ok()?.nlink() == 0 {
+        return None;
+    }
+    Some(Opened {
         file,
         metadata,
         holds,
@@ -72,6 +84,7 @@ struct State {
     file: Option<File>,
     /// The value of [`sys::forks`] before `file` was opened.
     forks: u64,
+    /// The present number of holds.
     count: usize,
     locks_taken: u64,
 }
@@ -85,7 +98,8 @@ impl State {
             && let Some(shared) = &self.file
             && let Ok(file) = File::open(format!("/proc/self/fd/{}", shared.as_raw_fd()))
         {
-            (self.file, self.forks) = (Some(file), forks);
+            self.file = Some(file);
+            self.forks = forks;
         }
         forks == self.forks
     }
@@ -105,8 +119,12 @@ impl State {
 }
 
 impl Holds {
+    /// Opens a second description of the `mapped` file, and takes the first hold.
     fn open(path: &Path, owner: u32, mapped: &Metadata) -> Option<Holds> {
-        let forks = sys::count_forks().then(sys::forks)?;
+        if !sys::count_forks() {
+            return None;
+        }
+        let forks = sys::forks();
         let (file, metadata) = trust::open_file(path, Some(owner)).ok()?;
         sys::lock_file(&file, Lock::Shared).ok()?;
         let state = State {

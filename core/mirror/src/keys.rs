@@ -1,5 +1,7 @@
-//! The file with the encryption keys that a mirror's readers may use. It is no part of a generation, so no seed or last
-//! copy has it. Each line has an environment, a space and its keys.
+//! The file beside a mirror with the encryption keys that the mirror's readers may use.
+//!
+//! Each line has an environment's name, a space and its keys. The file is no part of the mirror's generations, so a copy
+//! of the mirror on disk never includes it.
 
 use std::fs;
 use std::io::{ErrorKind, Read, Write};
@@ -13,33 +15,37 @@ pub(crate) const KEYS_NAME: &str = "keys";
 
 /// Returns the keys of an environment, if the mirror in `dir` offers them.
 pub fn offered_keys(dir: &Path, environment: &str) -> Result<Option<String>, ReadError> {
-    Ok(all_offered_keys(dir)?
+    let offered = all_offered_keys(dir)?
         .into_iter()
-        .find(|it| it.0 == environment)
-        .map(|it| it.1))
+        .find(|(name, _)| name == environment);
+    Ok(offered.map(|(_, keys)| keys))
 }
 
 /// Returns each environment whose keys the mirror in `dir` offers, with those keys.
 pub fn all_offered_keys(dir: &Path) -> Result<Vec<(String, String)>, ReadError> {
     let directory = Directory::resolve(dir)?;
-    let (path, mut content) = (directory.path.join(KEYS_NAME), String::new());
+    let path = directory.path.join(KEYS_NAME);
     let (mut file, _) = match trust::open_file(&path, Some(directory.owner)) {
         Err(ReadError::NotFound { .. }) => return Ok(Vec::new()),
         opened => opened?,
     };
+
+    let mut content = String::new();
     file.read_to_string(&mut content)
         .map_err(|error| ReadError::io(&path, "read", error))?;
-    let lines = content.lines().filter_map(|it| it.split_once(' '));
+    let lines = content.lines().filter_map(|line| line.split_once(' '));
     Ok(lines.map(|(name, keys)| (name.into(), keys.into())).collect())
 }
 
-/// Returns whether the readers have lost an environment, which they do even if the new file cannot be written.
+/// Makes the file offer exactly these keys. The first result says whether the readers have lost an environment, which
+/// they do even if the new file cannot be written.
 pub(crate) fn replace(
     dir: &Path,
     keys: &[(String, String)],
     options: &PublisherOptions,
 ) -> (bool, Result<(), PublishError>) {
-    let (path, temporary) = (dir.join(KEYS_NAME), dir.join(NEXT_NAME));
+    let path = dir.join(KEYS_NAME);
+    let temporary = dir.join(NEXT_NAME);
     let old = fs::read_to_string(&path).unwrap_or_default();
     let new = String::from_iter(
         keys.iter()
@@ -47,13 +53,16 @@ pub(crate) fn replace(
     );
     if new == old {
         return (false, Ok(()));
-    } else if new.is_empty() {
+    }
+    if new.is_empty() {
         return (true, remove_if_exists(&path));
     }
+
     let is_loss = old
         .lines()
-        .filter_map(|it| it.split_once(' '))
-        .any(|old| keys.iter().all(|it| it.0 != old.0));
+        .filter_map(|line| line.split_once(' '))
+        .any(|(old_name, _)| keys.iter().all(|(name, _)| name != old_name));
+
     let failed = |error: std::io::Error| match error.kind() {
         ErrorKind::NotFound => PublishError::Removed { path: dir.to_owned() },
         _ => PublishError::io(&path, "write", error),
@@ -66,7 +75,10 @@ pub(crate) fn replace(
     });
     if written.is_err() {
         let _ = fs::remove_file(&temporary);
-        let _ = is_loss.then(|| fs::remove_file(&path));
+        // The old file must not go on offering keys that have been revoked.
+        if is_loss {
+            let _ = fs::remove_file(&path);
+        }
     }
     (is_loss, written)
 }

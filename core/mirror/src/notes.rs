@@ -1,4 +1,5 @@
-//! The notes page, in which a mirror's readers leave short notes that outlast them. `formats/workers.md` specifies it.
+//! The notes page: a file beside a mirror, in which its readers leave short notes that outlast them, such as why a
+//! worker has exited. `formats/workers.md` specifies it.
 //!
 //! Any reader can write anything into it, so a note is only as trustworthy as the readers of its mirror.
 
@@ -38,7 +39,8 @@ pub fn create_for_all(dir: &Path) -> Result<(), PublishError> {
 /// The open page.
 pub struct Page(File);
 
-/// A slot that has been used.
+/// A slot that has been used. Its header has a checksum (4 bytes), the content's length (4), the note's key (8) and the
+/// time at which it was written (8).
 struct Slot(Vec<u8>);
 
 impl Page {
@@ -110,7 +112,7 @@ impl Page {
         self.0.write_all_at(&slot, (position * SLOT_BYTES) as u64)
     }
 
-    /// Slots are used from the start, so the first one without a time ends the page.
+    /// Reads the slots that have been used. They are used from the start, so the first one without a time ends the page.
     fn used_slots(&self) -> io::Result<Vec<Slot>> {
         let mut slots = Vec::new();
         while slots.len() < SLOTS {

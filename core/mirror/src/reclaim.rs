@@ -1,6 +1,10 @@
 //! Frees the memory of outdated files that idle readers still have mapped. `core/mirror/formats/mirror.md` specifies
 //! the protocol, and [`crate::hold`] is the readers' side.
 //!
+//! A file has two names. A reader that opens the second one takes a *hold* (a read lock) while it reads. A reader that
+//! opens the first one may not, so inotify reports such opens, and that file is never freed. Once a file has lost both
+//! names and has no hold, it is marked in its first byte and truncated.
+//!
 //! Whatever fails here, the file merely lives until its last mapping ends.
 
 use std::fs::File;
@@ -35,6 +39,7 @@ pub(crate) struct Reclaimer {
     freeing: Vec<JoinHandle<()>>,
 }
 
+/// A file that has been given its second name.
 #[derive(Debug)]
 struct Offered {
     first: PathBuf,
@@ -65,15 +70,15 @@ impl Reclaimer {
     pub fn remove(&mut self, first: &Path) -> Result<(), PublishError> {
         remove_if_exists(first)?;
         let is_named = |file: &Offered| file.removed.is_none() && file.first == first;
-        let Some(at) = self.files.iter().position(is_named) else {
+        let Some(index) = self.files.iter().position(is_named) else {
             return Ok(());
         };
-        let opened = trust::open_file_writable(&self.files[at].second, cfgstore_os::effective_user_id());
-        remove_if_exists(&self.files[at].second)?;
+        let opened = trust::open_file_writable(&self.files[index].second, cfgstore_os::effective_user_id());
+        remove_if_exists(&self.files[index].second)?;
         match opened {
             // A further link is somebody's copy.
-            Ok((file, metadata)) if metadata.nlink() == 1 => self.files[at].removed = Some(file),
-            _ => drop(self.files.remove(at)),
+            Ok((file, metadata)) if metadata.nlink() == 1 => self.files[index].removed = Some(file),
+            _ => drop(self.files.remove(index)),
         }
         self.reclaim();
         Ok(())
@@ -106,30 +111,32 @@ impl Reclaimer {
     /// Frees the removed files that no reader holds. It never waits for a reader.
     pub fn reclaim(&mut self) {
         self.freeing.retain(|thread| !thread.is_finished());
-        for at in (0..self.files.len()).rev() {
-            let Some(file) = self.files[at].removed.take() else {
+        for index in (0..self.files.len()).rev() {
+            let Some(file) = self.files[index].removed.take() else {
                 continue;
             };
             let is_unused = shared::may_free(
                 || sys::lock_file(&file, Lock::Exclusive).is_ok(),
                 || {
                     self.note_opens();
-                    self.files[at].is_unguarded
+                    self.files[index].is_unguarded
                 },
                 || file.write_all_at(&[0], 0).is_ok(),
             );
-            if is_unused || self.files[at].is_unguarded || self.files.len() - at > MAX_WAITING {
-                self.files.remove(at);
+            if is_unused || self.files[index].is_unguarded || self.files.len() - index > MAX_WAITING {
+                self.files.remove(index);
                 self.close(file, is_unused);
             } else {
-                self.files[at].removed = Some(file);
+                self.files[index].removed = Some(file);
             }
         }
     }
 
     /// Closes a file, which frees it too if nobody has it mapped.
     fn close(&mut self, file: File, is_unused: bool) {
-        let is_small = (file.metadata()).is_ok_and(|metadata| metadata.len() <= MAX_INLINE_BYTES);
+        let is_small = file
+            .metadata()
+            .is_ok_and(|metadata| metadata.len() <= MAX_INLINE_BYTES);
         let close = move || {
             if is_unused {
                 // The mark stays, and with it one page.
@@ -145,7 +152,7 @@ impl Reclaimer {
 
     /// Waits until the memory of all reclaimed files is free.
     pub fn wait(&mut self) {
-        // The panic hook has reported a panic.
+        // If a thread has panicked, the panic hook has already reported that.
         self.freeing.drain(..).for_each(|thread| drop(thread.join()));
     }
 }
@@ -156,9 +163,12 @@ impl Drop for Reclaimer {
     }
 }
 
+/// Starts to report the opens in a directory, if its file system allows freeing files at all.
 fn watch_opens(dir: &Path) -> Option<OwnedFd> {
-    let kind = rustix::fs::statfs(dir).ok()?.f_type as u32;
-    LOCAL_FILE_SYSTEMS.contains(&kind).then_some(())?;
+    let file_system = rustix::fs::statfs(dir).ok()?.f_type as u32;
+    if !LOCAL_FILE_SYSTEMS.contains(&file_system) {
+        return None;
+    }
     let opens = inotify::init(inotify::CreateFlags::CLOEXEC | inotify::CreateFlags::NONBLOCK).ok()?;
     inotify::add_watch(&opens, dir, inotify::WatchFlags::OPEN).ok()?;
     Some(opens)

@@ -1,4 +1,7 @@
-//! A copy on disk that grows by its changes: a base with deltas appended. It is one file, because people copy it as a seed.
+//! A copy of a mirror on disk, which is kept current without being rewritten for each change.
+//!
+//! The file begins with a *base*, which has all keys. Each later save appends a *delta*, which has only the changed ones.
+//! It is one file, because people copy it to other hosts as a *seed*, from which a host can start without the cluster.
 
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom, Write};
@@ -24,7 +27,7 @@ impl SavedCopy {
     /// Replaces the copy at `path`, as [`Snapshot::save_to`] does.
     pub fn create(snapshot: &Snapshot, path: &Path) -> Result<SavedCopy, PublishError> {
         snapshot.save_to(path)?;
-        let base = File::open(path).and_then(|it| read_header(&it));
+        let base = File::open(path).and_then(|file| read_header(&file));
         Ok(SavedCopy {
             base: base.map_err(|error| PublishError::io(path, "read", error))?,
             path: path.to_path_buf(),
@@ -39,11 +42,16 @@ impl SavedCopy {
         snapshot: &'a Snapshot,
         keys: impl Iterator<Item = &'a [u8]>,
     ) -> Option<SavedCopy> {
-        let (mut items, mod_revision) = (Vec::new(), snapshot.revision());
+        let mod_revision = snapshot.revision();
+        let mut items = Vec::new();
         for key in keys {
-            let change = (snapshot.get(key).ok()?).map_or(Change::Delete { key, mod_revision }, Change::Put);
+            let change = match snapshot.get(key).ok()? {
+                Some(entry) => Change::Put(entry),
+                None => Change::Delete { key, mod_revision },
+            };
             items.push(Item::change(change, 0));
         }
+
         let newest = Header {
             live_count: u32::try_from(snapshot.len()).ok()? + snapshot.base().hidden_entries(),
             ..*snapshot.newest().header()
@@ -54,9 +62,14 @@ impl SavedCopy {
             items,
             self.base.file_size - self.appended_bytes,
         )?;
+
         let mut file = File::options().read(true).append(true).open(&self.path).ok()?;
-        (read_header(&file).ok()?.check() == self.base.check()).then_some(())?;
-        (file.metadata().ok()?.len() == self.base.file_size + self.appended_bytes).then_some(())?;
+        let is_untouched = read_header(&file).ok()?.check() == self.base.check()
+            && file.metadata().ok()?.len() == self.base.file_size + self.appended_bytes;
+        if !is_untouched {
+            return None;
+        }
+
         file.write_all(&delta).and_then(|()| file.sync_data()).ok()?;
         self.appended_bytes += delta.len() as u64;
         Some(self)
@@ -87,7 +100,7 @@ impl Snapshot {
         let (file, metadata) = trust::open_file(path, None)?;
         let size = trust::mappable_size(path, &metadata)?;
         // `map` validates the header from which this size comes.
-        let stated = read_header(&file).map_or(size, |it| it.file_size as usize);
+        let stated = read_header(&file).map_or(size, |header| header.file_size as usize);
         let base = SnapshotFile::map(&file, stated.max(HEADER_BYTES).min(size), path)?;
         if base.header().is_delta() {
             return Err(ReadError::damaged(
@@ -124,16 +137,27 @@ fn read_changes(mut file: File, path: &Path, base: &Header) -> Option<SnapshotFi
     let mut bytes = Vec::new();
     file.seek(SeekFrom::Start(base.file_size)).ok()?;
     file.take(base.file_size).read_to_end(&mut bytes).ok()?;
+
     let mut rest = &bytes[..];
-    let deltas = Vec::from_iter(std::iter::from_fn(|| {
-        let header = Header::unchecked(rest.first_chunk()?);
-        let bytes = rest.split_off(..usize::try_from(header.file_size).ok()?)?;
-        let delta = SnapshotFile::validate(Content::owned(bytes.into()), path).ok()?;
-        let is_whole = items_of(&delta).all(|it| it.is_ok_and(|it| crc32c::crc32c(it.value) == it.value_crc));
-        (is_whole && (header.base_generation, header.base_check) == (base.generation, base.check()))
-            .then_some(delta)
-    }));
+    let mut deltas = Vec::new();
+    while let Some(delta) = take_delta(&mut rest, path, base) {
+        deltas.push(delta);
+    }
+
     let items = deltas.iter().flat_map(items_of).flatten().collect();
     let merged = encode_delta(base, deltas.last()?.header(), items, u64::MAX)?;
     SnapshotFile::validate(Content::owned(merged.into()), path).ok()
+}
+
+/// Takes the next delta from the start of `rest`. Returns `None` if it is incomplete, damaged, or made for another base.
+fn take_delta(rest: &mut &[u8], path: &Path, base: &Header) -> Option<SnapshotFile> {
+    let header = Header::unchecked(rest.first_chunk()?);
+    let bytes = rest.split_off(..usize::try_from(header.file_size).ok()?)?;
+    let delta = SnapshotFile::validate(Content::owned(bytes.into()), path).ok()?;
+
+    let is_whole =
+        items_of(&delta).all(|item| item.is_ok_and(|item| crc32c::crc32c(item.value) == item.value_crc));
+    let is_usable =
+        is_whole && (header.base_generation, header.base_check) == (base.generation, base.check());
+    is_usable.then_some(delta)
 }

@@ -1,7 +1,10 @@
-//! The order of all accesses to the words that processes share.
+//! The atomic accesses, with their memory orderings, to the words that a mirror's publisher and readers share.
 //!
-//! x86 hides most mistakes in it, and so does an emulator on x86. `core/mirror/model` therefore compiles this file with
-//! loom's atomics and tries every order that ARM may produce. The file must import nothing else.
+//! The publisher writes each version of the keys, a *generation*, into files, and announces it in a control page.
+//! Readers in other processes take no lock, so only the order of these accesses keeps them from seeing half of a change.
+//!
+//! x86 hides most mistakes in that order, and so does an emulator on x86. `core/mirror/model` therefore compiles this
+//! file with loom's atomics and tries every order that ARM may produce. The file must import nothing else.
 
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 
@@ -40,6 +43,7 @@ impl ControlWords {
         self.generation.load(Acquire)
     }
 
+    /// Tells readers that this mirror has been removed or replaced, so that they open it again.
     pub fn retire(&self) {
         self.generation.fetch_or(RETIRED_BIT, Release);
     }
@@ -65,10 +69,11 @@ impl ControlWords {
     }
 
     pub fn set_closed(&self, is_closed: bool) {
-        match is_closed {
-            true => self.flags.fetch_or(FLAG_CLOSED, Release),
-            false => self.flags.fetch_and(!FLAG_CLOSED, Release),
-        };
+        if is_closed {
+            self.flags.fetch_or(FLAG_CLOSED, Release);
+        } else {
+            self.flags.fetch_and(!FLAG_CLOSED, Release);
+        }
     }
 
     pub fn is_closed(&self) -> bool {
@@ -76,10 +81,11 @@ impl ControlWords {
     }
 }
 
-/// The generation, size and checksum before the words of a copy.
+/// A small generation's file also has a *copy* in shared memory, which a reader gets without a system call. Three words
+/// precede its content: the generation, the size and a checksum.
 pub(crate) const COPY_HEAD_WORDS: usize = 3;
 
-/// A CRC would cost a reader more than the copying.
+/// Adds a word to a copy's checksum. A CRC would cost a reader more than the copying.
 #[inline(always)]
 fn add_to_sum(sum: u64, word: u64) -> u64 {
     sum.rotate_left(7).wrapping_add(word)
@@ -89,18 +95,21 @@ fn add_to_sum(sum: u64, word: u64) -> u64 {
 pub(crate) fn write_copy(words: &[AtomicU64], generation: u64, file: &[u8]) {
     words[0].store(0, Relaxed);
     fence(Release);
+
     let mut sum = file.len() as u64;
     for (word, part) in words[COPY_HEAD_WORDS..].iter().zip(file.chunks(8)) {
-        let padded = || std::array::from_fn(|at| part.get(at).copied().unwrap_or(0));
+        let padded = || std::array::from_fn(|index| part.get(index).copied().unwrap_or(0));
         let value = u64::from_le_bytes(part.try_into().unwrap_or_else(|_| padded()));
         word.store(value, Relaxed);
         sum = add_to_sum(sum, value);
     }
+
     // The end of a longer copy may hold a password that was just removed.
     let stale = file.len().div_ceil(8)..words[1].load(Relaxed).div_ceil(8) as usize;
     for word in words[COPY_HEAD_WORDS..].get(stale).unwrap_or_default() {
         word.store(0, Relaxed);
     }
+
     words[1].store(file.len() as u64, Relaxed);
     words[2].store(sum, Relaxed);
     words[0].store(generation, Release);
@@ -112,30 +121,38 @@ pub(crate) fn read_copy(words: &[AtomicU64], generation: u64, file: &mut Vec<u8>
     if words[0].load(Acquire) != generation {
         return false;
     }
-    let (size, expected_sum) = (words[1].load(Relaxed), words[2].load(Relaxed));
+
+    let size = words[1].load(Relaxed);
+    let expected_sum = words[2].load(Relaxed);
     let Some(used) = words[COPY_HEAD_WORDS..].get(..size.div_ceil(8) as usize) else {
         return false;
     };
+
     file.resize(used.len() * 8, 0);
     let mut sum = size;
     for (word, part) in used.iter().zip(file.as_chunks_mut().0) {
         let value = word.load(Relaxed);
-        (*part, sum) = (value.to_le_bytes(), add_to_sum(sum, value));
+        *part = value.to_le_bytes();
+        sum = add_to_sum(sum, value);
     }
     file.truncate(size as usize);
+
     fence(Acquire);
     words[0].load(Relaxed) == generation && sum == expected_sum
 }
 
-/// Takes a hold on a mapped file, and returns whether it may be read. The caller must unlock it in any case.
+/// Takes a hold (a read lock) on a mapped file, and returns whether the file may be read. It may not if the publisher has
+/// marked it as freed. The caller must unlock it in any case.
 pub(crate) fn may_use(lock_shared: impl FnOnce() -> bool, is_marked: impl FnOnce() -> bool) -> bool {
     lock_shared() && !is_marked()
 }
 
-/// Returns whether a file without a name may be truncated. The mark turns away readers that come back to it.
+/// Returns whether the publisher may free an outdated file, which has lost its names, by truncating it. `mark` writes
+/// the mark that turns away readers that come back to the file.
 ///
-/// A reader that takes no holds may still be inside `open`. If the second check misses it too, it finds the mark when it
-/// validates the file. The first check keeps the mark out of the files that such readers use.
+/// A file is *unguarded* if a reader that takes no holds has opened it. The first check of that keeps the mark out of
+/// the files that such readers use. One of them may still be inside `open`. If the second check misses it too, it finds
+/// the mark when it validates the file.
 pub(crate) fn may_free(
     lock_exclusive: impl FnOnce() -> bool,
     mut is_unguarded: impl FnMut() -> bool,
@@ -144,22 +161,25 @@ pub(crate) fn may_free(
     !is_unguarded() && lock_exclusive() && mark() && !is_unguarded()
 }
 
-/// Gives a worker's slot a new series in its first word, the words of `head` after it, and zeros in the rest. `flush`
-/// passes the words on, if they are a private copy of the slot.
+/// Resets a worker's slot of counters. The first word gets a new *series*, the number that tells these counts from
+/// earlier ones. The words of `head` follow, and the rest become zero. If `words` are only a private copy of the slot,
+/// `flush` writes them to the shared one.
 pub(crate) fn restart_slot(words: &[AtomicU64], series: u64, head: &[u64], flush: impl Fn()) {
     words[0].store(0, Relaxed);
     flush();
     fence(Release);
-    for (at, word) in words[1..].iter().enumerate() {
-        word.store(head.get(at).copied().unwrap_or(0), Relaxed);
+    for (index, word) in words[1..].iter().enumerate() {
+        word.store(head.get(index).copied().unwrap_or(0), Relaxed);
     }
     flush();
     fence(Release);
     words[0].store(series, Relaxed);
 }
 
-/// Returns the used slots with their indexes, and leaves out one that is just being restarted. `copy` reads the
-/// slots' words in any order, as the kernel does, so only a copy between two others with its series belongs to that.
+/// Returns the used slots with their indexes, and leaves out one that is just being restarted.
+///
+/// `copy` reads the slots' words in any order, as the kernel does. So the slots are read three times, and the middle
+/// copy of a slot counts only if the other two show the same series.
 pub(crate) fn read_slots<Slot, Error>(
     mut copy: impl FnMut() -> Result<Vec<Slot>, Error>,
     series: impl Fn(&Slot) -> u64,
@@ -168,10 +188,17 @@ pub(crate) fn read_slots<Slot, Error>(
     if before.iter().all(|slot| series(slot) == 0) {
         return Ok(Vec::new());
     }
+
     fence(Acquire);
     let slots = copy()?;
     fence(Acquire);
     let after = copy()?;
-    let is_whole = |at: usize| series(&before[at]) != 0 && series(&before[at]) == series(&after[at]);
-    Ok((slots.into_iter().enumerate().filter(|(at, _)| is_whole(*at))).collect())
+
+    let is_whole =
+        |index: usize| series(&before[index]) != 0 && series(&before[index]) == series(&after[index]);
+    Ok(slots
+        .into_iter()
+        .enumerate()
+        .filter(|(index, _)| is_whole(*index))
+        .collect())
 }

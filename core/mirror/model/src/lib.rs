@@ -1,5 +1,7 @@
-//! Runs the mirror's own `shared.rs` in every order of memory accesses that its atomics allow. Bytes that the kernel
-//! copies, such as a file's, are relaxed words here, which promise no order at all.
+//! Checks how the mirror's publisher and its readers synchronise through shared memory.
+//!
+//! The model checker loom runs the mirror's own `shared.rs` in every order of memory accesses that its atomics allow.
+//! Bytes that the kernel copies, such as a file's, are relaxed words here, which promise no order at all.
 #![cfg(test)]
 
 use std::convert::Infallible;
@@ -33,6 +35,7 @@ impl Mirror {
     }
 }
 
+/// Runs a writer and a reader on two threads, in every possible order.
 fn race<T: Default + Send + Sync + 'static>(writer: fn(&T), reader: fn(&T)) {
     // loom lets a load see only stores that have already run, and does not try the other start by itself.
     for (first, second) in [(writer, reader), (reader, writer)] {
@@ -114,7 +117,8 @@ fn a_closed_mirror_has_its_last_generation() {
     );
 }
 
-/// A series and a counter. Each further word multiplies the orders to try.
+/// A worker's slot of counters, reduced to the number of its series and one counter. Each further word multiplies the
+/// orders to try.
 struct Slot([AtomicU64; 2]);
 
 const OLD: [u64; 2] = [1, 100];

@@ -1,4 +1,8 @@
 //! Tells whether the next publish is so short that a thread with other duties can make it.
+//!
+//! Handing a small change to the publisher's own thread would cost more than publishing it. A generation of the mirror
+//! is a *base* file with all keys, and perhaps a *delta* file with the changes since. A publish is quick if it writes
+//! only a small file of either kind.
 
 use super::Publisher;
 use crate::Snapshot;
@@ -6,7 +10,7 @@ use crate::sys::COPY_MAX_BYTES;
 
 /// The largest file that a quick publish writes.
 const MAX_WRITTEN_BYTES: u64 = COPY_MAX_BYTES as u64;
-/// The most that it frees, which takes about as long.
+/// The most memory that a quick publish frees. Freeing this much takes about as long as writing the largest file.
 const MAX_FREED_BYTES: u64 = 512 << 10;
 /// An upper bound of what a change adds to a file beside its key and value: a record, its place in the order, and padding.
 const BYTES_PER_CHANGE: u64 = 128;

@@ -1,6 +1,9 @@
-//! Writes a generation file under a temporary name, at once or in the background.
+//! Writes the file of a mirror's next generation under a temporary name, so that readers never see a part of it.
+//!
+//! [`Written`] does that at once. [`Rebase`] does it on a thread, for a new *base*: a file with all keys, which replaces
+//! the old base and the changes that have accumulated since.
 
-use std::fs::OpenOptions;
+use std::fs::{File, OpenOptions};
 use std::io::ErrorKind;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
@@ -24,13 +27,35 @@ pub(super) struct Written {
     may_be_freed: bool,
 }
 
+/// Removes the file at this path when it is dropped.
 #[derive(Debug)]
 struct Temporary(Option<PathBuf>);
 
 impl Drop for Temporary {
     fn drop(&mut self) {
         // If this fails, the next write under that name retries it.
-        let _ = self.0.as_ref().map(std::fs::remove_file);
+        if let Some(path) = &self.0 {
+            let _ = std::fs::remove_file(path);
+        }
+    }
+}
+
+/// Creates a file that only its owner can open, in place of any that an earlier attempt has left.
+fn create_afresh(path: &Path) -> std::io::Result<File> {
+    let create = || {
+        OpenOptions::new()
+            .read(true)
+            .write(true)
+            .create_new(true)
+            .mode(0o600)
+            .open(path)
+    };
+    match create() {
+        Err(error) if error.kind() == ErrorKind::AlreadyExists => {
+            std::fs::remove_file(path)?;
+            create()
+        }
+        other => other,
     }
 }
 
@@ -41,21 +66,7 @@ impl Written {
         options: &PublisherOptions,
     ) -> Result<Written, PublishError> {
         let dir = temporary.parent().unwrap_or(temporary);
-        let create = || {
-            OpenOptions::new()
-                .read(true)
-                .write(true)
-                .create_new(true)
-                .mode(0o600)
-                .open(temporary)
-        };
-        let mut file = match create() {
-            Err(error) if error.kind() == ErrorKind::AlreadyExists => {
-                std::fs::remove_file(temporary).and_then(|()| create())
-            }
-            other => other,
-        }
-        .map_err(|error| match error.kind() {
+        let mut file = create_afresh(temporary).map_err(|error| match error.kind() {
             ErrorKind::NotFound => PublishError::Removed {
                 path: dir.to_path_buf(),
             },
@@ -66,8 +77,10 @@ impl Written {
             _ => PublishError::io(temporary, "create", error),
         })?;
         let guard = Temporary(Some(temporary.to_path_buf()));
+
         image.write_to(&mut file, dir)?;
         directory::set_permissions(&file, temporary, options.file_mode, options.gid)?;
+
         let size = usize::try_from(image.file_size()).unwrap_or(usize::MAX);
         let path = generation_path(dir, image.generation());
         Ok(Written {
@@ -79,7 +92,8 @@ impl Written {
 
     /// Gives the file its final names in `dir`.
     pub fn install(mut self, dir: &Path, reclaimer: &mut Reclaimer) -> Result<Held, PublishError> {
-        let (path, generation) = (self.file.path(), self.file.header().generation);
+        let path = self.file.path();
+        let generation = self.file.header().generation;
         if let Some(temporary) = &self.temporary.0 {
             std::fs::rename(temporary, path).map_err(|error| match error.kind() {
                 ErrorKind::NotFound => PublishError::Removed {
@@ -133,7 +147,8 @@ impl Rebase {
         self.0.as_ref().is_none_or(JoinHandle::is_finished)
     }
 
-    /// Waits for the base. A cause of failure that lasts is reported by the publish that can no longer do without one.
+    /// Waits for the base. A failure is ignored here. If its cause lasts, it is reported by the first publish that cannot
+    /// do without a new base.
     pub fn finish(&mut self) -> Option<Written> {
         self.0.take()?.join().ok()?.ok()
     }

@@ -1,4 +1,8 @@
-//! The layout of the releases page.
+//! The layout of the releases page: the shared file in which workers count their requests during a gradual release.
+//!
+//! Each worker owns one *slot*, which has two sections. The first has a *row* of counters for each step of a release.
+//! The second has *marks*, which say how the request of one user (a *subject*) has ended. A section begins with a
+//! checksum and the number of its items. `core/mirror/formats/workers.md` specifies the bytes.
 
 use cfgstore_releases::judge::Counts;
 use cfgstore_releases::subjects::{Mark, Subject, Trouble};
@@ -24,6 +28,7 @@ const HAS_SUBJECT: u64 = 4;
 
 /// A mark, and the series of its row.
 pub(super) type RowMark = (u64, Mark);
+/// The content of one worker's slot.
 pub(super) type Slot = (Vec<Row>, Vec<RowMark>);
 
 /// One step of one release.
@@ -75,16 +80,15 @@ impl Row {
             State::Open(group) => 1 + group as u64,
             State::Retired => 3,
         };
-        let state = state
-            | self
-                .subject
-                .map_or(0, |subject| u64::from(subject.0) << 32 | HAS_SUBJECT);
+        let subject_bits = self
+            .subject
+            .map_or(0, |subject| u64::from(subject.0) << 32 | HAS_SUBJECT);
         let [stable, canary] = self.ended;
         [
             self.series,
             self.id.release.cast_unsigned(),
             self.id.step.into(),
-            state,
+            state | subject_bits,
             self.slow_after_boot_ms,
             stable.requests,
             stable.failed,
@@ -96,7 +100,7 @@ impl Row {
     }
 
     fn decode(bytes: &[u8; ROW_BYTES]) -> Option<Row> {
-        let word = |at: usize| u64::from_le_bytes(bytes.as_chunks().0[at]);
+        let word = |index: usize| u64::from_le_bytes(bytes.as_chunks().0[index]);
         Some(Row {
             series: word(0),
             id: StepId {
@@ -111,10 +115,10 @@ impl Row {
                 _ => State::Retired,
             },
             slow_after_boot_ms: word(4),
-            ended: [5, 8].map(|at| Counts {
-                requests: word(at),
-                failed: word(at + 1),
-                slow: word(at + 2),
+            ended: [5, 8].map(|index| Counts {
+                requests: word(index),
+                failed: word(index + 1),
+                slow: word(index + 2),
             }),
         })
     }
@@ -135,7 +139,8 @@ pub(super) fn encode<'a>(rows: &[Row], marks: &[RowMark], slot: &'a mut [u8; SLO
     &slot[..end]
 }
 
-/// Older publishers would read two kinds of marks as failed and slow. They skip a mark whose series has no row.
+/// Returns the series under which a mark is stored, and also reverses that. Older publishers know only failed and slow
+/// marks, and would misread the other two kinds. So those get an inverted series: a mark without a row is skipped.
 fn stored_series(series: u64, trouble: Trouble) -> u64 {
     match trouble {
         Trouble::Failed | Trouble::Slow => series,
@@ -143,7 +148,7 @@ fn stored_series(series: u64, trouble: Trouble) -> u64 {
     }
 }
 
-/// Returns the end of the section.
+/// Writes a section of `count` items at `start`, and returns its end.
 fn put_section(slot: &mut [u8], start: usize, count: usize, words: impl Iterator<Item = u64>) -> usize {
     slot[start + 4..start + HEAD_BYTES].copy_from_slice(&(count as u32).to_le_bytes());
     let mut end = start + HEAD_BYTES;
@@ -156,12 +161,20 @@ fn put_section(slot: &mut [u8], start: usize, count: usize, words: impl Iterator
     end
 }
 
-/// Returns `None` if the section is unused or damaged, or was being written while it was read.
+/// Returns the items of the section at the start of `bytes`. Returns `None` if the section is unused or damaged, or was
+/// being written while it was read.
 fn section<const BYTES: usize>(bytes: &[u8], most: usize) -> Option<&[[u8; BYTES]]> {
     let (crc, rest) = bytes.split_first_chunk()?;
     let count = u32::from_le_bytes(*rest.first_chunk()?) as usize;
-    let checked = rest.get(..4 + count * BYTES).filter(|_| count <= most)?;
-    (crc32c::crc32c(checked).to_le_bytes() == *crc).then(|| checked[4..].as_chunks().0)
+    if count > most {
+        return None;
+    }
+
+    let checked = rest.get(..4 + count * BYTES)?;
+    if crc32c::crc32c(checked).to_le_bytes() != *crc {
+        return None;
+    }
+    Some(checked[4..].as_chunks().0)
 }
 
 pub(super) fn decode(slot: &[u8]) -> Option<Slot> {
@@ -169,7 +182,7 @@ pub(super) fn decode(slot: &[u8]) -> Option<Slot> {
     let marks =
         section::<MARK_BYTES>(&slot[HEAD_BYTES + rows.len() * ROW_BYTES..], MARKS).unwrap_or_default();
     let mark = |bytes: &[u8; MARK_BYTES]| {
-        let [series, word] = [0, 1].map(|at| u64::from_le_bytes(bytes.as_chunks().0[at]));
+        let [series, word] = [0, 1].map(|index| u64::from_le_bytes(bytes.as_chunks().0[index]));
         let trouble = [Trouble::Failed, Trouble::Slow, Trouble::None, Trouble::Late][word as usize & 3];
         (
             stored_series(series, trouble),

@@ -1,4 +1,7 @@
-//! Turns the running steps of the store into what they mean for one host.
+//! Translates the running steps of gradual releases for one host's mirror.
+//!
+//! The store has one record of each step for the whole cluster. A mirror instead has what the step means on its host,
+//! such as the share of the host's requests that get the new values. All other keys pass unchanged.
 
 use std::collections::HashMap;
 
@@ -7,7 +10,7 @@ use cfgstore_releases::{Host, Running};
 
 use crate::{Change, Entry};
 
-/// The form in the mirror of each stored step, unless that is void or unreadable.
+/// Maps the stored value of each step to its value in the mirror. A step that is void or unreadable has none.
 pub struct HostSteps<'a>(HashMap<&'a [u8], Vec<u8>>);
 
 impl<'a> HostSteps<'a> {
@@ -23,9 +26,10 @@ impl<'a> HostSteps<'a> {
 
     /// Returns what a mirror holds for a stored entry.
     pub fn entry<'b>(&'b self, stored: Entry<'b>) -> Option<Entry<'b>> {
-        let value = match stored.key.starts_with(RELEASE_PREFIX) {
-            true => self.0.get(stored.value)?,
-            false => stored.value,
+        let value = if stored.key.starts_with(RELEASE_PREFIX) {
+            self.0.get(stored.value)?
+        } else {
+            stored.value
         };
         Some(Entry { value, ..stored })
     }

@@ -1,4 +1,8 @@
-//! The publisher's side of the releases page.
+//! Collects what a host's workers have counted during gradual releases. This is the publisher's side of the releases page.
+//!
+//! Each worker owns a slot of that shared file, with a row of running totals for each step of a release. A scan compares
+//! the rows with those of the last scan, and returns the difference. It also notices a request that is still open
+//! although it is overdue, or although its worker has died and so lost the lock on its slot.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -27,7 +31,7 @@ const MAX_LOCK_TEST_TIME: Duration = Duration::from_millis(100);
 pub struct Page {
     file: File,
     /// The rows of each slot that have been accounted for. An unreadable slot keeps them until it is readable again.
-    slots: BTreeMap<usize, Vec<Seen>>,
+    slots: BTreeMap<usize, Vec<SeenRow>>,
     /// The marks of each slot that have been accounted for.
     marks: BTreeMap<usize, Vec<RowMark>>,
     new_marks: Vec<(StepId, Mark)>,
@@ -37,7 +41,7 @@ pub struct Page {
 
 /// A row at the last scan.
 #[derive(Clone, Copy, Debug)]
-struct Seen {
+struct SeenRow {
     row: Row,
     /// The open request was counted as slow before its end.
     is_slow: bool,
@@ -45,7 +49,7 @@ struct Seen {
     is_dead: bool,
 }
 
-impl Seen {
+impl SeenRow {
     fn is_running(&self) -> bool {
         matches!(self.row.state, State::Open(_)) && !self.is_dead
     }
@@ -53,13 +57,15 @@ impl Seen {
     /// Returns the counts of the row, with what is already known about its open request.
     fn tally(&self) -> Tally {
         let [stable, canary] = self.row.ended;
-        let of_open = |group| match self.row.state == State::Open(group) {
-            true => Counts {
+        let of_open = |group| {
+            if self.row.state != State::Open(group) {
+                return Counts::default();
+            }
+            Counts {
                 requests: self.is_dead.into(),
                 failed: self.is_dead.into(),
                 slow: self.is_slow.into(),
-            },
-            false => Counts::default(),
+            }
         };
         Tally { stable, canary }
             + Tally {
@@ -72,17 +78,22 @@ impl Seen {
     fn marks(self) -> impl Iterator<Item = RowMark> {
         let troubles = [(Trouble::Failed, self.is_dead), (Trouble::Slow, self.is_slow)].into_iter();
         troubles.filter_map(move |(trouble, applies)| {
-            Some((self.row.series, (self.row.subject.filter(|_| applies)?, trouble)))
+            if !applies {
+                return None;
+            }
+            Some((self.row.series, (self.row.subject?, trouble)))
         })
     }
 
+    /// Returns what is known about a `row` that the last scan saw as `before`.
+    ///
     /// `was_unlocked` must have been determined before `row` was read. Otherwise a worker that ended its request and
     /// then exited would look like one that died in it.
-    fn after(before: Option<&Seen>, row: Row, was_unlocked: bool, now_boot_ms: u64) -> Seen {
+    fn after(before: Option<&SeenRow>, row: Row, was_unlocked: bool, now_boot_ms: u64) -> SeenRow {
         let same_request = before.filter(|before| before.row == row);
         let is_dead = same_request.is_some_and(|before| before.is_dead || was_unlocked);
         let was_slow = same_request.is_some_and(|before| before.is_slow);
-        Seen {
+        SeenRow {
             row,
             is_slow: was_slow || !is_dead && now_boot_ms > row.slow_after_boot_ms,
             is_dead,
@@ -130,35 +141,45 @@ impl Page {
         let mut gains = BTreeMap::<StepId, Tally>::new();
         self.new_marks.clear();
         self.new_responses.clear();
+
         for (slot, (rows, marks)) in self.read() {
-            let (seen, was_unlocked) = (self.slots.entry(slot).or_default(), unlocked.contains(&slot));
+            let was_unlocked = unlocked.contains(&slot);
+            let seen = self.slots.entry(slot).or_default();
             let previous = std::mem::take(seen);
             let accounted = self.marks.entry(slot).or_default();
             let previous_marks = std::mem::take(accounted);
             let mut grown = Vec::new();
+
             for row in rows {
                 let is_of_row = |(series, _): &&RowMark| *series == row.series;
                 let before = previous.iter().find(|before| before.row.series == row.series);
                 if !is_wanted(row.id) {
-                    // A worker may learn of a step before the caller does.
+                    // A worker may learn of a step before the caller does, so its gains are left for a later scan.
                     seen.extend(before);
                     accounted.extend(previous_marks.iter().filter(is_of_row));
                     continue;
                 }
-                let after = Seen::after(before, row, was_unlocked, now_boot_ms);
-                let gain = after.tally().since(before.map(Seen::tally).unwrap_or_default());
+
+                let after = SeenRow::after(before, row, was_unlocked, now_boot_ms);
+                let gain = after
+                    .tally()
+                    .since(before.map(SeenRow::tally).unwrap_or_default());
                 if gain != Tally::default() {
                     let sum = gains.entry(row.id).or_default();
                     *sum = *sum + gain;
                     grown.push(row);
                 }
+
                 for mark in marks.iter().filter(is_of_row).copied().chain(after.marks()) {
-                    self.new_marks
-                        .extend((!previous_marks.contains(&mark)).then_some((row.id, mark.1)));
+                    if !previous_marks.contains(&mark) {
+                        let (_series, new_mark) = mark;
+                        self.new_marks.push((row.id, new_mark));
+                    }
                     accounted.push(mark);
                 }
                 seen.push(after);
             }
+
             if !grown.is_empty() {
                 self.rings.read(slot, &grown, &mut self.new_responses);
             }
@@ -190,8 +211,9 @@ impl Page {
     /// Returns the slots that had a running request at the last scan, and have no owner now.
     fn unlocked_slots(&self) -> Vec<usize> {
         let began = Instant::now();
-        (self.slots.iter())
-            .filter(|(_, rows)| rows.iter().any(Seen::is_running))
+        self.slots
+            .iter()
+            .filter(|(_, rows)| rows.iter().any(SeenRow::is_running))
             .map(|(slot, _)| *slot)
             .take_while(|_| began.elapsed() < MAX_LOCK_TEST_TIME)
             .filter(|slot| matches!(sys::is_byte_locked(&self.file, offset_of(*slot)), Ok(false)))
@@ -202,7 +224,10 @@ impl Page {
     fn read(&self) -> Vec<(usize, format::Slot)> {
         // A short file only has fewer slots.
         let _ = restore_size(&self.file, PAGE_BYTES);
-        let (mut slots, mut buffer, mut next) = (Vec::new(), Vec::new(), 0);
+
+        let mut slots = Vec::new();
+        let mut buffer = Vec::new();
+        let mut next = 0;
         while let Ok(data) = seek(&self.file, SeekFrom::Data(offset_of(next)))
             && data < PAGE_BYTES as u64
         {
@@ -210,7 +235,9 @@ impl Page {
             buffer.resize(SLOTS_PER_READ * SLOT_BYTES, 0);
             let size = self.file.read_at(&mut buffer, offset_of(first)).unwrap_or(0);
             for (slot, bytes) in (first..SLOTS).zip(buffer[..size].chunks(SLOT_BYTES)) {
-                slots.extend(format::decode(bytes).map(|rows| (slot, rows)));
+                if let Some(content) = format::decode(bytes) {
+                    slots.push((slot, content));
+                }
             }
             next = first + SLOTS_PER_READ;
         }

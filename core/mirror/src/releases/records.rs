@@ -1,4 +1,7 @@
-//! The entries of a mirror that describe releases. They are not keys of the configuration.
+//! The entries of a mirror that describe gradual releases. They are not keys of the configuration.
+//!
+//! There are two kinds: the running *step* of each release, and its *candidates*, the new values that it proposes. A
+//! candidate's key is the real key with [`CANARY_PREFIX`] in front.
 
 use cfgstore_common::namespace::{CANARY_PREFIX, RELEASE_PREFIX};
 use cfgstore_releases::{Candidate, MAX_RELEASES, OnHost};
@@ -29,6 +32,7 @@ impl Snapshot {
         let values = |prefix| self.iter_prefix(prefix).flatten().map(|entry| entry.value);
         let steps = values(RELEASE_PREFIX).filter_map(OnHost::decode);
         let mut steps = Vec::from_iter(steps.take(MAX_RELEASES).map(|step| (step, false)));
+
         let mut candidates = values(CANARY_PREFIX).filter_map(Candidate::decode);
         while steps.iter().any(|(_, has_candidate)| !has_candidate)
             && let Some(candidate) = candidates.next()

@@ -1,6 +1,7 @@
-//! The responses page, in which each slot of the releases page has a ring of its latest responses.
+//! The responses page: a shared file in which workers record the HTTP responses of requests in a gradual release.
 //!
-//! A worker that outruns the publisher overwrites records of both groups alike, so the rest is a fair sample.
+//! Each worker has a ring of its latest responses there, at the same offset as its slot in the releases page. A worker
+//! that outruns the publisher overwrites records of the canary and the stable group alike, so the rest is a fair sample.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -18,6 +19,8 @@ const RECORD_BYTES: usize = 16;
 const RECORDS: usize = SLOT_BYTES / RECORD_BYTES;
 const HAS_SUBJECT: u8 = 0x80;
 
+/// Four words of 32 bits: the row's series, the subject (or else the group), a serial number whose low byte is the
+/// response's class, and a checksum.
 type Record = [u8; RECORD_BYTES];
 
 /// Records a response for each open row of the slot at `offset`.
@@ -25,6 +28,7 @@ pub(super) fn write(file: &File, offset: u64, rows: &[Row], class: Class) -> io:
     // The counters outlive a worker, so the next one continues the ring.
     let ended = rows.iter().flat_map(|row| row.ended);
     let mut serial = ended.fold(0_u32, |sum, counts| sum.wrapping_add(counts.requests as u32));
+
     for row in rows {
         let State::Open(group) = row.state else {
             continue;
@@ -40,6 +44,7 @@ pub(super) fn write(file: &File, offset: u64, rows: &[Row], class: Class) -> io:
         ];
         let mut record = words.map(u32::to_le_bytes);
         record[3] = crc32c::crc32c(record[..3].as_flattened()).to_le_bytes();
+
         let position = serial as usize % RECORDS * RECORD_BYTES;
         file.write_all_at(record.as_flattened(), offset + position as u64)?;
         serial = serial.wrapping_add(1);
@@ -47,8 +52,10 @@ pub(super) fn write(file: &File, offset: u64, rows: &[Row], class: Class) -> io:
     Ok(())
 }
 
+/// Returns the response in a record, unless the record is damaged or belongs to none of `rows`.
 fn decode(record: &Record, rows: &[Row]) -> Option<(StepId, Response)> {
-    let [series, subject, kind, crc] = [0, 1, 2, 3].map(|at| u32::from_le_bytes(record.as_chunks().0[at]));
+    let [series, subject, kind, crc] =
+        [0, 1, 2, 3].map(|index| u32::from_le_bytes(record.as_chunks().0[index]));
     let row = rows.iter().find(|row| row.series as u32 == series)?;
     let response = Response {
         group: Subject(subject).group(),

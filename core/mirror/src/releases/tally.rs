@@ -1,4 +1,8 @@
-//! A worker's side of the releases page.
+//! Counts a worker's requests during gradual releases. This is a worker's side of the releases page.
+//!
+//! The worker locks one slot of that shared file, with a row of totals for each step of a release. When a request
+//! *draws* its group (canary or stable), the row is *open*. The request's end closes the row and adds to its totals. The
+//! slot is written both times, so the publisher also sees a request whose worker dies.
 //!
 //! Other users may be able to truncate the page, so a worker never maps it.
 
@@ -30,9 +34,10 @@ pub struct Tally {
     responses: Option<File>,
     /// The row that was drawn last comes first.
     rows: Vec<Row>,
-    /// The latest one comes first.
+    /// How the requests of single users have ended. The latest mark comes first.
     marks: Vec<RowMark>,
     last_series: u64,
+    /// The process's count of forks at the claim, by which a child recognises its parent's tally.
     forks: u32,
 }
 
@@ -48,6 +53,7 @@ impl Tally {
             .map(offset_of)
             .find(|offset| sys::lock_byte(&file, *offset).is_ok())
             .ok_or_else(|| io::Error::other(format!("all {SLOTS} slots of {PAGE_NAME} are taken")))?;
+
         let mut slot = [0; SLOT_BYTES];
         let size = file.read_at(&mut slot, offset)?;
         let (rows, marks) = format::decode(&slot[..size]).unwrap_or_default();
@@ -70,7 +76,8 @@ impl Tally {
     /// Counts the draws that the last owner of the slot left open.
     fn close_inherited(&mut self, now_boot_ms: u64) {
         for row in &mut self.rows {
-            // The publisher may have counted the request as slow. It would take a later slow one for the same.
+            // The publisher may have counted the open request as slow, and would mistake a later slow one for it. So
+            // such a row counts no further request.
             let is_overdue = now_boot_ms > row.slow_after_boot_ms;
             if close(row, &mut self.marks, true, false) && is_overdue {
                 row.state = State::Retired;
@@ -101,16 +108,22 @@ impl Tally {
         self.open(step, State::Idle, None, 0);
     }
 
-    /// With [`State::Idle`], the row only gets the mark of a late subject.
+    /// Opens the row of a step for the running request. With [`State::Idle`], the row only gets the mark of a late
+    /// subject.
     fn open(&mut self, step: &OnHost, state: State, subject: Option<Subject>, began_boot_ms: u64) {
         let id = StepId::from(step);
         let is_open = |row: &Row| matches!(row.state, State::Open(_));
-        let known = (self.rows.iter()).position(|row| row.id == id && row.state != State::Retired);
-        // The open rows come first, so all are open if the last possible one is.
+        let known = self
+            .rows
+            .iter()
+            .position(|row| row.id == id && row.state != State::Retired);
+        // Nothing is to be done if the step's row is open already, or if there is no room for a new one. The open rows
+        // come first, so all are open if the last possible one is.
         if !self.is_own() || self.rows.get(known.unwrap_or(ROWS - 1)).is_some_and(is_open) {
             return;
         }
-        let (series, ended) = match known.map(|at| self.rows.remove(at)) {
+
+        let (series, ended) = match known.map(|index| self.rows.remove(index)) {
             Some(row) => (row.series, row.ended),
             None => {
                 self.rows.truncate(ROWS - 1);
@@ -118,6 +131,7 @@ impl Tally {
                 (self.last_series, Default::default())
             }
         };
+
         let row = Row {
             series,
             id,
@@ -152,7 +166,10 @@ impl Tally {
 
     #[inline]
     fn has_drawn(&self) -> bool {
-        (self.rows.first()).is_some_and(|row| matches!(row.state, State::Open(_))) && self.is_own()
+        self.rows
+            .first()
+            .is_some_and(|row| matches!(row.state, State::Open(_)))
+            && self.is_own()
     }
 
     /// Ends the running request in all steps for which it has drawn. Without a draw, this makes no system call.
@@ -165,19 +182,16 @@ impl Tally {
 
     pub(super) fn end_at(&mut self, has_failed: bool, now_boot_ms: u64) {
         for row in &mut self.rows {
-            close(
-                row,
-                &mut self.marks,
-                has_failed,
-                now_boot_ms > row.slow_after_boot_ms,
-            );
+            let is_slow = now_boot_ms > row.slow_after_boot_ms;
+            close(row, &mut self.marks, has_failed, is_slow);
         }
         let _ = self.write();
     }
 
     fn write(&self) -> io::Result<()> {
         let mut slot = [0; SLOT_BYTES];
-        (self.file).write_all_at(format::encode(&self.rows, &self.marks, &mut slot), self.offset)
+        self.file
+            .write_all_at(format::encode(&self.rows, &self.marks, &mut slot), self.offset)
     }
 }
 
@@ -191,6 +205,7 @@ fn close(row: &mut Row, marks: &mut Vec<RowMark>, has_failed: bool, is_slow: boo
     counts.failed = counts.failed.wrapping_add(has_failed.into());
     counts.slow = counts.slow.wrapping_add(is_slow.into());
     row.state = State::Idle;
+
     let Some(subject) = row.subject.take() else {
         return true;
     };

@@ -1,3 +1,5 @@
+//! Tests how workers count their requests in the releases page, and what the publisher's scans make of that.
+
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::os::unix::fs::{FileExt, MetadataExt};
@@ -129,6 +131,7 @@ fn the_trouble_of_a_subject_is_also_a_mark() {
         worker.follow(&step(1, 1), Subject(subject), NEVER);
         worker.end(has_failed);
     }
+
     assert_eq!(
         [scan(0), scan(0)],
         [
@@ -136,10 +139,12 @@ fn the_trouble_of_a_subject_is_also_a_mark() {
             ([0; 3], vec![])
         ]
     );
+
     worker.follow(&step(1, 1), Subject(u32::MAX), 0);
     assert_eq!(scan(SLOW_MS + 1), ([0, 0, 1], vec![(u32::MAX, Trouble::Slow)]));
     drop(worker);
     assert_eq!(scan(SLOW_MS + 1), ([1, 1, 0], vec![(u32::MAX, Trouble::Failed)]));
+
     // The slot keeps the latest marks, also beside the most rows.
     let mut worker = Tally::claim(dir.path()).unwrap();
     for subject in 100..200 {
@@ -147,6 +152,7 @@ fn the_trouble_of_a_subject_is_also_a_mark() {
         worker.end(true);
     }
     assert_eq!(scan(0).1.len(), 39);
+
     // Successes do not push out a failure, and a late subject leaves the other releases of its request counted.
     for subject in 200..300 {
         worker.follow(&step(1, 1), Subject(2 * subject + 1), NEVER);
@@ -197,7 +203,8 @@ fn a_step_keeps_its_counts_until_it_is_wanted() {
 #[test]
 fn a_new_publisher_finds_the_earlier_counts_unless_it_skips_them() {
     let (dir, _page) = page();
-    let (mut running, dead) = (busy(&dir, NEVER), busy(&dir, NEVER));
+    let mut running = busy(&dir, NEVER);
+    let dead = busy(&dir, NEVER);
     busy(&dir, NEVER).end(true);
     drop(dead);
     assert_eq!(scan(&mut reopen(&dir), 0), [1, 1, 0]);
@@ -308,11 +315,14 @@ proptest! {
     #[test]
     fn every_request_counts_exactly_once(actions in vec(action(), 0..80)) {
         let (dir, mut page) = page();
-        let (mut expected, mut found) = (BTreeMap::new(), BTreeMap::<StepId, Sums>::new());
+        let mut expected = BTreeMap::new();
+        let mut found = BTreeMap::<StepId, Sums>::new();
         // Whether the request of a killed worker was slow depends on the moment of a scan.
         let mut maybe_slow = BTreeMap::new();
-        let (mut workers, mut now) = (BTreeMap::new(), 2_000);
+        let mut workers = BTreeMap::new();
+        let mut now = 2_000;
         let ending = (0..3).map(Action::Kill).chain([Action::Scan, Action::Scan]);
+
         for action in actions.into_iter().chain(ending) {
             let mut scan = || for (id, gain) in page.scan_at(|_| true, now) {
                 let sum = found.entry(id).or_default();
@@ -337,7 +347,8 @@ proptest! {
                 Action::Wait(ms) => now += ms,
                 Action::Scan => scan(),
                 Action::TornScan(slot, at) => {
-                    let (file, mut byte) = (file(&dir), [0]);
+                    let file = file(&dir);
+                    let mut byte = [0];
                     file.read_exact_at(&mut byte, offset_of(slot) + at).unwrap();
                     file.write_all_at(&[!byte[0]], offset_of(slot) + at).unwrap();
                     scan();
@@ -345,9 +356,11 @@ proptest! {
                 }
             }
         }
+
         prop_assert!(found.keys().eq(expected.keys()));
         for (id, expected) in expected {
-            let (surplus, allowed) = (found[&id].since(expected), maybe_slow.get(&id).copied().unwrap_or_default());
+            let surplus = found[&id].since(expected);
+            let allowed = maybe_slow.get(&id).copied().unwrap_or_default();
             prop_assert_eq!(expected.since(found[&id]), Sums::default());
             for (surplus, allowed) in [(surplus.stable, allowed.stable), (surplus.canary, allowed.canary)] {
                 prop_assert!(surplus.requests == 0 && surplus.failed == 0 && surplus.slow <= allowed.slow);
@@ -403,6 +416,7 @@ fn the_records_follow_their_keys_and_are_not_listed_counted_or_saved() {
         revision: 1,
         restored: false,
     };
+
     let held = |snapshot: &Snapshot| entries.map(|entry| snapshot.contains(entry.key).unwrap());
     // The first range contains the names of all records, and the second one none.
     for range in [("/", "0"), ("/a", "/b")] {
@@ -429,6 +443,7 @@ fn the_records_follow_their_keys_and_are_not_listed_counted_or_saved() {
             (1, [false, false, false, false, true])
         );
     }
+
     publisher.publish_full(origin, entries).unwrap();
     publisher.withdraw(&KeyRanges::from_pairs([("b", "")])).unwrap();
     assert_eq!(
@@ -441,7 +456,8 @@ fn the_records_follow_their_keys_and_are_not_listed_counted_or_saved() {
 
 #[test]
 fn each_response_is_read_once_until_the_ring_overflows() {
-    let ((dir, mut page), class) = (page(), Class::of(200, Some(634)));
+    let (dir, mut page) = page();
+    let class = Class::of(200, Some(634));
     // Each request has a new worker, as under CGI, and takes part in two releases.
     let serve = || {
         let mut worker = busy(&dir, NEVER);

@@ -25,7 +25,8 @@ fn a_parked_reader_keeps_no_outdated_file() {
 #[test]
 fn a_busy_reader_copies_only_a_small_file() {
     for (size, is_copied) in [(100_000, true), (600_000, false)] {
-        let (dir, value) = (shm_dir(), "x".repeat(size));
+        let dir = shm_dir();
+        let value = "x".repeat(size);
         let mut publisher = open(dir.path());
         (publisher.publish_full(origin(1), [entry(b"a", value.as_bytes(), 1)])).unwrap();
         let file = File::open(snapshot_file(publisher.dir(), SECOND_NAME + 1)).unwrap();
@@ -46,7 +47,8 @@ fn a_snapshot_keeps_its_files_until_it_is_dropped() {
     let dir = shm_dir();
     let mut publisher = open(dir.path());
     let file = publish_large(&mut publisher, 1);
-    let (mut reader, mut other) = (parking_reader(&publisher), parking_reader(&publisher));
+    let mut reader = parking_reader(&publisher);
+    let mut other = parking_reader(&publisher);
     let view = reader.snapshot().unwrap();
     for reader in [&mut reader, &mut other] {
         assert!(reader.park() && reader.resume().is_some() && reader.park());
@@ -83,7 +85,8 @@ fn a_file_that_was_opened_by_its_first_name_never_changes() {
             File::open(publisher.dir().join(name)).unwrap();
         }
         let path = snapshot_file(publisher.dir(), 1);
-        let (older_reader, before) = (File::open(&path).unwrap(), std::fs::read(&path).unwrap());
+        let older_reader = File::open(&path).unwrap();
+        let before = std::fs::read(&path).unwrap();
         outdate(&mut publisher);
         let mut after = Vec::new();
         std::io::Read::read_to_end(&mut &older_reader, &mut after).unwrap();

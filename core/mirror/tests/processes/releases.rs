@@ -59,7 +59,8 @@ pub fn a_killed_worker_is_one_failed_request() {
 pub fn a_forked_child_leaves_the_tally_of_its_parent_alone() {
     let dir = shm_dir();
     let mut page = Page::open(dir.path(), &PublisherOptions::directory(dir.path())).unwrap();
-    let (mut tally, mut sums) = (Tally::claim(dir.path()).unwrap(), [0; 2]);
+    let mut tally = Tally::claim(dir.path()).unwrap();
+    let mut sums = [0; 2];
     tally.draw(&STEP, Group::Canary, 0);
     let child = Child::run(|| {
         assert!(!tally.is_own());
