@@ -1,4 +1,4 @@
-//! The host's users and groups.
+//! Looks up the host's users and groups through libc, which also knows those from sources such as LDAP.
 
 use std::ffi::{CStr, CString, c_char, c_int};
 use std::mem::MaybeUninit;
@@ -33,7 +33,7 @@ impl User {
 
     /// Returns the name of a user, or its id if it has none.
     pub fn name_of(uid: u32) -> String {
-        User::with_id(uid).map_or_else(|| uid.to_string(), |it| it.name)
+        User::with_id(uid).map_or_else(|| uid.to_string(), |user| user.name)
     }
 
     /// Finds the id of a user that is given by its name or id.
@@ -58,7 +58,8 @@ pub fn effective_user_id() -> u32 {
 
 /// Finds a group by its name or id.
 pub fn group_id(name: &str) -> Option<u32> {
-    let (id, name) = (name.parse().ok(), CString::new(name).ok()?);
+    let id = name.parse().ok();
+    let name = CString::new(name).ok()?;
     id.or_else(|| look_up(name.as_ptr(), libc::getgrnam_r, |group| group.gr_gid))
 }
 
@@ -70,10 +71,12 @@ pub fn group_name(gid: u32) -> String {
 /// Returns the users who have a group as a supplementary one.
 pub fn group_members(gid: u32) -> Vec<String> {
     let members = |group: &libc::group| {
-        let indexes = (0..).take_while(|_| !group.gr_mem.is_null());
+        if group.gr_mem.is_null() {
+            return Vec::new();
+        }
         // SAFETY: `look_up` has filled the entry, whose list ends with a null pointer.
-        let names = indexes.map(|index| unsafe { group.gr_mem.add(index).read_unaligned() });
-        names.take_while(|it| !it.is_null()).map(text).collect()
+        let names = (0..).map(|index| unsafe { group.gr_mem.add(index).read_unaligned() });
+        names.take_while(|name| !name.is_null()).map(text).collect()
     };
     look_up(gid, libc::getgrgid_r, members).unwrap_or_default()
 }
@@ -88,22 +91,24 @@ fn text(field: *mut c_char) -> String {
 
 type LookUp<K, T> = unsafe extern "C" fn(K, *mut T, *mut c_char, usize, *mut *mut T) -> c_int;
 
+/// Calls a function of the family of `getpwuid_r`, and converts its entry with `read` while the entry's strings exist.
 fn look_up<K: Copy, T, R>(key: K, call: LookUp<K, T>, read: fn(&T) -> R) -> Option<R> {
     // The entry of a group lists all its members, so it may need the larger buffer.
     for size in [64 << 10, 4 << 20] {
         let mut strings: Vec<c_char> = vec![0; size];
-        let (mut entry, mut found) = (MaybeUninit::uninit(), std::ptr::null_mut());
+        let mut entry = MaybeUninit::uninit();
+        let mut found = std::ptr::null_mut();
         // SAFETY: the key is a number or a C string, and all pointers are valid for their sizes. Afterwards `found`
         // is null or points to the filled entry, whose strings are in `strings`.
         unsafe {
-            if call(
+            let code = call(
                 key,
                 entry.as_mut_ptr(),
                 strings.as_mut_ptr(),
                 size,
                 &raw mut found,
-            ) != libc::ERANGE
-            {
+            );
+            if code != libc::ERANGE {
                 return found.as_ref().map(read);
             }
         }

@@ -1,4 +1,7 @@
 //! Atomic file writes that survive a power cut.
+//!
+//! The content goes into a temporary file, which is synced and then renamed over the target. Finally the folder is
+//! synced. So a reader finds either the old content or all of the new one.
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File, Metadata, Permissions};
@@ -21,6 +24,7 @@ pub struct StagedFile {
     names: Names,
 }
 
+/// The two paths of a staged file. Dropping it removes the temporary file, unless that has been renamed.
 struct Names {
     temporary: PathBuf,
     target: PathBuf,
@@ -51,37 +55,45 @@ impl StagedFile {
         StagedFile::create(temporary.into(), path, mode)
     }
 
-    /// Stages a user's file, which keeps the owner, group, mode and ACL of the file that it replaces.
-    /// If this user may not set the owner, the file becomes its own. If it may not set the group, no group has special access.
+    /// Stages a user's file, which keeps the owner, group, mode and ACL of the file that it replaces. If this user may
+    /// not set the owner, the file becomes its own. If it may not set the group, no group has special access.
     ///
-    /// `mode` is for a new file. If it excludes other users, the content is secret, and it also replaces a mode that admits them.
+    /// `mode` is for a new file. A `mode` that excludes other users also says that the content is secret. If the old
+    /// file admits other users, the new one is then private instead.
     pub fn new(path: &Path, mode: u32) -> io::Result<StagedFile> {
-        let Some(old) = replaced(path) else {
+        let Some(old) = metadata_to_keep(path) else {
             return StagedFile::fresh(path, mode);
         };
         let staged = StagedFile::fresh(path, 0o600)?;
         let _ = fchown(&staged.file, None, Some(old.gid()));
         let _ = fchown(&staged.file, Some(old.uid()), None);
         let keeps_group = staged.file.metadata()?.gid() == old.gid();
-        if mode & 0o007 != 0 || old.mode() & 0o007 == 0 {
-            let mut acl = vec![0; MAX_ACL_BYTES];
-            match getxattr(path, ACL, &mut acl[..]) {
-                // Its entry for the group would apply to another one.
-                Ok(_) if !keeps_group && old.mode() & 0o004 == 0 => return Ok(staged),
-                Ok(length) => fsetxattr(&staged.file, ACL, &acl[..length], XattrFlags::empty())?,
-                // The directory may have added its default ACL.
-                Err(_) => _ = fremovexattr(&staged.file, ACL),
-            }
-            let common = (old.mode() >> 3) & old.mode() & 0o007;
-            let allowed = if keeps_group {
-                0o777
-            } else {
-                0o700 | (common << 3) | common
-            };
-            staged
-                .file
-                .set_permissions(Permissions::from_mode(old.mode() & allowed))?;
+
+        let is_secret = mode & 0o007 == 0;
+        let admitted_others = old.mode() & 0o007 != 0;
+        if is_secret && admitted_others {
+            return Ok(staged);
         }
+
+        let mut acl = vec![0; MAX_ACL_BYTES];
+        match getxattr(path, ACL, &mut acl[..]) {
+            // The ACL's entry for the owning group would apply to another group, so the file stays private.
+            Ok(_) if !keeps_group && old.mode() & 0o004 == 0 => return Ok(staged),
+            Ok(length) => fsetxattr(&staged.file, ACL, &acl[..length], XattrFlags::empty())?,
+            // The old file has no ACL, but the directory may have given the new one its default.
+            Err(_) => _ = fremovexattr(&staged.file, ACL),
+        }
+
+        let allowed = if keeps_group {
+            0o777
+        } else {
+            // The group and the others get only the rights that both had.
+            let common = (old.mode() >> 3) & old.mode() & 0o007;
+            0o700 | (common << 3) | common
+        };
+        staged
+            .file
+            .set_permissions(Permissions::from_mode(old.mode() & allowed))?;
         Ok(staged)
     }
 
@@ -135,12 +147,10 @@ impl StagedFile {
     }
 }
 
-/// Returns the file whose permissions a replacement keeps.
-fn replaced(path: &Path) -> Option<Metadata> {
-    let (owner, dir) = (
-        fs::symlink_metadata(path).ok()?.uid(),
-        fs::metadata(parent(path)).ok()?,
-    );
+/// Returns the metadata of the file at `path`, if a replacement should keep its owner and permissions.
+fn metadata_to_keep(path: &Path) -> Option<Metadata> {
+    let owner = fs::symlink_metadata(path).ok()?.uid();
+    let dir = fs::metadata(parent(path)).ok()?;
     // In a directory such as /tmp, anybody could have created the file in order to receive its content.
     let is_trusted = dir.mode() & 0o002 == 0 || [dir.uid(), crate::effective_user_id()].contains(&owner);
     fs::metadata(path).ok().filter(|old| is_trusted && old.is_file())
@@ -154,7 +164,10 @@ pub fn write_files<'a>(
 ) -> Result<(), (&'a Path, io::Error)> {
     let files = files.into_iter();
     let is_bulk = files.size_hint().0 > MAX_SINGLE_SYNCS;
-    let (mut staged, mut file_systems) = (Vec::new(), BTreeMap::new());
+
+    // Write all temporary files, and flush them.
+    let mut staged = Vec::new();
+    let mut file_systems = BTreeMap::new();
     for (path, content, mode) in files {
         let mut stage = || {
             let StagedFile { mut file, names } = StagedFile::new(path, mode)?;
@@ -171,11 +184,16 @@ pub fn write_files<'a>(
     for (path, file) in file_systems.into_values() {
         syncfs(file).map_err(|error| (path, error.into()))?;
     }
+
+    // Give them their names, and flush their folders.
     for (path, names) in &mut staged {
         names.rename().map_err(|error| (*path, error))?;
     }
     staged.dedup_by_key(|(path, _)| parent(path));
-    (staged.iter()).try_for_each(|(path, _)| sync_dir(parent(path)).map_err(|error| (*path, error)))
+    for (path, _) in staged {
+        sync_dir(parent(path)).map_err(|error| (path, error))?;
+    }
+    Ok(())
 }
 
 /// Durably creates or replaces one of a server's own files.

@@ -1,4 +1,4 @@
-//! File locks and free space.
+//! Small helpers for files: locks on whole files and on single bytes, free space, and a place for temporary files.
 
 use std::fs::File;
 use std::io;
@@ -60,7 +60,9 @@ pub fn is_byte_locked(file: &File, offset: u64) -> io::Result<bool> {
 ///
 /// A lock may hide those that it overlaps. The cost grows with the square of their number.
 pub fn locked_ranges(file: &File, range: Range<u64>, limit: usize) -> io::Result<Vec<Range<u64>>> {
-    let (mut found, mut unsearched) = (Vec::new(), vec![range]);
+    // The kernel names only one lock in a range, so the parts on both sides of it are searched again.
+    let mut found = Vec::new();
+    let mut unsearched = vec![range];
     while let Some(part) = unsearched.pop() {
         if part.is_empty() {
             continue;
@@ -74,9 +76,12 @@ pub fn locked_ranges(file: &File, range: Range<u64>, limit: usize) -> io::Result
         )?;
         if lock.l_type == libc::F_UNLCK as libc::c_short {
             continue;
-        } else if found.len() == limit {
+        }
+        if found.len() == limit {
             return Err(io::Error::other(format!("it has more than {limit} locks")));
         }
+
+        // A length of 0 means that the lock has no end.
         let start = lock.l_start.cast_unsigned();
         let end = if lock.l_len == 0 {
             part.end

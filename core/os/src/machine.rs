@@ -1,4 +1,5 @@
-//! Words advice for a host or for a container, which has neither sudo nor systemd.
+//! Words the hints in error messages for where the user is: on a host, or in a container, which has neither sudo nor
+//! systemd.
 
 use std::path::Path;
 
@@ -16,18 +17,21 @@ pub enum Machine {
 use Machine::{Container, Host};
 
 impl Machine {
-    /// Returns that of this process.
+    /// Returns the kind of machine on which this process runs.
     pub fn this() -> Machine {
-        // Docker's mark stays in a system that was made from an image, so its first process must be ours.
-        let first = std::fs::read_to_string("/proc/1/cmdline").unwrap_or_default();
-        let is_ours = first.split(['\0', ' ']).any(|it| {
+        // Docker's mark also stays in a whole system that was made from an image. So it counts only if the first
+        // process is one of cfgstore's.
+        let first_command = std::fs::read_to_string("/proc/1/cmdline").unwrap_or_default();
+        let is_our_program = |word: &str| {
             ["cfgctl", "cfgstored"]
                 .iter()
-                .any(|name| Path::new(it).ends_with(name))
-        });
-        if (container::is_of_podman_or_kubernetes() || is_ours && container::is_inside())
-            && !container::runs_systemd()
-        {
+                .any(|name| Path::new(word).ends_with(name))
+        };
+        let first_is_ours = first_command.split(['\0', ' ']).any(is_our_program);
+
+        let is_container =
+            container::is_of_podman_or_kubernetes() || (first_is_ours && container::is_inside());
+        if is_container && !container::runs_systemd() {
             Container
         } else {
             Host

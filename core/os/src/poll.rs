@@ -1,4 +1,4 @@
-//! Descriptors that other event loops can wait on.
+//! File descriptors through which a program's own event loop can wait for cfgstore: an epoll set and a flag.
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -44,11 +44,12 @@ impl Event {
 
     /// Sets or clears the flag. Both are idempotent.
     pub fn set(&self, on: bool) {
-        // The only failure, EAGAIN, means that it was cleared, or is set 2^64-2 times, already.
-        let _ = match on {
-            true => rustix::io::write(&self.0, &1_u64.to_ne_bytes()),
-            false => rustix::io::read(&self.0, &mut [0_u8; 8]),
-        };
+        // The only failure is EAGAIN. It means that the flag is clear already, or has been set 2^64-2 times.
+        if on {
+            let _ = rustix::io::write(&self.0, &1_u64.to_ne_bytes());
+        } else {
+            let _ = rustix::io::read(&self.0, &mut [0_u8; 8]);
+        }
     }
 }
 
@@ -75,7 +76,8 @@ mod tests {
 
     #[test]
     fn a_set_is_readable_while_one_of_its_flags_is_set() {
-        let (set, flag) = (Epoll::new().unwrap(), Event::new().unwrap());
+        let set = Epoll::new().unwrap();
+        let flag = Event::new().unwrap();
         set.add(flag.as_fd()).unwrap();
         for on in [false, true, true, false, false, true] {
             flag.set(on);

@@ -1,4 +1,4 @@
-//! Forks and signals.
+//! Notices forks, blocks signals, and reads facts about other processes from `/proc`.
 
 use std::io;
 use std::os::fd::RawFd;
@@ -27,7 +27,8 @@ pub fn count_forks() {
     }
 }
 
-/// Detects a fork without the system call that the process id would cost. It needs [`count_forks`].
+/// Returns a number that changes in a forked child, once [`count_forks`] has been called. Unlike the process id, it costs
+/// no system call.
 #[inline]
 pub fn forks() -> u32 {
     FORKS.load(Ordering::Relaxed)
@@ -43,7 +44,8 @@ pub fn close(fd: RawFd) {
 pub fn block_all_signals() -> libc::sigset_t {
     // SAFETY: both sets consist of integers, and are writable.
     unsafe {
-        let (mut all, mut previous) = (std::mem::zeroed(), std::mem::zeroed());
+        let mut all = std::mem::zeroed();
+        let mut previous = std::mem::zeroed();
         libc::sigfillset(&mut all);
         libc::pthread_sigmask(libc::SIG_SETMASK, &all, &mut previous);
         previous
@@ -63,7 +65,7 @@ pub fn parent_process(id: u32) -> Option<u32> {
 
 /// Returns a process and its ancestors. They end with 0, as soon as a parent is outside this namespace.
 pub fn lineage(process: u32) -> impl Iterator<Item = u32> {
-    std::iter::successors(Some(process), |it| parent_process(*it))
+    std::iter::successors(Some(process), |child| parent_process(*child))
 }
 
 /// Returns whether a process has a signal in a mask. `mask` begins a line of its status, such as `SigIgn:`.
@@ -71,8 +73,8 @@ pub fn has_signal(process: u32, mask: &str, signal: libc::c_int) -> bool {
     let status = std::fs::read_to_string(format!("/proc/{process}/status")).unwrap_or_default();
     let bits = status
         .lines()
-        .find_map(|it| u64::from_str_radix(it.strip_prefix(mask)?.trim(), 16).ok());
-    bits.unwrap_or(0) >> (signal - 1) & 1 == 1
+        .find_map(|line| u64::from_str_radix(line.strip_prefix(mask)?.trim(), 16).ok());
+    (bits.unwrap_or(0) >> (signal - 1)) & 1 == 1
 }
 
 /// Returns when a process that has not ended was started, in [ticks](clock_ticks_per_sec) since the boot.
@@ -80,11 +82,16 @@ pub fn process_start(id: u32) -> Option<u64> {
     field_of_living(id, 22)
 }
 
-/// The fields are numbered as in proc_pid_stat(5).
+/// Returns a field of a process's `stat` file, unless the process has ended. They are numbered as in proc_pid_stat(5).
 fn field_of_living<T: std::str::FromStr>(id: u32, number: usize) -> Option<T> {
     let stat = std::fs::read(format!("/proc/{id}/stat")).ok()?;
     let stat = String::from_utf8_lossy(&stat);
-    let mut fields = stat.rsplit_once(") ")?.1.split(' ');
-    fields.next().filter(|state| *state != "Z")?;
+    // The command's name may contain spaces, so counting starts behind it, at field 3.
+    let (_, after_name) = stat.rsplit_once(") ")?;
+    let mut fields = after_name.split(' ');
+    let is_zombie = fields.next()? == "Z";
+    if is_zombie {
+        return None;
+    }
     fields.nth(number - 4)?.parse().ok()
 }

@@ -1,14 +1,18 @@
-//! The variables that Kubernetes gives a pod for each Service of its namespace, such as `REDIS_PORT=tcp://10.0.0.7:6379`.
+//! Recognises the variables that Kubernetes gives a pod for each Service of its namespace, such as
+//! `REDIS_PORT=tcp://10.0.0.7:6379`.
+//!
+//! A process's own variable outranks a stored one, so these can replace an application's `REDIS_PORT` by accident.
 
 /// What to do if one of them outranks a stored variable.
 pub const ADVICE: &str = "set `enableServiceLinks: false` in the pod's spec";
 
 /// Returns whether this process has the variable from a Service.
 pub fn is_set_by_service(name: &str) -> bool {
-    is_among(name, |name| std::env::var(name).ok())
+    is_service_variable(name, |name| std::env::var(name).ok())
 }
 
-fn is_among(name: &str, variable: impl Fn(&str) -> Option<String>) -> bool {
+/// `variable` returns the value of a variable of the process.
+fn is_service_variable(name: &str, variable: impl Fn(&str) -> Option<String>) -> bool {
     let Some(value) = variable(name) else {
         return false;
     };
@@ -16,6 +20,7 @@ fn is_among(name: &str, variable: impl Fn(&str) -> Option<String>) -> bool {
         return false;
     }
 
+    // A Service's name may contain underscores, so each one may be the end of that name.
     name.match_indices('_').any(|(position, _)| {
         let (service, suffix) = name.split_at(position);
         let has_form = match suffix {
@@ -56,10 +61,16 @@ mod tests {
         ];
         let mut all = BTreeMap::from(cases.map(|(name, value, _)| (name, value.to_owned())));
         for (name, _, expected) in cases {
-            assert_eq!(is_among(name, |name| all.get(name).cloned()), expected, "{name}");
+            assert_eq!(
+                is_service_variable(name, |name| all.get(name).cloned()),
+                expected,
+                "{name}"
+            );
         }
 
         all.remove("KUBERNETES_SERVICE_HOST");
-        assert!(!is_among("DB_SERVICE_HOST", |name| all.get(name).cloned()));
+        assert!(!is_service_variable("DB_SERVICE_HOST", |name| all
+            .get(name)
+            .cloned()));
     }
 }

@@ -1,4 +1,4 @@
-//! The files of a data directory, and the [`commit`] that replaces some of them.
+//! Names every file in the data directory of a host's server. [`commit`] replaces some of them in a crash-safe way.
 //!
 //! A restore or a move to another cluster sets aside what the store owns, and keeps what the host owns. So every file
 //! needs a line in the table below, which `tests/operations/join/test_data_directory.py` compares with directories in use.
@@ -11,6 +11,8 @@ use std::path::Path;
 
 pub use switch::{Error, Replace, Stage, commit, finish, is_pending, stage};
 
+/// Declares a constant for each file, and the table `FILES` of their owners. A line has the owner, the constant, the
+/// file's name and its description.
 macro_rules! files {
     ($($owner:ident $constant:ident $name:literal $content:literal;)*) => {
         $(#[doc = $content] pub const $constant: &str = $name;)*
@@ -81,11 +83,14 @@ enum Owner {
     Host,
 }
 
-/// A temporary file that a crash has left has the owner of its target.
+/// Returns the owner of a file in the data directory. A temporary file that a crash has left has that of its target.
 fn owner(name: &str) -> Option<Owner> {
     let name = name.trim_end_matches(".tmp").trim_end_matches(".new");
-    let matches = |known: &str| name == known || known.ends_with('-') && name.starts_with(known);
-    FILES.iter().find(|it| matches(it.1)).map(|it| it.0)
+    let matches = |known: &str| name == known || (known.ends_with('-') && name.starts_with(known));
+    FILES
+        .iter()
+        .find(|(_, known)| matches(known))
+        .map(|(owner, _)| *owner)
 }
 
 /// What a directory says about its host. A member that has joined has both properties.
@@ -97,7 +102,8 @@ pub struct Role {
     pub has_joined: bool,
 }
 
-/// Works for every user who may enter the directory, although only the server's user can look inside [`CLUSTER`].
+/// Reads the host's role from its data directory. This works for every user who may enter the directory, although only
+/// the server's user can look inside [`CLUSTER`].
 pub fn role(data_dir: &Path) -> Role {
     let cluster = data_dir.join(CLUSTER);
     Role {
@@ -106,40 +112,45 @@ pub fn role(data_dir: &Path) -> Role {
     }
 }
 
-/// Versions without join tokens would start a private store on an application host. An empty file in the place of the
-/// log stops them. It goes once the host has left its cluster.
+/// Keeps older versions of the server from starting on an application host, which has joined a cluster and has no store.
+///
+/// They know no join tokens, and would start a private store there. An empty file in the place of the log's folder stops
+/// them. It is removed once the host has left its cluster.
 pub fn guard_against_older_versions(data_dir: &Path, is_application_host: bool) {
     set_mark(&data_dir.join(WAL), is_application_host);
 }
 
 /// Creates or removes an empty file.
 pub fn set_mark(file: &Path, is_set: bool) {
-    // A full disk must not stop the server, and removing a file never removes a log.
-    let _ = match is_set {
-        true => File::options()
+    // Errors are ignored, because a full disk must not stop the server. A log is a folder, and so is never removed.
+    if is_set {
+        let _ = File::options()
             .write(true)
             .create_new(true)
             .mode(0o600)
-            .open(file)
-            .map(drop),
-        false if file.is_file() => fs::remove_file(file),
-        false => Ok(()),
-    };
+            .open(file);
+    } else if file.is_file() {
+        let _ = fs::remove_file(file);
+    }
 }
 
 /// Fails unless the disk has room for the small files, such as those of an identity.
 pub fn check_room(data_dir: &Path) -> Result<(), Error> {
     const MIN_BYTES: u64 = 64 << 10;
-    let is_full = rustix::fs::statvfs(data_dir).is_ok_and(|mut it| {
-        if crate::effective_user_id() == 0 {
-            it.f_bavail = it.f_bfree;
-        }
-        crate::free_bytes(&it).is_some_and(|free| free < MIN_BYTES) || it.f_files > 0 && it.f_ffree == 0
-    });
-    match is_full {
-        true => Err(Error(data_dir.to_owned(), rustix::io::Errno::NOSPC.into())),
-        false => Ok(()),
+    let Ok(mut file_system) = rustix::fs::statvfs(data_dir) else {
+        return Ok(());
+    };
+    // root may also use the reserved blocks.
+    if crate::effective_user_id() == 0 {
+        file_system.f_bavail = file_system.f_bfree;
     }
+
+    let lacks_bytes = crate::free_bytes(&file_system).is_some_and(|free| free < MIN_BYTES);
+    let lacks_inodes = file_system.f_files > 0 && file_system.f_ffree == 0;
+    if lacks_bytes || lacks_inodes {
+        return Err(Error(data_dir.to_owned(), rustix::io::Errno::NOSPC.into()));
+    }
+    Ok(())
 }
 
 /// Deletes a store that a [`commit`] would set aside. What cannot be deleted is still set aside.

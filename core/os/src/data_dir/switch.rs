@@ -1,4 +1,4 @@
-//! Replaces files of the data directory in steps that survive a crash.
+//! Replaces files of a server's data directory in steps that survive a crash, as for a restore or a join.
 //!
 //! The new files are prepared in a folder below `staged/`. Renaming it to `ready` commits the switch. The next start
 //! moves the store's files to `set-aside/NUMBER/`, renames the folder to `moving`, and moves its files up.
@@ -18,7 +18,7 @@ const MOVING: &str = "moving";
 #[error("cannot write {0}: {1}")]
 pub struct Error(pub PathBuf, pub io::Error);
 
-/// Each purpose has its own folder.
+/// The purpose for which new files are prepared. Each has its own folder.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Stage {
     /// What the server prepares in one step.
@@ -80,6 +80,7 @@ pub fn finish(data_dir: &Path) -> Result<Option<PathBuf>, Error> {
     let mut aside = None;
     // A restore may have been committed after an interrupted switch.
     while is_pending(data_dir) {
+        // Unless an interrupted attempt has done so, collect the files of the old store.
         if !moving.exists() {
             for name in names(data_dir)? {
                 if name.to_str().and_then(owner) == Some(Owner::Store) {
@@ -88,11 +89,15 @@ pub fn finish(data_dir: &Path) -> Result<Option<PathBuf>, Error> {
             }
             rename(&ready, &moving)?;
         }
+
+        // Keep them under the first free number.
         if old.exists() {
             let mut folders = (1..u32::MAX).map(|number| data_dir.join(format!("{SET_ASIDE}/{number}")));
-            let unused = folders.find(|it| !it.exists()).unwrap_or_default();
+            let unused = folders.find(|folder| !folder.exists()).unwrap_or_default();
             rename(&old, aside.insert(unused))?;
         }
+
+        // Move the new files into their places.
         for name in names(&moving)? {
             replace(&moving.join(&name), &data_dir.join(&name), &moving)?;
         }
@@ -103,11 +108,11 @@ pub fn finish(data_dir: &Path) -> Result<Option<PathBuf>, Error> {
 
 fn names(dir: &Path) -> Result<Vec<std::ffi::OsString>, Error> {
     let entries = dir.read_dir().map_err(failed(dir))?;
-    let names: io::Result<_> = entries.map(|it| Ok(it?.file_name())).collect();
+    let names: io::Result<_> = entries.map(|entry| Ok(entry?.file_name())).collect();
     names.map_err(failed(dir))
 }
 
-/// A folder at `to` is first moved beside `staged`, so that a crash never leaves half of it in use.
+/// Renames `from` to `to`. A folder at `to` is first moved beside `staged`, so that a crash never leaves half of it in use.
 fn replace(from: &Path, to: &Path, staged: &Path) -> Result<(), Error> {
     let replaced = staged.with_file_name("replaced");
     if to.is_dir() {
@@ -119,18 +124,24 @@ fn replace(from: &Path, to: &Path, staged: &Path) -> Result<(), Error> {
 }
 
 fn remove(dir: &Path) -> Result<(), Error> {
-    match dir.exists() {
-        true => fs::remove_dir_all(dir).map_err(failed(dir)),
-        false => Ok(()),
+    if !dir.exists() {
+        return Ok(());
     }
+    fs::remove_dir_all(dir).map_err(failed(dir))
 }
 
+/// Renames durably, and creates the target's folder if necessary.
 fn rename(from: &Path, to: &Path) -> Result<(), Error> {
-    let parents = [to, from].map(|path| path.with_file_name(""));
-    create_dirs(&parents[0], 0o700)
-        .and_then(|()| fs::rename(from, to))
-        .and_then(|()| parents.iter().try_for_each(|it| File::open(it)?.sync_all()))
-        .map_err(failed(to))
+    let target_dir = to.with_file_name("");
+    let source_dir = from.with_file_name("");
+    create_dirs(&target_dir, 0o700).map_err(failed(to))?;
+    fs::rename(from, to).map_err(failed(to))?;
+    for dir in [target_dir, source_dir] {
+        File::open(dir)
+            .and_then(|dir| dir.sync_all())
+            .map_err(failed(to))?;
+    }
+    Ok(())
 }
 
 fn failed(path: &Path) -> impl Fn(io::Error) -> Error {
