@@ -119,6 +119,7 @@ impl Gateway {
         if head.method != Method::POST {
             return text(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed\n");
         }
+
         let (grpc, request) = match self.prepare(head).await {
             Ok(prepared) => prepared,
             Err(status) => return refusal(&status),
@@ -164,6 +165,7 @@ impl Gateway {
         let resources = &*self.resources;
         // The request is charged to the budget until the call completes.
         let reservation = resources.reserve(call.rpc, &request);
+
         let reading = tokio::time::timeout(
             BODY_TIMEOUT,
             read_all(&mut body, &reservation, self.max_body_bytes),
@@ -177,6 +179,7 @@ impl Gateway {
             discard(&mut body).await;
             return Ok(too_large(self.max_body_bytes));
         };
+
         let message = messages::encode_off_thread(resources, call.method.input(), body).await?;
         let response = grpc
             .unary(request.map(|()| message), call.path(), RawCodec)

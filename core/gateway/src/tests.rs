@@ -1,3 +1,5 @@
+//! Tests how a failed conversion is reported, and has the unlimited resources that the other tests use.
+
 use cfgstore_proto::rpc::properties;
 use futures_util::FutureExt;
 use tonic::Code;

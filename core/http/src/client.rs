@@ -1,4 +1,5 @@
-//! Sends one request on a connection of its own. Redirects are not followed.
+//! A minimal HTTP client, for health checks, webhooks and the like. It sends one request on a connection of its own, and
+//! follows no redirect.
 
 use std::io;
 use std::sync::{Arc, OnceLock};
@@ -87,6 +88,7 @@ pub async fn send(
     let agent = HeaderValue::from_static(concat!("cfgstore/", env!("CARGO_PKG_VERSION")));
     request.headers_mut().entry(USER_AGENT).or_insert(agent);
     let is_http2 = request.version() == Version::HTTP_2;
+
     let socket = TcpStream::connect(addresses).await.map_err(Error::Connect)?;
     socket.set_nodelay(true).map_err(Error::Connect)?;
     let stream: Box<dyn Stream> = match tls {
@@ -105,8 +107,10 @@ pub async fn send(
             )
         }
     };
-    // The response also reports the connection's errors.
-    let (stream, mut tasks) = (TokioIo::new(stream), JoinSet::new());
+
+    // Nobody awaits the connection's task, because the response also reports its errors.
+    let stream = TokioIo::new(stream);
+    let mut tasks = JoinSet::new();
     let response = if is_http2 {
         let (mut sender, connection) = http2::handshake(TokioExecutor::new(), stream).await?;
         tasks.spawn(connection);
@@ -124,6 +128,7 @@ pub async fn send(
         tasks.spawn(connection);
         sender.send_request(request).await?
     };
+
     let (head, body) = response.into_parts();
     Ok(Response {
         head,

@@ -1,4 +1,4 @@
-//! Lets metrics and traces see a body as it passes.
+//! Wraps an HTTP body, so that metrics and traces can see its frames as they pass.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};

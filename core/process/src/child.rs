@@ -1,4 +1,5 @@
-//! Runs child processes without blocking the runtime.
+//! Runs child processes without blocking the async runtime. It stands in for `tokio::process`, which must stay off for the
+//! reason that `lib.rs` gives.
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -32,7 +33,7 @@ impl Child {
         let stdin = process.stdin.take().map(OwnedFd::from);
         let stdout = process.stdout.take().map(OwnedFd::from);
         let stderr = process.stderr.take().map(OwnedFd::from);
-        // The child exists before its pipes are registered, so that a failure kills it.
+        // The `Child` is built before its pipes are registered, so that a failure drops it and kills the process.
         let mut child = Child {
             stdin: None,
             stdout: None,
@@ -49,8 +50,10 @@ impl Child {
 
     /// Returns the process id, or `None` once the child is reaped and another process may have that id.
     pub fn id(&self) -> Option<u32> {
-        let running = self.process.as_ref().filter(|_| !self.is_reaped);
-        running.map(process::Child::id)
+        if self.is_reaped {
+            return None;
+        }
+        self.process.as_ref().map(process::Child::id)
     }
 
     /// Waits until the child exits. The call may be canceled and repeated.
@@ -75,9 +78,11 @@ impl Child {
 
 impl Drop for Child {
     fn drop(&mut self) {
-        if let Some(mut process) = self.process.take().filter(|_| !self.is_reaped) {
+        if let Some(mut process) = self.process.take()
+            && !self.is_reaped
+        {
             let _ = process.kill();
-            // A process that waits for a device can outlive SIGKILL for a long time.
+            // A process that waits for a device can outlive SIGKILL for a long time, so another thread reaps it.
             let _ = std::thread::Builder::new().spawn(move || process.wait());
         }
     }

@@ -1,4 +1,5 @@
-//! Waits for signals.
+//! Lets async code wait for Unix signals. It stands in for `tokio::signal`, which must stay off for the reason that `lib.rs`
+//! gives. A signal's handler writes a byte into a socket pair, which the waiting task reads.
 
 use std::ffi::c_int;
 use std::io;

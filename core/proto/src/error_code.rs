@@ -6,6 +6,7 @@ use tonic::metadata::{MetadataMap, MetadataValue};
 /// Accompanies [`ErrorCode::KeyFrozen`].
 const RELEASE_METADATA: &str = "cfgstore-release-id";
 
+/// Declares [`ErrorCode`] and its conversions from and to the names on the wire, so that each code is listed only once.
 macro_rules! codes {
     ($($(#[$doc:meta])* $variant:ident $(($detail:ty))? = $name:literal,)*) => {
         /// Identifies an error regardless of its wording. etcd's errors have none, because their messages are fixed.

@@ -1,4 +1,6 @@
-//! The CA of a cluster that issues its own certificates, for keys that never leave their hosts.
+//! The keys and certificates of a cluster that is its own certificate authority (CA).
+//!
+//! Each host makes its own [`PrivateKey`], which never leaves it. The CA's key certifies only the [`PublicKey`].
 
 use std::ops::Range;
 use std::time::SystemTime;
@@ -63,7 +65,7 @@ impl PrivateKey {
     }
 
     fn issue(&self, mut parameters: CertificateParams, key: PublicKey<'_>) -> Result<String, IssueError> {
-        // The default depends on the key alone, and browsers refuse a renewal with the same number.
+        // The default serial number depends on the key alone, and browsers refuse a renewal with the same number.
         let random = ring::rand::generate::<[u8; 16]>(&ring::rand::SystemRandom::new());
         let number = random.map_err(|_| rcgen::Error::RingUnspecified)?.expose();
         parameters.serial_number = Some(number.to_vec().into());
@@ -88,10 +90,12 @@ impl PublicKey<'_> {
         fingerprint(&self.subject_public_key_info())
     }
 
+    /// Returns the parameters of a CA certificate for this key.
     fn as_authority(self) -> Result<CertificateParams, IssueError> {
         let name = format!("{AUTHORITY_NAME}{}", &self.fingerprint()[..16]);
         let mut parameters = Authority::parameters(&name, AUTHORITY_YEARS)?;
-        // Tokens pin this certificate, so it cannot be issued again once a wrong clock has been corrected.
+        // Join tokens pin this certificate, so it cannot be issued again once a wrong clock has been corrected. Its
+        // validity therefore does not depend on the clock.
         parameters.not_before = rcgen::date_time_ymd(1970, 1, 2);
         parameters.not_after = parameters.not_after.max(rcgen::date_time_ymd(2070, 1, 1));
         // Hosts that have missed a rotation verify the later CAs as intermediates.

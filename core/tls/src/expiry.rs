@@ -1,4 +1,4 @@
-//! When the certificates in use expire.
+//! Finds out when the TLS certificates in use expire, and words the warning that a server gives in the last 30 days.
 //!
 //! `cfgctl status` also checks its own `--cert` and `--cacert`. At an agent's socket, it shows the warnings of the
 //! agent and of one member. Only root sees the warning about a certificate that a client has presented.
@@ -93,8 +93,8 @@ fn is_soon(not_after: SystemTime, now: SystemTime) -> bool {
     not_after < now + WARNING_PERIOD
 }
 
-/// The verified certificates of other sides that expire soon. Nobody else may monitor the files of an
-/// application or an administrator.
+/// The verified certificates that other sides have presented, and that expire soon. They are tracked here, because perhaps
+/// nobody else monitors the files of an application or an administrator.
 #[derive(Debug, Default)]
 pub(crate) struct Presented {
     /// The end of the validity and the time of the last handshake, by subject.
@@ -114,6 +114,7 @@ impl Presented {
         }
     }
 
+    /// Returns the first to expire of the certificates that were presented within the last day.
     pub fn first(&self, now: SystemTime) -> Option<Expiry> {
         let recent = self.by_subject.iter().filter(|(_, (_, seen))| now < *seen + DAY);
         let (subject, (not_after, _)) = recent.min_by_key(|(_, (not_after, _))| *not_after)?;

@@ -1,4 +1,5 @@
-//! Identifies the other side by its key, and ends the connections of keys that are no longer wanted.
+//! Identifies the other side of a TLS connection by its key, so that a host which is removed from the cluster loses its
+//! access, including the connections that it has open.
 
 use std::sync::{Arc, Mutex};
 
@@ -25,6 +26,7 @@ impl Holder {
     }
 }
 
+/// A callback that says whether the holder of a valid certificate is still admitted.
 #[derive(Clone)]
 pub(crate) struct IsRegistered(pub Arc<dyn Fn(&Holder) -> bool + Send + Sync>);
 
@@ -34,13 +36,16 @@ impl std::fmt::Debug for IsRegistered {
     }
 }
 
-/// Dropping a sender ends its connection.
+/// The open connections, each with the holder of its certificate. Dropping a sender ends its connection.
 #[derive(Debug, Default)]
 pub(crate) struct Connections(Mutex<Vec<(Option<Holder>, oneshot::Sender<()>)>>);
 
 impl Connections {
+    /// Registers a connection, which must end when the returned receiver completes.
     pub fn add(&self, holder: Option<Holder>) -> oneshot::Receiver<()> {
-        let (mut open, (sender, receiver)) = (self.0.lock().ignore_poison(), oneshot::channel());
+        let mut open = self.0.lock().ignore_poison();
+        let (sender, receiver) = oneshot::channel();
+        // Closed connections are dropped whenever the list would have to grow.
         if open.len() == open.capacity() {
             open.retain(|(_, connection)| !connection.is_closed());
         }

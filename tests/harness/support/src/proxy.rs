@@ -200,13 +200,19 @@ impl Shared {
                 return;
             }
             state.accepted += 1;
-            let Some(Ok(server)) = state.target.filter(|_| !state.refuses).map(TcpStream::connect) else {
+            if state.refuses {
+                continue;
+            }
+            let Some(Ok(server)) = state.target.map(TcpStream::connect) else {
                 continue;
             };
-            let (number, sockets) = (state.accepted, Arc::new([client, server]));
+
+            let number = state.accepted;
+            let sockets = Arc::new([client, server]);
             state.open.insert(number, sockets.clone());
             for from in [0, 1] {
-                let (shared, sockets) = (self.clone(), sockets.clone());
+                let shared = self.clone();
+                let sockets = sockets.clone();
                 thread::spawn(move || shared.forward(number, &sockets[from], &sockets[1 - from], from == 1));
             }
         }
@@ -221,11 +227,14 @@ impl Shared {
                 state.loss.requests
             }
         };
-        let (mut buffer, mut total_bytes) = (vec![0; 64 << 10], 0);
+
+        let mut buffer = vec![0; 64 << 10];
+        let mut total_bytes = 0;
         while let Ok(length @ 1..) = from.read(&mut buffer) {
             let data = &buffer[..length];
             let contains = |bytes: &[u8]| data.windows(bytes.len()).any(|window| window == bytes);
             total_bytes += length;
+
             let mut state = self.state();
             if is_lost(&state)
                 || state
@@ -245,6 +254,7 @@ impl Shared {
             }
             let slow_requests = state.slow_requests;
             drop(state);
+
             if is_response {
                 self.wait_while(number, |state| {
                     state.holds_responses || state.paused == Some(number)
@@ -256,6 +266,7 @@ impl Shared {
                 break;
             }
         }
+
         // A loss hides the end of a connection too.
         self.wait_while(number, is_lost);
         self.change(|state| state.close(number));

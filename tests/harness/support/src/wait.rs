@@ -18,7 +18,8 @@ pub fn wait_until(what: &str, mut done: impl FnMut() -> bool) {
 #[track_caller]
 pub fn wait_for<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
     // A condition may need many calls, or the transfer of a snapshot.
-    let (start, bound) = (Instant::now(), 3 * TIMEOUT);
+    let start = Instant::now();
+    let bound = 3 * TIMEOUT;
     loop {
         if let Some(value) = poll() {
             return value;
