@@ -1,7 +1,10 @@
 //! A circuit breaker that the workers of a pool share, so that a new worker need not discover an outage again.
 //!
-//! It opens when an outage has outlasted the timeout. Callers are then refused, except for one trial at a time.
-//! Short trials notice a recovery soon. A slow store fails them all, so ever longer ones are mixed in.
+//! During an outage of the store, every call would occupy its worker for a whole timeout. So the breaker opens when an
+//! outage has outlasted the timeout. Callers are then refused, except for one at a time, who makes a *trial*: a call
+//! with a short time limit. Short trials notice a recovery soon. A slow store fails them all, so ever longer ones are
+//! mixed in.
+//!
 //! There is no lock, because a worker can be killed anywhere. A race costs one more trial or one more pause.
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
@@ -13,13 +16,16 @@ use cfgstore_client::ErrorKind;
 
 use crate::sys::shared_words;
 
+/// The time limit of a short trial.
 pub(crate) const TRIAL_MS: u64 = 200;
 /// How long callers are refused after a failed trial.
 const PAUSE_MS: u64 = 800;
 /// Long trials start this many of their limits apart, so that they leave their worker free most of the time.
 const LONG_TRIAL_SPACING: u64 = 5;
+/// Each long trial may take this many times as long as the one before.
 const GROWTH: u64 = 3;
-/// Keys with the same slot evict each other. Only the slots in use take memory.
+/// The number of breakers in the shared table. Keys with the same slot evict each other. Only the slots in use take
+/// memory.
 const SLOTS: usize = 4096;
 const SLOT_WORDS: usize = 7;
 
@@ -30,7 +36,7 @@ pub fn share_outages() {
     LazyLock::force(&TABLE);
 }
 
-/// All times are milliseconds of one monotonic clock, and 0 means "not set".
+/// One slot of the shared table. All times are milliseconds of one monotonic clock, and 0 means "not set".
 pub(crate) struct Breaker {
     timeout_ms: u64,
     /// The deadline of the first call that waited in vain.
@@ -46,7 +52,7 @@ pub(crate) struct Breaker {
 }
 
 impl Breaker {
-    /// Returns `None` if there is no memory for it.
+    /// Returns the breaker for a key and a timeout, or `None` if there is no shared memory for it.
     pub fn of(key: impl Hash, timeout_ms: u64) -> Option<Breaker> {
         let key = BuildHasherDefault::<DefaultHasher>::default().hash_one((key, timeout_ms));
         let [
@@ -67,6 +73,7 @@ impl Breaker {
             long_due,
             passed_ms,
         };
+        // If the slot belonged to another key, its state must not carry over.
         if owner.swap(key, Relaxed) != key {
             breaker.trial_passed(0);
         }
@@ -77,8 +84,8 @@ impl Breaker {
         (1..=now).contains(&self.open_since.load(Relaxed))
     }
 
-    /// Returns how long the caller's trial may take, or `None` if it is refused. If the mirror shows the outage, it
-    /// will also show the end, so earlier failures are forgotten.
+    /// Returns how long the caller's trial may take, or `None` if the caller is refused. If the mirror (the host's copy
+    /// of the keys) shows the outage, it will also show the end, so earlier failures are forgotten.
     pub fn admit(&self, now: u64, mirror_shows_outage: bool) -> Option<u64> {
         if mirror_shows_outage {
             self.open_since.store(0, Relaxed);
@@ -87,14 +94,17 @@ impl Breaker {
         if now < until {
             return None;
         }
-        let (long_ms, due) = (self.long_ms.load(Relaxed), self.long_due.load(Relaxed));
-        let is_long = long_ms != 0 && now >= due;
+
+        let long_ms = self.long_ms.load(Relaxed);
+        let long_due = self.long_due.load(Relaxed);
+        let is_long = long_ms != 0 && now >= long_due;
         let wanted_ms = if is_long {
             long_ms
         } else {
             2 * self.passed_ms.load(Relaxed)
         };
         let limit = wanted_ms.max(TRIAL_MS).min(self.timeout_ms);
+
         // Only a recent failure is a reason to refuse others during the trial.
         if now < until + PAUSE_MS {
             self.refuses_until
@@ -108,6 +118,7 @@ impl Breaker {
         Some(limit)
     }
 
+    /// Records that an ordinary call has failed after `waited_ms`. A long wait opens the breaker at the call's deadline.
     pub fn call_failed(&self, now: u64, waited_ms: u64) {
         // A quick failure keeps no worker busy. Retries end a little before the deadline.
         if waited_ms >= self.timeout_ms / 2 {
@@ -171,7 +182,9 @@ mod tests {
     /// Calls a store with a stale mirror for 100 s. Returns the time of the last failure, and the time spent in failed trials.
     fn simulate(latency_ms: u64) -> (u64, u64) {
         let breaker = Breaker::of(latency_ms, 5_000).unwrap();
-        let (mut now, mut failed_at, mut blocked_ms) = (1_000, 0, 0);
+        let mut now = 1_000;
+        let mut failed_at = 0;
+        let mut blocked_ms = 0;
         while now < 101_000 {
             match breaker.admit(now, true) {
                 Some(limit) if limit >= latency_ms => breaker.trial_passed(latency_ms),

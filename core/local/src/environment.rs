@@ -1,4 +1,8 @@
-//! Reads the variables of a declared environment from the mirror or the saved copy, and applies the host's overrides.
+//! Reads the variables of an environment, such as `shop/prod`, for an application on this host.
+//!
+//! The variables come from the mirror in shared memory or, during an outage, from the saved copy on disk. [`Basis`] is
+//! the copy that was chosen. [`Variables`] are its stored values with the host's overrides, and [`Resolved`] is the
+//! result of decrypting them and resolving their references to each other.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,23 +24,19 @@ use crate::{MinRevision, Source, from_mirror};
 pub struct Resolved {
     /// The decrypted values, with their references resolved.
     pub values: BTreeMap<String, String>,
-    /// The names of those that are stored encrypted.
+    /// The names of the variables that are stored encrypted.
     pub secrets: BTreeSet<String>,
     /// The names that `values` lacks, because they are reserved and no longer allowed.
     pub left_out: Vec<String>,
-    /// What a process with these values records.
+    /// Identifies these values in the record that a process keeps of what it has.
     pub fingerprint: Fingerprint,
 }
 
 impl Resolved {
     /// Removes the variables that this value of `cfgstore.env_allow` does not cover, and returns a sentence for each.
     pub fn keep_allowed(&mut self, allowed: &str) -> Vec<String> {
-        let refused = Vec::from_iter(
-            self.values
-                .keys()
-                .filter(|it| !matches(it, items(allowed)))
-                .cloned(),
-        );
+        let is_refused = |name: &&String| !matches(name, items(allowed));
+        let refused: Vec<String> = self.values.keys().filter(is_refused).cloned().collect();
         self.values.retain(|name, _| refused.binary_search(name).is_err());
         let sentence = |name| format!("{name} is not allowed; remove it, or add it to cfgstore.env_allow");
         refused.iter().map(sentence).collect()
@@ -54,25 +54,28 @@ pub fn entries<'a>(snapshot: &'a Snapshot, folder: &'a str) -> Result<Vec<Entry<
     entries.map_err(|error| from_mirror(&error))
 }
 
-/// Returns a number that changes with the published variables below [`Name::folder`], and with their candidates if
-/// those count.
+/// Returns a number that changes with the published variables below [`Name::folder`]. With `with_candidates`, it also
+/// changes with the values that a gradual release proposes for them.
 pub fn digest(snapshot: &Snapshot, folder: &str, with_candidates: bool) -> Result<u64> {
-    let below = |start: &[u8]| cfgstore_link_fallback::digest(snapshot, start).map_err(|it| from_mirror(&it));
-    let candidates = with_candidates
-        .then(|| below(&canary_key(folder.as_bytes())))
-        .transpose()?;
-    Ok(below(folder.as_bytes())? ^ candidates.unwrap_or(0))
+    let digest_below =
+        |prefix: &[u8]| cfgstore_link_fallback::digest(snapshot, prefix).map_err(|error| from_mirror(&error));
+    let of_candidates = if with_candidates {
+        digest_below(&canary_key(folder.as_bytes()))?
+    } else {
+        0
+    };
+    Ok(digest_below(folder.as_bytes())? ^ of_candidates)
 }
 
 /// Returns whether a key lies among the variables of a declared environment.
 pub fn is_variable(snapshot: &Snapshot, key: &[u8]) -> bool {
     let folder = Name::of_key(key).map(|(name, _)| name.folder());
     let entry = folder.and_then(|folder| snapshot.get(folder.as_bytes()).ok()?);
-    entry.is_some_and(|it| Declaration::is_entry(it.key, it.value))
+    entry.is_some_and(|entry| Declaration::is_entry(entry.key, entry.value))
 }
 
 impl Source {
-    /// Advances, and returns the snapshot.
+    /// Moves to the mirror's newest snapshot, and returns it.
     pub fn newest(&mut self) -> Result<Arc<Snapshot>> {
         self.advance(
             coarse_now_ms(),
@@ -82,7 +85,7 @@ impl Source {
         Ok(self.snapshot().expect("a view has a snapshot").clone())
     }
 
-    /// Advances, and returns the copy from which a program gets an environment. This works during an outage.
+    /// Chooses the copy from which a program gets an environment now. This also works during an outage.
     pub fn basis_of(&mut self, name: &Name) -> Result<Basis> {
         if let Some(saved) = self.saved_without_mirror(name)? {
             return Ok(Basis::Saved(saved));
@@ -91,11 +94,13 @@ impl Source {
             .or_else(|error| self.saved_after(error, name).map(Basis::Saved))
     }
 
+    /// Chooses between the mirror and the saved copy. Fails if there is no mirror to read.
     fn basis_beside_mirror(&mut self, name: &Name) -> Result<Basis> {
         let snapshot = self.newest()?;
         if let Some(saved) = self.saved_in_place_of(&snapshot, name) {
             return Ok(Basis::Saved(saved));
         }
+        // The saved copy may just have stopped standing in, and then only a newer snapshot has the environment.
         self.expect_successor();
         self.newest().map(Basis::Mirror)
     }
@@ -108,27 +113,25 @@ impl Source {
         }
     }
 
-    /// Reads [`entries`] of the open mirror.
+    /// Parses the result of [`entries`], and adds the keyring of the open mirror.
     pub fn variables(&self, name: &Name, entries: &[Entry<'_>]) -> Result<Variables> {
         Variables::parse(
             name,
-            entries.iter().map(|it| (it.key, it.value)),
+            entries.iter().map(|entry| (entry.key, entry.value)),
             self.environment_keyring(name)?,
         )
     }
 
-    /// Advances, and returns what a program gets, with its copy.
+    /// Returns the variables that a program gets now, including the host's overrides, and the copy that they come from.
     pub fn environment(&mut self, name: &Name) -> Result<(Variables, Basis)> {
         let copy = self.basis_of(name)?;
-        Ok((
-            self.variables_in(&copy, name)?
-                .overridden_by(&self.overrides(name)?)?,
-            copy,
-        ))
+        let published = self.variables_in(&copy, name)?;
+        let variables = published.overridden_by(&self.overrides(name)?)?;
+        Ok((variables, copy))
     }
 }
 
-/// Where a host has an environment.
+/// The copy from which a host takes an environment.
 pub enum Basis {
     /// In shared memory.
     Mirror(Arc<Snapshot>),
@@ -151,18 +154,19 @@ impl Basis {
 pub struct Variables {
     /// The values by their names.
     pub stored: BTreeMap<String, Stored>,
-    /// The names of those that come from the host's overrides.
+    /// The names of the variables that come from the host's overrides.
     pub overridden: Vec<String>,
-    /// The keys that this process has.
+    /// The keys with which this process can decrypt the secrets.
     pub keyring: Option<Keyring>,
     /// See [`SealedOverrides::digest`].
     pub overrides_digest: u64,
-    of_store: Fingerprint,
+    /// The fingerprint of the stored values, without the overrides.
+    store_fingerprint: Fingerprint,
     name: Name,
     declaration: Declaration,
 }
 
-fn missing(name: &Name, problem: &str) -> Error {
+fn not_found(name: &Name, problem: &str) -> Error {
     let hint = format!("compare the name with `cfgctl env list`, or run `cfgctl env import {name}`");
     Error::new(
         ErrorKind::NotFound,
@@ -177,17 +181,22 @@ impl Variables {
         keyring: Option<Keyring>,
     ) -> Result<Variables> {
         let folder = name.folder();
-        let declaration = (entries.next().filter(|(key, _)| *key == folder.as_bytes()))
+        // The declaration is stored under the folder's own key, which sorts before the variables.
+        let declaration = entries
+            .next()
+            .filter(|(key, _)| *key == folder.as_bytes())
             .and_then(|(_, value)| Declaration::parse(value))
-            .ok_or_else(|| missing(name, "does not exist"))?;
+            .ok_or_else(|| not_found(name, "does not exist"))?;
+
         let mut stored = BTreeMap::new();
         for (key, value) in entries {
             let variable = String::from_utf8_lossy(&key[folder.len()..]).into_owned();
-            let value = Stored::parse(value).map_err(|it| it.of(&variable))?;
+            let value = Stored::parse(value).map_err(|error| error.of(&variable))?;
             stored.insert(variable, value);
         }
+
         Ok(Variables {
-            of_store: Fingerprint::of(&stored),
+            store_fingerprint: Fingerprint::of(&stored),
             overrides_digest: 0,
             stored,
             overridden: Vec::new(),
@@ -211,9 +220,9 @@ impl Variables {
         Ok(self)
     }
 
-    /// Returns what a process with these variables records.
+    /// Returns what identifies these variables in the record that a process keeps of what it has.
     pub fn fingerprint(&self) -> Fingerprint {
-        self.of_store.overridden(self.overrides_digest)
+        self.store_fingerprint.overridden(self.overrides_digest)
     }
 
     /// Decrypts one value.
@@ -222,28 +231,44 @@ impl Variables {
             Stored::Plain(text) => Ok(text),
             secret => secret.open(self.name.key(variable).as_bytes(), self.keyring.as_ref()),
         };
-        Ok(text.map_err(|it| it.of(variable))?)
+        Ok(text.map_err(|error| error.of(variable))?)
     }
 
-    /// Returns all variables or none, because an application's default could select another database. `own` gets each
-    /// name and whether it is a secret. Its result replaces the stored value, also in references.
+    /// Decrypts the variables and resolves their references. It returns all variables or none, because an application's
+    /// default for a missing one could select another database.
+    ///
+    /// A process may have its own value for a variable. `own` gets each name and whether it is a secret. A value that it
+    /// returns replaces the stored one, also in references.
     pub fn resolve(mut self, own: impl Fn(&str, bool) -> Option<String>) -> Result<Resolved> {
-        let (mut texts, mut secrets, mut owned) = (BTreeMap::new(), BTreeSet::new(), BTreeMap::new());
+        let mut texts = BTreeMap::new();
+        let mut secrets = BTreeSet::new();
+        let mut own_values = BTreeMap::new();
         for (variable, stored) in std::mem::take(&mut self.stored) {
-            secrets.extend(stored.is_secret().then(|| variable.clone()));
+            let is_secret = stored.is_secret();
+            if is_secret {
+                secrets.insert(variable.clone());
+            }
             let text = self.open(&variable, stored)?;
-            owned.extend(own(&variable, secrets.contains(&variable)).map(|it| (variable.clone(), it)));
+            if let Some(own_value) = own(&variable, is_secret) {
+                own_values.insert(variable.clone(), own_value);
+            }
             texts.insert(variable, text);
         }
-        let fingerprint = match has_own_secret(&self.name, &texts, &secrets, &owned) {
-            true => Fingerprint::OWN_SECRET,
-            false => self.fingerprint(),
+
+        let fingerprint = if has_own_secret(&self.name, &texts, &secrets, &own_values) {
+            Fingerprint::OWN_SECRET
+        } else {
+            self.fingerprint()
         };
-        texts.extend(owned.into_iter().map(|(name, it)| (name, Text::literal(it))));
-        let (left_out, values): (BTreeMap<_, _>, _) = (resolve(&self.name, &texts)?.into_iter())
-            .partition(|it| is_reserved(&it.0, &self.declaration.allowed));
+
+        for (variable, own_value) in own_values {
+            texts.insert(variable, Text::literal(own_value));
+        }
+        let (left_out, values): (BTreeMap<_, _>, _) = resolve(&self.name, &texts)?
+            .into_iter()
+            .partition(|(variable, _)| is_reserved(variable, &self.declaration.allowed));
         if values.is_empty() {
-            return Err(missing(&self.name, "has no variables"));
+            return Err(not_found(&self.name, "has no variables"));
         }
         Ok(Resolved {
             values,
@@ -261,20 +286,23 @@ pub fn has_own_secret(
     secrets: &BTreeSet<String>,
     own: &BTreeMap<String, String>,
 ) -> bool {
-    if !own.keys().any(|it| texts.contains_key(it)) {
+    if !own.keys().any(|variable| texts.contains_key(variable)) {
         return false;
     }
+
     let stored = resolve(name, texts).unwrap_or_default();
-    let mut waiting = Vec::from_iter(
-        own.iter()
-            .filter(|(name, it)| stored.get(*name) != Some(it))
-            .map(|it| it.0.as_str()),
-    );
+    let mut waiting: Vec<&str> = own
+        .iter()
+        .filter(|(variable, own_value)| stored.get(*variable) != Some(own_value))
+        .map(|(variable, _)| variable.as_str())
+        .collect();
+
+    // Follow the references of the variables that differ.
     let mut reached = BTreeSet::new();
     while let Some(variable) = waiting.pop() {
         if reached.insert(variable) {
             waiting.extend(texts.get(variable).into_iter().flat_map(Text::uses));
         }
     }
-    reached.iter().any(|it| secrets.contains(*it))
+    reached.iter().any(|variable| secrets.contains(*variable))
 }

@@ -28,8 +28,8 @@ pub use error::from_mirror;
 pub use min_revision::MinRevision;
 pub use source::{Heartbeat, Need, SILENT_MS, Settings, Source, View, is_outage, path_setting};
 pub use store::{
-    Compiled, Cursor, Found, HeldLock, MirrorStatus, ReadGuard, ReadOptions, Reading, ServiceWatch, Store,
-    ValueWatch, Watch, environment_keyring, interruptible,
+    Compiled, Cursor, FoundValue, HeldLock, MirrorStatus, ReadGuard, ReadOptions, ServiceWatch, Store,
+    ValueReading, ValueWatch, Watch, environment_keyring, interruptible,
 };
 pub use sys::shared_words;
 pub use unused_variables::warn_of_unused_variables;

@@ -1,4 +1,7 @@
-//! Calls that work as documented, but hardly ever as their caller expects. PHP and Python log each kind once.
+//! Warnings about calls that work as documented, but hardly ever as their caller expects.
+//!
+//! This file lists the mistakes and words them. `journal.rs` and `keys.rs` have the evidence with which they are found.
+//! PHP and Python log each kind once in a process.
 
 mod journal;
 mod keys;
@@ -34,7 +37,7 @@ pub enum Pitfall {
     BlockedLoop,
 }
 
-/// What a language calls the cures.
+/// The names, in the program's language, of the calls that a warning recommends instead.
 pub struct Cures {
     /// The method that watches a value.
     pub watch_value: &'static str,
@@ -43,7 +46,7 @@ pub struct Cures {
 }
 
 impl Pitfall {
-    /// Returns whether it is still worth looking for this mistake.
+    /// Returns whether it is still worth looking for this mistake, because this process has not logged it yet.
     pub fn is_due(self) -> bool {
         LOGGED.load(Relaxed) & self.bit() == 0
     }
@@ -105,11 +108,14 @@ pub fn is_like_address(prefix: &[u8]) -> bool {
     let Ok(text) = str::from_utf8(prefix) else {
         return false;
     };
-    let first = text.trim().split(',').next().unwrap_or_default();
-    let first = first.strip_prefix("agent:").unwrap_or(first).to_ascii_lowercase();
+    let endpoint = text.trim().split(',').next().unwrap_or_default();
+    let endpoint = endpoint
+        .strip_prefix("agent:")
+        .unwrap_or(endpoint)
+        .to_ascii_lowercase();
 
     let schemes = ["http://", "https://", "tcp://", "unix:/", "embedded:/"];
-    if schemes.iter().any(|scheme| first.starts_with(scheme)) || first.ends_with(".sock") {
+    if schemes.iter().any(|scheme| endpoint.starts_with(scheme)) || endpoint.ends_with(".sock") {
         return true;
     }
 
@@ -117,11 +123,11 @@ pub fn is_like_address(prefix: &[u8]) -> bool {
         let address = host.trim_start_matches('[').trim_end_matches(']');
         host == "localhost" || address.parse::<std::net::IpAddr>().is_ok()
     };
-    match first.rsplit_once(':') {
+    match endpoint.rsplit_once(':') {
         Some((host, port)) if port.parse::<u16>().is_ok() && !host.contains('/') => {
             is_machine(host) || host.contains('.') || port.starts_with("2379")
         }
-        _ => is_machine(&first),
+        _ => is_machine(&endpoint),
     }
 }
 

@@ -1,5 +1,8 @@
 //! Gradual releases, as far as the readers of every language share them.
 //!
+//! A release proposes new values, its *candidates*. In each of its *steps*, a larger share of the requests (the canary
+//! group) reads them, while the others (the stable group) read the stored values.
+//!
 //! [`Steps`] finds the candidates of a snapshot. [`Lots`] decides, once for each release, whether a request gets them.
 //! A [`Counter`] reports the request's group and result to the host's agent.
 

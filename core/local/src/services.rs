@@ -20,7 +20,7 @@ use crate::from_mirror;
 pub struct Listing {
     /// The instances of one data centre, in the order of their keys.
     pub instances: Vec<Instance>,
-    /// Their weights.
+    /// The instances' weights, prepared for [`Listing::pick`].
     pub choice: Choice,
 }
 

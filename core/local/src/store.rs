@@ -39,11 +39,11 @@ pub use cursor::Cursor;
 pub use flags::Compiled;
 pub use keys::environment_keyring;
 pub use lock::{HeldLock, interruptible};
-pub use lookup::Found;
+pub use lookup::FoundValue;
 pub use services::ServiceWatch;
 use state::{Shared, State};
 pub use status::MirrorStatus;
-pub use value_watch::{Reading, ValueWatch};
+pub use value_watch::{ValueReading, ValueWatch};
 pub use write::Watch;
 
 /// Settings for the reads of a [`Store`].

@@ -1,4 +1,7 @@
-//! Tells a program that variables in its environment choose a store only for `cfgctl`.
+//! Warns a program whose environment has `CFGSTORE_TOKEN` or `CFGSTORE_ENDPOINTS`.
+//!
+//! These variables choose a store only for `cfgctl`. The program ignores them, and would otherwise use an empty private
+//! store without anybody noticing.
 
 use std::io::Write;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -16,25 +19,33 @@ const ENDPOINTS: &str = "cfgstore: warning: CFGSTORE_ENDPOINTS applies to cfgctl
 /// Warns once for each process. It is no error, because a job may test on a private store before it deploys with `cfgctl`.
 pub fn warn_of_unused_variables(selected: &Selection, may_print: impl FnOnce() -> bool) {
     static HAS_WARNED: AtomicBool = AtomicBool::new(false);
-    let warning = match std::env::var("CFGSTORE_ENDPOINTS") {
-        _ if join_token::is_set() => return,
-        _ if std::env::var_os("CFGSTORE_TOKEN").is_some() => TOKEN,
-        Ok(endpoints) if uses_private_store_instead(selected, &endpoints) => ENDPOINTS,
-        _ => return,
+    if join_token::is_set() {
+        return;
+    }
+
+    let warning = if std::env::var_os("CFGSTORE_TOKEN").is_some() {
+        TOKEN
+    } else if let Ok(endpoints) = std::env::var("CFGSTORE_ENDPOINTS")
+        && uses_private_store_instead(selected, &endpoints)
+    {
+        ENDPOINTS
+    } else {
+        return;
     };
     if !HAS_WARNED.swap(true, Relaxed) && may_print() {
         let _ = std::io::stderr().write_all(warning.as_bytes());
     }
 }
 
+/// Returns whether the program uses the host's private store, although `endpoints` names another one.
 fn uses_private_store_instead(selected: &Selection, endpoints: &str) -> bool {
     let paths = HostPaths::new(selected.data_dir.clone().unwrap_or_else(default_data_dir));
     let resolve = |path: std::path::PathBuf| path.canonicalize().unwrap_or(path);
-    let is_same = match Address::parse(endpoints) {
+    let names_private_store = match Address::parse(endpoints) {
         Ok(Address::Unix(socket)) => resolve(socket) == resolve(paths.socket()),
         _ => endpoints.trim().is_empty(),
     };
     let is_intended =
         RequireEndpoints::of_environment().max(selected.require_endpoints) == RequireEndpoints::Off;
-    selected.endpoints.trim().is_empty() && !is_same && !is_intended && !paths.is_networked()
+    selected.endpoints.trim().is_empty() && !names_private_store && !is_intended && !paths.is_networked()
 }

@@ -1,4 +1,7 @@
-//! What a program has learned from a store, and when.
+//! Records which keys a program has read, and at which revision of the store.
+//!
+//! When the program starts a watch, the record shows two mistakes that deserve a hint in the log: the watch repeats
+//! changes that an earlier one has delivered, or it starts after a change that the program has never read.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound::{Included, Unbounded};
@@ -14,24 +17,26 @@ const MAX_PREFIXES: usize = 64;
 const MAX_NAME_BYTES: usize = 1_024;
 const MAX_OWN_WRITES: usize = 64;
 
-/// The last revision at which a program read each name, or followed each prefix. All names include the first layer.
+/// The last revision at which a program read each name, or followed each prefix. A name is a key, or a path into a key's
+/// document. All names include the client's own prefix, which is its first layer.
 #[derive(Clone, Default)]
 pub struct Journal {
     cluster_id: u64,
-    names: BTreeMap<Vec<u8>, Read>,
+    names: BTreeMap<Vec<u8>, LastRead>,
     /// The reads that `names` lacks, each with the length of its name. Most programs never watch, so a read only appends.
-    new_reads: Vec<(usize, Read)>,
+    new_reads: Vec<(usize, LastRead)>,
     /// The names of those reads, one after the other.
     new_names: Vec<u8>,
-    /// The listings, and the watches with their last delivered change.
+    /// For each prefix that was listed or watched, the revision of the listing or of the last delivered change.
     prefixes: BTreeMap<Vec<u8>, i64>,
+    /// For each prefix whose watch has ended, the last revision that it delivered.
     ended_watches: BTreeMap<Vec<u8>, i64>,
     /// The revisions of the program's latest writes, oldest first.
     own_writes: VecDeque<i64>,
 }
 
 #[derive(Clone, Copy)]
-struct Read {
+struct LastRead {
     revision: i64,
     /// The length of the key that had the value, if there was one.
     key_length: Option<usize>,
@@ -45,13 +50,13 @@ impl Journal {
 
     /// Records the read of a key or path below a layer. `key_length` is that of the key that had the value.
     pub fn note_read(&mut self, layer: &[u8], name: &[u8], key_length: Option<usize>, at: StoreRevision) {
-        self.enter(at);
+        self.switch_to_store(at);
         let length = layer.len() + name.len();
         if length > MAX_NAME_BYTES {
             return;
         }
 
-        let read = Read {
+        let read = LastRead {
             revision: at.revision,
             key_length: key_length.map(|length| layer.len() + length),
         };
@@ -63,6 +68,7 @@ impl Journal {
         }
     }
 
+    /// Moves `new_reads` into `names`.
     fn sort_in_new_reads(&mut self) {
         let mut rest = &self.new_names[..];
         for (length, read) in self.new_reads.drain(..) {
@@ -81,14 +87,14 @@ impl Journal {
 
     /// Records that the program has all keys of a prefix, from a listing or a watch.
     pub fn note_prefix(&mut self, prefix: &[u8], at: StoreRevision) {
-        self.enter(at);
-        raise(&mut self.prefixes, prefix, at.revision);
+        self.switch_to_store(at);
+        raise_revision(&mut self.prefixes, prefix, at.revision);
     }
 
     /// Records the end of a watch that has delivered everything up to a revision.
     pub fn note_ended_watch(&mut self, prefix: &[u8], at: StoreRevision) {
         self.note_prefix(prefix, at);
-        raise(&mut self.ended_watches, prefix, at.revision);
+        raise_revision(&mut self.ended_watches, prefix, at.revision);
     }
 
     /// Records a write. The program knows what it has written.
@@ -114,24 +120,28 @@ impl Journal {
         at.cluster_id == self.cluster_id && delivered.is_some_and(|&delivered| at.revision <= delivered)
     }
 
-    /// Returns whether the program has read anything of a prefix before the revision `after` which a watch starts.
+    /// Returns whether the program has read anything of a prefix at a revision before `after`, where a watch starts.
     pub fn has_older_reads(&mut self, prefix: &[u8], after: StoreRevision) -> bool {
         self.sort_in_new_reads();
         let overlaps = |other: &[u8]| other.starts_with(prefix) || prefix.starts_with(other);
         let has_name = self
             .names_below(prefix)
             .any(|(_, read)| read.revision < after.revision);
-        let has_prefix =
-            (self.prefixes.iter()).any(|(other, &revision)| revision < after.revision && overlaps(other));
+        let has_prefix = self
+            .prefixes
+            .iter()
+            .any(|(other, &revision)| revision < after.revision && overlaps(other));
         after.cluster_id == self.cluster_id && (has_name || has_prefix)
     }
 
     /// Returns a key that has changed since the program last read it, and before a watch that starts `after` a revision.
-    /// Neither `prefix` nor the result includes the first layer. It must follow [`Journal::has_older_reads`].
+    /// Neither `prefix` nor the result includes the first layer. Call [`Journal::has_older_reads`] first, which sorts in
+    /// the newest reads.
     pub fn unread_change(&self, keys: &LayeredKeys, prefix: &[u8], after: i64) -> Option<Vec<u8>> {
         let layer = &keys.layers[0][..];
         let listing = keys.list(prefix)?;
 
+        // Look for a key that somebody else has written.
         for (key, changed_at) in &listing.keys {
             let known_at = self.last_read_of(&[layer, key].concat());
             let is_unread = known_at.is_some_and(|known_at| known_at < *changed_at);
@@ -140,7 +150,8 @@ impl Journal {
             }
         }
 
-        // A key that is missing from a later listing may have been deleted after the watch's start.
+        // Look for a key that somebody else has deleted. If the listing is newer than the watch's start, a missing key
+        // proves nothing, because it may have been deleted after that start.
         if listing.revision > after {
             return None;
         }
@@ -163,7 +174,7 @@ impl Journal {
     /// Returns the revision of the oldest thing that the program believes about a key, if it has read any of it.
     fn last_read_of(&self, key: &[u8]) -> Option<i64> {
         let start = [key, b"."].concat();
-        let is_field = |name: &[u8], read: &Read| match read.key_length {
+        let is_field = |name: &[u8], read: &LastRead| match read.key_length {
             Some(length) => length == key.len(),
             None => path::documents(name).any(|(document, _path)| document == key),
         };
@@ -174,6 +185,7 @@ impl Journal {
         oldest_field.max(self.last_whole_read_of(key))
     }
 
+    /// Returns the last revision at which the program got a key's whole value, by its name or with a prefix.
     fn last_whole_read_of(&self, key: &[u8]) -> Option<i64> {
         let prefixes = self.prefixes.iter().filter(|(prefix, _)| key.starts_with(prefix));
         let listed = prefixes.map(|(_, &revision)| revision).max();
@@ -185,13 +197,13 @@ impl Journal {
         is_forgotten || self.own_writes.contains(&revision)
     }
 
-    fn names_below<'a>(&'a self, prefix: &'a [u8]) -> impl Iterator<Item = (&'a Vec<u8>, &'a Read)> {
+    fn names_below<'a>(&'a self, prefix: &'a [u8]) -> impl Iterator<Item = (&'a Vec<u8>, &'a LastRead)> {
         let later = self.names.range::<[u8], _>((Included(prefix), Unbounded));
         later.take_while(move |(name, _)| name.starts_with(prefix))
     }
 
     /// Forgets what the program has learned from another store, whose revisions mean nothing here.
-    fn enter(&mut self, at: StoreRevision) {
+    fn switch_to_store(&mut self, at: StoreRevision) {
         if self.cluster_id != at.cluster_id {
             *self = Journal {
                 cluster_id: at.cluster_id,
@@ -201,7 +213,8 @@ impl Journal {
     }
 }
 
-fn raise(revisions: &mut BTreeMap<Vec<u8>, i64>, prefix: &[u8], revision: i64) {
+/// Records a revision for a prefix, unless the prefix has a later one or the limits are reached.
+fn raise_revision(revisions: &mut BTreeMap<Vec<u8>, i64>, prefix: &[u8], revision: i64) {
     if let Some(known) = revisions.get_mut(prefix) {
         *known = revision.max(*known);
     } else if revisions.len() < MAX_PREFIXES && prefix.len() <= MAX_NAME_BYTES {

@@ -1,4 +1,7 @@
-//! Looks at the stored keys, apart from the reads of the program.
+//! Looks at the stored keys to find out whether a call of the program deserves a hint in the log.
+//!
+//! For example, a program may watch `app.port`, which is no key but a field of the document `app`. The look-ups here
+//! do not count as reads of the program, and their failures only mean that there is no hint.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -18,7 +21,7 @@ const MAX_LISTED_KEYS: usize = 10_000;
 /// A process without a mirror sends at most this many requests for hints, so that correct calls do not stay slower.
 const MAX_REQUESTS: usize = 64;
 
-/// Where the keys are. What cannot be read there gives no hint.
+/// Where the stored keys can be looked up. What cannot be read there gives no hint.
 pub enum Keys {
     /// A snapshot of the mirror.
     Mirror(Arc<Snapshot>),
@@ -28,7 +31,7 @@ pub enum Keys {
 
 /// The keys that begin with a prefix.
 #[derive(Default)]
-pub(super) struct Listing {
+pub(super) struct KeyListing {
     /// Each key with the revision of its last change.
     pub keys: Vec<(Vec<u8>, i64)>,
     pub revision: i64,
@@ -62,12 +65,12 @@ impl Keys {
         }
     }
 
-    fn list(&self, prefix: &[u8]) -> Option<Listing> {
+    fn list(&self, prefix: &[u8]) -> Option<KeyListing> {
         let listing = match self {
             Keys::Mirror(snapshot) if !snapshot.covers_prefix(prefix) => return None,
             Keys::Mirror(snapshot) => {
                 let entries = snapshot.iter_prefix(prefix).take(MAX_LISTED_KEYS + 1).flatten();
-                Listing {
+                KeyListing {
                     keys: entries
                         .map(|entry| (entry.key.to_vec(), entry.mod_revision))
                         .collect(),
@@ -83,12 +86,14 @@ impl Keys {
                     limit: MAX_LISTED_KEYS as i64 + 1,
                     ..RangeRequest::default()
                 };
-                let found = ask(client, request)?;
-                Listing {
-                    keys: (found.kvs.iter())
+                let response = ask(client, request)?;
+                KeyListing {
+                    keys: response
+                        .kvs
+                        .iter()
                         .map(|kv| (kv.key.to_vec(), kv.mod_revision))
                         .collect(),
-                    revision: found.header?.revision,
+                    revision: response.header?.revision,
                 }
             }
         };
@@ -96,7 +101,7 @@ impl Keys {
     }
 }
 
-/// The keys as one client names them.
+/// The keys as one client names them: without its prefix, or without any of the prefixes that it reads as layers.
 pub struct LayeredKeys {
     /// The whole store.
     pub keys: Keys,
@@ -118,8 +123,9 @@ impl LayeredKeys {
         self.documents(name).any(has_field) && self.values(name).next().is_none()
     }
 
-    /// Returns whether a watch of this prefix waits for a field, and no key. `was_read` says that the program has read
-    /// the prefix as a name. The field then need not exist yet, and neither does it for a prefix that ends in a dot.
+    /// Returns whether a watch of this prefix is meant for a field of a document, and matches no key.
+    ///
+    /// The field need not exist yet if the prefix ends in a dot, or if the program has read it as a name (`was_read`).
     pub fn watches_field(&self, prefix: &[u8], was_read: bool) -> bool {
         let is_object = |(document, _path): (Bytes, &[u8])| document.trim_ascii_start().starts_with(b"{");
         let names_fields = was_read || prefix.ends_with(b".");
@@ -128,8 +134,8 @@ impl LayeredKeys {
     }
 
     /// Lists all layers. The keys of the result do not include their layer.
-    pub(super) fn list(&self, prefix: &[u8]) -> Option<Listing> {
-        let mut all = Listing::default();
+    pub(super) fn list(&self, prefix: &[u8]) -> Option<KeyListing> {
+        let mut all = KeyListing::default();
         for layer in &self.layers {
             let listing = self.keys.list(&[layer, prefix].concat())?;
             all.revision = all.revision.max(listing.revision);
@@ -140,8 +146,11 @@ impl LayeredKeys {
         Some(all)
     }
 
+    /// Returns a key's value in each layer that has it.
     fn values(&self, key: &[u8]) -> impl Iterator<Item = Bytes> {
-        (self.layers.iter()).filter_map(move |layer| self.keys.value(&[layer, key].concat()))
+        self.layers
+            .iter()
+            .filter_map(move |layer| self.keys.value(&[layer, key].concat()))
     }
 
     /// Returns each stored document in which a name may be a path, with that path.

@@ -1,4 +1,7 @@
-//! Reports requests to the agents of the mirrors that they read.
+//! Counts the requests that take part in a gradual release, so that the release can be judged by their failures.
+//!
+//! The counts go into a slot of shared memory (a [`Tally`]) beside the mirror that the request has read. The host's
+//! agent collects them from there.
 
 use std::path::Path;
 
@@ -14,7 +17,8 @@ const MAX_MIRRORS: usize = 4;
 /// The pause after a failure to claim a slot.
 const RETRY_MS: u64 = 1_000;
 
-/// Counts one request after the other. It claims its slot in a mirror at the first lot, so it costs nothing until then.
+/// Counts one request after the other. It claims its slot in a mirror when the first request draws a lot for a release,
+/// so it costs nothing until then.
 #[derive(Default)]
 pub struct Counter {
     pub(super) random: Random,
@@ -22,22 +26,28 @@ pub struct Counter {
     mirrors: Vec<Claim>,
 }
 
+/// The attempt to get a slot in one mirror.
 struct Claim {
     mirror_id: u64,
-    /// The error is the time of the next attempt.
+    /// The slot or, after a failure, the time of the next attempt.
     tally: Result<Tally, u64>,
 }
 
 impl Counter {
-    /// Passes the start of a request that has run for `age_ms` to `open`. Returns whether it is counted.
-    pub(super) fn begin(&mut self, steps: &Steps, age_ms: u64, open: impl FnOnce(&mut Tally, u64)) -> bool {
-        let tally = self.tally(steps.mirror_id, &steps.mirror_dir);
-        (tally.map(|tally| open(tally, boot_ms().saturating_sub(age_ms)))).is_some()
+    /// Begins to count a request that has run for `age_ms`. `record` gets the slot and the time of the request's start.
+    /// Returns false if there is no slot, so that the request is not counted.
+    pub(super) fn begin(&mut self, steps: &Steps, age_ms: u64, record: impl FnOnce(&mut Tally, u64)) -> bool {
+        let Some(tally) = self.tally(steps.mirror_id, &steps.mirror_dir) else {
+            return false;
+        };
+        record(tally, boot_ms().saturating_sub(age_ms));
+        true
     }
 
+    /// Returns the slot in a mirror, and claims it at the first use.
     pub(super) fn tally(&mut self, mirror_id: u64, mirror_dir: &Path) -> Option<&mut Tally> {
         self.forget_unusable();
-        let known = (self.mirrors.iter()).position(|claim| claim.mirror_id == mirror_id);
+        let known = self.mirrors.iter().position(|claim| claim.mirror_id == mirror_id);
         if known.is_none() {
             let claim = Claim {
                 mirror_id,
@@ -55,7 +65,7 @@ impl Counter {
         }
     }
 
-    /// Counts the end of the request. Without a lot, this makes no system call.
+    /// Counts the end of the request. If the request drew no lot, this makes no system call.
     pub fn end(&mut self, has_failed: bool) {
         for tally in self.mirrors.iter_mut().flat_map(|claim| &mut claim.tally) {
             tally.end(has_failed);

@@ -1,4 +1,8 @@
-//! The group of one request in each release.
+//! Decides whether a request gets the new values of a gradual release.
+//!
+//! The canary group reads a release's new values (its candidates), and the stable group reads the stored ones. A request
+//! draws its group, its *lot*, once for each release, and keeps it to its end. A *sticky* step of a release derives the
+//! lot from the request's *subject*, usually a user's id, so that each user stays in one group.
 
 use std::fmt::Write;
 use std::path::PathBuf;
@@ -13,15 +17,16 @@ use crate::sys::coarse_now_ms;
 
 /// A request that outlasts more releases forgets the oldest lots.
 const MAX_LOTS: usize = 8 * MAX_RELEASES;
-/// Limit for a subject. Browsers have the same for a cookie.
+/// The longest subject. Browsers have the same limit for a cookie.
 pub const MAX_SUBJECT_BYTES: usize = 4_096;
 
 /// Refuses a subject that is too long.
 pub fn check_subject(subject: &[u8]) -> Result<()> {
-    let message = || format!("a subject has at most {MAX_SUBJECT_BYTES} bytes; pass the id of the user");
-    (subject.len() <= MAX_SUBJECT_BYTES)
-        .then_some(())
-        .ok_or_else(|| Error::new(ErrorKind::TooLarge, message()))
+    if subject.len() > MAX_SUBJECT_BYTES {
+        let message = format!("a subject has at most {MAX_SUBJECT_BYTES} bytes; pass the id of the user");
+        return Err(Error::new(ErrorKind::TooLarge, message));
+    }
+    Ok(())
 }
 
 /// How a program takes part in releases.
@@ -59,7 +64,7 @@ impl ReleaseMode {
 pub struct Lots {
     /// The start of the running request, on the coarse monotonic clock.
     began_ms: Option<u64>,
-    /// Each has the cluster id and the id of its release.
+    /// The request's group in each release, which is identified by its cluster's id and its own.
     drawn: Vec<((u64, i64), Group)>,
     /// Who has made the request. It decides the group in a step that follows users, unless it is empty.
     pub subject: Vec<u8>,
@@ -113,14 +118,20 @@ impl Lots {
                 group
             }
         };
-        // The release may have been withdrawn meanwhile.
+        // If the snapshot may be outdated, the release may have been withdrawn meanwhile.
         if steps.is_confirmed { group } else { Group::Stable }
     }
 
     fn draw(&mut self, steps: &Steps, step: &OnHost, mode: ReleaseMode, counter: &mut Counter) -> Group {
-        let age_ms = (self.began_ms).map(|began_ms| coarse_now_ms().saturating_sub(began_ms));
+        // Outside of a request, there is no age.
+        let age_ms = self
+            .began_ms
+            .map(|began_ms| coarse_now_ms().saturating_sub(began_ms));
+        if !steps.may_join(step) {
+            return Group::Stable;
+        }
+
         match (mode, age_ms) {
-            _ if !steps.may_join(step) => Group::Stable,
             (ReleaseMode::Off, _) | (ReleaseMode::Request, None) => Group::Stable,
             (ReleaseMode::Canary, _) => Group::Canary,
             (ReleaseMode::Request, _) if step.is_sticky && self.subject.is_empty() => {
@@ -130,22 +141,29 @@ impl Lots {
                 Group::Stable
             }
             (ReleaseMode::Request, Some(age_ms)) => {
-                let subject = (step.is_sticky).then(|| step.subject(hash_of_subject(step.id, &self.subject)));
+                let subject = step
+                    .is_sticky
+                    .then(|| step.subject(hash_of_subject(step.id, &self.subject)));
                 let group = subject.map_or_else(|| step.draw(counter.random.draw()), Subject::group);
                 let is_counted = counter.begin(steps, age_ms, |tally, began| match subject {
                     Some(subject) => tally.follow(step, subject, began),
                     None => tally.draw(step, group, began),
                 });
-                // The judge could not withdraw a candidate for failures that it does not see.
+                // A request that is not counted gets no candidate, because the release's judge would not see it fail.
                 if is_counted { group } else { Group::Stable }
             }
             (ReleaseMode::Host, _) => {
-                let (group, share) = match step.is_host_chosen {
-                    true => (Group::Canary, Share::ALL),
-                    false => (Group::Stable, Share::NONE),
+                let (group, share) = if step.is_host_chosen {
+                    (Group::Canary, Share::ALL)
+                } else {
+                    (Group::Stable, Share::NONE)
                 };
-                // In a step with lots, the judge relies on chance alone having chosen the group.
-                if let Some(age_ms) = age_ms.filter(|_| step.share == share && !step.is_sticky) {
+                // In a step with lots, the judge relies on chance alone having chosen the group. So the request counts
+                // only if the step gives all of this host's requests the same group anyway.
+                if let Some(age_ms) = age_ms
+                    && step.share == share
+                    && !step.is_sticky
+                {
                     counter.begin(steps, age_ms, |tally, began| tally.draw(step, group, began));
                 }
                 group

@@ -1,4 +1,8 @@
-//! The releases that run in one snapshot, and their candidates.
+//! Finds the gradual releases that run in one snapshot of the mirror, and their candidates.
+//!
+//! A *candidate* is the value that a release proposes for a key. The mirror has it under that key with
+//! [`CANARY_PREFIX`] in front, and has each release's current step below [`RELEASE_PREFIX`]. A request that moves to a
+//! newer snapshot must not see half of a release, which [`Steps::after_move`] prevents.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -23,35 +27,34 @@ pub struct Steps {
 struct Release {
     step: OnHost,
     stage: Stage,
-    /// The last snapshot that had its candidates.
+    /// The last snapshot that had the release's candidates.
     snapshot: Arc<Snapshot>,
 }
 
 impl Release {
-    /// Returns whether the process may still read its keys, and none has been written, as at a publication.
+    /// Returns whether the candidates of an ended release are still valid in a later snapshot. They are not if the
+    /// process may no longer read them, or if one of their keys has been written, as happens at a publication.
     fn still_applies_to(&self, later: &Snapshot) -> bool {
-        let mut own = self
-            .snapshot
-            .iter_prefix(CANARY_PREFIX)
-            .flatten()
-            .filter(|record| {
-                Candidate::decode(record.value).is_some_and(|candidate| candidate.release == self.step.id)
-            });
+        let is_own = |record: &Entry<'_>| {
+            Candidate::decode(record.value).is_some_and(|candidate| candidate.release == self.step.id)
+        };
+        let mut own_records = self.snapshot.iter_prefix(CANARY_PREFIX).flatten().filter(is_own);
         let is_unchanged = |record: Entry<'_>| {
             let key = &record.key[CANARY_PREFIX.len()..];
-            let written = |snapshot: &Snapshot| Some(snapshot.get(key).ok()??.mod_revision);
-            written(&self.snapshot) == written(later)
+            let written_at = |snapshot: &Snapshot| Some(snapshot.get(key).ok()??.mod_revision);
+            written_at(&self.snapshot) == written_at(later)
         };
-        !self.snapshot.is_withdrawn() && own.all(is_unchanged)
+        !self.snapshot.is_withdrawn() && own_records.all(is_unchanged)
     }
 }
 
-/// Only a request whose view has moved knows stages other than the first.
+/// How a release relates to a request. It is always `Running`, unless the request has moved to a newer snapshot.
 #[derive(Clone, Copy, PartialEq)]
 enum Stage {
     Running,
-    /// It began after the request's first read, which may have returned a stable value.
+    /// The release began after the request's first read, which may have returned a stable value.
     Late,
+    /// The release has ended, but the request keeps its candidates.
     Ended,
 }
 
@@ -90,8 +93,13 @@ impl Steps {
             stage: Stage::Running,
             snapshot: snapshot.clone(),
         });
+        let releases: Vec<Release> = releases.collect();
+        if releases.is_empty() {
+            return None;
+        }
+
         Some(Steps {
-            releases: Some(Vec::from_iter(releases)).filter(|releases| !releases.is_empty())?,
+            releases,
             cluster_id: snapshot.cluster_id(),
             mirror_id: snapshot.mirror_id(),
             mirror_dir: source.mirror_dir()?.to_owned(),
@@ -111,23 +119,34 @@ impl Steps {
     ) -> Option<Steps> {
         let before = before.filter(|before| before.cluster_id == snapshot.cluster_id());
         let [known, running] = [before, now].map(|steps| steps.map_or(&[][..], |steps| &steps.releases));
-        let ended = known.iter().filter(|release| {
-            let has_ended = now.and_then(|now| now.stage(release.step.id)).is_none();
-            has_ended && release.stage != Stage::Late && !wants_newest && release.still_applies_to(snapshot)
-        });
-        let running =
-            running.iter().map(
-                |release| match before.and_then(|before| before.stage(release.step.id)) {
-                    Some(Stage::Running | Stage::Ended) => (release, Stage::Running),
-                    Some(Stage::Late) | None => (release, Stage::Late),
-                },
-            );
-        let releases = ended.map(|release| (release, Stage::Ended)).chain(running);
-        let releases = Vec::from_iter(releases.map(|(release, stage)| Release {
+        let with_stage = |release: &Release, stage| Release {
             stage,
             ..release.clone()
-        }));
-        let newest = now.or(before).filter(|_| !releases.is_empty())?;
+        };
+
+        let mut releases = Vec::new();
+        for release in known {
+            let has_ended = now.and_then(|now| now.stage(release.step.id)).is_none();
+            if has_ended
+                && release.stage != Stage::Late
+                && !wants_newest
+                && release.still_applies_to(snapshot)
+            {
+                releases.push(with_stage(release, Stage::Ended));
+            }
+        }
+        for release in running {
+            let stage = match before.and_then(|before| before.stage(release.step.id)) {
+                Some(Stage::Running | Stage::Ended) => Stage::Running,
+                Some(Stage::Late) | None => Stage::Late,
+            };
+            releases.push(with_stage(release, stage));
+        }
+        if releases.is_empty() {
+            return None;
+        }
+
+        let newest = now.or(before)?;
         Some(Steps {
             releases,
             mirror_dir: newest.mirror_dir.clone(),
@@ -144,7 +163,9 @@ impl Steps {
     /// no snapshot shows the deletion of a key that only the release has created.
     pub fn has_key(&self, key: &[u8]) -> bool {
         let record_key = canary_key(key);
-        (self.releases.iter()).any(|release| !matches!(release.snapshot.get(&record_key), Ok(None)))
+        self.releases
+            .iter()
+            .any(|release| !matches!(release.snapshot.get(&record_key), Ok(None)))
     }
 
     /// Returns whether a request that has no lot for a release may still get its candidates.
@@ -176,7 +197,8 @@ impl Steps {
         snapshot: &'a Snapshot,
         start: &[u8],
     ) -> Result<Vec<Proposed<'a>>, ReadError> {
-        let (prefix, mut found) = (canary_key(start), Vec::new());
+        let prefix = canary_key(start);
+        let mut found = Vec::new();
         for holder in self.ended().map(|release| &*release.snapshot).chain([snapshot]) {
             for record in holder.iter_prefix(&prefix) {
                 found.extend(self.candidate(snapshot, &record?.key[CANARY_PREFIX.len()..])?);
@@ -195,7 +217,11 @@ impl Steps {
     ) -> Result<Vec<OnHost>, ReadError> {
         let mut steps = Vec::new();
         for prefix in prefixes {
-            steps.extend(self.candidates(snapshot, prefix)?.iter().map(|found| *found.step));
+            steps.extend(
+                self.candidates(snapshot, prefix)?
+                    .iter()
+                    .map(|candidate| *candidate.step),
+            );
         }
         steps.sort_unstable_by_key(|step| step.id);
         steps.dedup();

@@ -1,4 +1,4 @@
-//! Turns the changes of a service's keys into lists of its instances.
+//! Follows one service for a watch: turns the changes of its keys into complete lists of its instances.
 
 use std::collections::BTreeMap;
 
@@ -11,6 +11,7 @@ use cfgstore_client::{Change, WatchOptions};
 pub struct Tracker {
     query: Query,
     instances: BTreeMap<Bytes, Instance>,
+    /// Whether the caller has already got the present list.
     is_reported: bool,
 }
 
@@ -39,7 +40,9 @@ impl Tracker {
         for Change { key, value, .. } in changes {
             // The empty value of a deletion is no instance either.
             let new = Instance::read(&key, &value).filter(|instance| self.query.matches(instance));
-            self.is_reported &= new.as_ref() == self.instances.get(&key);
+            if new.as_ref() != self.instances.get(&key) {
+                self.is_reported = false;
+            }
             match new {
                 Some(instance) => self.instances.insert(key, instance),
                 None => self.instances.remove(&key),
@@ -49,7 +52,10 @@ impl Tracker {
 
     /// Returns the instances, unless they are the same as at the previous call.
     pub fn report(&mut self) -> Option<Vec<Instance>> {
-        let was_reported = std::mem::replace(&mut self.is_reported, true);
-        (!was_reported).then(|| self.instances.values().cloned().collect())
+        if self.is_reported {
+            return None;
+        }
+        self.is_reported = true;
+        Some(self.instances.values().cloned().collect())
     }
 }

@@ -1,9 +1,11 @@
 //! Keeps web requests from waiting through an outage, where they would occupy all workers of their pool.
 //!
-//! An outage is suspected if the mirror has not been confirmed for a whole timeout, or if a call has waited that long.
-//! Neither proves it: writes also work while shared memory is full. So only a failed trial makes the [`Breaker`]
-//! refuse callers. The trial is never the caller's write, whose outcome would then be unknown.
+//! An outage is suspected if the mirror (the host's copy of the keys) has not been confirmed for a whole timeout, or if
+//! a call has waited that long. Neither proves it: writes also work while shared memory is full. So a caller first makes
+//! a *trial*, a harmless call with a short time limit, and only a failed trial makes the [`Breaker`] refuse callers.
+//! The trial is never the caller's write, whose outcome would then be unknown.
 
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use cfgstore_client::host::HostPaths;
@@ -27,6 +29,7 @@ pub enum Need {
     Copy,
 }
 
+/// What one [`Source`] knows about outages.
 #[derive(Clone, Default)]
 pub(super) struct Outage {
     fails_fast: bool,
@@ -50,7 +53,8 @@ impl Source {
         if !breaker.is_open(boot_ms()) && !self.mirror_shows_outage(need, timeout) {
             return Ok(());
         }
-        let tried = self.guarded(need, timeout, |source, limit| {
+
+        let trial = self.guarded(need, timeout, |source, limit| {
             source.client(limit)?.run(async |client| {
                 if need == Need::Agent {
                     return client.agent_status().await.map(drop);
@@ -60,7 +64,8 @@ impl Source {
                 client.lease_revoke(0).await
             })
         });
-        match tried {
+
+        match trial {
             Err(error) if is_outage(&error) => {
                 let message = format!(
                     "nothing was sent, because the store has been unreachable for more than {:.1} s; try again \
@@ -96,25 +101,30 @@ impl Source {
         let Some(breaker) = self.breaker(need, timeout) else {
             return wait(self, timeout);
         };
-        let is_shown = self.mirror_shows_outage(need, timeout);
-        let is_trial = is_shown || breaker.is_open(boot_ms());
-        let limit = match is_trial {
-            true => Duration::from_millis(
-                breaker
-                    .admit(boot_ms(), is_shown)
-                    .ok_or_else(|| self.refusal(need, breaker.kind()))?,
-            ),
-            false => timeout,
+
+        let mirror_shows_outage = self.mirror_shows_outage(need, timeout);
+        let is_trial = mirror_shows_outage || breaker.is_open(boot_ms());
+        let limit = if is_trial {
+            let Some(limit_ms) = breaker.admit(boot_ms(), mirror_shows_outage) else {
+                return Err(self.refusal(need, breaker.kind()));
+            };
+            Duration::from_millis(limit_ms)
+        } else {
+            timeout
         };
+
         let began = Instant::now();
         let result = wait(self, limit);
+
+        let is_canceled = result
+            .as_ref()
+            .is_err_and(|error| error.kind == ErrorKind::Canceled);
         let cause = result.as_ref().err().filter(|error| is_outage(error));
         match cause {
             Some(error) if is_trial => breaker.trial_failed(boot_ms(), error.kind),
             Some(_) => breaker.call_failed(boot_ms(), millis(Some(began.elapsed()))),
-            None if result
-                .as_ref()
-                .is_err_and(|error| error.kind == ErrorKind::Canceled) => {}
+            // A canceled wait says nothing about the store.
+            None if is_canceled => {}
             None if is_trial => breaker.trial_passed(millis(Some(began.elapsed()))),
             None => breaker.close(),
         }
@@ -122,6 +132,7 @@ impl Source {
         result
     }
 
+    /// Returns the breaker for such calls, or `None` if they always wait for their whole timeout.
     fn breaker(&self, need: Need, timeout: Duration) -> Option<Breaker> {
         let timeout_ms = millis(Some(timeout));
         if !self.outage.fails_fast || timeout_ms <= TRIAL_MS {
@@ -133,22 +144,27 @@ impl Source {
         Breaker::of((need, &self.socket, caller), timeout_ms)
     }
 
+    /// Returns the error for a refused call: this process's own last failure, if it is of the same kind.
     fn refusal(&self, need: Need, kind: ErrorKind) -> Error {
-        let own = self.outage.causes[need as usize].clone();
-        own.filter(|error| error.kind == kind).unwrap_or_else(|| {
-            let socket = self.socket.display();
-            Error::new(
-                kind,
-                format!("the server at {socket} is not serving; start cfgstored, or run `cfgctl doctor`"),
-            )
-        })
+        let last_failure = self.outage.causes[need as usize].clone();
+        last_failure
+            .filter(|error| error.kind == kind)
+            .unwrap_or_else(|| {
+                let socket = self.socket.display();
+                Error::new(
+                    kind,
+                    format!("the server at {socket} is not serving; start cfgstored, or run `cfgctl doctor`"),
+                )
+            })
     }
 
+    /// Returns whether the mirror's heartbeat has been missing for at least `timeout`.
     fn mirror_shows_outage(&mut self, need: Need, timeout: Duration) -> bool {
         let limit = timeout.max(Duration::from_millis(SILENT_MS));
         if Duration::from_millis(boot_ms().saturating_sub(self.outage.confirmed_boot_ms)) < limit {
             return false;
         }
+
         if self.reader.is_none() {
             self.locate();
         }
@@ -163,27 +179,30 @@ impl Source {
             self.outage.confirmed_boot_ms = reader.heartbeat_boot_ms();
             return false;
         }
+        // A server that has only lost the members still responds, which suffices for `Need::Agent`.
+
         (need != Need::Agent || silence >= limit) && !self.may_be_starting(limit)
     }
 
     /// Returns whether a server started less than `limit` ago, or would be started by a call. The age of its mirror
     /// then says nothing about it.
     fn may_be_starting(&self, limit: Duration) -> bool {
-        let own = self
+        let is_starting = |socket: &Path, is_startable: bool| {
+            if !is_bound(socket) {
+                return is_startable && self.options.autostart;
+            }
+            let bound_at = socket.metadata().and_then(|file| file.modified());
+            bound_at.is_ok_and(|time| time.elapsed().is_ok_and(|age| age < limit))
+        };
+
+        let private_socket = self
             .private_agent
             .as_ref()
-            .map(|agent| (agent.host_paths().socket(), true));
+            .map(|agent| agent.host_paths().socket());
         let is_startable = !matches!(self.options.address, Address::Unix(_))
             && !HostPaths::new(&self.data_dir).belongs_to_service();
-        own.into_iter()
-            .chain([(self.socket.clone(), is_startable)])
-            .any(|(socket, is_startable)| {
-                if !is_bound(&socket) {
-                    return is_startable && self.options.autostart;
-                }
-                let bound_at = socket.metadata().and_then(|file| file.modified());
-                bound_at.is_ok_and(|time| time.elapsed().is_ok_and(|age| age < limit))
-            })
+        private_socket.is_some_and(|socket| is_starting(&socket, true))
+            || is_starting(&self.socket, is_startable)
     }
 }
 

@@ -1,4 +1,8 @@
 //! Decides when a program takes its variables from the host's [saved copy](cfgstore_link_fallback) instead of the mirror.
+//!
+//! The mirror is in shared memory, so it is gone after a reboot until the host's server has started. The server
+//! therefore also saves each environment on disk. That copy is used if there is no mirror that can be trusted, if it is
+//! newer than the mirror, or if the server has marked it as a stand-in for an environment that the mirror lacks.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -16,19 +20,25 @@ use crate::sys::{coarse_now_ms, is_bound};
 
 /// A server that is starting may have newer values, so a process waits for it once.
 const FIRST_WAIT: Duration = Duration::from_secs(1);
-/// This suffices to start one.
+/// Later attempts wait only long enough to start a server.
 const LATER_WAIT: Duration = Duration::from_millis(100);
 /// A running server sends a heartbeat every second.
 const LATE_MS: u64 = 1_500;
+/// The pause between two attempts to reach the server.
 const ATTEMPT_INTERVAL: Duration = Duration::from_secs(10);
 
 impl Source {
     /// Returns the data directory of the host's server, as far as the settings show it.
     pub fn host_paths(&self) -> HostPaths {
-        let of_link = self.options.mirror_dir.as_ref().and_then(|link| {
-            Some(HostPaths::new(link.parent()?)).filter(|it| it.mirror_link() == *link && it.lock().exists())
-        });
-        of_link.unwrap_or_else(|| HostPaths::new(self.socket_dir()))
+        if let Some(link) = &self.options.mirror_dir
+            && let Some(data_dir) = link.parent()
+        {
+            let paths = HostPaths::new(data_dir);
+            if paths.mirror_link() == *link && paths.lock().exists() {
+                return paths;
+            }
+        }
+        HostPaths::new(self.socket_dir())
     }
 
     /// Returns the folder of the server's socket.
@@ -43,7 +53,8 @@ impl Source {
 
     /// Returns this process's copy, whether or not it is needed.
     pub fn saved_copy(&self, environment: &Name) -> Result<Option<SavedCopy>> {
-        // The copies are those of unix users, and of the store that the host has had so far.
+        // A copy belongs to a unix user, so a process that logs in has none. It also belongs to the store that the host
+        // has had so far, so a host that is about to join a cluster has none either.
         if self.options.credentials.is_some() || self.awaits_join() {
             return Ok(None);
         }
@@ -56,6 +67,7 @@ impl Source {
         if self.view != 0 || self.options.credentials.is_some() || self.awaits_join() {
             return Ok(None);
         }
+
         self.locate();
         match open(&self.mirror_path) {
             Ok(reader) if reader.generation() > 0 => {
@@ -65,22 +77,26 @@ impl Source {
             Err(error) if error.kind == ErrorKind::Denied && self.distrust().is_none() => return Ok(None),
             _ => {}
         }
-        match self.saved_copy(environment) {
-            Ok(None) => Ok(None),
-            _ if self.gets_answer() => Ok(None),
-            found => found,
+
+        let copy = self.saved_copy(environment);
+        if matches!(copy, Ok(None)) || self.gets_answer() {
+            return Ok(None);
         }
+        copy
     }
 
-    /// Returns whether the server gives this process a mirror, or refuses it.
+    /// Makes a short attempt to reach the server. Returns whether it gives this process a mirror, or refuses it one.
     fn gets_answer(&mut self) -> bool {
         let may_start = self.starts_the_store() && !HostPaths::new(&self.data_dir).belongs_to_service();
+        if !may_start && !is_bound(&self.socket) {
+            return false;
+        }
         let wait = match self.next_attempt {
-            _ if !may_start && !is_bound(&self.socket) => return false,
             Some(time) if Instant::now() < time => return false,
             Some(_) => LATER_WAIT,
             None => FIRST_WAIT,
         };
+
         self.next_attempt = Some(Instant::now() + ATTEMPT_INTERVAL);
         match self
             .clone()
@@ -102,8 +118,8 @@ impl Source {
         }
     }
 
-    /// Says why the mirror is not trusted. It then counts as absent, because any user can create its folder while the
-    /// server is down.
+    /// Returns the reason if the mirror is not trusted. Such a mirror counts as absent, because any user can create its
+    /// folder while the server is down.
     pub fn distrust(&self) -> Option<Error> {
         let is_untrusted = trust::check(&self.mirror_path).is_err()
             || matches!(Reader::open(&self.mirror_path), Err(ReadError::Untrusted { .. }));
@@ -135,28 +151,30 @@ impl Source {
 
     /// Returns the copy if it is newer than the mirror, or stands in for it.
     ///
-    /// The server ends a stand-in only after its mirror has the environment. So if this returns `None` for a snapshot
-    /// that lacks it, the caller must look for a newer one before it fails, after
-    /// [`Source::expect_successor`].
+    /// The server lets a copy stand in until its mirror has the environment. So if this returns `None` for a snapshot
+    /// that lacks the environment, the caller must not fail at once. It calls [`Source::expect_successor`], and looks at
+    /// the newest snapshot.
     pub fn saved_in_place_of(&self, snapshot: &Snapshot, environment: &Name) -> Option<SavedCopy> {
         let copy = self.saved_copy(environment).ok()??;
+        let lacks_keyring = || !matches!(self.environment_keyring(environment), Ok(Some(_)));
+
         let is_better = match self.staleness() {
-            // After a power cut, a server may begin with older values, or without its keys.
-            None => {
-                !copy.is_reached_by(snapshot.cluster_id(), snapshot.revision())
-                    || !matches!(self.environment_keyring(environment), Ok(Some(_)))
-            }
+            // The mirror has never been confirmed. After a power cut, a server may begin with older values, or without
+            // the keys that decrypt them.
+            None => !copy.is_reached_by(snapshot.cluster_id(), snapshot.revision()) || lacks_keyring(),
             Some(_) => {
                 // This process may have missed a later mirror.
                 let is_behind = !self.is_confirmed() && copy.revision > snapshot.revision();
-                // A revocation withdraws the snapshot. Without one, somebody has deleted the mirror's file of keys.
+                // If this process's permission had been revoked, the snapshot would be withdrawn. Otherwise a missing
+                // keyring means that somebody has deleted the mirror's file of keys.
                 let has_lost_keys = !copy.keys.is_empty()
                     && !snapshot.is_withdrawn()
                     && (!self.is_confirmed() || !is_bound(&self.socket))
-                    && !matches!(self.environment_keyring(environment), Ok(Some(_)));
+                    && lacks_keyring();
                 copy.cluster_id == snapshot.cluster_id() && (is_behind || has_lost_keys)
             }
         };
+
         let is_newer = is_better && snapshot.covers_prefix(environment.folder().as_bytes());
         (is_newer || copy.stands_in.is_some()).then_some(copy)
     }

@@ -1,4 +1,7 @@
-//! A cheap way to find out what a read would see.
+//! A cheap way to find out whether a [`Store`] has changed, for callers that cache what they have read.
+//!
+//! Each state of the store has a serial number. A [`Cursor`] returns the number of the state that a read would see now:
+//! the pinned state while the store is pinned, and otherwise the newest one.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -16,6 +19,7 @@ pub struct Cursor {
     pinned: Option<Cache<StateOf<Pin>, Arc<State>>>,
 }
 
+/// Lends a [`Cache`] the `state` field of its owner.
 struct StateOf<T>(Arc<T>);
 
 impl Deref for StateOf<Shared> {
@@ -56,6 +60,7 @@ impl Cursor {
         }
     }
 
+    /// Starts to follow the pinned or the newest state, and drops the cache of the other.
     #[cold]
     fn switch(&mut self, is_pinned: bool) -> Option<u64> {
         self.pinned = is_pinned.then(|| Cache::new(StateOf(self.store.pin.clone())));

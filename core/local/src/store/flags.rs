@@ -1,4 +1,4 @@
-//! The compiled flags of a [`Store`].
+//! Looks up feature flags in a [`Store`], and caches their compiled definitions.
 
 use std::collections::HashMap;
 use std::sync::{Arc, RwLock};
@@ -10,48 +10,49 @@ use cfgstore_flags::{Code, FOLDER, Fault, Flag, MAX_DEFINITION_BYTES};
 
 use super::{ReadGuard, Store};
 
-/// Limit for the names and definitions that are kept.
+/// The cache is emptied once its names and definitions exceed this size.
 const MAX_BYTES: usize = 16 << 20;
 
 /// A flag, or why its evaluations give the caller's default.
 pub type Compiled = Result<Arc<Flag>, Fault>;
 
-/// Nobody waits for this lock, so a forked child that inherits it locked merely compiles again.
+/// The cache of compiled flags. Nobody waits for its lock, so a forked child that inherits it locked merely compiles
+/// again.
 #[derive(Default)]
-pub(super) struct Flags(RwLock<Kept>);
+pub(super) struct Flags(RwLock<Cache>);
 
 #[derive(Default)]
-struct Kept {
-    /// A released flag has two definitions. The one that was compiled last comes first.
+struct Cache {
+    /// The definitions of each flag, with their results. During a gradual release, a flag has two. The one that was
+    /// compiled last comes first.
     by_key: HashMap<Bytes, Vec<(Bytes, Compiled)>>,
     /// The bytes added since the map was last emptied.
     added_bytes: usize,
 }
 
 impl Flags {
+    /// Compiles the definition of the flag at `key`, unless the cache has the result.
     fn compile(&self, key: Bytes, definition: Bytes) -> Compiled {
-        if let Ok(kept) = self.0.try_read()
-            && let Some((_, compiled)) = kept
-                .by_key
-                .get(&key)
-                .into_iter()
-                .flatten()
-                .find(|known| known.0 == definition)
+        if let Ok(cache) = self.0.try_read()
+            && let Some(definitions) = cache.by_key.get(&key)
+            && let Some((_, compiled)) = definitions.iter().find(|(known, _)| *known == definition)
         {
             return compiled.clone();
         }
+
         let compiled = Flag::compile(&key[FOLDER.len()..], &definition);
         let compiled = compiled.map(Arc::new).map_err(|invalid| Fault::from(&invalid));
+
         if definition.len() <= MAX_DEFINITION_BYTES
-            && let Ok(mut kept) = self.0.try_write()
+            && let Ok(mut cache) = self.0.try_write()
         {
-            if kept.added_bytes > MAX_BYTES {
-                *kept = Kept::default();
+            if cache.added_bytes > MAX_BYTES {
+                *cache = Cache::default();
             }
-            kept.added_bytes += key.len() + definition.len();
-            // A response of the server shares its buffer with its parts.
+            cache.added_bytes += key.len() + definition.len();
+            // The bytes may be parts of a server's response, and would keep its whole buffer alive.
             let [key, definition] = [key, definition].map(|bytes| Bytes::copy_from_slice(&bytes));
-            let known = kept.by_key.entry(key).or_default();
+            let known = cache.by_key.entry(key).or_default();
             known.truncate(1);
             known.insert(0, (definition, compiled.clone()));
         }

@@ -1,4 +1,6 @@
-//! The data keys that the host offers to this process.
+//! Finds the keys with which this process can decrypt an environment's secrets.
+//!
+//! The host's server writes them into a file beside the mirror of each user who may read that environment.
 
 use std::path::Path;
 
@@ -11,12 +13,12 @@ use crate::{Source, from_mirror};
 
 /// Returns the keys of an environment that lie beside a mirror. This needs neither the agent nor the members.
 ///
-/// A key arrives before the values that need it, so call this after taking their snapshot. The loss of a key withdraws
-/// that snapshot. A new grant changes no snapshot, so `None` must not be cached.
+/// A key arrives before the values that need it, so call this after taking their snapshot. If the process loses a key,
+/// the server withdraws that snapshot. A new grant changes no snapshot, so `None` must not be cached.
 pub fn environment_keyring(mirror_dir: &Path, environment: &Name) -> Result<Option<Keyring>> {
-    let line =
-        cfgstore_mirror::offered_keys(mirror_dir, environment.as_str()).map_err(|it| from_mirror(&it))?;
-    Ok(line.and_then(|it| Keyring::from_line(&it)))
+    let line = cfgstore_mirror::offered_keys(mirror_dir, environment.as_str())
+        .map_err(|error| from_mirror(&error))?;
+    Ok(line.and_then(|line| Keyring::from_line(&line)))
 }
 
 impl Source {
@@ -34,6 +36,6 @@ impl Store {
         state
             .source
             .as_ref()
-            .map_or(Ok(None), |it| it.environment_keyring(environment))
+            .map_or(Ok(None), |source| source.environment_keyring(environment))
     }
 }

@@ -1,4 +1,7 @@
-//! The layers below the first, and the documents that were merged from them.
+//! The part of a store that exists only for a client with layers.
+//!
+//! Layers are prefixes that a read tries in order, such as `/shop/prod/` and then `/shop/defaults/`. The first layer
+//! that has a key decides its value, unless the client merges the documents of all layers. Merged documents are cached.
 
 use std::collections::HashMap;
 use std::sync::Mutex;
@@ -15,16 +18,17 @@ const MAX_MERGED_BYTES: usize = 8 << 20;
 
 pub(super) struct Layered {
     pub layers: Layers,
+    /// The prefixes of all layers but the first.
     pub later: Box<[KeyPrefix]>,
     /// A client without a prefix. It connects only if a later layer has to be read from the server.
     pub client: Client,
     /// Nobody waits for this mutex, so a forked child that inherits it locked merely merges again.
-    merged: Mutex<Merged>,
+    merged: Mutex<MergedDocuments>,
 }
 
 #[derive(Default)]
-struct Merged {
-    /// The values of the layers, and their result. Revisions would not identify them, because a store whose
+struct MergedDocuments {
+    /// For each key, the values of its layers and their merged result. Revisions would not identify them, because a store whose
     /// data directory was replaced by an older copy uses them again.
     by_key: HashMap<Bytes, (Vec<Bytes>, Bytes)>,
     /// The bytes added since the map was last emptied.
@@ -68,7 +72,11 @@ impl Layered {
         }
         let values: Vec<Bytes> = found.iter().map(|kv| kv.value.clone()).collect();
         let first = found.swap_remove(0);
-        let mut merged = self.merged.try_lock().ok().filter(|_| may_keep);
+
+        let mut merged = self.merged.try_lock().ok();
+        if !may_keep {
+            merged = None;
+        }
         let value = match merged.as_ref().and_then(|merged| merged.by_key.get(&first.key)) {
             Some((sources, value)) if *sources == values => value.clone(),
             _ => {
@@ -84,14 +92,14 @@ impl Layered {
     }
 }
 
-impl Merged {
+impl MergedDocuments {
     fn insert(&mut self, key: Bytes, sources: Vec<Bytes>, value: Bytes) {
         let size_bytes = key.len() + value.len() + sources.iter().map(Bytes::len).sum::<usize>();
         if size_bytes > MAX_MERGED_BYTES {
             return;
         }
         if self.by_key.len() == MAX_MERGED_DOCUMENTS || self.added_bytes + size_bytes > MAX_MERGED_BYTES {
-            *self = Merged::default();
+            *self = MergedDocuments::default();
         }
         self.added_bytes += size_bytes;
         self.by_key.insert(key, (sources, value));
@@ -104,7 +112,7 @@ mod tests {
 
     #[test]
     fn the_merged_documents_are_limited() {
-        let mut merged = Merged::default();
+        let mut merged = MergedDocuments::default();
         for (count, size_bytes) in [
             (2 * MAX_MERGED_DOCUMENTS, 1),
             (20, 1 << 20),

@@ -1,4 +1,7 @@
-//! Locks that threads share, and the unit of work that releases the forgotten ones.
+//! The store's locks as a process holds them, and the unit of work that releases the forgotten ones.
+//!
+//! Several threads may share a [`HeldLock`], and one of them may release it while another waits to upgrade it. A *unit
+//! of work* is a request or a job. Its reads see one revision, and its end releases the locks that were taken in it.
 
 use std::cell::{Cell, RefCell};
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -21,7 +24,7 @@ thread_local! {
     /// The callback of the innermost [`interruptible`].
     static SHOULD_CONTINUE: Cell<fn() -> bool> = const { Cell::new(|| true) };
     /// The lock that the innermost call of this thread upgrades or downgrades.
-    static CHANGING: RefCell<Weak<Shared>> = const { RefCell::new(Weak::new()) };
+    static CHANGING: RefCell<Weak<SharedLock>> = const { RefCell::new(Weak::new()) };
 }
 
 /// Like [`blocking::interruptible`]. Use this one around the calls of a [`HeldLock`], which add a condition of their
@@ -38,12 +41,13 @@ pub fn interruptible<T>(should_continue: fn() -> bool, body: impl FnOnce() -> T)
 pub struct HeldLock {
     token: i64,
     key: Vec<u8>,
-    shared: Arc<Shared>,
+    shared: Arc<SharedLock>,
     /// Declared last, so that an in-process member outlives the lock.
     store: Store,
 }
 
-struct Shared {
+/// What the clones of a [`HeldLock`] have in common.
+struct SharedLock {
     /// The process that acquired the lock.
     process: u32,
     slot: Mutex<Slot>,
@@ -52,14 +56,15 @@ struct Shared {
 /// A call that waits takes the lock out, so that no thread or signal handler has to wait for the mutex.
 enum Slot {
     Held(Box<Lock>),
+    /// This thread has taken the lock out to upgrade or downgrade it.
     Changing(ThreadId),
-    /// The call that was changing the lock hands it to the thread that waits to release it.
+    /// The lock is released. If a call was changing it, that call sends it here, to the thread that waits to release it.
     Released(Option<mpsc::Sender<Box<Lock>>>),
 }
 
 /// The locks of the current unit of work, if there is one.
 #[derive(Default)]
-pub(super) struct Unit(Mutex<Option<Vec<Weak<Shared>>>>);
+pub(super) struct Unit(Mutex<Option<Vec<Weak<SharedLock>>>>);
 
 impl Store {
     /// Like [`Store::synced`], for a call that takes a lock. It saves a request if the lock knows its revision.
@@ -80,7 +85,7 @@ impl Store {
         HeldLock {
             token: lock.token(),
             key: lock.key().to_vec(),
-            shared: Arc::new(Shared {
+            shared: Arc::new(SharedLock {
                 process: std::process::id(),
                 slot: Mutex::new(Slot::Held(Box::new(lock))),
             }),
@@ -162,7 +167,10 @@ impl HeldLock {
 
     /// Like [`HeldLock::try_check`], but asks the server if necessary. Only [`ErrorKind::LockLost`] means a loss.
     pub fn check(&self) -> Result<()> {
-        (self.try_check()).unwrap_or_else(|| self.store.client().txn(self.guard(Txn::new())).map(drop))
+        match self.try_check() {
+            Some(result) => result,
+            None => self.store.client().txn(self.guard(Txn::new())).map(drop),
+        }
     }
 
     /// See [`Lock::release`]. A call that is changing the lock is canceled, and fails with [`ErrorKind::LockLost`].
@@ -180,6 +188,7 @@ impl HeldLock {
         self.change(Lock::downgrade)
     }
 
+    /// Takes the lock out of its slot, runs an upgrade or a downgrade, and puts it back.
     fn change(&self, call: impl FnOnce(&mut Lock) -> Result<()>) -> Result<()> {
         let mut slot = self.shared.slot()?;
         let mut lock = match std::mem::replace(&mut *slot, Slot::Changing(thread::current().id())) {
@@ -194,18 +203,23 @@ impl HeldLock {
             }
         };
         drop(slot);
+
+        // A release by another thread or a signal handler cancels the call.
         let outer = CHANGING.replace(Arc::downgrade(&self.shared));
         let outcome = blocking::interruptible(
             || SHOULD_CONTINUE.get()() && is_change_wanted(),
             || call(&mut lock),
         );
         CHANGING.set(outer);
+
         let mut slot = self.shared.slot()?;
         if let Slot::Released(releaser) = &mut *slot {
             let releaser = releaser.take();
             drop(slot);
-            // If nobody waits for it, dropping the lock releases it.
-            drop(releaser.map(|releaser| releaser.send(lock)));
+            // If nobody waits for the lock, dropping it releases it.
+            if let Some(releaser) = releaser {
+                let _ = releaser.send(lock);
+            }
             return Err(released());
         }
         *slot = Slot::Held(lock);
@@ -213,21 +227,23 @@ impl HeldLock {
     }
 }
 
+/// Returns whether the lock that this thread is changing has not been released meanwhile.
 fn is_change_wanted() -> bool {
     let changing = CHANGING.with_borrow(Weak::upgrade);
     changing.is_some_and(|lock| matches!(lock.slot().as_deref(), Ok(Slot::Changing(_))))
 }
 
-impl Shared {
+impl SharedLock {
     /// Fails in a forked child if a thread of the parent was using the lock. Otherwise [`Lock`] notices the fork.
     fn slot(&self) -> Result<MutexGuard<'_, Slot>> {
         if self.process == std::process::id() {
             return Ok(self.slot.lock().ignore_poison());
         }
         let message = "the lock belongs to the process that took it, not to its forked child";
-        (self.slot.try_lock().ok())
-            .filter(|slot| !matches!(**slot, Slot::Changing(_)))
-            .ok_or_else(|| Error::new(ErrorKind::LockLost, message))
+        match self.slot.try_lock() {
+            Ok(slot) if !matches!(*slot, Slot::Changing(_)) => Ok(slot),
+            _ => Err(Error::new(ErrorKind::LockLost, message)),
+        }
     }
 
     fn release(&self) -> Result<()> {
@@ -244,7 +260,7 @@ impl Shared {
                 let (sender, receiver) = mpsc::channel();
                 *slot = Slot::Released(Some(sender));
                 drop(slot);
-                handed_over(&receiver)?
+                await_hand_over(&receiver)?
             }
             // A signal handler cannot wait for the call that it has interrupted.
             _ => return Ok(()),
@@ -253,7 +269,8 @@ impl Shared {
     }
 }
 
-fn handed_over(receiver: &mpsc::Receiver<Box<Lock>>) -> Result<Box<Lock>> {
+/// Waits until the canceled call of another thread sends the lock.
+fn await_hand_over(receiver: &mpsc::Receiver<Box<Lock>>) -> Result<Box<Lock>> {
     let deadline = Instant::now() + HAND_OVER_TIMEOUT;
     loop {
         match receiver.recv_timeout(CHECK_INTERRUPT_EVERY) {

@@ -1,4 +1,7 @@
-//! Reads that return copies. They may use the server and the keyring, and combine several keys.
+//! The general reads of a [`Store`], which return copies.
+//!
+//! Unlike the reads that borrow from the mirror in shared memory, these may ask the server, decrypt values with the
+//! keyring, take part in a gradual release, and combine the keys of several layers (prefixes that are tried in order).
 
 use std::collections::BTreeMap;
 
@@ -14,10 +17,10 @@ use super::state::Position;
 use super::{ReadGuard, Store};
 
 /// The result of [`Store::find`].
-pub struct Found {
+pub struct FoundValue {
     /// The key and revisions of the document, with the value at the path.
     pub kv: KeyValue,
-    /// Whether the value came from the mirror without the keyring or a lot, so that it may be cached.
+    /// Whether the value came from the mirror, without decryption or a release's lot, so that it may be cached.
     pub is_plain: bool,
 }
 
@@ -41,34 +44,32 @@ impl Store {
 
     /// Like [`Store::get`], but a dotted name that is no key is a path into the longest key at its start. A key
     /// that some layer may not read is skipped, unless another layer has it. The read is refused if all are skipped.
-    pub fn find(&self, guard: &ReadGuard, name: &[u8]) -> Result<Option<Found>> {
+    pub fn find(&self, guard: &ReadGuard, name: &[u8]) -> Result<Option<FoundValue>> {
         let mut lookup = Lookup::new(self, guard);
-        let mut missing = None;
+        let mut first_refusal = None;
+        let mut has_readable_key = false;
+
         for key in std::iter::once(name).chain(path::documents(name).map(|(key, _)| key)) {
             match lookup.key(key)? {
                 Ok(Some(kv)) => {
                     let value = match name.get(key.len() + 1..) {
-                        Some(path) => match json::find(&kv.value, path) {
-                            found if sealed::hides(&kv.value, found) => {
-                                return Err(match is_managed(&kv.value) {
-                                    true => Error::managed_secret(key),
-                                    false => Error::needs_keyring(key),
-                                });
-                            }
-                            found => found.map(Bytes::copy_from_slice),
-                        },
+                        Some(path) => value_at_path(key, &kv.value, path)?,
                         None => Some(kv.value.clone()),
                     };
-                    return Ok(value.map(|value| Found {
+                    return Ok(value.map(|value| FoundValue {
                         kv: KeyValue { value, ..kv },
                         is_plain: lookup.is_plain,
                     }));
                 }
-                Ok(None) => missing = Some(Ok(None)),
-                Err(denied) => drop(missing.get_or_insert(Err(denied))),
+                Ok(None) => has_readable_key = true,
+                Err(denied) => first_refusal = first_refusal.or(Some(denied)),
             }
         }
-        missing.unwrap_or(Ok(None))
+
+        match first_refusal {
+            Some(denied) if !has_readable_key => Err(denied),
+            _ => Ok(None),
+        }
     }
 
     /// Returns the keys of all layers that begin with `prefix`, in ascending order and at one revision.
@@ -103,6 +104,7 @@ impl Store {
         Ok((tree::to_json(entries)?, found.revision))
     }
 
+    /// Calls `read` for each layer, and combines the keys with the same name.
     fn combined_range(
         &self,
         limit: u32,
@@ -112,6 +114,7 @@ impl Store {
         let Some(layered) = &self.shared.layered else {
             return Ok(all);
         };
+
         let mut by_key = BTreeMap::<Bytes, Vec<KeyValue>>::new();
         let mut collect = |kvs: Vec<KeyValue>| {
             for kv in kvs {
@@ -124,12 +127,26 @@ impl Store {
             all.more |= found.more;
             collect(found.kvs);
         }
+
         let mut keys = by_key.into_values();
         let wanted = keys.by_ref().take(at_most(limit));
         all.kvs = wanted.filter_map(|found| layered.combine(found, false)).collect();
         all.more |= keys.next().is_some();
         all.count = all.kvs.len() as i64;
         Ok(all)
+    }
+}
+
+/// Returns a field of the document at `key`. Fails if the field may be hidden in a value that is still encrypted.
+fn value_at_path(key: &[u8], document: &[u8], path: &[u8]) -> Result<Option<Bytes>> {
+    let field = json::find(document, path);
+    if !sealed::hides(document, field) {
+        return Ok(field.map(Bytes::copy_from_slice));
+    }
+    if is_managed(document) {
+        Err(Error::managed_secret(key))
+    } else {
+        Err(Error::needs_keyring(key))
     }
 }
 
@@ -149,7 +166,8 @@ fn settings_from_server(
 ) -> Result<RangeResult> {
     let mut asked = limit;
     loop {
-        let (mut found, mut is_setting) = (request(asked)?, without_variables());
+        let mut found = request(asked)?;
+        let mut is_setting = without_variables();
         let skipped = found
             .kvs
             .extract_if(.., |kv| !is_setting(&kv.key, &kv.value))
@@ -160,6 +178,8 @@ fn settings_from_server(
             found.kvs.truncate(at_most(limit));
             return Ok(found);
         }
+
+        // Variables have taken the place of wanted keys, so ask for more. On overflow, 0 asks for all.
         asked = asked.max(MAX_VARIABLES as u32).checked_mul(2).unwrap_or(0);
     }
 }
@@ -168,9 +188,10 @@ fn settings_from_server(
 struct Lookup<'a> {
     store: &'a Store,
     guard: &'a ReadGuard,
+    /// The revision that all steps read. Without a pin, the first step sets it.
     at: Option<Position>,
     merges: bool,
-    /// See [`Found::is_plain`].
+    /// See [`FoundValue::is_plain`].
     is_plain: bool,
 }
 
@@ -185,14 +206,17 @@ impl<'a> Lookup<'a> {
         }
     }
 
-    /// The inner error is the refusal of a key that no readable layer has. A path may pass over such a key.
+    /// Reads one key from all layers.
+    ///
+    /// The inner error is the refusal of a key that no readable layer has. [`Store::find`] may pass over such a key.
     fn key(&mut self, key: &[u8]) -> Result<Result<Option<KeyValue>>> {
         let shared = &self.store.shared;
         let mut found = Vec::new();
         let unreadable = search(shared.layers(), self.merges, &mut found, |layer, is_needed| {
-            let read = match is_needed {
-                true => self.key_in(layer, key),
-                false => self.check_readable(layer, key).map(|()| None),
+            let read = if is_needed {
+                self.key_in(layer, key)
+            } else {
+                self.check_readable(layer, key).map(|()| None)
             };
             match read {
                 Err(error) if error.kind != ErrorKind::Denied => Err(error),
@@ -207,7 +231,8 @@ impl<'a> Lookup<'a> {
         }
     }
 
-    /// For a key that an earlier layer hides. Its value does not matter, even if it cannot be opened.
+    /// Checks only the permission for a key that an earlier layer hides. Its value does not matter, even if it cannot be
+    /// decrypted.
     fn check_readable(&mut self, layer: &KeyPrefix, key: &[u8]) -> Result<()> {
         match self.guard.stored(layer, key) {
             Mapped::Found(_) | Mapped::Missing if self.uses_mirror() => Ok(()),
@@ -215,13 +240,13 @@ impl<'a> Lookup<'a> {
         }
     }
 
-    /// Returns the entry that this read sees in the mirror, or `None` if only the server can answer.
+    /// Returns the entry that this read sees in the mirror, which is `Some(None)` for a missing key. Returns `None` if
+    /// only the server can answer.
     fn mirrored(&mut self, layer: &KeyPrefix, key: &[u8]) -> Option<Option<Entry<'a>>> {
-        let stored = self
-            .guard
-            .stored(layer, key)
-            .answer()
-            .filter(|_| self.uses_mirror())?;
+        let stored = self.guard.stored(layer, key).answer()?;
+        if !self.uses_mirror() {
+            return None;
+        }
         let Some(candidate) = self.guard.candidate(layer, key).ok()? else {
             return Some(stored);
         };
@@ -251,17 +276,28 @@ impl<'a> Lookup<'a> {
             })
         };
         let start = [layer.bytes(), prefix].concat();
-        let Some(snapshot) = self.guard.covering(&start).filter(|_| self.uses_mirror()) else {
+        let Some(snapshot) = self.guard.covering(&start) else {
             return ask_server(self);
         };
+        if !self.uses_mirror() {
+            return ask_server(self);
+        }
         let Ok(released) = self.store.released_range(self.guard, &start) else {
             return ask_server(self);
         };
+
+        // The entries come from a release if it has keys in this range, and otherwise straight from the snapshot.
         let stored = released.is_none().then(|| snapshot.iter_prefix(&start));
+        let all_entries = stored
+            .into_iter()
+            .flatten()
+            .chain(released.into_iter().flatten().map(Ok));
         let mut is_setting = without_variables();
-        let mut entries = (stored.into_iter().flatten())
-            .chain(released.into_iter().flatten().map(Ok))
-            .filter(|entry| entry.as_ref().map_or(true, |it| is_setting(it.key, it.value)));
+        let mut entries = all_entries.filter(|entry| match entry {
+            Ok(entry) => is_setting(entry.key, entry.value),
+            Err(_damaged) => true,
+        });
+
         let mut kvs = Vec::new();
         for entry in entries.by_ref().take(at_most(limit)) {
             match entry {
@@ -278,14 +314,18 @@ impl<'a> Lookup<'a> {
         })
     }
 
-    /// Chooses the revision of the mirror, unless the server has answered with another one.
+    /// Returns whether the mirror has the revision of this read. If the read has none yet, it takes the mirror's.
     fn uses_mirror(&mut self) -> bool {
-        (self.guard.0.snapshot_position())
-            .is_some_and(|mirrored| *self.at.get_or_insert(mirrored) == mirrored)
+        let Some(mirrored) = self.guard.0.snapshot_position() else {
+            return false;
+        };
+        *self.at.get_or_insert(mirrored) == mirrored
     }
 
+    /// Copies an entry of the mirror without its layer's prefix, and decrypts its value if necessary.
     fn copy(&mut self, layer: &KeyPrefix, entry: &Entry<'_>) -> Result<KeyValue> {
-        let (mut plaintext, mut unopened) = (None, None);
+        let mut plaintext = None;
+        let mut unopened = None;
         if self.store.needs_keyring(self.guard, entry)
             && let Some(keyring) = self.store.client().keyring()?
         {
@@ -315,7 +355,10 @@ impl<'a> Lookup<'a> {
     ) -> Result<RangeResult> {
         self.is_plain = false;
         let revision = self.at.map_or(0, |at| at.revision);
-        let found = (self.store.shared).server_range(layer, key, |key| range(key).revision(revision))?;
+        let found = self
+            .store
+            .shared
+            .server_range(layer, key, |key| range(key).revision(revision))?;
         let at = *self.at.get_or_insert(Position {
             cluster_id: found.cluster_id,
             revision: found.revision,

@@ -1,4 +1,6 @@
-//! Finds the [pitfalls](crate::pitfalls) in the calls of a [`Store`]. Its journal has what the binding has noted.
+//! Finds the [pitfalls](crate::pitfalls) in the calls of a [`Store`]: likely mistakes that deserve a hint in the log.
+//!
+//! A language's binding notes the program's reads in the store's [`Journal`], and asks here when a watch starts.
 
 use cfgstore_client::StoreRevision;
 
@@ -6,7 +8,8 @@ use super::{ReadGuard, Store};
 use crate::pitfalls::{Journal, Keys, LayeredKeys, Pitfall};
 
 impl Store {
-    /// Nobody waits for the mutex, so a forked child that inherits it locked merely gets no hint.
+    /// Runs `step` on the journal, unless that is in use. Nobody waits for the mutex, so a forked child that inherits it
+    /// locked merely gets no hint.
     pub(super) fn with_journal<T>(&self, step: impl FnOnce(&mut Journal) -> T) -> Option<T> {
         let mut journal = self.shared.journal.try_lock().ok()?;
         Some(step(&mut journal))
@@ -35,7 +38,8 @@ impl Store {
         names.into_iter().find(|name| keys.is_field(name))
     }
 
-    /// Returns the mistake in a watch, with the name that it concerns. `after` is its start, unless the caller chose that.
+    /// Returns the mistake in a watch, with the name that it concerns. `after` is the revision after which the watch
+    /// starts. It is `None` if the program has chosen the start itself.
     pub fn pitfall_of_watch(
         &self,
         prefix: &[u8],
@@ -62,6 +66,7 @@ impl Store {
         Some((Pitfall::UnreadChange, key))
     }
 
+    /// Returns the revision that a read with this guard has seen.
     fn read_at(&self, guard: &ReadGuard) -> StoreRevision {
         let known = guard.0.pinned_at.or(guard.0.snapshot_position());
         let position = known.unwrap_or_else(|| **self.shared.last_seen.load());
@@ -71,7 +76,8 @@ impl Store {
         }
     }
 
-    /// A client that has only written must not begin to wait for a mirror now.
+    /// Returns the keys from the mirror if it is already open, and otherwise from the server. A client that has only
+    /// written must not begin to wait for a mirror now.
     fn layered_keys(&self) -> LayeredKeys {
         let mut snapshot = self.shared.state.load().snapshot.clone();
         if snapshot.is_some() {

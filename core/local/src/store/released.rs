@@ -1,7 +1,10 @@
-//! Releases in a [`Store`]. A unit of work is the request that draws lots.
+//! Lets the reads of a [`Store`] take part in [gradual releases](crate::releases).
 //!
-//! The reads that need no copy decline a released key, and its results are not cached. So only a [`Lookup`](super::lookup)
-//! chooses between its two values, and other keys are read as usual.
+//! A key that a release changes has two values: the stored one, and the release's *candidate*. Each unit of work (a
+//! request or a job) draws a lot that decides which it reads.
+//!
+//! The fast reads, which borrow from the mirror, decline such a key, and its results are not cached. So only a
+//! [`Lookup`](super::lookup) chooses between its two values, and other keys are read as usual.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock};
@@ -23,7 +26,7 @@ pub(super) struct Requests {
     counter: OnceLock<Arc<Mutex<Counter>>>,
 }
 
-/// The default stands for the time between units.
+/// What one unit of work knows about releases. The default stands for the time between units.
 #[derive(Default)]
 pub(super) struct Request {
     lots: Mutex<Lots>,
@@ -59,6 +62,7 @@ impl ReadGuard {
 }
 
 impl Store {
+    /// Lets a new unit of work draw its own lots.
     pub(super) fn begin_lots(&self) {
         if self.shared.release != ReleaseMode::Off {
             let requests = &self.pin.requests;
@@ -79,6 +83,7 @@ impl Store {
         Ok(())
     }
 
+    /// Ends the running unit's part in releases, and counts its result.
     pub(super) fn end_lots(&self, has_failed: bool) {
         if self.shared.release != ReleaseMode::Off
             && let Some(request) = self.pin.requests.running.swap(None)
@@ -98,9 +103,10 @@ impl Store {
             if let Some(LastView { steps, wants_newest }) = last_view.take() {
                 let steps =
                     Steps::after_move(steps.as_deref(), pinned.steps.as_deref(), snapshot, wants_newest);
-                pinned
-                    .serial
-                    .take_if(|_| steps.as_ref().is_some_and(Steps::has_ended));
+                // Other units do not see the candidates of an ended release, so caches must not identify this state.
+                if steps.as_ref().is_some_and(Steps::has_ended) {
+                    pinned.serial = None;
+                }
                 pinned.steps = steps.map(Arc::new);
             }
             *last_view = Some(LastView {
@@ -162,11 +168,14 @@ impl Store {
             return Ok(None);
         };
         let mut candidates = steps.candidates(snapshot, start)?;
-        candidates.retain(|it| !is_variable(snapshot, it.key));
+        candidates.retain(|candidate| !is_variable(snapshot, candidate.key));
         if candidates.is_empty() {
             return Ok(None);
         }
-        let stored = (snapshot.iter_prefix(start)).map(|entry| entry.map(|entry| (entry.key, entry)));
+
+        let stored = snapshot
+            .iter_prefix(start)
+            .map(|entry| entry.map(|entry| (entry.key, entry)));
         let mut entries = stored.collect::<Result<BTreeMap<_, _>, _>>()?;
         for candidate in &candidates {
             let chosen = self.choose(guard, candidate, entries.remove(candidate.key));

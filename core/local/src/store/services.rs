@@ -1,4 +1,7 @@
-//! Service discovery through a [`Store`].
+//! Service discovery through a [`Store`]: look-ups, watches and changes of instances.
+//!
+//! Each instance is a key, so a look-up usually reads the mirror in shared memory. Its decoded result is cached until
+//! the service's keys change.
 
 use std::collections::VecDeque;
 use std::os::fd::BorrowedFd;
@@ -23,43 +26,48 @@ const MAX_CACHED_BYTES: usize = 8 << 20;
 /// The latest look-ups, oldest first. Nobody waits for the mutex, so a forked child that inherits it locked merely
 /// decodes again.
 #[derive(Default)]
-pub(super) struct Lookups(Mutex<VecDeque<Cached>>);
+pub(super) struct Lookups(Mutex<VecDeque<CachedLookup>>);
 
-struct Cached {
+struct CachedLookup {
     query: Query,
-    /// The last [serial](super::ReadGuard::serial) at which it was current.
+    /// The last [serial](super::ReadGuard::serial) of the store's state at which the listing was current.
     serial: Option<u64>,
-    /// Revisions would not identify the values, because a store that was restored from a copy uses them again.
+    /// The keys and values from which the listing was made. Revisions would not identify them, because a store that was
+    /// restored from a copy uses them again.
     stored: Vec<(Vec<u8>, Vec<u8>)>,
     size_bytes: usize,
     listing: Arc<Listing>,
 }
 
 impl Lookups {
+    /// Returns the instances that `query` wants from `snapshot`, whose state has this `serial`.
     fn read(&self, query: &Query, snapshot: &Snapshot, serial: Option<u64>) -> Result<Arc<Listing>> {
-        let current = |cached: &mut Cached| {
+        // Usually the store has not changed at all.
+        let current = |cached: &mut CachedLookup| {
             (serial.is_some() && cached.serial == serial).then(|| cached.listing.clone())
         };
         if let Some(listing) = self.with(query, current) {
             return Ok(listing);
         }
+
+        // Otherwise only other keys may have changed.
         let prefix = prefix_of(&query.name);
         let entries = entries(snapshot, &prefix)?;
         let pairs = || entries.iter().map(|entry| (entry.key, entry.value));
-        let unchanged = |cached: &mut Cached| {
+        let unchanged = |cached: &mut CachedLookup| {
             let stored = cached.stored.iter().map(|(key, value)| (&key[..], &value[..]));
-            stored
-                .eq(entries.iter().map(|entry| (entry.key, entry.value)))
-                .then(|| {
-                    cached.serial = serial;
-                    cached.listing.clone()
-                })
+            if !stored.eq(entries.iter().map(|entry| (entry.key, entry.value))) {
+                return None;
+            }
+            cached.serial = serial;
+            Some(cached.listing.clone())
         };
         if let Some(listing) = self.with(query, unchanged) {
             return Ok(listing);
         }
+
         let listing = Arc::new(Listing::select(query, pairs()));
-        self.keep(Cached {
+        self.keep(CachedLookup {
             query: query.clone(),
             serial,
             stored: pairs()
@@ -72,14 +80,15 @@ impl Lookups {
         Ok(listing)
     }
 
-    fn with<T>(&self, query: &Query, step: impl FnOnce(&mut Cached) -> Option<T>) -> Option<T> {
+    /// Runs `step` on the cached look-up for a query, if there is one.
+    fn with<T>(&self, query: &Query, step: impl FnOnce(&mut CachedLookup) -> Option<T>) -> Option<T> {
         let mut all = self.0.try_lock().ok()?;
         all.iter_mut()
             .find(|cached| cached.query == *query)
             .and_then(step)
     }
 
-    fn keep(&self, new: Cached) {
+    fn keep(&self, new: CachedLookup) {
         let Ok(mut all) = self.0.try_lock() else { return };
         all.retain(|cached| cached.query != new.query);
         if new.size_bytes <= MAX_CACHED_BYTES {
@@ -127,6 +136,7 @@ impl Store {
         Ok(ServiceWatch { watch, tracker })
     }
 
+    /// Looks up a service in this data centre. Also returns the revision that was read.
     fn own_instances(&self, query: &Query) -> Result<(Arc<Listing>, Position)> {
         let guard = self.read()?;
         if let Some((snapshot, at)) = guard.0.snapshot.as_ref().zip(guard.0.snapshot_position()) {
@@ -136,7 +146,9 @@ impl Store {
                 read => return Ok((read?, at)),
             }
         }
-        let (prefix, pinned_at) = (prefix_of(&query.name), guard.0.pinned_at);
+
+        let prefix = prefix_of(&query.name);
+        let pinned_at = guard.0.pinned_at;
         let request = RangeRequest {
             range_end: prefix_range_end(prefix.as_bytes()),
             key: prefix.into(),
@@ -146,6 +158,7 @@ impl Store {
         let found = self
             .client()
             .run(async |client| client.range_as_is(request).await)?;
+
         let header = found.header.unwrap_or_default();
         let newest = Position {
             cluster_id: header.cluster_id,
@@ -203,7 +216,7 @@ mod tests {
             ..Query::default()
         };
         let keep = |name, size_bytes| {
-            lookups.keep(Cached {
+            lookups.keep(CachedLookup {
                 query: query(name),
                 serial: None,
                 stored: Vec::new(),

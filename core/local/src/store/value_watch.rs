@@ -18,8 +18,8 @@ use cfgstore_client::{Error, ErrorKind, ForkLocal, Result};
 use cfgstore_common::IgnorePoison;
 
 use super::Store;
-pub use reading::Reading;
-use reading::{Demand, Name};
+pub use reading::ValueReading;
+use reading::{Demand, WatchedName};
 use trigger::{Arrived, Trigger};
 use wakeups::{Stop, Wakeups};
 
@@ -32,12 +32,12 @@ const MAX_PAUSE: Duration = Duration::from_secs(30);
 ///
 /// Threads may share it, and a forked child may continue to use it. It ignores the pin of its [`Store`], and never moves it.
 pub struct ValueWatch {
-    name: Name,
+    name: WatchedName,
     /// The JSON of the value that stands in for a missing one.
     default: Option<Bytes>,
     stop: Stop,
     /// The last reading that the caller has taken. A forked child goes on from there.
-    reported: ArcSwapOption<Reading>,
+    reported: ArcSwapOption<ValueReading>,
     follower: ForkLocal<Follower>,
     /// `None` once the watch is closed.
     store: ArcSwapOption<Store>,
@@ -55,11 +55,12 @@ struct State {
     next_tick: Instant,
     /// Why the last read has failed, and when to try again if the server's watch says nothing before.
     outage: Option<(Error, Instant)>,
-    latest: Option<Arc<Reading>>,
+    /// The newest reading.
+    latest: Option<Arc<ValueReading>>,
     /// Whether `latest` differs from the reported reading.
     has_news: bool,
     /// What [`ValueWatch::poll`] has found, until the caller fetches it.
-    polled: Option<Arc<Reading>>,
+    polled: Option<Arc<ValueReading>>,
 }
 
 impl Store {
@@ -68,7 +69,7 @@ impl Store {
     /// `default` is the JSON of what the caller uses for a missing value. A change between the two is not reported.
     pub fn watch_value(&self, name: &[u8], default: Option<Bytes>) -> Result<ValueWatch> {
         Ok(ValueWatch {
-            name: Name::new(name)?,
+            name: WatchedName::new(name)?,
             default,
             stop: Stop::default(),
             reported: ArcSwapOption::empty(),
@@ -91,17 +92,17 @@ impl ValueWatch {
     /// Fails if the call is canceled, or if the store is out of reach and nothing has been read yet.
     pub fn wait(&self, limit: Duration) -> Result<bool> {
         let follower = self.follower()?;
-        let has_news = self.look(follower, false)?;
+        let has_news = self.has_news_after_update(follower, false)?;
         if has_news || limit.is_zero() {
             return Ok(has_news);
         }
 
         follower.wakeups.sleep(limit);
-        self.look(follower, true)
+        self.has_news_after_update(follower, true)
     }
 
     /// Returns the new value that [`ValueWatch::wait`] has found, unless another thread has taken it.
-    pub fn take(&self) -> Option<Arc<Reading>> {
+    pub fn take(&self) -> Option<Arc<ValueReading>> {
         let mut state = self.follower.get()?.lock();
         if self.is_stopped() || !std::mem::take(&mut state.has_news) {
             return None;
@@ -111,7 +112,7 @@ impl ValueWatch {
     }
 
     /// Like [`ValueWatch::take`], and keeps the value for the next call of [`ValueWatch::value`].
-    pub fn poll(&self) -> Option<Arc<Reading>> {
+    pub fn poll(&self) -> Option<Arc<ValueReading>> {
         let reading = self.take()?;
         self.follower.get()?.lock().polled = Some(reading.clone());
         Some(reading)
@@ -119,7 +120,7 @@ impl ValueWatch {
 
     /// Returns the value that [`ValueWatch::poll`] has just found, or else the present one. A stopped watch returns its
     /// last value. This uses up no change, so `wait` still reports it.
-    pub fn value(&self) -> Result<Arc<Reading>> {
+    pub fn value(&self) -> Result<Arc<ValueReading>> {
         let follower = self.follower()?;
         let polled = follower.lock().polled.take();
         if let Some(polled) = polled {
@@ -182,13 +183,15 @@ impl ValueWatch {
         Ok(follower)
     }
 
-    fn look(&self, follower: &Follower, was_woken: bool) -> Result<bool> {
+    /// Brings the latest reading up to date, and returns whether it is worth a report. Once there is a reading, an outage
+    /// is no error.
+    fn has_news_after_update(&self, follower: &Follower, was_woken: bool) -> Result<bool> {
         let updated = self.update(follower, was_woken);
 
         let mut state = follower.lock();
         state.polled = None;
         match updated {
-            Err(error) if state.latest.is_none() || !reading::is_passing(&error) => Err(error),
+            Err(error) if state.latest.is_none() || !reading::is_transient(&error) => Err(error),
             _ => Ok(state.has_news && !self.is_stopped()),
         }
     }
@@ -206,17 +209,17 @@ impl ValueWatch {
         }
 
         let previous = state.latest.clone();
-        match (
-            state.trigger.collect(previous.as_deref(), &follower.wakeups),
-            &previous,
-        ) {
-            // A change often arrives before the mirror shows it. If it has ended a sleep, the process has read nothing newer.
+        let arrived = state.trigger.collect(previous.as_deref(), &follower.wakeups);
+        match (arrived, &previous) {
+            // A change often arrives before the mirror shows it, so the new value is taken from the change itself. That
+            // is safe if the change has ended a sleep, because the process has then read nothing newer.
             (Arrived::One(change), Some(previous)) if was_woken => {
                 if let Some(reading) = previous.after(&self.name, *change) {
                     self.record(follower, &mut state, reading);
                     return Ok(());
                 }
             }
+            // During an outage, the next read waits for the end of the pause.
             (Arrived::Nothing, Some(previous)) => {
                 if let Some((outage, retry_at)) = state.outage.clone()
                     && Instant::now() < retry_at
@@ -240,15 +243,15 @@ impl ValueWatch {
         &self,
         follower: &Follower,
         store: &Store,
-        previous: Option<&Arc<Reading>>,
+        previous: Option<&Arc<ValueReading>>,
         demand: Demand,
     ) -> Result<()> {
         let began = Instant::now();
-        let read = Reading::unless_current(store, &self.name, previous.map(Arc::as_ref), demand);
+        let read = ValueReading::unless_current(store, &self.name, previous.map(Arc::as_ref), demand);
 
         let mut state = follower.lock();
         state.outage = match &read {
-            Err(error) if reading::is_passing(error) => {
+            Err(error) if reading::is_transient(error) => {
                 let pause = (began.elapsed() * PAUSE_PER_FAILED_TIME).clamp(TICK / 2, MAX_PAUSE);
                 Some((error.clone(), Instant::now() + pause))
             }
@@ -275,13 +278,20 @@ impl ValueWatch {
         Ok(())
     }
 
-    fn record(&self, follower: &Follower, state: &mut State, reading: Reading) {
-        let is_of_other_store = (state.latest.as_ref()).is_some_and(|latest| !reading.continues(latest));
+    /// Makes a reading the latest one, and notes whether it differs from the last report.
+    fn record(&self, follower: &Follower, state: &mut State, reading: ValueReading) {
+        let is_of_other_store = state
+            .latest
+            .as_ref()
+            .is_some_and(|latest| !reading.continues(latest));
         if is_of_other_store {
             state.trigger.close(&follower.wakeups);
         }
 
-        let is_reported = (self.reported.load().as_deref())
+        let is_reported = self
+            .reported
+            .load()
+            .as_deref()
             .is_some_and(|reported| reading.has_same_value(reported, self.default.as_deref()));
         state.has_news = !is_reported;
         state.latest = Some(Arc::new(reading));
@@ -289,7 +299,7 @@ impl ValueWatch {
 }
 
 impl Follower {
-    fn new(latest: Option<Arc<Reading>>) -> Result<Follower> {
+    fn new(latest: Option<Arc<ValueReading>>) -> Result<Follower> {
         let state = State {
             trigger: Trigger::default(),
             next_tick: Instant::now(),

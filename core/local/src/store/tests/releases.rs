@@ -17,6 +17,7 @@ fn releasing(release: ReleaseMode, share: Share, restored: bool) -> (TempDir, Pu
         release,
         ..ReadOptions::default()
     });
+
     let step = OnHost {
         id: 7,
         step: 1,
@@ -35,6 +36,7 @@ fn releasing(release: ReleaseMode, share: Share, restored: bool) -> (TempDir, Pu
         candidate(b"/app/without-step", 8, Some(b"3")),
         (release_key(7), step.encode()),
     ]);
+
     let entries = records.iter().map(|(key, value)| Entry {
         key,
         value,
@@ -100,7 +102,8 @@ fn each_mode_reads_its_group_inside_and_outside_of_units() {
 #[test]
 fn a_unit_and_its_views_keep_their_lot() {
     let (_dir, _publisher, store) = releasing(Request, Share(250_000), false);
-    let (mut views, outside) = (Vec::new(), store.view().unwrap());
+    let mut views = Vec::new();
+    let outside = store.view().unwrap();
     for _ in 0..1_000 {
         store.begin_request();
         let view = store.view().unwrap();

@@ -1,4 +1,7 @@
-//! The value that a name has at one revision.
+//! Reads the name that a [value watch](super::ValueWatch) follows.
+//!
+//! A [`ValueReading`] is the name's value at one revision. It remembers where it came from, so that the watch can skip
+//! a read that would give the same result.
 
 use std::sync::Arc;
 
@@ -14,15 +17,15 @@ use crate::store::state::{Position, State};
 use crate::store::{ReadGuard, Store};
 
 /// A key, a path into a key, or the prefix of a tree if it ends in a slash.
-pub(super) struct Name(Vec<u8>);
+pub(super) struct WatchedName(Vec<u8>);
 
-impl Name {
-    pub fn new(name: &[u8]) -> Result<Name> {
+impl WatchedName {
+    pub fn new(name: &[u8]) -> Result<WatchedName> {
         if name.is_empty() {
             let message = "the name is empty; name a key, a path, or a prefix that ends in a slash";
             return Err(Error::new(ErrorKind::InvalidArgument, message));
         }
-        Ok(Name(name.to_vec()))
+        Ok(WatchedName(name.to_vec()))
     }
 
     pub fn bytes(&self) -> &[u8] {
@@ -43,12 +46,12 @@ impl Name {
     }
 }
 
-/// What is known before a read.
+/// What the watch knows before a read, which decides how much the read has to find out.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Demand {
     /// The server's watch has announced no change.
     Unchanged,
-    /// The same, and a second has passed.
+    /// The server's watch has announced no change, and a second has passed.
     Tick,
     /// The server's watch has announced a change, or could not have done so.
     MayHaveChanged,
@@ -57,13 +60,13 @@ pub(super) enum Demand {
 }
 
 /// The result of one read of a [watched](super::ValueWatch) name.
-pub struct Reading {
+pub struct ValueReading {
     /// The stored bytes, or JSON for a path and a tree. It is `None` for a missing name, and an error if a read fails.
     pub value: Result<Option<Bytes>>,
     /// For a tree, its keys without the prefix, with their values. Unlike JSON, they can be any bytes.
     pub entries: Option<Vec<(Bytes, Bytes)>>,
     pub(super) position: Position,
-    /// The key that has the value, if a new value of that key is all that [`Reading::after`] needs.
+    /// The key that has the value, if a new value of that key is all that [`ValueReading::after`] needs.
     key: Option<Bytes>,
     origin: Origin,
 }
@@ -79,16 +82,16 @@ enum Origin {
         /// The newest revision that the process had seen, which its own writes advance.
         last_seen: Position,
     },
-    /// A change, a release or a failure.
+    /// The reading came from a watched change, was made during a gradual release, or has failed. It is never reused.
     Other,
 }
 
 /// Returns whether a failure says nothing about the value, and will end by itself.
-pub(super) fn is_passing(error: &Error) -> bool {
+pub(super) fn is_transient(error: &Error) -> bool {
     is_outage(error) || matches!(error.kind, ErrorKind::Compacted | ErrorKind::Exhausted)
 }
 
-impl Reading {
+impl ValueReading {
     /// Returns the revision that was read. Later unpinned reads of the watch's store include it.
     pub fn revision(&self) -> StoreRevision {
         StoreRevision {
@@ -100,10 +103,10 @@ impl Reading {
     /// Reads the name at the newest revision, or returns `None` if the `previous` reading still holds.
     pub(super) fn unless_current(
         store: &Store,
-        name: &Name,
-        previous: Option<&Reading>,
+        name: &WatchedName,
+        previous: Option<&ValueReading>,
         demand: Demand,
-    ) -> Result<Option<Reading>> {
+    ) -> Result<Option<ValueReading>> {
         let read = || {
             if demand == Demand::ServerPosition {
                 store.shared.require_server_position()?;
@@ -112,11 +115,11 @@ impl Reading {
             if previous.is_some_and(|previous| previous.still_holds(store, &state, demand)) {
                 return Ok(None);
             }
-            Reading::of(store, name, state).map(Some)
+            ValueReading::of(store, name, state).map(Some)
         };
 
         match read() {
-            Err(error) if is_part_of_value(&error) => Ok(Some(Reading {
+            Err(error) if is_part_of_value(&error) => Ok(Some(ValueReading {
                 value: Err(error),
                 entries: None,
                 position: previous.map_or_else(Position::default, |previous| previous.position),
@@ -127,6 +130,7 @@ impl Reading {
         }
     }
 
+    /// Returns whether a read of `state` would give this reading again.
     fn still_holds(&self, store: &Store, state: &State, demand: Demand) -> bool {
         // Only an attempt to open a secret looks for its key in a newer keyring.
         let is_sealed = self
@@ -151,7 +155,8 @@ impl Reading {
         }
     }
 
-    fn of(store: &Store, name: &Name, mut state: Arc<State>) -> Result<Reading> {
+    /// Reads the name at the revision of `state`.
+    fn of(store: &Store, name: &WatchedName, mut state: Arc<State>) -> Result<ValueReading> {
         let position = store.shared.position(&state)?;
         let has_releases = state.steps.is_some();
         let origin = match &state.snapshot {
@@ -165,13 +170,13 @@ impl Reading {
             },
         };
 
-        // The watch outlives units of work, so it takes no part in their lots.
+        // The watch outlives requests and jobs, so it takes no part in the lots that they draw for gradual releases.
         let own = Arc::make_mut(&mut state);
         own.pinned_at = Some(position);
         own.request = has_releases.then(Arc::default);
         let guard = ReadGuard(Guard::from_inner(state));
 
-        let mut reading = Reading {
+        let mut reading = ValueReading {
             value: Ok(None),
             entries: None,
             position,
@@ -201,7 +206,9 @@ impl Reading {
                 let copy = Bytes::copy_from_slice;
                 (copy(entry.key), copy(entry.value))
             }),
-            None => (store.find(guard, name)?).map(|found| (found.kv.key, found.kv.value)),
+            None => store
+                .find(guard, name)?
+                .map(|found| (found.kv.key, found.kv.value)),
         };
         if let Some((key, value)) = found {
             self.key = Some(key);
@@ -229,7 +236,7 @@ impl Reading {
     }
 
     /// Returns the reading after the next change, if that has only given the same key another readable value.
-    pub(super) fn after(&self, name: &Name, change: Change) -> Option<Reading> {
+    pub(super) fn after(&self, name: &WatchedName, change: Change) -> Option<ValueReading> {
         let is_readable = change.unopened.is_none() && !is_envelope(&change.value);
         if self.key.as_ref() != Some(&change.key) || change.kind != ChangeKind::Put || !is_readable {
             return None;
@@ -239,7 +246,7 @@ impl Reading {
             Some(path) => json::find(&change.value, path).map(Bytes::copy_from_slice),
             None => Some(change.value),
         };
-        Some(Reading {
+        Some(ValueReading {
             value: Ok(value),
             entries: None,
             position: Position {
@@ -252,12 +259,12 @@ impl Reading {
     }
 
     /// Returns whether this reading is of the same store as an `earlier` one, and not of a restored copy.
-    pub(super) fn continues(&self, earlier: &Reading) -> bool {
+    pub(super) fn continues(&self, earlier: &ValueReading) -> bool {
         self.position.includes(earlier.position)
     }
 
     /// Returns whether a program would see no difference. `default` is the JSON of its value for a missing name.
-    pub(super) fn has_same_value(&self, other: &Reading, default: Option<&[u8]>) -> bool {
+    pub(super) fn has_same_value(&self, other: &ValueReading, default: Option<&[u8]>) -> bool {
         let (own, others) = match (&self.value, &other.value) {
             (Ok(own), Ok(others)) => (own.as_deref().or(default), others.as_deref().or(default)),
             (Err(own), Err(others)) => return own.kind == others.kind,
@@ -271,6 +278,7 @@ impl Reading {
         }
     }
 
+    /// Returns the entries of a tree that are not UTF-8, whose differences its JSON may not show.
     fn binary_entries(&self) -> impl Iterator<Item = &(Bytes, Bytes)> {
         let entries = self.entries.iter().flatten();
         entries.filter(|(key, value)| str::from_utf8(key).is_err() || str::from_utf8(value).is_err())
@@ -279,5 +287,5 @@ impl Reading {
 
 /// Returns whether a failure is what a read of the name gives for now, as with a secret that cannot be opened.
 fn is_part_of_value(error: &Error) -> bool {
-    !is_passing(error) && error.kind != ErrorKind::Canceled
+    !is_transient(error) && error.kind != ErrorKind::Canceled
 }

@@ -1,17 +1,19 @@
-//! The server's watch on the keys to which a name can resolve.
+//! The server's watch that wakes a [value watch](super::ValueWatch) when one of its name's keys changes.
 //!
-//! None of its failures reaches the program. Until it is open again, the ticks find each change within a second.
+//! It only makes the value watch react sooner, so none of its failures reaches the program. Until it is open again, the
+//! value watch's timer (its *tick*) finds each change within a second.
 
 use std::time::{Duration, Instant};
 
 use cfgstore_client::{Change, Error, ErrorKind};
 
 use super::TICK;
-use super::reading::{Demand, Name, Reading, is_passing};
+use super::reading::{Demand, ValueReading, WatchedName, is_transient};
 use super::wakeups::Wakeups;
 use crate::{Store, Watch};
 
-/// A process may be allowed to read a document, but no key that is named like its field. That seldom changes.
+/// The pause after the server has refused the watch. That happens if a process may read a document, but not the key that
+/// is named like its field, and it seldom changes.
 const RETRY_AFTER_REFUSAL: Duration = Duration::from_secs(60);
 /// With more revisions waiting, a new watch is cheaper than the rest of them.
 const MAX_BACKLOG: usize = 1_024;
@@ -39,7 +41,7 @@ pub(super) struct Trigger {
 
 impl Trigger {
     /// Takes the changes that have arrived since the `latest` reading.
-    pub fn collect(&mut self, latest: Option<&Reading>, wakeups: &Wakeups) -> Arrived {
+    pub fn collect(&mut self, latest: Option<&ValueReading>, wakeups: &Wakeups) -> Arrived {
         let (Some(latest), Some(watch)) = (latest, &mut self.watch) else {
             return Arrived::Nothing;
         };
@@ -70,13 +72,14 @@ impl Trigger {
             }
         }
 
+        // The history is compacted, or the backlog is too long. Either way, only a read can catch up.
         self.close(wakeups);
         self.is_lost = true;
         Arrived::More
     }
 
     /// Returns what the next read has to find out.
-    pub fn demand(&self, latest: Option<&Reading>, is_tick: bool) -> Demand {
+    pub fn demand(&self, latest: Option<&ValueReading>, is_tick: bool) -> Demand {
         let is_behind = latest.is_some_and(|latest| latest.position.revision < self.changed_at);
         if self.is_lost {
             Demand::ServerPosition
@@ -100,7 +103,13 @@ impl Trigger {
     }
 
     /// Opens the watch after the `latest` reading, unless it is open or has failed a moment ago.
-    pub fn open_if_due(&mut self, store: &Store, name: &Name, latest: &Reading, wakeups: &Wakeups) {
+    pub fn open_if_due(
+        &mut self,
+        store: &Store,
+        name: &WatchedName,
+        latest: &ValueReading,
+        wakeups: &Wakeups,
+    ) {
         let now = Instant::now();
         if self.watch.is_some() || self.open_not_before.is_some_and(|time| now < time) {
             return;
@@ -135,7 +144,7 @@ impl Trigger {
 
     fn fail(&mut self, error: &Error, wakeups: &Wakeups) {
         self.close(wakeups);
-        if !is_passing(error) {
+        if !is_transient(error) {
             self.open_not_before = Some(Instant::now() + RETRY_AFTER_REFUSAL);
         }
     }

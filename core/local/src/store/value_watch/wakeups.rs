@@ -1,4 +1,6 @@
-//! The one descriptor on which a value watch sleeps, and the flag that stops it.
+//! What wakes a sleeping [value watch](super::ValueWatch): its timer, the server's watch, or a request to stop.
+//!
+//! All three are in one epoll set, so that an event loop needs only one descriptor.
 
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, RawFd};
@@ -53,7 +55,9 @@ impl Wakeups {
     /// Creates a set that is readable at once, so that an event loop fetches the first value.
     pub fn new() -> Result<Wakeups> {
         let build = || -> io::Result<Wakeups> {
-            let (set, timer, stopped) = (Epoll::new()?, Timer::new()?, Event::new()?);
+            let set = Epoll::new()?;
+            let timer = Timer::new()?;
+            let stopped = Event::new()?;
             set.add(timer.as_fd())?;
             set.add(stopped.as_fd())?;
             timer.set(Some(Duration::ZERO));
