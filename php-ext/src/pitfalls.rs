@@ -1,4 +1,7 @@
-//! Logs the calls that hardly ever do what their caller expects. It raises no error, which a framework would throw.
+//! Logs the calls of a script that hardly ever do what their caller expects, such as a watch of a document's field.
+//!
+//! [`cfgstore_local::pitfalls`] lists and words these mistakes. The lines go straight to PHP's error log, because a
+//! framework would turn a warning into an exception.
 
 use cfgstore_client::StoreRevision;
 use cfgstore_local::pitfalls::{Cures, Keys, LayeredKeys, Pitfall};
@@ -45,9 +48,11 @@ pub fn first_field<'a>(
     dotted.find(|name| keys.is_field(name)).map(<[u8]>::to_vec)
 }
 
-/// Logs what is wrong with a new watch. `after` is its start, unless the script has chosen that.
+/// Logs what is wrong with a new watch. `after` is the revision after which it starts, or `None` if the script has chosen
+/// the start itself.
 pub fn check_watch(scope: &Scope, prefix: &[u8], after: Option<StoreRevision>) -> Result {
-    let (journal, full_prefix) = (&scope.store.journal, scope.prefixed(prefix));
+    let journal = &scope.store.journal;
+    let full_prefix = scope.prefixed(prefix);
 
     if Pitfall::WatchOfField.is_due() && LayeredKeys::may_be_field(prefix) {
         let was_read = journal.borrow_mut().has_read(&full_prefix);
@@ -78,7 +83,8 @@ pub fn check_lock_is_kept(name: &[u8]) -> Result {
     Ok(())
 }
 
-/// A hint must neither wait nor choose the revision of the request, so it does not read as the script does.
+/// Returns the keys in the mirror, if that is at hand. A hint must neither wait nor choose the revision of the request,
+/// so this does not read as the script does.
 fn keys_of(scope: &Scope) -> Option<LayeredKeys> {
     Some(LayeredKeys {
         keys: Keys::Mirror(scope.store.source().glance()?),

@@ -1,5 +1,8 @@
 //! Units of work: the jobs and requests of a process that PHP sees as one long request.
 //!
+//! Like a web request, each unit reads one revision, draws its own lots in gradual releases, and releases its locks at
+//! its end.
+//!
 //! A script marks them with `beginRequest()` and `endRequest()`. FrankenPHP's worker mode starts no PHP request for
 //! them either, but activates the SAPI for each, which its source recommends extensions to hook.
 
@@ -31,6 +34,7 @@ enum State {
     Served,
 }
 
+/// The unit of work that this thread is in.
 #[derive(Default)]
 pub struct Unit {
     state: Cell<State>,
@@ -70,14 +74,18 @@ impl Unit {
 
     /// Returns `cfgstore.release`, with "auto" resolved.
     pub fn release_mode(&self) -> ReleaseMode {
-        let automatic = || match self.stays_at_revision() {
-            true => ReleaseMode::Request,
-            false => ReleaseMode::Off,
+        let automatic = || {
+            if self.stays_at_revision() {
+                ReleaseMode::Request
+            } else {
+                ReleaseMode::Off
+            }
         };
         globals().settings.release.get().unwrap_or_else(automatic)
     }
 
-    /// Returns whether something runs that keeps its lots to its end, and whose result is counted.
+    /// Returns whether a request or job runs that keeps its lots in gradual releases to its end, and whose result is
+    /// counted.
     pub fn draws_lots(&self) -> bool {
         match self.state.get() {
             State::Idle | State::Between => false,
@@ -132,8 +140,10 @@ impl Unit {
 
 type Hook = Option<unsafe extern "C" fn() -> c_int>;
 
-/// The SAPI's own `activate` and `deactivate`.
+/// The SAPI's own `activate` and `deactivate`, at the two indexes below.
 static REPLACED: Mutex<[Hook; 2]> = Mutex::new([None; 2]);
+const ACTIVATE: usize = 0;
+const DEACTIVATE: usize = 1;
 
 /// Hooks FrankenPHP. It may be called only during module startup.
 pub fn hook_server() {
@@ -147,9 +157,10 @@ pub fn hook_server() {
     }
 }
 
-/// PHP calls both hooks outside of its own requests. So a call inside one comes from a worker.
+/// Begins a unit for a request of FrankenPHP's worker. PHP itself calls both hooks outside of its own requests, so a call
+/// inside one comes from a worker.
 extern "C" fn activate() -> c_int {
-    let status = call_replaced(0);
+    let status = call_replaced(ACTIVATE);
     ignore_panic(|| {
         let globals = globals();
         if globals.unit.state.get() != State::Idle {
@@ -173,7 +184,7 @@ extern "C" fn deactivate() -> c_int {
             globals.settings.follow_request(false);
         }
     });
-    call_replaced(1)
+    call_replaced(DEACTIVATE)
 }
 
 fn call_replaced(index: usize) -> c_int {

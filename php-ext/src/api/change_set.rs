@@ -1,4 +1,7 @@
-//! `Cfgstore\ChangeSet`. Its properties are readonly, so each step returns a new object.
+//! The PHP class `Cfgstore\ChangeSet`: a stored proposal to change several keys, which is reviewed and then published,
+//! at once or as a gradual release.
+//!
+//! Its properties are readonly, so each step returns a new object.
 
 #![expect(
     non_snake_case,
@@ -20,7 +23,7 @@ use crate::engine::convert::{Return, ToPhp, method};
 use crate::engine::{protect, zval};
 use crate::failure::{Failure, Result};
 use parts::{ProposedChange, Requirement, Review};
-use release::{Plan, Release};
+use release::{Release, ReleaseArguments};
 
 #[php_class]
 #[php(name = "Cfgstore\\ChangeSet")]
@@ -55,7 +58,8 @@ pub fn register() -> ext_php_rs::error::Result<()> {
     Ok(())
 }
 
-/// Without details, `differences` and `violations` stay uninitialized, because empty lists would look like a harmless change.
+/// Creates the PHP object. Without `has_details`, `differences` and `violations` stay uninitialized, because empty lists
+/// would look like a harmless change.
 fn to_object(session: &Session, set: client::ChangeSet, has_details: bool) -> Result<Object<ChangeSet>> {
     let reviews = Vec::from_iter(set.reviews.into_iter().map(Review::from));
     let requirements = Vec::from_iter(set.requirements.into_iter().map(Requirement::from));
@@ -67,11 +71,14 @@ fn to_object(session: &Session, set: client::ChangeSet, has_details: bool) -> Re
         session_and_id,
         release_step,
     })?;
+
     protect(|| {
-        let (differences, violations) = match has_details {
-            true => (differences.to_php(), set.violations.list.to_php()),
-            false => (zval::undefined(), zval::undefined()),
+        let (differences, violations) = if has_details {
+            (differences.to_php(), set.violations.list.to_php())
+        } else {
+            (zval::undefined(), zval::undefined())
         };
+        // The order is that of the declarations in `register`.
         let properties = [
             set.id.to_php(),
             set.state.to_php(),
@@ -127,12 +134,14 @@ impl ChangeSet {
         found.ok_or_else(|| Failure::of_class("Error", r"The object was not created by Cfgstore\Client"))
     }
 
-    fn step(
+    /// Makes a call that approves, rejects or discards the change set.
+    fn review(
         &self,
         comment: &[u8],
         call: impl AsyncFnOnce(&client::Client, i64, &str) -> client::Result<client::ChangeSet>,
     ) -> Result<Object<ChangeSet>> {
-        let ((session, id), comment) = (self.session_and_id()?, checked_comment(comment)?);
+        let (session, id) = self.session_and_id()?;
+        let comment = checked_comment(comment)?;
         let set = session.run(async |client| call(&client, *id, comment).await)?;
         to_object(session, set, true)
     }
@@ -142,8 +151,12 @@ impl ChangeSet {
         &self,
         call: impl AsyncFnOnce(client::Client, i64) -> client::Result<client::ChangeSet>,
     ) -> Result<Object<ChangeSet>> {
-        let ((session, id), mut set) = (self.session_and_id()?, None);
-        session.write(async |client| Ok(set.insert(call(client, *id).await?).revision))?;
+        let (session, id) = self.session_and_id()?;
+        let mut set = None;
+        session.write(async |client| {
+            let changed = set.insert(call(client, *id).await?);
+            Ok(changed.revision)
+        })?;
         to_object(session, set.expect("the call has succeeded"), false)
     }
 }
@@ -152,17 +165,17 @@ impl ChangeSet {
 impl ChangeSet {
     #[php(defaults(comment = EMPTY))]
     fn approve(&self, comment: Optional<&[u8]>) -> Return<Object<ChangeSet>> {
-        method(|| self.step(comment.0, client::Client::approve))
+        method(|| self.review(comment.0, client::Client::approve))
     }
 
     #[php(defaults(comment = EMPTY))]
     fn reject(&self, comment: Optional<&[u8]>) -> Return<Object<ChangeSet>> {
-        method(|| self.step(comment.0, client::Client::reject))
+        method(|| self.review(comment.0, client::Client::reject))
     }
 
     #[php(defaults(comment = EMPTY))]
     fn discard(&self, comment: Optional<&[u8]>) -> Return<Object<ChangeSet>> {
-        method(|| self.step(comment.0, client::Client::discard))
+        method(|| self.review(comment.0, client::Client::discard))
     }
 
     fn publish(&self, emergency: Nullable<&[u8]>) -> Return<i64> {
@@ -187,7 +200,7 @@ impl ChangeSet {
         expectDifference: Optional<&[u8]>,
     ) -> Return<Object<ChangeSet>> {
         method(|| {
-            let plan = Plan {
+            let arguments = ReleaseArguments {
                 steps: steps.0,
                 wait_secs: wait.0,
                 is_manual: manual.0,
@@ -197,7 +210,7 @@ impl ChangeSet {
                 compares_responses: compareResponses.0,
                 expected_difference: checked_comment(expectDifference.0)?,
             };
-            let plan = plan.convert()?;
+            let plan = arguments.convert()?;
             self.control(async |client, id| client.start_release(id, plan).await)
         })
     }

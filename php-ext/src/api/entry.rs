@@ -1,4 +1,4 @@
-//! `Cfgstore\Entry`.
+//! The PHP class `Cfgstore\Entry`, which `entry()` returns: one key with its value and revisions.
 
 use bytes::Bytes;
 
@@ -21,7 +21,8 @@ data_class! {
 impl Entry {
     pub fn read(reader: &Reader, key: &[u8]) -> Result<Entry> {
         reader.with_entry(key, |entry| {
-            reader.note_read(key, entry.map_or(0, |_| key.len()));
+            let key_length = if entry.is_some() { key.len() } else { 0 };
+            reader.note_read(key, key_length);
             let entry = entry.ok_or_else(|| reader.no_entry(key))?;
             Ok(Entry {
                 key: Bytes::copy_from_slice(key),

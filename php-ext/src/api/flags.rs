@@ -1,4 +1,7 @@
-//! `flag()` and `flagDetails()`. Like the [getters](super::getters), `flag()` first tries the cache.
+//! The PHP methods `flag()` and `flagDetails()`, which evaluate a feature flag.
+//!
+//! Like the [getters](super::getters), `flag()` first tries a fast path that uses only the cache of compiled flags. A
+//! flag that cannot be evaluated throws nothing: the caller gets its default, and `flagDetails()` says why.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -60,17 +63,19 @@ pub fn signatures<O: Origin>() -> [FunctionBuilder<'static>; 2] {
     ]
 }
 
-/// Keeps `$default` mixed. The registration takes null from each parameter whose default is another value.
+/// Keeps the parameter `$default` mixed. ext-php-rs removes null from the type of each parameter whose default is another
+/// value.
 pub fn complete(class: Class) {
     for method in ["flag", "flagDetails"] {
         class.widen_parameter(method, 1, Type::NULL);
     }
 }
 
-/// Passes the default and the context to `body`.
+/// Passes the optional arguments `$default` and `$context` to `body`. They are false and null if they were not given.
 #[inline(always)]
 fn with_optional<T>(given: &[Zval], body: impl FnOnce(&Zval, &Zval) -> T) -> T {
-    let (no, null) = (zval::simple(ffi::IS_FALSE), zval::simple(ffi::IS_NULL));
+    let no = zval::simple(ffi::IS_FALSE);
+    let null = zval::simple(ffi::IS_NULL);
     body(given.first().unwrap_or(&no), given.get(1).unwrap_or(&null))
 }
 
@@ -80,6 +85,7 @@ extern "C" fn flag<O: Origin>(frame: &mut ExecuteData, result: &mut Zval) {
     }
 }
 
+/// The fast path. It returns `None`, without a result, unless the flag is cached and current.
 #[inline(always)]
 fn cached<O: Origin>(frame: &mut ExecuteData, result: &mut Zval) -> Option<()> {
     let origin = origin::<O>(frame);
@@ -94,7 +100,10 @@ fn cached<O: Origin>(frame: &mut ExecuteData, result: &mut Zval) -> Option<()> {
     let is_current = origin.is_fixed_at(scope, view)
         || (O::FOLLOWS && scope.store.is_newest(view))
         || origin.has_chosen(scope, view);
-    is_current.then_some(())?;
+    if !is_current {
+        return None;
+    }
+
     with_optional(rest, |default, context| {
         match slot.flag().map(|flag| (flag, flag.constant(default))) {
             None => zval::copy(result, default),
@@ -106,16 +115,18 @@ fn cached<O: Origin>(frame: &mut ExecuteData, result: &mut Zval) -> Option<()> {
     })
 }
 
-/// Leaves a `Stringable`, a fault and a panic to the slow path.
+/// Evaluates a cached flag for a context. It leaves a `Stringable`, a fault and a panic to the slow path.
 #[inline(never)]
 fn evaluate(flag: &CompiledFlag, default: &Zval, context: &Zval, result: &mut Zval) -> Option<()> {
     let outcome = catch_unwind(AssertUnwindSafe(|| flag.evaluate(default, context, |_| None))).ok()?;
-    outcome
-        .fault()
-        .is_none()
-        .then(|| flag.deliver(&outcome, default, result))
+    if outcome.fault().is_some() {
+        return None;
+    }
+    flag.deliver(&outcome, default, result);
+    Some(())
 }
 
+/// The slow path of `flag()`, and with `HAS_DETAILS` the whole of `flagDetails()`.
 #[inline(never)]
 extern "C" fn read<O: Origin, const HAS_DETAILS: bool>(frame: &mut ExecuteData, result: &mut Zval) {
     let origin = origin::<O>(frame);
@@ -125,28 +136,32 @@ extern "C" fn read<O: Origin, const HAS_DETAILS: bool>(frame: &mut ExecuteData, 
     let Some(name) = arguments::coerce(name, Type::STRING).and_then(zval::as_hashed_string) else {
         return;
     };
+
     boundary(|| {
         let details = with_optional(rest, |default, context| {
-            let message =
-                match Stringables::resolve(|strings| details(origin, name, default, context, strings)) {
-                    Err(Failure::Store(error)) => error.message,
-                    Err(Failure::Other(other)) => other.1,
-                    other => return other,
-                };
+            let evaluated = Stringables::resolve(|strings| details(origin, name, default, context, strings));
+            // A failure of the read becomes the flag's fault. Only what PHP itself has raised is passed on.
+            let message = match evaluated {
+                Err(Failure::Store(error)) => error.message,
+                Err(Failure::Other(other)) => other.1,
+                other => return other,
+            };
             Ok(FlagDetails::new(
                 Shared::copy_of(default),
                 &Fault::new(Code::General, message).into(),
             ))
         })?;
+
         if details
             .error
             .is_some_and(|error| error != Code::FlagNotFound.name())
         {
             stats::count_flag_error();
         }
-        match HAS_DETAILS {
-            true => zval::init(result, convert(&details)?),
-            false => zval::copy(result, &details.value),
+        if HAS_DETAILS {
+            zval::init(result, convert(&details)?);
+        } else {
+            zval::copy(result, &details.value);
         }
         Ok(())
     });
@@ -159,7 +174,8 @@ fn details(
     context: &Zval,
     strings: &Stringables,
 ) -> Result<FlagDetails> {
-    let (reader, name) = (origin.reader()?.of_flags(), zval::bytes(name));
+    let reader = origin.reader()?.of_flags();
+    let name = zval::bytes(name);
     let Some(flag) = reader.flag(name)? else {
         return Ok(FlagDetails::new(
             Shared::copy_of(default),

@@ -1,7 +1,16 @@
-//! `get()`, the typed getters, `has()`, `getBytes()`, `revision()` and `cfgstore_get()`.
+//! The PHP methods that read one value: `get()`, the typed getters, `has()`, `getBytes()`, `revision()`, and the function
+//! `cfgstore_get()`. They are the extension's hottest code, so they are raw handlers.
 //!
-//! A getter first tries the cache, which calls no function and cannot fail. Everything else is in separate
-//! functions, so that the fast path needs no stack frame. `TYPE` is the mask of the returned type.
+//! A [`Scope`] caches each name that was read in a [`Slot`], with the number of the *view* (the snapshot of the store)
+//! in which the value was current. A slot may be used in three cases:
+//!
+//! - Reads are *fixed* at its view, as during a web request.
+//! - Reads follow the newest revision, and its view is still the newest.
+//! - Its key is in a gradual release, and it holds the value that the request's lot has *chosen*. Such a slot has a
+//!   *stamp* in place of a view's number.
+//!
+//! A getter first tries the slot, which calls no function and cannot fail. Everything else is in separate functions, so
+//! that the fast path needs no stack frame. `TYPE` is the mask of the returned type.
 
 use std::ffi::c_void;
 use std::ptr;
@@ -19,7 +28,7 @@ use crate::engine::convert::{Type, string};
 use crate::engine::{arguments, protect, zval};
 use crate::failure::{Failure, Result, boundary};
 use crate::module::globals;
-use crate::read::{Found, Reader, Scope, Slot, describe};
+use crate::read::{ReadResult, Reader, Scope, Slot, describe};
 
 type Handler = extern "C" fn(&mut ExecuteData, &mut Zval);
 
@@ -50,10 +59,11 @@ pub trait Origin: 'static {
         scope.store.has_chosen(stamp)
     }
 
+    /// Returns the reader for the slow path.
     fn reader(&self) -> Result<Reader>;
 }
 
-/// The origin of `cfgstore_get()`.
+/// The origin of `cfgstore_get()`: the store and prefix that PHP's settings name.
 struct Configured;
 
 impl Origin for Configured {
@@ -170,9 +180,11 @@ pub fn with_fixed<T>(
     // SAFETY: nothing that could change the scope runs before the callback returns.
     let (scope, slot) = unsafe { cached(origin, name) }?;
     // The view is checked last, so that the lookup has enough registers without a stack frame.
-    origin
-        .is_fixed_at(scope, slot.view.get())
-        .then(|| deliver(scope, slot, present, absent))?
+    if origin.is_fixed_at(scope, slot.view.get()) {
+        deliver(scope, slot, present, absent)
+    } else {
+        None
+    }
 }
 
 /// Like [`with_fixed`], while reads follow the newest revision, or for a name whose value the request's lot has chosen.
@@ -185,11 +197,14 @@ pub fn with_chosen<O: Origin, T>(
 ) -> Option<T> {
     // SAFETY: nothing that could change the scope runs before the callback returns.
     let (scope, slot) = unsafe { cached(origin, name) }?;
-    ((O::FOLLOWS && scope.store.is_newest(slot.view.get())) || origin.has_chosen(scope, slot.view.get()))
-        .then(|| deliver(scope, slot, present, absent))?
+    if (O::FOLLOWS && scope.store.is_newest(slot.view.get())) || origin.has_chosen(scope, slot.view.get()) {
+        deliver(scope, slot, present, absent)
+    } else {
+        None
+    }
 }
 
-/// Like [`with_fixed`], for an existing name while reads follow the newest revision, or that is released.
+/// Like [`with_chosen`], but only for a name that exists.
 #[inline(always)]
 pub fn with_newest(origin: &impl Origin, name: &Zval, present: impl FnOnce(&Zval)) -> Option<()> {
     // SAFETY: nothing that could change the scope runs before the callback returns.
@@ -198,8 +213,11 @@ pub fn with_newest(origin: &impl Origin, name: &Zval, present: impl FnOnce(&Zval
         present(value);
         Some(())
     };
-    (scope.store.is_newest(slot.view.get()) || origin.has_chosen(scope, slot.view.get()))
-        .then(|| deliver(scope, slot, present, || None))?
+    if scope.store.is_newest(slot.view.get()) || origin.has_chosen(scope, slot.view.get()) {
+        deliver(scope, slot, present, || None)
+    } else {
+        None
+    }
 }
 
 /// Sets the result of a getter with one or two arguments from a current slot, unless that needs the slow path.
@@ -220,7 +238,9 @@ fn answer<const TYPE: u32>(
     Some(())
 }
 
+/// The handler of `get()` and the typed getters.
 extern "C" fn get<O: Origin, const TYPE: u32>(frame: &mut ExecuteData, result: &mut Zval) {
+    /// The second try, for a slot that is not of the fixed view.
     #[inline(never)]
     extern "C" fn unless_fixed<O: Origin, const TYPE: u32>(
         frame: &mut ExecuteData,
@@ -229,7 +249,9 @@ extern "C" fn get<O: Origin, const TYPE: u32>(frame: &mut ExecuteData, result: &
         slot: *const c_void,
     ) {
         // SAFETY: `get` passes what it has found, and has run nothing since.
-        let (scope, slot) = unsafe { (&*scope.cast::<Scope>(), &*slot.cast::<Slot>()) };
+        let scope = unsafe { &*scope.cast::<Scope>() };
+        // SAFETY: the same holds.
+        let slot = unsafe { &*slot.cast::<Slot>() };
         let view = slot.view.get();
         let origin = origin::<O>(frame);
         let is_current = (O::FOLLOWS && scope.store.is_newest(view))
@@ -239,6 +261,7 @@ extern "C" fn get<O: Origin, const TYPE: u32>(frame: &mut ExecuteData, result: &
             read::<O, TYPE>(frame, result);
         }
     }
+
     let origin = origin::<O>(frame);
     if let [name] | [name, _] = arguments::of_frame(frame)
         // SAFETY: nothing that could change the scope runs before the result is set.
@@ -272,6 +295,7 @@ fn parse(frame: &mut ExecuteData, default_type: Option<u32>) -> Option<(&ZendStr
     }
 }
 
+/// The slow path of [`get`], which converts the arguments, reads the mirror if necessary, and throws.
 #[inline(never)]
 extern "C" fn read<O: Origin, const TYPE: u32>(frame: &mut ExecuteData, result: &mut Zval) {
     let origin = origin::<O>(frame);
@@ -280,12 +304,13 @@ extern "C" fn read<O: Origin, const TYPE: u32>(frame: &mut ExecuteData, result: 
     };
     boundary(|| {
         let reader = origin.reader()?;
-        let Found { value, key_length } = reader.read(name)?;
+        let ReadResult { value, key_length } = reader.read(name)?;
         let name = zval::bytes(name);
         let value = value
             .as_deref()
             .or(default)
             .ok_or_else(|| reader.not_found(name, key_length))?;
+
         if Type::allows(TYPE, value) || (value.is_null() && default.is_some_and(Zval::is_null)) {
             zval::copy(result, value);
         } else if TYPE == Type::FLOAT
@@ -335,6 +360,7 @@ extern "C" fn has<O: Origin>(frame: &mut ExecuteData, result: &mut Zval) {
         let (name, _) = parse(frame, None)?;
         boundary(|| Ok(origin.reader()?.read(name)?.value.is_some()))
     }
+
     let origin = origin::<O>(frame);
     let cached = match arguments::of_frame(frame) {
         [key] => with_fixed(origin, key, |_| Some(true), || Some(false)),

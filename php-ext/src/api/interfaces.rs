@@ -1,7 +1,8 @@
 //! The interfaces through which an application can use a fake in place of the extension.
 //!
-//! Their methods are made from the signatures of the classes, so the two cannot differ. A released interface never
-//! changes, because that would break the classes that implement it. New methods go into an interface that extends it.
+//! This file holds the tables that say which methods each interface has. Their signatures are copied from the classes,
+//! so the two cannot differ. A released interface never changes, because that would break the classes that implement it.
+//! New methods go into an interface that extends it.
 
 use std::iter::once;
 
@@ -127,25 +128,46 @@ const TRANSACTION_METHODS: [(&str, Option<Type>); 9] = [
 
 /// The classes must be complete, because the engine compares their signatures with those of the interfaces.
 pub fn register() -> Result<()> {
-    let reads: Signatures = || {
-        getters::signatures::<View>()
-            .into_iter()
-            .chain(flags::signatures::<View>())
-            .chain(methods::<View>())
-            .collect()
-    };
+    register_basic_interfaces()?;
+    register_extended_interfaces()?;
+    link_to_parents();
+    Ok(())
+}
+
+/// Returns the signatures of all methods that read.
+fn read_signatures() -> Vec<FunctionBuilder<'static>> {
+    getters::signatures::<View>()
+        .into_iter()
+        .chain(flags::signatures::<View>())
+        .chain(methods::<View>())
+        .collect()
+}
+
+/// Registers `ReaderInterface`, `ClientInterface`, and the interfaces that their methods return.
+fn register_basic_interfaces() -> Result<()> {
+    let reader_methods = READER_METHODS.map(|name| (name, None));
     getters::complete(interface::register(
         READER,
-        reads,
-        Some(&READER_METHODS.map(|name| (name, None))),
+        read_signatures,
+        Some(&reader_methods),
     )?);
     interface::register(LOCK, methods::<Lock>, None)?;
     interface::register(TRANSACTION, methods::<Transaction>, Some(&TRANSACTION_METHODS))?;
     interface::register(CLIENT, methods::<Client>, Some(&CLIENT_METHODS))?;
+    Ok(())
+}
+
+/// Registers the interfaces that extend the basic ones, or stand beside them.
+fn register_extended_interfaces() -> Result<()> {
     let added_reads = ["cacheKey", "flag", "flagDetails"].map(|name| (name, None));
-    flags::complete(interface::register(EXTENDED_READER, reads, Some(&added_reads))?);
+    flags::complete(interface::register(
+        EXTENDED_READER,
+        read_signatures,
+        Some(&added_reads),
+    )?);
     let client = interface::register(EXTENDED_CLIENT, methods::<Client>, Some(&EXTENDED_CLIENT_METHODS))?;
     client.widen_parameter("setSubject", 0, Id::SCALARS);
+
     interface::register(WATCH, methods::<Watch>, Some(&[("position", None)]))?;
     let subscription: Signatures = || {
         once(watch::stream_method())
@@ -153,13 +175,16 @@ pub fn register() -> Result<()> {
             .collect()
     };
     interface::register(SUBSCRIPTION, subscription, None)?;
+
     let latch = [("awaitLeadership", Some(nullable(LOCK))), ("close", None)];
     interface::register(LEADER_LATCH, methods::<LeaderLatch>, Some(&latch))?;
     interface::register(DOUBLE_BARRIER, methods::<DoubleBarrier>, None)?;
     interface::register(JOB, methods::<Job>, None)?;
     interface::register(SHARE, methods::<Share>, None)?;
+
     let services: Signatures = || services::raw_methods().chain(methods::<Services>()).collect();
     interface::register(SERVICES, services, Some(&SERVICES_METHODS))?;
+
     let value_watch: Signatures = || {
         once(value_watch::stream_method())
             .chain(methods::<ValueWatch>())
@@ -173,7 +198,13 @@ pub fn register() -> Result<()> {
         || vec![watch_value_signature()],
         Some(&watch_value),
     )?;
+
     interface::register(LOCK_RUNNER, methods::<Client>, Some(&[("withLock", None)]))?;
+    Ok(())
+}
+
+/// Lets each interface extend its parents, and each class implement its interfaces.
+fn link_to_parents() {
     // The engine checks return types at once, so each type comes before those whose methods return it.
     for (class, parent) in [
         (CLIENT, READER),
@@ -201,7 +232,6 @@ pub fn register() -> Result<()> {
     ] {
         interface::implement(Class::named(class), Class::named(parent));
     }
-    Ok(())
 }
 
 const fn nullable(class: &'static str) -> Type {

@@ -1,4 +1,4 @@
-//! Protected prefixes.
+//! The PHP methods for protected prefixes, below which keys change only through a reviewed change set.
 
 use bytes::Bytes;
 use cfgstore_client::ProtectionRule;
@@ -18,6 +18,7 @@ data_class! {
     }
 }
 
+/// Protects a prefix below the client's own, or replaces its rule.
 pub fn set(
     session: &Session,
     prefix: &[u8],

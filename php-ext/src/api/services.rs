@@ -67,7 +67,8 @@ fn this<'a>(frame: &ExecuteData) -> &'a Services {
     unsafe { class::native(frame.This.value.obj) }
 }
 
-/// ext-php-rs would make the nullable reason optional, and a call without it would then end the maintenance.
+/// The raw handler of `maintain()`. ext-php-rs would make the nullable reason optional, and a call without it would then
+/// end the maintenance.
 extern "C" fn maintain(frame: &mut ExecuteData, _result: &mut Zval) {
     let services = this(frame);
     if let Some([id, reason]) = arguments::counted(frame, 2, 2)
@@ -75,7 +76,8 @@ extern "C" fn maintain(frame: &mut ExecuteData, _result: &mut Zval) {
         && let Some(Nullable(reason)) = Nullable::<&[u8]>::from_zval_mut(reason)
     {
         boundary(|| {
-            let (id, reason) = (text("id", id.0)?, reason.map(String::from_utf8_lossy));
+            let id = text("id", id.0)?;
+            let reason = reason.map(String::from_utf8_lossy);
             services
                 .change(async |client| client.maintain_service(id, reason.as_deref()).await)
                 .map(drop)
@@ -124,10 +126,13 @@ impl Services {
 
     fn session(&self) -> Result<&Session> {
         let message = r"The Cfgstore\Services was not created by Cfgstore\Client::services()";
-        (self.session.as_ref()).ok_or_else(|| Failure::of_class("Error", message))
+        self.session
+            .as_ref()
+            .ok_or_else(|| Failure::of_class("Error", message))
     }
 
-    /// The agent answers once its mirror shows the change, so later reads only have to leave their revision.
+    /// Makes a call that changes an instance of this host, and returns the instance's id. The agent answers once its
+    /// mirror shows the change, so later reads only have to leave the revision at which they are fixed.
     fn change(&self, call: impl AsyncFnOnce(Client) -> ClientResult<ServiceChange>) -> Result<String> {
         let session = self.session()?;
         let ServiceChange { id, pending } = session.ask_agent(call)?;
@@ -192,12 +197,11 @@ impl Services {
         checkId: Optional<&[u8]>,
     ) -> Return {
         method(|| {
-            let (id, check) = (text("id", id.0)?, text("checkId", checkId.0)?);
+            let id = text("id", id.0)?;
+            let check = text("checkId", checkId.0)?;
+            let status = health(text("status", status.0)?)?;
             // A note is often the output of something else, and must not make a heartbeat fail.
-            let (status, note) = (
-                health(text("status", status.0)?)?,
-                String::from_utf8_lossy(note.0),
-            );
+            let note = String::from_utf8_lossy(note.0);
             self.change(async |client| client.service_heartbeat(id, check, status, &note).await)
                 .map(drop)
         })

@@ -1,6 +1,7 @@
-//! `Cfgstore\ValueWatch`, an iterator over the values of one name.
+//! The PHP class `Cfgstore\ValueWatch`, an iterator that yields the present value of one name, and then each new one.
 //!
-//! It reads through a [`Store`] of its own, so it never moves the view of a request.
+//! [`cfgstore_local::ValueWatch`] does the watching. It reads through a [`Store`] of its own, so it never moves the
+//! revision at which a request reads.
 
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
@@ -9,7 +10,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use cfgstore_client::blocking::{Client, Mode};
 use cfgstore_client::{ErrorKind, Options, StoreRevision};
-use cfgstore_local::{ReadOptions, Reading, Store};
+use cfgstore_local::{ReadOptions, Store, ValueReading};
 use ext_php_rs::args::Arg;
 use ext_php_rs::builders::{ClassBuilder, FunctionBuilder};
 use ext_php_rs::class::RegisteredClass;
@@ -46,17 +47,18 @@ pub enum Missing {
 #[derive(Default)]
 pub struct ValueWatch {
     /// `None` if a client did not create the object.
-    open: Option<Box<Open>>,
+    open: Option<Box<OpenWatch>>,
 }
 
-struct Open {
+struct OpenWatch {
     watch: cfgstore_local::ValueWatch,
     session: Session,
     /// The duration of each loop in seconds.
     timeout: Option<f64>,
     deadline: Cell<Option<Instant>>,
     /// The value of the loop's present turn.
-    current: RefCell<Option<Arc<Reading>>>,
+    current: RefCell<Option<Arc<ValueReading>>>,
+    /// The revision that [`OpenWatch::record`] has last passed on.
     recorded: Cell<Option<StoreRevision>>,
 }
 
@@ -113,7 +115,7 @@ pub fn open(frame: &mut ExecuteData, result: &mut Zval, session: impl FnOnce() -
             _ => None,
         };
 
-        let open = Open::new(session()?, name, default_json, timeout)?;
+        let open = OpenWatch::new(session()?, name, default_json, timeout)?;
         let object = Object::new(ValueWatch {
             open: Some(Box::new(open)),
         })?;
@@ -143,9 +145,15 @@ fn is_plain_json(value: &Zval, depth: usize) -> bool {
     Type::allows(Type::NULL | Type::BOOL | Type::INT, value) || value.double().is_some_and(f64::is_finite)
 }
 
-impl Open {
-    fn new(session: Session, name: &[u8], default_json: Option<Bytes>, timeout: Option<f64>) -> Result<Open> {
-        let (scope, settings) = (&session.scope, &globals().settings);
+impl OpenWatch {
+    fn new(
+        session: Session,
+        name: &[u8],
+        default_json: Option<Bytes>,
+        timeout: Option<f64>,
+    ) -> Result<OpenWatch> {
+        let scope = &session.scope;
+        let settings = &globals().settings;
         let options = Options {
             prefix: scope.prefix().to_vec(),
             call_timeout: session.timeout,
@@ -160,7 +168,7 @@ impl Open {
         };
         let store = Store::new(Client::new(options, Mode::NoThread)?, reads, ())?;
 
-        Ok(Open {
+        Ok(OpenWatch {
             watch: store.watch_value(name, default_json)?,
             session,
             timeout,
@@ -175,8 +183,8 @@ impl Open {
     fn wait(
         &self,
         deadline: Option<Instant>,
-        take: fn(&cfgstore_local::ValueWatch) -> Option<Arc<Reading>>,
-    ) -> Result<Option<Arc<Reading>>> {
+        take: fn(&cfgstore_local::ValueWatch) -> Option<Arc<ValueReading>>,
+    ) -> Result<Option<Arc<ValueReading>>> {
         loop {
             let left = deadline.map_or(Duration::MAX, |deadline| {
                 deadline.saturating_duration_since(Instant::now())
@@ -197,8 +205,9 @@ impl Open {
         }
     }
 
-    /// Makes the script's later reads at least as new as a reading. An old one says nothing about today's store.
-    fn record(&self, reading: &Reading) {
+    /// Makes the script's later reads at least as new as a reading. Each reading counts only once, because an old one
+    /// says nothing about the present store.
+    fn record(&self, reading: &ValueReading) {
         let read_at = reading.revision();
         if self.recorded.replace(Some(read_at)) != Some(read_at) {
             self.session.scope.store.record_value(read_at);
@@ -215,7 +224,8 @@ impl Open {
         Ok(())
     }
 
-    fn check(&self, reading: &Reading) -> Result {
+    /// Fails if `get()` would: for a value that cannot be read, and for a missing one without a default.
+    fn check(&self, reading: &ValueReading) -> Result {
         if reading.value.clone()?.is_some() || own_default().is_some() {
             return Ok(());
         }
@@ -232,7 +242,7 @@ impl Open {
         Err(Failure::new(ErrorKind::NotFound, message))
     }
 
-    fn decode(&self, reading: &Reading) -> Result<Shared> {
+    fn decode(&self, reading: &ValueReading) -> Result<Shared> {
         self.check(reading)?;
         let decode = |bytes: &Bytes| convert::<Stored>(&Stored::Bytes(bytes.clone())).map(Shared::new);
 
@@ -255,7 +265,7 @@ fn own_default() -> Option<Shared> {
 }
 
 impl ValueWatch {
-    fn opened(&self) -> Result<&Open> {
+    fn opened(&self) -> Result<&OpenWatch> {
         let message = r"The Cfgstore\ValueWatch was not created by Cfgstore\Client::watchValue()";
         self.open
             .as_deref()

@@ -1,4 +1,6 @@
-//! `Cfgstore\View`, which reads one revision.
+//! The PHP class `Cfgstore\View`, whose reads all see one revision of the store for as long as the object lives.
+//!
+//! It shares the raw [getters](super::getters) with `Cfgstore\Client`, and tells them through [`Origin`] where to read.
 
 use bytes::Bytes;
 use ext_php_rs::builders::ClassBuilder;

@@ -1,6 +1,8 @@
-//! Builds [immutable values](../../c/value.c) in one block of memory.
+//! Builds [immutable PHP values](../../c/value.c) in one block of memory.
 //!
-//! A [`Plan`] lists the parts of a value and knows their size, so the caller can choose the memory before it is filled.
+//! PHP counts no references to an immutable string or array, so such a value can outlive a request, and processes can
+//! share it. A [`Plan`] first lists the parts of a value and adds up their size. The caller then chooses the memory, and
+//! [`Plan::place`] fills it.
 
 use std::fmt;
 use std::hash::BuildHasher;
@@ -22,23 +24,19 @@ const RECENT_STRINGS: usize = 1 << u8::BITS;
 enum Part {
     /// The type and the content of a value that needs no memory of the block.
     Ready(u32, ffi::zend_value),
-    /// The next bytes of the plan's text.
-    String {
-        length: usize,
-        recent: u8,
-    },
+    /// A string, which is the next `length` bytes of the plan's text. `recent` is its place among the recent strings.
+    String { length: usize, recent: u8 },
     /// The last string with this place among the recent ones.
     Repeated(u8),
-    Table {
-        elements: u32,
-        is_list: bool,
-    },
+    /// An array that is not empty.
+    Table { elements: u32, is_list: bool },
 }
 
 /// A value that is ready to be placed.
 pub struct Plan {
     parts: Vec<Part>,
     text: Vec<u8>,
+    /// Where each recent string is in `text`, by its hash.
     recent: [Option<Range<usize>>; RECENT_STRINGS],
     is_utf8: bool,
     size_bytes: usize,
@@ -61,7 +59,7 @@ impl Plan {
     pub fn of_json(bytes: &[u8]) -> Option<Plan> {
         let mut reader = serde_json::Deserializer::from_str(str::from_utf8(bytes).ok()?);
         let mut plan = Plan::new(true);
-        // Growing them step by step would copy and fault in much more.
+        // Growing these vectors step by step would copy and fault in much more memory.
         plan.parts.reserve(bytes.len() / 6);
         plan.text.reserve(bytes.len());
         plan.deserialize(&mut reader).and_then(|()| reader.end()).ok()?;
@@ -119,14 +117,16 @@ impl Plan {
         self.size_bytes += sys::cfg_string_size(length);
     }
 
-    /// Calls `add_element` until it returns false.
+    /// Adds an array, and calls `add_element` until that returns false.
     fn add_table<E>(
         &mut self,
         is_list: bool,
         mut add_element: impl FnMut(&mut Plan) -> Result<bool, E>,
     ) -> Result<(), E> {
-        let (position, mut elements) = (self.parts.len(), 0);
+        // The number of elements is known only at the end, so an empty array holds the place until then.
+        let position = self.parts.len();
         self.add_ready(&ManuallyDrop::new(zval::empty_array()));
+        let mut elements = 0;
         while add_element(self)? {
             elements += 1;
         }
@@ -141,7 +141,8 @@ impl Plan {
         match (zval::as_string(value), zval::as_array(value)) {
             (Some(string), _) if zval::is_refcounted(value) => self.add_string(zval::bytes(string)),
             (_, Some(array)) if zval::is_refcounted(value) => {
-                let (is_list, mut entries) = (sys::cfg_is_list(array), zval::keyed_entries(array));
+                let is_list = sys::cfg_is_list(array);
+                let mut entries = zval::keyed_entries(array);
                 let Ok(()) = self.add_table::<std::convert::Infallible>(is_list, |plan| {
                     let Some((key, element)) = entries.next() else {
                         return Ok(false);
@@ -224,11 +225,13 @@ impl<'de> Visitor<'de> for &mut Plan {
     }
 }
 
+/// Writes the parts of a plan into memory, one after the other.
 struct Placer<'a> {
     parts: std::slice::Iter<'a, Part>,
     text: &'a [u8],
     recent: [ManuallyDrop<Zval>; RECENT_STRINGS],
     is_utf8: bool,
+    /// The first free byte.
     at: *mut u8,
 }
 
@@ -244,10 +247,14 @@ impl Placer<'_> {
     #[inline(always)]
     unsafe fn place_next(&mut self, value: &mut Zval) {
         match *self.parts.next().expect("a table has all its elements") {
-            Part::Ready(kind, content) => (value.u1.type_info, value.value) = (kind, content),
+            Part::Ready(kind, content) => {
+                value.u1.type_info = kind;
+                value.value = content;
+            }
             Part::Repeated(recent) => zval::copy(value, &self.recent[usize::from(recent)]),
             Part::String { length, recent } => {
-                let (bytes, string) = (self.text.as_ptr(), self.take(sys::cfg_string_size(length)));
+                let bytes = self.text.as_ptr();
+                let string = self.take(sys::cfg_string_size(length));
                 self.text = &self.text[length..];
                 // SAFETY: the text had `length` bytes, and the string has the memory that it needs.
                 unsafe { sys::cfg_place_string(value, string, bytes, length, self.is_utf8) };

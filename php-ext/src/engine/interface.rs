@@ -1,4 +1,5 @@
-//! Registers interfaces with the signatures of existing methods. Everything here needs the module to be starting.
+//! Registers PHP interfaces with the signatures of existing methods. Everything here may run only while PHP starts the
+//! extension.
 
 use std::ffi::CString;
 
@@ -23,33 +24,18 @@ pub fn register(
     signatures: Signatures,
     selection: Option<&[(&str, Option<Type>)]>,
 ) -> Result<Class> {
-    let mut methods = Vec::new();
-    for (method, copy) in signatures().into_iter().zip(signatures()) {
-        let Some(selection) = selection else {
-            methods.push(method);
-            continue;
-        };
-        // A builder tells its name only by being built.
-        // SAFETY: `build` has made the name with `CString::into_raw`.
-        let name = unsafe { CString::from_raw(copy.build()?.0.fname.cast_mut()) };
-        match selection
-            .iter()
-            .find(|(selected, _)| selected.as_bytes() == name.as_bytes())
-        {
-            Some((_, Some(returned))) => {
-                methods.push(method.returns(returned.data_type(), false, returned.mask & Type::NULL != 0));
-            }
-            Some((_, None)) => methods.push(method),
-            None => {}
-        }
-    }
+    let methods = match selection {
+        Some(selection) => select(signatures, selection)?,
+        None => signatures(),
+    };
     let interface = Class::register(name, ClassFlags::Interface, |builder| {
         let flags = MethodFlags::Public | MethodFlags::Abstract;
         methods
             .into_iter()
             .fold(builder, |builder, method| builder.method(method, flags))
     })?;
-    // A selection that changes return types means `object` where it says so.
+
+    // If the selection changes return types, an `object` in it is meant, and must not become `static`.
     let keeps_types = selection
         .into_iter()
         .flatten()
@@ -64,7 +50,32 @@ pub fn register(
     Ok(interface)
 }
 
-/// Reflection can bind an abstract method to any object of the interface, which the class's handler must not see.
+/// Returns the methods that `selection` names, with the return types that it gives them.
+fn select(
+    signatures: Signatures,
+    selection: &[(&str, Option<Type>)],
+) -> Result<Vec<FunctionBuilder<'static>>> {
+    let mut methods = Vec::new();
+    for (method, copy) in signatures().into_iter().zip(signatures()) {
+        // A builder tells its name only by being built, which uses up the copy.
+        // SAFETY: `build` has made the name with `CString::into_raw`.
+        let name = unsafe { CString::from_raw(copy.build()?.0.fname.cast_mut()) };
+        match selection
+            .iter()
+            .find(|(selected, _)| selected.as_bytes() == name.as_bytes())
+        {
+            Some((_, Some(returned))) => {
+                methods.push(method.returns(returned.data_type(), false, returned.mask & Type::NULL != 0));
+            }
+            Some((_, None)) => methods.push(method),
+            None => {}
+        }
+    }
+    Ok(methods)
+}
+
+/// The handler of every method of an interface. Reflection can bind an abstract method to any object of the interface,
+/// and the handler of the class from which the method was copied must not see such an object.
 extern "C" fn refuse(_: *mut ExecuteData, _: *mut Zval) {
     boundary::<()>(|| Err(Failure::of_class("Error", "Cannot call an abstract method")));
 }

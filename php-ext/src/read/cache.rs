@@ -1,7 +1,8 @@
-//! The decoded values of a store, by their full keys. All its scopes share them.
+//! The cache of the PHP values that a process has decoded from one store, by their full keys.
 //!
-//! A read replaces only the value of its own key, and nobody reads an expired key again. So a *sweep* drops the values
-//! of keys that are gone or have changed.
+//! All scopes (key prefixes) of the store share it, so a value is decoded only once until its key changes. A read
+//! replaces only the value of its own key, and nobody reads an expired key again. So from time to time, a *sweep* drops
+//! the values of keys that are gone or have changed.
 
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
@@ -18,7 +19,8 @@ use super::value::Value;
 use super::version::Version;
 use crate::module::globals;
 
-/// One release gives a key one other value. Merged layers, of which three are in different releases, give it seven.
+/// The most values that one key has at a time. A gradual release gives it a second one. Three merged layers that are in
+/// different releases give it eight.
 const MAX_VERSIONS: usize = 8;
 /// A sweep is due once this many bytes were decoded, or after its pause.
 const MAX_DECODED_BYTES: u64 = 8 << 20;
@@ -35,9 +37,9 @@ const ITEM_BYTES: usize = 200;
 
 /// What a value is made of: an entry, or several if layers are merged.
 #[derive(Clone, Copy)]
-pub struct Source<'a> {
+pub struct ValueSource<'a> {
     pub entries: &'a [Entry<'a>],
-    /// For a flag, which is compiled with its name: the length of that.
+    /// For a feature flag, the length of its name, which is compiled into it. Other values have `None`.
     pub flag_name_length: Option<usize>,
 }
 
@@ -51,7 +53,7 @@ pub struct Decoded {
 }
 
 impl Decoded {
-    pub fn new(source: Source, version: Version, value: Value) -> Decoded {
+    pub fn new(source: ValueSource, version: Version, value: Value) -> Decoded {
         Decoded {
             value,
             keys: source.entries.iter().map(|entry| entry.key.into()).collect(),
@@ -61,9 +63,14 @@ impl Decoded {
         }
     }
 
-    pub fn is_of(&self, snapshot: &Snapshot, source: Source) -> bool {
+    /// Returns whether decoding `source` would give this value.
+    pub fn is_of(&self, snapshot: &Snapshot, source: ValueSource) -> bool {
         self.flag_name_length == source.flag_name_length
-            && (self.keys.iter().map(|key| &key[..])).eq(source.entries.iter().map(|entry| entry.key))
+            && self
+                .keys
+                .iter()
+                .map(|key| &key[..])
+                .eq(source.entries.iter().map(|entry| entry.key))
             && self.version.is_of(snapshot, source.entries)
     }
 
@@ -85,7 +92,7 @@ pub fn is_stored(snapshot: &Snapshot, key: &[u8], revision: i64) -> bool {
     has(key) || has(&[CANARY_PREFIX, key].concat())
 }
 
-/// The cache's reference to a value.
+/// The cache's reference to a value. Dropping it marks the value as given up.
 struct Kept(Rc<Decoded>);
 
 impl Drop for Kept {
@@ -101,8 +108,9 @@ pub struct Load {
     pub bytes: usize,
 }
 
+/// The view and the count of decoded bytes at the last sweep, and the end of its pause.
 #[derive(Clone, Copy, Default)]
-struct Sweep {
+struct LastSweep {
     view: u64,
     decoded_bytes: u64,
     next_ms: u64,
@@ -113,11 +121,11 @@ pub struct Cache {
     pub changes: RefCell<Changes>,
     /// By the hash of the keys, with the newest version last.
     values: RefCell<HashMap<u64, Vec<Kept>, FixedState>>,
-    last_sweep: Cell<Sweep>,
+    last_sweep: Cell<LastSweep>,
 }
 
 impl Cache {
-    pub fn get(&self, snapshot: &Snapshot, source: Source) -> Option<Rc<Decoded>> {
+    pub fn get(&self, snapshot: &Snapshot, source: ValueSource) -> Option<Rc<Decoded>> {
         let values = self.values.borrow();
         let mut versions = values.get(&hash(source))?.iter();
         versions
@@ -125,8 +133,9 @@ impl Cache {
             .map(|kept| kept.0.clone())
     }
 
-    /// Replaces the value of its keys. During a release, the other group still needs the previous one.
-    pub fn insert(&self, source: Source, decoded: Rc<Decoded>, is_released: bool) {
+    /// Replaces the value of a source's keys. During a gradual release, earlier values stay, because the requests of the
+    /// other group still need them.
+    pub fn insert(&self, source: ValueSource, decoded: Rc<Decoded>, is_released: bool) {
         let mut values = self.values.borrow_mut();
         let versions = values
             .entry(hash(source))
@@ -136,6 +145,7 @@ impl Cache {
         versions.push(Kept(decoded));
     }
 
+    /// Drops the values that live in the memory of the request.
     pub fn drop_request_values(&self) {
         self.retain(|decoded| !decoded.value.has_request_values());
     }
@@ -151,15 +161,16 @@ impl Cache {
         self.retain(|decoded| Rc::strong_count(decoded) > 1);
     }
 
-    /// Runs whenever the store has looked for a newer view. `snapshot` is that of its view.
+    /// Sweeps if that is due. It runs whenever the store has looked for a newer view. `snapshot` is that of its view.
     pub fn follow(&self, store: &Store, snapshot: &Snapshot, now_ms: u64) {
-        let (view, last) = (store.view(), self.last_sweep.get());
+        let view = store.view();
+        let last = self.last_sweep.get();
         let decoded_bytes = globals().registry.decoded_bytes.get();
         if last.view != view
             && (now_ms >= last.next_ms || decoded_bytes - last.decoded_bytes >= MAX_DECODED_BYTES)
         {
             let items = self.sweep(store, snapshot, last.view);
-            self.last_sweep.set(Sweep {
+            self.last_sweep.set(LastSweep {
                 view,
                 decoded_bytes,
                 next_ms: now_ms + MIN_PAUSE_MS + items as u64 / ITEMS_PER_PAUSE_MS,
@@ -167,7 +178,8 @@ impl Cache {
         }
     }
 
-    /// Returns the number of values and slots that it found in use.
+    /// Drops what is outdated and, if the cache is still large, what has not been read since `last_view`. Returns the
+    /// number of values and slots that were not outdated.
     #[cold]
     fn sweep(&self, store: &Store, snapshot: &Snapshot, last_view: u64) -> usize {
         let registry = &globals().registry;
@@ -180,6 +192,7 @@ impl Cache {
         load.items
     }
 
+    /// Keeps the values that `keep` accepts, and returns their load.
     fn retain(&self, keep: impl Fn(&Rc<Decoded>) -> bool) -> Load {
         let mut load = Load::default();
         self.values.borrow_mut().retain(|_, versions| {
@@ -192,12 +205,11 @@ impl Cache {
     }
 }
 
-fn hash(source: Source) -> u64 {
+fn hash(source: ValueSource) -> u64 {
     let mut hasher = FixedState::default().build_hasher();
     source.flag_name_length.hash(&mut hasher);
-    source
-        .entries
-        .iter()
-        .for_each(|entry| entry.key.hash(&mut hasher));
+    for entry in source.entries {
+        entry.key.hash(&mut hasher);
+    }
     hasher.finish()
 }

@@ -1,5 +1,7 @@
-//! The keys that have changed in a store's latest views. Whatever depends on none of them is still current, so a
-//! write does not make a process look up all its keys again.
+//! Remembers which keys have changed in a store's latest views (the snapshots that it has read, numbered in order).
+//!
+//! A cached value that depends on none of these keys is still current, so a write does not make a process look up all
+//! its keys again.
 
 use std::collections::VecDeque;
 
@@ -10,7 +12,7 @@ const MAX_KEYS: usize = 512;
 
 #[derive(Default)]
 pub struct Changes {
-    /// The newest view, and its generation.
+    /// The number of the newest view, and the mirror's name for its generation.
     view: u64,
     mark: Option<Mark>,
     /// All changes after this view are known.
@@ -20,7 +22,7 @@ pub struct Changes {
 }
 
 impl Changes {
-    /// Moves to a view of the store.
+    /// Moves to a newer view of the store, and records the keys that have changed on the way.
     #[inline(always)]
     pub fn follow(&mut self, view: u64, changed: &Changed) {
         if view == self.view {
@@ -33,9 +35,10 @@ impl Changes {
         };
         for key in keys {
             if self.keys.len() == MAX_KEYS {
-                self.known_since = self.keys.pop_front().map_or(view, |oldest| oldest.0);
+                self.known_since = self.keys.pop_front().map_or(view, |(oldest_view, _)| oldest_view);
             }
-            // A release changes what other keys stand for.
+            // Give up if this view alone has too many changes, or if a gradual release has changed, which gives other
+            // keys other values.
             if self.known_since == view || is_record(key) {
                 return self.forget();
             }
@@ -58,11 +61,13 @@ impl Changes {
     }
 
     /// Returns the oldest view, from `oldest` on, after which no key that `matters` can have changed. It examines at
-    /// most `limit` changes.
+    /// most `limit` changes, newest first, and assumes that the next one matters.
     pub fn unchanged_since(&self, oldest: u64, limit: usize, matters: impl Fn(&[u8]) -> bool) -> u64 {
         let later = self.keys.iter().rev().take_while(|(view, _)| *view > oldest);
-        let mut views = (0..).zip(later);
-        let last = views.find(|(count, (_, key))| *count == limit || matters(key));
-        last.map_or(oldest.max(self.known_since), |(_, (view, _))| *view)
+        let mut numbered = (0..).zip(later);
+        match numbered.find(|(examined, (_, key))| *examined == limit || matters(key)) {
+            Some((_, (changed_in, _))) => *changed_in,
+            None => oldest.max(self.known_since),
+        }
     }
 }

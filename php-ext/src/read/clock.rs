@@ -1,4 +1,4 @@
-//! The clocks of the read path.
+//! The clocks of the read path. A cached read takes only nanoseconds, so these are the cheapest that the kernel offers.
 
 use std::ffi::c_void;
 use std::mem::MaybeUninit;
@@ -7,18 +7,20 @@ use std::sync::atomic::{AtomicPtr, Ordering};
 
 type Time = unsafe extern "C" fn(*mut i64) -> i64;
 
+/// The function behind [`wall_second`]. [`find_clock`] replaces it with a faster one if it can.
 static TIME: AtomicPtr<c_void> = AtomicPtr::new(coarse_time as Time as *mut c_void);
 
-/// ARM's vDSO has no `time`, and that of musl reads the precise clock, which costs as much as a read.
+/// Stands in for `time`. ARM's vDSO lacks that, and musl's version reads the precise clock, which costs as much as a read.
 extern "C" fn coarse_time(_: *mut i64) -> i64 {
     read_clock(libc::CLOCK_REALTIME_COARSE).tv_sec
 }
 
 /// Takes `time` from the kernel's vDSO, if it is there. A tool such as libfaketime can stop that of libc.
 pub fn find_clock() {
-    let name = match cfg!(target_env = "musl") {
-        true => c"linux-gate.so.1",
-        false => c"linux-vdso.so.1",
+    let name = if cfg!(target_env = "musl") {
+        c"linux-gate.so.1"
+    } else {
+        c"linux-vdso.so.1"
     };
     // SAFETY: both names are C strings, and nothing is loaded. The vDSO stays mapped for the life of the process.
     unsafe {

@@ -1,4 +1,7 @@
-//! The part of a [`Reader`] that finds the entries of a declared environment, whatever the scope's prefix.
+//! The part of a [`Reader`] that finds the variables of an environment, whatever the prefix of the reader's scope.
+//!
+//! Each variable is a key below the environment's *folder*. During a gradual release, a request in the canary group
+//! reads the release's proposed values (its candidates) in place of the stored ones.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +10,7 @@ use cfgstore_local::{environment, from_mirror};
 use cfgstore_mirror::Entry;
 
 use super::Reader;
-use super::reader::Content;
+use super::reader::ViewContent;
 use crate::failure::Result;
 
 impl Reader {
@@ -19,8 +22,11 @@ impl Reader {
         };
         let steps = choice.steps.below(&*self.snapshot()?, [folder.as_bytes()]);
         let steps = steps.map_err(|error| from_mirror(&error))?;
+        if steps.is_empty() {
+            return Ok(None);
+        }
         let chosen = steps.iter().filter(|step| choice.group(step) == Group::Canary);
-        Ok((!steps.is_empty()).then(|| chosen.map(|step| step.id).collect()))
+        Ok(Some(chosen.map(|step| step.id).collect()))
     }
 
     /// Returns whether nothing below `folder` has changed since a view. This does not touch the mirror.
@@ -30,15 +36,15 @@ impl Reader {
 
     /// Passes the entries that the request reads to `body`, in key order.
     pub fn with_folder<T>(&self, folder: &str, body: impl FnOnce(&[Entry]) -> Result<T>) -> Result<T> {
-        let Content { snapshot, choice } = self.content()?;
+        let ViewContent { snapshot, choice } = self.content()?;
         let stored = environment::entries(&snapshot, folder)?;
         let Some(choice) = choice else {
             return body(&stored);
         };
-        let mut entries = BTreeMap::from_iter(stored.into_iter().map(|it| (it.key, it)));
+        let mut entries = BTreeMap::from_iter(stored.into_iter().map(|entry| (entry.key, entry)));
         for candidate in choice.candidates(&snapshot, folder.as_bytes())? {
             let chosen = choice.choose(&candidate, entries.remove(candidate.key));
-            entries.extend(chosen.map(|it| (it.key, it)));
+            entries.extend(chosen.map(|entry| (entry.key, entry)));
         }
         body(&Vec::from_iter(entries.into_values()))
     }

@@ -1,4 +1,7 @@
-//! A compiled flag with its variants as PHP values, and PHP's values as its context.
+//! Connects the evaluation of feature flags to PHP's values.
+//!
+//! A [`CompiledFlag`] keeps each of a flag's possible results (its variants) as a ready PHP value. [`Attribute`] lets the
+//! flag's rules read the context that the script has passed, without converting it first.
 
 use cfgstore_local::flags::{Context, Fault, Flag, Kind, MAX_CONTEXT_BYTES, Outcome, Shape};
 use ext_php_rs::ffi;
@@ -28,10 +31,9 @@ impl CompiledFlag {
         };
         if compiled.flag.as_ref().is_ok_and(Flag::is_constant) {
             let outcome = compiled.evaluate(&Zval::new(), &Zval::new(), |_| None);
-            compiled.constant = outcome
-                .fault()
-                .is_none()
-                .then(|| outcome.variant.map(|variant| variant.index));
+            if outcome.fault().is_none() {
+                compiled.constant = Some(outcome.variant.map(|variant| variant.index));
+            }
         }
         Ok(compiled)
     }
@@ -50,7 +52,8 @@ impl CompiledFlag {
         (kind(value) == kind(default) || default.is_null()).then_some(value)
     }
 
-    /// This runs no PHP code, and takes no request memory. `string_of` converts the objects that are not enums.
+    /// Evaluates the flag. This runs no PHP code, and takes no request memory. `string_of` converts the objects in the
+    /// context that are not enums.
     #[inline]
     pub fn evaluate<'a>(
         &self,
@@ -61,7 +64,10 @@ impl CompiledFlag {
         match &self.flag {
             Ok(flag) => flag.evaluate(
                 kind(default),
-                Attribute(context, string_of),
+                Attribute {
+                    value: context,
+                    string_of,
+                },
                 cfgstore_os::now_unix_ms,
             ),
             Err(fault) => fault.clone().into(),
@@ -94,42 +100,50 @@ fn kind(value: &Zval) -> Kind {
     }
 }
 
-/// The properties of an object are refused, because reading them could run PHP code.
-struct Attribute<'a, F>(&'a Zval, F);
+/// A flag's context, or a value inside it. The properties of an object are refused, because reading them could run PHP
+/// code.
+struct Attribute<'a, F> {
+    value: &'a Zval,
+    string_of: F,
+}
 
 impl<'a, F: Fn(&Zval) -> Option<&'a [u8]> + Copy> Context<'a> for Attribute<'a, F> {
     #[inline]
     fn member(&self, name: &str) -> Option<Self> {
-        Some(Attribute(
-            zval::find(zval::as_array(self.0)?, name.as_bytes())?.dereference(),
-            self.1,
-        ))
+        let member = zval::find(zval::as_array(self.value)?, name.as_bytes())?;
+        Some(Attribute {
+            value: member.dereference(),
+            ..*self
+        })
     }
 
     fn is_foreign(&self) -> bool {
-        zval::type_of(self.0) > ffi::IS_ARRAY
+        zval::type_of(self.value) > ffi::IS_ARRAY
     }
 
     #[inline]
     fn shape(&self) -> Shape<'a, impl Iterator<Item = Self>> {
-        let value = match self.is_foreign() {
-            true => sys::cfg_enum_value(self.0).unwrap_or(self.0),
-            false => self.0,
+        let value = if self.is_foreign() {
+            sys::cfg_enum_value(self.value).unwrap_or(self.value)
+        } else {
+            self.value
         };
         if let Some(text) = zval::as_string(value) {
             return Shape::Text(zval::bytes(text).into());
         }
         match zval::as_array(value) {
-            // The test for a list may visit every item, and so many exceed the limit anyway.
+            // The test for a list may visit every item. An array that is this long exceeds the limit anyway.
             Some(array) if array.len() > MAX_CONTEXT_BYTES / 16 || sys::cfg_is_list(array) => {
-                Shape::List(zval::entries(array).map(|(_, item)| Attribute(item, self.1)))
+                Shape::List(zval::entries(array).map(|(_, item)| Attribute { value: item, ..*self }))
             }
             Some(_) => Shape::Object,
             None if value.is_null() => Shape::Null,
-            None => (value.long().map(Shape::Int))
+            None => value
+                .long()
+                .map(Shape::Int)
                 .or_else(|| value.bool().map(Shape::Bool))
                 .or_else(|| value.double().map(Shape::Float))
-                .or_else(|| self.1(value).map(|text| Shape::Text(text.into())))
+                .or_else(|| (self.string_of)(value).map(|text| Shape::Text(text.into())))
                 .unwrap_or(Shape::Other),
         }
     }

@@ -1,4 +1,7 @@
-//! A scope at a view that never moves.
+//! The state behind PHP's `Cfgstore\View`: a scope (a key prefix with its cached values) at one snapshot of the store.
+//!
+//! The store's own view moves on with each change, but this one never does. While both are the same, they share their
+//! cached slots. Afterwards this one gets slots of its own.
 
 use std::cell::OnceCell;
 use std::rc::Rc;
@@ -18,10 +21,12 @@ pub struct Frozen {
     pub scope: Rc<Scope>,
     view: u64,
     snapshot: Arc<Snapshot>,
-    /// It has the lots of the request that took the view.
+    /// The groups in gradual releases of the request that took the view.
     choice: Option<Rc<Choice>>,
+    /// The stamp of `choice`, or [`NO_VIEW`].
     stamp: u64,
-    /// Copied from the snapshot, which keeps the word mapped, so that the fast path is short.
+    /// The mirror's word that says which generations are withdrawn, and the snapshot's generation. They are copied from
+    /// the snapshot, which keeps the word mapped, so that the fast path is short.
     validity: (*const AtomicU64, u64),
     /// The slots for later reads, which must not replace the newer values of the store's view.
     left_behind: OnceCell<Rc<Scope>>,
@@ -31,9 +36,11 @@ impl Frozen {
     /// Keeps the view that the scope's reads see now.
     pub fn new(mut scope: Rc<Scope>) -> Result<Frozen> {
         scope.store.ensure_view()?;
-        let (snapshot, choice) = (scope.store.snapshot()?, scope.store.choice());
+        let snapshot = scope.store.snapshot()?;
+        let choice = scope.store.choice();
         if choice.as_ref().is_some_and(|choice| choice.steps.has_ended()) {
-            // Later requests at the same view fill the scope's slots without knowing of that release.
+            // The request still reads the values of a release that has ended. Later requests at the same view fill the
+            // scope's slots without knowing of that release, so this view needs a scope of its own.
             scope = Rc::new(Scope::new(scope.store.clone(), scope.layers.clone(), false));
         }
         Ok(Frozen {

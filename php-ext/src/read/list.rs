@@ -1,4 +1,7 @@
-//! Reads all keys that start with a prefix, as a flat or a nested array.
+//! Reads all keys that start with a prefix as one PHP array, for `all()`, `tree()` and `section()`.
+//!
+//! A framework asks for the same prefix in every request, so each scope keeps its last [`Listing`]s, and returns the same
+//! array for as long as none of its keys changes.
 
 use std::hash::{BuildHasher, Hash, Hasher};
 use std::rc::Rc;
@@ -17,7 +20,7 @@ use foldhash::fast::FixedState;
 
 use super::Reader;
 use super::cache::{Decoded, Load};
-use super::reader::Content;
+use super::reader::ViewContent;
 use super::scope::denied;
 use super::value::Value;
 use crate::engine::convert::{Map, convert, plain};
@@ -28,13 +31,16 @@ use crate::failure::Result;
 /// Beyond this number, a scope forgets its oldest short listing, or else its oldest.
 const MAX_LISTINGS: usize = 64;
 const SHORT_LISTING_KEYS: usize = 8;
-/// One transaction can delete a page.
+/// The size of a page of [`Reader::keys`]. One transaction can delete this many.
 const PAGE_KEYS: usize = 128;
 
 #[derive(Clone, Copy, PartialEq)]
 enum Shape {
+    /// By full key, for `all()`.
     Flat,
+    /// Nested by slashes, for `tree()`.
     Nested,
+    /// Nested by slashes and dots, for `section()`.
     Section,
 }
 
@@ -46,8 +52,9 @@ pub struct Listing {
     groups: Vec<(i64, Group)>,
     /// The last view in which it was current.
     view: u64,
+    /// See [`Reader::digest`].
     digest: Option<u64>,
-    /// It is kept only from the second equal result on, because a replaced one occupies memory for a minute.
+    /// The result. It is kept only from the second equal result on, because a replaced one occupies memory for a minute.
     array: Option<Value>,
     values: Vec<Rc<Decoded>>,
 }
@@ -85,11 +92,14 @@ impl Reader {
 
     /// Returns a page of the keys that [`Reader::all`] finds in the first layer, from `from` on. It decodes no value.
     pub fn keys(&self, prefix: &[u8], from: &[u8]) -> Result<Vec<Bytes>> {
-        let (snapshot, layer) = (self.snapshot()?, &self.scope.layers.prefixes()[..1]);
-        let [start, mut next] = [prefix, from.max(prefix)].map(|key| [&layer[0], key].concat());
+        let snapshot = self.snapshot()?;
+        let layer = &self.scope.layers.prefixes()[..1];
+        let start = [&layer[0], prefix].concat();
+        let mut next = [&layer[0], from.max(prefix)].concat();
         if !snapshot.covers_prefix(&start) {
             return Err(denied(layer, "all keys that start with", prefix));
         }
+
         let mut keys = Vec::new();
         while keys.len() < PAGE_KEYS
             && let Some(key) = snapshot
@@ -98,7 +108,7 @@ impl Reader {
             && key.starts_with(&start)
         {
             let entry = snapshot.get(key).map_err(|error| from_mirror(&error))?;
-            if entry.is_some_and(|it| !prefix::is_promotion_list(key, it.value))
+            if entry.is_some_and(|entry| !prefix::is_promotion_list(key, entry.value))
                 && !is_variable(&snapshot, key)
             {
                 keys.push(Bytes::copy_from_slice(&key[layer[0].len()..]));
@@ -109,22 +119,30 @@ impl Reader {
     }
 
     fn list(&self, prefix: &[u8], shape: Shape) -> Result<Zval> {
-        let (listings, stats) = (&self.scope.listings, &self.scope.store.stats);
+        let listings = &self.scope.listings;
+        let stats = &self.scope.store.stats;
         let groups = self.groups(prefix)?;
-        let is_wanted = |it: &Listing| it.shape == shape && *it.prefix == *prefix && it.groups == groups;
+        let is_wanted = |listing: &Listing| {
+            listing.shape == shape && *listing.prefix == *prefix && listing.groups == groups
+        };
+
+        // Return the kept array if none of its keys has changed.
         if let Some(listing) = listings
             .borrow_mut()
             .iter_mut()
             .find(|listing| is_wanted(listing))
             && let Some(array) = &listing.array
             && (self.is_unchanged_since(listing.view, prefix)
-                || listing.digest.is_some() && listing.digest == self.digest(prefix))
+                || (listing.digest.is_some() && listing.digest == self.digest(prefix)))
         {
             listing.view = self.view;
             stats.count_read(!listing.values.is_empty());
             return Ok(array.zval.shallow_clone());
         }
-        let (content, starts) = (self.content()?, self.scope.layers.below(prefix));
+
+        // Collect the values.
+        let content = self.content()?;
+        let starts = self.scope.layers.below(prefix);
         if let Some(newest) = self.newest_if_equal(prefix) {
             return newest.list(prefix, shape);
         }
@@ -133,32 +151,43 @@ impl Reader {
         self.scope.store.note_read(self.revision(), |journal, read_at| {
             journal.note_prefix(&self.scope.prefixed(prefix), read_at);
         });
-        let is_equal = |last: &Listing| {
-            (last.values.iter().map(Rc::as_ptr)).eq(values.iter().map(|value| Rc::as_ptr(&value.1)))
+
+        // Make the array, unless the last listing had the same values and has kept it.
+        let has_same_values = |last: &Listing| {
+            let new_values = values.iter().map(|(_, value)| Rc::as_ptr(value));
+            last.values.iter().map(Rc::as_ptr).eq(new_values)
         };
         let last = listings
             .borrow_mut()
             .extract_if(.., |last| is_wanted(last))
             .last();
-        let (result, array) = match last.filter(is_equal).map(|last| last.array) {
+        let (result, array) = match last.filter(has_same_values).map(|last| last.array) {
             Some(Some(array)) => (Shared::copy_of(&array.zval), Some(array)),
-            last => {
+            equal_listing => {
                 let result = Shared::new(arrange(&values, prefix, shape)?);
-                let array = last.map(|_| Value::of_array(&result, self.scope.is_kept));
+                let is_repeated = equal_listing.is_some();
+                let array = is_repeated.then(|| Value::of_array(&result, self.scope.is_kept));
                 (result, array)
             }
         };
-        let digest = array.as_ref().and_then(|_| self.digest(prefix));
-        // During a release, the next request may be in the other group.
+        let digest = if array.is_some() {
+            self.digest(prefix)
+        } else {
+            None
+        };
+
+        // Keep the listing. During a release, the next request may be in the other group, so it must know its groups.
         if !is_released || !groups.is_empty() {
-            array.iter().for_each(|array| self.scope.note(array));
+            if let Some(array) = &array {
+                self.scope.note(array);
+            }
             let mut listings = listings.borrow_mut();
             // Code that ran while the array was made may have listed the same prefix.
             listings.retain(|other| !is_wanted(other));
             if listings.len() == MAX_LISTINGS {
                 let short = listings
                     .iter()
-                    .position(|it| it.values.len() <= SHORT_LISTING_KEYS);
+                    .position(|listing| listing.values.len() <= SHORT_LISTING_KEYS);
                 listings.remove(short.unwrap_or(0));
             }
             listings.push(Listing {
@@ -174,43 +203,59 @@ impl Reader {
         Ok(result.shallow_clone())
     }
 
-    /// Returns the release and the request's group for each released key of a listing, so that each group has its own.
-    /// It returns none with layers, where a hidden key must draw no lot, and once a release has ended under the request.
+    /// Returns the request's group in the release of each released key below `prefix`, so that each group gets a listing
+    /// of its own. The result is empty with layers, where a hidden key must draw no lot, and once a release has ended
+    /// during the request.
     fn groups(&self, prefix: &[u8]) -> Result<Vec<(i64, Group)>> {
-        let choice = self.choice().filter(|it| !it.steps.has_ended());
+        let choice = self.choice().filter(|choice| !choice.steps.has_ended());
         let (Some(choice), [layer]) = (choice, self.scope.layers.prefixes()) else {
             return Ok(Vec::new());
         };
-        let (snapshot, start) = (self.snapshot()?, [layer, prefix].concat());
+        let snapshot = self.snapshot()?;
+        let start = [layer, prefix].concat();
+
         let mut candidates = choice.candidates(&snapshot, &start)?;
-        candidates.retain(|it| snapshot.covers_prefix(&start) && !is_variable(&snapshot, it.key));
-        Ok(Vec::from_iter(
-            candidates.iter().map(|it| (it.step.id, choice.group(it.step))),
-        ))
+        candidates
+            .retain(|candidate| snapshot.covers_prefix(&start) && !is_variable(&snapshot, candidate.key));
+        let groups = candidates
+            .iter()
+            .map(|candidate| (candidate.step.id, choice.group(candidate.step)));
+        Ok(groups.collect())
     }
 
-    /// Lets a view that was left behind use the listings that outlive its request, while its keys are unchanged.
+    /// For a `View` that the store has left behind, returns a reader of the newest view if that has the same keys below
+    /// `prefix`. The listings of that reader outlive the request.
     fn newest_if_equal(&self, prefix: &[u8]) -> Option<Reader> {
-        let (store, origin) = (&self.scope.store, self.scope.origin.clone()?);
-        let snapshot = store
-            .held_snapshot()
-            .filter(|_| !store.has_releases() && self.choice().is_none())?;
+        let store = &self.scope.store;
+        let origin = self.scope.origin.clone()?;
+        let snapshot = store.held_snapshot()?;
+        if store.has_releases() || self.choice().is_some() {
+            return None;
+        }
+
         let newest = Reader::at(origin, store.view(), snapshot, None);
         let is_equal = || {
             self.digest(prefix)
-                .is_some_and(|it| Some(it) == newest.digest(prefix))
+                .is_some_and(|digest| Some(digest) == newest.digest(prefix))
         };
         (newest.is_unchanged_since(self.view, prefix) || is_equal()).then_some(newest)
     }
 
-    /// Identifies the keys of a listing where the mirror does not list its changes, as after the release of a lock.
+    /// Returns a hash of the keys below `prefix`. It shows that they are unchanged where the mirror does not list its
+    /// changes, as after the release of a lock.
     fn digest(&self, prefix: &[u8]) -> Option<u64> {
-        let snapshot = self.held_snapshot().filter(|_| self.choice().is_none())?;
+        let snapshot = self.held_snapshot()?;
+        if self.choice().is_some() {
+            return None;
+        }
+
         let mut hasher = FixedState::default().build_hasher();
         (snapshot.mirror_id(), snapshot.cluster_id()).hash(&mut hasher);
         for start in self.scope.layers.below(prefix).prefixes() {
-            let end = Some(prefix_range_end(start))
-                .filter(|end| !start.is_empty() && end > start && snapshot.covers_prefix(start))?;
+            let end = prefix_range_end(start);
+            if start.is_empty() || end <= start || !snapshot.covers_prefix(start) {
+                return None;
+            }
             snapshot.digest(start, &end).ok()?.hash(&mut hasher);
         }
         Some(hasher.finish())
@@ -228,38 +273,53 @@ impl Reader {
             || (self.view == changes.view() && changes.unchanged_since(view, usize::MAX, matters) == view)
     }
 
-    /// `starts` has `prefix` in each layer. Also returns whether a release has one of the keys.
+    /// Returns the values below `prefix`, and whether a release has one of their keys. `starts` has `prefix` in each layer.
     fn values<'a>(
         &self,
-        Content { snapshot, choice }: &'a Content,
+        ViewContent { snapshot, choice }: &'a ViewContent,
         starts: &'a [Vec<u8>],
         prefix: &[u8],
     ) -> Result<(Values<'a>, bool)> {
         let layers = self.scope.layers.prefixes();
-        let (mut values, mut layered_keys, mut is_released) = (Vec::new(), Vec::new(), false);
+        let mut values = Vec::new();
+        // With several layers, the keys are only collected here, and each is then read through all layers.
+        let mut layered_keys = Vec::new();
+        let mut is_released = false;
         let value_of = |key, entry: Entry| Result::Ok((key, self.decoded(snapshot, key, &[entry])?));
+
         for (layer, start) in layers.chunks(1).zip(starts) {
             if !snapshot.covers_prefix(start) {
                 return Err(denied(layer, "all keys that start with", prefix));
             }
+
             let mut candidates = match choice {
                 Some(choice) => choice.candidates(snapshot, start)?,
                 None => Vec::new(),
             };
-            candidates.retain(|it| !is_variable(snapshot, it.key));
+            candidates.retain(|candidate| !is_variable(snapshot, candidate.key));
+
+            // The stored keys.
             let mut is_listed = without_variables();
             for entry in snapshot.iter_prefix(start) {
                 let entry = entry.map_err(|error| from_mirror(&error))?;
-                match &entry.key[layer[0].len()..] {
-                    _ if !is_listed(entry.key, entry.value) => {}
-                    key if layers.len() > 1 => layered_keys.push(key),
-                    _ if (candidates.binary_search_by_key(&entry.key, |found| found.key)).is_ok() => {}
-                    key => values.push(value_of(key, entry)?),
+                let key = &entry.key[layer[0].len()..];
+                if !is_listed(entry.key, entry.value) {
+                    continue;
+                }
+                if layers.len() > 1 {
+                    layered_keys.push(key);
+                } else if candidates
+                    .binary_search_by_key(&entry.key, |candidate| candidate.key)
+                    .is_err()
+                {
+                    values.push(value_of(key, entry)?);
                 }
             }
+
+            // The keys for which a release proposes another value.
             for candidate in &candidates {
                 let key = &candidate.key[layer[0].len()..];
-                let Some(choice) = choice.as_ref().filter(|_| layers.len() == 1) else {
+                let (Some(choice), [_only_layer]) = (choice, layers) else {
                     layered_keys.push(key);
                     continue;
                 };
@@ -273,31 +333,37 @@ impl Reader {
                 is_released = true;
             }
         }
+
         // The empty key cannot be read from layers.
         layered_keys.retain(|key| !key.is_empty());
         layered_keys.sort_unstable();
         layered_keys.dedup();
         for key in layered_keys {
-            let slot = self.key_slot(key)?;
-            values.extend((slot.as_deref()).and_then(|slot| Some((key, slot.value_of_key()?.clone()))));
+            if let Some(slot) = self.key_slot(key)?
+                && let Some(value) = slot.value_of_key()
+            {
+                values.push((key, value.clone()));
+            }
         }
         Ok((values, is_released))
     }
 }
 
+/// Puts the values into a PHP array of the given shape.
 fn arrange(values: &Values, prefix: &[u8], shape: Shape) -> Result<Zval> {
     // A flat listing of the whole store may be a backup, so it stays complete.
     let is_complete = shape == Shape::Flat && prefix.is_empty();
-    let values = (values.iter())
-        .filter(|(key, decoded)| is_complete && key.starts_with(b"/") || is_setting(key, &decoded.value.zval))
+    let values = values
+        .iter()
+        .filter(|(key, decoded)| {
+            (is_complete && key.starts_with(b"/")) || is_setting(key, &decoded.value.zval)
+        })
         .map(|(key, decoded)| (*key, Shared::copy_of(&decoded.value.zval)));
-    if shape == Shape::Flat {
-        return convert(&Map(&Vec::from_iter(values)));
+    match shape {
+        Shape::Flat => convert(&Map(&Vec::from_iter(values))),
+        Shape::Section => super::section::arrange(values, prefix),
+        Shape::Nested => nest(values.map(|(key, value)| (&key[prefix.len()..], value))),
     }
-    if shape == Shape::Section {
-        return super::section::arrange(values, prefix);
-    }
-    nest(values.map(|(key, value)| (&key[prefix.len()..], value)))
 }
 
 /// Returns the values in an array that is nested by the slashes of their keys.
@@ -306,11 +372,13 @@ pub fn nest<'a>(values: impl Iterator<Item = (&'a [u8], Shared)>) -> Result<Zval
     protect(|| nested(&tree, None))
 }
 
+/// Returns false for a promotion list: the document, stored at a prefix itself, with the names that are not promoted
+/// to another environment. It is no part of the configuration.
 fn is_setting(key: &[u8], value: &Zval) -> bool {
     is_open_ended(key) || !is_promotion_list(value)
 }
 
-/// Tests the decoded value, which already reflects the keyring, the layers and any release.
+/// Recognises a promotion list by its decoded value, which already reflects the keyring, the layers and any release.
 #[cold]
 fn is_promotion_list(value: &Zval) -> bool {
     let document = zval::as_array(value).filter(|members| members.len() == 1);
@@ -328,7 +396,9 @@ fn is_promotion_list(value: &Zval) -> bool {
 /// Converts a tree. `inherited` is what a shorter key has at this place. This may bail out.
 fn nested(tree: &Tree<Shared>, inherited: Option<&Zval>) -> Zval {
     let own = tree.value.as_deref().or(inherited);
-    if let Some(value) = own.filter(|_| tree.children.is_empty()) {
+    if let Some(value) = own
+        && tree.children.is_empty()
+    {
         return value.shallow_clone();
     }
     let own = own.and_then(zval::as_array);

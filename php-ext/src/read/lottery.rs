@@ -1,7 +1,9 @@
-//! Decides whether a request reads the stored value of a released key or its candidate.
+//! Decides which value a PHP request reads for a key that is in a gradual release: the stored one, or the release's
+//! *candidate*. Each request draws a *lot* for that, once for each release.
 //!
-//! The slot of such a key does not carry the number of a view, but the *stamp* of a [`Choice`]. A stamp lasts for one
-//! view in one request at most. So each request misses the slot once and draws its lot, and other slots are unaffected.
+//! A cached value (a slot) usually carries the number of the view, or snapshot, in which it is current. The slot of a
+//! released key instead carries the *stamp* of a [`Choice`], which lasts for one view in one request at most. So each
+//! request misses that slot once and draws its lot, and other slots are unaffected.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -24,8 +26,9 @@ pub struct Lottery {
     /// `None` until the request has seen a release.
     lots: RefCell<Option<Rc<RefCell<Lots>>>>,
     counter: RefCell<Counter>,
+    /// The number of stamps that have been handed out.
     stamps: Cell<u64>,
-    /// From `setSubject()`. It replaces the cookie.
+    /// The user from `setSubject()`, who replaces the one from the cookie.
     subject: RefCell<Option<Vec<u8>>>,
 }
 
@@ -34,7 +37,8 @@ pub struct Choice {
     pub stamp: u64,
     pub steps: Rc<Steps>,
     lots: Rc<RefCell<Lots>>,
-    /// Applies outside of a request, where a `View` must not change with the settings.
+    /// The mode when the choice was made. It applies outside of a request, where a `View` must not change with the
+    /// settings.
     mode: ReleaseMode,
 }
 
@@ -71,7 +75,10 @@ impl Releases {
 
     #[inline]
     fn of_request(&self) -> Option<Rc<Steps>> {
-        (self.carried.borrow().clone()).or_else(|| self.steps.borrow().clone())
+        self.carried
+            .borrow()
+            .clone()
+            .or_else(|| self.steps.borrow().clone())
     }
 
     #[inline]
@@ -90,7 +97,8 @@ impl Releases {
         }
     }
 
-    /// Returns whether that can change anything. It takes effect with [`Releases::move_to`].
+    /// Asks that the next [`Releases::move_to`] drop the candidates of ended releases. Returns whether that can change
+    /// anything.
     pub fn ask_for_newest(&self) -> bool {
         self.wants_newest.set(self.of_request().is_some());
         self.wants_newest()
@@ -107,10 +115,14 @@ impl Releases {
 
     /// Follows the view to `snapshot`, which has these steps.
     pub fn move_to(&self, steps: Option<Steps>, snapshot: &Snapshot, is_in_request: bool) {
-        let (before, wants_newest) = (self.of_request(), self.wants_newest.take());
-        let carry = || Steps::after_move(before.as_deref(), steps.as_ref(), snapshot, wants_newest);
-        self.carried
-            .replace(is_in_request.then(carry).flatten().map(Rc::new));
+        let before = self.of_request();
+        let wants_newest = self.wants_newest.take();
+        let carried = if is_in_request {
+            Steps::after_move(before.as_deref(), steps.as_ref(), snapshot, wants_newest)
+        } else {
+            None
+        };
+        self.carried.replace(carried.map(Rc::new));
         self.steps.replace(steps.map(Rc::new));
         self.forget_choice();
     }
@@ -199,10 +211,12 @@ impl Lottery {
 impl Choice {
     /// Returns the group in the release of a step, after drawing the lot if necessary. No PHP code runs.
     pub fn group(&self, step: &OnHost) -> Group {
-        let (globals, mut lots) = (globals(), self.lots.borrow_mut());
-        let mode = match lots.is_open() {
-            true => globals.unit.release_mode(),
-            false => self.mode,
+        let globals = globals();
+        let mut lots = self.lots.borrow_mut();
+        let mode = if lots.is_open() {
+            globals.unit.release_mode()
+        } else {
+            self.mode
         };
         if step.is_sticky && lots.is_open() {
             lots.subject = globals.lottery.subject();

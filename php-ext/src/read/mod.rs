@@ -33,7 +33,7 @@ pub use flag::CompiledFlag;
 pub use frozen::Frozen;
 pub use list::nest;
 pub use lottery::Lottery;
-pub use reader::{Found, Reader};
+pub use reader::{ReadResult, Reader};
 pub use registry::Registry;
 pub use scope::{Scope, describe};
 pub use segment::share_values;

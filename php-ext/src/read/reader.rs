@@ -1,4 +1,9 @@
-//! Reads the names of a scope in one view, and brings their slots up to date.
+//! The slow path of a read: looks a name up in the mirror, decodes its value, and caches the result.
+//!
+//! A *name* is a key, or a dotted path into a key's document. A [`Scope`] is the client's key prefix, or several that
+//! are read as layers. It has a [`Slot`] for each name, with the number of the *view* (the snapshot) in which the slot
+//! was last current. If a gradual release decides the value, the slot has the *stamp* of the request's [`Choice`]
+//! instead. The getters use a current slot without coming here.
 
 use std::cell::Ref;
 use std::rc::Rc;
@@ -13,7 +18,7 @@ use cfgstore_mirror::{Entry, Snapshot};
 use ext_php_rs::types::{ZendStr, Zval};
 use zeroize::Zeroizing;
 
-use super::cache::{Decoded, Source, is_stored};
+use super::cache::{Decoded, ValueSource, is_stored};
 use super::lottery::Choice;
 use super::scope::{check_key, denied, describe};
 use super::segment::{MIN_TEXT_BYTES, Place};
@@ -36,14 +41,14 @@ pub struct Reader {
 }
 
 /// What one read looks its keys up in.
-pub(super) struct Content {
+pub(super) struct ViewContent {
     pub snapshot: Arc<Snapshot>,
     /// `None` if no release runs.
     pub choice: Option<Rc<Choice>>,
 }
 
 /// The result of reading a name, which is a key or a path.
-pub struct Found<'a> {
+pub struct ReadResult<'a> {
     pub value: Option<Ref<'a, Zval>>,
     /// Length of the part of the name that is an existing key, or 0. The rest is the path.
     pub key_length: usize,
@@ -78,15 +83,14 @@ impl Reader {
         }
     }
 
-    /// Unlike [`Reader::snapshot`], it runs no PHP code.
+    /// Returns the view's snapshot if it is at hand. Unlike [`Reader::snapshot`], this runs no PHP code.
     pub(super) fn held_snapshot(&self) -> Option<Arc<Snapshot>> {
         match &self.frozen {
             Some((snapshot, _)) => Some(snapshot.clone()),
-            None => self
-                .scope
-                .store
-                .held_snapshot()
-                .filter(|_| self.scope.store.view() == self.view),
+            None => {
+                let snapshot = self.scope.store.held_snapshot()?;
+                (self.scope.store.view() == self.view).then_some(snapshot)
+            }
         }
     }
 
@@ -97,8 +101,8 @@ impl Reader {
         }
     }
 
-    pub(super) fn content(&self) -> Result<Content> {
-        Ok(Content {
+    pub(super) fn content(&self) -> Result<ViewContent> {
+        Ok(ViewContent {
             snapshot: self.snapshot()?,
             choice: self.choice(),
         })
@@ -121,7 +125,7 @@ impl Reader {
 
     /// Reads a key or a path. The hash of `name` should be computed already.
     #[inline(always)]
-    pub fn read(&self, name: &ZendStr) -> Result<Found<'_>> {
+    pub fn read(&self, name: &ZendStr) -> Result<ReadResult<'_>> {
         let slot = match self.current(|slots| slots.get_string(name).filter(|slot| !slot.may_be_path)) {
             Some(slot) => slot,
             None => self.resolve_and_note(zval::bytes(name))?,
@@ -129,7 +133,7 @@ impl Reader {
         let key_length = slot.key_length;
         let value = Ref::filter_map(slot, Slot::value).ok();
         self.scope.store.stats.count_read(value.is_some());
-        Ok(Found { value, key_length })
+        Ok(ReadResult { value, key_length })
     }
 
     /// Returns the reader of this one's flags.
@@ -154,7 +158,7 @@ impl Reader {
         Ok(slot)
     }
 
-    /// Notes a read for the hints about watches. See [`Found`] for `key_length`.
+    /// Notes a read for the hints about watches. See [`ReadResult`] for `key_length`.
     pub fn note_read(&self, name: &[u8], key_length: usize) {
         self.scope.store.note_read(self.revision(), |journal, read_at| {
             let key_length = (key_length > 0).then_some(key_length);
@@ -165,7 +169,8 @@ impl Reader {
     /// Makes the slot of a name current. If it is no key, the longest existing key at its start is the document.
     /// The read is refused if neither the name nor any possible document may be read.
     fn resolve(&self, name: &[u8]) -> Result<Ref<'_, Slot>> {
-        let (mut is_readable, mut stamp) = (false, self.view);
+        let mut is_readable = false;
+        let mut stamp = self.view;
         // The result depends on a lot if any key on the way does. Stamps are higher than the numbers of views.
         let mut key_slot = |key| {
             let slot = self.key_slot(key)?;
@@ -175,12 +180,16 @@ impl Reader {
             });
             Result::Ok(slot)
         };
+
+        // The name may be a key itself.
         if let Some(slot) = key_slot(name)? {
             if !slot.may_be_path {
                 return Ok(slot);
             }
             is_readable = true;
         }
+
+        // Otherwise find the document.
         let mut document = None;
         for (key, path) in path::documents(name) {
             let Some(slot) = key_slot(key)? else { continue };
@@ -193,7 +202,10 @@ impl Reader {
         if !is_readable {
             return Err(self.unreadable(name));
         }
-        let (mut found, mut key_length) = (None, 0);
+
+        // Follow the path inside it.
+        let mut found = None;
+        let mut key_length = 0;
         if let Some((key, path, source)) = &document {
             let step = |value, segment: std::borrow::Cow<[u8]>| zval::find(zval::as_array(value)?, &segment);
             let part = path::segments(path).try_fold(&*source.value.zval, step);
@@ -202,10 +214,15 @@ impl Reader {
             if part.is_none_or(is_map) {
                 Reader::refuse_sealed(key, &source.value.zval)?;
             }
-            (found, key_length) = (part.map(|part| (part, source)), key.len());
+            found = part.map(|part| (part, source));
+            key_length = key.len();
         }
+
         let hash = zval::hash(name);
-        (self.scope.slots.borrow_mut()).set_path(name, hash, stamp, found, key_length);
+        self.scope
+            .slots
+            .borrow_mut()
+            .set_path(name, hash, stamp, found, key_length);
         Ok(Ref::map(self.scope.slots.borrow(), |slots| {
             slots.get(name, hash).expect("the slot was just set")
         }))
@@ -213,20 +230,26 @@ impl Reader {
 
     /// Fails if the value of a key is still sealed, because the client has no keyring.
     pub fn refuse_sealed(key: &[u8], value: &Zval) -> Result<()> {
-        match zval::as_array(value).and_then(|array| zval::entries(array).next()) {
-            Some((Some(b"$sealed"), text))
-                if zval::as_string(text).is_some_and(|text| sealed::has_version(zval::bytes(text))) =>
-            {
-                let text = zval::as_string(text).map(zval::bytes).unwrap_or_default();
-                Err(match is_managed(&[br#"{"$sealed":""#, text, br#""}"#].concat()) {
-                    true => Error::managed_secret(key).into(),
-                    false => Error::needs_keyring(key).into(),
-                })
-            }
-            _ => Ok(()),
+        let first_member = zval::as_array(value).and_then(|array| zval::entries(array).next());
+        let Some((Some(b"$sealed"), member)) = first_member else {
+            return Ok(());
+        };
+        let Some(text) = zval::as_string(member).map(zval::bytes) else {
+            return Ok(());
+        };
+        if !sealed::has_version(text) {
+            return Ok(());
+        }
+
+        let envelope = [br#"{"$sealed":""#, text, br#""}"#].concat();
+        if is_managed(&envelope) {
+            Err(Error::managed_secret(key).into())
+        } else {
+            Err(Error::needs_keyring(key).into())
         }
     }
 
+    /// Returns the slot that `find` selects, if it is current or no change since its view concerns it.
     #[inline(always)]
     fn current(&self, find: impl FnOnce(&Slots) -> Option<&Slot>) -> Option<Ref<'_, Slot>> {
         let is_current = |slot: &&Slot| {
@@ -245,11 +268,18 @@ impl Reader {
         if let Some(slot) = self.current(|slots| slots.get(key, hash)) {
             return Ok(Some(slot));
         }
-        let (content, layers, mut stamp) = (self.content()?, &self.scope.layers, self.view);
+
+        let content = self.content()?;
+        let layers = &self.scope.layers;
+        let mut stamp = self.view;
         let mut entries = ArrayVec::<_, MAX_LAYERS>::new();
         let read = |layer: &'a [Vec<u8>], is_needed: bool| {
             // A candidate that an earlier layer hides cannot affect the request, so it draws no lot.
-            let choice = content.choice.as_deref().filter(|_| is_needed);
+            let choice = if is_needed {
+                content.choice.as_deref()
+            } else {
+                None
+            };
             self.look_up(&content.snapshot, choice, &layer[0], key, &mut stamp)
                 .map(|entry| entry.ok_or(layer))
         };
@@ -262,7 +292,8 @@ impl Reader {
         }
     }
 
-    /// Returns `None` if the key may not be read. Sets `stamp` if the key is released.
+    /// Looks up a key in the layer `prefix`. Returns `None` if it may not be read, and `Some(None)` if it is missing. Sets
+    /// `stamp` if the key is in a release.
     fn look_up<'a>(
         &self,
         snapshot: &'a Snapshot,
@@ -280,7 +311,8 @@ impl Reader {
         if let (Some(choice), Some(entry)) = (choice, &mut entry)
             && let Some(candidate) = choice.candidate(snapshot, &full_key)?
         {
-            (*entry, *stamp) = (choice.choose(&candidate, *entry), choice.stamp);
+            *entry = choice.choose(&candidate, *entry);
+            *stamp = choice.stamp;
         }
         self.scope.key_buffer.set(full_key);
         Ok(entry)
@@ -288,7 +320,8 @@ impl Reader {
 
     /// Looks up a key in the first layer.
     pub fn with_entry<T>(&self, key: &[u8], body: impl FnOnce(Option<&Entry>) -> Result<T>) -> Result<T> {
-        let (Content { snapshot, choice }, layer) = (self.content()?, &self.scope.layers.prefixes()[..1]);
+        let ViewContent { snapshot, choice } = self.content()?;
+        let layer = &self.scope.layers.prefixes()[..1];
         let entry = self.look_up(&snapshot, choice.as_deref(), &layer[0], key, &mut 0)?;
         let entry = entry.ok_or_else(|| denied(layer, "key", key))?;
         self.scope.store.stats.count_read(entry.is_some());
@@ -307,20 +340,28 @@ impl Reader {
     ) -> Result<Ref<'_, Slot>> {
         let find = || Ref::filter_map(self.scope.slots.borrow(), |slots| slots.get(key, hash)).ok();
         let is_unchanged = |slot: &Ref<Slot>| {
-            (slot.value_of_key()).is_some_and(|known| known.is_of(snapshot, self.source(key, entries)))
+            slot.value_of_key()
+                .is_some_and(|known| known.is_of(snapshot, self.source(key, entries)))
         };
         if let Some(slot) = find().filter(is_unchanged) {
             slot.view.set(stamp);
             return Ok(slot);
         }
-        let value = (!entries.is_empty()).then(|| self.decoded(snapshot, key, entries));
-        let value = value.transpose()?;
-        (self.scope.slots.borrow_mut()).set_key(key, hash, stamp, value.as_ref());
+
+        let value = if entries.is_empty() {
+            None
+        } else {
+            Some(self.decoded(snapshot, key, entries)?)
+        };
+        self.scope
+            .slots
+            .borrow_mut()
+            .set_key(key, hash, stamp, value.as_ref());
         Ok(find().expect("the slot was just set"))
     }
 
-    fn source<'a>(&self, key: &[u8], entries: &'a [Entry<'a>]) -> Source<'a> {
-        Source {
+    fn source<'a>(&self, key: &[u8], entries: &'a [Entry<'a>]) -> ValueSource<'a> {
+        ValueSource {
             entries,
             flag_name_length: self.scope.has_flags.then_some(key.len()),
         }
@@ -328,20 +369,26 @@ impl Reader {
 
     /// Returns the value that some entries of `snapshot` make up. It is decoded only if the cache lacks it.
     pub(super) fn decoded(&self, snapshot: &Snapshot, key: &[u8], entries: &[Entry]) -> Result<Rc<Decoded>> {
-        let (cache, source) = (&self.scope.store.cache, self.source(key, entries));
+        let cache = &self.scope.store.cache;
+        let source = self.source(key, entries);
         let decoded = match cache.get(snapshot, source) {
             Some(known) => known,
             None => {
                 let version = Version::new(snapshot, entries);
-                let place = is_shareable(entries).then(|| Place::of(&version.name(snapshot, entries)));
-                // The values of an earlier view must not replace newer ones.
-                let are_in = |newest: Arc<Snapshot>| {
+                let place = if is_shareable(entries) {
+                    Place::of(&version.name(snapshot, entries))
+                } else {
+                    None
+                };
+                // The values of an earlier view must not replace newer ones in the cache.
+                let are_current = |newest: Arc<Snapshot>| {
                     entries
                         .iter()
-                        .all(|it| is_stored(&newest, it.key, it.mod_revision))
+                        .all(|entry| is_stored(&newest, entry.key, entry.mod_revision))
                 };
-                let is_kept = self.scope.is_kept || self.scope.store.held_snapshot().is_some_and(are_in);
-                let value = self.decode(key, entries, place.flatten(), is_kept)?;
+                let is_kept = self.scope.is_kept || self.scope.store.held_snapshot().is_some_and(are_current);
+
+                let value = self.decode(key, entries, place, is_kept)?;
                 let decoded = Rc::new(Decoded::new(source, version, value));
                 if is_kept {
                     let is_released = |entry: &Entry| self.scope.store.is_released(entry.key);
@@ -357,12 +404,18 @@ impl Reader {
     fn decode(&self, key: &[u8], entries: &[Entry], place: Option<Place>, is_kept: bool) -> Result<Value> {
         self.scope.store.stats.count_decode();
         if let [entry] = entries {
-            return self.with_plaintext(entry, |bytes| match self.scope.has_flags {
-                true if is_envelope(bytes) => Err(Error::needs_keyring(entry.key).into()),
-                true => CompiledFlag::new(key, bytes, is_kept).map(Value::of_flag),
-                false => Value::decode(bytes, is_kept, place),
+            return self.with_plaintext(entry, |bytes| {
+                if !self.scope.has_flags {
+                    return Value::decode(bytes, is_kept, place);
+                }
+                if is_envelope(bytes) {
+                    return Err(Error::needs_keyring(entry.key).into());
+                }
+                CompiledFlag::new(key, bytes, is_kept).map(Value::of_flag)
             });
         }
+
+        // Several layers have the key, and their documents are merged.
         let copy = |entry| self.with_plaintext(entry, |bytes| Ok(Zeroizing::new(bytes.to_vec())));
         let values = entries.iter().map(copy).collect::<Result<Vec<_>>>()?;
         let merged = self.scope.layers.combine(values.iter().map(|value| &value[..]));
@@ -397,9 +450,8 @@ impl Reader {
         let layers = self.scope.layers.prefixes();
         let advice = match self.snapshot() {
             Err(failure @ (Failure::Bailout | Failure::Pending)) => return failure,
-            snapshot => {
-                (snapshot.ok()).and_then(|snapshot| suggestion::for_open_prefix(&snapshot, layers, name))
-            }
+            Err(_) => None,
+            Ok(snapshot) => suggestion::for_open_prefix(&snapshot, layers, name),
         };
         match (denied(layers, "key", name), advice) {
             (Failure::Store(error), Some(advice)) => {
@@ -409,7 +461,7 @@ impl Reader {
         }
     }
 
-    /// Returns the failure for a missing name. See [`Found`] for `key_length`.
+    /// Returns the failure for a missing name. See [`ReadResult`] for `key_length`.
     #[cold]
     pub fn not_found(&self, name: &[u8], key_length: usize) -> Failure {
         self.not_found_in(self.scope.layers.prefixes(), name, key_length)
@@ -418,7 +470,8 @@ impl Reader {
     /// Fails as `get()` does if a name is missing.
     pub fn check_exists(&self, name: &[u8]) -> Result {
         let slot = self.resolve(name)?;
-        let (exists, key_length) = (slot.value().is_some(), slot.key_length);
+        let exists = slot.value().is_some();
+        let key_length = slot.key_length;
         drop(slot);
         if exists {
             return Ok(());
@@ -454,11 +507,14 @@ impl Reader {
         Failure::new(ErrorKind::NotFound, message)
     }
 
+    /// Returns advice that names a key or field which is similar to the missing name.
     fn suggest(&self, prefixes: &[Vec<u8>], name: &[u8], key_length: usize) -> Result<Option<String>> {
         if key_length == 0 {
             return Ok(suggestion::for_key(&*self.snapshot()?, prefixes, name));
         }
-        let (key, path) = (&name[..key_length], name.get(key_length + 1..));
+
+        let key = &name[..key_length];
+        let path = name.get(key_length + 1..);
         // Messages end up in logs, so they must not reveal the names inside a secret.
         for prefix in prefixes {
             let snapshot = self.snapshot()?;
@@ -469,13 +525,17 @@ impl Reader {
                 return Ok(None);
             }
         }
+
         let document = self.key_slot(key)?.and_then(|slot| slot.value_of_key().cloned());
-        Ok((document.zip(path))
-            .and_then(|(document, path)| suggestion::for_path(key, &document.value.zval, path)))
+        let (Some(document), Some(path)) = (document, path) else {
+            return Ok(None);
+        };
+        Ok(suggestion::for_path(key, &document.value.zval, path))
     }
 }
 
-/// Decrypted secrets stay in their process.
+/// Returns whether a value may go into memory that other workers share. It must be large enough, and no secret, because
+/// decrypted secrets stay in their process.
 fn is_shareable(entries: &[Entry]) -> bool {
     globals().settings.shared_values.get()
         && entries.iter().map(|entry| entry.value.len()).sum::<usize>() >= MIN_TEXT_BYTES

@@ -1,4 +1,7 @@
-//! The part of a [`Reader`] that applies only while a release runs.
+//! The part of a read that applies only while a gradual release runs.
+//!
+//! A release proposes other values, its *candidates*, for some keys. A request's [`Choice`] says whether it is in the
+//! canary group, which reads them, or in the stable group, which reads the stored values.
 
 use cfgstore_local::from_mirror;
 use cfgstore_local::releases::{Group, Lots, Proposed};
@@ -14,7 +17,10 @@ impl Choice {
         snapshot: &'a Snapshot,
         key: &[u8],
     ) -> Result<Option<Proposed<'a>>> {
-        Ok((self.steps.candidate(snapshot, key)).map_err(|error| from_mirror(&error))?)
+        Ok(self
+            .steps
+            .candidate(snapshot, key)
+            .map_err(|error| from_mirror(&error))?)
     }
 
     pub(super) fn candidates<'a>(
@@ -22,7 +28,10 @@ impl Choice {
         snapshot: &'a Snapshot,
         start: &[u8],
     ) -> Result<Vec<Proposed<'a>>> {
-        Ok((self.steps.candidates(snapshot, start)).map_err(|error| from_mirror(&error))?)
+        Ok(self
+            .steps
+            .candidates(snapshot, start)
+            .map_err(|error| from_mirror(&error))?)
     }
 
     /// Returns the entry that the request reads for a released key.
@@ -45,18 +54,22 @@ impl Reader {
         let Some(choice) = self.choice() else {
             return Ok(Lots::cache_key(self.revision(), []));
         };
-        let mut known = self.scope.releases.borrow_mut();
+
+        // The scope remembers its releases for one view. If one has ended, they hold only for this request's choice.
+        let (known_for, known_steps) = &mut *self.scope.releases.borrow_mut();
         let validity = if choice.steps.has_ended() {
             choice.stamp
         } else {
             self.view
         };
-        if known.0 != validity {
+        if *known_for != validity {
             let layers = self.scope.layers.prefixes().iter().map(Vec::as_slice);
             let steps = choice.steps.below(&*self.snapshot()?, layers);
-            *known = (validity, steps.map_err(|error| from_mirror(&error))?);
+            *known_steps = steps.map_err(|error| from_mirror(&error))?;
+            *known_for = validity;
         }
-        let groups = known.1.iter().map(|step| (step.id, choice.group(step)));
+
+        let groups = known_steps.iter().map(|step| (step.id, choice.group(step)));
         Ok(Lots::cache_key(self.revision(), groups))
     }
 }

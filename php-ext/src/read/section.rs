@@ -1,5 +1,8 @@
-//! Nests the keys of a section of Laravel's configuration, so that a request merges only what its files also have.
-//! `View::section()` in the stub describes the result.
+//! Builds the result of `View::section()`, with which the Composer package lays stored keys over Laravel's configuration.
+//!
+//! The keys of a section, such as `mail/from.name`, are nested by their slashes and dots. The result has two arrays of
+//! that shape: `values`, and `keys` with the name of each value's key. `keys` also marks the branches that PHP has to
+//! merge itself, so that a request merges only those and what its files also have. The stub has the details.
 
 use std::collections::BTreeMap;
 
@@ -13,13 +16,22 @@ use crate::failure::Result;
 
 type Node<'a> = Tree<'a, &'a (&'a [u8], Shared)>;
 
-/// `values` are in byte order, so a key with a slash replaces the same one with a dot.
+/// One node of the tree as PHP values.
+struct Branch {
+    values: Zval,
+    keys: Zval,
+    /// Whether PHP must merge it even without a file: it leads to a sealed value, or to a key that also has children.
+    needs_merge: bool,
+}
+
+/// Returns the section `name`. `values` are in byte order, so a key with a slash replaces the same one with a dot.
 pub(super) fn arrange<'a>(values: impl Iterator<Item = (&'a [u8], Shared)>, name: &[u8]) -> Result<Zval> {
     let mut by_path = BTreeMap::new();
     for (key, value) in values {
         let path = Vec::from_iter(key.iter().map(|&byte| if byte == b'/' { b'.' } else { byte }));
         by_path.insert(path, (key, value));
     }
+
     let mut root = Node::empty();
     for (path, entry) in &by_path {
         let parts = path.split(|&byte| byte == b'.');
@@ -28,32 +40,42 @@ pub(super) fn arrange<'a>(values: impl Iterator<Item = (&'a [u8], Shared)>, name
         }
         parts.fold(&mut root, Tree::child).value = Some(entry);
     }
+
     let Some(section) = root.get(name) else {
         return Ok(zval::empty_array());
     };
     protect(|| {
-        let (mut result, (values, keys, _)) = (ZendHashTable::new(), nested(section));
+        let mut result = ZendHashTable::new();
+        let Branch { values, keys, .. } = nested(section);
         insert(&mut result, b"values", values);
         insert(&mut result, b"keys", keys);
         plain(result)
     })
 }
 
-/// Returns a node's values, its keys, and whether it must be merged even without a file. This may bail out.
-fn nested(node: &Node) -> (Zval, Zval, bool) {
-    if let Some((key, value)) = node.value.filter(|_| node.children.is_empty()) {
+/// Converts a node with its children. This may bail out.
+fn nested(node: &Node) -> Branch {
+    if let Some((key, value)) = node.value
+        && node.children.is_empty()
+    {
         let is_sealed = zval::as_array(value).is_some_and(|array| zval::find(array, b"$sealed").is_some());
-        return (value.shallow_clone(), string(key), is_sealed);
+        return Branch {
+            values: value.shallow_clone(),
+            keys: string(key),
+            needs_merge: is_sealed,
+        };
     }
+
     let [mut values, mut keys, mut unmerged] = [(); 3].map(|()| ZendHashTable::new());
     for (name, child) in &node.children {
-        let (value, key, needs_merge) = nested(child);
-        insert(&mut values, name, value);
-        insert(&mut keys, name, key);
-        if needs_merge {
+        let branch = nested(child);
+        insert(&mut values, name, branch.values);
+        insert(&mut keys, name, branch.keys);
+        if branch.needs_merge {
             insert(&mut unmerged, name, plain(true));
         }
     }
+
     let needs_merge = node.value.is_some() || !unmerged.is_empty();
     if let Some((key, _)) = node.value {
         insert(&mut keys, b"/own", string(key));
@@ -61,7 +83,11 @@ fn nested(node: &Node) -> (Zval, Zval, bool) {
     if needs_merge {
         insert(&mut keys, b"/unmerged", plain(unmerged));
     }
-    (plain(values), plain(keys), needs_merge)
+    Branch {
+        values: plain(values),
+        keys: plain(keys),
+        needs_merge,
+    }
 }
 
 fn insert(array: &mut ZendHashTable, name: &[u8], value: Zval) {

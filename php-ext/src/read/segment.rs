@@ -2,7 +2,7 @@
 //!
 //! The first worker that reads such a value builds it in a System V segment, and the others attach that at the same
 //! address, because the value holds pointers. The kernel does all the coordination, so no worker waits for another, and
-//! one that is killed leaves nothing behind but, between two of its system calls, an empty segment:
+//! one that is killed leaves nothing behind, except perhaps an empty segment:
 //!
 //! - A segment is marked for removal at once, so it ends with its last user. It takes no space in `/dev/shm`.
 //! - Its creator gives it the mode 0700 when it is complete, and no worker uses it before.
@@ -34,20 +34,22 @@ const MAX_SEGMENTS: c_int = 1024;
 const LARGE_BYTES: usize = 256 << 10;
 /// Only the hints in use take memory.
 const HINTS: usize = 1 << 16;
+/// The hints come in groups of this size.
 /// A value may use any hint of its group. Two that needed the same would displace each other in every worker.
 const GROUP: usize = 4;
 /// The bits of a hint that come from the hash of its label. They tell the values of a group apart.
 const TAG_MASK: u64 = 0xfff << 20;
 /// Segments begin at multiples of the largest page size.
 const UNIT_BYTES: usize = 64 << 10;
-/// They take turns in a range of 64 GiB. That lies its own size below the table, because the kernel places a process's
-/// other mappings downwards from there.
+/// Segments take turns in a range of addresses of 64 GiB. That range lies its own size below the table, because the
+/// kernel places a process's other mappings downwards from the table.
 const UNITS: usize = 1 << 20;
 const SHM_INFO: c_int = 14;
 
 /// The hints, followed by the number of units that were handed out. A hint is a segment's id, a tag and its first unit.
 static TABLE: LazyLock<Option<&[AtomicU64]>> = LazyLock::new(|| cfgstore_local::shared_words(HINTS + 1));
-/// Values point into the engine, which Apache loads at another address when it reloads. Zero turns sharing off.
+/// The time at which the master started, which is part of each label. Values point into the engine, which Apache loads at
+/// another address when it reloads, so those of an earlier start must not be used. Zero turns sharing off.
 static STARTUP: AtomicU64 = AtomicU64::new(0);
 /// The process that has made the table. If it serves requests itself, it has nobody to share with.
 static MASTER: AtomicU32 = AtomicU32::new(0);
@@ -90,30 +92,35 @@ pub struct Place {
     tag: u64,
     /// The hint when it was last tried.
     seen: u64,
+    /// What the value's segment must say about itself: the master's start, the unix user and the value's name.
     label: Vec<u8>,
 }
 
 impl Place {
     /// `name` must identify the value, and the rights with which it was read. Returns `None` if it cannot be shared.
     pub fn of(name: &[u8]) -> Option<Place> {
-        let startup = Some(STARTUP.load(Relaxed))
-            .filter(|startup| *startup != 0 && MASTER.load(Relaxed) != std::process::id())?;
-        let (table, user) = ((*TABLE)?, cfgstore_os::effective_user_id());
+        let startup = STARTUP.load(Relaxed);
+        if startup == 0 || MASTER.load(Relaxed) == std::process::id() {
+            return None;
+        }
+        let table = (*TABLE)?;
+
+        let user = cfgstore_os::effective_user_id();
         let label = [&startup.to_ne_bytes()[..], &user.to_ne_bytes(), name].concat();
         let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(&label);
-        let (tag, first) = (
-            (hash & TAG_MASK).max(1 << 20),
-            hash as usize % HINTS / GROUP * GROUP,
-        );
-        let find = |is_it: &dyn Fn(u64) -> bool| {
-            table[first..][..GROUP]
-                .iter()
-                .find(|hint| is_it(hint.load(Relaxed)))
+        let tag = (hash & TAG_MASK).max(1 << 20);
+        let group = &table[hash as usize % HINTS / GROUP * GROUP..][..GROUP];
+
+        // Take the hint that has this tag, or else one that is unused or whose segment is gone.
+        let is_own = |hint: &&AtomicU64| hint.load(Relaxed) & TAG_MASK == tag;
+        let is_free = |hint: &&AtomicU64| {
+            let hint = hint.load(Relaxed);
+            hint == 0 || status(id_in(hint)).is_none()
         };
-        let own = find(&|hint| hint & TAG_MASK == tag);
+        let hint = group.iter().find(is_own).or_else(|| group.iter().find(is_free))?;
         Some(Place {
             table,
-            hint: own.or_else(|| find(&|hint| hint == 0 || status(id_in(hint)).is_none()))?,
+            hint,
             tag,
             seen: 0,
             label,
@@ -122,37 +129,49 @@ impl Place {
 
     /// Returns the value if another worker has built it.
     pub fn find(&mut self) -> Option<(Zval, Rc<Segment>)> {
-        self.seen = self.hint.load(Relaxed);
-        let hint = Some(self.seen).filter(|hint| hint & TAG_MASK == self.tag)?;
+        let hint = self.hint.load(Relaxed);
+        self.seen = hint;
+        if hint & TAG_MASK != self.tag {
+            return None;
+        }
+
         let known = ATTACHED.with_borrow(|all| {
             all.iter()
-                .filter(|own| own.0 == hint)
-                .find_map(|own| own.1.upgrade())
+                .filter(|(own_hint, _)| *own_hint == hint)
+                .find_map(|(_, segment)| segment.upgrade())
         });
         let segment = known.or_else(|| self.attach_complete(hint))?;
+
         let label = self.label_at(&segment);
         // SAFETY: the segment has these bytes, and no longer changes.
         let stored =
             || unsafe { std::slice::from_raw_parts(segment.start.add(LABEL_LENGTH_AT), label.len()) };
         let is_wanted = segment.size_bytes >= LABEL_LENGTH_AT + label.len() && stored() == label;
+        if !is_wanted {
+            return None;
+        }
         // SAFETY: with this label, a worker of this master has placed a value at this address.
-        is_wanted.then(|| (unsafe { segment.start.cast::<Zval>().read() }, segment))
+        Some((unsafe { segment.start.cast::<Zval>().read() }, segment))
     }
 
+    /// Attaches a segment if this process's unix user has created and completed it.
     fn attach_complete(&self, hint: u64) -> Option<Rc<Segment>> {
         let mut segment = self.attach(hint)?;
         // The id cannot pass to another segment while this one is attached.
         let status = status(id_in(hint))?;
         segment.size_bytes = status.shm_segsz;
-        (status.shm_perm.cuid == cfgstore_os::effective_user_id() && status.shm_perm.mode & 0o777 == 0o700)
-            .then(|| remember(hint, segment))
+        if status.shm_perm.cuid != cfgstore_os::effective_user_id() || status.shm_perm.mode & 0o777 != 0o700 {
+            return None;
+        }
+        Some(remember(hint, segment))
     }
 
     /// Builds the value for all workers.
     pub fn publish(&mut self, plan: &Plan) -> Option<(Zval, Rc<Segment>)> {
         let value_at = (LABEL_AT + size_of::<usize>() + self.label.len()).next_multiple_of(8);
         let (hint, segment) = self.create(value_at + plan.size_bytes())?;
-        let (start, label) = (segment.start, self.label_at(&segment));
+        let start = segment.start;
+        let label = self.label_at(&segment);
         // SAFETY: the new segment is writable, and has room for all three parts.
         let value = unsafe {
             // One call is cheaper than a fault for each page. Older kernels refuse it.
@@ -162,13 +181,19 @@ impl Place {
             ptr::copy_nonoverlapping(label.as_ptr(), start.add(LABEL_LENGTH_AT), label.len());
             ManuallyDrop::into_inner(value)
         };
+
         let mut status = status(id_in(hint))?;
         status.shm_perm.mode = 0o700;
         // SAFETY: the status is valid.
         let is_complete = unsafe { libc::shmctl(id_in(hint), libc::IPC_SET, &raw mut status) == 0 };
         let segment = remember(hint, segment);
         // Workers that read a change at the same time agree on the first copy.
-        if is_complete && (self.hint.compare_exchange(self.seen, hint, Relaxed, Relaxed)).is_err() {
+        if is_complete
+            && self
+                .hint
+                .compare_exchange(self.seen, hint, Relaxed, Relaxed)
+                .is_err()
+        {
             return self.find().or(Some((value, segment)));
         }
         Some((value, segment))
@@ -182,15 +207,15 @@ impl Place {
 
     /// Returns a new, writable segment and its hint.
     fn create(&self, size_bytes: usize) -> Option<(u64, Segment)> {
-        // `struct shm_info` is smaller, and begins with the number of segments.
-        // SAFETY: zeros are a valid status.
-        let mut totals: libc::shmid_ds = unsafe { std::mem::zeroed() };
-        // SAFETY: the call writes only into the buffer.
-        let count = unsafe {
-            (libc::shmctl(0, SHM_INFO, &raw mut totals) >= 0)
-                .then(|| (&raw const totals).cast::<c_int>().read())
+        let limit = if size_bytes < LARGE_BYTES {
+            MAX_SEGMENTS / 2
+        } else {
+            MAX_SEGMENTS
         };
-        count.filter(|count| *count < MAX_SEGMENTS / if size_bytes < LARGE_BYTES { 2 } else { 1 })?;
+        if count_segments()? >= limit {
+            return None;
+        }
+
         let unit = self.table[HINTS].fetch_add(size_bytes.div_ceil(UNIT_BYTES) as u64, Relaxed);
         // SAFETY: the call has no precondition.
         let id = u64::try_from(unsafe { libc::shmget(libc::IPC_PRIVATE, size_bytes, 0o600) }).ok()?;
@@ -203,6 +228,7 @@ impl Place {
         Some((hint, segment))
     }
 
+    /// Attaches the segment of a hint at the address that the hint names. The caller must fill in its size.
     fn attach(&self, hint: u64) -> Option<Segment> {
         let range_start = (self.table.as_ptr().addr() / UNIT_BYTES).checked_sub(2 * UNITS)?;
         let address = (range_start + hint as usize % UNITS) * UNIT_BYTES;
@@ -218,10 +244,21 @@ impl Place {
 fn remember(hint: u64, segment: Segment) -> Rc<Segment> {
     let segment = Rc::new(segment);
     ATTACHED.with_borrow_mut(|all| {
-        all.retain(|own| own.1.strong_count() > 0);
+        all.retain(|(_, segment)| segment.strong_count() > 0);
         all.push((hint, Rc::downgrade(&segment)));
     });
     segment
+}
+
+/// Returns the number of segments in the whole system.
+fn count_segments() -> Option<c_int> {
+    // The call fills a `struct shm_info`, which is smaller than this buffer, and begins with the number of segments.
+    // SAFETY: zeros are a valid status.
+    let mut totals: libc::shmid_ds = unsafe { std::mem::zeroed() };
+    // SAFETY: the call writes only into the buffer.
+    unsafe {
+        (libc::shmctl(0, SHM_INFO, &raw mut totals) >= 0).then(|| (&raw const totals).cast::<c_int>().read())
+    }
 }
 
 fn id_in(hint: u64) -> c_int {

@@ -1,4 +1,7 @@
-//! The decoded results of a store's look-ups. They are kept and checked like the values of a scope.
+//! Caches the results of service look-ups (`find()` and `pick()`) as PHP arrays, across requests.
+//!
+//! Each result has the number of the last view (snapshot of the store) in which it was current. In a newer view, it is
+//! decoded again only if the service's keys have changed.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -14,8 +17,8 @@ use crate::engine::zval::{self, Shared};
 use crate::failure::Result;
 use crate::module::globals;
 
-/// A full bucket forgets its oldest look-up.
 const BUCKETS: usize = 128;
+/// A full bucket forgets its oldest look-up.
 const MAX_IN_BUCKET: usize = 8;
 /// If the queries and the JSON of their results have more bytes, the cache starts again.
 const MAX_BYTES: usize = 8 << 20;
@@ -97,7 +100,8 @@ impl Lookups {
 
     fn keep(&self, hash: u64, new: Lookup) {
         let mut buckets = self.buckets.borrow_mut();
-        let (index, mut size_bytes) = (hash as usize % BUCKETS, self.size_bytes.get() + new.size_bytes());
+        let index = hash as usize % BUCKETS;
+        let mut size_bytes = self.size_bytes.get() + new.size_bytes();
         let bucket = &mut buckets[index];
         let outdated = bucket.iter().position(|lookup| lookup.query == new.query);
         if let Some(position) = outdated.or((bucket.len() == MAX_IN_BUCKET).then_some(0)) {
@@ -152,22 +156,30 @@ impl Store {
     /// Looks up a service in the view, which moves first unless it is fixed. Only a changed service is decoded.
     pub fn instances(&self, query: &Query) -> Result<Rc<Instances>> {
         self.ensure_view()?;
-        let (view, hash) = (self.view(), zval::hash(query.name.as_bytes()));
+
+        // The result may already be of this view.
+        let view = self.view();
+        let hash = zval::hash(query.name.as_bytes());
         let current = |lookup: &Lookup| (lookup.view.get() == view).then(|| lookup.instances.clone());
         if let Some(instances) = self.services.with(query, hash, current) {
             return Ok(instances);
         }
-        let (snapshot, prefix) = (self.snapshot()?, prefix_of(&query.name));
+
+        // Otherwise only other keys may have changed.
+        let snapshot = self.snapshot()?;
+        let prefix = prefix_of(&query.name);
         let entries = entries(&snapshot, &prefix)?;
         let unchanged = |lookup: &Lookup| {
-            lookup.version.is_of(&snapshot, &entries).then(|| {
-                lookup.view.set(view);
-                lookup.instances.clone()
-            })
+            if !lookup.version.is_of(&snapshot, &entries) {
+                return None;
+            }
+            lookup.view.set(view);
+            Some(lookup.instances.clone())
         };
         if let Some(instances) = self.services.with(query, hash, unchanged) {
             return Ok(instances);
         }
+
         self.stats.count_decode();
         let listing = Listing::select(query, entries.iter().map(|entry| (entry.key, entry.value)));
         let instances = Rc::new(Instances::decode(listing, true)?);

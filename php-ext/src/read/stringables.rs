@@ -1,4 +1,4 @@
-//! The `Stringable` objects in a flag's context.
+//! Converts the `Stringable` objects in the context that a script passes to a feature flag.
 //!
 //! `__toString()` could change the flag or the context, so it must not run during an evaluation. An evaluation only
 //! notes the objects that it reads, and is repeated once they are converted.
@@ -17,9 +17,9 @@ const MAX_ROUNDS: usize = 64;
 
 #[derive(Default)]
 pub struct Stringables {
-    /// By handle. Holding an object keeps its handle from being reused.
+    /// The objects that an evaluation has read, by handle. Holding an object keeps its handle from being reused.
     objects: RefCell<BTreeMap<u32, Shared>>,
-    /// By handle. It is null for an object that stands for no string.
+    /// Their strings, by handle. An object that stands for no string has null.
     strings: BTreeMap<u32, Shared>,
     rounds: usize,
 }
@@ -43,6 +43,7 @@ impl Stringables {
             if objects.len() == self.strings.len() {
                 return Ok(result);
             }
+
             drop(result);
             for (handle, object) in objects {
                 if let Entry::Vacant(entry) = self.strings.entry(*handle) {
@@ -59,7 +60,8 @@ impl Stringables {
         }
     }
 
-    /// Returns the string of an object. It is empty until the next round, so that one round finds all items of a list.
+    /// Returns the string of an object. A new object is only noted, and counts as empty until the next round, so that one
+    /// round finds all items of a list.
     pub fn get(&self, value: &Zval) -> Option<&[u8]> {
         let handle = value.object()?.handle;
         match self.strings.get(&handle) {

@@ -1,4 +1,5 @@
-//! Suggests what a missing name may have been meant to be. It runs only for a read that throws.
+//! Suggests what a missing name may have been meant to be, for the message of the exception. It runs only for a read that
+//! throws. `layers` are the client's key prefixes, which the script's names do not include.
 
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
@@ -12,7 +13,8 @@ use ext_php_rs::types::Zval;
 
 use crate::engine::zval;
 
-/// Smaller than in `cfgctl`, because a program may catch the exception and go on.
+/// The most names that one listing returns. It is less than in `cfgctl`, because a program may catch the exception and go
+/// on.
 const PAGE_NAMES: u32 = 128;
 const MAX_FIELDS: usize = 1_024;
 
@@ -21,25 +23,35 @@ pub fn for_key(snapshot: &Snapshot, layers: &[Vec<u8>], name: &[u8]) -> Option<S
     if let Some(advice) = for_open_prefix(snapshot, layers, name) {
         return Some(advice);
     }
+
     // The name may repeat the client's prefix.
     let mut prefixes = layers.iter().filter(|layer| !layer.is_empty());
     let short = prefixes.find_map(|layer| name.strip_prefix(&layer[..]));
     let wanted = str::from_utf8(short.unwrap_or(name)).ok()?;
+
+    // If the client's prefix has no keys at all, the mistake is more likely in that prefix.
     if list(snapshot, layers, "", 1).is_empty() {
         let meant = similar(snapshot, &[Vec::new()], str::from_utf8(&layers[0]).ok()?)?;
-        return (meant.ends_with('/')).then(|| format!("did you mean the prefix {meant:?}?"));
+        return meant
+            .ends_with('/')
+            .then(|| format!("did you mean the prefix {meant:?}?"));
     }
+
     let meant = similar(snapshot, layers, wanted).filter(|meant| meant.as_bytes() != name)?;
-    Some(match meant.ends_with('/') {
-        true => format!("{meant:?} is a prefix, whose keys all() and tree() read"),
-        false => format!("did you mean {meant:?}?"),
-    })
+    if meant.ends_with('/') {
+        Some(format!("{meant:?} is a prefix, whose keys all() and tree() read"))
+    } else {
+        Some(format!("did you mean {meant:?}?"))
+    }
 }
 
 /// Returns advice if a prefix such as `/shop` was probably meant to be `/shop/`.
 pub fn for_open_prefix(snapshot: &Snapshot, layers: &[Vec<u8>], name: &[u8]) -> Option<String> {
-    let mut open = (layers.chunks(1)).filter(|layer| is_open_ended(&layer[0]) && !name.starts_with(b"/"));
-    let layer = open.find(|layer| !list(snapshot, layer, "/", 1).is_empty())?;
+    if name.starts_with(b"/") {
+        return None;
+    }
+    let mut open_layers = layers.chunks(1).filter(|layer| is_open_ended(&layer[0]));
+    let layer = open_layers.find(|layer| !list(snapshot, layer, "/", 1).is_empty())?;
     let meant = quoted_key(&[&layer[0][..], b"/"].concat());
     Some(format!(
         "did you mean the prefix {meant}, with a slash at its end?"
@@ -48,15 +60,19 @@ pub fn for_open_prefix(snapshot: &Snapshot, layers: &[Vec<u8>], name: &[u8]) -> 
 
 /// Returns advice for a path that `document`, the value of `key`, lacks.
 pub fn for_path(key: &[u8], document: &Zval, path: &[u8]) -> Option<String> {
-    let (mut meant, mut value) = (str::from_utf8(key).ok()?.to_owned(), document);
+    let mut meant = str::from_utf8(key).ok()?.to_owned();
     // Readers get a document with a syntax error as a string.
     if let Some([b'{' | b'[', ..]) = zval::as_string(document).map(|text| zval::bytes(text).trim_ascii()) {
         return Some(format!(
             "{meant:?} holds a string: check that it was stored as valid JSON"
         ));
     }
+
+    // Follow the path, and replace each missing field by the closest one that exists.
+    let mut value = document;
     for segment in path::segments(path) {
-        let (array, mut field) = (zval::as_array(value)?, str::from_utf8(&segment).ok()?);
+        let array = zval::as_array(value)?;
+        let mut field = str::from_utf8(&segment).ok()?;
         if zval::find(array, &segment).is_none() {
             let fields = zval::entries(array).take(MAX_FIELDS);
             field = closest(field, fields.filter_map(|(field, _)| str::from_utf8(field?).ok()))?;
@@ -89,7 +105,8 @@ fn list(snapshot: &Snapshot, layers: &[Vec<u8>], prefix: &str, limit: u32) -> Ve
                 break;
             };
             let slash = key[start.len()..].iter().position(|byte| *byte == b'/');
-            let name = slash.map_or(key, |at| &key[..=start.len() + at]);
+            let name = slash.map_or(key, |position| &key[..=start.len() + position]);
+            // All keys of a folder are skipped at once.
             from = match slash {
                 Some(_) => prefix_range_end(name).into(),
                 None => [key, b"\0"].concat(),

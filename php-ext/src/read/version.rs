@@ -1,4 +1,4 @@
-//! Decides whether a decoded value is still that of its key.
+//! Decides whether a cached, decoded value is still that of its key, usually without looking at the value's bytes.
 
 use std::cell::Cell;
 use std::hash::{BuildHasher, Hash, Hasher};
@@ -8,8 +8,9 @@ use foldhash::fast::FixedState;
 
 /// Identifies a value by the entries that make it up: none if the key is absent, and several if layers are merged.
 ///
-/// A restored etcd keeps its cluster id and assigns revisions a second time. The agent then publishes a new
-/// base, so the bytes of a value are compared once for each base.
+/// The revisions of the entries nearly suffice. But a restored etcd keeps its cluster id and assigns revisions a second
+/// time. The agent then publishes a new *base* (a complete file of the mirror), so the hash of the bytes is compared once
+/// for each base.
 pub struct Version {
     cluster_id: u64,
     /// The revision of each entry, which is 0 if there is none. One transaction gives two layers the same revision,
@@ -54,9 +55,10 @@ impl Version {
         name
     }
 
+    /// Returns whether these entries of `snapshot` still have this version.
     pub fn is_of(&self, snapshot: &Snapshot, entries: &[Entry]) -> bool {
-        let is_same = (self.cluster_id, self.first_revision)
-            == (snapshot.cluster_id(), first_revision(entries))
+        let is_same = self.cluster_id == snapshot.cluster_id()
+            && self.first_revision == first_revision(entries)
             && later_revisions(entries).eq(self.later_revisions.iter().copied())
             && self.keys_hash == hash(entries, |entry| entry.key)
             && (self.base.get() == base(snapshot) || self.values_hash == hash(entries, |entry| entry.value));

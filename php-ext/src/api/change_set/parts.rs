@@ -1,4 +1,5 @@
-//! The enums and data classes of a change set's properties.
+//! The PHP enum and data classes that appear in the properties of a `Cfgstore\ChangeSet` (a proposal to change several
+//! keys), and their conversion from the Rust client's types.
 
 use bytes::Bytes;
 use cfgstore_client::{self as client, NotificationKind};
@@ -82,13 +83,13 @@ data_class! {
 }
 
 impl From<client::ProposedChange> for ProposedChange {
-    fn from(
-        client::ProposedChange {
+    fn from(proposed: client::ProposedChange) -> ProposedChange {
+        let client::ProposedChange {
             change,
             conflict,
             current,
-        }: client::ProposedChange,
-    ) -> ProposedChange {
+        } = proposed;
+        // A change with a secret that cannot be decrypted has no readable values.
         let value = |bytes: Option<Bytes>| match change.unopened {
             Some(_) => Stored::Unreadable,
             None => bytes.into(),

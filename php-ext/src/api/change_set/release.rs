@@ -1,4 +1,5 @@
-//! The plan of a release, and the data classes of its progress.
+//! The PHP side of a gradual release, which gives a change set to a growing share of requests: the arguments of
+//! `ChangeSet::release()`, and the data classes that describe its progress.
 
 use std::time::Duration;
 
@@ -87,7 +88,7 @@ pub fn register() -> ext_php_rs::error::Result<()> {
 }
 
 /// The arguments of `ChangeSet::release()`. The server checks their limits, and has the defaults.
-pub struct Plan<'a> {
+pub struct ReleaseArguments<'a> {
     pub steps: List<'a>,
     pub wait_secs: Option<f64>,
     pub is_manual: bool,
@@ -98,7 +99,7 @@ pub struct Plan<'a> {
     pub expected_difference: &'a str,
 }
 
-impl Plan<'_> {
+impl ReleaseArguments<'_> {
     pub fn convert(self) -> Result<ReleasePlan> {
         let step = |value: &Zval| match zval::as_string(value.dereference()) {
             Some(text) => Ok(String::from_utf8_lossy(zval::bytes(text)).into_owned()),
@@ -109,11 +110,13 @@ impl Plan<'_> {
         };
         let millis = |name, seconds: Option<f64>| {
             let duration = seconds.map(|seconds| duration(name, seconds)).transpose()?;
-            Result::Ok(duration.map(|duration| (duration + Duration::from_micros(500)).as_millis() as u64))
+            let rounded_ms = |duration: Duration| (duration + Duration::from_micros(500)).as_millis() as u64;
+            Result::Ok(duration.map(rounded_ms))
         };
         let count = |count: i64| {
             u64::try_from(count).map_err(|_| invalid(format!("minRequests is {count}; expected at least 1")))
         };
+
         Ok(ReleasePlan {
             steps: self.steps.values().map(step).collect::<Result<_>>()?,
             wait_ms: millis("wait", self.wait_secs)?,

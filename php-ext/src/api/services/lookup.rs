@@ -1,4 +1,7 @@
-//! `find()` and `pick()`. They are raw handlers, like the getters, and convert no argument if the result is cached.
+//! The PHP methods `Services::find()`, which lists the instances of a service, and `pick()`, which chooses one.
+//!
+//! They are as hot as the getters, so they are raw handlers too, and convert no argument if the result is cached. One
+//! implementation serves both: `PICKS` is true for `pick()`.
 
 use std::rc::Rc;
 
@@ -19,24 +22,27 @@ use crate::read::{Instances, Store};
 
 pub fn signatures() -> [FunctionBuilder<'static>; 2] {
     let flag = |name| Arg::new(name, DataType::Bool).default("false");
-    let first = |builder: FunctionBuilder<'static>| {
-        (builder.arg(Arg::new("name", DataType::String)).not_required())
+    let with_name_and_tags = |builder: FunctionBuilder<'static>| {
+        builder
+            .arg(Arg::new("name", DataType::String))
+            .not_required()
             .arg(Arg::new("tags", DataType::Array).default("[]"))
     };
-    let last = |builder: FunctionBuilder<'static>| {
-        (builder.arg(Arg::new("datacenter", DataType::String).default("''"))).arg(flag("fallback"))
+    let with_datacenter = |builder: FunctionBuilder<'static>| {
+        builder
+            .arg(Arg::new("datacenter", DataType::String).default("''"))
+            .arg(flag("fallback"))
     };
+
+    let find = with_name_and_tags(FunctionBuilder::new("find", look_up::<false>)).arg(flag("all"));
+    let pick = with_name_and_tags(FunctionBuilder::new("pick", look_up::<true>));
     [
-        last(first(FunctionBuilder::new("find", look_up::<false>)).arg(flag("all"))).returns(
-            DataType::Array,
-            false,
-            false,
-        ),
-        last(first(FunctionBuilder::new("pick", look_up::<true>))).returns(DataType::Array, false, true),
+        with_datacenter(find).returns(DataType::Array, false, false),
+        with_datacenter(pick).returns(DataType::Array, false, true),
     ]
 }
 
-/// The engine has set `result` to null.
+/// Sets `result` to the list, or to one instance of it. If there is none to pick, it stays null, as the engine has set it.
 #[inline(always)]
 fn answer<const PICKS: bool>(store: &Store, instances: &Instances, result: &mut Zval) {
     store.stats.count_read(!instances.is_empty());
@@ -47,6 +53,7 @@ fn answer<const PICKS: bool>(store: &Store, instances: &Instances, result: &mut 
     }
 }
 
+/// The fast path, for a call with only a name and perhaps tags, whose result is cached.
 extern "C" fn look_up<const PICKS: bool>(frame: &mut ExecuteData, result: &mut Zval) {
     if let Some(session) = &this(frame).session
         && let Some((name, tags)) = match arguments::of_frame(frame) {
@@ -63,6 +70,29 @@ extern "C" fn look_up<const PICKS: bool>(frame: &mut ExecuteData, result: &mut Z
     with_all_arguments::<PICKS>(frame, result);
 }
 
+/// The arguments of `find()` or `pick()`.
+struct LookupArguments<'a> {
+    name: &'a [u8],
+    tags: List<'a>,
+    all: bool,
+    datacenter: &'a [u8],
+    fallback: bool,
+}
+
+impl LookupArguments<'_> {
+    /// Converts the arguments, or throws and returns `None`. Only `find()` has the parameter `all`.
+    fn parse(frame: &mut ExecuteData, has_all: bool) -> Option<LookupArguments<'_>> {
+        let given = &mut arguments::counted(frame, 1, 4 + u32::from(has_all))?.iter_mut();
+        Some(LookupArguments {
+            name: next(given, EMPTY)?,
+            tags: next(given, EMPTY_LIST)?,
+            all: has_all && next(given, false)?,
+            datacenter: next(given, EMPTY)?,
+            fallback: next(given, false)?,
+        })
+    }
+}
+
 /// Converts the next argument, or throws a `TypeError` and returns `None`.
 fn next<'a, T: Parameter<'a>>(given: &mut impl Iterator<Item = &'a mut Zval>, default: T) -> Option<T> {
     match given.next() {
@@ -71,34 +101,40 @@ fn next<'a, T: Parameter<'a>>(given: &mut impl Iterator<Item = &'a mut Zval>, de
     }
 }
 
+/// The general path, which converts the arguments, and looks the service up unless the cache has it.
 #[inline(never)]
 extern "C" fn with_all_arguments<const PICKS: bool>(frame: &mut ExecuteData, result: &mut Zval) {
-    type Arguments<'a> = (&'a [u8], List<'a>, bool, &'a [u8], bool);
-    fn parse(frame: &mut ExecuteData, has_all: bool) -> Option<Arguments<'_>> {
-        let given = &mut arguments::counted(frame, 1, 4 + u32::from(has_all))?.iter_mut();
-        let (name, tags) = (next(given, EMPTY)?, next(given, EMPTY_LIST)?);
-        let all = has_all && next(given, false)?;
-        Some((name, tags, all, next(given, EMPTY)?, next(given, false)?))
-    }
     let services = this(frame);
-    let Some((name, tags, all, datacenter, fallback)) = parse(frame, !PICKS) else {
+    let Some(LookupArguments {
+        name,
+        tags,
+        all,
+        datacenter,
+        fallback,
+    }) = LookupArguments::parse(frame, !PICKS)
+    else {
         return;
     };
-    if let Some(session) = services.session.as_ref().filter(|_| datacenter.is_empty())
+
+    if let Some(session) = &services.session
+        && datacenter.is_empty()
         // SAFETY: as in `look_up`.
         && let Some(instances) = unsafe { session.scope.store.cached_instances(name, zval::hash(name), tags.0, all) }
         && !(fallback && instances.is_empty())
     {
         return answer::<PICKS>(&session.scope.store, instances, result);
     }
+
     boundary(|| {
-        let (session, datacenter) = (services.session()?, text("datacenter", datacenter)?);
+        let session = services.session()?;
+        let datacenter = text("datacenter", datacenter)?;
         let instances = find(session, query(name, &tags, all)?, datacenter, fallback)?;
         answer::<PICKS>(&session.scope.store, &instances, result);
         Ok(())
     });
 }
 
+/// Looks in the mirror, and asks the agent only for another data centre.
 fn find(session: &Session, query: Query, datacenter: &str, fallback: bool) -> Result<Rc<Instances>> {
     if datacenter.is_empty() {
         let own = session.scope.store.instances(&query)?;

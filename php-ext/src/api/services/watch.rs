@@ -35,7 +35,8 @@ impl ServiceWatch {
     pub fn open(session: Session, query: Query, timeout: Option<f64>) -> Result<ServiceWatch> {
         check_timeout(timeout)?;
         session.scope.store.ensure_view()?;
-        let (snapshot, prefix) = (session.scope.store.snapshot()?, prefix_of(&query.name));
+        let snapshot = session.scope.store.snapshot()?;
+        let prefix = prefix_of(&query.name);
         let entries = entries(&snapshot, &prefix)?;
         let listing = Listing::select(&query, entries.iter().map(|entry| (entry.key, entry.value)));
         let tracker = Tracker::new(query, &listing.instances);
@@ -53,9 +54,13 @@ impl ServiceWatch {
         })
     }
 
+    /// Waits for the next list until the deadline. Without one, the iterator is no longer valid.
     fn advance(&self) -> Result {
         let message = r"The Cfgstore\ServiceWatch was not created by Cfgstore\Services::watch()";
-        let (changes, tracker) = (self.open.as_deref()).ok_or_else(|| Failure::of_class("Error", message))?;
+        let (changes, tracker) = self
+            .open
+            .as_deref()
+            .ok_or_else(|| Failure::of_class("Error", message))?;
         self.current.take();
         loop {
             if let Some(instances) = tracker.borrow_mut().report() {
