@@ -1,4 +1,5 @@
-//! What discovery and its protocols need to know of whoever asks. The server implements both traits.
+//! What service discovery and its protocols (DNS and Consul's API) need to know about the client that asks: who it is,
+//! and which keys it may use. The server implements both traits, so that these crates need not depend on it.
 
 use std::sync::Arc;
 
@@ -7,7 +8,7 @@ use cfgstore_mirror::KeyRanges;
 use futures_util::future::BoxFuture;
 use tonic::Status;
 
-/// Some keys, or `None` for all that the host itself may use.
+/// The keys that a client may use. `None` stands for all that the host itself may use.
 pub type Allowed = Result<Option<Arc<KeyRanges>>, Status>;
 
 /// One client of the host's server.
@@ -18,7 +19,7 @@ pub trait Caller: Send + Sync {
     /// Returns the keys that the client may read. During an outage, these are the last known ones.
     fn readable(&self) -> BoxFuture<'_, Allowed>;
 
-    /// Returns the keys that the client may write, likewise.
+    /// Returns the keys that the client may write. During an outage, these are the last known ones.
     fn writable(&self) -> BoxFuture<'_, Allowed>;
 
     /// Returns whether the client has all rights of the host, so that no member needs to be asked about it.

@@ -1,10 +1,14 @@
-//! The newest [`Table`] of one data centre. It follows its source from the first question on, so a host that is never
-//! asked pays nothing, and it keeps the last table while the source is away.
+//! Keeps the newest [`Table`] of the service instances in one data centre.
+//!
+//! The table of this data centre comes from the host's mirror in shared memory, and that of another one from its members.
+//! A catalogue follows its source only from the first question on, so a host that is never asked pays nothing. It keeps
+//! the last table while the source is away.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use bytes::Bytes;
 use cfgstore_client::services::PREFIX;
 use cfgstore_client::{ChangeKind, Client, Range, WatchOptions};
 use cfgstore_common::IgnorePoison;
@@ -21,6 +25,13 @@ use crate::table::Table;
 const FIRST_LOAD: Duration = Duration::from_secs(2);
 const RETRY: Duration = Duration::from_secs(1);
 const PAGE_KEYS: u32 = 1_000;
+
+/// A key of another data centre.
+struct CopiedKey {
+    value: Bytes,
+    create_revision: i64,
+    mod_revision: i64,
+}
 
 /// The instances of one data centre.
 pub struct Catalogue {
@@ -52,12 +63,10 @@ impl Catalogue {
         self.read_mirror();
         if self.state.borrow().is_none() {
             self.asked.notify_one();
-            let _ = timeout(
-                FIRST_LOAD,
-                self.state.subscribe().wait_for(Option::is_some).map(drop),
-            )
-            .await;
+            let mut states = self.state.subscribe();
+            let _ = timeout(FIRST_LOAD, states.wait_for(Option::is_some).map(drop)).await;
         }
+
         let state = self.state.borrow().clone();
         let table = state.unwrap_or_else(|| Err("it does not respond".to_owned()));
         table.map_err(|reason| {
@@ -83,12 +92,14 @@ impl Catalogue {
         }
     }
 
+    /// Records why no table can be loaded. A table from before stays in use.
     fn fail(&self, reason: String) {
         if !matches!(*self.state.borrow(), Some(Ok(_))) {
             self.state.send_replace(Some(Err(reason)));
         }
     }
 
+    /// Updates the table if the mirror has a new generation.
     fn read_mirror(&self) {
         let mut reader = self.reader.lock().ignore_poison();
         let Some((reader, shown)) = reader
@@ -97,6 +108,7 @@ impl Catalogue {
         else {
             return;
         };
+
         let mut read = || {
             let snapshot = reader.snapshot()?;
             let entries = snapshot
@@ -114,6 +126,7 @@ impl Catalogue {
         }
     }
 
+    /// Keeps the table current from the host's mirror, once somebody has asked for it. It never returns.
     pub(crate) async fn follow_mirror(&self, mirror: &dyn Mirror) {
         self.asked.notified().await;
         loop {
@@ -127,11 +140,12 @@ impl Catalogue {
             }
             self.read_mirror();
             let _ = timeout(RETRY, published).await;
-            // Every write of any key is a publication, and each costs a pass over the instances.
+            // Every write of any key is a publication, and each costs a pass over the instances. The pause bounds that.
             sleep(Duration::from_millis(5)).await;
         }
     }
 
+    /// Keeps the table current from the members of another data centre, once somebody has asked for it. It never returns.
     pub(crate) async fn follow_members(&self, client: &Client) {
         self.asked.notified().await;
         let mut logged = None;
@@ -145,49 +159,58 @@ impl Catalogue {
         }
     }
 
+    /// Loads all instances from the members, and follows their changes until that fails.
     async fn copy(&self, client: &Client) -> cfgstore_client::Result<std::convert::Infallible> {
+        // Read all pages at the revision of the first.
         let first = Range::prefix(PREFIX).limit(PAGE_KEYS);
         let mut page = client.range(&first).await?;
-        let (cluster_id, mut revision, mut keys) = (page.cluster_id, page.revision, BTreeMap::new());
+        let cluster_id = page.cluster_id;
+        let mut revision = page.revision;
+        let mut keys = BTreeMap::new();
         loop {
-            let rest = page
-                .kvs
-                .last()
-                .filter(|_| page.more)
-                .map(|last| first.clone().after(&last.key));
-            keys.extend(
-                page.kvs
-                    .into_iter()
-                    .map(|kv| (kv.key, (kv.value, kv.create_revision, kv.mod_revision))),
-            );
+            let rest = match page.kvs.last() {
+                Some(last) if page.more => Some(first.clone().after(&last.key)),
+                _ => None,
+            };
+            for kv in page.kvs {
+                let copied = CopiedKey {
+                    value: kv.value,
+                    create_revision: kv.create_revision,
+                    mod_revision: kv.mod_revision,
+                };
+                keys.insert(kv.key, copied);
+            }
             let Some(rest) = rest else { break };
             page = client.range(&rest.revision(revision)).await?;
         }
-        let mut watch = client.watch(
-            WatchOptions::prefix(PREFIX)
-                .from_revision(revision + 1)
-                .of_cluster(cluster_id),
-        )?;
+
+        let options = WatchOptions::prefix(PREFIX)
+            .from_revision(revision + 1)
+            .of_cluster(cluster_id);
+        let mut watch = client.watch(options)?;
         loop {
-            let entries =
-                Vec::from_iter(
-                    keys.iter()
-                        .map(|(key, (value, create_revision, mod_revision))| Entry {
-                            key,
-                            value,
-                            create_revision: *create_revision,
-                            mod_revision: *mod_revision,
-                            version: 0,
-                        }),
-                );
-            self.update(cluster_id, revision, &entries);
+            let entries = keys.iter().map(|(key, copied)| Entry {
+                key,
+                value: &copied.value,
+                create_revision: copied.create_revision,
+                mod_revision: copied.mod_revision,
+                version: 0,
+            });
+            self.update(cluster_id, revision, &Vec::from_iter(entries));
+
+            // Wait for a change, and apply all others that have arrived, before the next table is built.
             let mut next = Some(watch.next().await);
             while let Some(batch) = next.transpose()? {
                 revision = batch.revision;
                 for change in batch.changes {
                     match change.kind {
                         ChangeKind::Put => {
-                            keys.insert(change.key, (change.value, change.create_revision, revision))
+                            let copied = CopiedKey {
+                                value: change.value,
+                                create_revision: change.create_revision,
+                                mod_revision: revision,
+                            };
+                            keys.insert(change.key, copied)
                         }
                         ChangeKind::Delete => keys.remove(&change.key),
                     };

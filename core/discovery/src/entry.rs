@@ -1,4 +1,7 @@
-//! One registered instance: the states of its checks, and which of them are published. It does no I/O.
+//! One instance of a service that is registered on this host, with the results of its health checks. It does no I/O.
+//!
+//! Each check has a last result, and a state that is published to the store. A failure is published at once. The
+//! recoveries of an instance that keeps flapping are delayed, which bounds the writes that it causes.
 
 use std::time::Duration;
 
@@ -13,12 +16,13 @@ use crate::{Settings, is_wildcard};
 /// So many recoveries of an instance are published at once, before it counts as flapping.
 const FREE_RECOVERIES: u32 = 5;
 
-/// What survives a restart.
+/// The part of an instance that is saved, and survives a restart of the server.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Record {
+pub(crate) struct InstanceRecord {
     pub registration: Registration,
     /// The name of the file in the folder of services that defines it.
     pub file: Option<String>,
+    /// The reason, if the instance has been taken out of service.
     pub maintenance: Option<String>,
     /// The published state of each check.
     pub states: Vec<Health>,
@@ -27,8 +31,8 @@ pub(crate) struct Record {
     pub address_of_host: Option<String>,
 }
 
-impl Record {
-    /// Returns whether it is the instance of the machine from whose image this one was made.
+impl InstanceRecord {
+    /// Returns whether the instance belongs to another machine, from whose image this one was made.
     pub fn is_of_other_host(&self, settings: &Settings) -> bool {
         self.address_of_host
             .as_ref()
@@ -37,10 +41,11 @@ impl Record {
     }
 }
 
-pub(crate) struct Entry {
-    pub record: Record,
+pub(crate) struct LocalInstance {
+    pub record: InstanceRecord,
+    /// The last result of each check.
     results: Vec<LastResult>,
-    /// Moves ahead by one interval with each published recovery.
+    /// Moves ahead by one interval with each published recovery. Once it is too far ahead, further recoveries wait.
     recoveries_until: Instant,
 }
 
@@ -52,20 +57,22 @@ struct LastResult {
     at: Instant,
     /// Since when it has this status, or since the last registration.
     since: Instant,
-    /// It comes from before a restart.
+    /// Whether the result comes from before a restart.
     is_inherited: bool,
 }
 
-impl Entry {
+impl LocalInstance {
     /// A check that `record` has no state for starts with its initial one.
-    pub fn new(mut record: Record, now: Instant) -> Entry {
-        let (checks, is_inherited) = (&record.registration.checks, !record.states.is_empty());
+    pub fn new(mut record: InstanceRecord, now: Instant) -> LocalInstance {
+        let checks = &record.registration.checks;
+        let is_inherited = !record.states.is_empty();
         let initial = checks
             .iter()
             .map(|check| check.status.unwrap_or(Health::Critical));
         let missing = Vec::from_iter(initial.skip(record.states.len()));
         record.states.truncate(checks.len());
         record.states.extend(missing);
+
         let result = |status: &Health| LastResult {
             status: *status,
             output: String::new(),
@@ -73,7 +80,7 @@ impl Entry {
             since: now,
             is_inherited,
         };
-        Entry {
+        LocalInstance {
             results: record.states.iter().map(result).collect(),
             record,
             recoveries_until: now,
@@ -82,7 +89,7 @@ impl Entry {
 
     /// Takes over the maintenance and the results of the registration that this one replaces. Programs register again
     /// whenever they start, which must not take an instance out of service, nor count as a heartbeat.
-    pub fn succeed(&mut self, old: &Entry) {
+    pub fn take_over_from(&mut self, old: &LocalInstance) {
         self.record.maintenance = old.record.maintenance.clone();
         self.recoveries_until = old.recoveries_until;
         for (index, check) in self.record.registration.checks.iter().enumerate() {
@@ -93,7 +100,8 @@ impl Entry {
         }
     }
 
-    /// A program that registers again has started again, and gets the whole time to become ready.
+    /// Restarts the time after which a critical instance is removed. A program that registers again has started again,
+    /// and gets the whole time to become ready.
     pub fn postpone_removal(&mut self, now: Instant) {
         self.results.iter_mut().for_each(|result| result.since = now);
     }
@@ -136,44 +144,67 @@ impl Entry {
     }
 
     /// Expires TTLs, and publishes what is due. Returns when it must be called again, if nothing else happens.
-    ///
-    /// A failure is always published at once. Only a recovery waits, and so it bounds the failures too.
     pub fn advance(&mut self, recovery_interval: Duration, now: Instant) -> Option<Instant> {
-        let mut due = Vec::new();
-        for index in 0..self.results.len() {
-            let result = &self.results[index];
-            if let Some(ttl) = self.checks()[index]
-                .ttl
-                .filter(|_| result.status != Health::Critical)
-            {
-                match result.at + ttl {
-                    end if end > now => due.push(end),
-                    _ => drop(self.report(index, Health::Critical, format!("no heartbeat for {ttl:?}"), now)),
-                }
-            }
-        }
-        let pairs = || self.results.iter().zip(&self.record.states);
-        let recovers = pairs().any(|(result, shown)| result.status < *shown);
-        let debt = self.recoveries_until.saturating_duration_since(now);
-        let wait = debt.saturating_sub(recovery_interval * (FREE_RECOVERIES - 1));
-        if recovers && wait.is_zero() {
-            self.recoveries_until = now + debt + recovery_interval;
-        } else if recovers {
-            due.push(now + wait);
-        }
-        for (result, shown) in self.results.iter().zip(&mut self.record.states) {
-            if result.status > *shown || wait.is_zero() {
-                *shown = result.status;
-            }
-        }
-        due.into_iter().chain(self.removal()).min()
+        let next_expiry = self.expire_ttls(now);
+        let next_recovery = self.publish_results(recovery_interval, now);
+        [next_expiry, next_recovery, self.removal()]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
-    /// Returns when the instance is deregistered, unless it recovers. A file's instance stays as long as its file.
+    /// Fails the TTL checks whose heartbeat is overdue. Returns when the next one expires.
+    fn expire_ttls(&mut self, now: Instant) -> Option<Instant> {
+        let mut expiries = Vec::new();
+        for index in 0..self.results.len() {
+            let result = &self.results[index];
+            let Some(ttl) = self.checks()[index].ttl else {
+                continue;
+            };
+            if result.status == Health::Critical {
+                continue;
+            }
+
+            let expiry = result.at + ttl;
+            if expiry > now {
+                expiries.push(expiry);
+            } else {
+                self.report(index, Health::Critical, format!("no heartbeat for {ttl:?}"), now);
+            }
+        }
+        expiries.into_iter().min()
+    }
+
+    /// Copies the last results into the published states. Returns when a recovery that has to wait is due.
+    ///
+    /// A failure is always published at once. Only a recovery waits, which bounds the number of failures too.
+    fn publish_results(&mut self, recovery_interval: Duration, now: Instant) -> Option<Instant> {
+        // A greater `Health` is a worse one.
+        let mut pairs = self.results.iter().zip(&self.record.states);
+        let recovers = pairs.any(|(result, published)| result.status < *published);
+        let debt = self.recoveries_until.saturating_duration_since(now);
+        let wait = debt.saturating_sub(recovery_interval * (FREE_RECOVERIES - 1));
+        let may_recover = wait.is_zero();
+        if recovers && may_recover {
+            self.recoveries_until = now + debt + recovery_interval;
+        }
+
+        for (result, published) in self.results.iter().zip(&mut self.record.states) {
+            if result.status > *published || may_recover {
+                *published = result.status;
+            }
+        }
+        (recovers && !may_recover).then(|| now + wait)
+    }
+
+    /// Returns when the instance is deregistered, unless it recovers. An instance that a file defines stays as long as
+    /// that file.
     pub fn removal(&self) -> Option<Instant> {
+        if self.record.file.is_some() {
+            return None;
+        }
         let pairs = self.checks().iter().zip(&self.results);
-        let critical =
-            pairs.filter(|(_, result)| result.status == Health::Critical && self.record.file.is_none());
+        let critical = pairs.filter(|(_, result)| result.status == Health::Critical);
         critical
             .filter_map(|(check, result)| Some(result.since + check.remove_after?))
             .min()
@@ -192,7 +223,7 @@ impl Entry {
     }
 
     fn instance(&self, settings: &Settings, result: impl Fn(usize) -> (Health, String)) -> Instance {
-        let Record {
+        let InstanceRecord {
             registration,
             maintenance,
             ..
@@ -217,6 +248,7 @@ impl Entry {
             notes: reason.clone(),
             output: String::new(),
         }));
+
         Instance {
             service: registration.name.clone(),
             id: registration.id.clone(),
@@ -243,10 +275,12 @@ fn has_own_address(registration: &Registration) -> bool {
     !registration.address.is_empty() && !is_wildcard(&registration.address)
 }
 
+/// Returns the address of an instance, which is the host's unless it names its own.
 pub(crate) fn address_of<'a>(registration: &'a Registration, settings: &'a Settings) -> &'a str {
-    match has_own_address(registration) {
-        true => &registration.address,
-        false => &settings.address,
+    if has_own_address(registration) {
+        &registration.address
+    } else {
+        &settings.address
     }
 }
 
@@ -256,13 +290,13 @@ mod tests {
 
     const SECOND: Duration = Duration::from_secs(1);
 
-    fn entry(check: &str, now: Instant) -> Entry {
+    fn entry(check: &str, now: Instant) -> LocalInstance {
         let json = format!(r#"{{"name":"pay","check":{check}}}"#);
-        let record = Record {
+        let record = InstanceRecord {
             registration: Registration::parse(json.as_bytes()).unwrap().completed().unwrap(),
-            ..Record::default()
+            ..InstanceRecord::default()
         };
-        Entry::new(record, now)
+        LocalInstance::new(record, now)
     }
 
     #[test]
@@ -273,7 +307,7 @@ mod tests {
         old.report(0, Health::Passing, String::new(), start);
         assert_eq!(old.advance(10 * SECOND, start), Some(start + 5 * SECOND));
         let mut new = entry(r#"{"ttl":5,"remove_after":60}"#, start + 4 * SECOND);
-        new.succeed(&old);
+        new.take_over_from(&old);
         assert_eq!(new.record.states, [Health::Passing]);
         assert_eq!(
             new.advance(10 * SECOND, start + 5 * SECOND),
@@ -285,9 +319,11 @@ mod tests {
     #[test]
     fn a_flapping_check_is_published_a_bounded_number_of_times_and_never_as_better_than_it_is() {
         let start = Instant::now();
-        let (mut entry, mut writes) = (entry(r#"{"tcp":true}"#, start), 0);
+        let mut entry = entry(r#"{"tcp":true}"#, start);
+        let mut writes = 0;
         for step in 0..6_000 {
-            let (now, before) = (start + step * SECOND / 10, entry.record.states[0]);
+            let now = start + step * SECOND / 10;
+            let before = entry.record.states[0];
             let status = [Health::Passing, Health::Critical][step as usize % 2];
             entry.report(0, status, String::new(), now);
             entry.advance(10 * SECOND, now);

@@ -1,7 +1,7 @@
 //! Registers the instances that the files of `--services-dir` define, and follows the changes of that folder.
 //!
-//! A file with a mistake is counted in `cfgstore_services_bad_files`, and its instances stay as they were. Only its
-//! removal from the file deregisters a file's instance.
+//! A file with a mistake is counted in the metric `cfgstore_services_bad_files`, and its instances stay as they were. An
+//! instance that a file defines is deregistered only when it is removed from the files.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -26,7 +26,8 @@ const EXTENSIONS: [&str; 4] = ["json", "yaml", "yml", "toml"];
 /// For the name of each file, its registrations or what is wrong with it.
 type Folder = BTreeMap<String, Result<Vec<Registration>, String>>;
 
-/// Never returns if there is a folder. Without one, it removes what the files of an earlier start defined.
+/// Applies the folder again and again, and never returns. Without a folder, it only removes the instances that the files
+/// of an earlier start defined.
 pub(crate) async fn follow(registry: &Arc<Registry>, dir: Option<PathBuf>, bad_files: &AtomicUsize) {
     let Some(dir) = dir else {
         apply(registry, Folder::new()).await;
@@ -40,6 +41,7 @@ pub(crate) async fn follow(registry: &Arc<Registry>, dir: Option<PathBuf>, bad_f
             Ok(folder) => apply(registry, folder).await,
             Err(error) => BTreeMap::from([(String::new(), format!("the folder cannot be read: {error}"))]),
         };
+
         for (name, problem) in problems
             .iter()
             .filter(|(name, problem)| logged.get(*name) != Some(*problem))
@@ -52,12 +54,14 @@ pub(crate) async fn follow(registry: &Arc<Registry>, dir: Option<PathBuf>, bad_f
     }
 }
 
-/// Returns the problem of each file that has one.
+/// Makes the registry agree with the files. Returns the problem of each file that has one.
 async fn apply(registry: &Arc<Registry>, folder: Folder) -> BTreeMap<String, String> {
+    let mut problems = BTreeMap::new();
+
+    // Remove the instances that no file defines any more.
     let is_defined = |id: &str| folder.values().flatten().flatten().any(|new| new.id == id);
     let of_files =
         registry.each(|entry| Some((entry.record.file.clone()?, entry.record.registration.id.clone())));
-    let mut problems = BTreeMap::new();
     for (name, id) in of_files.into_iter().flatten() {
         // A mistake in a file must not take a running service out.
         if !matches!(folder.get(&name), Some(Err(_)))
@@ -67,13 +71,20 @@ async fn apply(registry: &Arc<Registry>, folder: Folder) -> BTreeMap<String, Str
             problems.insert(name, status.message().to_owned());
         }
     }
+
+    // Register the others.
     let mut ids = BTreeSet::new();
     for (name, content) in folder {
-        for registration in content
-            .map_err(|problem| problems.insert(name.clone(), problem))
-            .unwrap_or_default()
-        {
-            let (id, key) = (registration.id.clone(), registry.key_of(&registration.id));
+        let registrations = match content {
+            Ok(registrations) => registrations,
+            Err(problem) => {
+                problems.insert(name, problem);
+                continue;
+            }
+        };
+        for registration in registrations {
+            let id = registration.id.clone();
+            let key = registry.key_of(&id);
             if !ids.insert(id.clone()) {
                 problems.insert(
                     name.clone(),
@@ -106,11 +117,16 @@ fn read_folder(dir: &Path) -> io::Result<Folder> {
             .to_string_lossy()
             .to_ascii_lowercase();
         // Editors and Kubernetes keep their own files under names that begin with a dot.
-        let format = Format::of_extension(&extension)
-            .filter(|_| EXTENSIONS.contains(&&*extension) && !name.starts_with('.'));
-        if let Some(format) = format.filter(|_| path.is_file()) {
+        if name.starts_with('.') {
+            continue;
+        }
+
+        if EXTENSIONS.contains(&&*extension)
+            && let Some(format) = Format::of_extension(&extension)
+            && path.is_file()
+        {
             folder.insert(name, read_file(&path, format, is_open_to_all));
-        } else if extension == "hcl" && !name.starts_with('.') {
+        } else if extension == "hcl" {
             folder.insert(
                 name,
                 Err("HCL is not read; rewrite it as docs/consul.md shows".to_owned()),
@@ -125,6 +141,7 @@ fn read_folder(dir: &Path) -> io::Result<Folder> {
     Ok(folder)
 }
 
+/// Returns the registrations in a file, which has one, a list of them, or none.
 fn read_file(path: &Path, format: Format, is_in_open_folder: bool) -> Result<Vec<Registration>, String> {
     let mut bytes = Vec::new();
     let mode = File::open(path).and_then(|file| {
@@ -135,6 +152,7 @@ fn read_file(path: &Path, format: Format, is_in_open_folder: bool) -> Result<Vec
     if bytes.len() as u64 > MAX_FILE_BYTES {
         return Err(format!("it is larger than {MAX_FILE_BYTES} bytes"));
     }
+
     let document = format.parse(&bytes).map_err(|error| error.to_string())?;
     let values = match serde_json::from_str(&document.to_json()).map_err(|error| error.to_string())? {
         Value::Null => Vec::new(),
@@ -148,9 +166,11 @@ fn read_file(path: &Path, format: Format, is_in_open_folder: bool) -> Result<Vec
         .map(read)
         .collect::<Result<_, _>>()
         .map_err(|error| error.message)?;
+
+    // The server runs such a command as its own user.
     let has_command = registrations
         .iter()
-        .flat_map(|one| &one.checks)
+        .flat_map(|registration| &registration.checks)
         .any(|check| check.command.is_some());
     if has_command && is_open_to_all {
         return Err(

@@ -24,6 +24,7 @@ mod registry;
 mod saved;
 mod settings;
 mod table;
+mod wording;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
@@ -85,7 +86,8 @@ impl Discovery {
             .iter()
             .map(other)
             .collect::<Result<_, Error>>()?;
-        let (prober, settings) = (Prober::new(&settings), Arc::new(settings));
+        let prober = Prober::new(&settings);
+        let settings = Arc::new(settings);
         Ok(Arc::new(Discovery {
             registry: Registry::open(settings.clone(), prober),
             own: Catalogue::new(&settings.datacenter),
@@ -155,30 +157,41 @@ impl Discovery {
             let message = "only the files in the agent's --services-dir may have a check that runs a command";
             return Err(Status::invalid_argument(message));
         }
+
+        // The caller needs the permission for the new key, and for the old one if the id is moving to another service.
         let id = registration.id.clone();
-        let (key, old_key) = (
-            key_of(&registration.name, &id, &self.settings.host),
-            self.registry.key_of(&id),
-        );
+        let key = key_of(&registration.name, &id, &self.settings.host);
+        let old_key = self.registry.key_of(&id);
         check_writable(caller, &key).await?;
-        if let Some(old_key) = old_key.clone().filter(|old_key| *old_key != key) {
-            check_writable(caller, &old_key).await?;
+        if let Some(old_key) = &old_key
+            && *old_key != key
+        {
+            check_writable(caller, old_key).await?;
         }
+
         // Whoever may write the key may also replace what a concurrent call has registered under it.
-        let old_key = self.registry.key_of(&id).filter(|now| *now == key).or(old_key);
-        let (registry, expected) = (self.registry.clone(), old_key.clone());
-        to_its_end(async move { registry.set(registration, None, expected.as_deref()).await }).await?;
-        let change = self.published(&id, &key).await;
+        let old_key = self
+            .registry
+            .key_of(&id)
+            .filter(|present| *present == key)
+            .or(old_key);
+        let registry = self.registry.clone();
+        let expected = old_key.clone();
+        run_to_completion(async move { registry.set(registration, None, expected.as_deref()).await }).await?;
+        let change = self.await_publication(&id, &key).await;
+
+        // A clash with another host and a full store end without the program's help, so the instance stays registered.
         let refusal = self.progress.borrow().refused.get(key.as_bytes()).cloned();
-        // These two end without the program's help, so it must stay registered.
         let is_final = |error: &Error| !matches!(error.kind, ErrorKind::Conflict | ErrorKind::Exhausted);
         let Some(refusal) = refusal.filter(is_final) else {
             return Ok(change);
         };
+
+        // The store will never accept the instance, so a new one is taken back.
         if old_key.is_none() {
             // Another call may have removed it already.
             let _ = self.remove(&id, key.clone()).await;
-            self.published(&id, &key).await;
+            self.await_publication(&id, &key).await;
         }
         let message = format!(
             "the store refuses the agent's write of the instance, which it makes as its own user: {refusal}"
@@ -194,12 +207,15 @@ impl Discovery {
         let key = self.permitted_key(caller, id).await?;
         self.registry.check_not_of_file(id)?;
         self.remove(id, key.clone()).await?;
-        Ok(self.published(id, &key).await)
+        Ok(self.await_publication(id, &key).await)
     }
 
     async fn remove(&self, id: &str, key: String) -> Result<(), Status> {
-        let (registry, settings, id) = (self.registry.clone(), self.settings.clone(), id.to_owned());
-        to_its_end(async move { registry.remove(&id, |entry| entry.key(&settings) == key).await }).await
+        let registry = self.registry.clone();
+        let settings = self.settings.clone();
+        let id = id.to_owned();
+        run_to_completion(async move { registry.remove(&id, |entry| entry.key(&settings) == key).await })
+            .await
     }
 
     /// Sets the status of one TTL check of an instance, or of all if `check` is empty, and restarts their time.
@@ -214,7 +230,7 @@ impl Discovery {
         let key = self.permitted_key(caller, id).await?;
         self.registry
             .heartbeat(id, Some(&key), check, status, &shortened(note))?;
-        Ok(self.published(id, &key).await)
+        Ok(self.await_publication(id, &key).await)
     }
 
     /// Takes an instance out of service for a reason, or with `None` puts it back.
@@ -226,11 +242,14 @@ impl Discovery {
     ) -> Result<ServiceChange, Status> {
         let key = self.permitted_key(caller, id).await?;
         let expected = key.clone();
-        let (registry, own_id, reason) = (self.registry.clone(), id.to_owned(), reason.map(shortened));
-        to_its_end(async move { registry.maintain(&own_id, Some(&expected), reason).await }).await?;
-        Ok(self.published(id, &key).await)
+        let registry = self.registry.clone();
+        let own_id = id.to_owned();
+        let reason = reason.map(shortened);
+        run_to_completion(async move { registry.maintain(&own_id, Some(&expected), reason).await }).await?;
+        Ok(self.await_publication(id, &key).await)
     }
 
+    /// Returns the key of an instance of this host, if the caller may write it.
     async fn permitted_key(&self, caller: &dyn Caller, id: &str) -> Result<String, Status> {
         let key = self.registry.key_of(id).ok_or_else(|| unknown(id))?;
         check_writable(caller, &key).await?;
@@ -238,15 +257,16 @@ impl Discovery {
     }
 
     /// Waits until the store has every change so far. During an outage, it returns at once.
-    async fn published(&self, id: &str, key: &str) -> ServiceChange {
-        let (version, mut progress) = (*self.registry.version.borrow(), self.progress.subscribe());
-        let settled = progress.wait_for(|now| now.version >= version || now.failure.is_some());
+    async fn await_publication(&self, id: &str, key: &str) -> ServiceChange {
+        let version = *self.registry.version.borrow();
+        let mut progress = self.progress.subscribe();
+        let settled = progress.wait_for(|latest| latest.version >= version || latest.failure.is_some());
         let pending = match tokio::time::timeout(PUBLICATION, settled).await {
-            Ok(Ok(now)) if now.version >= version => {
-                let refusal = now.refused.get(key.as_bytes());
+            Ok(Ok(latest)) if latest.version >= version => {
+                let refusal = latest.refused.get(key.as_bytes());
                 refusal.map_or_else(String::new, |error| format!("the store refuses it: {error}"))
             }
-            Ok(Ok(now)) => now.failure.iter().map(ToString::to_string).collect(),
+            Ok(Ok(latest)) => latest.failure.iter().map(ToString::to_string).collect(),
             _ => "the store has not responded yet".to_owned(),
         };
         ServiceChange {
@@ -293,13 +313,15 @@ impl Discovery {
 
     /// Looks a service up. A fallback skips data centres that cannot be read, and fails only if no other has instances.
     pub async fn find(&self, caller: &dyn Caller, query: &Query) -> Result<Vec<Instance>, Status> {
-        let (first, readable) = (self.catalogue(&query.datacenter)?, caller.readable().await?);
+        let first = self.catalogue(&query.datacenter)?;
+        let readable = caller.readable().await?;
         let prefix = prefix_of(&query.name);
         if readable.is_some_and(|readable| !readable.contains_prefix(prefix.as_bytes())) {
             return Err(
                 cause!("a look-up needs the permission to read {prefix}").into_status(Code::PermissionDenied)
             );
         }
+
         let rest = self
             .catalogues()
             .filter(|other| query.fallback && other.name() != first.name());
@@ -312,16 +334,20 @@ impl Discovery {
                     continue;
                 }
             };
-            let listed = table
-                .service(&query.name)
-                .into_iter()
-                .flat_map(|service| &service.instances);
-            let found = Vec::from_iter(listed.filter(|listed| query.matches(&listed.instance)).map(
-                |listed| Instance {
+
+            let Some(service) = table.service(&query.name) else {
+                continue;
+            };
+            let matching = service
+                .instances
+                .iter()
+                .filter(|listed| query.matches(&listed.instance));
+            let found: Vec<Instance> = matching
+                .map(|listed| Instance {
                     datacenter: catalogue.name().to_owned(),
                     ..Instance::clone(&listed.instance)
-                },
-            ));
+                })
+                .collect();
             if !found.is_empty() {
                 return Ok(found);
             }
@@ -352,8 +378,11 @@ async fn check_writable(caller: &dyn Caller, key: &str) -> Result<(), Status> {
     }
 }
 
-/// Completes a change although its client may leave. The saved records would otherwise differ from the registry.
-async fn to_its_end(change: impl Future<Output = Result<(), Status>> + Send + 'static) -> Result<(), Status> {
+/// Completes a change even if its client leaves and the call is dropped. The saved records would otherwise differ from the
+/// registry.
+async fn run_to_completion(
+    change: impl Future<Output = Result<(), Status>> + Send + 'static,
+) -> Result<(), Status> {
     let ended = tokio::spawn(change).await;
     ended.map_err(|_| Status::unavailable("cfgstored is stopping"))?
 }

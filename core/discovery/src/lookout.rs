@@ -1,5 +1,7 @@
-//! Reads from the host's mirror which keys have its name. The host so learns of a restore, of another host with that
-//! name and of a client's write, without a call to a member.
+//! Watches the host's mirror (its copy of the store) for the keys of instances that have this host's name.
+//!
+//! The publisher compares them with what it has written. It so learns of a restore, of another host with the same name
+//! and of a client's write, without a call to a member.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,12 +17,12 @@ pub(crate) struct Lookout {
     mirror: Arc<dyn Mirror>,
     /// `@HOST`, as in a key.
     suffix: String,
-    /// With the generation of the last view.
+    /// The open mirror, and the generation that was last looked at.
     reader: Option<(Reader, u64)>,
 }
 
 /// What one generation of the mirror shows.
-pub(crate) struct View {
+pub(crate) struct MirroredKeys {
     pub cluster_id: u64,
     /// The mirror tells nothing about other keys.
     pub readable: KeyRanges,
@@ -38,14 +40,14 @@ impl Lookout {
         }
     }
 
-    /// DNS does not tell names apart by their case.
+    /// Returns whether a key is that of an instance on a host with this name. Case is ignored, as it is in DNS.
     pub fn has_own_name(&self, key: &[u8]) -> bool {
         let end = &key[key.len().saturating_sub(self.suffix.len())..];
         key.starts_with(PREFIX.as_bytes()) && end.eq_ignore_ascii_case(self.suffix.as_bytes())
     }
 
     /// Returns `None` if the mirror has not changed, or cannot be read.
-    pub async fn look(&mut self) -> Option<View> {
+    pub async fn look(&mut self) -> Option<MirroredKeys> {
         self.reader
             .take_if(|(reader, _)| !reader.is_current(reader.dir()));
         if self.reader.is_none() {
@@ -58,10 +60,10 @@ impl Lookout {
         }
         let entries = snapshot.iter_prefix(PREFIX.as_bytes()).map_while(Result::ok);
         let own = entries.filter(|entry| self.has_own_name(entry.key));
-        Some(View {
+        Some(MirroredKeys {
             cluster_id: snapshot.cluster_id(),
             readable: snapshot.ranges(),
-            // That is enough for two hosts, and any client may write more.
+            // Any client may write such keys, so their number is limited. The limit is enough for two hosts.
             revisions: own
                 .take(2 * MAX_INSTANCES)
                 .map(|entry| (Bytes::copy_from_slice(entry.key), entry.mod_revision))

@@ -1,5 +1,8 @@
-//! Runs HTTP, TCP and command checks. A check connects only to its instance's address or to loopback, and only within
-//! the allowed networks. It keeps nothing of a response but the status, so it cannot be used to read a service.
+//! Runs the HTTP, TCP and command checks that decide whether an instance of a service is healthy.
+//!
+//! Whoever registers an instance chooses its checks, so they are restricted. A check connects only to its instance's
+//! address or to loopback, and only within the allowed networks. It keeps nothing of a response but the status, so it
+//! cannot be used to read a service.
 //!
 //! An HTTP check has no body. By default it is a GET with `Accept: text/plain, text/*, */*`. The head of its response
 //! may have 2,048 headers and 256 KiB. A command's output is discarded, and its children end with it.
@@ -12,7 +15,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cfgstore_client::services::{Check, Health};
-use cfgstore_common::printable;
 use cfgstore_http::{SystemRoots, Tls};
 use cfgstore_tls::{ClientSettings, Connector};
 use futures_util::future::BoxFuture;
@@ -65,6 +67,25 @@ struct Target {
     port: u16,
 }
 
+/// Why the host refuses to run a check. `wording.rs` has the sentences.
+pub(crate) enum BadCheck {
+    InvalidTarget(url::ParseError),
+    TargetHasUser,
+    NoPort,
+    /// The target is neither loopback nor the instance itself.
+    OtherHost {
+        own_address: String,
+    },
+    OutsideNetworks(IpAddr),
+    UnknownScheme,
+    Tls(String),
+    UnknownMethod,
+    InvalidUrl(hyper::http::Error),
+    InvalidHeader {
+        name: String,
+    },
+}
+
 impl Prober {
     pub fn new(settings: &Settings) -> Arc<Prober> {
         let usual = || {
@@ -87,21 +108,22 @@ impl Prober {
         check: &Check,
         address: &str,
         port: u16,
-    ) -> Result<Option<Probe>, String> {
-        let own = match address.contains(':') {
-            true => format!("[{address}]:{port}"),
-            false => format!("{address}:{port}"),
+    ) -> Result<Option<Probe>, BadCheck> {
+        let own_target = if address.contains(':') {
+            format!("[{address}]:{port}")
+        } else {
+            format!("{address}:{port}")
         };
+
         let action = if let Some(target) = &check.tcp {
-            let url = parse_url(&format!(
-                "tcp://{}",
-                if target.is_empty() { &own } else { target }
-            ))?;
+            let target = if target.is_empty() { &own_target } else { target };
+            let url = parse_url(&format!("tcp://{target}"))?;
             Action::Tcp(self.target(&url, address)?)
         } else if let Some(target) = &check.http {
-            let url = match target.starts_with('/') {
-                true => parse_url(&format!("http://{own}{target}"))?,
-                false => parse_url(target)?,
+            let url = if target.starts_with('/') {
+                parse_url(&format!("http://{own_target}{target}"))?
+            } else {
+                parse_url(target)?
             };
             let security = security(&url, check)?;
             Action::Http(
@@ -114,6 +136,7 @@ impl Prober {
         } else {
             return Ok(None);
         };
+
         let interval = check.interval.unwrap_or(DEFAULT_TIME);
         Ok(Some(Probe {
             interval,
@@ -123,19 +146,21 @@ impl Prober {
         }))
     }
 
-    fn target(&self, url: &Url, address: &str) -> Result<Target, String> {
+    /// Returns the host and port of a URL, if a check of the instance at `address` may connect there.
+    fn target(&self, url: &Url, address: &str) -> Result<Target, BadCheck> {
         let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
         let host = if is_wildcard(host) { address } else { host };
         let port = url.port_or_known_default().filter(|port| *port != 0);
-        let port = port.ok_or("it has no port: give the instance one, or name the target in full")?;
+        let port = port.ok_or(BadCheck::NoPort)?;
+
         let is_permitted = match host.parse::<IpAddr>() {
             Ok(ip) => ip.is_loopback() || address.parse() == Ok(ip),
             Err(_) => host.eq_ignore_ascii_case("localhost") || host.eq_ignore_ascii_case(address),
         };
         if !is_permitted {
-            return Err(format!(
-                "it may connect only to loopback or to the instance's address, {address}"
-            ));
+            return Err(BadCheck::OtherHost {
+                own_address: address.to_owned(),
+            });
         }
         if let Ok(ip) = host.parse() {
             self.allow(ip)?;
@@ -146,20 +171,19 @@ impl Prober {
         })
     }
 
-    fn allow(&self, ip: IpAddr) -> Result<(), String> {
-        match self
+    fn allow(&self, ip: IpAddr) -> Result<(), BadCheck> {
+        if !self
             .networks
             .iter()
             .any(|network| network.contains(&ip.to_canonical()))
         {
-            true => Ok(()),
-            false => Err(format!(
-                "checks may not connect to {ip}; add its network to --service-check-networks"
-            )),
+            return Err(BadCheck::OutsideNetworks(ip));
         }
+        Ok(())
     }
 
-    /// The check then connects to exactly these addresses, so a name cannot lead elsewhere in between.
+    /// Returns the allowed addresses of a target. The check then connects to exactly these, so a name cannot lead
+    /// elsewhere in between.
     async fn resolve(&self, Target { host, port }: &Target) -> Result<Vec<SocketAddr>, String> {
         let found = lookup_host((host.as_str(), *port)).await;
         let mut addresses = Vec::from_iter(found.map_err(|error| format!("{host} has no address: {error}"))?);
@@ -167,9 +191,10 @@ impl Prober {
             .iter()
             .find_map(|address| self.allow(address.ip()).err());
         addresses.retain(|address| self.allow(address.ip()).is_ok());
-        refusal
-            .filter(|_| addresses.is_empty())
-            .map_or(Ok(addresses), Err)
+        match refusal {
+            Some(refusal) if addresses.is_empty() => Err(refusal.to_string()),
+            _ => Ok(addresses),
+        }
     }
 }
 
@@ -177,11 +202,11 @@ impl Probe {
     /// Runs the check once, and returns its state with a line for people.
     pub async fn run(&self) -> (Health, String) {
         let _running = self.prober.running.acquire().await;
-        let late = |_| Err(format!("no result within {:?}", self.timeout));
-        let result = tokio::time::timeout(self.timeout, self.attempt()).await;
-        result
-            .unwrap_or_else(late)
-            .unwrap_or_else(|reason| (Health::Critical, reason))
+        match tokio::time::timeout(self.timeout, self.attempt()).await {
+            Ok(Ok(result)) => result,
+            Ok(Err(reason)) => (Health::Critical, reason),
+            Err(_late) => (Health::Critical, format!("no result within {:?}", self.timeout)),
+        }
     }
 
     async fn attempt(&self) -> Result<(Health, String), String> {
@@ -191,6 +216,7 @@ impl Probe {
                 connected.map_err(|error| format!("can't connect: {error}"))?;
                 Ok((Health::Passing, "connected".to_owned()))
             }
+
             Action::Http(target, request, security) => {
                 let tls = match security {
                     Security::Plain => None,
@@ -209,6 +235,7 @@ impl Probe {
                 };
                 Ok((health, format!("HTTP {status}{remark}")))
             }
+
             Action::Command(command) => {
                 let status = (self.prober.run_command)(command).await;
                 let status = status.map_err(|error| format!("the command cannot be run: {error}"))?;
@@ -223,18 +250,15 @@ impl Probe {
     }
 }
 
-/// The message omits the target, whose query may hold a secret.
-fn parse_url(text: &str) -> Result<Url, String> {
-    let url = Url::parse(text).map_err(|error| {
-        format!("its target is not valid ({error}); http takes a URL or a path that begins with /, and tcp host:port")
-    })?;
-    match url.username().is_empty() && url.password().is_none() {
-        true => Ok(url),
-        false => Err("its target has a user; send an Authorization header instead".to_owned()),
+fn parse_url(text: &str) -> Result<Url, BadCheck> {
+    let url = Url::parse(text).map_err(BadCheck::InvalidTarget)?;
+    if !url.username().is_empty() || url.password().is_some() {
+        return Err(BadCheck::TargetHasUser);
     }
+    Ok(url)
 }
 
-fn security(url: &Url, check: &Check) -> Result<Security, String> {
+fn security(url: &Url, check: &Check) -> Result<Security, BadCheck> {
     let any_server = ClientSettings {
         skip_verify: true,
         ..ClientSettings::default()
@@ -244,20 +268,21 @@ fn security(url: &Url, check: &Check) -> Result<Security, String> {
         "https" if !check.tls_skip_verify => Ok(Security::Verified),
         "https" => Connector::new(&any_server)
             .map(Security::Unverified)
-            .map_err(|error| error.to_string()),
-        _ => Err("its URL must begin with http:// or https://".to_owned()),
+            .map_err(|error| BadCheck::Tls(error.to_string())),
+        _ => Err(BadCheck::UnknownScheme),
     }
 }
 
-fn request(url: &Url, check: &Check) -> Result<Request<Full<Bytes>>, String> {
+fn request(url: &Url, check: &Check) -> Result<Request<Full<Bytes>>, BadCheck> {
     let method = if check.method.is_empty() {
         "GET"
     } else {
         &check.method
     };
     if !["GET", "HEAD", "POST", "OPTIONS"].contains(&method) {
-        return Err("its method must be GET, HEAD, POST or OPTIONS".to_owned());
+        return Err(BadCheck::UnknownMethod);
     }
+
     let mut request = Request::builder()
         .method(method)
         .uri(&url[Position::BeforePath..Position::AfterQuery])
@@ -265,11 +290,13 @@ fn request(url: &Url, check: &Check) -> Result<Request<Full<Bytes>>, String> {
         .header(CONNECTION, "close")
         .header(ACCEPT, "text/plain, text/*, */*")
         .body(Full::default())
-        .map_err(|error| format!("its URL is not valid: {error}"))?;
+        .map_err(BadCheck::InvalidUrl)?;
     if method == "POST" {
         // hyper states no length for an empty body, and many servers then answer 411.
         request.headers_mut().insert(CONTENT_LENGTH, 0.into());
     }
+
+    // The check's own headers must not announce a body.
     for (name, value) in &check.headers {
         match (HeaderName::try_from(name), HeaderValue::try_from(value)) {
             (Ok(name), Ok(value))
@@ -277,7 +304,7 @@ fn request(url: &Url, check: &Check) -> Result<Request<Full<Bytes>>, String> {
             {
                 request.headers_mut().insert(name, value);
             }
-            _ => return Err(format!("it cannot send the header \"{}\"", printable(name))),
+            _ => return Err(BadCheck::InvalidHeader { name: name.clone() }),
         }
     }
     Ok(request)
@@ -295,7 +322,10 @@ mod tests {
         };
         let prober = Prober::new(&settings);
         let prepared = prober.prepare(&serde_json::from_str(check).unwrap(), address, 80);
-        prepared.err().unwrap_or_default()
+        prepared
+            .err()
+            .map(|refusal| refusal.to_string())
+            .unwrap_or_default()
     }
 
     #[test]

@@ -1,9 +1,11 @@
-//! Keeps the store equal to the registry: it renews the host's lease, and writes the keys that differ.
+//! Publishes this host's instances of services: keeps their keys in the store equal to the host's [`Registry`].
 //!
-//! Machines may share a name, so a key belongs to the host on whose lease it is, and each write is conditional.
+//! The keys are attached to a lease of the host, so they disappear if it dies. Each *pass* renews that lease if it is
+//! due, and writes the keys that differ.
 //!
-//! The second of two hosts with one name waits until the first leaves, and logs the clash. If both also have one
-//! address, the second looks like the first after a reboot, and is listed for a moment.
+//! Two machines may have the same name by mistake, and then want the same keys. So a key belongs to the host on whose
+//! lease it is, and each write is conditional. The second host waits until the first leaves, and logs the clash. If both
+//! also have the same address, the second looks like the first after a reboot, and is listed for a moment.
 //!
 //! An election and the end of an outage give every lease its full TTL, and the host then writes only what has changed.
 //! So does a restart within the TTL, unless the machine has rebooted; TTL checks start their time again. After a
@@ -21,7 +23,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
 use crate::lookout::Lookout;
-use crate::registry::{Registry, Wanted};
+use crate::registry::{Registry, WantedKeys};
 use crate::settings::{Links, Settings};
 
 /// After this time the keys are compared with the mirror, because somebody else may have changed them.
@@ -52,27 +54,29 @@ pub(crate) struct Publisher {
     leases: Client,
     lookout: Lookout,
     progress: watch::Sender<Progress>,
-    /// 0 while the host has no instance.
+    /// The host's lease, or 0 while it has no instance.
     lease: i64,
-    renewal: Instant,
-    look: Instant,
-    verification: Instant,
+    next_renewal: Instant,
+    /// When the keys are next compared with the mirror.
+    next_look: Instant,
+    /// When the keys are next compared with the store.
+    next_verification: Instant,
     cluster_id: u64,
-    keys: BTreeMap<Bytes, Key>,
+    keys: BTreeMap<Bytes, KnownKey>,
     /// The lease that another host with this name has had last, or 0.
     namesake: i64,
 }
 
 /// What this task knows of a key with the host's name.
 #[derive(Default)]
-struct Key {
+struct KnownKey {
     /// 0 if it does not exist.
     revision: i64,
     lease: i64,
     value: Bytes,
-    /// It must be read before the next decision.
+    /// Whether somebody else may have changed the key, so that it must be read before the next decision.
     is_in_doubt: bool,
-    /// The present lease has taken it from another.
+    /// Whether this host has taken the key from another lease.
     was_taken: bool,
     /// The value that the store has refused, and when to try it again.
     refused: Option<(Option<Bytes>, Instant)>,
@@ -85,8 +89,10 @@ impl Publisher {
         links: &Links,
         progress: watch::Sender<Progress>,
     ) -> Publisher {
-        let (saved, now) = (&registry.saved, Instant::now());
-        // The lease does not tell, because a store that was down too gives it its full TTL again.
+        let saved = &registry.saved;
+        let now = Instant::now();
+        // After a long absence, the saved states of the checks are outdated. The lease does not show an absence, because
+        // a store that was down too gives it its full TTL again.
         if saved.absence().is_none_or(|absence| absence > settings.host_ttl) {
             registry.forget_inherited();
         }
@@ -98,9 +104,9 @@ impl Publisher {
             registry,
             settings,
             progress,
-            renewal: now,
-            look: now,
-            verification: now,
+            next_renewal: now,
+            next_look: now,
+            next_verification: now,
             cluster_id: 0,
             keys: BTreeMap::new(),
             namesake: 0,
@@ -122,19 +128,22 @@ impl Publisher {
                     _ => {}
                 }
                 progress.failure = failure;
-                progress.version = result.as_ref().map_or(progress.version, |wanted| wanted.version);
+                if let Ok(wanted) = &result {
+                    progress.version = wanted.version;
+                }
             });
+
             let retry = Instant::now() + Duration::from_millis(rand::random_range(RETRY_MS));
-            let Ok(Wanted { until, .. }) = result else {
+            let Ok(WantedKeys { until, .. }) = result else {
                 sleep_until(retry).await;
                 continue;
             };
-            // A time in the past remains if a removal cannot be saved.
-            let until = until.map(|until| until.max(Instant::now() + Duration::from_millis(20)));
-            let due = until
-                .into_iter()
-                .chain((self.lease != 0).then_some(self.renewal.min(self.look)))
-                .min();
+
+            // Wait for a change of the registry, or for the next thing that is due. If a removal cannot be saved, its
+            // time stays in the past, so there is a minimal pause.
+            let registry_due = until.map(|until| until.max(Instant::now() + Duration::from_millis(20)));
+            let lease_due = (self.lease != 0).then_some(self.next_renewal.min(self.next_look));
+            let due = registry_due.into_iter().chain(lease_due).min();
             tokio::select! {
                 _ = changes.changed() => {}
                 () = sleep_until(due.unwrap_or(retry)), if due.is_some() => {}
@@ -142,11 +151,13 @@ impl Publisher {
         }
     }
 
-    async fn pass(&mut self) -> Result<Wanted> {
+    /// Makes the store agree with the registry once.
+    async fn pass(&mut self) -> Result<WantedKeys> {
         let renewed = self.renew().await;
         // Time also passes for the checks during an outage.
         let wanted = self.registry.advance().await;
         renewed?;
+
         if self.lease == 0 && !wanted.values.is_empty() {
             let lease = self.leases.lease_grant(self.settings.host_ttl).await?;
             self.set_lease(lease).await;
@@ -160,39 +171,45 @@ impl Publisher {
                     settled => settled?,
                 }
             }
-            self.name_namesake();
+            self.warn_of_namesake();
         }
-        let is_wanted = |key: &Bytes| wanted.values.contains_key(key);
-        self.keys.retain(|key, known| {
-            known.was_taken &= is_wanted(key);
-            known.revision != 0 || is_wanted(key)
-        });
-        let is_own = |key: &Bytes| self.keys.get(key).is_some_and(|known| known.lease == self.lease);
-        self.progress
-            .send_modify(|progress| progress.refused.retain(|key, _| is_wanted(key) || is_own(key)));
+        self.forget_unwanted(&wanted);
+
+        // A host without instances needs no lease.
         if wanted.values.is_empty() && self.lease != 0 {
-            self.leases
-                .lease_revoke(self.lease)
-                .await
-                .or_else(|error| match error.kind {
-                    ErrorKind::NotFound => Ok(()),
-                    _ => Err(error),
-                })?;
+            if let Err(error) = self.leases.lease_revoke(self.lease).await
+                && error.kind != ErrorKind::NotFound
+            {
+                return Err(error);
+            }
             self.set_lease(0).await;
         }
         Ok(wanted)
     }
 
+    /// Drops what is known about keys that are neither wanted nor stored, and the refusals that no longer matter.
+    fn forget_unwanted(&mut self, wanted: &WantedKeys) {
+        let is_wanted = |key: &Bytes| wanted.values.contains_key(key);
+        self.keys.retain(|key, known| {
+            known.was_taken &= is_wanted(key);
+            known.revision != 0 || is_wanted(key)
+        });
+
+        let is_own = |key: &Bytes| self.keys.get(key).is_some_and(|known| known.lease == self.lease);
+        self.progress
+            .send_modify(|progress| progress.refused.retain(|key, _| is_wanted(key) || is_own(key)));
+    }
+
     /// Renews the lease if that is due. A lease that is lost leaves the host without one.
     async fn renew(&mut self) -> Result<()> {
-        if self.lease == 0 || self.renewal > Instant::now() {
+        if self.lease == 0 || self.next_renewal > Instant::now() {
             return Ok(());
         }
         let began = Instant::now();
         self.registry.saved.note_presence();
         let reason = match self.leases.lease_renew(self.lease).await {
             Ok(Some(ttl)) => {
-                self.renewal = began + ttl / 3;
+                self.next_renewal = began + ttl / 3;
                 return Ok(());
             }
             Ok(None) => "it has ended".to_owned(),
@@ -210,8 +227,9 @@ impl Publisher {
 
     async fn set_lease(&mut self, lease: i64) {
         let now = Instant::now();
-        (self.lease, self.renewal) = (lease, now + self.settings.host_ttl / 3);
-        self.verification = now + VERIFY_INTERVAL;
+        self.lease = lease;
+        self.next_renewal = now + self.settings.host_ttl / 3;
+        self.next_verification = now + VERIFY_INTERVAL;
         self.keys.clear();
         self.lookout.close();
         if let Err(error) = self.registry.saved.set_lease(lease).await {
@@ -222,48 +240,67 @@ impl Publisher {
     /// Renews the lease during a long pass, and fails if it is lost.
     async fn keep_lease(&mut self) -> Result<()> {
         self.renew().await?;
-        match self.lease {
-            0 => Err(Error::new(ErrorKind::Unavailable, "this host has lost its lease")),
-            _ => Ok(()),
+        if self.lease == 0 {
+            return Err(Error::new(ErrorKind::Unavailable, "this host has lost its lease"));
         }
+        Ok(())
     }
 
-    fn key(&mut self, key: &Bytes) -> &mut Key {
+    /// Returns what is known of a key, and begins to track it if it is new.
+    fn track(&mut self, key: &Bytes) -> &mut KnownKey {
         self.keys.entry(key.clone()).or_default()
     }
 
     /// Marks the keys that may have changed without this task.
     async fn find_doubts(&mut self) -> Result<()> {
         let now = Instant::now();
-        if self.look <= now {
-            self.look = now + LOOK_INTERVAL;
-            if let Some(view) = self.lookout.look().await {
-                // The revisions of a restored store say nothing.
-                if ![0, view.cluster_id].contains(&std::mem::replace(&mut self.cluster_id, view.cluster_id)) {
-                    (self.renewal, self.verification) = (now, now);
-                }
-                for key in view.revisions.keys() {
-                    self.key(key);
-                }
-                for (key, known) in &mut self.keys {
-                    let shown = view.revisions.get(key).copied().unwrap_or(0);
-                    known.is_in_doubt |= shown != known.revision && view.readable.contains(key);
-                }
+        if self.next_look <= now {
+            self.next_look = now + LOOK_INTERVAL;
+            self.compare_with_mirror(now).await;
+        }
+        if self.next_verification <= now {
+            self.doubt_all_keys().await?;
+            self.next_verification = now + VERIFY_INTERVAL;
+        }
+        Ok(())
+    }
+
+    /// Marks the keys that have another revision in the mirror than this task knows.
+    async fn compare_with_mirror(&mut self, now: Instant) {
+        let Some(mirrored) = self.lookout.look().await else {
+            return;
+        };
+
+        // After a restore, revisions say nothing, so the lease and all keys are checked at once.
+        let previous_cluster = std::mem::replace(&mut self.cluster_id, mirrored.cluster_id);
+        if previous_cluster != 0 && previous_cluster != mirrored.cluster_id {
+            self.next_renewal = now;
+            self.next_verification = now;
+        }
+
+        for key in mirrored.revisions.keys() {
+            self.track(key);
+        }
+        for (key, known) in &mut self.keys {
+            let shown = mirrored.revisions.get(key).copied().unwrap_or(0);
+            known.is_in_doubt |= shown != known.revision && mirrored.readable.contains(key);
+        }
+    }
+
+    /// Marks all known keys, and those that the store has on the host's lease.
+    async fn doubt_all_keys(&mut self) -> Result<()> {
+        let attached = match self.leases.lease_time(self.lease, true).await {
+            Err(error) if error.kind == ErrorKind::Denied => None,
+            found => found?,
+        };
+        for key in attached.unwrap_or_default().keys {
+            // Another client may have attached a key of its own.
+            if self.lookout.has_own_name(&key) {
+                self.track(&key);
             }
         }
-        if self.verification <= now {
-            let attached = match self.leases.lease_time(self.lease, true).await {
-                Err(error) if error.kind == ErrorKind::Denied => None,
-                found => found?,
-            };
-            for key in attached.unwrap_or_default().keys {
-                // Another client may have attached a key of its own.
-                if self.lookout.has_own_name(&key) {
-                    self.key(&key);
-                }
-            }
-            self.keys.values_mut().for_each(|known| known.is_in_doubt = true);
-            self.verification = now + VERIFY_INTERVAL;
+        for known in self.keys.values_mut() {
+            known.is_in_doubt = true;
         }
         Ok(())
     }
@@ -271,7 +308,7 @@ impl Publisher {
     async fn read(&mut self, key: &Bytes) -> Result<()> {
         self.keep_lease().await?;
         let found = self.client.get(key).await;
-        let known = self.key(key);
+        let known = self.track(key);
         match found {
             // A user that may only write must still publish failures.
             Err(error) if error.kind == ErrorKind::Denied => {}
@@ -286,13 +323,16 @@ impl Publisher {
 
     /// Gives a key the wanted value, or deletes it. Fails with `Conflict` if somebody has changed it meanwhile.
     async fn settle(&mut self, key: &Bytes, wanted: Option<&Bytes>) -> Result<()> {
-        if self.key(key).is_in_doubt {
+        if self.track(key).is_in_doubt {
             self.read(key).await?;
         }
+
+        // Nothing is to be done if the key is as wanted, or if the store has just refused this very value.
         let lease = self.lease;
-        let known = self.key(key);
+        let known = self.track(key);
         let is_own = known.lease == lease;
-        if is_own.then_some(&known.value) == wanted {
+        let own_value = is_own.then_some(&known.value);
+        if own_value == wanted {
             self.note_refusal(key, None);
             return Ok(());
         }
@@ -301,17 +341,21 @@ impl Publisher {
         if known.refused.as_ref().is_some_and(is_paused) {
             return Ok(());
         }
+
         let old = known.value.clone();
         if let Some(address) = self.other_holder(key) {
             self.note_refusal(key, Some(Error::new(ErrorKind::Conflict, self.clash(&address))));
             return Ok(());
         }
+
         let refusal = self.write(key, wanted).await?;
         if refusal.is_some() && is_own && wanted.is_some_and(|new| !leads_to_the_same(key, &old, new)) {
-            // The next pass tries again if even this is refused.
-            self.write(key, None).await?.map_or(Ok(()), Err)?;
+            // The old value would mislead clients, so it is deleted. If even that is refused, the next pass tries again.
+            if let Some(error) = self.write(key, None).await? {
+                return Err(error);
+            }
         }
-        self.key(key).refused = refusal
+        self.track(key).refused = refusal
             .is_some()
             .then(|| (wanted.cloned(), Instant::now() + REFUSAL_PAUSE));
         self.note_refusal(key, refusal);
@@ -320,16 +364,17 @@ impl Publisher {
 
     /// Returns the address of the other host that holds a key.
     ///
-    /// A lease with this host's name and address counts as its own from before a reboot or a restore, but only once. If
-    /// that lease has a host after all, it takes the key back and keeps it.
+    /// A key on another lease, but with this host's name and address, counts as this host's own from before a reboot or a
+    /// restore. That holds only once: if that lease has a living host after all, that host takes the key back and keeps it.
     fn other_holder(&self, key: &Bytes) -> Option<String> {
-        let known = self
-            .keys
-            .get(key)
-            .filter(|known| ![0, self.lease].contains(&known.lease))?;
+        let known = self.keys.get(key)?;
+        if known.lease == 0 || known.lease == self.lease {
+            return None;
+        }
         let address = Instance::read(key, &known.value)?.host_address;
-        (known.was_taken || known.lease == self.namesake || address != self.settings.address)
-            .then_some(address)
+        let is_other_host =
+            known.was_taken || known.lease == self.namesake || address != self.settings.address;
+        is_other_host.then_some(address)
     }
 
     fn clash(&self, address: &str) -> String {
@@ -340,9 +385,9 @@ impl Publisher {
         )
     }
 
-    /// Two hosts with one name also clash in DNS if they share no key.
-    fn name_namesake(&mut self) {
-        let holder = |(key, known): (&Bytes, &Key)| Some((known.lease, self.other_holder(key)?));
+    /// Logs, once for each of its leases, that another host has this name. They clash in DNS even if they share no key.
+    fn warn_of_namesake(&mut self) {
+        let holder = |(key, known): (&Bytes, &KnownKey)| Some((known.lease, self.other_holder(key)?));
         if let Some((lease, address)) = self.keys.iter().find_map(holder)
             && std::mem::replace(&mut self.namesake, lease) != lease
         {
@@ -366,20 +411,22 @@ impl Publisher {
     /// Writes or deletes a key unless it has changed, and returns the store's refusal.
     async fn write(&mut self, key: &Bytes, value: Option<&Bytes>) -> Result<Option<Error>> {
         self.keep_lease().await?;
-        let (lease, revision) = (self.lease, self.key(key).revision);
+        let lease = self.lease;
+        let revision = self.track(key).revision;
         let txn = match value {
             Some(value) => Txn::new().put_with_lease(key, value.clone(), lease),
             None => Txn::new().delete(key),
         };
         let result = match self.client.txn(txn.clone().if_revision(key, revision)).await {
-            // The condition needs the permission to read.
+            // The condition needs the permission to read. A user that may only write goes without it.
             Err(error) if error.kind == ErrorKind::Denied => self.client.txn(txn).await,
             result => result,
         };
-        let known = self.key(key);
+
+        let known = self.track(key);
         match result {
             Ok(outcome) => {
-                known.was_taken |= ![0, lease].contains(&known.lease);
+                known.was_taken |= known.lease != 0 && known.lease != lease;
                 let written = value.map(|value| (outcome.revision, lease, value.clone()));
                 (known.revision, known.lease, known.value) = written.unwrap_or_default();
                 self.progress.send_modify(|progress| progress.writes += 1);
@@ -392,15 +439,17 @@ impl Publisher {
             Err(error) if is_refusal_of_key(&error) => {
                 if error.kind == ErrorKind::Denied {
                     // Another key of the lease may be the cause.
-                    self.renewal = Instant::now();
+                    self.next_renewal = Instant::now();
                     self.keep_lease().await?;
                 }
                 Ok(Some(error))
             }
             Err(error) => {
                 // The write may have happened, and the lease may be the cause.
-                (known.lease, known.value, known.is_in_doubt) = (lease, Bytes::new(), true);
-                self.renewal = Instant::now();
+                known.lease = lease;
+                known.value = Bytes::new();
+                known.is_in_doubt = true;
+                self.next_renewal = Instant::now();
                 Err(error)
             }
         }
@@ -422,7 +471,7 @@ fn leads_to_the_same(key: &[u8], old: &[u8], new: &[u8]) -> bool {
     target(old) == target(new)
 }
 
-/// Such an error must not keep the other instances from being published.
+/// Returns whether an error concerns only one key, so that it must not keep the other instances from being published.
 fn is_refusal_of_key(error: &Error) -> bool {
     use ErrorKind::{Denied, Exhausted, InvalidArgument, Protected, SchemaViolation, TooLarge};
     matches!(

@@ -1,4 +1,7 @@
-//! The instances of this host, with the tasks that run their checks.
+//! The instances of services that are registered on this host, with the tasks that run their health checks.
+//!
+//! Each change is first saved on disk, so that it survives a restart. The publisher task asks [`Registry::advance`] which
+//! keys the store should have, and writes them.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
@@ -13,9 +16,9 @@ use tokio::time::{Instant, MissedTickBehavior};
 use tonic::{Code, Status};
 
 use crate::Settings;
-use crate::entry::{Entry, Record, address_of};
+use crate::entry::{InstanceRecord, LocalInstance, address_of};
 use crate::probe::{Probe, Prober};
-use crate::saved::Saved;
+use crate::saved::SavedRegistrations;
 
 /// Maximum number of instances on one host.
 pub const MAX_INSTANCES: usize = 1_024;
@@ -23,7 +26,8 @@ pub const MAX_INSTANCES: usize = 1_024;
 pub(crate) struct Registry {
     settings: Arc<Settings>,
     prober: Arc<Prober>,
-    pub saved: Saved,
+    pub saved: SavedRegistrations,
+    /// The instances by their ids.
     slots: Mutex<BTreeMap<String, Slot>>,
     /// Keeps the saved records in the order of the changes.
     saving: tokio::sync::Mutex<()>,
@@ -32,17 +36,17 @@ pub(crate) struct Registry {
 }
 
 struct Slot {
-    entry: Entry,
+    entry: LocalInstance,
     /// The key and its value, unless the entry has changed since.
     published: Option<(Bytes, Bytes)>,
     checks: JoinSet<()>,
 }
 
 /// What the store should hold for this host.
-pub(crate) struct Wanted {
+pub(crate) struct WantedKeys {
     pub version: u64,
     pub values: BTreeMap<Bytes, Bytes>,
-    /// When that changes by itself.
+    /// The time at which that changes by itself, for example because a TTL check expires.
     pub until: Option<Instant>,
 }
 
@@ -54,7 +58,7 @@ impl Registry {
     /// Resumes the saved registrations.
     pub fn open(settings: Arc<Settings>, prober: Arc<Prober>) -> Arc<Registry> {
         let registry = Arc::new(Registry {
-            saved: Saved::of(&settings),
+            saved: SavedRegistrations::of(&settings),
             settings,
             prober,
             slots: Mutex::default(),
@@ -63,12 +67,13 @@ impl Registry {
         });
         for record in registry.saved.records() {
             let id = record.registration.id.clone();
-            let probes = match record.is_of_other_host(&registry.settings) {
-                true => Err(Status::failed_precondition("it has the address of another host")),
-                false => registry.probes(&record.registration),
+            let probes = if record.is_of_other_host(&registry.settings) {
+                Err(Status::failed_precondition("it has the address of another host"))
+            } else {
+                registry.probes(&record.registration)
             };
             match probes {
-                Ok(probes) => registry.insert(Entry::new(record, Instant::now()), probes),
+                Ok(probes) => registry.insert(LocalInstance::new(record, Instant::now()), probes),
                 Err(refusal) => tracing::error!(
                     id,
                     reason = refusal.message(),
@@ -87,11 +92,11 @@ impl Registry {
         self.version.send_modify(|version| *version += 1);
     }
 
-    pub fn read<T>(&self, id: &str, read: impl FnOnce(&Entry) -> T) -> Option<T> {
+    pub fn read<T>(&self, id: &str, read: impl FnOnce(&LocalInstance) -> T) -> Option<T> {
         self.slots().get(id).map(|slot| read(&slot.entry))
     }
 
-    pub fn each<T>(&self, read: impl FnMut(&Entry) -> T) -> Vec<T> {
+    pub fn each<T>(&self, read: impl FnMut(&LocalInstance) -> T) -> Vec<T> {
         self.slots().values().map(|slot| &slot.entry).map(read).collect()
     }
 
@@ -99,7 +104,7 @@ impl Registry {
         self.read(id, |entry| entry.key(&self.settings))
     }
 
-    fn expect(&self, id: &str, expected: Expected<'_>) -> Result<(), Status> {
+    fn check_key(&self, id: &str, expected: Expected<'_>) -> Result<(), Status> {
         match self.key_of(id) {
             found if found.as_deref() == expected => Ok(()),
             None => Err(unknown(id)),
@@ -116,8 +121,10 @@ impl Registry {
         file: Option<String>,
         expected: Expected<'_>,
     ) -> Result<(), Status> {
-        let (id, probes) = (registration.id.clone(), self.probes(&registration)?);
+        let id = registration.id.clone();
+        let probes = self.probes(&registration)?;
         let _saving = self.saving.lock().await;
+
         // Workers that start together all register the same instance, and only the first finds the id free.
         if let Some(Slot { entry, .. }) = self.slots().get_mut(&id)
             && entry.record.registration == registration
@@ -126,26 +133,29 @@ impl Registry {
             entry.postpone_removal(Instant::now());
             return Ok(());
         }
-        self.expect(&id, expected)?;
+
+        self.check_key(&id, expected)?;
         if file.is_none() {
             self.check_not_of_file(&id)?;
         }
         self.check_room(&registration)?;
-        let record = Record {
+
+        let record = InstanceRecord {
             address_of_host: (registration.address == self.settings.address)
                 .then(|| self.settings.host.clone()),
             registration,
             file,
-            ..Record::default()
+            ..InstanceRecord::default()
         };
-        let mut entry = Entry::new(record, Instant::now());
-        self.read(&id, |old| entry.succeed(old));
+        let mut entry = LocalInstance::new(record, Instant::now());
+        self.read(&id, |old| entry.take_over_from(old));
         self.saved
             .set(&id, Some(&entry.record))
             .await
             .map_err(not_saved)?;
+
         // A heartbeat may have arrived meanwhile.
-        self.read(&id, |old| entry.succeed(old));
+        self.read(&id, |old| entry.take_over_from(old));
         entry.postpone_removal(Instant::now());
         self.insert(entry, probes);
         self.note_change();
@@ -164,20 +174,19 @@ impl Registry {
         }
     }
 
+    /// Fails if the host has too many instances, or if another one has a check with the same id.
     fn check_room(&self, new: &Registration) -> Result<(), Status> {
         let slots = self.slots();
         if slots.len() >= MAX_INSTANCES && !slots.contains_key(&new.id) {
             let message = format!("a host has at most {MAX_INSTANCES} instances; deregister some");
             return Err(Status::resource_exhausted(message));
         }
-        let others = slots
+
+        let mut other_checks = slots
             .iter()
             .filter(|(id, _)| **id != new.id)
             .flat_map(|(_, slot)| slot.entry.checks());
-        match others
-            .into_iter()
-            .find(|other| new.checks.iter().any(|check| check.id == other.id))
-        {
+        match other_checks.find(|other| new.checks.iter().any(|check| check.id == other.id)) {
             None => Ok(()),
             Some(taken) => Err(
                 cause!("another instance of this host has a check \"{}\"", taken.id)
@@ -193,15 +202,16 @@ impl Registry {
             let probe = self.prober.prepare(check, address, registration.port);
             probe.map_err(|reason| {
                 cause!("check \"{}\"", check.id)
-                    .because(reason)
+                    .because(reason.to_string())
                     .into_status(Code::InvalidArgument)
             })
         };
         registration.checks.iter().map(prepare).collect()
     }
 
-    fn insert(self: &Arc<Self>, entry: Entry, probes: Vec<Option<Probe>>) {
-        let (id, mut checks) = (entry.record.registration.id.clone(), JoinSet::new());
+    fn insert(self: &Arc<Self>, entry: LocalInstance, probes: Vec<Option<Probe>>) {
+        let id = entry.record.registration.id.clone();
+        let mut checks = JoinSet::new();
         for (check, probe) in entry.checks().iter().zip(probes) {
             if let Some(probe) = probe {
                 checks.spawn(repeat(Arc::downgrade(self), id.clone(), check.id.clone(), probe));
@@ -216,7 +226,7 @@ impl Registry {
     }
 
     /// Removes an instance if `is_due` agrees.
-    pub async fn remove(&self, id: &str, is_due: impl FnOnce(&Entry) -> bool) -> Result<(), Status> {
+    pub async fn remove(&self, id: &str, is_due: impl FnOnce(&LocalInstance) -> bool) -> Result<(), Status> {
         let _saving = self.saving.lock().await;
         if self.read(id, is_due) != Some(true) {
             return Err(unknown(id));
@@ -234,14 +244,15 @@ impl Registry {
         reason: Option<String>,
     ) -> Result<(), Status> {
         let _saving = self.saving.lock().await;
-        self.expect(id, expected)?;
+        self.check_key(id, expected)?;
         let mut record = self
             .read(id, |entry| entry.record.clone())
             .ok_or_else(|| unknown(id))?;
         record.maintenance = reason;
         self.saved.set(id, Some(&record)).await.map_err(not_saved)?;
         if let Some(slot) = self.slots().get_mut(id) {
-            (slot.entry.record.maintenance, slot.published) = (record.maintenance, None);
+            slot.entry.record.maintenance = record.maintenance;
+            slot.published = None;
         }
         self.note_change();
         Ok(())
@@ -256,14 +267,14 @@ impl Registry {
         status: Health,
         note: &str,
     ) -> Result<(), Status> {
-        self.expect(id, expected)?;
+        self.check_key(id, expected)?;
         let is_meant = |own: &Check| own.ttl.is_some() && (check.is_empty() || own.id == check);
-        match self.report(id, is_meant, status, note) {
-            0 => Err(cause!("instance \"{id}\" has no such TTL check")
+        if self.report(id, is_meant, status, note) == 0 {
+            return Err(cause!("instance \"{id}\" has no such TTL check")
                 .hint("register it with one")
-                .into_status(Code::FailedPrecondition)),
-            _ => Ok(()),
+                .into_status(Code::FailedPrecondition));
         }
+        Ok(())
     }
 
     /// Records a result for the checks that are meant, and returns their number.
@@ -290,15 +301,16 @@ impl Registry {
     }
 
     /// Applies the passing of time, and returns what the store should hold.
-    pub async fn advance(&self) -> Wanted {
+    pub async fn advance(&self) -> WantedKeys {
         let now = Instant::now();
-        let is_due = |entry: &Entry| entry.removal().is_some_and(|removal| removal <= now);
+        let is_due = |entry: &LocalInstance| entry.removal().is_some_and(|removal| removal <= now);
         let due = self.each(|entry| is_due(entry).then(|| entry.record.registration.id.clone()));
         for id in due.into_iter().flatten() {
             if self.remove(&id, is_due).await.is_ok() {
                 tracing::info!(id, "deregistered an instance that has been critical for too long");
             }
         }
+
         let (wanted, changed) = self.wanted(now);
         for id in changed {
             let _saving = self.saving.lock().await;
@@ -310,10 +322,11 @@ impl Registry {
         wanted
     }
 
-    /// Also returns the ids of the instances whose published states have changed.
-    fn wanted(&self, now: Instant) -> (Wanted, Vec<String>) {
-        let (mut slots, mut changed) = (self.slots(), Vec::new());
-        let mut wanted = Wanted {
+    /// Returns what the store should hold, and the ids of the instances whose published states have changed.
+    fn wanted(&self, now: Instant) -> (WantedKeys, Vec<String>) {
+        let mut slots = self.slots();
+        let mut changed = Vec::new();
+        let mut wanted = WantedKeys {
             version: *self.version.borrow(),
             values: BTreeMap::new(),
             until: None,
@@ -331,9 +344,8 @@ impl Registry {
                 let instance = entry.published(&self.settings);
                 (instance.key().into(), instance.to_json().into())
             };
-            wanted
-                .values
-                .extend([published.get_or_insert_with(encode).clone()]);
+            let (key, value) = published.get_or_insert_with(encode).clone();
+            wanted.values.insert(key, value);
         }
         (wanted, changed)
     }
@@ -344,19 +356,20 @@ impl Registry {
     }
 }
 
-/// Leased keys have no history, so only the log tells who went down and when.
+/// Logs a change of an instance's health. Leased keys have no history, so only the log tells who went down and when.
 fn log(instance: &Instance) {
     let worst = instance.checks.iter().max_by_key(|check| check.status);
-    let (service, id, output) = (&instance.service, &instance.id, worst.map(|check| &check.output));
+    let output = worst.map(|check| &check.output);
     tracing::info!(
-        service,
-        id,
+        service = &instance.service,
+        id = &instance.id,
         status = instance.status.name(),
         output,
         "a check has changed its state"
     );
 }
 
+/// Runs one check at its interval, and reports each result.
 async fn repeat(registry: Weak<Registry>, id: String, check: String, probe: Probe) {
     let mut ticks = tokio::time::interval(probe.interval);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);

@@ -1,5 +1,7 @@
-//! The folder `registrations-1` in the data directory: a JSON file for each instance, and the host's lease.
-//! Another format gets another folder, so that an older release never misreads it.
+//! Saves the host's registrations of services, so that they survive a restart of its server.
+//!
+//! They are in the folder `registrations-1` of the data directory: a JSON file for each instance, and a file with the
+//! host's lease. Another format gets another folder, so that an older release never misreads it.
 
 use std::fs::{self, DirBuilder, File};
 use std::io;
@@ -10,23 +12,24 @@ use std::time::{Duration, SystemTime};
 use ring::digest::{SHA256, digest};
 
 use crate::Settings;
-use crate::entry::Record;
+use crate::entry::InstanceRecord;
 
 const LEASE: &str = "lease";
 
-pub(crate) struct Saved {
+pub(crate) struct SavedRegistrations {
     folder: PathBuf,
-    /// Differs for a copy of the directory: an image of a machine keeps its inodes, but boots again.
+    /// Identifies this directory during this boot, so that a copy of it does not use the original's lease. It includes
+    /// the boot, because an image of a machine keeps its inodes.
     owner: String,
     ttl: Duration,
     is_member: bool,
 }
 
-impl Saved {
-    pub fn of(settings: &Settings) -> Saved {
+impl SavedRegistrations {
+    pub fn of(settings: &Settings) -> SavedRegistrations {
         let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
         let (device, inode) = fs::metadata(&settings.data_dir).map_or((0, 0), |dir| (dir.dev(), dir.ino()));
-        Saved {
+        SavedRegistrations {
             folder: settings.data_dir.join(cfgstore_os::data_dir::REGISTRATIONS),
             owner: format!("{} {device} {inode} {}", boot.trim(), settings.host),
             ttl: settings.host_ttl,
@@ -34,8 +37,8 @@ impl Saved {
         }
     }
 
-    /// Reads all records. A damaged file must not keep the host from serving its configuration.
-    pub fn records(&self) -> Vec<Record> {
+    /// Reads all records. A damaged file is only logged, because it must not keep the host from serving its configuration.
+    pub fn records(&self) -> Vec<InstanceRecord> {
         let paths = fs::read_dir(&self.folder)
             .into_iter()
             .flatten()
@@ -68,17 +71,20 @@ impl Saved {
         let fits = owner == self.owner && ttl_ms.parse() == Ok(self.ttl.as_millis());
         // A lease without an owner is safe for a member, because a copy of its directory is another store.
         let is_inherited = owner.is_empty() && self.is_member;
-        id.parse().ok().filter(|_| fits || is_inherited).unwrap_or(0)
+        if !fits && !is_inherited {
+            return 0;
+        }
+        id.parse().unwrap_or(0)
     }
 
     /// Returns how long ago this host was last known to run with its lease.
     pub fn absence(&self) -> Option<Duration> {
         let [_, _, owner] = self.lease_lines();
         let modified = fs::metadata(self.folder.join(LEASE)).ok()?.modified().ok()?;
-        modified
-            .elapsed()
-            .ok()
-            .filter(|_| owner.is_empty() || owner == self.owner)
+        if !owner.is_empty() && owner != self.owner {
+            return None;
+        }
+        modified.elapsed().ok()
     }
 
     /// Records that the host runs. If that fails, the next start only distrusts the saved states.
@@ -92,38 +98,39 @@ impl Saved {
         });
     }
 
+    /// Saves the host's lease. 0 removes the file.
     pub async fn set_lease(&self, lease: i64) -> io::Result<()> {
-        self.replace(
-            LEASE.to_owned(),
-            (lease != 0).then(|| format!("{lease}\n{}\n{}\n", self.ttl.as_millis(), self.owner).into()),
-        )
-        .await
+        let content =
+            (lease != 0).then(|| format!("{lease}\n{}\n{}\n", self.ttl.as_millis(), self.owner).into());
+        self.replace(LEASE.to_owned(), content).await
     }
 
     /// Saves the record of an instance, or removes it.
-    pub async fn set(&self, id: &str, record: Option<&Record>) -> io::Result<()> {
+    pub async fn set(&self, id: &str, record: Option<&InstanceRecord>) -> io::Result<()> {
         let hash = digest(&SHA256, id.as_bytes());
         let name = String::from_iter(hash.as_ref()[..16].iter().map(|byte| format!("{byte:02x}")));
         self.replace(name + ".json", record.map(serde_json::to_vec).transpose()?)
             .await
     }
 
+    /// Durably replaces a file, or removes it if there is no content.
     async fn replace(&self, name: String, content: Option<Vec<u8>>) -> io::Result<()> {
-        let (folder, path) = (self.folder.clone(), self.folder.join(name));
-        let work = move || {
-            match content {
-                Some(content) => return write(&folder, &path, &content),
-                None if path.exists() => fs::remove_file(path)?,
-                None => return Ok(()),
+        let folder = self.folder.clone();
+        let path = self.folder.join(name);
+        let work = move || match content {
+            Some(content) => write(&folder, &path, &content),
+            None if path.exists() => {
+                fs::remove_file(path)?;
+                File::open(folder)?.sync_all()
             }
-            File::open(folder)?.sync_all()
+            None => Ok(()),
         };
         tokio::task::spawn_blocking(work).await?
     }
 }
 
 fn write(folder: &Path, path: &Path, content: &[u8]) -> io::Result<()> {
-    // The headers of a check may hold a password.
+    // The folder and its files are private, because the headers of a check may hold a password.
     if !folder.exists() {
         DirBuilder::new().mode(0o700).create(folder)?;
         File::open(folder.join(".."))?.sync_all()?;

@@ -1,4 +1,5 @@
-//! What an operator sets, and what the server provides.
+//! The inputs of service discovery on one host: the [`Settings`] that an operator chooses, and the [`Links`] to the server
+//! in which it runs.
 
 use std::io;
 use std::net::IpAddr;

@@ -1,4 +1,7 @@
-//! The instances of one data centre at one moment, with the indexes that blocking queries need.
+//! The instances of all services in one data centre at one moment, from which DNS and Consul's API answer.
+//!
+//! A client of Consul's API can wait until an *index* moves (a blocking query). So the table and each service have one:
+//! the revision of the store at which they last changed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -75,16 +78,13 @@ impl Table {
     /// No key tells when another was removed. So a service that differs from `old`, and each one of a first table, gets
     /// the present revision: an index may be too high, which only wakes a client in vain.
     pub fn next(old: Option<&Table>, cluster_id: u64, revision: i64, entries: &[Entry<'_>]) -> Option<Table> {
-        let (old, revision) = (old.filter(|old| old.cluster_id == cluster_id), revision.max(1));
-        let revisions = entries.iter().map(|entry| (entry.key, entry.mod_revision));
-        if old.is_some_and(|old| {
-            old.keys
-                .iter()
-                .map(|(key, known)| (&key[..], known.0))
-                .eq(revisions)
-        }) {
+        let old = old.filter(|old| old.cluster_id == cluster_id);
+        let revision = revision.max(1);
+        if old.is_some_and(|old| old.has_same_keys(entries)) {
             return None;
         }
+
+        // Only the values that have changed are parsed again.
         let mut table = Table {
             cluster_id,
             index: revision,
@@ -92,13 +92,14 @@ impl Table {
         };
         for entry in entries {
             let known = old.and_then(|old| old.keys.get_key_value(entry.key));
-            let (key, instance) = match known.filter(|(_, known)| known.0 == entry.mod_revision) {
-                Some((key, (_, instance))) => (key.clone(), instance.clone()),
-                None => (
-                    Bytes::copy_from_slice(entry.key),
-                    Instance::read(entry.key, entry.value).map(Arc::new),
-                ),
-            };
+            let (key, instance) =
+                match known.filter(|(_, (known_revision, _))| *known_revision == entry.mod_revision) {
+                    Some((key, (_, instance))) => (key.clone(), instance.clone()),
+                    None => (
+                        Bytes::copy_from_slice(entry.key),
+                        Instance::read(entry.key, entry.value).map(Arc::new),
+                    ),
+                };
             if let Some(instance) = instance.clone() {
                 table.add(Listed {
                     key: key.clone(),
@@ -109,6 +110,8 @@ impl Table {
             }
             table.keys.insert(key, (entry.mod_revision, instance));
         }
+
+        // What has not changed keeps its index.
         for (name, service) in &mut table.services {
             if let Some(before) = old
                 .and_then(|old| old.services.get(name))
@@ -120,6 +123,11 @@ impl Table {
         let keeps_all = |old: &&Table| old.services.keys().all(|name| table.services.contains_key(name));
         table.absent_index = old.filter(keeps_all).map_or(revision, |old| old.absent_index);
         Some(table)
+    }
+
+    fn has_same_keys(&self, entries: &[Entry<'_>]) -> bool {
+        let known = self.keys.iter().map(|(key, (revision, _))| (&key[..], *revision));
+        known.eq(entries.iter().map(|entry| (entry.key, entry.mod_revision)))
     }
 
     fn add(&mut self, listed: Listed) {
@@ -149,7 +157,7 @@ impl Service {
     fn equals(&self, other: &Service) -> bool {
         let mut pairs = self.instances.iter().zip(&other.instances);
         self.instances.len() == other.instances.len()
-            && pairs.all(|(a, b)| Arc::ptr_eq(&a.instance, &b.instance))
+            && pairs.all(|(own, others)| Arc::ptr_eq(&own.instance, &others.instance))
     }
 }
 
