@@ -1,4 +1,4 @@
-//! Answers to DNS questions about services.
+//! A DNS server that answers questions about the instances of services, with the same names as Consul's.
 //!
 //! The server is authoritative for its domains, and forwards nothing. It answers from the catalogue's table, which the
 //! host keeps while no member responds.
@@ -80,7 +80,7 @@ pub struct Dns {
 }
 
 impl Dns {
-    /// Its clients see what `visitors` lets a caller without a token read.
+    /// Creates a server. DNS has no credentials, so its clients see what `visitors` lets a caller without a token read.
     pub fn new(settings: Settings, discovery: Arc<Discovery>, visitors: Arc<dyn Visitors>) -> Arc<Dns> {
         Arc::new(Dns {
             domains: settings.domains,
@@ -104,7 +104,8 @@ impl Dns {
 
     /// Follows aliases within the domains (RFC 1034, 4.3.2), because a forwarder such as dnsmasq follows none.
     async fn resolve(&self, query: &Query, reply: &mut Reply) -> Result<ResponseCode, Status> {
-        let (mut name, asked) = (query.name.to_lowercase(), query.query_type);
+        let mut name = query.name.to_lowercase();
+        let asked = query.query_type;
         let wants_address = matches!(asked, RecordType::A | RecordType::AAAA);
         let is_own = |name: &Name| name::below_domain(&name::labels(name), &self.domains).is_some();
         for _ in 0..=MAX_ALIASES {
@@ -119,6 +120,7 @@ impl Dns {
         )))
     }
 
+    /// Adds the records of one name to the reply.
     async fn look_up(
         &self,
         name: &Name,
@@ -127,20 +129,20 @@ impl Dns {
     ) -> Result<ResponseCode, Status> {
         let labels = name::labels(name);
         let reversed = name::reversed(&labels, asked);
-        let found = name::below_domain(&labels, &self.domains);
-        let Some((domain, below)) = found.or_else(|| {
-            reversed
-                .and(self.domains.first())
-                .map(|first| (&**first, &[][..]))
-        }) else {
-            return Ok(ResponseCode::ServFail);
+        let (domain, below) = match (name::below_domain(&labels, &self.domains), self.domains.first()) {
+            (Some(found), _) => found,
+            // A reverse look-up is in none of the domains, and its answer is in the first.
+            (None, Some(first)) if reversed.is_some() => (first.as_str(), &[][..]),
+            (None, _) => return Ok(ResponseCode::ServFail),
         };
         let (subject, datacenter) = name::subject(below, |name| self.discovery.catalogue(name).is_ok());
         let Ok(catalogue) = self.discovery.catalogue(datacenter) else {
             return Ok(ResponseCode::ServFail);
         };
+
         let readable = self.visitors.admit(None).await?.readable().await?;
-        let (table, settings) = (catalogue.table().await?, self.discovery.settings());
+        let table = catalogue.table().await?;
+        let settings = self.discovery.settings();
         let zone = Zone {
             domain,
             datacenter: catalogue.name(),
@@ -155,7 +157,7 @@ impl Dns {
         })
     }
 
-    /// Few clients show a reason, so the log has it.
+    /// Returns the response code for a failure. Few clients show a reason, so it is also logged.
     fn failed(&self, status: &Status, reply: &mut Reply) -> ResponseCode {
         let mut warned = self.warned.lock().ignore_poison();
         if warned.is_none_or(|last| last.elapsed() >= WARNING_INTERVAL) {

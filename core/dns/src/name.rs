@@ -1,4 +1,4 @@
-//! What the names mean, and how they are written.
+//! Parses the DNS names that clients ask for, such as `primary.db.service.dc1.DOMAIN`, and encodes the names in answers.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -30,13 +30,13 @@ pub(crate) enum Subject<'a> {
 /// Returns a domain in lower case and without its last dot, or what is wrong with it.
 pub fn parse_domain(text: &str) -> Result<String, String> {
     let domain = text.strip_suffix('.').unwrap_or(text).to_ascii_lowercase();
-    match domain.len() <= MAX_DOMAIN_BYTES && domain.split('.').all(is_label) {
-        true => Ok(domain),
-        false => Err(format!(
+    if domain.len() > MAX_DOMAIN_BYTES || !domain.split('.').all(is_label) {
+        return Err(format!(
             "a domain has at most {MAX_DOMAIN_BYTES} characters, and labels of 1 to {MAX_LABEL_BYTES} letters, digits, \
              hyphens and underscores, such as cfgstore or internal.example.com"
-        )),
+        ));
     }
+    Ok(domain)
 }
 
 fn is_label(label: &str) -> bool {
@@ -48,14 +48,17 @@ fn is_label(label: &str) -> bool {
 pub(crate) fn encode(parts: &[&str]) -> Option<Vec<u8>> {
     let mut name = Vec::with_capacity(parts.iter().map(|part| part.len() + 1).sum::<usize>() + 1);
     for label in parts.iter().flat_map(|part| part.split('.')) {
-        name.push(is_label(label).then_some(label.len() as u8)?);
+        if !is_label(label) {
+            return None;
+        }
+        name.push(label.len() as u8);
         name.extend_from_slice(label.as_bytes());
     }
     name.push(0);
     (name.len() <= MAX_NAME_BYTES).then_some(name)
 }
 
-/// Returns the labels as text. No service or host has a control character, so the stand-in for other bytes matches none.
+/// Returns the labels as text. One that is not UTF-8 becomes a control character, which matches no service or host.
 pub(crate) fn labels(name: &Name) -> Vec<&str> {
     Vec::from_iter(name.iter().map(|label| str::from_utf8(label).unwrap_or("\0")))
 }
@@ -85,6 +88,8 @@ pub(crate) fn subject<'a>(
 ) -> (Subject<'a>, &'a str) {
     let is_kind = |label: &str| matches!(label, "service" | "node" | "addr");
     let is_protocol = |label: &str| label.starts_with('_');
+
+    // A name is `PARTS.KIND[.DATACENTER]`.
     let (parts, kind, datacenter) = match *labels {
         [] => return (Subject::Domain, ""),
         ["ns"] => return (Subject::Server, ""),
@@ -96,6 +101,7 @@ pub(crate) fn subject<'a>(
         [.., last, datacenter] if is_protocol(last) => (&labels[..labels.len() - 1], "service", datacenter),
         _ => return (Subject::Nothing, ""),
     };
+
     let subject = match (kind, parts) {
         (_, []) => Subject::Branch,
         ("service", [name, tag]) if is_protocol(name) && is_protocol(tag) => Subject::Service {
@@ -123,7 +129,9 @@ pub(crate) fn to_hex(address: IpAddr) -> String {
 
 fn from_hex(digits: &str) -> Option<IpAddr> {
     // The parser of numbers would also accept a sign.
-    let digits = Some(digits).filter(|digits| digits.bytes().all(|byte| byte.is_ascii_hexdigit()))?;
+    if !digits.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        return None;
+    }
     match digits.len() {
         8 => Some(Ipv4Addr::from_bits(u32::from_str_radix(digits, 16).ok()?).into()),
         32 => Some(Ipv6Addr::from_bits(u128::from_str_radix(digits, 16).ok()?).into()),
@@ -133,8 +141,10 @@ fn from_hex(digits: &str) -> Option<IpAddr> {
 
 /// Returns the address that a reverse look-up asks about.
 pub(crate) fn reversed(labels: &[&str], asked: RecordType) -> Option<IpAddr> {
+    if asked != RecordType::PTR {
+        return None;
+    }
     match labels {
-        _ if asked != RecordType::PTR => None,
         [d, c, b, a, "in-addr", "arpa"] => format!("{a}.{b}.{c}.{d}").parse().ok().map(IpAddr::V4),
         [digits @ .., "ip6", "arpa"] if digits.len() == 32 => {
             from_hex(&String::from_iter(digits.iter().rev().copied()))

@@ -1,4 +1,4 @@
-//! Writes a reply within a limit of size.
+//! Writes the packet of a DNS reply, within the size that the client accepts.
 //!
 //! The records are written directly. Every owner is a name that the packet already holds, so there is nothing to search
 //! for compression, and a record that does not fit is known before it is written.
@@ -22,6 +22,7 @@ const FIXED_RECORD_BYTES: usize = 10;
 /// The option for an extended error, and its code "Prohibited" (RFC 8914).
 const EXTENDED_ERROR: u16 = 15;
 const PROHIBITED: u16 = 18;
+/// These bits mark a compressed name. The others are the offset of the name in the packet.
 const POINTER: u16 = 0xC000;
 /// As the owner of a record, this stands for the name of the question, or for the last alias that was followed.
 pub(crate) const ASKED: &[u8] = &[];
@@ -52,8 +53,10 @@ pub(crate) struct Reply {
     packet: Vec<u8>,
     /// Without the record of EDNS.
     limit_bytes: usize,
-    /// The name for which [`ASKED`] stands, and the number of answers that lead to it.
-    asked: (Vec<u8>, u16),
+    /// The name for which [`ASKED`] stands.
+    asked_name: Vec<u8>,
+    /// The number of answers, all aliases, that lead to that name.
+    aliases_followed: u16,
     /// The target of a CNAME that has not been followed.
     alias: Option<Vec<u8>>,
 }
@@ -68,10 +71,10 @@ impl Reply {
             }
             (Transport::Udp { .. }, None) => PLAIN_UDP_BYTES,
         };
-        let (mut packet, mut counts) = (
-            Vec::with_capacity(PLAIN_UDP_BYTES.into()),
-            HeaderCounts::default(),
-        );
+
+        // The header is filled in at the end.
+        let mut packet = Vec::with_capacity(PLAIN_UDP_BYTES.into());
+        let mut counts = HeaderCounts::default();
         packet.resize(HEADER_BYTES, 0);
         if let Some(query) = &request.query {
             for label in query.name.iter() {
@@ -83,6 +86,7 @@ impl Reply {
             packet.extend(u16::from(query.query_class).to_be_bytes());
             counts.queries = 1;
         }
+
         let has_edns = request.edns.is_some();
         Reply {
             metadata: Metadata::response_from_request(&request.metadata),
@@ -91,30 +95,34 @@ impl Reply {
             edns_options: Vec::new(),
             packet,
             limit_bytes: usize::from(limit_bytes) - usize::from(has_edns) * OPT_BYTES,
-            asked: ((POINTER | HEADER_BYTES as u16).to_be_bytes().to_vec(), 0),
+            asked_name: (POINTER | HEADER_BYTES as u16).to_be_bytes().to_vec(),
+            aliases_followed: 0,
             alias: None,
         }
     }
 
     /// Returns whether an answer for [`ASKED`] has been written, or did not fit.
     pub fn has_answers(&self) -> bool {
-        self.counts.answers > self.asked.1 || self.metadata.truncation
+        self.counts.answers > self.aliases_followed || self.metadata.truncation
     }
 
     /// Adds a record with a TTL of 0, and returns whether it fits. The reply is marked as cut if an answer does not.
     pub fn add(&mut self, section: Section, owner: &[u8], kind: RecordType, data: &[&[u8]]) -> bool {
-        let owner = if owner == ASKED { &self.asked.0 } else { owner };
+        let owner = if owner == ASKED { &self.asked_name } else { owner };
         let data_bytes: usize = data.iter().map(|part| part.len()).sum();
         if self.packet.len() + owner.len() + FIXED_RECORD_BYTES + data_bytes > self.limit_bytes {
             self.metadata.truncation |= section != Section::Additional;
             return false;
         }
-        let ([kind_0, kind_1], [len_0, len_1]) =
-            (u16::from(kind).to_be_bytes(), (data_bytes as u16).to_be_bytes());
+
+        // The owner is followed by the type, the class IN, the TTL and the length of the data.
+        let [kind_0, kind_1] = u16::from(kind).to_be_bytes();
+        let [len_0, len_1] = (data_bytes as u16).to_be_bytes();
         self.packet.extend_from_slice(owner);
         self.packet
             .extend_from_slice(&[kind_0, kind_1, 0, 1, 0, 0, 0, 0, len_0, len_1]);
         data.iter().for_each(|part| self.packet.extend_from_slice(part));
+
         match section {
             Section::Answer => self.counts.answers += 1,
             Section::Authority => self.counts.authorities += 1,
@@ -142,7 +150,8 @@ impl Reply {
     pub fn follow_alias(&mut self) -> Option<Name> {
         let target = self.alias.take()?;
         let name = Name::from_bytes(&target).ok()?;
-        self.asked = (self.shortened(target), self.counts.answers);
+        self.asked_name = self.shortened(target);
+        self.aliases_followed = self.counts.answers;
         Some(name)
     }
 
@@ -170,11 +179,13 @@ impl Reply {
         if self.has_edns {
             let [size_0, size_1] = ANNOUNCED_BYTES.to_be_bytes();
             let [len_0, len_1] = (self.edns_options.len() as u16).to_be_bytes();
+            // The root name, the type OPT, the size, the high bits of the code, no version or flags, and the length.
             let opt: [u8; OPT_BYTES] = [0, 0, 41, size_0, size_1, code.high(), 0, 0, 0, len_0, len_1];
             self.packet.extend_from_slice(&opt);
             self.packet.extend_from_slice(&self.edns_options);
             self.counts.additionals += 1;
         }
+
         let header = hickory_proto::op::Header {
             metadata: self.metadata,
             counts: self.counts,

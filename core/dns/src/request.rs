@@ -1,4 +1,4 @@
-//! Reads a packet as a question.
+//! Reads a packet from the network as a DNS question, and decides whether the server answers such a question at all.
 
 use hickory_proto::op::{Edns, Header, MessageType, Metadata, OpCode, Query, ResponseCode};
 use hickory_proto::rr::{DNSClass, Record, RecordType};
@@ -20,28 +20,32 @@ impl Request {
     pub fn read(packet: &[u8]) -> Option<Request> {
         let mut decoder = BinDecoder::new(packet);
         let Header { metadata, counts } = Header::read(&mut decoder).ok()?;
+        if metadata.message_type != MessageType::Query {
+            return None;
+        }
+
         let mut read_body = || {
-            let query = Query::read(&mut decoder).ok().filter(|_| counts.queries == 1)?;
-            // No other kind of record has a meaning here, so no other parser sees a stranger's bytes.
-            let edns = match (
-                (counts.answers, counts.authorities, counts.additionals),
-                packet[decoder.index()..].starts_with(&OPT_START),
-            ) {
-                ((0, 0, 0), _) => None,
-                ((0, 0, 1), true) => Some(Edns::from(&Record::read(&mut decoder).ok()?)),
+            let query = Query::read(&mut decoder).ok()?;
+            if counts.queries != 1 {
+                return None;
+            }
+
+            // Only the record of EDNS has a meaning here, so no parser of another kind sees a stranger's bytes.
+            let has_edns_next = packet[decoder.index()..].starts_with(&OPT_START);
+            let edns = match (counts.answers, counts.authorities, counts.additionals) {
+                (0, 0, 0) => None,
+                (0, 0, 1) if has_edns_next => Some(Edns::from(&Record::read(&mut decoder).ok()?)),
                 // A transfer may have the client's SOA and a signature, and is refused whatever they say.
                 _ if is_transfer(&query) => None,
                 _ => return None,
             };
             Some((Some(query), edns))
         };
-        (metadata.message_type == MessageType::Query).then(|| {
-            let (query, edns) = read_body().unwrap_or_default();
-            Request {
-                metadata,
-                query,
-                edns,
-            }
+        let (query, edns) = read_body().unwrap_or_default();
+        Some(Request {
+            metadata,
+            query,
+            edns,
         })
     }
 

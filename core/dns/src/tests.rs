@@ -53,7 +53,8 @@ fn question(name: &str, kind: RecordType, size_bytes: Option<u16>) -> Vec<u8> {
 
 fn ask(table: &Table, packet: &[u8], transport: Transport) -> Option<(Message, usize)> {
     let request = Request::read(packet)?;
-    let (mut reply, domains) = (Reply::to(&request, transport), ["consul".to_owned()]);
+    let mut reply = Reply::to(&request, transport);
+    let domains = ["consul".to_owned()];
     let zone = Zone {
         domain: "consul",
         datacenter: "dc1",
@@ -121,10 +122,8 @@ fn additional_records_name_their_targets_also_beyond_the_reach_of_a_pointer() {
 
 #[test]
 fn the_transport_limits_what_a_client_may_ask_for() {
-    let (table, packet) = (
-        table(many(2_000)),
-        question("many.service.consul", RecordType::SRV, Some(u16::MAX)),
-    );
+    let table = table(many(2_000));
+    let packet = question("many.service.consul", RecordType::SRV, Some(u16::MAX));
     for (transport, limit_bytes) in [(UDP, 8_192), (Transport::Tcp, 65_535)] {
         let (reply, sent_bytes) = ask(&table, &packet, transport).unwrap();
         assert!(reply.metadata.truncation && (limit_bytes - 50..=limit_bytes).contains(&sent_bytes));
@@ -183,7 +182,10 @@ fn damaged_packets_get_a_valid_reply_or_none() {
         "many alias v6 a.b.many é.v6 b.many _many._tcp _v6._é _._ _ h1 b own 7f000001 +f000001 ns 1.0.0.10";
     let ends = "service.consul service.dc1.consul node.consul addr.consul consul dc1.consul in-addr.arpa";
     let [starts, ends] = [starts, ends].map(|words| Vec::from_iter(words.split(' ')));
-    let (rounds, mut answered, mut malformed) = (setting("CFGSTORE_FUZZ_ROUNDS", 20_000), 0, 0);
+
+    let rounds = setting("CFGSTORE_FUZZ_ROUNDS", 20_000);
+    let mut answered = 0;
+    let mut malformed = 0;
     for _ in 0..rounds {
         let name = [&starts, &ends]
             .map(|words| *words.choose(&mut random).unwrap())
@@ -227,7 +229,8 @@ fn damaged_packets_get_a_valid_reply_or_none() {
         assert_eq!(reply.metadata.id.to_be_bytes(), packet[..2]);
         assert_eq!(reply.metadata.message_type, MessageType::Response);
         for record in &reply.answers {
-            let (asked, kind) = (reply.queries[0].query_type, record.record_type());
+            let asked = reply.queries[0].query_type;
+            let kind = record.record_type();
             assert!(
                 asked == kind || asked == RecordType::ANY || kind == RecordType::CNAME,
                 "{packet:?}"

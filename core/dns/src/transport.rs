@@ -1,4 +1,4 @@
-//! Receives questions and sends replies, over UDP and TCP.
+//! Receives DNS questions and sends the replies, over UDP and TCP, with the limits on their size and time.
 
 use std::io;
 use std::time::Duration;
@@ -21,15 +21,16 @@ const MAX_UDP_BYTES: u16 = 8_192;
 const MAX_LOOPBACK_UDP_BYTES: u16 = 65_000;
 /// So many questions over UDP may wait for a table or for the rights. Further ones that would wait get SERVFAIL.
 const MAX_WAITING: usize = 256;
-/// Shorter than the 5 s after which resolvers give up.
-const LOOK_UP: Duration = Duration::from_secs(3);
+/// The longest wait for an answer. It is shorter than the 5 s after which resolvers give up.
+const LOOK_UP_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a client over TCP may take to send its next question, and to read a reply.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 impl Dns {
     /// Answers the questions that reach a socket, until the future is dropped.
     pub async fn serve_udp(&self, socket: UdpSocket) {
-        let (mut buffer, mut waiting) = (vec![0; MAX_QUESTION_BYTES], FuturesUnordered::new());
+        let mut buffer = vec![0; MAX_QUESTION_BYTES];
+        let mut waiting = FuturesUnordered::new();
         loop {
             let (packet, peer) = tokio::select! {
                 biased;
@@ -76,7 +77,7 @@ impl Dns {
     }
 
     async fn answer_in_time(&self, request: &Request, transport: Transport) -> Vec<u8> {
-        let answered = timeout(LOOK_UP, self.answer(request, transport)).await;
+        let answered = timeout(LOOK_UP_TIMEOUT, self.answer(request, transport)).await;
         answered.unwrap_or_else(|_| failure(request, transport))
     }
 }

@@ -1,4 +1,7 @@
-//! The records of one domain, made from the table of one data centre.
+//! Writes the DNS records for a name in one domain, from the table of one data centre's service instances.
+//!
+//! A service's name has the addresses (A, AAAA) or targets (SRV) of its healthy instances, in random order. A *node* is a
+//! host that has instances. A client sees only the instances whose keys it may read.
 
 use std::collections::HashSet;
 use std::net::IpAddr;
@@ -17,12 +20,12 @@ use crate::reply::{ASKED, Reply, Section};
 const SOA_TIMES_SECS: [u32; 4] = [3_600, 600, 86_400, 0];
 const SRV_PRIORITY: u16 = 1;
 
-/// What one client sees.
+/// One domain and data centre, as one client sees them.
 pub(crate) struct Zone<'a> {
     pub domain: &'a str,
     pub datacenter: &'a str,
     pub table: &'a Table,
-    /// `None` stands for all keys.
+    /// The keys that the client may read. `None` stands for all.
     pub readable: Option<&'a KeyRanges>,
     /// The name of this host, if it belongs to the data centre. It is a node even without instances.
     pub own_host: Option<&'a str>,
@@ -52,16 +55,19 @@ impl<'a> Zone<'a> {
             Subject::Branch => true,
             Subject::Nothing => false,
         };
+
         if !reply.has_answers() {
             self.write_soa(Section::Authority, reply);
         }
-        match exists {
-            true => ResponseCode::NoError,
-            false => ResponseCode::NXDomain,
+        if exists {
+            ResponseCode::NoError
+        } else {
+            ResponseCode::NXDomain
         }
     }
 
-    /// Writes the name of the node or else of the service that has an address. Other addresses belong to other servers.
+    /// Answers a reverse look-up with the name of the node, or else of the service, that has the address. An unknown
+    /// address fails, because another server may know it.
     pub fn answer_reverse(&self, address: IpAddr, reply: &mut Reply) -> ResponseCode {
         let is_meant = |text: &str| text.parse() == Ok(address);
         let node = || {
@@ -69,8 +75,8 @@ impl<'a> Zone<'a> {
             hosts.find_map(|(host, _)| encode(&[host, "node", self.datacenter, self.domain]))
         };
         let service = || {
-            let mut instances = self.all().filter(|instance| is_meant(&instance.address));
-            instances.find_map(|instance| encode(&[&instance.service, "service", self.domain]))
+            let mut matching = self.instances().filter(|instance| is_meant(&instance.address));
+            matching.find_map(|instance| encode(&[&instance.service, "service", self.domain]))
         };
         let Some(name) = node().or_else(service) else {
             return ResponseCode::ServFail;
@@ -84,7 +90,7 @@ impl<'a> Zone<'a> {
         listed.iter().filter(is_readable).map(|listed| &*listed.instance)
     }
 
-    fn all(&self) -> impl Iterator<Item = &'a Instance> {
+    fn instances(&self) -> impl Iterator<Item = &'a Instance> {
         self.table
             .services()
             .flat_map(|service| self.visible(&service.instances))
@@ -93,7 +99,7 @@ impl<'a> Zone<'a> {
     /// Returns the names and addresses of the hosts, with repetitions.
     fn hosts(&self) -> impl Iterator<Item = (&'a str, &'a str)> {
         let others = self
-            .all()
+            .instances()
             .map(|instance| (&*instance.host, &*instance.host_address));
         self.own_host
             .map(|host| (host, self.own_address))
@@ -102,10 +108,10 @@ impl<'a> Zone<'a> {
     }
 
     fn host_address(&self, host: &str) -> Option<&'a str> {
-        match self.own_host.is_some_and(|own| own.eq_ignore_ascii_case(host)) {
-            true => Some(self.own_address),
-            false => self.table.host_address(host),
+        if self.own_host.is_some_and(|own| own.eq_ignore_ascii_case(host)) {
+            return Some(self.own_address);
         }
+        self.table.host_address(host)
     }
 
     fn write_domain(&self, asked: RecordType, reply: &mut Reply) {
@@ -129,25 +135,27 @@ impl<'a> Zone<'a> {
         .map(encode);
         if let [Some(owner), Some(server), Some(mailbox)] = names {
             // Serial numbers wrap around.
-            let (serial, times) = (self.table.index as u32, SOA_TIMES_SECS.map(u32::to_be_bytes));
+            let serial = self.table.index as u32;
+            let times = SOA_TIMES_SECS.map(u32::to_be_bytes);
             let data = [&server, &mailbox, &serial.to_be_bytes()[..], times.as_flattened()];
             reply.add(section, &owner, RecordType::SOA, &data);
         }
     }
 
-    /// Returns whether the name exists.
+    /// Writes the address of a host. Returns whether the name exists, which it also does if there are names below it.
     fn write_node(&self, host: &str, asked: RecordType, reply: &mut Reply) -> bool {
-        let is_visible = |_: &&str| {
-            self.readable.is_none() || self.hosts().any(|(name, _)| name.eq_ignore_ascii_case(host))
-        };
-        let Some(address) = self.host_address(host).filter(is_visible) else {
-            return self.hosts().any(|(name, _)| is_below(name, host));
-        };
-        write_addresses(vec![address], asked, reply);
-        true
+        let is_visible =
+            || self.readable.is_none() || self.hosts().any(|(name, _)| name.eq_ignore_ascii_case(host));
+        if let Some(address) = self.host_address(host)
+            && is_visible()
+        {
+            write_addresses(vec![address], asked, reply);
+            return true;
+        }
+        self.hosts().any(|(name, _)| is_below(name, host))
     }
 
-    /// Returns whether the name exists.
+    /// Writes the healthy instances of a service that have the tag. Returns whether the name exists.
     fn write_service(&self, name: &str, tag: Option<&str>, asked: RecordType, reply: &mut Reply) -> bool {
         let listed = self
             .table
@@ -165,10 +173,11 @@ impl<'a> Zone<'a> {
                     .any(|own| is_below(own, tag)),
             };
         }
+
         match asked {
             RecordType::SRV => self.write_targets(found, reply),
             _ => write_addresses(
-                Vec::from_iter(found.iter().map(|found| &*found.address)),
+                Vec::from_iter(found.iter().map(|instance| &*instance.address)),
                 asked,
                 reply,
             ),
@@ -176,8 +185,10 @@ impl<'a> Zone<'a> {
         true
     }
 
+    /// Writes an SRV record for each address and port, and then the targets' addresses as additional records.
     fn write_targets(&self, instances: Vec<&Instance>, reply: &mut Reply) {
-        let (mut seen, mut addresses) = (HashSet::with_capacity(instances.len()), Vec::new());
+        let mut seen = HashSet::with_capacity(instances.len());
+        let mut addresses = Vec::new();
         for instance in shuffled(instances).filter(|instance| seen.insert((&instance.address, instance.port)))
         {
             let address = instance.address.parse().ok();
@@ -194,15 +205,19 @@ impl<'a> Zone<'a> {
             ) {
                 return;
             }
-            addresses.extend(address.map(|address| (address, target.clone(), reply.shortened(target))));
+            if let Some(address) = address {
+                addresses.push((address, target.clone(), reply.shortened(target)));
+            }
         }
+
         addresses.sort_unstable();
-        addresses.dedup_by(|a, b| a.1 == b.1);
+        addresses.dedup_by(|(_, target, _), (_, previous_target, _)| target == previous_target);
         for (address, _, owner) in addresses {
             reply.add_address(Section::Additional, &owner, address);
         }
     }
 
+    /// Returns the name to which an instance's SRV record points. `address` is `None` if the instance has a host name.
     fn target(&self, instance: &Instance, address: Option<IpAddr>) -> Option<Vec<u8>> {
         let Some(address) = address else {
             return encode_host(&instance.address);
@@ -210,13 +225,15 @@ impl<'a> Zone<'a> {
         // An instance of another service may claim another address for the host, and must not divert this one's clients.
         let is_node =
             !instance.has_own_address && self.host_address(&instance.host) == Some(&instance.address);
-        let node = is_node.then(|| encode(&[&instance.host, "node", self.datacenter, self.domain]));
-        node.flatten()
-            .or_else(|| encode(&[&to_hex(address), "addr", self.datacenter, self.domain]))
+        if is_node && let Some(node) = encode(&[&instance.host, "node", self.datacenter, self.domain]) {
+            return Some(node);
+        }
+        encode(&[&to_hex(address), "addr", self.datacenter, self.domain])
     }
 }
 
-/// Writes each IP address once. A name can have one CNAME and nothing beside it, so host names count only if all are.
+/// Writes each IP address once. An address may also be a host name, which becomes a CNAME. A name can have one CNAME and
+/// nothing beside it, so that happens only if there is no IP address at all.
 fn write_addresses(addresses: Vec<&str>, asked: RecordType, reply: &mut Reply) {
     if !matches!(
         asked,
@@ -224,7 +241,9 @@ fn write_addresses(addresses: Vec<&str>, asked: RecordType, reply: &mut Reply) {
     ) {
         return;
     }
-    let (mut seen, mut alias) = (HashSet::with_capacity(addresses.len()), None);
+
+    let mut seen = HashSet::with_capacity(addresses.len());
+    let mut alias = None;
     for text in shuffled(addresses) {
         let Ok(address) = text.parse::<IpAddr>() else {
             alias = Some(text);
@@ -237,7 +256,9 @@ fn write_addresses(addresses: Vec<&str>, asked: RecordType, reply: &mut Reply) {
             return;
         }
     }
-    if let Some(alias) = alias.filter(|_| seen.is_empty()).and_then(encode_host) {
+    if seen.is_empty()
+        && let Some(alias) = alias.and_then(encode_host)
+    {
         reply.add_alias(alias);
     }
 }
@@ -255,12 +276,13 @@ fn is_wanted(address: IpAddr, asked: RecordType) -> bool {
 
 /// Returns whether `name` has further labels in front of `branch`.
 fn is_below(name: &str, branch: &str) -> bool {
-    let (name, branch) = (name.as_bytes(), branch.as_bytes());
+    let name = name.as_bytes();
+    let branch = branch.as_bytes();
     let dot = name.len().checked_sub(branch.len() + 1);
     dot.is_some_and(|dot| name[dot] == b'.' && name[dot + 1..].eq_ignore_ascii_case(branch))
 }
 
-/// Draws only as many items as the packet takes.
+/// Returns the items in random order. It is lazy, so only as many are drawn as the packet takes.
 fn shuffled<T>(mut items: Vec<T>) -> impl Iterator<Item = T> {
     let mut random = rand::rng();
     std::iter::from_fn(move || {
