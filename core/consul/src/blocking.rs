@@ -1,4 +1,4 @@
-//! Blocking queries: `?index=N&wait=T` delays a read until its result has another index.
+//! Consul's blocking queries: with `?index=N&wait=T`, a read waits until its result has another index than N.
 //!
 //! As in Consul, a random sixteenth is added to the wait. When the server stops, each query gets the present result. An
 //! index is a revision: a key has its `ModifyIndex`, a prefix that of the last write or deletion below it, and a
@@ -16,14 +16,14 @@ use crate::response::Refusal;
 pub(crate) const MAX_BLOCKING_QUERIES: usize = 10_000;
 const DEFAULT_WAIT: Duration = Duration::from_secs(300);
 const MAX_WAIT: Duration = Duration::from_secs(600);
-/// An index from the future comes from a host that is a little ahead, or from before a restore. Waiting for it all the
-/// time would hide changes.
+/// The longest wait for an index from the future. Such an index comes from a host that is a little ahead, or from before a
+/// restore, and waiting for it the whole time would hide changes.
 const FUTURE_WAIT: Duration = Duration::from_secs(1);
 
 /// What the blocking queries of a connection need.
 #[derive(Clone)]
 pub(crate) struct Waiting {
-    /// Shared by all connections.
+    /// One place for each query that waits. All connections share them.
     pub places: Arc<Semaphore>,
     /// Turns true when the server stops.
     pub is_stopping: watch::Receiver<bool>,
@@ -71,7 +71,9 @@ impl Waiting {
     {
         // The random part keeps clients that started together from asking together for ever.
         let wait = wait.mul_f64(1.0 + rand::random::<f64>() / 16.0);
-        let (start, mut place, mut is_stopping) = (Instant::now(), None, self.is_stopping.clone());
+        let start = Instant::now();
+        let mut place = None;
+        let mut is_stopping = self.is_stopping.clone();
         loop {
             let (index, changed) = observe().await?;
             let end = match index.max(1) {
@@ -138,7 +140,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn it_waits_for_a_higher_index_but_not_for_one_from_the_future() {
-        let ((waiting, _stop), index) = (waiting(), watch::Sender::new(5));
+        let (waiting, _stop) = waiting();
+        let index = watch::Sender::new(5);
         assert_eq!(seconds(&waiting, 4, &index).await.unwrap(), 0);
         assert!((60..64).contains(&seconds(&waiting, 5, &index).await.unwrap()));
         assert_eq!(seconds(&waiting, 6, &index).await.unwrap(), 1);
@@ -153,7 +156,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn places_are_limited_and_the_stop_frees_them() {
-        let ((waiting, stop), index) = (waiting(), watch::Sender::new(5));
+        let (waiting, stop) = waiting();
+        let index = watch::Sender::new(5);
         let mut first = Box::pin(seconds(&waiting, 5, &index));
         assert!((&mut first).now_or_never().is_none());
         assert_eq!(seconds(&waiting, 5, &index).await.unwrap_err().status, 429);

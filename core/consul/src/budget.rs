@@ -1,4 +1,4 @@
-//! A limit on the bytes that all connections together keep in memory for slow clients.
+//! A limit on the memory that the HTTP bodies of all connections take together, so that slow clients cannot exhaust it.
 
 use std::sync::Arc;
 
@@ -7,7 +7,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::response::Refusal;
 
-/// A body of this size is always accepted, so that large ones cannot stop heartbeats. The limit on connections bounds these.
+/// A body up to this size is always accepted, so that large ones cannot stop heartbeats. The limit on connections bounds
+/// the memory of such small ones.
 const FREE_BYTES: usize = 4 << 10;
 
 /// Clones share the limit.
@@ -17,6 +18,7 @@ pub(crate) struct Budget {
     total_bytes: usize,
 }
 
+/// A body that returns its share of the budget when it is dropped.
 struct Charged {
     body: Bytes,
     _share: OwnedSemaphorePermit,
@@ -69,11 +71,10 @@ mod tests {
 
     #[test]
     fn a_body_counts_until_its_last_clone_is_gone() {
-        let (budget, body) = (Budget::new(1 << 20), Bytes::from(vec![0; 3 << 20]));
-        let (first, _second) = (
-            budget.charge(body.clone()).unwrap(),
-            budget.charge(body.clone()).unwrap(),
-        );
+        let budget = Budget::new(1 << 20);
+        let body = Bytes::from(vec![0; 3 << 20]);
+        let first = budget.charge(body.clone()).unwrap();
+        let _second = budget.charge(body.clone()).unwrap();
         let rest = first.slice(9..);
         drop(first);
         assert_eq!(budget.charge(body.clone()).unwrap_err().status, 429);

@@ -1,4 +1,5 @@
-//! Serves HTTP/1 on one connection, within the limits on size and time.
+//! Serves Consul's HTTP API on one connection: checks each request, identifies its caller, receives its body within the
+//! limits on size and time, and hands it to the router.
 
 use std::convert::Infallible;
 use std::pin::pin;
@@ -36,7 +37,7 @@ const MAX_BODY_BYTES: usize = 1 << 20;
 /// So much of a refused body is read, because closing a socket with unread data may discard the refusal.
 const MAX_DISCARDED_BYTES: usize = 8 << 20;
 /// The time for a body to arrive, and for a response to be read.
-const TRANSFER: Duration = Duration::from_secs(10);
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
 
 struct Connection<'a> {
     consul: &'a Consul,
@@ -62,6 +63,7 @@ pub(crate) async fn serve(
         waiting: Waiting { places, is_stopping },
         write: Mutex::default(),
     };
+
     // When the client disconnects, hyper drops the future of its request, and with it a blocking query.
     let serving = http1::Builder::new()
         .timer(TokioTimer::new())
@@ -69,10 +71,11 @@ pub(crate) async fn serve(
         .max_buf_size(MAX_HEAD_BYTES)
         .title_case_headers(true)
         .serve_connection(
-            TokioIo::new(Impatient::new(stream, TRANSFER)),
+            TokioIo::new(Impatient::new(stream, TRANSFER_TIMEOUT)),
             service_fn(|request| connection.respond(request)),
         );
     let mut serving = pin!(serving);
+
     // Clients close connections at any time, so an error is not worth a report.
     tokio::select! {
         _ = &mut serving => {}
@@ -82,7 +85,8 @@ pub(crate) async fn serve(
             let _ = serving.as_mut().await;
         }
     }
-    // The stream is still open, so the limit on connections also covers such writes.
+
+    // Finish a write whose client has left. The stream is still open, so the limit on connections also covers such writes.
     let abandoned = connection.write.lock().ignore_poison().take();
     if let Some(write) = abandoned {
         let _ = write.await;
@@ -98,15 +102,18 @@ impl Connection<'_> {
         let awaits_permission = head.headers.contains_key(EXPECT);
         let response = self.handle(head, &mut body).await.unwrap_or_else(Response::from);
         if !body.is_end_stream() && !awaits_permission && response.status != StatusCode::REQUEST_TIMEOUT {
-            let _ = timeout(TRANSFER, discard(&mut body)).await;
+            let _ = timeout(TRANSFER_TIMEOUT, discard(&mut body)).await;
         }
+
         let mut sent = hyper::Response::new(Full::new(response.body));
-        (*sent.status_mut(), *sent.headers_mut()) = (response.status, response.headers);
+        *sent.status_mut() = response.status;
+        *sent.headers_mut() = response.headers;
         let headers = sent.headers_mut();
         if response.status == StatusCode::TOO_MANY_REQUESTS {
             // A refused client must not keep one of the last connections.
             headers.insert(CONNECTION, HeaderValue::from_static("close"));
         }
+
         // A stored value must not run as a page, if a user opens its address.
         headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
         headers.insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static("sandbox"));
@@ -123,13 +130,15 @@ impl Connection<'_> {
         let query = Query::parse(head.uri.query().unwrap_or_default())?;
         let caller = self.visitors.admit(head::token(&head.headers, &query)?).await?;
         let method = head.method.clone();
-        // It shares hyper's buffer, which could else not be used again while a query blocks.
+        // The head shares hyper's buffer, which could otherwise not be used again while a query blocks.
         drop(head);
-        let body = match body.is_end_stream() {
-            true => Bytes::new(),
-            false => timeout(TRANSFER, self.receive(body))
+
+        let body = if body.is_end_stream() {
+            Bytes::new()
+        } else {
+            timeout(TRANSFER_TIMEOUT, self.receive(body))
                 .await
-                .map_err(|_| too_slow())??,
+                .map_err(|_| too_slow())??
         };
         let request = Request {
             // No read has a body, and a blocking one would keep it for minutes.
@@ -141,28 +150,37 @@ impl Connection<'_> {
             applied_revision: self.visitors.applied_revision(),
             waiting: self.waiting.clone(),
         };
+
         let is_read = request.method == Method::GET;
-        let mut response = match is_read {
-            true => self.consul.route(&request).await?,
-            false => self.carry_out(request).await?,
+        let response = if is_read {
+            self.consul.route(&request).await?
+        } else {
+            self.carry_out(request).await?
         };
-        if !response.is_charged {
-            match self.consul.responses.charge(response.body.clone()) {
-                Ok(body) => response.body = body,
-                Err(refusal) if is_read => return Err(refusal),
-                // The client must not take this for a refusal of its write.
-                Err(refusal) => {
-                    let text = format!(
-                        "the request was carried out, but its response was dropped: {}",
-                        refusal.text
-                    );
-                    return Err(Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, text));
-                }
+        self.charge(response, is_read)
+    }
+
+    /// Counts a response against the limit on buffered bytes, unless it counts already.
+    fn charge(&self, mut response: Response, is_read: bool) -> Result<Response, Refusal> {
+        if response.is_charged {
+            return Ok(response);
+        }
+        match self.consul.responses.charge(response.body.clone()) {
+            Ok(body) => response.body = body,
+            Err(refusal) if is_read => return Err(refusal),
+            // The client must not take this for a refusal of its write.
+            Err(refusal) => {
+                let text = format!(
+                    "the request was carried out, but its response was dropped: {}",
+                    refusal.text
+                );
+                return Err(Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, text));
             }
         }
         Ok(response)
     }
 
+    /// Runs a write in such a way that [`serve`] can finish it if hyper drops this future.
     async fn carry_out(&self, request: Request) -> Result<Response, Refusal> {
         let consul = self.consul;
         let write = async move { consul.route(&request).await }.boxed().shared();
@@ -178,6 +196,7 @@ impl Connection<'_> {
         if room > MAX_BODY_BYTES {
             return Err(too_large());
         }
+
         let share = self.consul.requests.reserve(room)?;
         let mut bytes = Vec::with_capacity(announced.map_or(0, |_| room));
         while let Some(frame) = body.frame().await {
@@ -223,6 +242,6 @@ fn too_large() -> Refusal {
 fn too_slow() -> Refusal {
     Refusal::new(
         StatusCode::REQUEST_TIMEOUT,
-        format!("the body did not arrive within {TRANSFER:?}"),
+        format!("the body did not arrive within {TRANSFER_TIMEOUT:?}"),
     )
 }

@@ -1,4 +1,6 @@
-//! JSON objects as Go reads them: names match without regard to case, and `null` is the same as no field.
+//! Reads the JSON bodies of Consul's API as Go does: names match without regard to case, and `null` is the same as no field.
+//!
+//! A parser takes the fields that it knows out of [`Fields`], and then refuses whatever else is set.
 
 use std::time::Duration;
 
@@ -29,7 +31,8 @@ impl Fields {
         }
     }
 
-    /// Removes a field. Underscores do not count, because Consul also accepts the names of its files, such as `tls_skip_verify`.
+    /// Takes a field out. Underscores in its name do not count, because Consul also accepts the spelling of its
+    /// configuration files, such as `tls_skip_verify`.
     pub fn value(&mut self, name: &str) -> Option<Value> {
         let mut found = None;
         self.0.retain(|own, value| {
@@ -94,7 +97,7 @@ impl Fields {
     }
 }
 
-/// The parser has limited the depth.
+/// Returns whether a value is what Go sends for a field that is not set. The parser has limited the depth of this recursion.
 fn is_zero(value: &Value) -> bool {
     match value {
         Value::Null => true,

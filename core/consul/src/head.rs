@@ -1,4 +1,4 @@
-//! Reads the head of a request: whether a browser sent it, its path and its token.
+//! Reads the head of an HTTP request to Consul's API: refuses what a web page has sent, cleans the path, and finds the token.
 
 use std::net::IpAddr;
 
@@ -21,7 +21,7 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
 
 /// Keeps web pages away from a port that may need no token.
 pub(crate) fn refuse_browsers(headers: &HeaderMap, settings: &Settings) -> Result<(), Refusal> {
-    // `none` is an address that the user has typed.
+    // In this header, `none` means that the user has typed the address.
     let is_of_page = headers.get("sec-fetch-site").is_some_and(|site| site != "none");
     if is_of_page || headers.contains_key(ORIGIN) {
         return Err(Refusal::new(
@@ -29,6 +29,7 @@ pub(crate) fn refuse_browsers(headers: &HeaderMap, settings: &Settings) -> Resul
             "this port accepts no requests from web pages",
         ));
     }
+
     // The owner of any domain can point it at a loopback port (DNS rebinding). Browsers always send a host.
     let is_own = |host: Authority| {
         let name = host.host();
@@ -39,13 +40,16 @@ pub(crate) fn refuse_browsers(headers: &HeaderMap, settings: &Settings) -> Resul
                 .iter()
                 .any(|own| own.eq_ignore_ascii_case(name))
     };
-    match headers.get(HOST).filter(|_| settings.is_loopback) {
-        Some(host) if !Authority::try_from(host.as_bytes()).is_ok_and(is_own) => Err(Refusal::new(
+    if settings.is_loopback
+        && let Some(host) = headers.get(HOST)
+        && !Authority::try_from(host.as_bytes()).is_ok_and(is_own)
+    {
+        return Err(Refusal::new(
             StatusCode::MISDIRECTED_REQUEST,
             "this port is not served under this host name: use localhost or 127.0.0.1",
-        )),
-        _ => Ok(()),
+        ));
     }
+    Ok(())
 }
 
 /// Where the path of a request leads.
@@ -53,7 +57,7 @@ pub(crate) fn refuse_browsers(headers: &HeaderMap, settings: &Settings) -> Resul
 pub(crate) enum Target {
     /// The decoded path below `/v1/`.
     Call(String),
-    /// The encoded path without empty parts, `.` and `..`, or with the slash that it lacks.
+    /// A redirect to the encoded path without empty parts, `.` and `..`, or with the slash that it lacks.
     Moved(String),
 }
 
@@ -61,6 +65,7 @@ pub(crate) fn target(encoded: &str) -> Result<Target, Refusal> {
     const KV_ROOT: &str = "/v1/kv";
     let path = percent_decode_str(encoded).decode_utf8();
     let path = path.map_err(|_| Refusal::bad("the path is not UTF-8"))?;
+
     if path == KV_ROOT || path.contains("//") || path.split('/').any(|part| matches!(part, "." | "..")) {
         let clean = cleaned(&path);
         let slash = if clean == KV_ROOT { "/" } else { "" };
@@ -69,6 +74,7 @@ pub(crate) fn target(encoded: &str) -> Result<Target, Refusal> {
             utf8_percent_encode(&clean, ESCAPED)
         )));
     }
+
     let call = path
         .strip_prefix("/v1/")
         .map(|call| Target::Call(call.to_owned()));
@@ -116,10 +122,10 @@ pub(crate) fn refuse_tenancy(headers: &HeaderMap) -> Result<(), Refusal> {
             .get(name)
             .is_some_and(|value| !value.is_empty() && value != "default")
     };
-    match is_set("x-consul-namespace") || is_set("x-consul-partition") {
-        true => Err(Refusal::bad(NO_TENANCY)),
-        false => Ok(()),
+    if is_set("x-consul-namespace") || is_set("x-consul-partition") {
+        return Err(Refusal::bad(NO_TENANCY));
     }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -159,7 +165,8 @@ mod tests {
     #[test]
     fn a_token_has_three_places() {
         let both = headers(&[("x-consul-token", "b"), ("authorization", "bearer  c")]);
-        let (none, given) = (Query::parse("token=").unwrap(), Query::parse("token=a").unwrap());
+        let none = Query::parse("token=").unwrap();
+        let given = Query::parse("token=a").unwrap();
         assert_eq!(token(&both, &given).unwrap(), Some("a"));
         assert_eq!(token(&both, &none).unwrap(), Some("b"));
         assert_eq!(

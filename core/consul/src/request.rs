@@ -1,4 +1,4 @@
-//! A request whose caller is known and whose body has arrived.
+//! A request to Consul's API whose caller is known and whose body has arrived, and the typed access to its parameters.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -45,10 +45,10 @@ pub(crate) struct Request {
 impl Request {
     /// Refuses another method with 405, and [parameters](Query::allow) that the call does not know with 400.
     pub fn expect(&self, method: Method, parameters: &[&str]) -> Result<(), Refusal> {
-        match self.method == method {
-            true => self.query.allow(parameters),
-            false => Err(Refusal::method(&self.method, method.as_str())),
+        if self.method != method {
+            return Err(Refusal::method(&self.method, method.as_str()));
         }
+        self.query.allow(parameters)
     }
 
     /// Reads the body as a JSON object. An empty body has no fields.
@@ -85,13 +85,14 @@ impl Query {
     pub fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
         self.0
             .iter()
-            .filter(move |pair| pair.0 == name)
-            .map(|pair| &*pair.1)
+            .filter(move |(parameter, _)| parameter == name)
+            .map(|(_, value)| value.as_str())
     }
 
     /// Returns the first value of a parameter.
     pub fn get(&self, name: &str) -> Option<&str> {
-        self.0.iter().find(|pair| pair.0 == name).map(|pair| &*pair.1)
+        let (_, value) = self.0.iter().find(|(parameter, _)| parameter == name)?;
+        Some(value)
     }
 
     /// Returns whether a parameter is present. For Consul, even `recurse=false` recurses.

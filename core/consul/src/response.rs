@@ -1,4 +1,4 @@
-//! Responses and refusals in Consul's form.
+//! The responses of Consul's HTTP API, and its refusals, with the statuses and headers that Consul's clients expect.
 
 use bytes::Bytes;
 use cfgstore_common::printable;
@@ -15,7 +15,7 @@ pub(crate) struct Response {
     pub status: StatusCode,
     pub headers: HeaderMap,
     pub body: Bytes,
-    /// The body already counts against the limit on buffered bytes.
+    /// Whether the body already counts against the limit on buffered bytes.
     pub is_charged: bool,
 }
 
@@ -136,7 +136,7 @@ impl From<Refusal> for Response {
     }
 }
 
-/// Makes a client's text fit for a message.
+/// Makes a client's text fit for a message: cuts it, and escapes what is not printable.
 pub(crate) fn shortened(text: &str) -> String {
     printable(&String::from_iter(text.chars().take(MAX_ECHO_CHARS))).to_string()
 }

@@ -1,4 +1,5 @@
-//! Chooses the part of the API that handles a request.
+//! Chooses the part of Consul's API that handles a request, by its path. A call that cfgstore does not offer is refused
+//! with a reason.
 
 use futures_util::future::BoxFuture;
 use hyper::StatusCode;
@@ -65,9 +66,11 @@ impl Consul {
                 format!("{start} is not supported: {reason}"),
             ));
         }
+
         let (part, _) = request.path.split_once('/').unwrap_or((&request.path, ""));
         self.check_datacenter(request, matches!(part, "health" | "catalog"))?;
-        // Each part has its own allocation, so that a waiting query does not take the room of the largest one.
+
+        // Each part's future is boxed on its own, so that a waiting query does not take the memory of the largest one.
         let responding: BoxFuture<'_, Result<Response, Refusal>> = match part {
             "agent" | "catalog" | "health" | "status" => self.services.respond(request),
             "kv" | "txn" => self.kv.respond(request),

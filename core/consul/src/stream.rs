@@ -1,4 +1,4 @@
-//! Ends a connection whose client does not read its response.
+//! A wrapper for the socket of an HTTP connection that ends it if the client does not read its response in time.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -30,6 +30,7 @@ impl Impatient {
         }
     }
 
+    /// Passes on the outcome of a write, unless it has been waiting for too long.
     fn limit<T>(&mut self, context: &mut Context<'_>, outcome: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
         if outcome.is_ready() {
             return outcome;
@@ -66,7 +67,7 @@ impl AsyncWrite for Impatient {
         self.limit(context, outcome)
     }
 
-    /// Otherwise hyper would copy each body into a buffer that no limit covers.
+    /// Always claims this, because hyper would otherwise copy each body into a buffer that no limit covers.
     fn is_write_vectored(&self) -> bool {
         true
     }

@@ -1,4 +1,8 @@
 //! Asks the members for the store's present revision, once for all reads that are waiting.
+//!
+//! A consistent read may be answered from the host's cache once that has reached the present revision. The question for
+//! that revision is expensive, so concurrent reads share one. Each read gets a number when it arrives, and may use the
+//! answer to any question that was sent after that.
 
 use std::time::Duration;
 
@@ -9,22 +13,22 @@ use super::snapshot::Position;
 use crate::response::Refusal;
 
 /// Busy clients read again as soon as they have an answer. A question costs more than ten reads, so the next one waits
-/// up to this long for them. A single client never waits, and neither does a read after a pause.
+/// up to this long for those clients. A single client never waits, and neither does a read after a pause.
 const GATHER: Duration = Duration::from_millis(1);
 
 #[derive(Default)]
 pub(super) struct Barrier {
     /// The number of the newest read.
     arrived: watch::Sender<u64>,
-    /// Its lock is held while the next question is asked.
-    last: Mutex<Option<Asked>>,
+    /// The last question. Its lock is held while the next one is asked.
+    last: Mutex<Option<LastQuestion>>,
 }
 
-struct Asked {
+struct LastQuestion {
     result: Result<Position, Refusal>,
     /// The newest read that had arrived before the question.
     covered: u64,
-    /// The value of `arrived` once each read that it served has a successor.
+    /// The value that `arrived` will have once each client that the question served has sent its next read.
     expected: u64,
     gather_until: Instant,
 }
@@ -37,6 +41,7 @@ impl Barrier {
     ) -> Result<Position, Refusal> {
         self.arrived.send_modify(|arrived| *arrived += 1);
         let own = *self.arrived.borrow();
+
         let mut last = self.last.lock().await;
         match &*last {
             Some(last) if last.covered >= own => return last.result.clone(),
@@ -50,16 +55,18 @@ impl Barrier {
             }
             _ => {}
         }
+
         // Requests that have arrived on other connections can then share this question.
         tokio::task::yield_now().await;
         let covered = *self.arrived.borrow();
         let result = ask.await;
+
         // The refusal of one caller says nothing about the others.
-        if !result
+        let is_callers_fault = result
             .as_ref()
-            .is_err_and(|refusal| refusal.status.is_client_error())
-        {
-            *last = Some(Asked {
+            .is_err_and(|refusal| refusal.status.is_client_error());
+        if !is_callers_fault {
+            *last = Some(LastQuestion {
                 result: result.clone(),
                 covered,
                 expected: *self.arrived.borrow() + (covered - own + 1),
@@ -81,10 +88,12 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn reads_share_only_a_question_that_began_after_them() {
-        let (barrier, questions) = (Barrier::default(), Cell::new(0));
+        let barrier = Barrier::default();
+        let questions = Cell::new(0);
         let ask = || async {
             questions.set(questions.get() + 1);
-            let (cluster_id, revision) = (1, questions.get());
+            let cluster_id = 1;
+            let revision = questions.get();
             sleep(Duration::from_secs(10)).await;
             match revision {
                 3 => Err(Refusal::bad("only for this caller")),
@@ -103,7 +112,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn busy_clients_come_to_share_each_question_and_a_single_one_never_waits() {
-        let (barrier, questions, step) = (Barrier::default(), Cell::new(0), Duration::from_secs(10));
+        let barrier = Barrier::default();
+        let questions = Cell::new(0);
+        let step = Duration::from_secs(10);
         let ask = || async {
             questions.set(questions.get() + 1);
             sleep(step).await;

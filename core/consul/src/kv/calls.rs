@@ -1,4 +1,5 @@
-//! etcd's transactions, with the rights of a caller.
+//! Makes the calls to the store with which Consul's key-value API is implemented. They are transactions of etcd's API,
+//! and have the rights of the client that asks. The second half of the file builds the parts of such transactions.
 
 use std::time::Duration;
 
@@ -7,7 +8,7 @@ use cfgstore_discovery::Caller;
 use cfgstore_mirror::KeyRanges;
 use cfgstore_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use cfgstore_proto::etcdserverpb::request_op::Request as Op;
-use cfgstore_proto::etcdserverpb::response_op::Response as Outcome;
+use cfgstore_proto::etcdserverpb::response_op::Response as OpResponse;
 use cfgstore_proto::etcdserverpb::{
     Compare, DeleteRangeRequest, PutRequest, RangeRequest, RangeResponse, RequestOp, ResponseOp, TxnRequest,
     TxnResponse,
@@ -27,22 +28,26 @@ use crate::response::Refusal;
 pub(crate) const PATIENCE: Duration = Duration::from_secs(7);
 /// The default limit on the operations of a transaction.
 pub(super) const MAX_OPERATIONS: usize = 128;
+/// The pause before each repetition of a read.
 const READ_RETRIES: [Duration; 3] = [
     Duration::from_millis(20),
     Duration::from_millis(300),
     Duration::from_secs(1),
 ];
+/// The first attempt of a read is given up after this time.
 const STALL: Duration = Duration::from_millis(2_500);
 const TXN: &str = "/etcdserverpb.KV/Txn";
 pub(crate) const NO_RESPONSE: &str = "the members do not respond";
 
 #[derive(Clone, Copy, Default)]
-pub(super) struct Reading {
+pub(super) struct ReadMode {
+    /// Whether a member may answer from its own state, without asking the leader.
     pub is_serializable: bool,
     pub keys_only: bool,
 }
 
-/// A read is repeated after the loss of a member or an election, because a failure makes Go's lock give up.
+/// Makes one call. A read is repeated after the loss of a member or an election, because a failure makes the lock of
+/// Consul's Go client give up.
 async fn call<T: Message + Default>(
     caller: &dyn Caller,
     path: &'static str,
@@ -64,6 +69,7 @@ async fn call<T: Message + Default>(
         }
         caller.call(path, request).await
     };
+
     let outcome = timeout(PATIENCE, attempts).await;
     match outcome.unwrap_or_else(|_| Err(Status::unavailable(NO_RESPONSE))) {
         Ok(response) => T::decode(response).map_err(|error| Status::internal(error.to_string()).into()),
@@ -98,9 +104,10 @@ pub(super) async fn position(caller: &dyn Caller, key: Bytes) -> Result<Position
 pub(super) async fn read(
     caller: &dyn Caller,
     ranges: &[Pair],
-    reading: Reading,
+    reading: ReadMode,
 ) -> Result<(Position, Vec<KeyValue>), Refusal> {
-    let (mut first, mut stored) = (None::<Position>, Vec::new());
+    let mut first = None::<Position>;
+    let mut stored = Vec::new();
     // A caller with many permissions has more ranges than one transaction.
     for chunk in ranges.chunks(MAX_OPERATIONS) {
         let revision = first.map_or(0, |at| at.revision);
@@ -115,7 +122,7 @@ pub(super) async fn read(
 /// Adds the keys that a transaction has read.
 pub(super) fn collect(outcomes: Vec<ResponseOp>, stored: &mut Vec<KeyValue>) -> Result<(), Refusal> {
     for outcome in outcomes {
-        if let Some(Outcome::ResponseRange(range)) = outcome.response {
+        if let Some(OpResponse::ResponseRange(range)) = outcome.response {
             stored.extend(range.kvs);
             // Each value may have a side record.
             if range.more || stored.len() > 2 * MAX_LISTED_KEYS {
@@ -148,7 +155,7 @@ pub(super) fn unconditional(operations: impl IntoIterator<Item = RequestOp>) -> 
     }
 }
 
-pub(super) fn range((key, range_end): Pair, reading: Reading, revision: i64) -> RequestOp {
+pub(super) fn range((key, range_end): Pair, reading: ReadMode, revision: i64) -> RequestOp {
     let request = Some(Op::RequestRange(RangeRequest {
         key,
         range_end,
@@ -205,7 +212,7 @@ pub(super) fn not_put_after((key, range_end): Pair, revision: i64) -> Compare {
     }
 }
 
-/// Go's lock retries status 500, but not 503.
+/// Returns status 500, because the lock of Consul's Go client retries that, but not 503.
 pub(crate) fn no_leader(reason: &str) -> Refusal {
     Refusal::new(
         StatusCode::INTERNAL_SERVER_ERROR,

@@ -1,7 +1,9 @@
-//! Consul's entry, which is a key of the store together with its side record.
+//! An entry of Consul's key-value API: a key of the store, together with its *side record*.
 //!
-//! Other clients write the key and know nothing of the record, so revisions decide what of it still counts. Such a put
-//! resets the flags and the lock index and keeps the holder, as Consul's plain put does, and a deletion ends all three.
+//! The record is a second key, with what Consul has and the store lacks: flags, a lock index, and the session that holds
+//! the key. cfgstore's other clients write the key and know nothing of the record, so the revisions of both decide what of
+//! the record still counts. Such a client's put resets the flags and the lock index and keeps the holder, as Consul's
+//! plain put does. Its deletion ends all three.
 
 use std::fmt::Write;
 
@@ -20,28 +22,30 @@ const MAX_LISTED_BYTES: usize = 32 << 20;
 /// What an entry has besides its value.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Side {
+pub(crate) struct SideRecord {
     pub flags: u64,
     pub lock_index: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub holder: Option<Box<Holder>>,
 }
 
-/// The session that holds a key. The session's own record is gone when these facts are needed.
+/// The session that holds a key. It repeats facts from the session's own record, because they are needed when the session
+/// has ended, and that record is gone.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Holder {
     pub session: String,
     pub node: String,
+    /// Whether the end of the session deletes the key, instead of releasing it.
     pub deletes: bool,
     pub lock_delay_ms: u64,
     /// The `--consul-prefix` below which the session's record is. If it is absent, each host assumes its own.
     pub prefix: Option<String>,
 }
 
-impl Side {
+impl SideRecord {
     /// Another client may have written anything to the record. That counts as no content.
-    pub fn decode(value: &[u8]) -> Side {
+    pub fn decode(value: &[u8]) -> SideRecord {
         serde_json::from_slice(value).unwrap_or_default()
     }
 
@@ -51,33 +55,37 @@ impl Side {
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Entry {
+pub(crate) struct KvEntry {
     pub name: Bytes,
     pub value: Bytes,
-    pub side: Side,
+    pub side: SideRecord,
     pub create_index: i64,
     pub modify_index: i64,
     /// Whether the key ends with a lease. A put detaches it, and so is a change even with an equal value.
     pub is_leased: bool,
 }
 
-impl Entry {
-    pub fn of(name: Bytes, stored: &KeyValue, record: Option<&KeyValue>) -> Entry {
-        let mut entry = Entry {
+impl KvEntry {
+    /// Combines a stored key with its side record. A record from before the key's creation is a leftover, and is ignored.
+    pub fn of(name: Bytes, stored: &KeyValue, record: Option<&KeyValue>) -> KvEntry {
+        let mut entry = KvEntry {
             name,
             value: stored.value.clone(),
-            side: Side::default(),
+            side: SideRecord::default(),
             create_index: stored.create_revision,
             modify_index: stored.mod_revision,
             is_leased: stored.lease != 0,
         };
         if let Some(record) = record.filter(|record| record.mod_revision >= stored.create_revision) {
-            entry.side = Side::decode(&record.value);
+            entry.side = SideRecord::decode(&record.value);
             if record.mod_revision < stored.mod_revision {
-                (entry.side.flags, entry.side.lock_index) = (0, 0);
+                // Another client has put the value since.
+                entry.side.flags = 0;
+                entry.side.lock_index = 0;
             } else if record.mod_revision > stored.mod_revision {
                 // Only the end of a session writes the record alone.
-                (entry.side.holder, entry.modify_index) = (None, record.mod_revision);
+                entry.side.holder = None;
+                entry.modify_index = record.mod_revision;
             }
         }
         entry
@@ -88,8 +96,9 @@ impl Entry {
         self.side.holder.as_ref().map_or("", |holder| &holder.session)
     }
 
+    /// Appends the entry in Consul's JSON.
     pub fn render(&self, json: &mut String) {
-        let Side {
+        let SideRecord {
             flags, lock_index, ..
         } = self.side;
         json.reserve(160 + self.name.len() + self.value.len() / 3 * 4);
@@ -107,7 +116,8 @@ impl Entry {
             json.push_str(r#","Session":"#);
             render_text(self.session().as_bytes(), json);
         }
-        let (created, modified) = (self.create_index, self.modify_index);
+        let created = self.create_index;
+        let modified = self.modify_index;
         let _ = write!(json, r#","CreateIndex":{created},"ModifyIndex":{modified}}}"#);
     }
 }
@@ -128,12 +138,12 @@ pub(super) fn render_all<T>(items: &[T], json: &mut String, render: impl Fn(&T, 
 }
 
 /// Refuses a result that is too large for one response.
-pub(super) fn check_size(entries: &[Entry]) -> Result<(), Refusal> {
+pub(super) fn check_size(entries: &[KvEntry]) -> Result<(), Refusal> {
     let sizes = entries.iter().map(|entry| entry.name.len() + entry.value.len());
-    match entries.len() > MAX_LISTED_KEYS || sizes.sum::<usize>() > MAX_LISTED_BYTES {
-        true => Err(too_many()),
-        false => Ok(()),
+    if entries.len() > MAX_LISTED_KEYS || sizes.sum::<usize>() > MAX_LISTED_BYTES {
+        return Err(too_many());
     }
+    Ok(())
 }
 
 pub(super) fn too_many() -> Refusal {
@@ -161,8 +171,8 @@ mod tests {
                 mod_revision,
                 ..KeyValue::default()
             };
-            let entry = Entry::of("a".into(), &stored, Some(&record));
-            let Side {
+            let entry = KvEntry::of("a".into(), &stored, Some(&record));
+            let SideRecord {
                 flags, lock_index, ..
             } = entry.side;
             format!("{flags} {lock_index} {} {}", entry.session(), entry.modify_index)
@@ -172,12 +182,12 @@ mod tests {
 
     #[test]
     fn a_result_is_limited_in_keys_and_bytes() {
-        let large = Entry {
+        let large = KvEntry {
             value: vec![0; 1 << 20].into(),
-            ..Entry::default()
+            ..KvEntry::default()
         };
         check_size(&vec![large.clone(); 32]).unwrap();
         assert_eq!(check_size(&vec![large; 33]).unwrap_err().status, 413);
-        assert!(check_size(&vec![Entry::default(); MAX_LISTED_KEYS + 1]).is_err());
+        assert!(check_size(&vec![KvEntry::default(); MAX_LISTED_KEYS + 1]).is_err());
     }
 }

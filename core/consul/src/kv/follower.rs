@@ -1,4 +1,8 @@
-//! The one watch of a host, with the host's own rights. It wakes all blocking queries, and finds the sessions that end.
+//! Follows the store for Consul's key-value API, with one watch for the whole host and with the host's own rights.
+//!
+//! Each change is reported to the [`Topics`], which wake the blocking queries and drop the cached answers that it
+//! concerns. The records of sessions and locks also go to the [`Holdings`], which notice the sessions that have ended.
+//! The watch starts again after a failure, and whenever the host's rights change.
 
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -28,7 +32,9 @@ pub(crate) struct Follower {
     layout: Arc<Layout>,
     client: Client,
     topics: Mutex<Topics>,
+    /// Notified whenever the watch has reached a later revision.
     advanced: Notify,
+    /// Makes a watch of only some keys ask the server how far it has got.
     catch_up: Arc<Notify>,
     /// What the host may read. `None` until a member has said so.
     readable: watch::Sender<Option<Arc<KeyRanges>>>,
@@ -91,7 +97,8 @@ impl Follower {
         timeout(patience, reached).await.is_ok()
     }
 
-    /// Waits for one of the places that limit the reads in progress. During an outage, its turn would come too late.
+    /// Waits for one of the places that limit the reads in progress. It gives up at an outage, when the read's turn would
+    /// come too late.
     pub async fn turn<'a>(&self, places: &'a Semaphore) -> std::result::Result<SemaphorePermit<'a>, Refusal> {
         let mut outages = self.outages.subscribe();
         tokio::select! {
@@ -110,7 +117,8 @@ impl Follower {
         let report = |access: WatchAccessResponse| {
             let ranges = access.readable.iter().map(|range| (&range.key, &range.range_end));
             let new = Some(Arc::new(KeyRanges::from_pairs(ranges)));
-            (self.readable).send_if_modified(|old| std::mem::replace(old, new.clone()) != new);
+            self.readable
+                .send_if_modified(|old| std::mem::replace(old, new.clone()) != new);
         };
         loop {
             // The agent's own log already says why it cannot reach the members.
@@ -122,7 +130,8 @@ impl Follower {
     }
 
     async fn follow_keys(&self) {
-        let (mut rights, mut logged) = (self.readable.subscribe(), None);
+        let mut rights = self.readable.subscribe();
+        let mut logged = None;
         loop {
             let readable = rights.borrow_and_update().clone();
             let failure = tokio::select! {
@@ -139,6 +148,7 @@ impl Follower {
         }
     }
 
+    /// Watches the readable keys until that fails. If there are none, it waits for ever.
     async fn follow(&self, readable: Option<&KeyRanges>) -> Result<Infallible> {
         let watched = pairs(&self.layout.listed(b"", readable));
         let (Some(readable), Some((first, _))) = (readable, watched.first()) else {
@@ -149,12 +159,15 @@ impl Follower {
             count_only: true,
             ..RangeRequest::default()
         };
+
         // With all keys, each revision has an event, so the watch needs no requests for its progress.
-        let mut watch = match readable.is_all() {
-            true => self.client.watch(WatchOptions::prefix("").with_reserved())?,
-            false => self.client.watch_ranges(watched, self.catch_up.clone())?,
+        let mut watch = if readable.is_all() {
+            self.client.watch(WatchOptions::prefix("").with_reserved())?
+        } else {
+            self.client.watch_ranges(watched, self.catch_up.clone())?
         };
         watch.opened().await?;
+
         let start = Position::from(self.client.range_as_is(probe.clone()).await?.header);
         if start.cluster_id != watch.cluster_id() || start.revision + 1 < watch.position() {
             return Err(Error::new(ErrorKind::Compacted, "the store was replaced"));
@@ -164,6 +177,7 @@ impl Follower {
         self.sessions_index.send_replace(start.revision);
         *self.topics() = Topics::starting(start);
         self.advanced.notify_waiters();
+
         let report = async {
             loop {
                 self.report(watch.next().await?);
@@ -175,6 +189,7 @@ impl Follower {
         }
     }
 
+    /// Reads the records of all sessions and locks at a revision, page by page.
     async fn load(&self, readable: &KeyRanges, revision: i64) -> Result<Holdings> {
         let mut holdings = Holdings::default();
         let records = KeyRanges::from_pairs([self.layout.records_below(b"")]);
@@ -195,15 +210,16 @@ impl Follower {
                         &self.host,
                     );
                 }
-                match page.kvs.last().filter(|_| page.more) {
-                    Some(last) => request.key = [&last.key[..], b"\0"].concat().into(),
-                    None => break,
+                match page.kvs.last() {
+                    Some(last) if page.more => request.key = [&last.key[..], b"\0"].concat().into(),
+                    _ => break,
                 }
             }
         }
         Ok(holdings)
     }
 
+    /// Passes on the changes of one revision.
     fn report(&self, ChangeBatch { revision, changes }: ChangeBatch) {
         let mut topics = self.topics();
         if revision <= topics.at.revision {
@@ -219,7 +235,8 @@ impl Follower {
                 (Meaning::Delay(_) | Meaning::Foreign, _) => {}
             }
             if matches!(meaning, Meaning::Side(_) | Meaning::Session(_)) {
-                (self.holdings).send_if_modified(|holdings| holdings.apply(&meaning, put, &self.host));
+                self.holdings
+                    .send_if_modified(|holdings| holdings.apply(&meaning, put, &self.host));
             }
         }
         topics.at.revision = revision;
@@ -227,8 +244,10 @@ impl Follower {
         self.advanced.notify_waiters();
     }
 
-    /// A watch is silent while its host is cut off, but the holder of a lock must then learn that it may have lost it.
-    /// Returns if the members respond and the watch does not.
+    /// Probes the members regularly, and announces an outage if they do not respond. A watch is silent while its host is
+    /// cut off, but the holder of a lock must then learn that it may have lost it.
+    ///
+    /// It returns only if the members respond and the watch does not keep up.
     async fn verify(&self, probe: RangeRequest) -> Error {
         loop {
             sleep(PROBE_INTERVAL).await;

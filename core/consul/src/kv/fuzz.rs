@@ -5,7 +5,7 @@ use rand::SeedableRng;
 use rand::rngs::StdRng;
 use serde_json::Value;
 
-use super::entry::{Entry, Side};
+use super::entry::{KvEntry, SideRecord};
 use super::operation::Operation;
 use super::question::{Question, Shape};
 use crate::fields::Fields;
@@ -31,17 +31,17 @@ const SESSIONS: [&str; 2] = [
 const SIDES: [&str; 1] =
     [r#"{"flags":9,"lock_index":2,"holder":{"session":"s","node":"n","lock_delay_ms":5}}"#];
 
-fn read_target(input: &str, side: Side) -> Option<()> {
+fn read_target(input: &str, side: SideRecord) -> Option<()> {
     let (name, query) = input.split_once('?').unwrap_or((input, ""));
     let query = judged(input, Query::parse(query))?;
     judged(input, Operation::of_put(name, &query, Bytes::new()));
     judged(input, Operation::of_delete(name, &query));
     let question = judged(input, Question::parse(name, &query))?;
-    let entries = [&b""[..], b"\xff/\"\n", input.as_bytes()].map(|rest| Entry {
+    let entries = [&b""[..], b"\xff/\"\n", input.as_bytes()].map(|rest| KvEntry {
         name: [name.as_bytes(), rest].concat().into(),
         value: Bytes::copy_from_slice(rest),
         side: side.clone(),
-        ..Entry::default()
+        ..KvEntry::default()
     });
     let body = question.body(&entries).unwrap();
     if question.shape != Shape::Raw {
@@ -65,10 +65,11 @@ fn read_session(input: &str) -> Option<()> {
 #[test]
 fn damaged_requests_are_read_or_refused() {
     let mut random = StdRng::seed_from_u64(setting("CFGSTORE_FUZZ_SEED", 1));
-    let (rounds, mut accepted) = (setting("CFGSTORE_FUZZ_ROUNDS", 4_000), [0; 3]);
+    let rounds = setting("CFGSTORE_FUZZ_ROUNDS", 4_000);
+    let mut accepted = [0; 3];
     for _ in 0..rounds {
-        let side = Side::decode(damaged(&mut random, &SIDES).as_bytes());
-        assert_eq!(Side::decode(&side.encode()), side);
+        let side = SideRecord::decode(damaged(&mut random, &SIDES).as_bytes());
+        assert_eq!(SideRecord::decode(&side.encode()), side);
         let body = damaged(&mut random, &TRANSACTIONS);
         let outcomes = [
             read_target(&damaged(&mut random, &TARGETS), side),

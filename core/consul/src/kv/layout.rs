@@ -1,6 +1,8 @@
-//! Where Consul's keys and their records are in the store. A *name* is Consul's key, and a *key* is the store's.
+//! Maps the keys of Consul's API to those of the store. Here, a *name* is Consul's key, and a *key* is the store's.
 //!
-//! The records are in the namespace of locks, so that a permission on a prefix covers them too.
+//! A name's value is at the configured prefix followed by the name. What the store does not know of is in *records*: the
+//! *side* record with a name's flags and holder, its lock-delay, and each session. The records are in the namespace of
+//! cfgstore's locks, so that a permission on a prefix covers them too.
 
 use bytes::Bytes;
 use cfgstore_client::services::PREFIX as SERVICES;
@@ -14,10 +16,10 @@ const MARK: &str = "##consul/";
 const SIDE: &[u8] = b"##consul/entry";
 const DELAY: &[u8] = b"##consul/delay";
 const SESSIONS: &[u8] = b"##consul/sessions/";
-/// A recursive deletion must not remove these.
+/// The keys with these prefixes have no name, so that a recursive deletion cannot remove them.
 const HIDDEN: [&[u8]; 2] = [RESERVED_PREFIX, SERVICES.as_bytes()];
 
-/// A range in etcd's notation.
+/// A range of keys in etcd's notation: the first key, and the end, which is empty for a single key.
 pub(crate) type Pair = (Bytes, Bytes);
 
 /// What a key of the store means.
@@ -83,7 +85,7 @@ impl Layout {
         KeyRanges::from_pairs([pair_of(&self.key(start))]).intersection(&self.view)
     }
 
-    /// Returns the range of their records, which also contains cfgstore's own locks.
+    /// Returns the range of the records of all names that begin with `start`. It also contains cfgstore's own locks.
     pub fn records_below(&self, start: &[u8]) -> Pair {
         pair_of(&self.record(start, b""))
     }
@@ -103,6 +105,7 @@ impl Layout {
         readable.is_none_or(|readable| readable.contains_prefix(&self.record(name, MARK.as_bytes())))
     }
 
+    /// Returns whether Consul's API can see a name at all.
     pub fn shows(&self, name: &[u8]) -> bool {
         self.view.contains(&[&self.prefix, name].concat())
     }
@@ -131,7 +134,8 @@ impl Layout {
             return Meaning::Foreign;
         };
         let named = |ending| rest.strip_suffix(ending).filter(|name| self.shows(name));
-        (rest.strip_prefix(SESSIONS).map(Meaning::Session))
+        rest.strip_prefix(SESSIONS)
+            .map(Meaning::Session)
             .or_else(|| named(SIDE).map(Meaning::Side))
             .or_else(|| named(DELAY).map(Meaning::Delay))
             .unwrap_or(Meaning::Foreign)
@@ -157,12 +161,21 @@ pub(crate) fn pairs(ranges: &KeyRanges) -> Vec<Pair> {
 pub(crate) fn without(excluded: &KeyRanges) -> KeyRanges {
     // As a start this is the first key, and as an end it is beyond the last.
     const EDGE: &[u8] = b"\0";
-    let (mut gaps, mut from) = (Vec::new(), Some(EDGE));
+    let mut gaps = Vec::new();
+    // The start of the next gap, or `None` once an excluded range has no end.
+    let mut gap_start = Some(EDGE);
     for (start, end) in excluded.pairs() {
-        gaps.extend(from.filter(|_| start != EDGE).map(|from| (from, start)));
-        from = Some(end).filter(|end| *end != EDGE);
+        if let Some(gap_start) = gap_start
+            && start != EDGE
+        {
+            gaps.push((gap_start, start));
+        }
+        gap_start = (end != EDGE).then_some(end);
     }
-    KeyRanges::from_pairs(gaps.into_iter().chain(from.map(|from| (from, EDGE))))
+    if let Some(gap_start) = gap_start {
+        gaps.push((gap_start, EDGE));
+    }
+    KeyRanges::from_pairs(gaps)
 }
 
 #[cfg(test)]

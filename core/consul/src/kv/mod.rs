@@ -1,7 +1,7 @@
-//! The calls below `kv/`, and `txn`.
+//! Consul's key-value API: the calls below `kv/`, and `txn`.
 //!
-//! Consul's keys are the store's keys, and are read and written with the caller's rights. A side record holds what the
-//! store does not know of: flags, the lock index and the holder. Most keys need none.
+//! Consul's keys are the store's keys, and are read and written with the caller's rights. A second key, the *side record*,
+//! holds what the store does not know of: flags, the lock index and the holder. Most keys need none.
 //!
 //! The record is `/_cfgstore/lock/KEY##consul/entry`, so only a permission on a prefix covers it. With a permission on
 //! one exact key, reads and writes work without flags and locks, and a read shows none. The permission to write alone
@@ -27,6 +27,7 @@ pub(crate) mod read;
 pub(crate) mod snapshot;
 mod topics;
 mod transaction;
+mod wording;
 mod write;
 
 use std::sync::Arc;
@@ -63,7 +64,8 @@ pub(crate) struct Kv {
 impl Kv {
     pub fn new(prefix: &str, discovery: Arc<Discovery>, responses: Budget) -> Kv {
         let layout = Arc::new(Layout::new(prefix));
-        let (client, host) = (discovery.client().clone(), discovery.settings().host.clone());
+        let client = discovery.client().clone();
+        let host = discovery.settings().host.clone();
         let follower = Arc::new(Follower::new(layout.clone(), client, host));
         Kv {
             sessions: Sessions::new(discovery, layout.clone(), follower.clone()),
@@ -80,7 +82,7 @@ impl Kv {
         tokio::join!(self.follower.run().boxed(), self.sessions.run().boxed());
     }
 
-    /// A read has its own allocation, so that a waiting query does not take the room of a transaction.
+    /// Reads and writes are boxed separately, so that a waiting query does not take the memory that a transaction needs.
     pub fn respond<'a>(&'a self, request: &'a Request) -> BoxFuture<'a, Result<Response, Refusal>> {
         match request.path.strip_prefix("kv/") {
             Some(name) if request.method == Method::GET => self.get(request, name).boxed(),

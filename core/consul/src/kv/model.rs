@@ -11,7 +11,7 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 
-use super::entry::{Entry, Holder};
+use super::entry::{Holder, KvEntry};
 use super::layout::Layout;
 use super::operation::{Operation, VERBS, Verb};
 use super::overlay::{Overlay, PENDING};
@@ -21,7 +21,8 @@ const NAMES: [&str; 5] = ["a", "a/", "a/b", "ab", "s"];
 const FOREIGN: [&str; 3] = ["/services/a/1", "/_cfgstore/lock//a/1", "a"];
 
 fn commit(store: &mut BTreeMap<Bytes, KeyValue>, writes: Vec<RequestOp>, revision: i64) {
-    let (mut put_keys, mut deletions) = (Vec::new(), Vec::new());
+    let mut put_keys = Vec::new();
+    let mut deletions = Vec::new();
     for write in writes {
         match write.request.unwrap() {
             Request::RequestPut(put) => {
@@ -32,7 +33,8 @@ fn commit(store: &mut BTreeMap<Bytes, KeyValue>, writes: Vec<RequestOp>, revisio
                     create_revision: revision,
                     ..KeyValue::default()
                 });
-                (stored.value, stored.mod_revision) = (put.value, revision);
+                stored.value = put.value;
+                stored.mod_revision = revision;
             }
             Request::RequestDeleteRange(delete) => deletions.push((delete.key, delete.range_end)),
             other => panic!("{other:?}"),
@@ -44,7 +46,8 @@ fn commit(store: &mut BTreeMap<Bytes, KeyValue>, writes: Vec<RequestOp>, revisio
 }
 
 fn operation(random: &mut StdRng, before: &Snapshot) -> Operation {
-    let (verb, name) = (VERBS.choose(random).unwrap().1, *NAMES.choose(random).unwrap());
+    let (_, verb) = *VERBS.choose(random).unwrap();
+    let name = *NAMES.choose(random).unwrap();
     let index = before
         .entry(name.as_bytes())
         .map_or(0, |entry| entry.modify_index);
@@ -60,7 +63,8 @@ fn operation(random: &mut StdRng, before: &Snapshot) -> Operation {
 
 #[test]
 fn the_store_holds_what_a_transaction_saw() {
-    let (layout, mut random) = (Layout::new("/"), StdRng::seed_from_u64(1));
+    let layout = Layout::new("/");
+    let mut random = StdRng::seed_from_u64(1);
     let sessions = HashMap::from(["0", "1"].map(|id| {
         let holder = Holder {
             session: id.to_owned(),
@@ -68,12 +72,14 @@ fn the_store_holds_what_a_transaction_saw() {
         };
         (id.to_owned(), holder)
     }));
-    let (mut store, mut commits) = (BTreeMap::new(), 0);
+    let mut store = BTreeMap::new();
+    let mut commits = 0;
     let foreign = FOREIGN.map(|key| super::calls::put(key.into(), Bytes::new()));
     commit(&mut store, foreign.into(), 1);
     let read = |store: &BTreeMap<_, KeyValue>| {
         Snapshot::new(&layout, Position::default(), store.values().cloned().collect())
     };
+
     for revision in 2..4_000 {
         let before = read(&store);
         let mut operations =
@@ -90,11 +96,13 @@ fn the_store_holds_what_a_transaction_saw() {
         if !overlay.failures.is_empty() {
             continue;
         }
+
         let writes = overlay.writes(&layout);
         commits += usize::from(!writes.is_empty());
         commit(&mut store, writes, revision);
+
         let known = |index| if index == PENDING { revision } else { index };
-        let seen = overlay.results[earlier..].iter().map(|entry| Entry {
+        let seen = overlay.results[earlier..].iter().map(|entry| KvEntry {
             create_index: known(entry.create_index),
             modify_index: known(entry.modify_index),
             ..entry.clone()

@@ -1,4 +1,6 @@
-//! The operations of a transaction. A put or a deletion is a transaction with one of them.
+//! Parses the writes of Consul's key-value API into [`Operation`]s, within its limits.
+//!
+//! The body of `PUT txn` is a list of operations. A single `PUT` or `DELETE` counts as a transaction with one of them.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -64,9 +66,11 @@ impl Verb {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Operation {
     pub verb: Verb,
+    /// Consul's key, or for a tree the beginning of the keys.
     pub name: String,
     pub value: Bytes,
     pub flags: u64,
+    /// The `ModifyIndex` that a conditional verb expects.
     pub index: u64,
     pub session: String,
 }
@@ -95,6 +99,7 @@ impl Operation {
         Operation::chosen(name, query, Verb::Delete, &choices)?.within_limits()
     }
 
+    /// Returns the operation with the verb that one of the parameters in `choices` selects, or else with `plain`.
     fn chosen(
         name: &str,
         query: &Query,
@@ -139,12 +144,14 @@ impl Operation {
                 "a transaction has only KV operations; use agent/service/register",
             )?;
         }
+
         let mut fields = Fields::of(item.value("KV").unwrap_or_default())?;
         item.finish()?;
         let verb: String = fields.or_default("Verb")?;
         let Some(&(_, verb)) = VERBS.iter().find(|(name, _)| *name == verb) else {
             return Err(Refusal::bad(format!("unknown KV verb {}", quoted(&verb))));
         };
+
         let value = BASE64_STANDARD.decode(fields.or_default::<String>("Value")?);
         let value = value.map_err(|error| undecodable(format!("Value is not base64: {error}")))?;
         let operation = Operation {

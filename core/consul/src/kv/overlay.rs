@@ -1,6 +1,7 @@
-//! Runs Consul's operations on a snapshot, and finds the writes that have the same effect on the store.
+//! Runs the operations of a Consul transaction on a snapshot, and finds the writes that have the same effect on the store.
 //!
-//! Consul lets a transaction write a key twice and read its own writes, which the store's transactions do not.
+//! Consul lets a transaction write a key twice and read its own writes, which the store's transactions do not. So the
+//! operations first write into an [`Overlay`] in memory. Only its final state is sent to the store.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -9,21 +10,43 @@ use cfgstore_mirror::KeyRanges;
 use cfgstore_proto::etcdserverpb::RequestOp;
 
 use super::calls::{delete, put};
-use super::entry::{Entry, Holder, Side, check_size};
+use super::entry::{Holder, KvEntry, SideRecord, check_size};
 use super::layout::{Layout, pairs, single, without};
 use super::operation::{Operation, Verb};
 use super::snapshot::Snapshot;
-use crate::response::{Refusal, quoted};
+use crate::response::Refusal;
 
 /// Stands for the revision that the commit will have.
 pub(super) const PENDING: i64 = -1;
 
-/// Why an operation fails, in Consul's words.
+/// Why an operation fails. `wording.rs` has Consul's sentence for each.
 #[derive(Debug, PartialEq)]
 pub(super) enum Failure {
-    /// A condition does not hold. Outside a transaction, that is the answer `false`.
-    Lost(String),
-    Invalid(String),
+    NoKeyGiven,
+    NoSessionGiven,
+    UnknownSession,
+    StaleSet,
+    StaleDeletion,
+    AlreadyLocked,
+    LockDelayed,
+    NotHolder,
+    KeyMissing,
+    KeyExists,
+    NoIndexToCheck,
+    OtherIndex { current: i64 },
+    NoSessionToCheck,
+    OtherSession { current: String },
+}
+
+impl Failure {
+    /// Returns whether the operation itself is wrong. In the other cases, a condition does not hold, which outside a
+    /// transaction is the answer `false`.
+    pub fn is_invalid(&self) -> bool {
+        matches!(
+            self,
+            Failure::NoKeyGiven | Failure::NoSessionGiven | Failure::UnknownSession
+        )
+    }
 }
 
 pub(super) struct Overlay<'a> {
@@ -33,9 +56,10 @@ pub(super) struct Overlay<'a> {
     trees: &'a Snapshot,
     /// The live sessions that the operations name.
     sessions: &'a HashMap<String, Holder>,
-    written: BTreeMap<Bytes, Option<Entry>>,
+    /// What the operations have written so far. `None` is a deletion.
+    written: BTreeMap<Bytes, Option<KvEntry>>,
     deleted_trees: Vec<&'a [u8]>,
-    pub results: Vec<Entry>,
+    pub results: Vec<KvEntry>,
     pub failures: Vec<(usize, Failure)>,
 }
 
@@ -67,116 +91,107 @@ impl<'a> Overlay<'a> {
         !self.written.contains_key(name) && !self.deleted_trees.iter().any(|start| name.starts_with(start))
     }
 
-    fn entry(&self, name: &[u8]) -> Option<Entry> {
-        match self.is_untouched(name) {
-            true => self.keys.entry(name),
-            false => self.written.get(name).cloned().flatten(),
+    fn entry(&self, name: &[u8]) -> Option<KvEntry> {
+        if self.is_untouched(name) {
+            self.keys.entry(name)
+        } else {
+            self.written.get(name).cloned().flatten()
         }
     }
 
     fn apply(&mut self, operation: &'a Operation) -> Result<(), Failure> {
-        let (name, key) = (operation.name.as_bytes(), quoted(&operation.name));
+        let name = operation.name.as_bytes();
         let old = self.entry(name);
-        let lost = |text| Err(Failure::Lost(text));
-        let has_index = |entry: &Entry| u64::try_from(entry.modify_index) == Ok(operation.index);
-        let (holder, lock_index) = match &old {
-            Some(old) => (old.side.holder.clone(), old.side.lock_index),
-            None => (None, 0),
-        };
+        let has_index = |entry: &KvEntry| u64::try_from(entry.modify_index) == Ok(operation.index);
+        let holder = old.as_ref().and_then(|old| old.side.holder.clone());
+        let lock_index = old.as_ref().map_or(0, |old| old.side.lock_index);
         let is_holder = holder
             .as_ref()
-            .is_some_and(|own| own.session == operation.session);
+            .is_some_and(|holder| holder.session == operation.session);
+
         match (operation.verb, old) {
-            (Verb::Cas, old) if !old.as_ref().map_or(operation.index == 0, has_index) => {
-                return lost(format!("failed to set key {key}, index is stale"));
-            }
+            // For a missing key, the expected index is 0.
+            (Verb::Cas, None) if operation.index != 0 => return Err(Failure::StaleSet),
+            (Verb::Cas, Some(old)) if !has_index(&old) => return Err(Failure::StaleSet),
             (Verb::Set | Verb::Cas, old) => self.set(operation, old, 0, holder),
+
             (Verb::Lock | Verb::Unlock, _) if operation.session.is_empty() => {
-                return Err(Failure::Invalid("missing session".to_owned()));
+                return Err(Failure::NoSessionGiven);
             }
             (Verb::Lock, old) => {
-                let Some(new) = self.sessions.get(&operation.session) else {
-                    let id = quoted(&operation.session);
-                    return Err(Failure::Invalid(format!("invalid session {id}")));
-                };
+                let new_holder = self
+                    .sessions
+                    .get(&operation.session)
+                    .ok_or(Failure::UnknownSession)?;
                 if holder.is_some() && !is_holder {
-                    return lost(format!("failed to lock key {key}, lock is already held"));
+                    return Err(Failure::AlreadyLocked);
                 }
                 let lock_index = lock_index.saturating_add(u64::from(!is_holder));
-                self.set(operation, old, lock_index, Some(Box::new(new.clone())));
+                self.set(operation, old, lock_index, Some(Box::new(new_holder.clone())));
             }
             (Verb::Unlock, old) if is_holder => self.set(operation, old, lock_index, None),
-            (Verb::Unlock, _) => {
-                return lost(format!(
-                    "failed to unlock key {key}, lock isn't held, or is held by another session"
-                ));
-            }
-            (Verb::DeleteCas, Some(old)) if !has_index(&old) => {
-                return lost(format!("failed to delete key {key}, index is stale"));
-            }
+            (Verb::Unlock, _) => return Err(Failure::NotHolder),
+
+            (Verb::DeleteCas, Some(old)) if !has_index(&old) => return Err(Failure::StaleDeletion),
             (Verb::Delete | Verb::DeleteCas, _) => {
-                drop(self.written.insert(Bytes::copy_from_slice(name), None))
+                self.written.insert(Bytes::copy_from_slice(name), None);
             }
             (Verb::DeleteTree, _) => {
-                self.written.retain(|own, _| !own.starts_with(name));
+                self.written.retain(|written, _| !written.starts_with(name));
                 self.deleted_trees.push(name);
             }
+
             (Verb::Get | Verb::GetOrEmpty, Some(old)) => self.results.push(old),
-            (Verb::Get, None) => return lost(format!("key {key} doesn't exist")),
-            (Verb::GetOrEmpty, None) => self.results.push(Entry {
+            (Verb::Get, None) => return Err(Failure::KeyMissing),
+            (Verb::GetOrEmpty, None) => self.results.push(KvEntry {
                 name: Bytes::copy_from_slice(name),
-                ..Entry::default()
+                ..KvEntry::default()
             }),
             (Verb::GetTree, _) => self.list(name),
-            (Verb::CheckIndex, None) => {
-                return lost(format!("failed to check index, key {key} doesn't exist"));
-            }
+
+            (Verb::CheckIndex, None) => return Err(Failure::NoIndexToCheck),
             (Verb::CheckIndex, Some(old)) if !has_index(&old) => {
-                let (now, wanted) = (self.shown_index(&old), operation.index);
-                return lost(format!(
-                    "failed index check for key {key}, current modify index {now} != {wanted}"
-                ));
+                let current = self.shown_index(&old);
+                return Err(Failure::OtherIndex { current });
             }
-            (Verb::CheckSession, None) => {
-                return lost(format!("failed to check session, key {key} doesn't exist"));
-            }
+            (Verb::CheckSession, None) => return Err(Failure::NoSessionToCheck),
             (Verb::CheckSession, Some(old)) if old.session() != operation.session => {
-                let (now, wanted) = (quoted(old.session()), quoted(&operation.session));
-                return lost(format!(
-                    "failed session check for key {key}, current session {now} != {wanted}"
-                ));
+                let current = old.session().to_owned();
+                return Err(Failure::OtherSession { current });
             }
             (Verb::CheckIndex | Verb::CheckSession, Some(old)) => self.report(old),
-            (Verb::CheckNotExists, Some(_)) => return lost(format!("key {key} exists")),
+            (Verb::CheckNotExists, Some(_)) => return Err(Failure::KeyExists),
             (Verb::CheckNotExists, None) => {}
         }
         Ok(())
     }
 
-    fn shown_index(&self, entry: &Entry) -> i64 {
+    /// Returns an entry's index for a message. One that this transaction has written shows the next revision.
+    fn shown_index(&self, entry: &KvEntry) -> i64 {
         match entry.modify_index {
             PENDING => self.keys.at.revision + 1,
             index => index,
         }
     }
 
+    /// Writes the operation's value and flags, unless the entry would stay the same.
     fn set(
         &mut self,
         operation: &Operation,
-        old: Option<Entry>,
+        old: Option<KvEntry>,
         lock_index: u64,
         holder: Option<Box<Holder>>,
     ) {
         let name = Bytes::copy_from_slice(operation.name.as_bytes());
-        // A key that is deleted and set again is only overwritten.
+        // A key that is deleted and set again is only overwritten, so it keeps the index of its creation.
         let create_index = self
             .keys
             .entry(&name)
             .map_or(PENDING, |stored| stored.create_index);
-        let mut new = Entry {
+        let mut new = KvEntry {
             name,
             value: operation.value.clone(),
-            side: Side {
+            side: SideRecord {
                 flags: operation.flags,
                 lock_index,
                 holder,
@@ -192,10 +207,10 @@ impl<'a> Overlay<'a> {
         self.report(new);
     }
 
-    /// Only the result of a read has the value.
-    fn report(&mut self, entry: Entry) {
+    /// Adds an entry to the results without its value, which only the result of a read has.
+    fn report(&mut self, entry: KvEntry) {
         let value = Bytes::new();
-        self.results.push(Entry { value, ..entry });
+        self.results.push(KvEntry { value, ..entry });
     }
 
     fn list(&mut self, start: &[u8]) {
@@ -209,34 +224,45 @@ impl<'a> Overlay<'a> {
             .flatten()
             .filter(|entry| entry.name.starts_with(start));
         let mut found = Vec::from_iter(stored.chain(written.cloned()));
-        found.sort_by(|a, b| a.name.cmp(&b.name));
+        found.sort_by(|left, right| left.name.cmp(&right.name));
         self.results.append(&mut found);
     }
 
     /// Returns the store's operations, of which no two write the same key.
     pub fn writes(&self, layout: &Layout) -> Vec<RequestOp> {
-        let (mut writes, mut put_keys) = (Vec::new(), Vec::new());
+        let mut writes = Vec::new();
+        let mut put_keys = Vec::new();
         for (name, new) in &self.written {
             let old = self.keys.entry(name);
             let Some(new) = new else {
-                writes.extend(old.map(|_| delete(single(layout.key(name)))));
-                let has_side = self.keys.sides.contains_key(name);
-                writes.extend(has_side.then(|| delete(single(layout.side(name)))));
+                if old.is_some() {
+                    writes.push(delete(single(layout.key(name))));
+                }
+                if self.keys.sides.contains_key(name) {
+                    writes.push(delete(single(layout.side(name))));
+                }
                 continue;
             };
+
             put_keys.push(single(layout.key(name)));
             writes.push(put(layout.key(name), new.value.clone()));
-            let after_plain_put = Side {
+
+            // A put alone resets the flags and keeps the holder. The side record is written only if that is not enough.
+            let after_plain_put = SideRecord {
                 holder: old.and_then(|old| old.side.holder),
-                ..Side::default()
+                ..SideRecord::default()
             };
-            if new.side != after_plain_put {
-                writes.push(match new.side == Side::default() {
-                    true => delete(single(layout.side(name))),
-                    false => put(layout.side(name), new.side.encode()),
-                });
+            if new.side == after_plain_put {
+                continue;
+            }
+            if new.side == SideRecord::default() {
+                writes.push(delete(single(layout.side(name))));
+            } else {
+                writes.push(put(layout.side(name), new.side.encode()));
             }
         }
+
+        // The deleted trees must leave out the keys that were put afterwards.
         let trees = self.deleted_trees.iter();
         let trees = KeyRanges::from_pairs(trees.flat_map(|start| pairs(&layout.values_below(start))));
         let deleted = trees.intersection(&without(&KeyRanges::from_pairs(put_keys)));

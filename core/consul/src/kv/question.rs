@@ -1,17 +1,21 @@
-//! What a read asks for, and the body of its answer.
+//! Parses what a `GET kv/…` of Consul's API asks for, and renders the body of its answer.
 
 use bytes::Bytes;
 
-use super::entry::{Entry, render_all, render_text};
+use super::entry::{KvEntry, render_all, render_text};
 use crate::request::Query;
 use crate::response::Refusal;
 
+/// The form of the answer.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Shape {
+    /// One entry as JSON.
     Entry,
+    /// Only the bytes of one value, with `?raw`.
     Raw,
+    /// All entries below a prefix, with `?recurse`.
     Entries,
-    /// Names, which are cut after this separator unless it is empty.
+    /// Only their names, with `?keys`. They are cut after this separator unless it is empty.
     Names(String),
 }
 
@@ -56,12 +60,13 @@ impl<'a> Question<'a> {
     }
 
     /// Returns `None` if nothing was found.
-    pub fn body(&self, entries: &[Entry]) -> Option<Bytes> {
-        let (first, mut json) = (entries.first()?, String::new());
+    pub fn body(&self, entries: &[KvEntry]) -> Option<Bytes> {
+        let first = entries.first()?;
+        let mut json = String::new();
         match &self.shape {
             // The value is a part of a larger buffer, which the cache must not keep.
             Shape::Raw => return Some(Bytes::copy_from_slice(&first.value)),
-            Shape::Entry | Shape::Entries => render_all(entries, &mut json, Entry::render),
+            Shape::Entry | Shape::Entries => render_all(entries, &mut json, KvEntry::render),
             Shape::Names(separator) => {
                 let mut names =
                     Vec::from_iter(entries.iter().map(|entry| self.folded(&entry.name, separator)));
@@ -72,10 +77,14 @@ impl<'a> Question<'a> {
         Some(json.into_bytes().into_boxed_slice().into())
     }
 
+    /// Cuts a name after the first separator that follows the question's prefix.
     fn folded<'n>(&self, name: &'n [u8], separator: &str) -> &'n [u8] {
+        if separator.is_empty() {
+            return name;
+        }
         let mut start = self.name.len();
         // The search in a text takes linear time, which one in bytes would not.
-        for chunk in name[start..].utf8_chunks().filter(|_| !separator.is_empty()) {
+        for chunk in name[start..].utf8_chunks() {
             if let Some(found) = chunk.valid().find(separator) {
                 return &name[..start + found + separator.len()];
             }

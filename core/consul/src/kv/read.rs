@@ -1,4 +1,8 @@
-//! `GET kv/…`: one call to the store, or a kept answer that is known to be current.
+//! Answers `GET kv/…` of Consul's API, with one call to the store or from the host's cache.
+//!
+//! The host's watch (the [`Follower`]) tracks a *topic* for each name or prefix that somebody asks for. The first change
+//! ends the topic, which wakes its blocking queries and drops its cached answers. So a cached answer is current once the
+//! watch has reached the revision that the request must see.
 
 use std::sync::Mutex;
 use std::time::Duration;
@@ -10,7 +14,7 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::Kv;
-use super::calls::{self, PATIENCE, Reading};
+use super::calls::{self, PATIENCE, ReadMode};
 use super::entry::check_size;
 use super::follower::Follower;
 use super::layout::{Pair, pairs, single};
@@ -25,14 +29,20 @@ use crate::response::{JSON, Refusal, Response};
 pub(crate) const WATCH_LAG: Duration = Duration::from_secs(1);
 /// The interval of a blocking query whose changes the watch does not see.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// Keys that keep changing must not starve a read.
+/// How often a read looks in the cache before it asks the store in any case. Keys that keep changing must not starve it.
 const CHANCES_OF_CACHE: u32 = 3;
 
-enum Kept {
+enum CacheLookup {
     Current(Answer),
     Absent,
     /// The watch is too far behind to tell.
     Unconfirmed,
+}
+
+struct FollowedAnswer {
+    answer: Answer,
+    /// Whether the next change of the answer will end its topic. Otherwise a blocking query has to poll.
+    is_followed: bool,
 }
 
 /// The interest of one request in a topic.
@@ -80,7 +90,7 @@ impl Kv {
         let question = Question::parse(name, &request.query)?;
         let answer = match blocking::parse(&request.query)? {
             Some((seen, _)) => Box::pin(self.answer_when_due(request, &question, seen)).await?,
-            None => self.answer(request, &question).await?.0,
+            None => self.answer(request, &question).await?.answer,
         };
         let response = match (answer.body, &question.shape) {
             (None, _) => Response::empty().with_status(StatusCode::NOT_FOUND),
@@ -93,6 +103,7 @@ impl Kv {
         })
     }
 
+    /// Answers a blocking query whose client has `seen` an index.
     async fn answer_when_due(
         &self,
         request: &Request,
@@ -103,12 +114,13 @@ impl Kv {
         let observe = || async {
             let subscription = Subscription::new(&self.follower, question);
             let mut outages = self.follower.outages.subscribe();
-            let (answer, is_followed) = self.answer(request, question).await?;
+            let FollowedAnswer { answer, is_followed } = self.answer(request, question).await?;
             let topics = self.follower.topics();
             // A client may send the index of another query. Only one that this store has not reached is from the future.
-            let index = match (topics.floor..=topics.at.revision).contains(&seen) {
-                true => answer.index.max(seen),
-                false => answer.index,
+            let index = if (topics.floor..=topics.at.revision).contains(&seen) {
+                answer.index.max(seen)
+            } else {
+                answer.index
             };
             *due.lock().ignore_poison() = (index > seen).then_some(answer);
             Ok((index, async move {
@@ -119,17 +131,19 @@ impl Kv {
                 }
             }))
         };
+
         until_due(request, observe).await?;
         match due.into_inner().ignore_poison() {
             Some(answer) => Ok(answer),
-            None => Ok(self.answer(request, question).await?.0),
+            None => Ok(self.answer(request, question).await?.answer),
         }
     }
 
-    /// Also returns whether the next change of the answer will end its topic.
-    async fn answer(&self, request: &Request, question: &Question<'_>) -> Result<(Answer, bool), Refusal> {
-        let (own, of_host) = (request.caller.readable().await?, self.follower.readable());
-        // All who may read everything that a question is about get the same answer.
+    /// Returns the present answer, from the cache if possible.
+    async fn answer(&self, request: &Request, question: &Question<'_>) -> Result<FollowedAnswer, Refusal> {
+        let own = request.caller.readable().await?;
+        let of_host = self.follower.readable();
+        // All who may read everything that a question is about get the same answer, so only they share the cache.
         let is_shared =
             self.is_covered(question, own.as_deref()) && self.is_covered(question, of_host.as_deref());
         let places = if question.shape.is_list() {
@@ -137,13 +151,19 @@ impl Kv {
         } else {
             &self.lookups
         };
+
         let mut chances = if is_shared { CHANCES_OF_CACHE } else { 0 };
         loop {
             if chances > 0 {
-                match self.kept(request, question).await? {
-                    Kept::Current(answer) => return Ok((answer, true)),
-                    Kept::Absent => chances -= 1,
-                    Kept::Unconfirmed => chances = 0,
+                match self.look_in_cache(request, question).await? {
+                    CacheLookup::Current(answer) => {
+                        return Ok(FollowedAnswer {
+                            answer,
+                            is_followed: true,
+                        });
+                    }
+                    CacheLookup::Absent => chances -= 1,
+                    CacheLookup::Unconfirmed => chances = 0,
                 }
             }
             // The boxes keep a waiting query small.
@@ -155,34 +175,44 @@ impl Kv {
         }
     }
 
+    /// Returns whether `readable` has all values and records that a question is about.
     fn is_covered(&self, question: &Question, readable: Option<&KeyRanges>) -> bool {
-        readable.is_none_or(|readable| match question.shape.is_list() {
-            true => {
-                self.layout.listed(question.name, Some(readable)) == self.layout.listed(question.name, None)
-            }
-            false => {
-                readable.contains(&self.layout.key(question.name))
-                    && self.layout.has_records(question.name, Some(readable))
-            }
-        })
+        let Some(ranges) = readable else {
+            return true;
+        };
+        if question.shape.is_list() {
+            self.layout.listed(question.name, readable) == self.layout.listed(question.name, None)
+        } else {
+            ranges.contains(&self.layout.key(question.name))
+                && self.layout.has_records(question.name, readable)
+        }
     }
 
-    /// Returns a kept answer, once the watch has seen every write that the request must see.
-    async fn kept(&self, request: &Request, question: &Question<'_>) -> Result<Kept, Refusal> {
+    /// Returns a cached answer, once the watch has seen every write that the request must see.
+    async fn look_in_cache(
+        &self,
+        request: &Request,
+        question: &Question<'_>,
+    ) -> Result<CacheLookup, Refusal> {
+        // A store with one member knows its present revision, and a stale read needs only this host's own writes.
         let known = {
             let topics = self.follower.topics();
             let Some(answer) = topics.answer(question) else {
-                return Ok(Kept::Absent);
+                return Ok(CacheLookup::Absent);
             };
             let stale = || request.query.has("stale").then_some(topics.written);
             match request.applied_revision.or_else(stale) {
-                Some(revision) if revision <= topics.at.revision => return Ok(Kept::Current(answer.clone())),
+                Some(revision) if revision <= topics.at.revision => {
+                    return Ok(CacheLookup::Current(answer.clone()));
+                }
                 revision => revision.map(|revision| Position {
                     revision,
                     ..topics.at
                 }),
             }
         };
+
+        // Otherwise the members have to tell it.
         let wanted = match known {
             Some(known) => known,
             None => {
@@ -190,42 +220,51 @@ impl Kv {
                 Box::pin(self.barrier.pass(ask)).await?
             }
         };
+
         if !Box::pin(self.follower.reach(wanted, WATCH_LAG)).await {
-            return Ok(Kept::Unconfirmed);
+            return Ok(CacheLookup::Unconfirmed);
         }
         Ok(self
             .follower
             .topics()
             .answer(question)
             .cloned()
-            .map_or(Kept::Absent, Kept::Current))
+            .map_or(CacheLookup::Absent, CacheLookup::Current))
     }
 
+    /// Reads the answer from the store, and caches it if it `is_shared`. `own` are the keys that the caller may read.
     async fn fetch(
         &self,
         request: &Request,
         question: &Question<'_>,
         own: Option<&KeyRanges>,
         is_shared: bool,
-    ) -> Result<(Answer, bool), Refusal> {
+    ) -> Result<FollowedAnswer, Refusal> {
         let is_list = question.shape.is_list();
         let of_host = self.follower.readable();
         let ranges = self.ranges(question, own.or(of_host.as_deref()));
-        let reading = Reading {
+        let reading = ReadMode {
             is_serializable: request.applied_revision.is_some() || request.query.has("stale"),
             keys_only: matches!(question.shape, Shape::Names(_)),
         };
         if ranges.is_empty() {
-            return Ok((Answer { body: None, index: 1 }, false));
+            return Ok(FollowedAnswer {
+                answer: Answer { body: None, index: 1 },
+                is_followed: false,
+            });
         }
+
+        // The topic must begin before the read, so that no change lies between them.
         let subscription = Subscription::new(&self.follower, question);
         let (at, stored) = calls::read(&*request.caller, &ranges, reading).await?;
         let snapshot = Snapshot::new(&self.layout, at, stored);
-        let entries = match is_list {
-            true => Vec::from_iter(snapshot.entries(question.name)),
-            false => Vec::from_iter(snapshot.entry(question.name)),
+        let entries = if is_list {
+            Vec::from_iter(snapshot.entries(question.name))
+        } else {
+            Vec::from_iter(snapshot.entry(question.name))
         };
         check_size(&entries)?;
+
         let is_watched = of_host.is_none_or(|of_host| {
             let read = KeyRanges::from_pairs(ranges);
             read.intersection(&of_host) == read
@@ -235,34 +274,37 @@ impl Kv {
             .fold(0, |index, entry| entry.modify_index.max(index));
         let mut is_followed = is_watched && subscription.follows(at);
         if is_list || entries.is_empty() {
-            // A deletion leaves no trace in a read. The read's own revision is a safe substitute for what the watch knows.
-            // It would end a blocking query for nothing, and such a query has time.
+            // A deletion leaves no trace in a read, so only the watch knows the index of the last one. The read's own
+            // revision is a safe substitute. But that would end a blocking query for nothing, so such a query waits longer.
             let patience = if request.query.has("index") {
                 PATIENCE
             } else {
                 WATCH_LAG
             };
             is_followed = is_followed && self.follower.reach(at, patience).await;
-            index = match is_followed {
-                true => index.max(self.follower.topics().last_deletion(question).min(at.revision)),
-                false => at.revision,
+            index = if is_followed {
+                index.max(self.follower.topics().last_deletion(question).min(at.revision))
+            } else {
+                at.revision
             };
         }
+
         let body = question.body(&entries);
         let body = body.map(|body| self.responses.charge(body)).transpose()?;
         let answer = Answer { body, index };
-        if let Some(receiver) = subscription
-            .receiver
-            .as_ref()
-            .filter(|_| is_shared && is_followed)
+        if is_shared
+            && is_followed
+            && let Some(receiver) = &subscription.receiver
         {
             self.follower.topics().keep(question, receiver, &answer);
         }
-        Ok((answer, is_followed))
+        Ok(FollowedAnswer { answer, is_followed })
     }
 
+    /// Returns the ranges of the store's keys that have to be read for a question.
     fn ranges(&self, question: &Question, readable: Option<&KeyRanges>) -> Vec<Pair> {
-        let (layout, name) = (&self.layout, question.name);
+        let layout = &self.layout;
+        let name = question.name;
         if question.shape.is_list() {
             return pairs(&layout.listed(name, readable));
         }

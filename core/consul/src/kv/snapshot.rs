@@ -1,4 +1,5 @@
-//! Some keys and their records, at one revision.
+//! The result of one read from the store, sorted into what Consul's key-value API needs: values, their side records (with
+//! flags and holders), and their lock-delays.
 
 use std::collections::HashMap;
 
@@ -6,7 +7,7 @@ use bytes::Bytes;
 use cfgstore_proto::etcdserverpb::ResponseHeader;
 use cfgstore_proto::mvccpb::KeyValue;
 
-use super::entry::Entry;
+use super::entry::KvEntry;
 use super::layout::{Layout, Meaning};
 
 /// A revision of one store. Those of different stores cannot be compared.
@@ -25,7 +26,7 @@ impl From<Option<ResponseHeader>> for Position {
     }
 }
 
-/// All three tables go by name.
+/// Some keys at one revision. All three tables go by Consul's name for the key.
 #[derive(Default)]
 pub(crate) struct Snapshot {
     pub at: Position,
@@ -52,25 +53,26 @@ impl Snapshot {
         snapshot
     }
 
-    fn from(&self, start: &[u8]) -> &[(Bytes, KeyValue)] {
+    /// Returns the values whose names are not before `start`.
+    fn values_from(&self, start: &[u8]) -> &[(Bytes, KeyValue)] {
         &self.values[self.values.partition_point(|(name, _)| name < start)..]
     }
 
     /// Returns the revision of the value alone, or 0 if there is none.
     pub fn mod_revision(&self, name: &[u8]) -> i64 {
-        let found = self.from(name).first().filter(|(own, _)| own == name);
+        let found = self.values_from(name).first().filter(|(own, _)| own == name);
         found.map_or(0, |(_, stored)| stored.mod_revision)
     }
 
-    pub fn entry(&self, name: &[u8]) -> Option<Entry> {
+    pub fn entry(&self, name: &[u8]) -> Option<KvEntry> {
         self.entries(name).next().filter(|entry| entry.name == name)
     }
 
-    pub fn entries<'a>(&'a self, start: &'a [u8]) -> impl Iterator<Item = Entry> + 'a {
+    pub fn entries<'a>(&'a self, start: &'a [u8]) -> impl Iterator<Item = KvEntry> + 'a {
         let below = self
-            .from(start)
+            .values_from(start)
             .iter()
             .take_while(|(name, _)| name.starts_with(start));
-        below.map(|(name, stored)| Entry::of(name.clone(), stored, self.sides.get(name)))
+        below.map(|(name, stored)| KvEntry::of(name.clone(), stored, self.sides.get(name)))
     }
 }

@@ -1,4 +1,5 @@
-//! What has changed lately, who waits for which names, and the answers that no change has touched yet.
+//! The cache and the waiting room of Consul's key-value reads: who waits for which names, which answers no change has
+//! touched yet, and what has been deleted lately.
 //!
 //! A *topic* is a name or a prefix. It lives until the first change that concerns it, which wakes its waiters and drops
 //! its answers. So an answer is current if it was read after its topic began, and other changes cost its waiters nothing.
@@ -17,7 +18,7 @@ const MAX_ANSWERS_OF_TOPIC: usize = 8;
 const MAX_DELETION_BYTES: usize = 512 << 10;
 /// What an entry of a table costs besides its texts.
 const OVERHEAD_BYTES: usize = 128;
-/// A topic has a channel.
+/// A topic costs more, because it has a channel.
 const TOPIC_BYTES: usize = 768;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -28,7 +29,7 @@ pub(super) struct Answer {
 }
 
 struct Topic {
-    /// Nothing is sent. Its end wakes the receivers.
+    /// Nothing is ever sent. Dropping it wakes the receivers.
     life: watch::Sender<()>,
     since: Position,
     answers: Vec<(Shape, Answer)>,
@@ -37,12 +38,13 @@ struct Topic {
 
 #[derive(Default)]
 pub(super) struct Topics {
-    /// Every change up to here has been reported. The revision is 0 while none are.
+    /// Every change up to here has been reported. The revision is 0 while the host's watch is not running.
     pub at: Position,
     /// The newest write that a client of this API was told of. Even a stale read shows it.
     pub written: i64,
     /// Nothing is known of the deletions up to this revision.
     pub floor: i64,
+    /// The revision at which each name was last deleted. A read cannot show that, but its index must include it.
     deletions: BTreeMap<Bytes, i64>,
     deletion_bytes: usize,
     /// Prefixes are grouped by their length, so that a change costs one look-up for each length. Names have none.
@@ -109,7 +111,8 @@ impl Topics {
 
     pub fn answer(&self, question: &Question) -> Option<&Answer> {
         let mut answers = self.topic(question)?.answers.iter();
-        Some(&answers.find(|(shape, _)| *shape == question.shape)?.1)
+        let (_, answer) = answers.find(|(shape, _)| *shape == question.shape)?;
+        Some(answer)
     }
 
     /// Keeps an answer that was read after the start of the receiver's topic, unless that has ended.
@@ -123,6 +126,7 @@ impl Topics {
         if self.cached_bytes + size_bytes > MAX_CACHED_BYTES {
             self.forget_answers();
         }
+
         let group = self.groups.get_mut(&group_of(question));
         let topic = group.and_then(|group| group.get_mut(question.name));
         if let Some(topic) = topic.filter(|topic| topic.answers.len() < MAX_ANSWERS_OF_TOPIC) {
@@ -136,13 +140,15 @@ impl Topics {
         self.cached_bytes = 0;
         self.groups.retain(|_, topics| {
             topics.retain(|_, topic| {
-                (topic.answers, topic.cached_bytes) = (Vec::new(), 0);
+                topic.answers = Vec::new();
+                topic.cached_bytes = 0;
                 !topic.life.is_closed()
             });
             !topics.is_empty()
         });
     }
 
+    /// Ends the topics of a name and of all its prefixes.
     pub fn changed(&mut self, name: &[u8]) {
         let concerned = self
             .groups
@@ -166,9 +172,12 @@ impl Topics {
         {
             self.deletion_bytes += size_bytes(name);
         }
+
+        // If there are too many, forget the older half.
         if self.deletion_bytes > MAX_DELETION_BYTES {
             let mut revisions = Vec::from_iter(self.deletions.values().copied());
-            self.floor = *revisions.select_nth_unstable(self.deletions.len() / 2).1;
+            let (_, median, _) = revisions.select_nth_unstable(self.deletions.len() / 2);
+            self.floor = *median;
             self.deletions.retain(|_, revision| *revision > self.floor);
             self.deletion_bytes = self.deletions.keys().map(|name| size_bytes(name)).sum();
         }
@@ -179,9 +188,12 @@ impl Topics {
         let from = self
             .deletions
             .range::<[u8], _>((Included(question.name), Unbounded));
-        let concerned = from.take_while(|(name, _)| match question.shape.is_list() {
-            true => name.starts_with(question.name),
-            false => *name == question.name,
+        let concerned = from.take_while(|(name, _)| {
+            if question.shape.is_list() {
+                name.starts_with(question.name)
+            } else {
+                *name == question.name
+            }
         });
         concerned.fold(self.floor, |newest, (_, revision)| newest.max(*revision))
     }

@@ -1,34 +1,38 @@
-//! Carries out operations: it reads, runs them on an overlay, and commits if nothing that they saw has changed.
+//! Carries out a transaction of Consul's key-value API with optimistic concurrency.
+//!
+//! An attempt reads the keys that the operations name, runs the operations on an [`Overlay`] in memory, and commits the
+//! resulting writes on the condition that nothing that it has read has changed. Otherwise it is repeated. A *tree* is
+//! all keys with a prefix.
 
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
 use cfgstore_discovery::Caller;
 use cfgstore_mirror::KeyRanges;
-use cfgstore_proto::etcdserverpb::TxnRequest;
 use cfgstore_proto::etcdserverpb::compare::TargetUnion::ModRevision;
+use cfgstore_proto::etcdserverpb::{RequestOp, TxnRequest};
 use tokio::time::{Instant, sleep};
 
 use super::Kv;
-use super::calls::{self, MAX_OPERATIONS, PATIENCE, Reading, equals, not_put_after};
-use super::entry::{Entry, Holder};
+use super::calls::{self, MAX_OPERATIONS, PATIENCE, ReadMode, equals, not_put_after};
+use super::entry::{Holder, KvEntry};
 use super::layout::{Pair, pairs, single};
 use super::operation::{Operation, Verb};
 use super::overlay::{Failure, Overlay, PENDING};
 use super::snapshot::{Position, Snapshot};
 use crate::request::Request;
-use crate::response::{Refusal, quoted};
+use crate::response::Refusal;
 use crate::session::is_delayed;
 
 /// The results, or the operations that failed with their positions.
-pub(super) type Outcome = Result<Vec<Entry>, Vec<(usize, Failure)>>;
+pub(super) type TransactionResult = Result<Vec<KvEntry>, Vec<(usize, Failure)>>;
 
 /// One call with operations.
 struct Transaction<'a> {
     kv: &'a Kv,
     caller: &'a dyn Caller,
     operations: &'a [Operation],
-    reading: Reading,
+    reading: ReadMode,
     /// The names outside trees, and whether the caller sees their records.
     names: Vec<(&'a [u8], bool)>,
     trees: Vec<Pair>,
@@ -39,21 +43,24 @@ impl Kv {
         &self,
         request: &Request,
         operations: &[Operation],
-    ) -> Result<Outcome, Refusal> {
-        let is_nameless = |own: &Operation| own.name.is_empty() && !own.verb.is_of_tree();
-        let nameless = failing(operations, |own| {
-            is_nameless(own).then(|| Failure::Invalid("Must provide key".to_owned()))
+    ) -> Result<TransactionResult, Refusal> {
+        let nameless = failing(operations, |operation| {
+            (operation.name.is_empty() && !operation.verb.is_of_tree()).then_some(Failure::NoKeyGiven)
         });
         if !nameless.is_empty() {
             return Ok(Err(nameless));
         }
+
+        // Find out what has to be read.
         let readable = request
             .caller
             .readable()
             .await?
             .or_else(|| self.follower.readable());
-        let (layout, readable) = (&self.layout, readable.as_deref());
-        let (mut names, mut trees) = (BTreeSet::new(), Vec::new());
+        let readable = readable.as_deref();
+        let layout = &self.layout;
+        let mut names = BTreeSet::new();
+        let mut trees = Vec::new();
         for operation in operations {
             let name = operation.name.as_bytes();
             match operation.verb {
@@ -68,18 +75,21 @@ impl Kv {
                 _ => {}
             }
         }
+
         let writes = operations.iter().any(|operation| operation.verb.writes());
         let transaction = Transaction {
             kv: self,
             caller: &*request.caller,
             operations,
-            reading: Reading {
-                is_serializable: request.applied_revision.is_some() || !writes && request.query.has("stale"),
+            reading: ReadMode {
+                is_serializable: request.applied_revision.is_some()
+                    || (!writes && request.query.has("stale")),
                 keys_only: false,
             },
             names: Vec::from_iter(names),
             trees: pairs(&KeyRanges::from_pairs(trees)),
         };
+
         let is_large = !transaction.trees.is_empty() || operations.len() > 8;
         let _turn = self
             .follower
@@ -90,8 +100,9 @@ impl Kv {
 }
 
 impl Transaction<'_> {
-    async fn run(&self) -> Result<Outcome, Refusal> {
-        let (start, mut pause) = (Instant::now(), Duration::from_micros(500));
+    async fn run(&self) -> Result<TransactionResult, Refusal> {
+        let start = Instant::now();
+        let mut pause = Duration::from_micros(500);
         while start.elapsed() < PATIENCE {
             if let Some(outcome) = self.attempt().await? {
                 return Ok(outcome);
@@ -111,26 +122,19 @@ impl Transaction<'_> {
     }
 
     /// Returns `None` if a key changed in the meantime.
-    async fn attempt(&self) -> Result<Option<Outcome>, Refusal> {
-        let (layout, sessions) = (&self.kv.layout, self.live_sessions().await?);
-        let named = self.names.iter().flat_map(|&(name, has_records)| {
-            let records = has_records.then(|| layout.records_of(name));
-            records.into_iter().chain([single(layout.key(name))])
-        });
-        let ranges = KeyRanges::from_pairs(named.chain(self.trees.iter().cloned()));
-        let (at, stored) = calls::read(self.caller, &pairs(&ranges), self.reading).await?;
-        let snapshot = Snapshot::new(layout, at, stored);
+    async fn attempt(&self) -> Result<Option<TransactionResult>, Refusal> {
+        let layout = &self.kv.layout;
+        let sessions = self.live_sessions().await?;
+        let snapshot = self.read().await?;
         if self.releases_abandoned(&snapshot).await? {
             return Ok(None);
         }
-        let delayed = failing(self.operations, |own| {
-            let delay = snapshot.delays.get(own.name.as_bytes());
-            (own.verb == Verb::Lock && delay.is_some_and(|delay| is_delayed(&delay.value))).then(|| {
-                Failure::Lost(format!(
-                    "failed to lock key {} due to lock delay",
-                    quoted(&own.name)
-                ))
-            })
+
+        let delayed = failing(self.operations, |operation| {
+            let delay = snapshot.delays.get(operation.name.as_bytes());
+            let has_to_wait =
+                operation.verb == Verb::Lock && delay.is_some_and(|delay| is_delayed(&delay.value));
+            has_to_wait.then_some(Failure::LockDelayed)
         });
         let overlay = Overlay::run(self.operations, [&snapshot; 2], &sessions)?;
         let writes = overlay.writes(layout);
@@ -148,43 +152,72 @@ impl Transaction<'_> {
                 Err(failures)
             }));
         }
-        // No comparison notices a deletion in a tree. No write depends on a tree either, so the commit reads it anew.
-        let trees = self.trees.iter();
-        let trees = trees.map(|pair| calls::range(pair.clone(), Reading::default(), 0));
-        let mut commit = calls::unconditional(trees.chain(writes));
-        for &(name, has_records) in &self.names {
-            let guards = &mut commit.compare;
-            guards.push(equals(layout.key(name), ModRevision(snapshot.mod_revision(name))));
-            guards.extend(has_records.then(|| not_put_after(layout.records_of(name), at.revision)));
-        }
-        let response = calls::write(self.caller, &commit).await?;
+
+        let response = calls::write(self.caller, &self.commit_request(&snapshot, writes)).await?;
         if !response.succeeded {
             return Ok(None);
         }
         let committed = Position::from(response.header);
         self.kv.follower.wrote(committed.revision);
+
         for tree in self.with_verb(Verb::DeleteTree) {
-            // A record that remains has no effect.
+            // A failure does not matter, because a record that remains has no effect.
             let _ = self.sweep(tree.name.as_bytes(), committed.revision).await;
         }
+
+        // The commit has read the trees anew, so the results are made again from those.
         if !self.trees.is_empty() {
             let mut stored = Vec::new();
             let anew = calls::collect(response.responses, &mut stored).and_then(|()| {
                 let trees = Snapshot::new(layout, committed, stored);
                 Ok(Overlay::run(self.operations, [&snapshot, &trees], &sessions)?.results)
             });
-            // A refusal would deny the commit, so a tree that has just outgrown the limit is shown as it was.
+            // A refusal would hide that the commit has happened, so a tree that has just outgrown the limit is shown as
+            // it was.
             results = anew.unwrap_or(results);
         }
-        let indexes = results.iter_mut();
-        let indexes = indexes.flat_map(|entry| [&mut entry.create_index, &mut entry.modify_index]);
-        for index in indexes.filter(|index| **index == PENDING) {
-            *index = committed.revision;
-        }
+
+        fill_in_revision(&mut results, committed.revision);
         Ok(Some(Ok(results)))
     }
 
-    /// A session that ends between this and the commit loses the key right afterwards, like any other.
+    /// Reads the named keys with their records, and the trees.
+    async fn read(&self) -> Result<Snapshot, Refusal> {
+        let layout = &self.kv.layout;
+        let named = self.names.iter().flat_map(|&(name, has_records)| {
+            let records = has_records.then(|| layout.records_of(name));
+            records.into_iter().chain([single(layout.key(name))])
+        });
+        let ranges = KeyRanges::from_pairs(named.chain(self.trees.iter().cloned()));
+        let (at, stored) = calls::read(self.caller, &pairs(&ranges), self.reading).await?;
+        Ok(Snapshot::new(layout, at, stored))
+    }
+
+    /// Returns the transaction that makes `writes`, unless a named key or its records have changed since `snapshot`.
+    fn commit_request(&self, snapshot: &Snapshot, writes: Vec<RequestOp>) -> TxnRequest {
+        let layout = &self.kv.layout;
+        // No comparison notices a deletion in a tree. No write depends on a tree either, so the commit reads it anew.
+        let tree_reads = self
+            .trees
+            .iter()
+            .map(|pair| calls::range(pair.clone(), ReadMode::default(), 0));
+        let mut commit = calls::unconditional(tree_reads.chain(writes));
+
+        for &(name, has_records) in &self.names {
+            commit
+                .compare
+                .push(equals(layout.key(name), ModRevision(snapshot.mod_revision(name))));
+            if has_records {
+                commit
+                    .compare
+                    .push(not_put_after(layout.records_of(name), snapshot.at.revision));
+            }
+        }
+        commit
+    }
+
+    /// Returns the sessions that want to lock a key, as far as they exist. One that ends between this and the commit loses
+    /// the key right afterwards, like any other.
     async fn live_sessions(&self) -> Result<HashMap<String, Holder>, Refusal> {
         let mut live = HashMap::new();
         for Operation { session: id, .. } in self.with_verb(Verb::Lock) {
@@ -197,7 +230,8 @@ impl Transaction<'_> {
         Ok(live)
     }
 
-    /// Frees the wanted keys whose holder has ended, in case no host has done that yet.
+    /// Frees the keys that are to be locked if their holder has ended, in case no host has done that yet. Returns whether
+    /// it has freed one.
     async fn releases_abandoned(&self, snapshot: &Snapshot) -> Result<bool, Refusal> {
         let mut has_released = false;
         for wanted in self.with_verb(Verb::Lock) {
@@ -211,7 +245,7 @@ impl Transaction<'_> {
         Ok(has_released)
     }
 
-    /// A caller without the right to write must hear that, and not `false`.
+    /// Checks the permission for the writes when none is sent. A caller who lacks it must hear that, and not `false`.
     async fn check_rights(&self) -> Result<(), Refusal> {
         let writing = self.operations.iter().filter(|operation| operation.verb.writes());
         let ranges = writing.flat_map(|operation| match operation.verb {
@@ -224,13 +258,14 @@ impl Transaction<'_> {
     /// Removes the side records of a deleted tree. Their range also has cfgstore's own locks, which must stay.
     async fn sweep(&self, start: &[u8], deleted_at: i64) -> Result<(), Refusal> {
         let layout = &self.kv.layout;
-        let reading = Reading {
+        let reading = ReadMode {
             keys_only: true,
             ..self.reading
         };
         let (at, stored) = calls::read(self.caller, &[layout.records_below(start)], reading).await?;
         let sides = Snapshot::new(layout, at, stored).sides.into_iter();
         let stale = sides.filter(|(name, side)| name.starts_with(start) && side.mod_revision < deleted_at);
+
         for chunk in Vec::from_iter(stale.map(|(_, side)| side)).chunks(MAX_OPERATIONS) {
             let guards = chunk
                 .iter()
@@ -245,6 +280,18 @@ impl Transaction<'_> {
     }
 }
 
+/// Gives the entries that the transaction has written the revision of its commit.
+fn fill_in_revision(results: &mut [KvEntry], revision: i64) {
+    for entry in results {
+        for index in [&mut entry.create_index, &mut entry.modify_index] {
+            if *index == PENDING {
+                *index = revision;
+            }
+        }
+    }
+}
+
+/// Returns the operations that `judge` finds fault with, by their positions.
 fn failing(operations: &[Operation], judge: impl Fn(&Operation) -> Option<Failure>) -> Vec<(usize, Failure)> {
     let judged = operations.iter().map(judge).enumerate();
     Vec::from_iter(judged.filter_map(|(position, failure)| Some((position, failure?))))

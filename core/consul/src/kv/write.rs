@@ -1,4 +1,6 @@
-//! `PUT` and `DELETE kv/…`, and `PUT txn`.
+//! Answers the writes of Consul's key-value API: `PUT` and `DELETE kv/…`, and `PUT txn`.
+//!
+//! A plain put or deletion is sent straight to the store. Everything else has to read first, which `transaction.rs` does.
 
 use std::fmt::Write;
 
@@ -12,7 +14,6 @@ use super::calls::{self, delete, equals, put, unconditional};
 use super::entry::{render_all, render_text};
 use super::layout::single;
 use super::operation::{Operation, Verb};
-use super::overlay::Failure;
 use super::snapshot::Position;
 use crate::request::Request;
 use crate::response::{JSON, Refusal, Response};
@@ -22,11 +23,16 @@ impl Kv {
         if self.writes_without_reading(&*request.caller, &operation).await? {
             return Ok(Response::json(&true));
         }
-        let outcome = self.transact(request, &[operation]).await?;
+
+        let operations = [operation];
+        let outcome = self.transact(request, &operations).await?;
         match outcome.err().and_then(|mut failures| failures.pop()) {
             None => Ok(Response::json(&true)),
-            Some((_, Failure::Lost(_))) => Ok(Response::json(&false)),
-            Some((_, Failure::Invalid(text))) => Err(Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, text)),
+            Some((position, failure)) if failure.is_invalid() => {
+                let text = failure.describe(&operations[position]);
+                Err(Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, text))
+            }
+            Some(_) => Ok(Response::json(&false)),
         }
     }
 
@@ -45,9 +51,12 @@ impl Kv {
         if operation.verb == Verb::Delete {
             let bare = delete(single(key));
             let both = unconditional([bare.clone(), delete(single(self.layout.side(name)))]);
-            return self.send(caller, &both, bare).await.map(|_| true);
+            self.send(caller, &both, bare).await?;
+            return Ok(true);
         }
-        // An equal value makes no revision, unless there are flags to reset.
+
+        // An equal value must make no revision, unless there are flags to reset. Only a read can tell that, so such a put
+        // is left to the caller.
         let bare = put(key.clone(), operation.value.clone());
         let unless_equal = TxnRequest {
             compare: vec![
@@ -57,11 +66,12 @@ impl Kv {
             success: Vec::new(),
             failure: vec![bare.clone()],
         };
-        Ok(self.send(caller, &unless_equal, bare).await? != Some(true))
+        let was_equal = self.send(caller, &unless_equal, bare).await? == Some(true);
+        Ok(!was_equal)
     }
 
-    /// Sends a transaction and returns whether its comparisons held, or else sends `bare`, which needs only the right
-    /// to write the key.
+    /// Sends the transaction `full`, and returns whether its comparisons held. If the caller lacks a permission for it,
+    /// this instead sends `bare`, which needs only the right to write the key, and returns `None`.
     async fn send(
         &self,
         caller: &dyn Caller,
@@ -82,6 +92,7 @@ impl Kv {
         request.expect(Method::PUT, &[])?;
         let operations = Operation::of_transaction(&request.body)?;
         let outcome = self.transact(request, &operations).await?;
+
         let mut json = String::from(r#"{"Results":"#);
         match &outcome {
             Ok(results) => {
@@ -95,19 +106,25 @@ impl Kv {
             Err(failures) => {
                 json.push_str(r#"null,"Errors":"#);
                 render_all(failures, &mut json, |(position, failure), json| {
-                    let (Failure::Lost(text) | Failure::Invalid(text)) = failure;
+                    let text = failure.describe(&operations[*position]);
                     let _ = write!(json, r#"{{"OpIndex":{position},"What":"#);
                     render_text(text.as_bytes(), json);
                     json.push('}');
                 });
             }
         }
+
         let writes = operations.iter().any(|operation| operation.verb.writes());
-        json.push_str(match writes {
-            true => "}",
-            false => r#","Index":0,"LastContact":0,"KnownLeader":true,"ConsistencyLevel":""}"#,
-        });
-        let response = Response::bytes(JSON, json.into_bytes().into_boxed_slice());
-        Ok(response.with_status(outcome.map_or(StatusCode::CONFLICT, |_| StatusCode::OK)))
+        if writes {
+            json.push('}');
+        } else {
+            json.push_str(r#","Index":0,"LastContact":0,"KnownLeader":true,"ConsistencyLevel":""}"#);
+        }
+        let status = if outcome.is_ok() {
+            StatusCode::OK
+        } else {
+            StatusCode::CONFLICT
+        };
+        Ok(Response::bytes(JSON, json.into_bytes().into_boxed_slice()).with_status(status))
     }
 }

@@ -1,4 +1,5 @@
-//! The reads below `agent/`: this host, and its own instances with the last results of their checks.
+//! The reads below `agent/` in Consul's API. They describe this host, and its own instances with the last results of their
+//! checks.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +9,7 @@ use cfgstore_discovery::Discovery;
 use hyper::Method;
 use serde_json::{Value, json};
 
-use super::lists::View;
+use super::lists::CatalogView;
 use super::shapes::{Check, Indexes, Service};
 use crate::request::Request;
 use crate::response::{Refusal, Response, quoted};
@@ -61,9 +62,11 @@ pub(super) async fn respond(
     }
 }
 
+/// Returns the instances of this host that the caller may read.
 async fn local(discovery: &Discovery, request: &Request) -> Result<Vec<Instance>, Refusal> {
     request.expect(Method::GET, &[])?;
-    let (readable, mut instances) = (request.caller.readable().await?, discovery.local());
+    let readable = request.caller.readable().await?;
+    let mut instances = discovery.local();
     if let Some(readable) = readable {
         instances.retain(|instance| readable.contains(instance.key().as_bytes()));
     }
@@ -91,19 +94,21 @@ fn describe(discovery: &Discovery) -> Value {
 
 async fn members(discovery: &Discovery, request: &Request) -> Result<Response, Refusal> {
     request.expect(Method::GET, &["segment", "wan"])?;
-    if request.query.flag("wan")? == Some(true)
-        || request
-            .query
-            .all("segment")
-            .any(|name| !matches!(name, "" | "_all"))
-    {
+    let wants_wan = request.query.flag("wan")? == Some(true);
+    let wants_segment = request
+        .query
+        .all("segment")
+        .any(|name| !matches!(name, "" | "_all"));
+    if wants_wan || wants_segment {
         return Err(Refusal::bad(
             "cfgstore has no WAN pool and no segments; use catalog/nodes with dc",
         ));
     }
-    let (settings, readable) = (discovery.settings(), request.caller.readable().await?);
+
+    let settings = discovery.settings();
+    let readable = request.caller.readable().await?;
     let table = discovery.catalogue("")?.table().await?;
-    let view = View {
+    let view = CatalogView {
         table: &table,
         readable: readable.as_deref(),
         datacenter: &settings.datacenter,

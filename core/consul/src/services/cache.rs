@@ -1,4 +1,7 @@
-//! The bodies of recent lists. One change wakes many blocking queries with the same question, which then share one body.
+//! Caches the JSON bodies of recent lists of services and checks.
+//!
+//! One change wakes many blocking queries with the same question, which then share one body. A body is valid for one
+//! table of instances, and for callers with the same rights.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, Weak};
@@ -16,15 +19,16 @@ const MAX_BYTES: usize = 8 << 20;
 /// A question is at most as large as the head of a request.
 const MAX_ENTRIES: usize = 256;
 
+/// The keys that a caller may read, or `None` for all.
 type Readable = Option<Arc<KeyRanges>>;
 
 pub(super) struct Cache {
-    entries: Mutex<HashMap<Question, Entry>>,
+    entries: Mutex<HashMap<Question, CachedBody>>,
     responses: Budget,
 }
 
-struct Entry {
-    /// The reference keeps the address from being used for another table.
+struct CachedBody {
+    /// The table from which the body was made. This reference keeps its address from being used for another table.
     table: Weak<Table>,
     readable: Readable,
     body: Bytes,
@@ -45,7 +49,8 @@ impl Cache {
         readable: &Readable,
         make: impl FnOnce() -> Response,
     ) -> Result<Response, Refusal> {
-        let fits = |entry: &&Entry| entry.table.as_ptr() == Arc::as_ptr(table) && entry.readable == *readable;
+        let fits =
+            |entry: &&CachedBody| entry.table.as_ptr() == Arc::as_ptr(table) && entry.readable == *readable;
         let known = self
             .entries
             .lock()
@@ -57,7 +62,7 @@ impl Cache {
             Some(body) => body,
             None => {
                 let body = self.responses.charge(make().body)?;
-                let entry = Entry {
+                let entry = CachedBody {
                     table: Arc::downgrade(table),
                     readable: readable.clone(),
                     body: body.clone(),
@@ -72,12 +77,13 @@ impl Cache {
         })
     }
 
-    fn keep(&self, question: &Question, new: Entry) {
+    fn keep(&self, question: &Question, new: CachedBody) {
         if new.body.len() > MAX_BYTES {
             return;
         }
         let mut entries = self.entries.lock().ignore_poison();
-        entries.retain(|own, entry| entry.table.strong_count() > 0 && own != question);
+        entries
+            .retain(|cached_question, entry| entry.table.strong_count() > 0 && cached_question != question);
         let size_bytes: usize = entries.values().map(|entry| entry.body.len()).sum();
         if entries.len() >= MAX_ENTRIES || size_bytes + new.body.len() > MAX_BYTES {
             entries.clear();
@@ -99,7 +105,8 @@ mod tests {
 
     #[test]
     fn a_body_serves_only_the_same_question_table_and_rights() {
-        let (cache, table) = (Cache::new(Budget::new(1 << 20)), Arc::default());
+        let cache = Cache::new(Budget::new(1 << 20));
+        let table = Arc::default();
         assert_eq!(get(&cache, 1, &table, &None, b"a"), "a");
         assert_eq!(get(&cache, 1, &table, &None, b"b"), "a");
         assert_eq!(get(&cache, 2, &table, &None, b"c"), "c");
@@ -109,7 +116,8 @@ mod tests {
 
     #[test]
     fn entries_and_bytes_are_limited() {
-        let (cache, table) = (Cache::new(Budget::new(2 * MAX_BYTES)), Arc::default());
+        let cache = Cache::new(Budget::new(2 * MAX_BYTES));
+        let table = Arc::default();
         for name in 0..2 * MAX_ENTRIES {
             get(&cache, name, &table, &None, b"a");
             assert!(cache.entries.lock().unwrap().len() <= MAX_ENTRIES);

@@ -1,4 +1,5 @@
-//! The writes below `agent/`. As in Consul, they succeed once this host has accepted them, also during an outage.
+//! The writes below `agent/` in Consul's API, which register this host's instances and report on their checks. As in
+//! Consul, they succeed once this host has accepted them, also during an outage.
 
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
@@ -47,7 +48,8 @@ pub(super) fn parse(call: &str) -> Option<Change<'_>> {
 
 pub(super) struct Changes {
     discovery: Arc<Discovery>,
-    /// A change of checks reads a registration and writes it back. The hash of an instance's id chooses its lock.
+    /// A change of checks reads a registration and writes it back, so it needs a lock. The hash of the instance's id
+    /// chooses which.
     locks: [Mutex<()>; LOCKS],
     hasher: RandomState,
 }
@@ -99,17 +101,19 @@ impl Changes {
         let mut new = definition::registration(request.fields()?)?;
         let _lock = self.lock(&new.id).await;
         // Consul keeps the other checks, so that a program's restart does not remove one that was added separately.
-        if let Some(mut old) = self.discovery.registration(&new.id).filter(|_| !replaces) {
+        if let Some(mut old) = self.discovery.registration(&new.id)
+            && !replaces
+        {
             old.checks
-                .retain(|old| new.checks.iter().all(|new| new.id != old.id));
+                .retain(|old_check| new.checks.iter().all(|new_check| new_check.id != old_check.id));
             new.checks.append(&mut old.checks);
         }
         self.store(request, new).await
     }
 
-    /// The order of the checks is Consul's, and the same however they were added.
+    /// Registers the instance. Its checks are sorted as in Consul, so that their order does not depend on how they were added.
     async fn store(&self, request: &Request, mut registration: Registration) -> Result<(), Refusal> {
-        registration.checks.sort_by(|a, b| a.id.cmp(&b.id));
+        registration.checks.sort_by(|left, right| left.id.cmp(&right.id));
         self.discovery.register(&*request.caller, registration).await?;
         Ok(())
     }
@@ -170,22 +174,26 @@ impl Changes {
         Ok(())
     }
 
-    /// Returns the id of the instance that has a check. The usual ids name it, so their heartbeats need no search.
+    /// Returns the id of the instance that has a check.
     fn owner_of(&self, check: &str) -> Result<String, Refusal> {
+        // The usual ids are `service:ID` and `service:ID:NUMBER`, so their heartbeats need no search.
         let named = check.strip_prefix("service:").unwrap_or_default();
-        let guesses = [named, named.rsplit_once(':').unwrap_or_default().0];
+        let (without_number, _) = named.rsplit_once(':').unwrap_or_default();
+        let guesses = [named, without_number];
         let mut guessed = guesses
             .into_iter()
             .filter_map(|id| self.discovery.registration(id));
         if let Some(owner) = guessed.find(|owner| owner.checks.iter().any(|own| own.id == check)) {
             return Ok(owner.id);
         }
+
         let mut all = self.discovery.local().into_iter();
         let owner = all.find(|owner| owner.checks.iter().any(|own| own.id == check));
         owner.map(|owner| owner.id).ok_or_else(|| unknown_check(check))
     }
 }
 
+/// Treats an instance that does not exist as a success.
 fn unless_gone<T>(outcome: Result<T, Status>) -> Result<(), Refusal> {
     match outcome {
         Err(status) if status.code() != Code::NotFound => Err(status.into()),

@@ -1,4 +1,6 @@
-//! Reads Consul's definitions of an instance and of a check.
+//! Converts the JSON with which Consul's clients register an instance or a health check into cfgstore's types.
+//!
+//! A field that cfgstore cannot honour is refused with the reason, because ignoring it could send traffic astray.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,37 +19,20 @@ const MIN_INTERVAL: Duration = Duration::from_secs(1);
 const NO_COMMAND: &str = "only the files in the agent's --services-dir may have a check that runs a command";
 const OTHER_KIND: &str = "use a TTL, HTTP or TCP check";
 
-/// Returns the registration with all ids filled in.
+/// Reads the definition of an instance, and returns its registration with all ids filled in.
 pub(super) fn registration(mut fields: Fields) -> Result<Registration, Refusal> {
-    // Even an empty object asks for a sidecar.
-    let mut connect = Fields::of(fields.value("Connect").unwrap_or_default())?;
-    if connect.value("SidecarService").is_some() || !connect.is_blank() {
-        return Err(Refusal::bad(format!(
-            "the field Connect is not supported: {NO_MESH}"
-        )));
-    }
-    for name in ["Kind", "Proxy"] {
-        fields.refuse(name, NO_MESH)?;
-    }
-    // Patroni always sets it. It only lets `catalog/register` change the tags, and that call is refused.
-    fields.take::<bool>("EnableTagOverride")?;
-    fields.refuse(
-        "TaggedAddresses",
-        "an instance has one address; keep others in Meta",
-    )?;
-    fields.refuse("Token", "send the token in the header X-Consul-Token")?;
-    refuse_tenancy(&mut fields)?;
+    refuse_unsupported_services(&mut fields)?;
+
     let mut checks = Vec::new();
-    for value in fields
-        .value("Check")
-        .into_iter()
-        .chain(fields.or_default::<Vec<Value>>("Checks")?)
-    {
+    let single = fields.value("Check");
+    let listed: Vec<Value> = fields.or_default("Checks")?;
+    for value in single.into_iter().chain(listed) {
         let fields = Fields::of(value)?;
         if !fields.is_blank() {
             checks.push(check(fields)?);
         }
     }
+
     let registration = Registration {
         name: fields.or_default("Name")?,
         id: fields.or_default("ID")?,
@@ -59,12 +44,35 @@ pub(super) fn registration(mut fields: Fields) -> Result<Registration, Refusal> 
         checks,
     };
     fields.finish()?;
+
     if registration.name.is_empty() {
         return Err(Refusal::bad("Missing service name"));
     }
     registration
         .completed()
         .map_err(|error| Refusal::bad(error.message))
+}
+
+fn refuse_unsupported_services(fields: &mut Fields) -> Result<(), Refusal> {
+    // Even an empty object asks for a sidecar.
+    let mut connect = Fields::of(fields.value("Connect").unwrap_or_default())?;
+    if connect.value("SidecarService").is_some() || !connect.is_blank() {
+        return Err(Refusal::bad(format!(
+            "the field Connect is not supported: {NO_MESH}"
+        )));
+    }
+    for name in ["Kind", "Proxy"] {
+        fields.refuse(name, NO_MESH)?;
+    }
+
+    // Patroni always sets this field. It only lets `catalog/register` change the tags, and that call is refused.
+    fields.take::<bool>("EnableTagOverride")?;
+    fields.refuse(
+        "TaggedAddresses",
+        "an instance has one address; keep others in Meta",
+    )?;
+    fields.refuse("Token", "send the token in the header X-Consul-Token")?;
+    refuse_tenancy(fields)
 }
 
 /// Reads a check that is registered on its own, and returns it with the id of its instance.
@@ -108,6 +116,7 @@ fn weights(mut fields: Fields) -> Result<Weights, Refusal> {
 
 fn check(mut fields: Fields) -> Result<Check, Refusal> {
     refuse_unsupported_checks(&mut fields)?;
+
     let mut text = |name| Ok::<_, Refusal>(fields.take::<String>(name)?.filter(|text| !text.is_empty()));
     let mut check = Check {
         id: text("CheckID")?.or(text("ID")?).unwrap_or_default(),
@@ -123,27 +132,35 @@ fn check(mut fields: Fields) -> Result<Check, Refusal> {
             .map(|time| time.max(MIN_REMOVAL)),
         ..Check::default()
     };
+
     // Clients send these with every kind of check, and Consul too uses them only where they have a meaning.
-    check.timeout = fields.duration("Timeout")?.filter(|_| check.ttl.is_none());
+    let timeout = fields.duration("Timeout")?;
     let headers: BTreeMap<String, Vec<String>> = fields.or_default("Header")?;
-    let (method, tls_skip_verify) = (fields.or_default("Method")?, fields.or_default("TLSSkipVerify")?);
+    let method = fields.or_default("Method")?;
+    let tls_skip_verify = fields.or_default("TLSSkipVerify")?;
+    if check.ttl.is_none() {
+        check.timeout = timeout;
+    }
     if check.http.is_some() {
-        (check.method, check.tls_skip_verify) = (method, tls_skip_verify);
+        check.method = method;
+        check.tls_skip_verify = tls_skip_verify;
         check.headers = headers
             .into_iter()
             .map(|(name, values)| (name, values.join(", ")))
             .collect();
     }
+
     // A check follows no redirect and keeps no body, so these ask for what it does anyway.
     fields.take::<bool>("DisableRedirects")?;
     fields.take::<u32>("OutputMaxSize")?;
     fields.finish()?;
-    match (check.ttl, check.interval) {
-        (None, None) => Err(Refusal::bad(
+
+    if check.ttl.is_none() && check.interval.is_none() {
+        return Err(Refusal::bad(
             "Invalid check: give a TTL, or HTTP or TCP with an Interval",
-        )),
-        _ => Ok(check),
+        ));
     }
+    Ok(check)
 }
 
 fn refuse_unsupported_checks(fields: &mut Fields) -> Result<(), Refusal> {

@@ -1,4 +1,5 @@
-//! Feeds damaged requests to the parsers. `CFGSTORE_FUZZ_ROUNDS` and `CFGSTORE_FUZZ_SEED` ask for more and other ones.
+//! Feeds damaged requests to the parsers of the calls about services. `CFGSTORE_FUZZ_ROUNDS` asks for more requests, and
+//! `CFGSTORE_FUZZ_SEED` for other ones.
 
 use cfgstore_client::services::Registration;
 use rand::rngs::StdRng;
@@ -31,6 +32,7 @@ pub(crate) fn setting(name: &str, default: u64) -> u64 {
     std::env::var(name).map_or(default, |text| text.parse().unwrap())
 }
 
+/// Returns one of the samples, with up to three places replaced by troublesome pieces.
 pub(crate) fn damaged(random: &mut StdRng, samples: &[&str]) -> String {
     let mut bytes = samples.choose(random).unwrap().as_bytes().to_vec();
     let pieces = Vec::from_iter(PIECES.split(' ').chain([""; 8]));
@@ -100,7 +102,9 @@ fn read_body(input: &str) -> Option<Registration> {
 #[test]
 fn damaged_requests_are_read_or_refused() {
     let mut random = StdRng::seed_from_u64(setting("CFGSTORE_FUZZ_SEED", 1));
-    let (rounds, mut questions, mut registrations) = (setting("CFGSTORE_FUZZ_ROUNDS", 5_000), 0, 0);
+    let rounds = setting("CFGSTORE_FUZZ_ROUNDS", 5_000);
+    let mut questions = 0;
+    let mut registrations = 0;
     for _ in 0..rounds {
         questions += u64::from(read_target(&damaged(&mut random, &TARGETS)).is_some());
         registrations += u64::from(read_body(&damaged(&mut random, &BODIES)).is_some());

@@ -1,4 +1,5 @@
-//! Answers a question from a table. Like Consul, it omits silently what the caller may not read.
+//! Makes the answers of Consul's `health/` and `catalog/` calls from the table of a data centre's instances. Like Consul,
+//! it silently omits what the caller may not read.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +13,7 @@ use super::shapes::{CatalogService, Check, Indexes, Node, Service};
 use crate::response::Response;
 
 /// A table as one caller sees it.
-pub(super) struct View<'a> {
+pub(super) struct CatalogView<'a> {
     pub table: &'a Table,
     pub readable: Option<&'a KeyRanges>,
     pub datacenter: &'a str,
@@ -35,22 +36,21 @@ struct NodeEntry<'a> {
     services: BTreeMap<&'a str, Service<'a>>,
 }
 
-impl<'a> View<'a> {
+impl<'a> CatalogView<'a> {
     pub fn answer(&self, question: &Question) -> Response {
+        // No host has metadata, so nothing matches such a condition.
+        if question.demands_node_meta {
+            return match question.list {
+                List::Services => Response::json(&BTreeMap::<(), ()>::new()),
+                _ => Response::json(&[(); 0]),
+            };
+        }
+
         match &question.list {
-            List::Services if question.demands_node_meta => Response::json(&BTreeMap::<(), ()>::new()),
-            _ if question.demands_node_meta => Response::json(&[(); 0]),
-            List::HealthOfService(name) => array(self.instances(name, question).map(|listed| {
-                HealthEntry {
-                    node: self.node_of(listed),
-                    service: service(listed),
-                    checks: Vec::from_iter(
-                        [Check::of_host(&listed.instance.host)]
-                            .into_iter()
-                            .chain(checks(listed)),
-                    ),
-                }
-            })),
+            List::HealthOfService(name) => array(
+                self.instances(name, question)
+                    .map(|listed| self.health_entry(listed)),
+            ),
             List::Service(name) => array(self.instances(name, question).map(|listed| {
                 CatalogService::new(self.node_of(listed), &listed.instance, Indexes::of(listed))
             })),
@@ -65,6 +65,15 @@ impl<'a> View<'a> {
         }
     }
 
+    fn health_entry(&self, listed: &'a Listed) -> HealthEntry<'a> {
+        let of_host = Check::of_host(&listed.instance.host);
+        HealthEntry {
+            node: self.node_of(listed),
+            service: service(listed),
+            checks: std::iter::once(of_host).chain(checks(listed)).collect(),
+        }
+    }
+
     fn may_read(&self, listed: &Listed) -> bool {
         self.readable
             .is_none_or(|readable| readable.contains(&listed.key))
@@ -75,7 +84,8 @@ impl<'a> View<'a> {
         instances.filter(|listed| self.may_read(listed))
     }
 
-    /// The order is Consul's. Traefik pairs the entries of two calls by their position.
+    /// Returns the instances of a service that the question wants, in Consul's order. The order matters, because Traefik
+    /// pairs the entries of two calls by their position.
     fn instances(&self, name: &str, question: &Question) -> impl Iterator<Item = &'a Listed> {
         let is_meant = |listed: &&Listed| {
             self.may_read(listed)
@@ -138,13 +148,8 @@ impl<'a> View<'a> {
                 .filter(|listed| self.may_read(listed))
                 .peekable();
             let name = &*instances.peek()?.instance.service;
-            Some((
-                name,
-                instances
-                    .flat_map(|listed| &listed.instance.tags)
-                    .map(String::as_str)
-                    .collect(),
-            ))
+            let tags = instances.flat_map(|listed| &listed.instance.tags);
+            Some((name, tags.map(String::as_str).collect()))
         };
         self.table.services().filter_map(entry).collect()
     }

@@ -1,4 +1,7 @@
-//! The calls below `agent/`, `catalog/`, `health/` and `status/`.
+//! The part of Consul's API that is about services: the calls below `agent/`, `catalog/`, `health/` and `status/`.
+//!
+//! Writes go to this host's registry (`changes.rs`). Lists come from the table of all instances (`lists.rs`), and may wait
+//! for a change.
 
 mod agent;
 mod cache;
@@ -24,7 +27,7 @@ use crate::request::Request;
 use crate::response::{Refusal, Response};
 use cache::Cache;
 use changes::Changes;
-use lists::View;
+use lists::CatalogView;
 use question::Question;
 
 pub(crate) struct Services {
@@ -42,7 +45,7 @@ impl Services {
         }
     }
 
-    /// Each kind of call has its own allocation, so that a waiting query does not take the room of the largest one.
+    /// Each kind of call is boxed on its own, so that a waiting query does not take the memory of the largest one.
     pub fn respond<'a>(&'a self, request: &'a Request) -> BoxFuture<'a, Result<Response, Refusal>> {
         match request.path.split_once('/').unwrap_or_default() {
             ("agent", call) => match changes::parse(call) {
@@ -58,6 +61,7 @@ impl Services {
         let question = Question::parse(&request.path, &request.query)?;
         request.expect(Method::GET, question.list.parameters())?;
         let catalogue = self.discovery.catalogue(&question.datacenter)?;
+
         let observe = || async {
             let table = catalogue.table().await?;
             Ok((question.list.index(&table), async move {
@@ -65,10 +69,12 @@ impl Services {
             }))
         };
         until_due(request, observe).await?;
+
         // The caller may have lost a permission while it waited.
         let readable = request.caller.readable().await?;
-        let (table, settings) = (catalogue.table().await?, self.discovery.settings());
-        let view = View {
+        let table = catalogue.table().await?;
+        let settings = self.discovery.settings();
+        let view = CatalogView {
             table: &table,
             readable: readable.as_deref(),
             datacenter: catalogue.name(),

@@ -1,4 +1,4 @@
-//! What a request below `health/` or `catalog/` asks for.
+//! Parses what a request below `health/` or `catalog/` of Consul's API asks for.
 
 use cfgstore_client::services::Health;
 use cfgstore_discovery::Table;
@@ -10,7 +10,7 @@ use crate::response::{Refusal, quoted};
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Question {
     pub list: List,
-    /// Empty for that of this host.
+    /// Empty for the data centre of this host.
     pub datacenter: String,
     /// An instance must have all of them.
     pub tags: Vec<String>,
@@ -19,6 +19,7 @@ pub(super) struct Question {
     pub demands_node_meta: bool,
 }
 
+/// The call, with the name of the service or node in its path.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum List {
     HealthOfService(String),
@@ -47,11 +48,9 @@ impl Question {
 impl List {
     fn parse(path: &str) -> Result<List, Refusal> {
         let mut parts = path.splitn(3, '/');
-        let (part, call, name) = (
-            parts.next().unwrap_or_default(),
-            parts.next().unwrap_or_default(),
-            parts.next(),
-        );
+        let part = parts.next().unwrap_or_default();
+        let call = parts.next().unwrap_or_default();
+        let name = parts.next();
         let named = |what| match name {
             None | Some("") => Err(Refusal::bad(format!("Missing {what}"))),
             Some(name) => Ok(name.to_owned()),
@@ -91,6 +90,7 @@ impl List {
         }
     }
 
+    /// Returns the index of the result, for which a blocking query waits to move.
     pub fn index(&self, table: &Table) -> i64 {
         match self {
             List::HealthOfService(name) | List::ChecksOfService(name) | List::Service(name) => {

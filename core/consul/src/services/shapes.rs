@@ -88,7 +88,7 @@ pub(super) struct Service<'a> {
     port: u16,
     weights: Weights,
     enable_tag_override: bool,
-    /// The agent's own list has none.
+    /// `None` in the agent's list of its own instances.
     #[serde(flatten)]
     indexes: Option<Indexes>,
 }

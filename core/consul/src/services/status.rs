@@ -1,4 +1,4 @@
-//! The members of the cluster, and the names of the data centres.
+//! Answers Consul's `status/leader`, `status/peers` and `catalog/datacenters`, from the members of cfgstore's cluster.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use tokio::time::timeout;
 use crate::request::Request;
 use crate::response::{Refusal, Response};
 
-/// Health probes call this, and must not wait for the end of an outage.
+/// The longest wait for the members. Health probes make these calls, and must not wait for the end of an outage.
 const PATIENCE: Duration = Duration::from_secs(5);
 
 pub(super) async fn respond(discovery: &Discovery, request: &Request) -> Result<Response, Refusal> {
@@ -48,6 +48,8 @@ async fn ask(discovery: &Discovery, wants_leader: bool) -> Result<Response, Erro
         let voters = members.iter().filter(|member| !member.is_learner);
         return Ok(Response::json(&Vec::from_iter(voters.map(address))));
     }
+
+    // As in Consul, the address is empty while there is no leader.
     let leader_id = client.member_status().await?.leader_id;
     let members = match leader_id {
         0 => Vec::new(),

@@ -1,4 +1,7 @@
-//! What a client asks of a session, which is also the value of its record.
+//! The definition of a Consul session: what a client asks for when it creates one. It is also the value of the session's
+//! record in the store.
+//!
+//! A session holds locks on keys until it ends. It ends when its TTL is not renewed, when it is destroyed, or with its host.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -22,10 +25,13 @@ const HOST_CHECK: &str = "serfHealth";
 pub(crate) struct Definition {
     name: String,
     pub(super) node: String,
-    /// As the client wrote it.
+    /// The TTL as the client wrote it, or empty.
     ttl: String,
+    /// How long nobody may lock a key after the session has lost it by ending.
     lock_delay_ns: u64,
+    /// Whether its end deletes the keys that it holds, instead of releasing them.
     deletes: bool,
+    /// Whether it depends on the health of its host.
     has_host_check: bool,
 }
 
@@ -47,41 +53,24 @@ impl Definition {
                 quoted(host)
             )));
         }
+
         let definition = Definition {
             name: fields.or_default("Name")?,
             node: host.to_owned(),
             ttl: fields.or_default("TTL")?,
             lock_delay_ns: u64::try_from(lock_delay(&mut fields)?.as_nanos()).unwrap_or(u64::MAX),
-            deletes: match &*fields.or_default::<String>("Behavior")? {
-                "" | "release" => false,
-                "delete" => true,
-                other => {
-                    return Err(invalid(format!(
-                        "Invalid Behavior setting '{}'",
-                        shortened(other)
-                    )));
-                }
-            },
+            deletes: deletes_keys(&mut fields)?,
             has_host_check: has_host_check(&mut fields)?,
         };
         fields.finish()?;
+
         if definition.name.len().max(definition.ttl.len()) > MAX_TEXT_BYTES {
             return Err(Refusal::bad(format!(
                 "the Name and the TTL of a session have at most {MAX_TEXT_BYTES} bytes"
             )));
         }
-        match duration::parse(&definition.ttl) {
-            Err(_) if !definition.ttl.is_empty() => Err(invalid(format!(
-                "Session TTL '{}' invalid: it is not a duration such as 30s",
-                shortened(&definition.ttl)
-            ))),
-            // Patroni recognises the first words.
-            Ok(ttl) if !ttl.is_zero() && !TTL.contains(&ttl) => Err(invalid(format!(
-                "Invalid Session TTL '{}', must be between [10s=24h0m0s]",
-                ttl.as_nanos()
-            ))),
-            _ => Ok(definition),
-        }
+        check_ttl(&definition.ttl)?;
+        Ok(definition)
     }
 
     /// Another client may have written anything to the record. That counts as no content.
@@ -114,15 +103,15 @@ impl Session {
     }
 
     pub(super) fn to_json(&self) -> Value {
-        let own = &self.definition;
+        let definition = &self.definition;
         json!({
             "ID": self.id,
-            "Name": own.name,
-            "Node": own.node,
-            "LockDelay": own.lock_delay_ns.min(i64::MAX.unsigned_abs()),
-            "Behavior": if own.deletes { "delete" } else { "release" },
-            "TTL": own.ttl,
-            "NodeChecks": own.has_host_check.then_some(HOST_CHECK).as_slice(),
+            "Name": definition.name,
+            "Node": definition.node,
+            "LockDelay": definition.lock_delay_ns.min(i64::MAX.unsigned_abs()),
+            "Behavior": if definition.deletes { "delete" } else { "release" },
+            "TTL": definition.ttl,
+            "NodeChecks": definition.has_host_check.then_some(HOST_CHECK).as_slice(),
             "ServiceChecks": null,
             "CreateIndex": self.index,
             "ModifyIndex": self.index,
@@ -130,22 +119,50 @@ impl Session {
     }
 }
 
+fn deletes_keys(fields: &mut Fields) -> Result<bool, Refusal> {
+    match &*fields.or_default::<String>("Behavior")? {
+        "" | "release" => Ok(false),
+        "delete" => Ok(true),
+        other => Err(invalid(format!(
+            "Invalid Behavior setting '{}'",
+            shortened(other)
+        ))),
+    }
+}
+
+fn check_ttl(text: &str) -> Result<(), Refusal> {
+    match duration::parse(text) {
+        Err(_) if !text.is_empty() => Err(invalid(format!(
+            "Session TTL '{}' invalid: it is not a duration such as 30s",
+            shortened(text)
+        ))),
+        // Patroni recognises the first words.
+        Ok(ttl) if !ttl.is_zero() && !TTL.contains(&ttl) => Err(invalid(format!(
+            "Invalid Session TTL '{}', must be between [10s=24h0m0s]",
+            ttl.as_nanos()
+        ))),
+        _ => Ok(()),
+    }
+}
+
 fn lock_delay(fields: &mut Fields) -> Result<Duration, Refusal> {
     let delay = match fields.value("LockDelay") {
         None => return Ok(DEFAULT_LOCK_DELAY),
         Some(Value::String(text)) => duration::parse(&text).ok(),
-        Some(other) => {
-            (other.as_f64().filter(|number| *number >= 0.0)).map(|number| Duration::from_nanos(number as u64))
-        }
+        Some(other) => other
+            .as_f64()
+            .filter(|number| *number >= 0.0)
+            .map(|number| Duration::from_nanos(number as u64)),
     };
     let delay = delay.ok_or_else(|| undecodable("LockDelay is not a duration such as \"15s\""))?;
     // Consul takes a small number for seconds.
-    Ok(match delay < Duration::from_micros(1) {
-        true => Duration::from_secs(delay.subsec_nanos().into()),
-        false => delay,
-    })
+    if delay < Duration::from_micros(1) {
+        return Ok(Duration::from_secs(delay.subsec_nanos().into()));
+    }
+    Ok(delay)
 }
 
+/// Reads the session's checks. A client that names no list at all gets the host's check, as in Consul.
 fn has_host_check(fields: &mut Fields) -> Result<bool, Refusal> {
     const REASON: &str = "only its host's serfHealth can end a session; give it a TTL instead";
     fields.refuse("ServiceChecks", REASON)?;
@@ -160,7 +177,7 @@ fn has_host_check(fields: &mut Fields) -> Result<bool, Refusal> {
     }
 }
 
-/// Consul has status 500 for these.
+/// Returns status 500, with which Consul refuses a wrong TTL or behaviour.
 fn invalid(text: String) -> Refusal {
     Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, text)
 }

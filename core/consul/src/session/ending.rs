@@ -1,6 +1,9 @@
-//! Keeps the sessions alive that end with this host, and frees the keys of all that have ended.
+//! The background work for Consul's sessions: keeps alive those that end with this host, and frees the keys that ended
+//! sessions still hold.
 //!
-//! A lease can only delete keys, so a host releases them. Every host tries, and comparisons let one succeed.
+//! A session is a record on a lease, and disappears with it. But a lease can only delete keys, and a held key has to be
+//! released, so a host must do that. Every host tries, and comparisons let one succeed. For the session's *lock-delay*,
+//! a further record then keeps others from locking the key.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -11,7 +14,7 @@ use futures_util::future::join_all;
 use tokio::time::sleep;
 
 use super::Sessions;
-use crate::kv::entry::{Holder, Side};
+use crate::kv::entry::{Holder, SideRecord};
 use crate::kv::layout::Layout;
 use crate::kv::snapshot::{Position, Snapshot};
 use crate::response::Refusal;
@@ -29,10 +32,12 @@ const FOREIGN_INTERVAL: Duration = Duration::from_secs(5);
 const CONCURRENT_CALLS: usize = 16;
 
 fn unix_ms() -> u128 {
-    (SystemTime::now().duration_since(UNIX_EPOCH)).map_or(0, |time| time.as_millis())
+    SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .map_or(0, |time| time.as_millis())
 }
 
-/// Reads the record of a lock-delay. It lasts as long as its lease, unless it states an earlier end.
+/// Returns whether the record of a lock-delay still applies. It lasts as long as its lease, unless it states an earlier end.
 pub(crate) fn is_delayed(record: &[u8]) -> bool {
     let end_ms = std::str::from_utf8(record)
         .ok()
@@ -45,8 +50,10 @@ impl Sessions {
         tokio::join!(self.renew_own(), self.release_abandoned(), self.release_foreign());
     }
 
+    /// Renews the leases of this host's sessions that have no TTL, so that they last as long as the host.
     async fn renew_own(&self) {
-        let (mut holdings, client) = (self.follower.holdings.subscribe(), self.discovery.leases());
+        let mut holdings = self.follower.holdings.subscribe();
+        let client = self.discovery.leases();
         let interval = self.discovery.settings().host_ttl / 4;
         loop {
             let leases = holdings.borrow_and_update().renewed_leases();
@@ -68,22 +75,27 @@ impl Sessions {
         }
     }
 
+    /// Frees the keys of the sessions whose end the host's watch reports.
     async fn release_abandoned(&self) {
-        let (mut holdings, mut has_failed) = (self.follower.holdings.subscribe(), false);
+        let mut holdings = self.follower.holdings.subscribe();
+        let mut has_failed = false;
         let prefix = self.layout.prefix();
         loop {
-            let mut abandoned = holdings.borrow_and_update().abandoned(&prefix).0;
+            let mut abandoned = holdings.borrow_and_update().abandoned(&prefix).of_own_prefix;
             if abandoned.is_empty() {
                 let _ = holdings.changed().await;
                 continue;
             }
+
+            // The keys of this host's sessions come first. The other hosts get a moment to do the same.
             let host = &self.discovery.settings().host;
             abandoned.retain(|(_, holder)| holder.node == *host);
             let mut outcome = self.release_all(abandoned).await;
             sleep(Duration::from_millis(rand::random_range(DEFERENCE_MS))).await;
-            let mut rest = holdings.borrow().abandoned(&prefix).0;
+            let mut rest = holdings.borrow().abandoned(&prefix).of_own_prefix;
             rest.retain(|(_, holder)| holder.node != *host);
             outcome = outcome.and(self.release_all(rest).await);
+
             if let Err(Refusal { text: error, .. }) = &outcome {
                 if !has_failed {
                     tracing::warn!(%error, "a key of an ended Consul session cannot be released; retrying");
@@ -94,16 +106,22 @@ impl Sessions {
         }
     }
 
-    /// The last host of another prefix may be gone, and this host's watch does not report its sessions.
+    /// Regularly checks the holders whose sessions are below another `--consul-prefix`. This host's watch does not report
+    /// their end, and the last host with that prefix may be gone.
     async fn release_foreign(&self) {
         loop {
             sleep(FOREIGN_INTERVAL).await;
-            let (_, foreign) = self.follower.holdings.borrow().abandoned(&self.layout.prefix());
+            let foreign = self
+                .follower
+                .holdings
+                .borrow()
+                .abandoned(&self.layout.prefix())
+                .of_other_prefixes;
             let _ = self.release_all(foreign).await;
         }
     }
 
-    /// Tries all, and returns the first failure.
+    /// Calls [`Sessions::release_if_ended`] for all keys, and returns the first failure.
     pub(super) async fn release_all(&self, held: Vec<(Bytes, Holder)>) -> Result<(), Refusal> {
         let mut outcome = Ok(());
         for chunk in held.chunks(CONCURRENT_CALLS) {
@@ -111,22 +129,20 @@ impl Sessions {
             for (name, holder) in chunk {
                 releases.push(self.release_if_ended(name, holder));
             }
-            outcome = outcome.and(
-                join_all(releases)
-                    .await
-                    .into_iter()
-                    .try_for_each(|one| one.map(drop)),
-            );
+            for released in join_all(releases).await {
+                outcome = outcome.and(released.map(drop));
+            }
         }
         outcome
     }
 
     /// Takes a key from a session, and returns true, unless the session still lives.
     pub async fn release_if_ended(&self, name: &[u8], holder: &Holder) -> Result<bool, Refusal> {
-        let (id, home) = (&holder.session, holder.prefix.as_deref().map(Layout::new));
+        let id = &holder.session;
+        let home = holder.prefix.as_deref().map(Layout::new);
         let key = home.as_ref().unwrap_or(&self.layout).session(id);
         let is_foreign = key != self.layout.session(id);
-        super::asked(async {
+        super::await_host_call(async {
             let record = RangeRequest {
                 key,
                 ..RangeRequest::default()
@@ -138,6 +154,7 @@ impl Sessions {
                 Err(error) if error.kind == ErrorKind::Denied && is_foreign => return Ok(false),
                 Err(error) => return Err(error),
             }
+
             let mut may_delete = true;
             loop {
                 match self.release(name, id, may_delete).await {
@@ -151,10 +168,15 @@ impl Sessions {
         .await
     }
 
+    /// Makes one attempt to take a key from the session `id`. It fails with `Conflict` if the key changes meanwhile.
     async fn release(&self, name: &[u8], id: &str, may_delete: bool) -> Result<(), Error> {
         let client = self.discovery.client();
-        let (key, side_key) = (self.layout.key(name), self.layout.side(name));
-        let (mut stored, mut at) = (Vec::new(), Position::default());
+        let key = self.layout.key(name);
+        let side_key = self.layout.side(name);
+
+        // Read the key and its side record at one revision.
+        let mut stored = Vec::new();
+        let mut at = Position::default();
         for key in [key.clone(), side_key.clone()] {
             let request = RangeRequest {
                 key,
@@ -166,15 +188,18 @@ impl Sessions {
             stored.extend(response.kvs);
         }
         let snapshot = Snapshot::new(&self.layout, at, stored);
+
+        // Another host may have released it already.
         let Some(record) = snapshot.sides.get(name) else {
             return Ok(());
         };
-        let Some(holder) = Side::decode(&record.value)
+        let Some(holder) = SideRecord::decode(&record.value)
             .holder
             .filter(|holder| holder.session == id)
         else {
             return Ok(());
         };
+
         let guarded = Txn::new()
             .comment("the Consul session that held the key has ended")
             .if_revision(&key, snapshot.mod_revision(name))
@@ -198,6 +223,7 @@ impl Sessions {
         Ok(())
     }
 
+    /// Adds the record of the holder's lock-delay to a transaction.
     async fn with_delay(&self, txn: Txn, name: &[u8], holder: &Holder) -> Result<Txn, Error> {
         let delay = Duration::from_millis(holder.lock_delay_ms).min(MAX_LOCK_DELAY);
         if delay < MIN_LOCK_DELAY {

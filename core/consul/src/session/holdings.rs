@@ -1,11 +1,13 @@
-//! The sessions and the held keys of the whole cluster, as the host's watch reports them.
+//! Which Consul sessions exist in the whole cluster, and which keys they hold, as the host's watch reports it.
+//!
+//! A key whose holder is no longer among the sessions is *abandoned*, and has to be released.
 
 use std::collections::HashMap;
 
 use bytes::Bytes;
 
 use super::definition::Definition;
-use crate::kv::entry::{Holder, Side};
+use crate::kv::entry::{Holder, SideRecord};
 use crate::kv::layout::Meaning;
 use crate::response::Refusal;
 
@@ -13,7 +15,13 @@ pub(super) const MAX_SESSIONS: usize = 10_000;
 /// The host renews a lease for each of these.
 const MAX_SESSIONS_WITHOUT_TTL: usize = 1_000;
 
-type Held = Vec<(Bytes, Holder)>;
+/// The held keys whose sessions this host does not know.
+pub(super) struct Abandoned {
+    /// Their sessions have ended.
+    pub of_own_prefix: Vec<(Bytes, Holder)>,
+    /// Their sessions are below another `--consul-prefix`, where this host does not see them. They may still live.
+    pub of_other_prefixes: Vec<(Bytes, Holder)>,
+}
 
 #[derive(Default)]
 pub(crate) struct Holdings {
@@ -30,12 +38,13 @@ impl Holdings {
             (Meaning::Session(id), Some((value, lease))) => {
                 let definition = Definition::decode(value);
                 let is_renewed = definition.ends_with_host() && definition.node == host;
-                (self.sessions).insert(Bytes::copy_from_slice(id), is_renewed.then_some(lease));
+                self.sessions
+                    .insert(Bytes::copy_from_slice(id), is_renewed.then_some(lease));
                 is_renewed
             }
             (Meaning::Session(id), None) => self.sessions.remove(*id).is_some(),
             (Meaning::Side(name), put) => {
-                let holder = put.and_then(|(value, _)| Side::decode(value).holder);
+                let holder = put.and_then(|(value, _)| SideRecord::decode(value).holder);
                 let is_abandoned = holder.as_ref().is_some_and(|holder| self.has_ended(holder));
                 match holder {
                     Some(holder) => self.holders.insert(Bytes::copy_from_slice(name), holder),
@@ -77,12 +86,16 @@ impl Holdings {
         own.map(|(name, _)| name.clone()).collect()
     }
 
-    /// Returns the names whose holder has ended, and those whose holder has another prefix and so cannot be seen.
-    pub(super) fn abandoned(&self, prefix: &str) -> (Held, Held) {
+    /// Returns the held keys without a known session, on a host with this `--consul-prefix`.
+    pub(super) fn abandoned(&self, prefix: &str) -> Abandoned {
         let ended = self.holders().filter(|(_, holder)| self.has_ended(holder));
-        ended
+        let (of_own_prefix, of_other_prefixes) = ended
             .map(|(name, holder)| (name.clone(), holder.clone()))
-            .partition(|(_, holder)| holder.prefix.as_ref().is_none_or(|own| own == prefix))
+            .partition(|(_, holder)| holder.prefix.as_ref().is_none_or(|own| own == prefix));
+        Abandoned {
+            of_own_prefix,
+            of_other_prefixes,
+        }
     }
 }
 
@@ -105,7 +118,7 @@ mod tests {
             Some(br#"{"holder":{"session":"t","prefix":"/a/"}}"#),
         );
         assert_eq!(
-            ["/", "/a/"].map(|prefix| holdings.abandoned(prefix).0.len()),
+            ["/", "/a/"].map(|prefix| holdings.abandoned(prefix).of_own_prefix.len()),
             [2, 3]
         );
         holdings.apply(&Meaning::Side(b"a"), Some((b"{}", 0)), "own");
@@ -118,7 +131,8 @@ mod tests {
             ("own", BOUND, MAX_SESSIONS_WITHOUT_TTL),
             ("other", b"{}", MAX_SESSIONS),
         ] {
-            let (mut holdings, new) = (Holdings::default(), Definition::decode(new));
+            let mut holdings = Holdings::default();
+            let new = Definition::decode(new);
             for id in 0..limit {
                 holdings.check_room(&new).unwrap();
                 holdings.apply(&Meaning::Session(&id.to_be_bytes()), Some((BOUND, 1)), host);

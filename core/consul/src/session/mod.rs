@@ -1,7 +1,8 @@
-//! The calls below `session/`.
+//! Consul's sessions, which hold locks on keys: the calls below `session/`.
 //!
-//! A session is a record with a lease. It belongs to no prefix, so the host writes it with its own rights, and applies
-//! the rule of leases to its callers: whoever uses a session must be able to write all keys that it holds.
+//! A session is a record in the store, with a lease. No client's permissions cover that record, so the host writes it with
+//! its own rights. For its callers, it applies the store's rule for leases: whoever uses a session must be able to write
+//! all keys that the session holds.
 
 pub(crate) mod definition;
 mod ending;
@@ -32,6 +33,7 @@ pub(crate) use ending::is_delayed;
 pub(crate) use holdings::Holdings;
 use holdings::MAX_SESSIONS;
 
+/// So many lists of all sessions may be read at a time.
 const MAX_LISTS: usize = 2;
 
 pub(crate) struct Sessions {
@@ -62,6 +64,7 @@ impl Sessions {
             _ => return Err(Refusal::unknown_call(&request.path)),
         };
         request.expect(method, &[])?;
+
         // The boxes keep a waiting query small.
         match call {
             "create" => Box::pin(self.create(request)).await,
@@ -80,26 +83,29 @@ impl Sessions {
     }
 
     async fn create(&self, request: &Request) -> Result<Response, Refusal> {
-        let (settings, client) = (self.discovery.settings(), self.discovery.client());
+        let settings = self.discovery.settings();
+        let client = self.discovery.client();
         let definition = Definition::parse(request.fields()?, &settings.host)?;
-        if request
+        let may_write_nothing = request
             .caller
             .writable()
             .await?
-            .is_some_and(|keys| keys.is_empty())
-        {
+            .is_some_and(|keys| keys.is_empty());
+        if may_write_nothing {
             return Err(Status::permission_denied("a session needs the permission to write some key").into());
         }
         self.follower.holdings.borrow().check_room(&definition)?;
+
         // Consul ends a session after twice its TTL, and its clients count on that.
         let ttl = definition.ttl().map(|ttl| 2 * ttl);
         let lease = match ttl.or(definition.ends_with_host().then_some(settings.host_ttl)) {
-            Some(ttl) => asked(client.lease_grant(ttl)).await?,
+            Some(ttl) => await_host_call(client.lease_grant(ttl)).await?,
             None => 0,
         };
+
         let id = new_id();
         let record = Txn::new().put_with_lease(self.layout.session(&id), definition.encode(), lease);
-        asked(client.txn(record)).await?;
+        await_host_call(client.txn(record)).await?;
         Ok(Response::json(&json!({ "ID": id })))
     }
 
@@ -108,7 +114,7 @@ impl Sessions {
         let session = self.usable(caller, id).await?.ok_or_else(unknown)?;
         if session.definition.ttl().is_some() {
             let renewal = self.discovery.leases().lease_renew(session.lease);
-            asked(renewal).await?.ok_or_else(unknown)?;
+            await_host_call(renewal).await?.ok_or_else(unknown)?;
         }
         Ok(Response::json(&[session.to_json()]))
     }
@@ -116,10 +122,11 @@ impl Sessions {
     async fn destroy(&self, caller: &dyn Caller, id: &str) -> Result<Response, Refusal> {
         if let Some(session) = self.usable(caller, id).await? {
             let client = self.discovery.client();
-            let revision = asked(client.txn(Txn::new().delete(self.layout.session(id))))
+            let revision = await_host_call(client.txn(Txn::new().delete(self.layout.session(id))))
                 .await?
                 .revision;
             let cluster_id = client.cluster_id();
+
             // The session has ended. If the rest fails, its lease expires, and the background task frees its keys.
             if self
                 .follower
@@ -133,25 +140,31 @@ impl Sessions {
                 let _ = self.release_all(held.collect()).await;
             }
             if session.lease != 0 {
-                let _ = asked(client.lease_revoke(session.lease)).await;
+                let _ = await_host_call(client.lease_revoke(session.lease)).await;
             }
         }
         Ok(Response::json(&true))
     }
 
+    /// Answers `info`, `node` and `list`.
     async fn list(&self, caller: &dyn Caller, call: &str, argument: &str) -> Result<Response, Refusal> {
         let readable = caller.readable().await?;
-        let (_turn, (at, mut sessions)) = match call {
-            "info" => {
-                let (at, session) = self.find(argument).await?;
-                (None, (at, Vec::from_iter(session)))
-            }
-            _ => (
-                Some(self.follower.turn(&self.lists).await?),
-                self.read(pair_of(&self.layout.session(""))).await?,
-            ),
+        let _turn = if call == "info" {
+            None
+        } else {
+            Some(self.follower.turn(&self.lists).await?)
         };
-        sessions.retain(|session| call != "node" || session.definition.node.eq_ignore_ascii_case(argument));
+        let (at, mut sessions) = if call == "info" {
+            let (at, session) = self.find(argument).await?;
+            (at, Vec::from_iter(session))
+        } else {
+            self.read(pair_of(&self.layout.session(""))).await?
+        };
+        if call == "node" {
+            sessions.retain(|session| session.definition.node.eq_ignore_ascii_case(argument));
+        }
+
+        // A caller sees no session that holds a key which it may not read.
         if let Some(readable) = readable {
             self.catch_up(at).await?;
             let holdings = self.follower.holdings.borrow();
@@ -161,9 +174,11 @@ impl Sessions {
             let hidden: HashSet<&str> = foreign.map(|(_, holder)| &*holder.session).collect();
             sessions.retain(|session| !readable.is_empty() && !hidden.contains(&*session.id));
         }
-        let index = match self.follower.reach(at, WATCH_LAG).await {
-            true => at.revision.min(*self.follower.sessions_index.borrow()),
-            false => at.revision,
+
+        let index = if self.follower.reach(at, WATCH_LAG).await {
+            at.revision.min(*self.follower.sessions_index.borrow())
+        } else {
+            at.revision
         };
         Ok(Response::json(&Vec::from_iter(sessions.iter().map(Session::to_json))).with_index(index))
     }
@@ -180,17 +195,18 @@ impl Sessions {
         Ok(session)
     }
 
+    /// Waits until the holdings are at least as new as a read.
     async fn catch_up(&self, at: Position) -> Result<(), Refusal> {
-        match self.follower.reach(at, PATIENCE).await {
-            true => Ok(()),
-            false => Err(no_leader(
+        if !self.follower.reach(at, PATIENCE).await {
+            return Err(no_leader(
                 "this host does not know yet which keys the sessions hold",
-            )),
+            ));
         }
+        Ok(())
     }
 
     async fn find(&self, id: &str) -> Result<(Position, Option<Session>), Refusal> {
-        // The bare prefix is no session's key.
+        // A malformed id reads the bare prefix, which is no session's key, and so still gets a revision.
         let key = self.layout.session(if is_id(id) { id } else { "" });
         let (at, mut sessions) = self.read(single(key)).await?;
         Ok((at, sessions.pop()))
@@ -203,7 +219,7 @@ impl Sessions {
             limit: 2 * MAX_SESSIONS as i64,
             ..RangeRequest::default()
         };
-        let response = asked(self.discovery.leases().range_as_is(request)).await?;
+        let response = await_host_call(self.discovery.leases().range_as_is(request)).await?;
         let prefix = self.layout.session("");
         let sessions = response.kvs.iter().filter_map(|record| {
             let id = std::str::from_utf8(record.key.strip_prefix(&*prefix)?).ok();
@@ -218,8 +234,8 @@ impl Sessions {
     }
 }
 
-/// Awaits a call with the host's own rights.
-async fn asked<T>(call: impl Future<Output = Result<T, Error>>) -> Result<T, Refusal> {
+/// Awaits a call that has the host's own rights, and turns its failure into Consul's.
+async fn await_host_call<T>(call: impl Future<Output = Result<T, Error>>) -> Result<T, Refusal> {
     let outcome = timeout(PATIENCE, call)
         .await
         .map_err(|_| no_leader(NO_RESPONSE))?;
