@@ -1,4 +1,4 @@
-//! The call for administration.
+//! The C library's one function for administration, which reaches any method of the server with JSON.
 
 use std::ffi::{c_char, c_void};
 

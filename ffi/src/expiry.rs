@@ -1,4 +1,4 @@
-//! Keys that expire.
+//! The C library's functions for keys that the store deletes after a time.
 
 use std::ffi::{c_char, c_void};
 use std::time::Duration;
@@ -27,10 +27,8 @@ pub unsafe extern "C" fn cfgstore_put_expiring(
 ) -> cfgstore_status_t {
     writing(error, || {
         let store = &handle(store, "store")?.store;
-        let (key, value) = (
-            key_argument(key, key_length)?,
-            value_argument(value, value_length)?,
-        );
+        let key = key_argument(key, key_length)?;
+        let value = value_argument(value, value_length)?;
         let options = PutOptions {
             if_revision: condition(if_revision)?,
             ttl: Some(ttl_argument(ttl_ms)?),
@@ -57,10 +55,8 @@ pub unsafe extern "C" fn cfgstore_expire(
     writing(error, || {
         let store = &handle(store, "store")?.store;
         let key = key_argument(key, key_length)?;
-        set(
-            revision,
-            store.expire(key, ttl_argument(ttl_ms)?, condition(if_revision)?)?,
-        );
+        let written_at = store.expire(key, ttl_argument(ttl_ms)?, condition(if_revision)?)?;
+        set(revision, written_at);
         Ok(())
     })
 }

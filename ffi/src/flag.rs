@@ -1,4 +1,4 @@
-//! Feature flags.
+//! The C library's functions that evaluate feature flags. A flag that cannot be evaluated gives the caller's fallback.
 
 use std::ffi::c_char;
 
@@ -30,7 +30,8 @@ pub unsafe extern "C" fn cfgstore_flag(
     let is_true = |outcome: Outcome| outcome.variant.map_or(fallback, |variant| variant.json == "true");
     unfailing(fallback, || {
         let flag = || {
-            let (store, name) = (&handle(store, "store")?.store, key_argument(name, name_length)?);
+            let store = &handle(store, "store")?.store;
+            let name = key_argument(name, name_length)?;
             evaluate(store, name, Kind::Bool, (context, context_length), is_true)
         };
         flag().unwrap_or(fallback)
@@ -55,7 +56,8 @@ pub unsafe extern "C" fn cfgstore_flag_details(
 ) -> cfgstore_status_t {
     reading(error, || {
         let result = out(result, "result")?;
-        let (store, name) = (&handle(store, "store")?.store, key_argument(name, name_length)?);
+        let store = &handle(store, "store")?.store;
+        let name = key_argument(name, name_length)?;
         let fallback = value_argument(fallback.cast(), fallback_length)?;
         let fallback =
             json::parse(&fallback).ok_or_else(|| invalid("fallback is not JSON; pass false or null"))?;
@@ -72,6 +74,8 @@ pub unsafe extern "C" fn cfgstore_flag_details(
     })
 }
 
+/// Evaluates a flag, and passes the outcome to `convert`. Only an invalid pointer is an error: any other failure is part of
+/// the outcome.
 fn evaluate<T>(
     store: &Store,
     name: &[u8],
@@ -88,10 +92,9 @@ fn evaluate<T>(
     let guard = store
         .read()
         .map_err(|error| Fault::new(Code::General, error.message));
-    Ok(
-        match (guard.and_then(|guard| store.flag(&guard, name)), context) {
-            (Ok(flag), Ok(context)) => convert(flag.evaluate(wanted, &context, cfgstore_os::now_unix_ms)),
-            (Err(fault), _) | (_, Err(fault)) => convert(fault.into()),
-        },
-    )
+    let flag = guard.and_then(|guard| store.flag(&guard, name));
+    Ok(match (flag, context) {
+        (Ok(flag), Ok(context)) => convert(flag.evaluate(wanted, &context, cfgstore_os::now_unix_ms)),
+        (Err(fault), _) | (_, Err(fault)) => convert(fault.into()),
+    })
 }

@@ -1,4 +1,4 @@
-//! The results of look-ups.
+//! The list of a service's instances that the C library's look-ups return, and the functions that read and free it.
 
 use std::ffi::c_char;
 use std::ptr;

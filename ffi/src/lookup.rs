@@ -1,4 +1,4 @@
-//! Look-ups and watches of services.
+//! The C library's functions for service discovery that find, pick and watch the instances of a service.
 
 use std::ffi::{c_char, c_int};
 use std::os::fd::AsRawFd;
@@ -17,7 +17,7 @@ use crate::status::cfgstore_status_t;
 use crate::store::cfgstore_t;
 use crate::watch::timeout_error;
 
-/// No instance has more.
+/// No instance has more tags.
 const MAX_TAGS: usize = 64;
 
 /// The options of a look-up. Initialize it with CFGSTORE_LOOKUP_INIT, or pass NULL for the defaults.
@@ -45,6 +45,7 @@ pub struct cfgstore_service_watch_t {
     watch: Mutex<ServiceWatch>,
 }
 
+/// Builds the query from the caller's name and options.
 fn query(name: *const c_char, name_length: usize, options: *const cfgstore_lookup_t) -> Result<Query> {
     let owned = |pointer, length, what| text(pointer, length, MAX_KEY_BYTES, what).map(str::to_owned);
     let mut query = Query {
@@ -58,7 +59,8 @@ fn query(name: *const c_char, name_length: usize, options: *const cfgstore_looku
             }
         }
         query.datacenter = owned(options.datacenter, options.datacenter_length, "datacenter")?;
-        (query.fallback, query.all) = (options.fallback != 0, options.all != 0);
+        query.fallback = options.fallback != 0;
+        query.all = options.all != 0;
     }
     Ok(query)
 }
@@ -148,9 +150,8 @@ pub unsafe extern "C" fn cfgstore_service_watch_next(
         let result = out(instances, "instances")?;
         let mut watch = handle(watch, "watch")?.watch.lock().ignore_poison();
         let next = watch.next(milliseconds(timeout_ms))?;
-        result.give(cfgstore_instances_t::of(
-            &next.ok_or_else(|| timeout_error(timeout_ms))?,
-        ));
+        let found = next.ok_or_else(|| timeout_error(timeout_ms))?;
+        result.give(cfgstore_instances_t::of(&found));
         Ok(())
     })
 }

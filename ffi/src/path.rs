@@ -1,4 +1,5 @@
-//! Values inside documents, and keys as one document.
+//! The C library's functions that read and write a field inside a key's JSON document, and that read all keys with a
+//! prefix as one document.
 
 use std::ffi::{c_char, c_void};
 
@@ -91,10 +92,8 @@ pub unsafe extern "C" fn cfgstore_set(
 ) -> cfgstore_status_t {
     writing(error, || {
         let store = &handle(store, "store")?.store;
-        let (name, json) = (
-            key_argument(name, name_length)?,
-            value_argument(json, json_length)?,
-        );
+        let name = key_argument(name, name_length)?;
+        let json = value_argument(json, json_length)?;
         set(revision, store.set(name, json, &path_options(if_revision)?)?);
         Ok(())
     })

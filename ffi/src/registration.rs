@@ -1,4 +1,4 @@
-//! The instances of this host.
+//! The C library's functions for service discovery that register this host's instances and report on their health.
 
 use std::ffi::{c_char, c_void};
 
@@ -11,6 +11,7 @@ use crate::instances::cfgstore_instances_t;
 use crate::status::cfgstore_status_t;
 use crate::store::{cfgstore_t, value_argument};
 
+/// Makes a call that changes an instance, and tells the caller whether the change has not reached the store yet.
 fn change(
     store: *const cfgstore_t,
     is_pending: *mut bool,

@@ -1,4 +1,5 @@
-//! Shared work.
+//! The C library's functions for shared work: workers divide a fixed number of parts among themselves, and hold a lock for
+//! each part that they own.
 
 use std::collections::BTreeMap;
 use std::ffi::c_char;
@@ -91,6 +92,7 @@ pub unsafe extern "C" fn cfgstore_share_rebalance(
             let message = "another call is rebalancing this worker; wait until it returns";
             return Err(invalid(message));
         }
+
         let parts = handle
             .worker
             .held

@@ -1,4 +1,4 @@
-//! Reads of a string, a number or a boolean, for programs without a JSON library.
+//! The C library's reads of a string, a number or a boolean, for programs without a JSON library.
 
 use std::ffi::c_char;
 
@@ -92,7 +92,7 @@ pub unsafe extern "C" fn cfgstore_get_bool(
     read_scalar(store, (name, name_length), value, error, "a boolean")
 }
 
-/// Rust parses each of the three types from every JSON value of that type, and from no other.
+/// Reads an integer, a float or a boolean. `FromStr` of each accepts every JSON value of that type, and no other.
 fn read_scalar<T: Copy + std::str::FromStr>(
     store: *const cfgstore_t,
     (name, name_length): (*const c_char, usize),
@@ -132,7 +132,7 @@ fn read<T>(
     convert(value).ok_or_else(|| wrong_type(name, value, wanted))
 }
 
-/// The message never quotes the value.
+/// Returns the error for a value of another type. Its message never quotes the value, which may be a secret.
 fn wrong_type(name: &[u8], value: &[u8], wanted: &str) -> Error {
     if is_managed(value) {
         return Error::managed_secret(name);

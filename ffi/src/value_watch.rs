@@ -1,4 +1,4 @@
-//! Watches of one value.
+//! The C library's functions that watch one value. They wrap [`ValueWatch`], which does the work.
 
 use std::ffi::{c_char, c_int};
 use std::time::{Duration, Instant};

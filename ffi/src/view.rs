@@ -1,4 +1,4 @@
-//! Read-only views of one revision.
+//! The C library's views, whose reads all see one revision, and return pointers to values without copying them.
 
 use std::collections::HashMap;
 use std::ffi::c_char;
@@ -90,6 +90,7 @@ pub unsafe extern "C" fn cfgstore_view_get(
     get_otherwise(view, name, name_length, value, value_length, error)
 }
 
+/// The general case of [`cfgstore_view_get`]: paths, values that need a copy, and all failures.
 #[inline(never)]
 fn get_otherwise(
     view: *const cfgstore_view_t,
@@ -107,7 +108,8 @@ fn get_otherwise(
                 "value or value_length is NULL; pass the addresses that receive the result",
             ));
         }
-        let (view, name) = (readable(view)?, key_argument(name, name_length)?);
+        let view = readable(view)?;
+        let name = key_argument(name, name_length)?;
         let found = view.find(name)?.ok_or_else(|| not_found(name, error))?;
         set(value, found.cast());
         set(value_length, found.len());
@@ -121,11 +123,10 @@ impl cfgstore_view_t {
         if let Some(Some(entry)) = self.store.try_get(&self.guard, name) {
             return Ok(Some(entry.value));
         }
-        if let Some(value) = self
-            .paths
-            .try_lock()
-            .ok()
-            .and_then(|paths| paths.get(name).copied())
+
+        // A path is searched only once.
+        if let Ok(paths) = self.paths.try_lock()
+            && let Some(&value) = paths.get(name)
         {
             return Ok(Some(value));
         }
@@ -136,6 +137,8 @@ impl cfgstore_view_t {
             }
             return Ok(value);
         }
+
+        // The value is not in the snapshot as it is read, so the view keeps a copy.
         if let Some(copy) = self.copies.lock().ignore_poison().get(name) {
             return Ok(Some(&copy[..]));
         }
@@ -163,12 +166,10 @@ pub unsafe extern "C" fn cfgstore_view_range(
 ) -> cfgstore_status_t {
     reading(error, || {
         let result = out(result, "result")?;
-        let (view, prefix) = (readable(view)?, prefix_argument(prefix, prefix_length)?);
-        result.give(cfgstore_result_t::of_range(view.store.range(
-            &view.guard,
-            prefix,
-            limit,
-        )?));
+        let view = readable(view)?;
+        let prefix = prefix_argument(prefix, prefix_length)?;
+        let range = view.store.range(&view.guard, prefix, limit)?;
+        result.give(cfgstore_result_t::of_range(range));
         Ok(())
     })
 }
@@ -184,7 +185,8 @@ pub unsafe extern "C" fn cfgstore_view_tree(
 ) -> cfgstore_status_t {
     reading(error, || {
         let result = out(result, "result")?;
-        let (view, prefix) = (readable(view)?, prefix_argument(prefix, prefix_length)?);
+        let view = readable(view)?;
+        let prefix = prefix_argument(prefix, prefix_length)?;
         result.give(tree(&view.store, &view.guard, prefix)?);
         Ok(())
     })

@@ -1,6 +1,7 @@
-//! Keeps a lock's holder at the end of an error's message buffer, behind the message's NUL.
+//! Stores who holds a lock inside the error that a C caller gets when the lock is refused.
 //!
-//! The error's struct cannot grow, and it can hold no pointer, because callers copy it and never free it.
+//! The error's struct is released and cannot grow. It can hold no pointer either, because callers copy it and never free
+//! it. So the holder's fields are packed into the end of the message's buffer, behind the message's NUL.
 
 use std::ffi::c_char;
 use std::ops::Range;
@@ -11,6 +12,7 @@ use super::{CFGSTORE_MESSAGE_BYTES, c_message, cfgstore_lock_holder_t};
 
 type Buffer = [c_char; CFGSTORE_MESSAGE_BYTES];
 
+// The fields are laid out backwards from the end of the buffer.
 const CLIENT: Range<usize> = before(CFGSTORE_MESSAGE_BYTES, LockHolder::MAX_CLIENT_BYTES);
 const HOST: Range<usize> = before(CLIENT.start, LockHolder::MAX_HOST_BYTES);
 const SINCE: Range<usize> = before(HOST.start, size_of::<i64>());
