@@ -1,5 +1,5 @@
-//! The asyncio form of the calls that wait. Most of it is in `aio.py`, which is compiled into this module so that
-//! the module remains one file.
+//! The asyncio form of the Python module's calls that wait. Such a call runs on another thread, which its coroutine can
+//! cancel. Most of this is in `aio.py`, which is compiled into the module so that the module remains one file.
 
 use std::cell::RefCell;
 use std::ffi::CString;
@@ -15,7 +15,7 @@ use crate::pitfalls::check_awaited_lock;
 use crate::value_watch::PollSteps;
 
 thread_local! {
-    /// Set if this thread runs a call for a coroutine.
+    /// If this thread runs a call for a coroutine, the flag with which that coroutine cancels it.
     static CANCELED: RefCell<Option<Arc<AtomicBool>>> = const { RefCell::new(None) };
 }
 

@@ -1,4 +1,4 @@
-//! The `Entry` class.
+//! The Python class `Entry`, which `entry()` returns: one key with its value and revisions.
 
 use cfgstore_client::KeyValue;
 use pyo3::prelude::*;

@@ -1,9 +1,9 @@
-//! Cheap calls of the methods that read one key.
+//! A faster way into the Python methods that read one key: `get()`, `get_bytes()`, `has()` and the typed reads.
 //!
 //! In the stable ABI of Python 3.9, PyO3 receives arguments in a new tuple and a new dict, and copies the name of
-//! each keyword. That costs as much as the read. Python 3.9 already has the calling convention that avoids it, and
-//! 3.10 added it unchanged to the stable ABI. The usual forms of a call use it here. All others, including the
-//! wrong ones, go to the method that PyO3 generated.
+//! each keyword. That costs as much as the read. Python 3.9 already has the calling convention that avoids it
+//! (`METH_FASTCALL`), and 3.10 added it unchanged to the stable ABI. So this file replaces those methods with its own,
+//! which handle the usual forms of a call. All others, including the wrong ones, go to the method that PyO3 generated.
 
 use std::ffi::{CStr, CString, c_int};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -19,19 +19,20 @@ use crate::client::Client;
 use crate::exit::protect_thread;
 use crate::memo::{Read, Remembered};
 use crate::reader::{Reader, View};
-use crate::typed::Kind;
+use crate::typed::ValueType;
 
 const METH_FASTCALL: c_int = 0x80;
 
 type Object = *mut ffi::PyObject;
-type Entry = unsafe extern "C" fn(Object, *const Object, ffi::Py_ssize_t, Object) -> Object;
+type FastMethod = unsafe extern "C" fn(Object, *const Object, ffi::Py_ssize_t, Object) -> Object;
 
+// Each method is identified by its index in `METHODS`.
 const GET: usize = 0;
 const GET_BYTES: usize = 1;
 const HAS: usize = 2;
-/// The typed reads follow, in the order of [`Kind::ALL`].
+/// The typed reads follow, in the order of [`ValueType::ALL`].
 const FIRST_TYPED: usize = 3;
-const METHODS: [(&CStr, Entry); 9] = [
+const METHODS: [(&CStr, FastMethod); 9] = [
     (c"get", enter::<GET>),
     (c"get_bytes", enter::<GET_BYTES>),
     (c"has", enter::<HAS>),
@@ -49,22 +50,21 @@ static GENERATED: [PyOnceLock<Py<PyAny>>; METHODS.len()] = [const { PyOnceLock::
 /// Overrides the methods of `Reader` in its subclasses, and keeps their signatures and documentation. The
 /// interpreter specializes a call only if the method belongs to the exact class of its receiver.
 pub(crate) fn install(py: Python<'_>) -> PyResult<()> {
-    for ((c_name, entry), slot) in METHODS.into_iter().zip(&GENERATED) {
+    for ((c_name, fast_method), slot) in METHODS.into_iter().zip(&GENERATED) {
         let name = c_name.to_string_lossy();
         let generated = py.get_type::<Reader>().getattr(&*name)?;
-        let (signature, doc) = (
-            generated.getattr("__text_signature__")?,
-            generated.getattr("__doc__")?,
-        );
+        let signature = generated.getattr("__text_signature__")?;
+        let doc = generated.getattr("__doc__")?;
         if slot.set(py, generated.unbind()).is_err() {
             // The module was imported before.
             continue;
         }
+
         let definition = Box::into_raw(Box::new(ffi::PyMethodDef {
             ml_name: c_name.as_ptr(),
             ml_meth: ffi::PyMethodDefPointer {
                 // SAFETY: the interpreter calls it by the convention that the flags name.
-                PyCFunction: unsafe { std::mem::transmute::<Entry, ffi::PyCFunction>(entry) },
+                PyCFunction: unsafe { std::mem::transmute::<FastMethod, ffi::PyCFunction>(fast_method) },
             },
             ml_flags: METH_FASTCALL | ffi::METH_KEYWORDS,
             ml_doc: CString::new(format!("{name}{signature}\n--\n\n{doc}"))?.into_raw(),
@@ -111,11 +111,14 @@ impl<'a, 'py> Arguments<'a, 'py> {
         let Some(names) = self.keywords else {
             return Some(false);
         };
-        let is_frozen = names.len() == 1 && names.get_borrowed_item(0).ok()?.is(intern!(self.py, "frozen"));
-        is_frozen.then(|| Some(self.at(self.positional).cast::<PyBool>().ok()?.is_true()))?
+        if names.len() != 1 || !names.get_borrowed_item(0).ok()?.is(intern!(self.py, "frozen")) {
+            return None;
+        }
+        Some(self.at(self.positional).cast::<PyBool>().ok()?.is_true())
     }
 }
 
+/// Makes the read if the call has one of the usual forms, and otherwise calls PyO3's method.
 #[inline(always)]
 fn dispatch<'py>(
     method: usize,
@@ -129,15 +132,17 @@ fn dispatch<'py>(
         (HAS, 1, _) if is_plain => Ok(PyBool::new(given.py, client.get().has(&given.at(0), false)?)
             .to_owned()
             .into_any()),
-        (FIRST_TYPED.., 1 | 2, _) if is_plain => {
-            (client.get()).typed(Kind::ALL[method - FIRST_TYPED], &given.at(0), given.default())
-        }
+        (FIRST_TYPED.., 1 | 2, _) if is_plain => client.get().typed(
+            ValueType::ALL[method - FIRST_TYPED],
+            &given.at(0),
+            given.default(),
+        ),
         _ => call_generated(method, client, given),
     }
 }
 
-/// Returns the result of a call without keywords if the memo has it. This runs no Python code and drops no `Py`,
-/// so PyO3 need not be told that the thread has the GIL.
+/// Returns the result of a call without keywords if the memo of recent reads has it. This runs no Python code and drops
+/// no `Py`, so PyO3 need not be told that the thread has the GIL.
 #[inline(always)]
 fn remembered<'py>(method: usize, reader: &Reader, given: &Arguments<'_, 'py>) -> Option<Bound<'py, PyAny>> {
     if method == GET_BYTES
@@ -159,7 +164,7 @@ fn remembered<'py>(method: usize, reader: &Reader, given: &Arguments<'_, 'py>) -
         ),
         (_, Remembered::Absent) => (given.positional == 2).then(|| given.at(1).to_owned()),
         (GET, Remembered::Value(value)) => Some(value),
-        (_, Remembered::Value(value)) => Kind::ALL[method - FIRST_TYPED].has(&value).then_some(value),
+        (_, Remembered::Value(value)) => ValueType::ALL[method - FIRST_TYPED].has(&value).then_some(value),
     }
 }
 
@@ -183,6 +188,7 @@ fn call_generated<'py>(
         .call(PyTuple::new(py, positional)?, Some(&keywords))
 }
 
+/// What the interpreter calls.
 unsafe extern "C" fn enter<const METHOD: usize>(
     client: Object,
     values: *const Object,
@@ -211,6 +217,7 @@ unsafe extern "C" fn enter<const METHOD: usize>(
     }
 }
 
+/// Runs [`dispatch`] with PyO3's usual guards, and turns an error or a panic into Python's exception.
 #[inline(never)]
 fn attached<'py, const METHOD: usize>(client: &Bound<'py, Reader>, given: &Arguments<'_, 'py>) -> Object {
     let call = |py: Python<'_>| {

@@ -1,4 +1,7 @@
-//! The waiting and closing that all kinds of watch share.
+//! The waiting and closing that the Python module's watches share.
+//!
+//! A [`Feed`] takes what has arrived without blocking, and otherwise waits for the watch's descriptor. Another thread can
+//! close the watch at any time, which ends that wait.
 
 use std::os::fd::{AsFd, AsRawFd};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -47,6 +50,7 @@ impl<S: Source> Feed<S> {
         }
     }
 
+    /// Runs `step` on the watch, or raises if that is closed.
     fn step<T>(&self, py: Python<'_>, step: impl FnOnce(&mut S) -> Result<T>) -> PyResult<T> {
         let done = {
             let mut open = self.open.lock().ignore_poison();
@@ -56,6 +60,7 @@ impl<S: Source> Feed<S> {
             .into_python(py)
     }
 
+    /// Returns the next item, or `None` after the timeout.
     pub fn wait(&self, py: Python<'_>, timeout: Option<Duration>) -> PyResult<Option<S::Item>> {
         let deadline = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
         loop {

@@ -1,4 +1,5 @@
-//! Feature flags: Python's values as a context, and the `FlagDetails` class.
+//! Evaluates feature flags for Python. [`FlagDetails`] is the result, and [`Attribute`] lets a flag's rules read the context
+//! that the program has passed, without converting it first.
 
 use cfgstore_local::flags::{Code, Context, Fault, Kind, MAX_CONTEXT_BYTES, Outcome, Shape};
 use pyo3::exceptions::PyException;
@@ -35,10 +36,8 @@ pub(crate) struct FlagDetails {
 #[pymethods]
 impl FlagDetails {
     fn __repr__(&self, py: Python<'_>) -> PyResult<String> {
-        let (value, why) = (
-            self.value.bind(py).repr()?,
-            self.message.as_deref().unwrap_or(self.reason),
-        );
+        let value = self.value.bind(py).repr()?;
+        let why = self.message.as_deref().unwrap_or(self.reason);
         Ok(format!("<cfgstore.FlagDetails {value}: {why}>"))
     }
 }
@@ -51,31 +50,28 @@ impl FlagDetails {
         context: Option<Bound<'_, PyAny>>,
     ) -> PyResult<FlagDetails> {
         protect_thread();
-        let (py, name) = (name.py(), borrow_key(name)?);
+        let py = name.py();
+        let name = borrow_key(name)?;
         let default = match default {
             Fallback::Value(default) => default.into_bound(py),
             Fallback::Raise => PyBool::new(py, false).to_owned().into_any(),
         };
+
         let flag = match handle.flag(py, &name) {
-            // KeyboardInterrupt and the like must pass.
+            // A failed read becomes the flag's fault. KeyboardInterrupt and the like must pass.
             Err(error) if error.is_instance_of::<PyException>(py) => {
                 Err(Fault::new(Code::General, error.value(py).to_string()))
             }
             found => found?,
         };
-        let wanted = match Attribute(default.clone()).plain_shape() {
-            _ if default.is_instance_of::<PyString>() => Kind::Text,
-            Shape::Null => Kind::Null,
-            Shape::Bool(_) => Kind::Bool,
-            Shape::Int(_) => Kind::Int,
-            Shape::Float(_) => Kind::Float,
-            _ => Kind::Structure,
-        };
+
+        let wanted = kind_of(&default);
         let context = Attribute(context.unwrap_or_else(|| py.None().into_bound(py)));
         let outcome = match &flag {
             Ok(flag) => flag.evaluate(wanted, context, cfgstore_os::now_unix_ms),
             Err(fault) => Outcome::from(fault.clone()),
         };
+
         let value = match outcome
             .variant
             .map(|variant| (variant.kind, variant.json.as_str()))
@@ -97,6 +93,20 @@ impl FlagDetails {
     }
 }
 
+/// Returns the type that a flag must have to stand in for this default.
+fn kind_of(default: &Bound<'_, PyAny>) -> Kind {
+    match Attribute(default.clone()).plain_shape() {
+        // A string that is too long for a context has no shape.
+        _ if default.is_instance_of::<PyString>() => Kind::Text,
+        Shape::Null => Kind::Null,
+        Shape::Bool(_) => Kind::Bool,
+        Shape::Int(_) => Kind::Int,
+        Shape::Float(_) => Kind::Float,
+        _ => Kind::Structure,
+    }
+}
+
+/// A flag's context, or a value inside it.
 struct Attribute<'py>(Bound<'py, PyAny>);
 
 impl<'py> Attribute<'py> {
@@ -104,35 +114,46 @@ impl<'py> Attribute<'py> {
         self.0.is_instance_of::<PyList>() || self.0.is_instance_of::<PyTuple>()
     }
 
-    /// Returns the value of an enum, or the string of a UUID. Every object has a `str()`, so that proves nothing.
+    /// Returns the value of an enum, or the string of a UUID. Other objects are not converted, because every object has a
+    /// `str()`, whether or not that identifies it.
     #[cold]
     fn converted(&self) -> Option<Bound<'py, PyAny>> {
         static ENUM: PyOnceLock<Py<PyType>> = PyOnceLock::new();
         static UUID: PyOnceLock<Py<PyType>> = PyOnceLock::new();
-        let (value, py) = (&self.0, self.0.py());
+        let value = &self.0;
+        let py = value.py();
         if value.is_instance(ENUM.import(py, "enum", "Enum").ok()?).ok()? {
             return value.getattr("value").ok();
         }
         let is_uuid = value.is_instance(UUID.import(py, "uuid", "UUID").ok()?).ok()?;
-        is_uuid.then(|| value.str().ok().map(Bound::into_any))?
+        if !is_uuid {
+            return None;
+        }
+        value.str().ok().map(Bound::into_any)
     }
 
+    /// Returns the shape of a value of one of Python's built-in types, and otherwise [`Shape::Other`].
     fn plain_shape(&self) -> Shape<'static, impl Iterator<Item = Self> + use<'py>> {
         let value = &self.0;
         let shape = if let Ok(text) = value.cast::<PyString>() {
             let is_short = value.len().is_ok_and(|length| length <= MAX_CONTEXT_BYTES);
-            let text = is_short.then(|| text.to_cow().ok()).flatten();
+            let text = if is_short { text.to_cow().ok() } else { None };
             text.map(|text| Shape::Text(text.into_owned().into_bytes().into()))
         } else if let Ok(flag) = value.cast::<PyBool>() {
             Some(Shape::Bool(flag.is_true()))
         } else if value.is_instance_of::<PyInt>() {
-            (value.extract().map(Shape::Int))
+            value
+                .extract()
+                .map(Shape::Int)
                 .or_else(|_| value.extract().map(Shape::Float))
                 .ok()
         } else if let Ok(number) = value.cast::<PyFloat>() {
             Some(Shape::Float(number.value()))
         } else if self.is_list() || value.is_instance_of::<PySet>() || value.is_instance_of::<PyFrozenSet>() {
-            (value.try_iter().ok()).map(|items| Shape::List(items.map_while(Result::ok).map(Attribute)))
+            value
+                .try_iter()
+                .ok()
+                .map(|items| Shape::List(items.map_while(Result::ok).map(Attribute)))
         } else if value.is_none() {
             Some(Shape::Null)
         } else {

@@ -1,4 +1,4 @@
-//! Waits that let other greenlets run.
+//! Lets other greenlets run while a call of the Python module waits, in programs that use gevent.
 //!
 //! Under gevent, a call runs on a thread of its own, while its greenlet waits for a pipe in the patched `select`
 //! module. gevent's thread pool would not do: once all its threads wait for a lock, the holder cannot release it.
@@ -28,10 +28,12 @@ thread_local! {
     static WAITER: RefCell<Weak<()>> = const { RefCell::new(Weak::new()) };
 }
 
+/// What a greenlet shares with the thread that runs its call.
 struct Call<T> {
     outcome: Mutex<Option<std::thread::Result<Result<T>>>>,
-    /// Readable once there is an outcome. The thread keeps both ends open, so its write cannot fail.
-    done: (PipeReader, PipeWriter),
+    /// Readable once there is an outcome. The thread keeps both ends of the pipe open, so its write cannot fail.
+    done_reader: PipeReader,
+    done_writer: PipeWriter,
 }
 
 /// Returns whether gevent has patched `select`, and the current greenlet may yield.
@@ -64,9 +66,10 @@ pub(crate) fn yielding<T: Send + 'static>(
         Ok(shared) => shared,
         Err(error) => return Ok(Err(error)),
     };
+
     let process = std::process::id();
     loop {
-        let waited = wait_readable(py, &[shared.done.0.as_raw_fd()], CHECK_FORK_EVERY);
+        let waited = wait_readable(py, &[shared.done_reader.as_raw_fd()], CHECK_FORK_EVERY);
         if std::process::id() != process {
             // The outcome and the descriptors belong to the parent, which continues the call.
             std::mem::forget(shared);
@@ -78,6 +81,7 @@ pub(crate) fn yielding<T: Send + 'static>(
                 })
             });
         }
+
         waited?;
         if let Some(outcome) = shared.outcome.lock().ignore_poison().take() {
             return Ok(outcome.unwrap_or_else(|panic| resume_unwind(panic)));
@@ -85,23 +89,29 @@ pub(crate) fn yielding<T: Send + 'static>(
     }
 }
 
+/// Starts `call` on a new thread. It is canceled once `waiter` is dead.
 fn start<T: Send + 'static>(
     call: impl FnOnce() -> Result<T> + Send + 'static,
     waiter: Weak<()>,
 ) -> Result<Arc<Call<T>>> {
-    let done = io::pipe().map_err(|error| {
+    let (done_reader, done_writer) = io::pipe().map_err(|error| {
         let message = format!("cannot set up a call: {error}; check the limit on open files");
         Error::new(ErrorKind::Exhausted, message)
     })?;
+
     let outcome = Mutex::new(None);
-    let shared = Arc::new(Call { outcome, done });
-    let theirs = shared.clone();
+    let shared = Arc::new(Call {
+        outcome,
+        done_reader,
+        done_writer,
+    });
+    let of_thread = shared.clone();
     spawn_thread("cfgstore-call", move || {
         WAITER.set(waiter);
         let is_awaited = || WAITER.with_borrow(|waiter| waiter.strong_count() > 0);
         let outcome = catch_unwind(AssertUnwindSafe(|| interruptible(is_awaited, call)));
-        *theirs.outcome.lock().ignore_poison() = Some(outcome);
-        let _ = (&theirs.done.1).write(&[0]);
+        *of_thread.outcome.lock().ignore_poison() = Some(outcome);
+        let _ = (&of_thread.done_writer).write(&[0]);
     })?;
     Ok(shared)
 }

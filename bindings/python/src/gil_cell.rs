@@ -1,4 +1,4 @@
-//! Data that the GIL protects.
+//! A cell for data that Python's global interpreter lock (GIL) protects, so that reads need no mutex of their own.
 
 use std::cell::{RefCell, RefMut};
 

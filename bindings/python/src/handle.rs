@@ -1,7 +1,8 @@
-//! The store behind a client or a view, and the ways to call it.
+//! The store behind a Python client or view, and the ways to call it.
 //!
-//! A read of a value tries three steps: the memo, which costs one look-up in a dict; the cache of decoded values;
-//! and the store. The GIL is released only if the read has to block.
+//! A read of a value tries three steps: the memo of recent reads, which costs one look-up in a dict; the cache of decoded
+//! values; and the store. The first two are valid for one *serial*, the number of a state of the store. The GIL is
+//! released only if the read has to block.
 
 use std::sync::Arc;
 
@@ -20,19 +21,27 @@ use crate::wait::{waiting, waiting_untraced, without_gil};
 
 pub(crate) struct Handle {
     /// `None` once it is closed.
-    open: GilCell<Option<Open>>,
+    open: GilCell<Option<OpenHandle>>,
     /// Shared with the client's views and pinned clients.
     cache: Arc<Cache>,
 }
 
-struct Open {
+struct OpenHandle {
     /// The memo of the last read that missed it.
     memo: Option<Arc<Memo>>,
-    source: DetachOnDrop<(Store, Revision)>,
+    source: DetachOnDrop<Source>,
 }
 
+struct Source {
+    store: Store,
+    revision: Revision,
+}
+
+/// Which revision reads see.
 enum Revision {
+    /// A client follows its store.
     Following(Cursor),
+    /// A view stays at one revision.
     Fixed(ReadGuard),
 }
 
@@ -51,9 +60,9 @@ impl Handle {
             || Revision::Following(Cursor::new(store.clone())),
             Revision::Fixed,
         );
-        let open = Open {
+        let open = OpenHandle {
             memo: None,
-            source: DetachOnDrop::new((store, revision)),
+            source: DetachOnDrop::new(Source { store, revision }),
         };
         Handle {
             open: GilCell::new(Some(open)),
@@ -62,14 +71,19 @@ impl Handle {
     }
 
     pub fn close(&self, py: Python<'_>) {
+        // The store is dropped only after the borrow has ended, because that releases the GIL.
         let open = self.open.borrow_mut(py).take();
         drop(open);
     }
 
-    /// `step` must not block or run Python code.
+    /// Runs `step`, which must not block or run Python code. Raises if the handle is closed.
     #[inline]
     fn with<T>(&self, py: Python<'_>, step: impl FnOnce(&Store, &Revision) -> T) -> PyResult<T> {
-        let done = (self.open.borrow_mut(py).as_ref()).map(|open| step(&open.source.0, &open.source.1));
+        let done = self
+            .open
+            .borrow_mut(py)
+            .as_ref()
+            .map(|open| step(&open.source.store, &open.source.revision));
         done.ok_or_else(|| invalid(py, "the client is closed"))
     }
 
@@ -77,7 +91,7 @@ impl Handle {
         self.with(py, |store, _| store.clone())
     }
 
-    /// See [`waiting`].
+    /// Makes a call that may wait for a server. See [`waiting`].
     pub fn call<T: Send + 'static>(
         &self,
         py: Python<'_>,
@@ -106,6 +120,7 @@ impl Handle {
         self.reading_if(py, Store::is_current, call)
     }
 
+    /// Like [`Handle::reading`]. `is_immediate` says whether the read will need no wait.
     pub fn reading_if<T: Send + 'static>(
         &self,
         py: Python<'_>,
@@ -161,9 +176,9 @@ impl Handle {
     #[inline(always)]
     pub fn remembered<'py>(&self, name: &Bound<'py, PyAny>, read: Read) -> Option<Remembered<'py>> {
         let mut open = self.open.borrow_mut(name.py());
-        let Open { memo, source } = open.as_mut()?;
+        let OpenHandle { memo, source } = open.as_mut()?;
         let memo = memo.as_ref()?;
-        let is_valid = match &mut source.1 {
+        let is_valid = match &mut source.revision {
             Revision::Following(cursor) => cursor.serial() == Some(memo.serial),
             Revision::Fixed(guard) => !guard.is_withdrawn(),
         };
@@ -177,13 +192,15 @@ impl Handle {
             .borrow_mut(py)
             .as_ref()
             .and_then(|open| open.memo.clone());
-        own.filter(|memo| memo.serial == serial).unwrap_or_else(|| {
-            let memo = self.cache.memo(py, serial);
-            if let Some(open) = &mut *self.open.borrow_mut(py) {
-                open.memo = Some(memo.clone());
-            }
-            memo
-        })
+        if let Some(memo) = own.filter(|memo| memo.serial == serial) {
+            return memo;
+        }
+
+        let memo = self.cache.memo(py, serial);
+        if let Some(open) = &mut *self.open.borrow_mut(py) {
+            open.memo = Some(memo.clone());
+        }
+        memo
     }
 
     /// Returns the decoded value of a key or path.
@@ -194,7 +211,10 @@ impl Handle {
             Some(Remembered::Absent) => return Ok(None),
             None => {}
         }
-        let (py, name) = (key.py(), borrow_key(key)?);
+
+        // The memo lacks it, so try the cache, and then the store.
+        let py = key.py();
+        let name = borrow_key(key)?;
         let guard = self.begin(py)?;
         let mut serial = guard.serial();
         let cached = serial.map(|serial| self.cache.get(py, &name, serial, None, frozen));
@@ -204,6 +224,8 @@ impl Handle {
                 self.cache.decode(py, &name, encoded, serial, frozen)
             })?,
         };
+
+        // Remember a value that callers can share, and the absence of a name.
         let (value, shared_bytes) = match found {
             Some(Decoded { value, shared_bytes }) => (Some(value), shared_bytes),
             None => (None, Some(0)),
@@ -219,12 +241,15 @@ impl Handle {
         if let Some(remembered) = self.remembered(key, Read::Presence) {
             return Ok(matches!(remembered, Remembered::Value(_)));
         }
-        let (py, name) = (key.py(), borrow_key(key)?);
+
+        let py = key.py();
+        let name = borrow_key(key)?;
         let guard = self.begin(py)?;
         let mut serial = guard.serial();
         let found = self.find(py, guard, &name, &mut serial, |_, _| Ok(py.None().into_bound(py)))?;
         if let Some(serial) = serial {
-            (self.memo(py, serial)).insert(key, Read::Presence, found.as_ref(), name.len())?;
+            self.memo(py, serial)
+                .insert(key, Read::Presence, found.as_ref(), name.len())?;
         }
         Ok(found.is_some())
     }
@@ -248,12 +273,15 @@ impl Handle {
         if let Some(entry) = mirrored {
             return entry.map(|entry| convert(entry.value, *serial)).transpose();
         }
+
         let found = self.copying(py, guard, name, |store, guard, name| {
             let found = store.find(guard, name)?;
             store.note_read(guard, name, found.as_ref().map(|found| found.kv.key.len()));
             Ok(found)
         })?;
-        *serial = serial.filter(|_| found.as_ref().is_some_and(|found| found.is_plain));
+        if !found.as_ref().is_some_and(|found| found.is_plain) {
+            *serial = None;
+        }
         found.map(|found| convert(&found.kv.value, *serial)).transpose()
     }
 
@@ -264,7 +292,8 @@ impl Handle {
         key: &Bound<'_, PyAny>,
         convert: impl FnOnce(&[u8], &[u8], Option<u64>) -> PyResult<T>,
     ) -> PyResult<Option<T>> {
-        let (py, name) = (key.py(), borrow_key(key)?);
+        let py = key.py();
+        let name = borrow_key(key)?;
         let guard = self.begin(py)?;
         if let Some(entry) = self.with(py, |store, _| store.try_get(&guard, &name))? {
             return entry
@@ -288,10 +317,12 @@ impl Handle {
 
     /// Returns a compiled flag. The GIL is kept if the mirror has it, and no keyring can make the read wait.
     pub fn flag(&self, py: Python<'_>, name: &[u8]) -> PyResult<Compiled> {
-        let (guard, key) = (self.begin(py)?, [FOLDER.as_bytes(), name].concat());
-        match self.with(py, |store, _| {
+        let guard = self.begin(py)?;
+        let key = [FOLDER.as_bytes(), name].concat();
+        let mirrored = self.with(py, |store, _| {
             store.try_get(&guard, &key).map(|_| store.flag(&guard, name))
-        })? {
+        })?;
+        match mirrored {
             Some(compiled) => Ok(compiled),
             None => self.copying(py, guard, &key, |store, guard, key| {
                 Ok(store.flag(guard, &key[FOLDER.len()..]))

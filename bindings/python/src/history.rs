@@ -1,4 +1,4 @@
-//! The `HistoryEntry` class.
+//! The Python class `HistoryEntry`, which describes one past change of a key.
 
 use cfgstore_client::HistoryChange;
 use pyo3::prelude::*;
@@ -8,7 +8,7 @@ use crate::errors::invalid;
 use crate::value;
 use crate::watch::{kind_name, new_value};
 
-/// Converts a bound of a query, for which 0 means none.
+/// Converts a time that bounds a query of the history into milliseconds, where 0 stands for no bound.
 pub(crate) fn unix_ms(py: Python<'_>, seconds: Option<f64>) -> PyResult<i64> {
     match seconds {
         None => Ok(0),
@@ -47,7 +47,9 @@ impl HistoryEntry {
     /// The previous value. None if it did not exist, is no longer retained, or cannot be decrypted.
     #[getter]
     fn previous<'py>(&self, py: Python<'py>) -> PyResult<Option<Bound<'py, PyAny>>> {
-        (self.0.previous_value.as_ref())
+        self.0
+            .previous_value
+            .as_ref()
             .map(|previous| value::decode(py, previous))
             .transpose()
     }
@@ -95,7 +97,9 @@ impl HistoryEntry {
     }
 
     fn __repr__(&self, py: Python<'_>) -> PyResult<String> {
-        let (kind, key, revision) = (self.kind(), self.key(py)?.repr()?, self.0.revision);
+        let kind = self.kind();
+        let key = self.key(py)?.repr()?;
+        let revision = self.0.revision;
         Ok(format!(
             "<cfgstore.HistoryEntry: {kind} of {key} in revision {revision}>"
         ))

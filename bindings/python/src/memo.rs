@@ -1,4 +1,6 @@
-//! The results of recent reads, by the program's own str objects.
+//! The first and fastest cache of the Python module: the results of recent reads, by the program's own str objects.
+//!
+//! A memo belongs to one state of the store, and is replaced as a whole when that changes.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -23,6 +25,7 @@ pub(crate) struct Memo {
     size_bytes: AtomicUsize,
 }
 
+/// The kind of read, each of which has its own results.
 #[derive(Clone, Copy)]
 pub(crate) enum Read {
     Plain,

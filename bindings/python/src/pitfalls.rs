@@ -1,4 +1,7 @@
-//! Logs the calls that hardly ever do what their caller expects.
+//! Logs the calls of a Python program that hardly ever do what their caller expects.
+//!
+//! [`cfgstore_local::pitfalls`] lists and words these mistakes. One is a lock whose object is not kept, as in
+//! `if config.lock("a"):`, which releases it at once. To notice that, this file looks at the caller's bytecode.
 
 use std::time::Duration;
 
@@ -49,7 +52,8 @@ pub(crate) fn log(py: Python<'_>, pitfall: Pitfall, name: &[u8]) -> PyResult<()>
     Ok(())
 }
 
-/// Logs `pitfall` if one of the names is a field of a document. It may need requests, so it follows a call that has succeeded.
+/// Logs `pitfall` if one of the names is a field of a document. That may need requests, so call it only after a call that
+/// has succeeded.
 pub(crate) fn check_keys(
     py: Python<'_>,
     store: Store,

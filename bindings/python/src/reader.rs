@@ -1,4 +1,6 @@
-//! The `Reader` class with the reads of a client, and the `View` class.
+//! The Python class `Reader`, which has the methods that read, and `View`, a reader that stays at one revision.
+//!
+//! `Client` also extends `Reader`. The [`Handle`] does the work, and `fastcall.rs` gives the hottest methods a faster entry.
 
 use std::sync::Arc;
 
@@ -13,7 +15,7 @@ use crate::errors::raised;
 use crate::flag::FlagDetails;
 use crate::handle::Handle;
 use crate::memo::{Read, Remembered};
-use crate::typed::Kind;
+use crate::typed::ValueType;
 use crate::{aio, value};
 
 /// What Client and View have in common. Use it to annotate code that only reads.
@@ -35,9 +37,10 @@ impl View {
 }
 
 impl Reader {
+    /// Implements `get_int()` and the other typed reads.
     pub fn typed<'py>(
         &self,
-        kind: Kind,
+        kind: ValueType,
         key: &Bound<'py, PyAny>,
         default: Fallback,
     ) -> PyResult<Bound<'py, PyAny>> {
@@ -93,9 +96,10 @@ impl Reader {
         frozen: bool,
         exact: bool,
     ) -> PyResult<Bound<'py, PyAny>> {
-        let found = match exact {
-            true => self.0.exact_value(key, frozen)?,
-            false => self.0.value(key, frozen)?,
+        let found = if exact {
+            self.0.exact_value(key, frozen)?
+        } else {
+            self.0.value(key, frozen)?
         };
         found.map_or_else(|| missing(key, default), Ok)
     }
@@ -104,37 +108,37 @@ impl Reader {
     /// returned too.
     #[pyo3(signature = (key, default=Fallback::Raise), text_signature = "($self, key, default=...)")]
     fn get_int<'py>(&self, key: &Bound<'py, PyAny>, default: Fallback) -> PyResult<Bound<'py, PyAny>> {
-        self.typed(Kind::Int, key, default)
+        self.typed(ValueType::Int, key, default)
     }
 
     /// Like get_int(), for a float. An int is converted.
     #[pyo3(signature = (key, default=Fallback::Raise), text_signature = "($self, key, default=...)")]
     fn get_float<'py>(&self, key: &Bound<'py, PyAny>, default: Fallback) -> PyResult<Bound<'py, PyAny>> {
-        self.typed(Kind::Float, key, default)
+        self.typed(ValueType::Float, key, default)
     }
 
     /// Like get_int(), for a bool.
     #[pyo3(signature = (key, default=Fallback::Raise), text_signature = "($self, key, default=...)")]
     fn get_bool<'py>(&self, key: &Bound<'py, PyAny>, default: Fallback) -> PyResult<Bound<'py, PyAny>> {
-        self.typed(Kind::Bool, key, default)
+        self.typed(ValueType::Bool, key, default)
     }
 
     /// Like get_int(), for a str.
     #[pyo3(signature = (key, default=Fallback::Raise), text_signature = "($self, key, default=...)")]
     fn get_str<'py>(&self, key: &Bound<'py, PyAny>, default: Fallback) -> PyResult<Bound<'py, PyAny>> {
-        self.typed(Kind::Str, key, default)
+        self.typed(ValueType::Str, key, default)
     }
 
     /// Like get_int(), for a list.
     #[pyo3(signature = (key, default=Fallback::Raise), text_signature = "($self, key, default=...)")]
     fn get_list<'py>(&self, key: &Bound<'py, PyAny>, default: Fallback) -> PyResult<Bound<'py, PyAny>> {
-        self.typed(Kind::List, key, default)
+        self.typed(ValueType::List, key, default)
     }
 
     /// Like get_int(), for a dict.
     #[pyo3(signature = (key, default=Fallback::Raise), text_signature = "($self, key, default=...)")]
     fn get_dict<'py>(&self, key: &Bound<'py, PyAny>, default: Fallback) -> PyResult<Bound<'py, PyAny>> {
-        self.typed(Kind::Dict, key, default)
+        self.typed(ValueType::Dict, key, default)
     }
 
     /// Returns the value of a key in the first layer as bytes, without decoding it. default is as in get().
@@ -150,13 +154,13 @@ impl Reader {
     /// Returns an Entry with the value and revisions of a key in the first layer. Raises NotFound if it does not
     /// exist there.
     fn entry(&self, py: Python<'_>, key: Key) -> PyResult<Entry> {
-        match self
-            .0
-            .copying(py, self.0.begin(py)?, &key.0, |store, guard, key| {
-                let found = store.entry(guard, key)?;
-                store.note_read(guard, key, found.as_ref().map(|_| key.len()));
-                Ok(found)
-            })? {
+        let guard = self.0.begin(py)?;
+        let found = self.0.copying(py, guard, &key.0, |store, guard, key| {
+            let found = store.entry(guard, key)?;
+            store.note_read(guard, key, found.is_some().then_some(key.len()));
+            Ok(found)
+        })?;
+        match found {
             Some(kv) => Ok(Entry { kv }),
             None => Err(not_found(py, &key.0)?),
         }
@@ -165,9 +169,10 @@ impl Reader {
     /// Returns whether a key or path exists. With exact=True, only a key counts.
     #[pyo3(signature = (key, *, exact=false))]
     pub fn has(&self, key: &Bound<'_, PyAny>, exact: bool) -> PyResult<bool> {
-        match exact {
-            true => Ok(self.0.exact(key, |_, _, _| Ok(()))?.is_some()),
-            false => self.0.has(key),
+        if exact {
+            Ok(self.0.exact(key, |_, _, _| Ok(()))?.is_some())
+        } else {
+            self.0.has(key)
         }
     }
 
@@ -197,8 +202,9 @@ impl Reader {
             if let Some(error) = &kv.unopened {
                 return Err(raised(py, error));
             }
-            // A listing of the whole store may be a backup, so it stays complete.
-            if prefix.0.is_empty() && kv.key.starts_with(b"/") || !is_promotion_list(&kv.key, &kv.value) {
+            // A promotion list is no setting. But a listing of the whole store may be a backup, so it stays complete.
+            let is_complete = prefix.0.is_empty() && kv.key.starts_with(b"/");
+            if is_complete || !is_promotion_list(&kv.key, &kv.value) {
                 all.set_item(value::key(py, &kv.key)?, value::decode(py, &kv.value)?)?;
             }
         }

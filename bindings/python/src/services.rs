@@ -1,4 +1,4 @@
-//! Service discovery.
+//! The Python classes for service discovery: `Services`, which registers and looks up instances, and `ServiceWatch`.
 
 use std::os::fd::AsRawFd;
 use std::sync::Arc;
@@ -39,6 +39,7 @@ impl Services {
         }
     }
 
+    /// Makes a call that changes an instance of this host, notes whether that is pending, and returns the instance's id.
     fn change(
         &self,
         py: Python<'_>,
@@ -90,7 +91,9 @@ impl Services {
         fields.set_item("id", id)?;
         fields.set_item("address", address)?;
         for (field, given) in [("check", check), ("meta", meta), ("weights", weights)] {
-            given.map_or(Ok(()), |given| fields.set_item(field, given))?;
+            if let Some(given) = given {
+                fields.set_item(field, given)?;
+            }
         }
         let registration = Registration::parse(&value::encode(&fields)?).into_python(py)?;
         self.change(py, async move |client| {

@@ -1,4 +1,4 @@
-//! The types that a typed read can ask for.
+//! The types that Python's typed reads, such as `get_int()`, can ask for, and the error for a value of another type.
 
 use cfgstore_client::Error;
 use cfgstore_client::paths::sealed;
@@ -11,7 +11,7 @@ use crate::exit::protect_thread;
 use crate::value;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) enum Kind {
+pub(crate) enum ValueType {
     Int,
     Float,
     Bool,
@@ -20,26 +20,26 @@ pub(crate) enum Kind {
     Dict,
 }
 
-impl Kind {
-    pub const ALL: [Kind; 6] = [
-        Kind::Int,
-        Kind::Float,
-        Kind::Bool,
-        Kind::Str,
-        Kind::List,
-        Kind::Dict,
+impl ValueType {
+    pub const ALL: [ValueType; 6] = [
+        ValueType::Int,
+        ValueType::Float,
+        ValueType::Bool,
+        ValueType::Str,
+        ValueType::List,
+        ValueType::Dict,
     ];
 
     /// Returns whether a value has exactly this type, so that a bool is no int.
     #[inline(always)]
     pub fn has(self, value: &Bound<'_, PyAny>) -> bool {
         match self {
-            Kind::Int => value.is_exact_instance_of::<PyInt>(),
-            Kind::Float => value.is_exact_instance_of::<PyFloat>(),
-            Kind::Bool => value.is_exact_instance_of::<PyBool>(),
-            Kind::Str => value.is_exact_instance_of::<PyString>(),
-            Kind::List => value.is_exact_instance_of::<PyList>(),
-            Kind::Dict => value.is_exact_instance_of::<PyDict>(),
+            ValueType::Int => value.is_exact_instance_of::<PyInt>(),
+            ValueType::Float => value.is_exact_instance_of::<PyFloat>(),
+            ValueType::Bool => value.is_exact_instance_of::<PyBool>(),
+            ValueType::Str => value.is_exact_instance_of::<PyString>(),
+            ValueType::List => value.is_exact_instance_of::<PyList>(),
+            ValueType::Dict => value.is_exact_instance_of::<PyDict>(),
         }
     }
 
@@ -54,13 +54,15 @@ impl Kind {
         }
         protect_thread();
         let py = key.py();
-        if self == Kind::Float
-            && Kind::Int.has(&value)
+        if self == ValueType::Float
+            && ValueType::Int.has(&value)
             && let Ok(number) = value.extract()
         {
             return Ok(PyFloat::new(py, number).into_any());
         }
-        if Kind::Dict.has(&value)
+
+        // A secret that was not decrypted looks like a dict.
+        if ValueType::Dict.has(&value)
             && let Ok(text) = value
                 .get_item("$sealed")
                 .and_then(|text| text.extract::<String>())
@@ -68,10 +70,9 @@ impl Kind {
         {
             return Err(raised(py, &Error::needs_keyring(&borrow_key(key)?)));
         }
-        let (name, found) = (
-            value::key(py, &borrow_key(key)?)?.repr()?,
-            value.get_type().name()?,
-        );
+
+        let name = value::key(py, &borrow_key(key)?)?.repr()?;
+        let found = value.get_type().name()?;
         let wanted = format!("{self:?}").to_lowercase();
         let message = format!(
             "the value of {name} is of type {found}, not {wanted}; correct it, or read it with get()"

@@ -1,9 +1,11 @@
-//! The `ValueWatch` class.
+//! The Python class `ValueWatch`, which yields the present value of one name and then each new one.
+//!
+//! [`cfgstore_local::ValueWatch`] does the watching. This file releases the GIL around its waits, and decodes its values.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use cfgstore_local::{Reading, Store};
+use cfgstore_local::{Store, ValueReading};
 use pyo3::exceptions::PyStopIteration;
 use pyo3::prelude::*;
 use pyo3::types::PyTuple;
@@ -70,7 +72,7 @@ impl ValueWatch {
         }
     }
 
-    fn decode<'py>(&self, py: Python<'py>, reading: &Reading) -> PyResult<Bound<'py, PyAny>> {
+    fn decode<'py>(&self, py: Python<'py>, reading: &ValueReading) -> PyResult<Bound<'py, PyAny>> {
         match (reading.value.clone().into_python(py)?, &self.default) {
             (Some(json), _) => value::decode(py, &json),
             (None, Fallback::Value(default)) => Ok(default.bind(py).clone()),
