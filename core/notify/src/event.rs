@@ -1,4 +1,5 @@
-//! What a notification reports besides the changes of keys.
+//! The events that a team can be notified of besides the changes of keys: the steps of a *change set* (a proposal that is
+//! reviewed, and then published or released gradually), and changes of the rules that protect a prefix.
 
 use serde::{Deserialize, Serialize};
 
