@@ -104,7 +104,8 @@ fn rapid_resets_start_no_work_and_keep_no_memory() {
     const CALLS: u32 = 50_000;
     let (cluster, check) = member();
     let started = || cluster.metric(0, "grpc_server_started_total");
-    let (mut client, before) = (Client::connect(cluster.member(0).client_url()), started());
+    let mut client = Client::connect(cluster.member(0).client_url());
+    let before = started();
     client.write(&cancelled_calls(CALLS, range));
     client.write(&range(2 * CALLS + 1));
     client.read_until(DATA, 2 * CALLS + 1).unwrap();

@@ -53,7 +53,8 @@ fn under_fire<M: Clone + Sync>(
     });
     let url = cluster.endpoints().remove((leader + 1) % 3);
     let (sending, sent) = std::sync::mpsc::channel();
-    let (message, method) = (&message, &method);
+    let message = &message;
+    let method = &method;
     let response = std::thread::scope(|scope| {
         let step = scope.spawn(move || {
             send(&url, user, message, async |channel, request| {

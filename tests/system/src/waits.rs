@@ -14,7 +14,8 @@ pub fn waits_of(pid: i32) -> String {
     let mut lines = String::new();
     for thread in threads.flatten() {
         let folder = thread.path();
-        let (name, status) = (read(&folder, "comm"), read(&folder, "status"));
+        let name = read(&folder, "comm");
+        let status = read(&folder, "status");
         let state = status.lines().find_map(|line| line.strip_prefix("State:\t"));
         let state = state.unwrap_or("ended");
 

@@ -111,7 +111,8 @@ fn a_displaced_server_ends_its_locks_and_leaves_its_successor_alone() {
 
 #[test]
 fn an_agent_exits_when_its_directory_is_removed() {
-    let (host, upstream) = (Host::new(), Host::new());
+    let host = Host::new();
+    let upstream = Host::new();
     let agent = agent(&host, &upstream);
     shell(&host, "mv store moved; mkdir store");
     assert_eq!(agent.wait().code(), Some(1));
@@ -210,10 +211,13 @@ fn php_names_the_remedy_for_a_mirror_in_another_container() {
 
 #[test]
 fn no_empty_member_starts_above_a_restored_one() {
-    let (host, source) = (Host::new(), Host::new());
+    let host = Host::new();
+    let source = Host::new();
     put(&source, "k", "1");
-    let (backup, below) = (host.path("backup.db"), host.create_dir("store", 0o700).join("m1"));
-    let (backup, below) = (backup.to_str().unwrap(), below.to_str().unwrap());
+    let backup = host.path("backup.db");
+    let below = host.create_dir("store", 0o700).join("m1");
+    let backup = backup.to_str().unwrap();
+    let below = below.to_str().unwrap();
     source.cfgctl(&["--timeout=60", "snapshot", "save", backup]);
     source.cfgctl(&["snapshot", "restore", backup, "--data-dir", below]);
 

@@ -39,10 +39,8 @@ fn an_upgrade_is_reported_until_the_server_is_stopped() {
 #[test]
 fn only_the_server_that_holds_the_lock_is_signalled() {
     let host = Host::new();
-    let (bystander, lock) = (
-        Process::spawn(Command::new("sleep").arg("600")),
-        host.data_dir().join("lock"),
-    );
+    let bystander = Process::spawn(Command::new("sleep").arg("600"));
+    let lock = host.data_dir().join("lock");
     let server = host.cfgstored(&[]);
     fs::write(&lock, bystander.pid().to_string()).unwrap();
     assert!(host.cfgctl(&["stop"]).starts_with("stopped"));
@@ -67,16 +65,15 @@ fn only_the_server_that_holds_the_lock_is_signalled() {
 
 #[test]
 fn endpoints_select_the_agent() {
-    let (host, upstream) = (Host::new(), Host::new());
+    let host = Host::new();
+    let upstream = Host::new();
     let by_default_socket = agent(&host, &upstream);
     upstream.cfgctl(&["stop", "--endpoints", &host.socket_url()]);
     assert!(by_default_socket.wait().success());
     assert_eq!(upstream.servers().len(), 1);
 
-    let (url, socket) = (
-        format!("http://127.0.0.1:{}", free_port()),
-        host.path("custom.sock"),
-    );
+    let url = format!("http://127.0.0.1:{}", free_port());
+    let socket = host.path("custom.sock");
     host.remove_mirrors();
     fs::remove_dir_all(host.data_dir()).unwrap();
     let member = host.cfgstored(&["--listen-client-urls", &url, "--socket", socket.to_str().unwrap()]);

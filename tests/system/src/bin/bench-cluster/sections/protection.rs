@@ -39,6 +39,7 @@ pub fn run(bench: &Bench, report: &mut Report) {
                 .expect("a valid rule");
         }
     });
+
     let mut sides = clusters.each_ref().map(|cluster| Side {
         pids: pids(cluster),
         drivers: kv::connect(
@@ -53,6 +54,7 @@ pub fn run(bench: &Bench, report: &mut Report) {
         &rounds::title("put by protected prefixes", MANY_CLIENTS),
         &[RULES, 0].map(|rules| format!("{rules} prefixes")),
     );
+
     let mut columns = [Vec::new(), Vec::new()];
     for _ in 0..REPEATS {
         let rounds = rounds::measure(bench, &mut sides, bench.plan.round / REPEATS);
