@@ -1,12 +1,13 @@
-//! The key by which readers recognise an environment.
+//! The *declaration*: the entry in the store which says that the keys below it are an environment's variables.
 //!
-//! Mirrors have no reserved keys. This one is the variables' own prefix, so it shares their permissions, and a listing
-//! meets it just before them.
+//! A host's copy of the store has no reserved keys, so the declaration cannot be one. Its key is the variables' own
+//! prefix, such as `/shop/prod/env/`. So it shares their permissions, and a listing meets it just before them.
 
 use serde::{Deserialize, Serialize};
 
 use crate::name::FOLDER;
 
+/// Every declaration begins with these bytes, so a reader recognises one without parsing it.
 const START: &[u8] = br#"{"$environment":"#;
 
 /// What readers need to know about an environment.
@@ -33,9 +34,10 @@ impl Declaration {
 
     /// Reads the stored form.
     pub fn parse(value: &[u8]) -> Option<Declaration> {
-        serde_json::from_slice(value)
-            .ok()
-            .filter(|_| value.starts_with(START))
+        if !value.starts_with(START) {
+            return None;
+        }
+        serde_json::from_slice(value).ok()
     }
 
     /// Returns the stored form.
@@ -46,11 +48,13 @@ impl Declaration {
 
 /// Returns a filter for keys and values in key order, which rejects declarations and their variables.
 pub fn without_variables() -> impl FnMut(&[u8], &[u8]) -> bool {
-    let mut folder: Option<Vec<u8>> = None;
+    let mut last_declared: Option<Vec<u8>> = None;
     move |key, value| {
         if Declaration::is_entry(key, value) {
-            folder = Some(key.to_vec());
+            last_declared = Some(key.to_vec());
         }
-        !folder.as_ref().is_some_and(|it| key.starts_with(it))
+        !last_declared
+            .as_ref()
+            .is_some_and(|folder| key.starts_with(folder))
     }
 }

@@ -1,4 +1,6 @@
-//! Why a variable is refused. No message contains a value.
+//! The reasons why an environment or one of its variables is refused, each with its cure.
+//!
+//! No message contains a value, because that could be a secret.
 
 use cfgstore_common::printable;
 
@@ -63,7 +65,8 @@ pub enum Problem {
 }
 
 impl Problem {
-    /// Names what has this problem. A mistaken `NAME=VALUE` loses its value.
+    /// Attaches the problem to the name of a variable or an environment. If a user has given `NAME=VALUE` by mistake,
+    /// the value is cut off.
     pub fn of(self, name: &str) -> Error {
         let name = name.split_inclusive('=').next().unwrap_or("\"\"");
         Error {

@@ -1,4 +1,5 @@
-//! The rules of declared environments, without I/O. The store, members, `cfgctl` and the extension share them.
+//! The rules of *environments*, which are applications' sets of variables in the store, with encrypted secrets.
+//! The crate does no I/O, and the store, the members, `cfgctl` and the PHP extension share it.
 //!
 //! The environment `shop/prod` has these keys:
 //!

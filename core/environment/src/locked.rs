@@ -1,4 +1,6 @@
-//! Names the secrets whose encryption key is missing.
+//! Names the *locked* secrets, whose encryption key is missing, as after a restore without the master key.
+//!
+//! A member lists them in a warning, and `cfgctl` reads the environments from that text again.
 
 use cfgstore_common::listed;
 use cfgstore_seal::{Keyring, key_id_of};
@@ -12,13 +14,23 @@ pub fn describe_locked<'a>(
     variables: impl Iterator<Item = (&'a [u8], &'a [u8])>,
     keyring: Option<&Keyring>,
 ) -> Option<String> {
-    let locked =
-        variables.filter(|it| key_id_of(it.1).is_some_and(|id| keyring.is_none_or(|it| !it.has(id))));
-    let names = listed(locked.filter_map(|it| Some(Name::of_key(it.0)?.1.escape_ascii().to_string())));
-    match names.is_empty() {
-        true => keyring.is_none().then(|| environment.to_string()),
-        false => Some(format!("{environment} ({names})")),
+    let is_locked = |value: &[u8]| match key_id_of(value) {
+        Some(key_id) => keyring.is_none_or(|keyring| !keyring.has(key_id)),
+        None => false,
+    };
+    let locked_names = variables
+        .filter(|(_, value)| is_locked(value))
+        .filter_map(|(key, _)| {
+            let (_, name) = Name::of_key(key)?;
+            Some(name.escape_ascii().to_string())
+        });
+
+    let names = listed(locked_names);
+    if !names.is_empty() {
+        return Some(format!("{environment} ({names})"));
     }
+    // Without a keyring, no new secret can be written either.
+    keyring.is_none().then(|| environment.to_string())
 }
 
 /// Returns the environments in a member's warning that lists the results of [`describe_locked`] after a colon. etcd's
@@ -27,6 +39,7 @@ pub fn locked_environments(warning: &str) -> Vec<Name> {
     let list = warning.split_once(": ").map_or("", |(_, rest)| rest);
     let list = list.split_once(';').map_or(list, |(list, _)| list);
 
+    // The parentheses hold the names of variables, and the last item may end with `and 3 more`.
     let outside_parentheses = list
         .split(')')
         .map(|part| part.split_once('(').map_or(part, |(before, _)| before));

@@ -1,4 +1,6 @@
-//! The names of environments and variables, and their keys.
+//! The names of environments and their variables, and the keys under which the store has them.
+//!
+//! The variable `DB_HOST` of the environment `shop/prod` has the key `/shop/prod/env/DB_HOST`.
 
 use std::fmt;
 use std::str::FromStr;
@@ -7,6 +9,7 @@ use cfgstore_common::namespace::is_reserved;
 
 use crate::error::{Error, Problem};
 
+/// What separates the environment from the variable in a key.
 pub(crate) const FOLDER: &str = "/env/";
 const MAX_NAME_BYTES: usize = 128;
 
@@ -21,16 +24,17 @@ impl FromStr for Name {
     fn from_str(text: &str) -> Result<Name, Error> {
         let name = text.strip_prefix('/').unwrap_or(text);
         let name = Name(name.strip_suffix('/').unwrap_or(name).to_owned());
-        let is_legal = |part: &str| {
+
+        let is_legal_part = |part: &str| {
             !matches!(part, "" | "env") && !part.starts_with(['.', '-']) && consists_of(part, b"_.-")
         };
-        match name.0.len() <= MAX_NAME_BYTES
-            && name.0.split('/').all(is_legal)
-            && !is_reserved(name.prefix().as_bytes())
+        if name.0.len() > MAX_NAME_BYTES
+            || !name.0.split('/').all(is_legal_part)
+            || is_reserved(name.prefix().as_bytes())
         {
-            true => Ok(name),
-            false => Err(Problem::IllegalEnvironment.of(text)),
+            return Err(Problem::IllegalEnvironment.of(text));
         }
+        Ok(name)
     }
 }
 
@@ -38,7 +42,7 @@ impl Name {
     /// Returns the environment to which a key would belong if it was declared, and the rest of the key.
     pub fn of_key(key: &[u8]) -> Option<(Name, &[u8])> {
         let mut windows = key.windows(FOLDER.len()).take(MAX_NAME_BYTES + 2);
-        let end = windows.position(|it| it == FOLDER.as_bytes())?;
+        let end = windows.position(|window| window == FOLDER.as_bytes())?;
         let name: Name = str::from_utf8(&key[..end]).ok()?.parse().ok()?;
         let rest = key.strip_prefix(name.folder().as_bytes())?;
         Some((name, rest))
@@ -71,18 +75,19 @@ impl fmt::Display for Name {
     }
 }
 
-/// Checks the name of a variable. PHP would take a number for an array index.
+/// Checks the name of a variable. It needs a letter, because PHP would take a number for an array index.
 pub fn check_name(name: &[u8]) -> Result<&str, Error> {
     let is_legal = |name: &&str| {
         name.len() <= MAX_NAME_BYTES
             && consists_of(name, b"_.")
-            && name.contains(|it: char| it.is_ascii_alphabetic())
+            && name.contains(|letter: char| letter.is_ascii_alphabetic())
     };
     let legal = str::from_utf8(name).ok().filter(is_legal);
     legal.ok_or_else(|| Problem::IllegalName.of(&String::from_utf8_lossy(name)))
 }
 
+/// Returns whether a text has only ASCII letters, digits and these signs.
 fn consists_of(text: &str, signs: &[u8]) -> bool {
     text.bytes()
-        .all(|it| it.is_ascii_alphanumeric() || signs.contains(&it))
+        .all(|byte| byte.is_ascii_alphanumeric() || signs.contains(&byte))
 }

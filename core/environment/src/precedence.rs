@@ -1,6 +1,7 @@
-//! The ranks of the places from which a variable is imported. A higher one overrides a lower one.
+//! The ranks of the places from which a variable is imported into an environment.
 //!
-//! The store keeps these numbers from one import to the next.
+//! An application may assign one variable in several dotenv files. As in its framework, a higher rank overrides a lower
+//! one. The store keeps these numbers from one import to the next.
 
 /// `.env.dist` and `.env.example`.
 pub const SAMPLE: u32 = 0;

@@ -1,4 +1,8 @@
-//! Checks and resolves the references between the variables of one environment.
+//! Checks and resolves the references between the variables of one environment, as in `redis://${HOST}`.
+//!
+//! The store must refuse a write that would leave a missing target, a cycle or an oversized value. It cannot decrypt
+//! the secrets, so [`check`] needs only each variable's size and targets. [`resolve`] applies the same rules for a
+//! reader.
 
 use std::collections::BTreeMap;
 
@@ -13,25 +17,30 @@ pub const MAX_VARIABLES: usize = 1_000;
 pub const MAX_VARIABLE_BYTES: usize = 128 << 10;
 /// With the usual stack, Linux starts a program with twice as many bytes of variables and arguments.
 pub const MAX_ENVIRONMENT_BYTES: usize = 1 << 20;
+/// The limit for the length of a chain of references.
 pub(crate) const MAX_DEPTH: usize = 16;
+/// The limit for the references in one variable.
 pub(crate) const MAX_REFERENCES: usize = 32;
 
 /// What the limits need to know of a variable.
 struct Outline<'a> {
+    /// The size of its value without that of its targets.
     own_bytes: usize,
+    /// The target of each of its references.
     uses: Vec<&'a str>,
 }
 
+/// The outlines of an environment's variables, by their names.
+type Outlines<'a> = BTreeMap<&'a str, Outline<'a>>;
+
 /// Checks without decrypting that [`resolve`] will accept these variables.
 pub fn check(environment: &Name, variables: &BTreeMap<&str, &Stored>) -> Result<(), Error> {
-    let outlines = variables.iter().map(|(name, it)| {
-        (
-            *name,
-            Outline {
-                own_bytes: it.own_bytes(),
-                uses: it.uses(),
-            },
-        )
+    let outlines = variables.iter().map(|(name, stored)| {
+        let outline = Outline {
+            own_bytes: stored.own_bytes(),
+            uses: stored.uses(),
+        };
+        (*name, outline)
     });
     targets_first(environment, &outlines.collect()).map(drop)
 }
@@ -41,15 +50,14 @@ pub fn resolve(
     environment: &Name,
     texts: &BTreeMap<String, Text>,
 ) -> Result<BTreeMap<String, String>, Error> {
-    let outlines = texts.iter().map(|(name, it)| {
-        (
-            name.as_str(),
-            Outline {
-                own_bytes: it.own_texts().map(String::len).sum(),
-                uses: it.uses().collect(),
-            },
-        )
+    let outlines = texts.iter().map(|(name, text)| {
+        let outline = Outline {
+            own_bytes: text.own_texts().map(String::len).sum(),
+            uses: text.uses().collect(),
+        };
+        (name.as_str(), outline)
     });
+
     let mut values = BTreeMap::<String, String>::new();
     for name in targets_first(environment, &outlines.collect())? {
         let value = String::from_iter(texts[name].parts().iter().map(|part| match part {
@@ -63,41 +71,49 @@ pub fn resolve(
 }
 
 /// Orders the variables so that each follows its targets, and applies the limits.
-fn targets_first<'a>(
-    environment: &Name,
-    all: &BTreeMap<&'a str, Outline<'a>>,
-) -> Result<Vec<&'a str>, Error> {
-    for (name, Outline { uses, .. }) in all {
-        if let Some(&target) = uses.iter().find(|it| !all.contains_key(*it)) {
+fn targets_first<'a>(environment: &Name, outlines: &Outlines<'a>) -> Result<Vec<&'a str>, Error> {
+    for (name, Outline { uses, .. }) in outlines {
+        if let Some(&target) = uses.iter().find(|target| !outlines.contains_key(*target)) {
             return Err(Problem::MissingTarget(target.into()).of(name));
         }
     }
-    let (mut sizes, mut order, mut total_bytes) = (BTreeMap::new(), Vec::new(), 0);
-    let mut waiting = Vec::from_iter(all);
+
+    // Each round places the variables whose targets all have their place, and so a known size.
+    let mut order = Vec::new();
+    let mut sizes = BTreeMap::new();
+    let mut total_bytes = 0;
+    let mut waiting = Vec::from_iter(outlines);
     for _ in 0..=MAX_DEPTH {
         let ready: Vec<_>;
         (ready, waiting) = waiting
             .into_iter()
-            .partition(|(_, it)| it.uses.iter().all(|it| sizes.contains_key(it)));
+            .partition(|(_, outline)| outline.uses.iter().all(|target| sizes.contains_key(target)));
+
         for (&name, Outline { own_bytes, uses }) in ready {
-            let bytes = own_bytes + uses.iter().map(|it| sizes[it]).sum::<usize>();
-            if name.len() + bytes + 2 > MAX_VARIABLE_BYTES || uses.len() > MAX_REFERENCES {
+            let value_bytes = own_bytes + uses.iter().map(|target| sizes[target]).sum::<usize>();
+            // In a process's environment, a variable also has a `=` and a zero byte.
+            let variable_bytes = name.len() + value_bytes + 2;
+            if variable_bytes > MAX_VARIABLE_BYTES || uses.len() > MAX_REFERENCES {
                 return Err(Problem::TooLarge.of(name));
             }
-            total_bytes += name.len() + bytes + 2;
+            total_bytes += variable_bytes;
             if total_bytes > MAX_ENVIRONMENT_BYTES || order.len() == MAX_VARIABLES {
                 return Err(Problem::Full.of(environment.as_str()));
             }
-            sizes.insert(name, bytes);
+            sizes.insert(name, value_bytes);
             order.push(name);
         }
     }
-    // The first one that waits may only lead to the cycle.
-    let next = |name: &&str| all[name].uses.iter().copied().find(|it| !sizes.contains_key(it));
-    match std::iter::successors(waiting.first().map(|it| *it.0), next)
-        .take(waiting.len())
-        .last()
-    {
+
+    // Whatever still waits has a cycle or too long a chain. The first such variable may only lead to the cycle, so
+    // follow its references for long enough to name one that is a part of it.
+    let first_waiting = waiting.first().map(|(name, _)| **name);
+    let waiting_target = |name: &&str| {
+        let mut targets = outlines[name].uses.iter().copied();
+        targets.find(|target| !sizes.contains_key(target))
+    };
+    let chain = std::iter::successors(first_waiting, waiting_target);
+    match chain.take(waiting.len()).last() {
         Some(name) => Err(Problem::Cycle.of(name)),
         None => Ok(order),
     }

@@ -1,4 +1,7 @@
-//! A variable's value as the store holds it.
+//! A variable's value as the store holds it, and its encryption.
+//!
+//! The value is JSON in one of three forms: a string, `{"$template":…}` for a text with references, or `{"$sealed":…}`
+//! for a secret. A secret is one of the first two forms in an encrypted *envelope*, which opens only under its own key.
 
 use cfgstore_seal::{Keyring, SealError, is_envelope, is_managed};
 use serde::{Deserialize, Serialize};
@@ -6,6 +9,9 @@ use serde::{Deserialize, Serialize};
 use crate::error::Problem;
 use crate::name::check_name;
 use crate::text::Text;
+
+/// The length in base64 of an encrypted empty string, which is its two quotes and the authentication tag.
+const EMPTY_CIPHERTEXT_BYTES: usize = 24;
 
 /// What a reader without the encryption key knows of a variable.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,11 +43,11 @@ struct Envelope {
     uses: Vec<String>,
 }
 
-fn read<'a, T: Deserialize<'a>>(json: &'a [u8]) -> Result<T, Problem> {
+fn from_json<'a, T: Deserialize<'a>>(json: &'a [u8]) -> Result<T, Problem> {
     serde_json::from_slice(json).map_err(|_| Problem::NotText)
 }
 
-fn json(value: impl Serialize) -> Vec<u8> {
+fn to_json(value: impl Serialize) -> Vec<u8> {
     serde_json::to_vec(&value).expect("strings are JSON")
 }
 
@@ -49,18 +55,22 @@ impl Stored {
     /// Reads the stored form.
     pub fn parse(value: &[u8]) -> Result<Stored, Problem> {
         if is_envelope(value) {
-            let is_valid = |it: &Envelope| {
-                is_managed(value) && it.uses.iter().all(|it| check_name(it.as_bytes()).is_ok())
+            let Ok(Envelope { sealed, uses }) = from_json(value) else {
+                return Err(Problem::Undecryptable);
             };
-            let Envelope { sealed, uses } =
-                read(value).ok().filter(is_valid).ok_or(Problem::Undecryptable)?;
+            // Only a key that the cluster manages may encrypt a variable.
+            if !is_managed(value) || uses.iter().any(|target| check_name(target.as_bytes()).is_err()) {
+                return Err(Problem::Undecryptable);
+            }
             return Ok(Stored::Secret { sealed, uses });
         }
-        let text = match value.trim_ascii_start().starts_with(b"{") {
-            true => Text::parse(&read::<Template>(value)?.template)?,
-            false => Text::literal(read::<String>(value)?),
+
+        let text = if value.trim_ascii_start().starts_with(b"{") {
+            Text::parse(&from_json::<Template>(value)?.template)?
+        } else {
+            Text::literal(from_json::<String>(value)?)
         };
-        if text.own_texts().any(|it| it.contains('\0')) {
+        if text.own_texts().any(|piece| piece.contains('\0')) {
             return Err(Problem::ZeroByte);
         }
         Ok(Stored::Plain(text))
@@ -69,33 +79,32 @@ impl Stored {
     /// Returns the stored form.
     pub fn encode(self) -> Vec<u8> {
         match self {
-            Stored::Plain(text) => text.as_literal().map_or_else(
-                || {
-                    json(Template {
-                        template: text.template(),
-                    })
-                },
-                json,
-            ),
-            Stored::Secret { sealed, uses } => json(Envelope { sealed, uses }),
+            Stored::Plain(text) => match text.as_literal() {
+                Some(literal) => to_json(literal),
+                None => to_json(Template {
+                    template: text.template(),
+                }),
+            },
+            Stored::Secret { sealed, uses } => to_json(Envelope { sealed, uses }),
         }
     }
 
-    /// Encrypts the text of the variable with this full key.
+    /// Encrypts a variable's text. `key` is the variable's whole key in the store, to which the result is bound.
     pub fn seal(key: &[u8], text: Text, keyring: &Keyring) -> Result<Stored, SealError> {
         let uses = text.uses().map(str::to_owned).collect();
         let envelope = keyring.seal(key, &Stored::Plain(text).encode())?;
-        let Envelope { sealed, .. } = read(&envelope).expect("a keyring writes an envelope");
+        let Envelope { sealed, .. } = from_json(&envelope).expect("a keyring writes an envelope");
         Ok(Stored::Secret { sealed, uses })
     }
 
-    /// Returns the text of the variable with this full key.
+    /// Returns a variable's text, and decrypts it if it is a secret. `key` is the variable's whole key in the store.
     pub fn open(self, key: &[u8], keyring: Option<&Keyring>) -> Result<Text, Problem> {
         let (sealed, uses) = match self {
             Stored::Plain(text) => return Ok(text),
             Stored::Secret { sealed, uses } => (sealed, uses),
         };
-        let envelope = json(Envelope {
+
+        let envelope = to_json(Envelope {
             sealed,
             uses: Vec::new(),
         });
@@ -106,6 +115,8 @@ impl Stored {
                 SealError::MissingKey { .. } => Problem::NoKey,
                 _ => Problem::Undecryptable,
             })?;
+
+        // The list of targets is not encrypted, so it must agree with the text.
         match Stored::parse(&plain)? {
             Stored::Plain(text) if text.uses().eq(&uses) => Ok(text),
             _ => Err(Problem::Undecryptable),
@@ -121,8 +132,10 @@ impl Stored {
     pub fn is_empty(&self) -> bool {
         match self {
             Stored::Plain(text) => text.parts().is_empty(),
-            // Two quotes and the tag, in base64.
-            Stored::Secret { sealed, .. } => sealed.rsplit('.').next().is_some_and(|it| it.len() == 24),
+            Stored::Secret { sealed, .. } => {
+                let ciphertext = sealed.rsplit('.').next();
+                ciphertext.is_some_and(|base64| base64.len() == EMPTY_CIPHERTEXT_BYTES)
+            }
         }
     }
 

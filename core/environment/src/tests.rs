@@ -7,7 +7,7 @@ use super::*;
 fn resolved(templates: &[(&str, &str)]) -> Result<BTreeMap<String, String>, Error> {
     let texts = templates
         .iter()
-        .map(|(name, it)| (name.to_string(), Text::parse(it).unwrap()));
+        .map(|(name, template)| (name.to_string(), Text::parse(template).unwrap()));
     resolve(&"shop/prod".parse().unwrap(), &texts.collect())
 }
 
@@ -60,10 +60,8 @@ fn broken_and_exploding_references_are_named() {
 
 #[test]
 fn a_secret_opens_only_with_its_own_key_and_targets() {
-    let (keyring, text) = (
-        Keyring::generate(&managed_id(7), Vec::new()).unwrap(),
-        Text::parse("x${B}").unwrap(),
-    );
+    let keyring = Keyring::generate(&managed_id(7), Vec::new()).unwrap();
+    let text = Text::parse("x${B}").unwrap();
     let value = String::from_utf8(Stored::seal(b"A", text.clone(), &keyring).unwrap().encode()).unwrap();
     let open = |key, value: &str| Stored::parse(value.as_bytes())?.open(key, Some(&keyring));
     assert_eq!(open(b"A", &value), Ok(text));

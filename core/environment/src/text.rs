@@ -1,4 +1,4 @@
-//! A variable's text, with its references.
+//! A variable's text before its references to other variables are resolved, and the syntax in which it is written.
 
 use crate::error::Problem;
 use crate::name::check_name;
@@ -24,6 +24,24 @@ pub enum Part {
     },
 }
 
+impl Part {
+    /// Parses what stands between `${` and `}`.
+    fn in_braces(inner: &str) -> Result<Part, Problem> {
+        if inner == "$" {
+            return Ok(Part::Literal("$".into()));
+        }
+
+        let (name, default) = inner.split_once(":-").unwrap_or((inner, ""));
+        if check_name(name.as_bytes()).is_err() || default.contains('{') {
+            return Err(Problem::MalformedReference);
+        }
+        Ok(Part::Reference {
+            name: name.into(),
+            default: default.into(),
+        })
+    }
+}
+
 impl Text {
     /// Returns a text that is never expanded.
     pub fn literal(text: impl Into<String>) -> Text {
@@ -35,16 +53,7 @@ impl Text {
         let mut parts = Vec::new();
         while let Some((before, rest)) = template.split_once("${") {
             let (inner, after) = rest.split_once('}').ok_or(Problem::MalformedReference)?;
-            let (name, default) = inner.split_once(":-").unwrap_or((inner, ""));
-            let part = match check_name(name.as_bytes()) {
-                _ if inner == "$" => Part::Literal("$".into()),
-                Ok(name) if !default.contains('{') => Part::Reference {
-                    name: name.into(),
-                    default: default.into(),
-                },
-                _ => return Err(Problem::MalformedReference),
-            };
-            parts.extend([Part::Literal(before.into()), part]);
+            parts.extend([Part::Literal(before.into()), Part::in_braces(inner)?]);
             template = after;
         }
         parts.push(Part::Literal(template.into()));
@@ -82,7 +91,7 @@ impl Text {
         })
     }
 
-    /// Returns all that it can add to a value by itself.
+    /// Returns the pieces that it can add to a value by itself: its literals, and the defaults of its references.
     pub(crate) fn own_texts(&self) -> impl Iterator<Item = &String> {
         self.0
             .iter()
@@ -91,6 +100,7 @@ impl Text {
 }
 
 impl FromIterator<Part> for Text {
+    /// Joins neighbouring literals and drops empty ones, so that equal texts have equal parts.
     fn from_iter<I: IntoIterator<Item = Part>>(parts: I) -> Text {
         let mut joined = Vec::new();
         for part in parts {
