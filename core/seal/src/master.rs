@@ -1,5 +1,7 @@
-//! The keys that a cluster manages. Master keys are files on the members, and the store holds each environment's data
-//! keys in envelopes that they open.
+//! The master keys, with which a cluster protects the secrets of its environments.
+//!
+//! Each environment has *data keys*, which encrypt its secrets. The store holds those in *envelopes*, encrypted with a
+//! master key. Master keys are only files on the members, so a backup of the store alone reveals no secret.
 //!
 //! A store has one master key, and a further one for each time that it was replaced or lost. A file has a key in base64
 //! on each line, and `#` begins a comment. The recovery key is a copy of such a file.
@@ -13,19 +15,24 @@ use zeroize::Zeroizing;
 
 use crate::{Keyring, MAX_KEYS, SealError, managed_id};
 
-/// The record with a [check](MasterKeys::check) of each master key on a line, the current one last.
+/// The store's key for the record that recognises the master keys. It has a [check](MasterKeys::check) of each on a
+/// line, the current one last.
 pub const CHECKS_KEY: &str = "/_cfgstore/env/master";
-/// Followed by an environment. The record has the envelope of each data key on a line, the current one last.
+/// Followed by an environment's name, this is the store's key for its data keys. That record has the envelope of each
+/// on a line, the current one last.
 pub const DATA_KEYS_PREFIX: &str = "/_cfgstore/env/keys/";
 
 const MAX_FILE_BYTES: u64 = 16 << 10;
+/// Each master key is a keyring of its own, in which it has this id.
 const ID: &str = "master";
 const HEADING: &str =
     "# With a backup of its cfgstore, this key decrypts all secrets of environments. Keep them apart.\n";
 
 /// Returns the lines of a record.
 pub fn lines(record: &[u8]) -> impl DoubleEndedIterator<Item = &[u8]> {
-    record.split(|it| *it == b'\n').filter(|it| !it.is_empty())
+    record
+        .split(|byte| *byte == b'\n')
+        .filter(|line| !line.is_empty())
 }
 
 /// Any number of master keys. The first one encrypts.
@@ -50,16 +57,16 @@ impl MasterKeys {
             .lines()
             .flat_map(keys_in)
             .take(MAX_KEYS + 1)
-            .map(|it| Keyring::of_keys([(ID, it)]))
+            .map(|base64| Keyring::of_keys([(ID, base64)]))
             .collect();
-        let keys = keys.filter(|it| (1..=MAX_KEYS).contains(&it.len()));
-        let invalid = || {
-            io::Error::new(
+
+        match keys {
+            Some(keys) if (1..=MAX_KEYS).contains(&keys.len()) => Ok(MasterKeys(keys)),
+            _ => Err(io::Error::new(
                 io::ErrorKind::InvalidData,
                 "it is not a key of 32 bytes in base64",
-            )
-        };
-        keys.map(MasterKeys).ok_or_else(invalid)
+            )),
+        }
     }
 
     /// Reads a file.
@@ -71,20 +78,22 @@ impl MasterKeys {
 
     /// Reads the keys in a data directory. A damaged file counts as missing, so that the key can be supplied again.
     pub fn load(data_dir: &Path) -> MasterKeys {
-        let (dir, mut all) = (data_dir.join(MASTER_KEYS), MasterKeys::default());
-        let files = fs::read_dir(&dir)
-            .into_iter()
-            .flatten()
-            .flatten()
-            .map(|it| it.path());
-        for file in files.filter(|it| it.extension().is_some_and(|it| it == "key")) {
-            all.extend(MasterKeys::read(&file).unwrap_or_default());
+        let dir = data_dir.join(MASTER_KEYS);
+        let mut keys = MasterKeys::default();
+        for entry in fs::read_dir(&dir).into_iter().flatten().flatten() {
+            let file = entry.path();
+            if file.extension().is_some_and(|extension| extension == "key") {
+                keys.extend(MasterKeys::read(&file).unwrap_or_default());
+            }
         }
-        if !all.is_empty() {
-            // The process that wrote a key may have been killed before its name was durable.
-            let _ = [&dir, data_dir].map(|it| File::open(it)?.sync_all());
+
+        // The process that wrote a key may have been killed before the file's name was durable.
+        if !keys.is_empty() {
+            for folder in [&dir, data_dir] {
+                let _ = File::open(folder).and_then(|opened| opened.sync_all());
+            }
         }
-        all
+        keys
     }
 
     /// Durably adds these keys to a data directory. Each call writes a new file, so no key is ever overwritten.
@@ -103,6 +112,7 @@ impl MasterKeys {
         let mut text = Zeroizing::new(String::with_capacity(HEADING.len() + 64 * self.0.len()));
         text.push_str(HEADING);
         for key in &self.0 {
+            // The file leaves out the id and its colon.
             text.push_str(&key.to_line()[ID.len() + 1..]);
             text.push('\n');
         }
@@ -124,7 +134,8 @@ impl MasterKeys {
         self.0.extend(others.0);
     }
 
-    /// Returns an empty envelope, by which [`MasterKeys::matching`] recognises the first key.
+    /// Returns a *check* of the first key: an empty envelope that only this key opens. [`MasterKeys::matching`] uses
+    /// it.
     pub fn check(&self) -> io::Result<Vec<u8>> {
         self.seal(CHECKS_KEY.as_bytes(), b"")
     }
@@ -134,14 +145,15 @@ impl MasterKeys {
         let key_of = |check| {
             self.0
                 .iter()
-                .find(|it| it.open(CHECKS_KEY.as_bytes(), check).is_ok())
+                .find(|master| master.open(CHECKS_KEY.as_bytes(), check).is_ok())
         };
         MasterKeys(lines(checks).filter_map(key_of).cloned().collect())
     }
 
     /// Returns the keys that belong to none of some checks.
     pub fn except(&self, checks: &[u8]) -> MasterKeys {
-        let is_new = |key: &&Keyring| lines(checks).all(|it| key.open(CHECKS_KEY.as_bytes(), it).is_err());
+        let is_new =
+            |key: &&Keyring| lines(checks).all(|check| key.open(CHECKS_KEY.as_bytes(), check).is_err());
         MasterKeys(self.0.iter().filter(is_new).cloned().collect())
     }
 
@@ -151,10 +163,10 @@ impl MasterKeys {
         self.seal(key, new.to_line().as_bytes())
     }
 
-    /// Returns those data keys of a record that these keys open.
+    /// Returns the data keys that these master keys can open in a `record`, which the store has at `key`.
     pub fn data_keys(&self, key: &[u8], record: &[u8]) -> Option<Keyring> {
         let open = |envelope| {
-            let line = Zeroizing::new(self.0.iter().find_map(|it| it.open(key, envelope).ok())?);
+            let line = Zeroizing::new(self.0.iter().find_map(|master| master.open(key, envelope).ok())?);
             Keyring::from_line(str::from_utf8(&line).ok()?)
         };
         lines(record).filter_map(open).reduce(Keyring::followed_by)
@@ -166,12 +178,13 @@ impl MasterKeys {
     }
 }
 
-/// Splits a line. A password manager's field may have replaced the line breaks with spaces, or dropped them.
+/// Returns the keys in one line of a file. A password manager's field may have replaced the line breaks with spaces, or
+/// dropped them. So the heading may precede a key, and the `=` that ends a key may be all that separates two.
 fn keys_in(line: &str) -> impl Iterator<Item = &str> {
     let line = line.trim();
     let rest = line.strip_prefix(HEADING.trim_end()).unwrap_or(line);
     let keys = if rest.starts_with('#') { "" } else { rest };
-    keys.split_whitespace().flat_map(|it| it.split_inclusive('='))
+    keys.split_whitespace().flat_map(|word| word.split_inclusive('='))
 }
 
 fn random() -> io::Result<u64> {
