@@ -1,4 +1,7 @@
-//! One environment at one revision.
+//! A *saved copy*: one environment's variables at one revision, which a host keeps on its disk.
+//!
+//! Sites normally read the *mirror*, the host's copy of the store in shared memory. A reboot loses that, so the saved
+//! copy lets them start during an outage.
 //!
 //! Its file has the line `cfgstore saved copy 1`, a line with the CRC-32C of the third in hexadecimal, and a line of
 //! JSON. Whatever follows is spare room. The keys are in the same file, so that no crash separates them from the values.
@@ -26,9 +29,9 @@ pub struct SavedCopy {
     pub revision: i64,
     /// Their [`digest`] in the mirror.
     pub digest: u64,
-    /// Why it serves even beside a current mirror.
+    /// Set if the copy serves even beside a current mirror, with what the store lacks.
     pub stands_in: Option<Lack>,
-    /// The data keys, as the mirror offers them. Empty without a grant.
+    /// The keys that decrypt the secrets, as the mirror offers them. It is empty if this host was not granted them.
     pub keys: String,
     /// The declaration and the variables, as the store has them.
     pub(crate) entries: BTreeMap<String, String>,
@@ -49,7 +52,7 @@ pub enum Lack {
 
 /// Returns a number that changes with the keys below a folder.
 pub fn digest(snapshot: &Snapshot, folder: &[u8]) -> Result<u64, ReadError> {
-    // No name has this byte.
+    // No name has the highest byte, so this range covers the whole folder.
     snapshot.digest(folder, &[folder, &[u8::MAX]].concat())
 }
 
@@ -57,13 +60,14 @@ impl SavedCopy {
     /// Returns `None` unless the snapshot has the whole environment.
     pub fn of(snapshot: &Snapshot, environment: &Name, keys: String) -> Result<Option<SavedCopy>, ReadError> {
         let folder = environment.folder().into_bytes();
-        if !snapshot.covers_prefix(&folder)
-            || !snapshot
-                .get(&folder)?
-                .is_some_and(|it| Declaration::is_entry(it.key, it.value))
-        {
+        if !snapshot.covers_prefix(&folder) {
             return Ok(None);
         }
+        let declaration = snapshot.get(&folder)?;
+        if !declaration.is_some_and(|entry| Declaration::is_entry(entry.key, entry.value)) {
+            return Ok(None);
+        }
+
         let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
         let found: Vec<_> = snapshot.iter_prefix(&folder).collect::<Result<_, _>>()?;
         let entries = found.iter().map(|entry| (text(entry.key), text(entry.value)));
@@ -97,9 +101,10 @@ impl SavedCopy {
         let keyring = self.keyring();
         let opens = |(key, value)| {
             Stored::parse(value)
-                .and_then(|it| it.open(key, keyring.as_ref()))
+                .and_then(|stored| stored.open(key, keyring.as_ref()))
                 .is_ok()
         };
+        // The first entry is the declaration.
         self.entries.len() > 1 && self.entries().skip(1).all(opens)
     }
 
@@ -124,6 +129,7 @@ impl SavedCopy {
         Ok(copy)
     }
 
+    /// Fails if the copy has another environment's variables, as a renamed file would.
     pub(crate) fn check_environment(&self, environment: &Name) -> Result<(), &'static str> {
         let folder = environment.folder();
         if self.entries.keys().all(|key| key.starts_with(&folder)) {

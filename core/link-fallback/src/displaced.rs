@@ -1,4 +1,7 @@
-//! The values that a host had before a restore.
+//! The values of an environment that a host had before the store was restored from a backup.
+//!
+//! A restore brings older values back, such as a password that no longer works. The host keeps the *displaced* ones for
+//! some days, so that an administrator can import them again.
 //!
 //! The file has the three lines of a saved copy, under the heading `cfgstore displaced values 1`. Its secrets have a key
 //! of their own, because they may come from several stores, and a data key would also open their later values.
@@ -30,8 +33,8 @@ impl Displaced {
     /// How long a host keeps them.
     pub const KEPT_DAYS: u64 = 7;
 
-    /// Takes the values of a copy. Those that are still missing since an `earlier` restore outrank them, because the
-    /// copy has only that backup's.
+    /// Takes the values of the `last` copy before a restore. Those that are still missing since an `earlier` restore
+    /// outrank them, because the copy has only the values of that restore's backup.
     pub fn of(environment: &Name, last: &SavedCopy, earlier: Option<&Displaced>) -> Result<Displaced> {
         let mut variables = open_all(environment, last)?;
         if let Some(earlier) = earlier {
@@ -39,6 +42,7 @@ impl Displaced {
             variables.extend(kept.filter(|(name, _)| earlier.missing.contains(name)));
         }
 
+        // Encrypt the secrets again, with a key that opens nothing else.
         let keyring = Keyring::generate(&managed_id(0), Vec::new())
             .map_err(|reason| Error::new(ErrorKind::Internal, reason))?;
         let mut copy = SavedCopy {
@@ -66,14 +70,15 @@ impl Displaced {
         })
     }
 
-    /// Stops missing the values that the `present` copy has too.
+    /// Takes the variables off the missing ones for which the `present` copy has the same value.
     pub fn note_equal(&mut self, environment: &Name, present: &SavedCopy) {
         let text_in = |copy, name: &str| Some(open(environment, copy, name).ok()??.text);
         self.missing
             .retain(|name| text_in(&self.copy, name) != text_in(present, name));
     }
 
-    /// Stops missing the variables that were written after the backup's revision. `present` must come from a mirror.
+    /// Takes the variables off the missing ones that were written after the backup's revision. `present` must come from
+    /// a mirror, because a file does not say when each was written.
     pub fn note_rewritten(&mut self, environment: &Name, present: &SavedCopy, backup_revision: i64) {
         self.missing.retain(|name| {
             let written = present.mod_revisions.get(&environment.key(name));
@@ -103,6 +108,7 @@ struct Variable {
     is_secret: bool,
 }
 
+/// Decrypts one variable of a copy. Returns `None` if the copy lacks it.
 fn open(environment: &Name, copy: &SavedCopy, name: &str) -> Result<Option<Variable>> {
     let key = environment.key(name);
     let Some(value) = copy.entries.get(&key) else {
@@ -116,6 +122,7 @@ fn open(environment: &Name, copy: &SavedCopy, name: &str) -> Result<Option<Varia
     Ok(Some(Variable { text, is_secret }))
 }
 
+/// Decrypts all variables of a copy.
 fn open_all(environment: &Name, copy: &SavedCopy) -> Result<BTreeMap<String, Variable>> {
     let folder = environment.folder();
     let names = copy.entries.keys().filter_map(|key| key.strip_prefix(&folder));

@@ -1,7 +1,8 @@
-//! The file from which a new container starts during an outage.
+//! The file from which a new container starts during an outage. A host has saved its variables on its own disk, but
+//! a new container has nothing, so an administrator exports them for it.
 //!
 //! It has the three lines of a saved copy, under the heading `cfgstore exported copy 1`. Its secrets are decrypted,
-//! because a data key would also open their later values.
+//! because the environment's own key would also open their later values.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -53,21 +54,22 @@ impl ExportedCopy {
         }
     }
 
-    /// Returns the form that programs read, with a key of its own. It serves until somebody removes it.
+    /// Converts it into the saved copy that programs read, with the secrets under a new key. That copy serves until
+    /// somebody removes it.
     pub fn to_saved(&self, name: &Name) -> Result<SavedCopy, String> {
         let keyring = Keyring::generate(&managed_id(0), Vec::new())?;
         let mut entries = BTreeMap::from([(name.folder(), self.declaration.clone())]);
         for (variable, template) in &self.variables {
-            let (key, text) = (
-                name.key(variable),
-                Text::parse(template).map_err(|it| it.of(variable).to_string())?,
-            );
-            let stored = match self.secrets.contains(variable) {
-                true => Stored::seal(key.as_bytes(), text, &keyring).map_err(|it| it.to_string())?,
-                false => Stored::Plain(text),
+            let key = name.key(variable);
+            let text = Text::parse(template).map_err(|problem| problem.of(variable).to_string())?;
+            let stored = if self.secrets.contains(variable) {
+                Stored::seal(key.as_bytes(), text, &keyring).map_err(|error| error.to_string())?
+            } else {
+                Stored::Plain(text)
             };
             entries.insert(key, String::from_utf8_lossy(&stored.encode()).into_owned());
         }
+
         Ok(SavedCopy {
             cluster_id: self.cluster_id,
             ancestors: Vec::new(),

@@ -1,4 +1,8 @@
-//! What the files of copies and overrides share.
+//! Names, reads and writes the files in which a host keeps an environment for an outage: its saved copy and its
+//! overrides.
+//!
+//! These files must survive a crash, and root handles them in folders that belong to the server's user. So each change
+//! is synced, and a copy has a checksum.
 
 use std::ffi::OsStr;
 use std::fs::{self, File, Permissions};
@@ -12,9 +16,10 @@ use cfgstore_os::{StagedFile, open_without_waiting};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// JSON's escapes and encryption enlarge an environment.
+/// The limit is well above that of an environment, because JSON's escapes and encryption enlarge it.
 pub const MAX_FILE_BYTES: u64 = 16 * MAX_ENVIRONMENT_BYTES as u64;
 
+/// Returns three lines: the heading, the CRC-32C of the third line, and the content as JSON.
 pub fn with_checksum(heading: &str, content: &impl Serialize) -> String {
     let json = serde_json::to_string(content).expect("strings and numbers are JSON");
     format!("{heading}\n{:08x}\n{json}\n", crc32c::crc32c(json.as_bytes()))
@@ -22,28 +27,32 @@ pub fn with_checksum(heading: &str, content: &impl Serialize) -> String {
 
 /// Reverses [`with_checksum`].
 pub fn checked<T: DeserializeOwned>(heading: &str, bytes: &[u8]) -> Result<T, &'static str> {
-    let mut lines = bytes.split(|it| *it == b'\n');
-    let [first, checksum, json] = [(); 3].map(|()| lines.next().unwrap_or_default());
-    if first != heading.as_bytes() {
+    let mut lines = bytes.split(|byte| *byte == b'\n');
+    let first_line = lines.next().unwrap_or_default();
+    let checksum = lines.next().unwrap_or_default();
+    let json = lines.next().unwrap_or_default();
+
+    if first_line != heading.as_bytes() {
         return Err("it is damaged, or of a newer version");
     }
-    let is_whole = checksum == format!("{:08x}", crc32c::crc32c(json)).as_bytes();
-    serde_json::from_slice(json)
-        .ok()
-        .filter(|_| is_whole)
-        .ok_or("it is damaged")
+    if checksum != format!("{:08x}", crc32c::crc32c(json)).as_bytes() {
+        return Err("it is damaged");
+    }
+    serde_json::from_slice(json).map_err(|_| "it is damaged")
 }
 
-/// No environment has a plus in its name.
+/// Returns the name of an environment's file, such as `shop+prod`. No environment has a plus in its own name.
 pub fn name_of(environment: &Name) -> String {
     environment.as_str().replace('/', "+")
 }
 
+/// Reverses [`name_of`].
 pub fn environment_of(name: &OsStr) -> Option<Name> {
     name.to_str()?.replace('+', "/").parse().ok()
 }
 
-/// No environment has this sign either, so an older server removes such a file instead of leaving it for good.
+/// Ends the name of the file with the values that a restore has displaced. No environment has an `@` in its name, so an
+/// older server removes such a file instead of leaving it for good.
 pub const DISPLACED_SUFFIX: &str = "@before-restore";
 
 /// Returns the environment of a saved copy or of its displaced values.
@@ -52,14 +61,16 @@ pub fn owner_of(name: &OsStr) -> Option<Name> {
     environment_of(name.strip_suffix(DISPLACED_SUFFIX).unwrap_or(name).as_ref())
 }
 
+/// Lists the environments that have a file in a folder.
 pub fn environments_in(folder: &Path) -> Vec<Name> {
     let entries = folder.read_dir().into_iter().flatten().flatten();
-    let mut names = Vec::from_iter(entries.filter_map(|it| environment_of(&it.file_name())));
+    let mut names = Vec::from_iter(entries.filter_map(|entry| environment_of(&entry.file_name())));
     names.sort();
     names
 }
 
-/// Returns `None` if the file is missing, or lies in a folder that is closed to this process.
+/// Reads a file, and fails if an untrusted user could have changed it. Returns `None` if the file is missing,
+/// or lies in a folder that is closed to this process.
 pub fn read(path: &Path) -> io::Result<Option<Vec<u8>>> {
     let file = match open_without_waiting(path) {
         Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
@@ -74,7 +85,8 @@ pub fn read(path: &Path) -> io::Result<Option<Vec<u8>>> {
     Ok(Some(bytes))
 }
 
-/// The folder or the encryption decides who reads, so the file is open whatever the umask.
+/// Replaces a file in one step. Every user may read it whatever the umask, because the folder or the encryption decides
+/// who gets the content.
 pub fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
     let mut staged = StagedFile::with_suffix(path, "~", 0o644)?;
     staged.file.set_permissions(Permissions::from_mode(0o644))?;
@@ -86,7 +98,8 @@ pub fn remove(path: &Path) -> io::Result<()> {
     sync_removal(path, fs::remove_file(path))
 }
 
-/// `cfgctl` and the server both remove what a user has lost, so the file or its folder may be gone at any step.
+/// Makes a removal durable. `cfgctl` and the server both remove the files of a user who has lost access, so the file or
+/// its folder may be gone at any step.
 pub fn sync_removal(path: &Path, removed: io::Result<()>) -> io::Result<()> {
     match removed.and_then(|()| sync_parent(path)) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
@@ -103,7 +116,7 @@ pub fn create_folder(path: &Path, mode: u32) -> io::Result<()> {
     sync_parent(path)
 }
 
-/// Opens the folder itself. The server's user may have put a link in its place.
+/// Opens the folder itself, and follows no symbolic link. The server's user may have put one in its place.
 pub fn open_folder(path: &Path) -> io::Result<File> {
     File::options()
         .read(true)

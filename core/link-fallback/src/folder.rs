@@ -1,4 +1,8 @@
-//! The folder with the saved copies for the readers of one mirror.
+//! A folder of *saved copies*, the files from which a host's sites get their variables during an outage.
+//!
+//! Programs normally read a *mirror*, a copy of the store in shared memory. A host has several mirrors, each for the
+//! users with certain rights. Each mirror has one such folder, which admits the same users, because a copy holds the
+//! keys of its secrets.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File, Permissions};
@@ -15,9 +19,9 @@ use cfgstore_os::data_dir::{MIRROR, PRIVATE_COPIES, SAVED};
 
 use crate::{Displaced, Lack, SavedCopy, file};
 
-/// An environment can grow by this much while the disk is full.
+/// Each file has this much spare room, so that an environment can grow while the disk is full.
 const SPARE_BYTES: usize = 4 << 10;
-/// That of the folder around those of all mirrors.
+/// The mode of the folder that holds the folders of all mirrors.
 const PARENT_MODE: u32 = 0o711;
 
 /// Who may enter a mirror, beside its owner.
@@ -29,12 +33,12 @@ pub enum Readers {
     Only(Grantee),
 }
 
-/// It need not exist.
+/// The folder with the saved copies for the readers of one mirror. It need not exist.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Folder(PathBuf);
 
 impl Folder {
-    /// Returns the folder for the mirror with this link in the data directory.
+    /// Returns the folder for the mirror to which this symbolic link in the data directory leads.
     pub fn of_mirror(link: &Path) -> Folder {
         Folder(
             link.with_file_name(SAVED)
@@ -53,6 +57,7 @@ impl Folder {
         let main = Folder::of_mirror(&paths.mirror_link());
         match paths.rule_link_of(&process) {
             Some(link) => Folder::of_mirror(&link),
+            // The `.` exists only for a process that may enter the folder.
             None if main.0.join(".").exists() => main,
             None => Folder::of_mirror(&paths.site_link(process.uid)),
         }
@@ -67,17 +72,17 @@ impl Folder {
             .flatten()
             .flatten();
         entries
-            .filter(|it| it.file_type().is_ok_and(|kind| kind.is_dir()))
-            .map(|it| Folder(it.path()))
+            .filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()))
+            .map(|entry| Folder(entry.path()))
             .collect()
     }
 
-    /// Lists those that have a copy in any folder.
+    /// Lists the environments that have a copy in any folder.
     pub fn all_environments(paths: &HostPaths) -> BTreeSet<Name> {
         Folder::all(paths).iter().flat_map(Folder::environments).collect()
     }
 
-    /// Lists those that have a copy or displaced values in any folder.
+    /// Lists the environments that have a copy or displaced values in any folder.
     pub fn all_owners(paths: &HostPaths) -> BTreeSet<Name> {
         let files = Folder::all(paths)
             .into_iter()
@@ -87,7 +92,7 @@ impl Folder {
             .collect()
     }
 
-    /// Lists those that have a copy.
+    /// Lists the environments that have a copy.
     pub fn environments(&self) -> Vec<Name> {
         file::environments_in(&self.0)
     }
@@ -110,7 +115,8 @@ impl Folder {
             .map_err(|reason| io::Error::new(io::ErrorKind::InvalidData, reason))
     }
 
-    /// Only the server's user can read the file, so it does not matter whom the folder admits later.
+    /// Writes the values that a restore has displaced. Only the server's user can read the file, so it does not matter
+    /// whom the folder admits later.
     pub fn write_displaced(&self, environment: &Name, displaced: &Displaced) -> io::Result<()> {
         let mut staged = StagedFile::with_suffix(&self.path_of_displaced(environment), "~", 0o600)?;
         staged.file.write_all(&displaced.encode())?;
@@ -122,12 +128,12 @@ impl Folder {
         file::remove(&self.path_of_displaced(environment))
     }
 
-    /// Returns `None` if there is no copy, or none for this process.
+    /// Reads an environment's copy. Returns `None` if there is none, or none for this process.
     pub fn read(&self, environment: &Name) -> Result<Option<SavedCopy>> {
         let path = self.path_of(environment);
         let decode = |bytes: Vec<u8>| SavedCopy::decode(&bytes, environment).map_err(io::Error::other);
         file::read(&path)
-            .and_then(|it| it.map(decode).transpose())
+            .and_then(|content| content.map(decode).transpose())
             .map_err(|error| {
                 let message = cause!("cannot use the saved copy {}: {error}", path.display());
                 Error::new(
@@ -137,31 +143,26 @@ impl Folder {
             })
     }
 
-    /// A new folder is private until [`Folder::admit`].
+    /// Creates the folder. It is private until [`Folder::admit`].
     pub fn create(&self) -> io::Result<()> {
         file::create_folder(&self.0.with_file_name(""), PARENT_MODE)?;
         file::create_folder(&self.0, 0o700)
     }
 
-    /// After a failure, the old copy does not remain, because it may
-    /// have a revoked key or a redacted value.
+    /// Writes an environment's copy. After a failure, the old copy does not remain, because it may have a revoked key
+    /// or a redacted value.
     pub fn write(&self, environment: &Name, copy: &SavedCopy) -> io::Result<()> {
         self.create()?;
-        let (path, mut content) = (self.path_of(environment), copy.encode());
-        if file::replace(&path, &[&content[..], &[b'\n'; SPARE_BYTES]].concat()).is_ok() {
+        let path = self.path_of(environment);
+        let content = copy.encode();
+
+        let with_spare_room = [&content[..], &[b'\n'; SPARE_BYTES]].concat();
+        if file::replace(&path, &with_spare_room).is_ok() {
             return Ok(());
         }
-        // This needs no free block or inode. Programs read the mirror meanwhile, and the checksum shows a torn write.
-        let mut overwrite = || {
-            let mut old = File::options()
-                .write(true)
-                .custom_flags(libc::O_NOFOLLOW)
-                .open(&path)?;
-            content.resize(content.len().max(old.metadata()?.len() as usize), b'\n');
-            old.write_all(&content)?;
-            old.sync_data()
-        };
-        overwrite().inspect_err(|_| _ = file::remove(&path))
+
+        // The disk is probably full.
+        overwrite_in_place(&path, content).inspect_err(|_| _ = file::remove(&path))
     }
 
     /// Lets each copy serve until the host's next store has its environment. The server must be stopped.
@@ -180,7 +181,7 @@ impl Folder {
         if !self.0.exists() {
             return Ok(());
         }
-        // A crash may have left it with the mode that the umask gives.
+        // A crash may have left the parent with the mode that the umask gives.
         file::open_folder(&self.0.with_file_name(""))?
             .set_permissions(Permissions::from_mode(PARENT_MODE))?;
         match readers {
@@ -190,7 +191,7 @@ impl Folder {
         File::open(&self.0)?.sync_all()
     }
 
-    /// Removes all that it has of one environment.
+    /// Removes an environment's copy, and what a restore has displaced.
     pub fn remove(&self, environment: &Name) -> io::Result<()> {
         self.remove_displaced(environment)
             .and(self.remove_copy(environment))
@@ -205,12 +206,27 @@ impl Folder {
     pub fn retain(&self, keeps: impl Fn(&Name) -> bool) -> io::Result<()> {
         let entries = self.0.read_dir().into_iter().flatten().flatten();
         entries
-            .filter(|it| !file::owner_of(&it.file_name()).is_some_and(|name| keeps(&name)))
-            .try_for_each(|it| file::remove(&it.path()))
+            .filter(|entry| !file::owner_of(&entry.file_name()).is_some_and(|name| keeps(&name)))
+            .try_for_each(|entry| file::remove(&entry.path()))
     }
 
     /// Removes the folder with its copies.
     pub fn remove_all(&self) -> io::Result<()> {
         file::sync_removal(&self.0, fs::remove_dir_all(&self.0))
     }
+}
+
+/// Writes over an existing file, which needs no free block or inode. Programs read the mirror meanwhile, and the
+/// checksum shows a torn write.
+fn overwrite_in_place(path: &Path, mut content: Vec<u8>) -> io::Result<()> {
+    let mut old = File::options()
+        .write(true)
+        .custom_flags(libc::O_NOFOLLOW)
+        .open(path)?;
+
+    // Line breaks cover the rest of the old content, and keep the spare room.
+    let old_length = old.metadata()?.len() as usize;
+    content.resize(content.len().max(old_length), b'\n');
+    old.write_all(&content)?;
+    old.sync_data()
 }

@@ -1,4 +1,6 @@
-//! The files with which a host's linked sites work without a server.
+//! The files from which a host's linked sites get their variables without a server, as after a reboot during an outage.
+//!
+//! Sites normally read a *mirror*, a copy of the store in shared memory. These files are in the data directory:
 //!
 //! ```text
 //! saved/mirror/shop+prod               for the readers of the main mirror

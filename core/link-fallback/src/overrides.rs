@@ -1,7 +1,9 @@
-//! The values that outrank the store on one host.
+//! *Overrides*: values that outrank the store on one host, so that an administrator can change a variable during an
+//! outage.
 //!
-//! The file is one sealed value, of a JSON object with each variable's stored form. So it needs no server to keep its
-//! readers in step with the mirrors: whoever loses the environment's keys loses the overrides too.
+//! An environment's file is a JSON object with each variable's stored form, encrypted as a whole with the environment's
+//! keys. So it needs no server to keep its permissions in step with the store: whoever loses those keys loses the
+//! overrides too.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -45,6 +47,15 @@ fn unusable(environment: &Name, reason: &str) -> Error {
     )
 }
 
+fn decrypt(environment: &Name, sealed: &[u8], keyring: &Keyring) -> Option<Overrides> {
+    let json = keyring.open(&purpose(environment), sealed).ok()?;
+    let stored_forms: BTreeMap<String, String> = serde_json::from_slice(&json).ok()?;
+    stored_forms
+        .into_iter()
+        .map(|(name, text)| Some((name, Stored::parse(text.as_bytes()).ok()?)))
+        .collect()
+}
+
 impl SealedOverrides {
     /// Lists the environments that have overrides, for root and the server's user.
     pub fn environments(paths: &HostPaths) -> Vec<Name> {
@@ -55,7 +66,7 @@ impl SealedOverrides {
     pub fn read(paths: &HostPaths, environment: &Name) -> Result<SealedOverrides> {
         file::read(&path_of(paths, environment))
             .map(SealedOverrides)
-            .map_err(|it| unusable(environment, &it.to_string()))
+            .map_err(|error| unusable(environment, &error.to_string()))
     }
 
     /// Returns whether the environment has no overrides.
@@ -68,22 +79,16 @@ impl SealedOverrides {
         self.0.as_deref().map_or(0, cfgstore_common::fnv1a)
     }
 
-    /// A program must fail without its overrides, because the stored values could select another database.
+    /// Decrypts the overrides. A program must fail without them, because the stored values could select another
+    /// database.
     pub fn open(&self, environment: &Name, keyring: Option<&Keyring>) -> Result<Overrides> {
         let Some(sealed) = &self.0 else {
             return Ok(Overrides::new());
         };
         let keyring =
             keyring.ok_or_else(|| unusable(environment, "this process lacks the environment's keys"))?;
-        let open = || {
-            let texts: BTreeMap<String, String> =
-                serde_json::from_slice(&keyring.open(&purpose(environment), sealed).ok()?).ok()?;
-            texts
-                .into_iter()
-                .map(|(name, it)| Some((name, Stored::parse(it.as_bytes()).ok()?)))
-                .collect::<Option<Overrides>>()
-        };
-        open().ok_or_else(|| {
+
+        decrypt(environment, sealed, keyring).ok_or_else(|| {
             unusable(
                 environment,
                 "their file is damaged, or is from before the environment was replaced",
@@ -98,7 +103,7 @@ impl SealedOverrides {
         }
         let texts = overrides
             .into_iter()
-            .map(|(name, it)| (name, String::from_utf8_lossy(&it.encode()).into_owned()));
+            .map(|(name, stored)| (name, String::from_utf8_lossy(&stored.encode()).into_owned()));
         let json = serde_json::to_vec(&BTreeMap::from_iter(texts)).expect("strings are JSON");
         Ok(SealedOverrides(Some(keyring.seal(&purpose(environment), &json)?)))
     }
@@ -111,15 +116,21 @@ impl SealedOverrides {
         new: &Keyring,
     ) -> io::Result<()> {
         let open = |keyring| SealedOverrides::read(paths, environment)?.open(environment, Some(keyring));
-        if old.ids().all(|it| new.has(it)) || open(old).unwrap_or_default().is_empty() {
+        if old.ids().all(|id| new.has(id)) || open(old).unwrap_or_default().is_empty() {
             return Ok(());
         }
+
+        // The file is read again under the lock. Each secret in it has an envelope of its own, which needs the new key
+        // too.
         let _lock = SealedOverrides::lock(paths)?;
         let reseal = || {
             let mut overrides = open(old)?;
-            for (name, stored) in overrides.iter_mut().filter(|it| it.1.is_secret()) {
+            for (name, stored) in overrides.iter_mut().filter(|(_, stored)| stored.is_secret()) {
                 let key = environment.key(name).into_bytes();
-                let text = stored.clone().open(&key, Some(old)).map_err(|it| it.of(name))?;
+                let text = stored
+                    .clone()
+                    .open(&key, Some(old))
+                    .map_err(|problem| problem.of(name))?;
                 *stored = Stored::seal(&key, text, new)?;
             }
             SealedOverrides::seal(environment, overrides, new)
@@ -129,11 +140,12 @@ impl SealedOverrides {
 
     /// Waits for other commands that change overrides. Only root and the server's user get the lock.
     pub fn lock(paths: &HostPaths) -> io::Result<File> {
-        let (path, server) = (paths.data_dir().join(OVERRIDES), paths.lock().metadata()?.uid());
+        let path = paths.data_dir().join(OVERRIDES);
+        let server_user = paths.lock().metadata()?.uid();
         file::create_folder(&path, 0o711)?;
         let folder = file::open_folder(&path)?;
-        // The server lists the folder for the status.
-        fchown(&folder, Some(server), None)?;
+        // The server's user owns the folder, because the server lists it for the status.
+        fchown(&folder, Some(server_user), None)?;
         flock(&folder, FlockOperation::LockExclusive)?;
         Ok(folder)
     }
