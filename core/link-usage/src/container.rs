@@ -1,8 +1,11 @@
-//! What a container's entrypoint, its PHP and its agent tell each other, in the container's directory.
+//! What a container's entrypoint, its PHP and its agent tell each other, through files in the container's directory.
 //!
-//! That has a [notes](crate::notes) page of its own, because the container may start before it has a mirror, or share
-//! the mirror of its node. Every user may write and lock that page, so the entrypoint keeps its own facts in another
-//! file, and nobody needs a lock to read.
+//! The entrypoint starts the container's command, and the agent reports to the cluster whether the container has the
+//! current variables. Both need to know what PHP and its queue workers are doing.
+//!
+//! The directory has a [notes](crate::notes) page of its own, because the container may start before it has a mirror,
+//! or share the mirror of its node. Every user may write and lock that page, so the entrypoint keeps its own facts in
+//! another file, and nobody needs a lock to read.
 
 use std::fs::{self, Permissions};
 use std::io;
@@ -18,16 +21,18 @@ use cfgstore_mirror::notes::{PAGE_NAME, Page, create_for_all};
 use crate::notes::{Event, Fact, Note, Stage, lock_patiently, notes_in};
 use crate::{Tag, Values};
 
+/// The file with the entrypoint's own facts.
 const ENTRYPOINT_NOTES: &str = "entrypoint-notes";
+/// The file with the stored variables to which the container itself gives other values.
 const OUTRANKED: &str = "outranked";
-/// A worker that blocks on its queue never says that it works.
+/// Nobody waits longer for a worker's start, because one that blocks on its queue never says that it works.
 pub(crate) const MAX_START: Duration = Duration::from_secs(30);
 /// A supervisor starts a worker again within this time.
 pub(crate) const MAX_RESTART: Duration = Duration::from_secs(10);
 /// A worker that ends sooner has probably not got along with its values.
 pub const TRIAL: Duration = Duration::from_secs(60);
 
-/// Creates the page. A start script may run PHP as any user.
+/// Creates the page for all users, because a start script may run PHP as any of them.
 pub fn prepare() -> io::Result<()> {
     create_for_all(&container::dir()?).map_err(io::Error::other)
 }
@@ -62,6 +67,7 @@ fn note_of(environment: Option<&Name>, fact: Fact) -> Note {
     Note::new(&link, Event::Container(fact))
 }
 
+/// Reads the entrypoint's file. Each note is parsed on its own, so that one of a later version spoils no other.
 fn entrypoint_notes() -> Vec<Note> {
     let content = container::file(ENTRYPOINT_NOTES).and_then(|file| fs::read(file).ok());
     let items: Vec<serde_json::Value> =
@@ -84,7 +90,7 @@ fn publish(name: &str, content: &[u8]) -> io::Result<()> {
 pub struct Notes(pub Vec<Note>);
 
 impl Notes {
-    /// Reads them.
+    /// Reads the page and the entrypoint's file.
     pub fn read() -> Notes {
         let Some(dir) = notes_dir() else {
             return Notes::default();
@@ -93,6 +99,7 @@ impl Notes {
         let mut notes = Page::open(&dir)
             .and_then(|page| notes_in(&page))
             .unwrap_or_default();
+        // Any user can write into the page, so a fact of the entrypoint does not count there.
         notes.retain(|note| !matches!(&note.event, Event::Container(fact) if !fact.is_from_php()));
         notes.extend(entrypoint_notes());
         Notes(notes)
@@ -147,7 +154,7 @@ impl Notes {
         })
     }
 
-    /// Returns those of them that have changed in an environment.
+    /// Returns those of the [expanded](Notes::expanded) variables that have changed in an environment.
     pub(crate) fn old_settings(&self, tag: Tag) -> Option<&str> {
         self.facts().find_map(|(note, fact)| match fact {
             Fact::OldSettings { names, .. } if !names.is_empty() && note.tag() == Some(tag) => {
@@ -157,7 +164,8 @@ impl Notes {
         })
     }
 
-    /// Returns those that have changed there, but keep the container's own values.
+    /// Returns the [expanded](Notes::expanded) variables that have changed in an environment, but for which the
+    /// container sets its own values.
     pub(crate) fn own_settings(&self, tag: Tag) -> Option<&str> {
         self.facts().find_map(|(note, fact)| match fact {
             Fact::OldSettings { own_names, .. } if !own_names.is_empty() && note.tag() == Some(tag) => {
@@ -172,7 +180,7 @@ impl Notes {
         self.was_last_php_a_server() == Some(false)
     }
 
-    /// Returns `None` until a PHP has started.
+    /// Returns whether the PHP that has started last is a web server, or `None` until one has started.
     pub fn was_last_php_a_server(&self) -> Option<bool> {
         let starts = self.facts().filter_map(|(note, fact)| match fact {
             Fact::PhpStarted { is_server } => Some((note.boot_ms, *is_server)),
@@ -183,23 +191,24 @@ impl Notes {
 
     /// Returns whether a worker has yet to show that it works with the values of an environment.
     pub(crate) fn awaits_worker(&self, tag: Tag) -> bool {
-        let own = Vec::from_iter(self.0.iter().filter(|note| note.tag() == Some(tag)));
+        let notes = Vec::from_iter(self.0.iter().filter(|note| note.tag() == Some(tag)));
         let has_worked_since = |boot_ms: u64| {
-            let later = own.iter().filter(|note| note.boot_ms >= boot_ms);
+            let later = notes.iter().filter(|note| note.boot_ms >= boot_ms);
             later
                 .filter_map(|note| note.worker())
                 .any(|worker| worker.stage == Stage::Working)
         };
 
-        own.iter().any(|note| match &note.event {
+        notes.iter().any(|note| match &note.event {
             Event::Container(Fact::Launched { expects_worker, .. }) => {
                 *expects_worker && note.age() < MAX_START && !has_worked_since(note.boot_ms)
             }
             Event::Worker(worker) if worker.command.is_some() => match worker.stage {
                 Stage::Working => false,
-                // That is a routine, as after `--max-jobs`.
+                // A start after a working predecessor is routine, as after `--max-jobs`.
                 Stage::Starting if worker.predecessor == Some(Stage::Working) => false,
-                // Any other start under a supervisor says nothing about a change, so its failure is only a warning.
+                // Only the container's main worker counts, or one that follows a change. Any other start under a
+                // supervisor says nothing about a change, so its failure is only a warning.
                 Stage::Starting | Stage::Failed => {
                     (worker.is_main || worker.is_after_change) && note.age() < MAX_START
                 }
@@ -215,8 +224,12 @@ pub fn note_outranked(tag: Tag, names: &str) -> io::Result<()> {
     publish(OUTRANKED, format!("{} {names}", tag.0).as_bytes())
 }
 
+/// Returns what [`note_outranked`] has written, unless that names no variable.
 pub(crate) fn outranked() -> Option<(Tag, String)> {
     let text = fs::read_to_string(container::file(OUTRANKED)?).ok()?;
-    let (tag, names) = text.split_once(' ').filter(|it| !it.1.is_empty())?;
+    let (tag, names) = text.split_once(' ')?;
+    if names.is_empty() {
+        return None;
+    }
     Some((Tag(tag.parse().ok()?), names.into()))
 }

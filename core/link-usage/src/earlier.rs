@@ -1,4 +1,7 @@
-//! The commands that began before their link. Only root can find them, so `cfgctl env link` lists them for the server.
+//! The list of the PHP commands that were already running when their directory was linked.
+//!
+//! Such a command lacks the linked variables until it restarts, and has no record by which the host's status could see
+//! it. Only root can find it in `/proc`, so `cfgctl env link` writes this list for the server.
 
 use std::fs::{self, Permissions};
 use std::io::{self, BufReader, ErrorKind, Write};
@@ -14,17 +17,21 @@ use serde::{Deserialize, Serialize};
 
 use crate::Tag;
 
-/// A process without a record.
+/// A process that began before its link.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Earlier {
     pub(crate) id: u32,
+    /// The [`Tag`] of the link's environment.
     pub(crate) tag: u32,
+    /// The number of its [`Role`].
     pub(crate) role: u32,
+    /// The id of the boot. Together with `start`, it tells this process from a later one with the same id.
     boot: String,
+    /// The time of its start, in clock ticks.
     start: u64,
 }
 
-fn boot() -> String {
+fn boot_id() -> String {
     fs::read_to_string("/proc/sys/kernel/random/boot_id")
         .unwrap_or_default()
         .trim()
@@ -38,46 +45,52 @@ impl Earlier {
             id,
             tag: tag.0,
             role: role as u32,
-            boot: boot(),
+            boot: boot_id(),
             start: process_start(id)?,
         })
     }
 
     fn is_running(&self) -> bool {
-        // With hidepid, /proc lacks the processes of other users.
-        let is_hidden = || {
-            !Path::new(&format!("/proc/{}/stat", self.id)).exists()
-                && i32::try_from(self.id)
-                    .ok()
-                    .and_then(Pid::from_raw)
-                    .is_some_and(|it| test_kill_process(it) == Err(Errno::PERM))
+        let has_process = match process_start(self.id) {
+            Some(start) => start == self.start,
+            None => self.is_hidden(),
         };
-        process_start(self.id).map_or_else(is_hidden, |it| it == self.start) && self.boot == boot()
+        has_process && self.boot == boot_id()
+    }
+
+    /// Returns whether another user's process has this id, although `/proc` lacks it, as it does with `hidepid`.
+    fn is_hidden(&self) -> bool {
+        if Path::new(&format!("/proc/{}/stat", self.id)).exists() {
+            return false;
+        }
+        let pid = i32::try_from(self.id).ok().and_then(Pid::from_raw);
+        pid.is_some_and(|pid| test_kill_process(pid) == Err(Errno::PERM))
     }
 }
 
 /// Returns the listed processes that still run.
 pub fn read(folder: &Path) -> io::Result<Vec<Earlier>> {
-    let mut all: Vec<Earlier> = match open_without_waiting(&folder.join(EARLIER_PROCESSES)) {
+    let mut processes: Vec<Earlier> = match open_without_waiting(&folder.join(EARLIER_PROCESSES)) {
         Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
         file => serde_json::from_reader(BufReader::new(file?))?,
     };
-    all.retain(Earlier::is_running);
-    Ok(all)
+    processes.retain(Earlier::is_running);
+    Ok(processes)
 }
 
 /// Extends the list, or replaces a damaged one. The caller has locked the links.
 pub fn add(folder: &Path, mut found: Vec<Earlier>) -> io::Result<()> {
     let known = read(folder);
-    if known
-        .as_ref()
-        .is_ok_and(|known| found.iter().all(|it| known.contains(it)))
+    if let Ok(known) = &known
+        && found.iter().all(|process| known.contains(process))
     {
         return Ok(());
     }
+
     found.extend(known.unwrap_or_default());
     found.sort();
     found.dedup();
+
     let mut staged = StagedFile::with_suffix(&folder.join(EARLIER_PROCESSES), ".new", 0o644)?;
     staged.file.set_permissions(Permissions::from_mode(0o644))?;
     staged.file.write_all(&serde_json::to_vec(&found)?)?;

@@ -1,6 +1,7 @@
-//! With `keep-config-cache`, Laravel has the values of its last `config:cache`. A note beside the cache says which.
+//! Finds out which values are in Laravel's own configuration cache, for a link with the option `keep-config-cache`.
 //!
-//! The server may be unable to read the cache itself, which has the secrets.
+//! Such an application has the values of its last `config:cache`, whatever the store has now. The server may be unable
+//! to read the cache itself, which holds the secrets. So PHP writes a note beside it, with a hash of the values.
 
 use std::fs::{File, Permissions};
 use std::io::{self, ErrorKind, Read, Write};
@@ -39,31 +40,43 @@ pub fn note(cache: &Path, version: &str, values: Fingerprint) -> io::Result<()> 
     staged.commit()
 }
 
-/// Returns the values in a cache, or `None` without one.
+/// Returns the values in a cache, or `None` without a cache. They are unknown unless a note describes this very
+/// version.
 pub fn values(cache: &Path) -> io::Result<Option<Fingerprint>> {
-    let noted = |version: String| {
-        let flags = OFlags::CLOEXEC | OFlags::NOFOLLOW | OFlags::NONBLOCK;
-        let file = File::from(rustix::fs::open(note_beside(cache), flags, Mode::empty()).ok()?);
-        let text = io::read_to_string(file.take(MAX_NOTE_BYTES)).ok()?;
-        text.strip_prefix(&format!("{version} "))?.trim().parse().ok()
+    let Some(version) = version(cache)? else {
+        return Ok(None);
     };
-    Ok(version(cache)?.map(|it| noted(it).map_or(Fingerprint::UNKNOWN, Fingerprint)))
+    Ok(Some(
+        noted_values(cache, &version).unwrap_or(Fingerprint::UNKNOWN),
+    ))
 }
 
-/// Says what is wrong with the cache of a link's live copy.
+fn noted_values(cache: &Path, version: &str) -> Option<Fingerprint> {
+    // The site may have put a symbolic link or a pipe in the note's place.
+    let flags = OFlags::CLOEXEC | OFlags::NOFOLLOW | OFlags::NONBLOCK;
+    let file = File::from(rustix::fs::open(note_beside(cache), flags, Mode::empty()).ok()?);
+    let text = io::read_to_string(file.take(MAX_NOTE_BYTES)).ok()?;
+
+    let number = text.strip_prefix(&format!("{version} "))?.trim();
+    number.parse().ok().map(Fingerprint)
+}
+
+/// Says whether a framework's cache may keep the `wanted` values from the live copy of a link's application.
 pub(crate) fn examine(link: &Link, wanted: Fingerprint) -> Option<Cause> {
+    // Without the option, Laravel has no cache on disk. But CodeIgniter may have one, which no link turns off.
     if !link.has(KEEP_CONFIG_CACHE) {
         let application = live_first(&link.directory).next()?;
-        return application
-            .join(codeigniter::CONFIG_CACHE)
-            .exists()
-            .then_some(Cause::CodeigniterCache);
+        let has_cache = application.join(codeigniter::CONFIG_CACHE).exists();
+        return has_cache.then_some(Cause::CodeigniterCache);
     }
 
-    let application = live_first(&link.directory).find(|it| it.join(CONSOLE).exists());
-    let cache = application.and_then(|application| link.config_cache_in(&application));
-    match cache.map(|cache| values(&cache)) {
-        Some(Ok(found)) => found.filter(|it| *it != wanted).map(|_| Cause::OldCache),
-        _ => Some(Cause::UnseenCache),
+    let application = live_first(&link.directory).find(|copy| copy.join(CONSOLE).exists());
+    let Some(cache) = application.and_then(|application| link.config_cache_in(&application)) else {
+        return Some(Cause::UnseenCache);
+    };
+    match values(&cache) {
+        Ok(Some(cached)) if cached != wanted => Some(Cause::OldCache),
+        Ok(_) => None,
+        Err(_) => Some(Cause::UnseenCache),
     }
 }

@@ -1,7 +1,9 @@
-//! What a linked process has seen or done, for those who ask after it has ended.
+//! Notes about what a linked PHP process has seen or done, for those who ask after it has ended, such as
+//! `cfgctl env status`.
 //!
-//! A process writes into the notes page of its mirror. A note counts only if that mirror has its environment, so a site
-//! cannot speak for a neighbour. A [container](crate::container) has one more page, which needs no mirror.
+//! The notes are in a page of shared memory beside the process's *mirror*, the copy of the store that it reads. A note
+//! counts only if that mirror has its environment, so a site cannot speak for a neighbour. A
+//! [container](crate::container) has one more page, which needs no mirror.
 
 use std::io;
 use std::os::unix::fs::MetadataExt;
@@ -17,8 +19,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::Tag;
 
-/// How long a writer waits for another one, unless it would delay an ordinary request.
+/// How long the note of an edit waits for another writer. A routine note does not wait, because it would delay an
+/// ordinary request.
 const PATIENCE: Duration = Duration::from_millis(200);
+/// How long a note that must not get lost waits for another writer.
 const LONG_PATIENCE: Duration = Duration::from_secs(2);
 
 /// One event under one link.
@@ -136,7 +140,7 @@ pub enum Fact {
     },
     /// The entrypoint stops the agent.
     Stopping {
-        /// How long that may try to sign off.
+        /// How long the agent may try to sign off.
         sign_off_ms: u64,
     },
     /// PHP has started below the entrypoint, and so with the container's own variables.
@@ -144,16 +148,16 @@ pub enum Fact {
         /// Whether it is a web server, whose requests get the stored ones anyway.
         is_server: bool,
     },
-    /// The configuration of such a PHP names a variable, as in `${NAME}`.
+    /// The configuration of a PHP below the entrypoint names a variable, as in `${NAME}`.
     Expanded {
         /// The variable.
         name: String,
     },
-    /// The stored values of some of those variables differ from the ones that the entrypoint has passed on.
+    /// The stored values of some expanded variables differ from the ones that the entrypoint has passed on.
     OldSettings {
         /// The variables, separated by commas. It is empty if there are none.
         names: String,
-        /// Likewise those that no restart renews, because the container sets them itself.
+        /// The changed variables that no restart renews, because the container sets them itself.
         own_names: String,
     },
 }
@@ -164,6 +168,7 @@ impl Fact {
         matches!(self, Fact::PhpStarted { .. } | Fact::Expanded { .. })
     }
 
+    /// Returns what the fact is about. A new fact replaces an earlier one with the same subject.
     fn subject(&self) -> String {
         match self {
             Fact::Launched { .. } => "launched".into(),
@@ -193,6 +198,8 @@ impl Note {
         Ok(notes.filter_map(|note| note.checked_against(snapshot)).collect())
     }
 
+    /// Returns the part of a note that still counts. A note about an environment that the mirror lacks is dropped, and
+    /// so is one from the future.
     fn checked_against(mut self, snapshot: &Snapshot) -> Option<Note> {
         let environment: Name = self.environment.parse().ok()?;
         if !snapshot.covers_prefix(environment.folder().as_bytes()) || self.boot_ms > boot_ms() {
@@ -209,7 +216,7 @@ impl Note {
         Some(self)
     }
 
-    /// Returns whether it was written under this link.
+    /// Returns whether the note was written under this link.
     pub fn is_of(&self, link: &Link) -> bool {
         self.directory == link.directory && self.environment == link.environment().trim_matches('/')
     }
@@ -219,7 +226,7 @@ impl Note {
         self.environment.parse().ok().as_ref().map(Tag::of)
     }
 
-    /// Returns what it says, if it is a worker's.
+    /// Returns the content of a worker's note.
     pub fn worker(&self) -> Option<&Worker> {
         match &self.event {
             Event::Worker(worker) => Some(worker),
@@ -232,13 +239,14 @@ impl Note {
         Duration::from_millis(boot_ms().saturating_sub(self.boot_ms))
     }
 
-    /// Writes it in place of an earlier one about the same subject.
+    /// Writes the note in place of an earlier one about the same subject.
     pub fn save(self, mirror_dir: &Path) -> io::Result<()> {
         let is_routine = !matches!(self.event, Event::Edited { .. });
         let patience = if is_routine { Duration::ZERO } else { PATIENCE };
         self.put_into(&Page::lock(mirror_dir, patience)?)
     }
 
+    /// Writes the note into a page. One with too many names loses the last ones until it fits.
     pub(crate) fn put_into(mut self, page: &Page) -> io::Result<()> {
         loop {
             let content = serde_json::to_vec(&self)?;
@@ -251,6 +259,7 @@ impl Note {
         }
     }
 
+    /// Returns the note's place in the page. Notes about the same subject under the same link have the same one.
     pub(crate) fn key(&self) -> u64 {
         let subject = match &self.event {
             Event::Served { server, .. } => format!("served {server}"),
@@ -269,7 +278,7 @@ pub(crate) fn lock_patiently(dir: &Path) -> io::Result<Page> {
     Page::lock(dir, LONG_PATIENCE).or_else(|_| Page::open(dir))
 }
 
-/// A note of a later version is skipped.
+/// Returns the notes in a page. A note of a later version is skipped.
 pub(crate) fn notes_in(page: &Page) -> io::Result<Vec<Note>> {
     let contents = page.notes()?;
     Ok(contents
@@ -280,11 +289,11 @@ pub(crate) fn notes_in(page: &Page) -> io::Result<Vec<Note>> {
 
 /// Returns a text that changes whenever a file is written.
 pub fn version_of(file: &Path) -> io::Result<String> {
-    let found = file.metadata()?;
+    let metadata = file.metadata()?;
     Ok(format!(
         "{}.{:09} {}",
-        found.mtime(),
-        found.mtime_nsec(),
-        found.len()
+        metadata.mtime(),
+        metadata.mtime_nsec(),
+        metadata.len()
     ))
 }

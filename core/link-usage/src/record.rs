@@ -1,12 +1,21 @@
-//! A process says what it has with shared locks on an empty file. Their offsets are the content.
+//! Lets a PHP process record which values of an environment it has, and lets the host's server read all those records.
 //!
-//! So a record needs no server, no mirror and no writable disk. It passes to a forked child, ends with the last process
-//! that has it, and is visible to the server's user, who may not look into other users' processes.
+//! A record is a few shared locks on single bytes of one empty file. Their offsets are the content:
+//!
+//! | offsets from | a lock means | the bits of its offset |
+//! |---|---|---|
+//! | 0 | Some process has these values. | the [word](Values::word) of the values |
+//! | [`HOLDERS`] | This is that process. | a hash of the word, the role, the process id |
+//! | [`ACTIVITIES`] | A worker is in a job, or is paused. | the job's start or 0, the process id |
+//!
+//! So a record needs no server, no shared memory and no writable disk. It passes to a forked child, ends with the last
+//! process that has it, and is visible to the server's user, who may not look into other users' processes.
 
 use std::collections::BTreeMap;
 use std::ffi::{CStr, CString};
 use std::fs::{File, Permissions};
 use std::io;
+use std::ops::Range;
 use std::os::fd::OwnedFd;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::PermissionsExt;
@@ -25,10 +34,12 @@ use crate::values::fold;
 const HOLDERS: u64 = 1 << 61;
 const ACTIVITIES: u64 = 2 << 61;
 const END: u64 = 3 << 61;
-/// Linux has no higher ids.
+/// Linux has no higher process ids.
 const ID_BITS: u32 = 22;
 const ROLE_BITS: u32 = 7;
 const MAX_LOCKS: usize = 4_096;
+/// A record avoids the descriptors below this one. A daemon closes and reopens its standard streams, and a shell script
+/// chooses low numbers itself.
 const FIRST_DESCRIPTOR: i32 = 32;
 
 /// Why a worker should be left alone.
@@ -40,28 +51,46 @@ pub enum Activity {
     JobSince(u32),
 }
 
-/// Dropping it ends the record, unless another process shares it.
+/// The record of this process. Dropping it ends the record, unless another process shares it.
 pub struct Record {
     path: CString,
     file: OwnedFd,
     values: Values,
     role: Role,
+    /// The offset of the lock that shows the present activity.
     activity: Option<u64>,
 }
 
 const FLAGS: OFlags = OFlags::CLOEXEC.union(OFlags::NOFOLLOW).union(OFlags::NONBLOCK);
 
+/// Opens the file, and takes the two locks that make up a record. They last as long as the descriptor.
 fn lock(path: &CStr, values: Values, role: Role) -> io::Result<OwnedFd> {
-    // A daemon closes and reopens its standard streams, and a shell script chooses low numbers itself.
     let file = fcntl_dupfd_cloexec(rustix::fs::open(path, FLAGS, Mode::empty())?, FIRST_DESCRIPTOR)?;
-    let holder = (u64::from(fold(values.word())) << ROLE_BITS | role as u64) << ID_BITS;
-    set_byte_lock(
-        &file,
-        ByteLock::Shared,
-        HOLDERS | holder | u64::from(std::process::id()),
-    )?;
+
+    let values_and_role = u64::from(fold(values.word())) << ROLE_BITS | role as u64;
+    let holder_offset = HOLDERS | values_and_role << ID_BITS | u64::from(std::process::id());
+    set_byte_lock(&file, ByteLock::Shared, holder_offset)?;
     set_byte_lock(&file, ByteLock::Shared, values.word())?;
     Ok(file)
+}
+
+impl Activity {
+    /// Returns the offset of the lock that shows this activity for this process.
+    fn offset(self) -> u64 {
+        let since = match self {
+            Activity::Paused => 0,
+            Activity::JobSince(secs) => secs.max(1),
+        };
+        ACTIVITIES | u64::from(since) << ID_BITS | u64::from(std::process::id())
+    }
+
+    /// Reverses [`Activity::offset`].
+    fn at(offset: u64) -> Activity {
+        match (offset >> ID_BITS) as u32 {
+            0 => Activity::Paused,
+            since => Activity::JobSince(since),
+        }
+    }
 }
 
 impl Record {
@@ -85,7 +114,9 @@ impl Record {
     /// Records this process anew, and keeps the old record if that fails. It allocates nothing, so it may follow a fork.
     pub fn renew(&mut self, role: Role) {
         if let Ok(file) = lock(&self.path, self.values, role) {
-            (self.file, self.role, self.activity) = (file, role, None);
+            self.file = file;
+            self.role = role;
+            self.activity = None;
         }
     }
 
@@ -96,19 +127,18 @@ impl Record {
 
     /// Says what a worker is doing.
     pub fn set_activity(&mut self, activity: Option<Activity>) {
-        let offset = activity.map(|it| {
-            let since = match it {
-                Activity::Paused => 0,
-                Activity::JobSince(secs) => secs.max(1),
-            };
-            ACTIVITIES | u64::from(since) << ID_BITS | u64::from(std::process::id())
-        });
-        let former = std::mem::replace(&mut self.activity, offset);
-        for (kind, byte) in [(ByteLock::Shared, offset), (ByteLock::None, former)] {
-            if let Some(byte) = byte.filter(|_| former != offset) {
-                // Without this lock, the worker only looks idle.
-                let _ = set_byte_lock(&self.file, kind, byte);
-            }
+        let offset = activity.map(Activity::offset);
+        let former_offset = std::mem::replace(&mut self.activity, offset);
+        if offset == former_offset {
+            return;
+        }
+
+        // A failure is no error, because without its lock the worker only looks idle.
+        if let Some(offset) = offset {
+            let _ = set_byte_lock(&self.file, ByteLock::Shared, offset);
+        }
+        if let Some(former_offset) = former_offset {
+            let _ = set_byte_lock(&self.file, ByteLock::None, former_offset);
         }
     }
 }
@@ -127,7 +157,7 @@ pub struct Holder {
 /// The records of all processes.
 #[derive(Default)]
 pub struct Records {
-    /// They are sorted by their ids.
+    /// The processes, sorted by their ids.
     pub holders: Vec<Holder>,
     /// The activities by the ids of their processes.
     pub activities: BTreeMap<u32, Activity>,
@@ -140,53 +170,63 @@ impl Records {
         File::from(file).set_permissions(Permissions::from_mode(0o644))
     }
 
-    /// Fails if a record could be missing.
+    /// Reads the records of all processes. It fails if a record could be missing.
     pub fn read(folder: &Path) -> io::Result<Records> {
         let file = File::from(rustix::fs::open(
             folder.join(LINKED_PROCESSES),
             FLAGS,
             Mode::empty(),
         )?);
-        let offsets = |range| {
-            let locks = locked_ranges(&file, range, MAX_LOCKS)?;
-            match locks.iter().all(|it| it.end - it.start == 1) {
-                true => Ok(locks.into_iter().map(|it| it.start)),
-                false => Err(io::Error::other("another program has locked it")),
-            }
-        };
-        let id = |offset: u64| (offset % (1 << ID_BITS)) as u32;
-        let all_values = offsets(0..HOLDERS)?;
-        let mut named = BTreeMap::<_, Vec<_>>::new();
-        for offset in offsets(HOLDERS..ACTIVITIES)? {
-            let role = Role::with_number((offset >> ID_BITS) as u32 % (1 << ROLE_BITS));
-            named
-                .entry((offset >> (ID_BITS + ROLE_BITS)) as u32)
-                .or_default()
-                .push((id(offset), role));
-        }
-        let mut records = Records::default();
-        for word in all_values {
-            // The search can miss both a parent that is just ending and the child that it has forked.
-            let own = named
-                .remove(&fold(word))
-                .unwrap_or_else(|| vec![(0, Role::Command)]);
-            let values = Values::of_word(word);
-            records
-                .holders
-                .extend(own.into_iter().map(|(id, role)| Holder { id, values, role }));
-        }
-        records.holders.sort();
-        for offset in offsets(ACTIVITIES..END)? {
-            let since = (offset >> ID_BITS) as u32;
-            records.activities.insert(
-                id(offset),
-                if since == 0 {
-                    Activity::Paused
-                } else {
-                    Activity::JobSince(since)
-                },
-            );
-        }
-        Ok(records)
+
+        let holders = read_holders(&file)?;
+        let activities = locked_offsets(&file, ACTIVITIES..END)?
+            .map(|offset| (process_id_at(offset), Activity::at(offset)))
+            .collect();
+        Ok(Records { holders, activities })
     }
+}
+
+/// Joins the locks that show values with those that name their processes.
+fn read_holders(file: &File) -> io::Result<Vec<Holder>> {
+    let words = locked_offsets(file, 0..HOLDERS)?;
+
+    let mut processes_by_hash = BTreeMap::<u32, Vec<(u32, Role)>>::new();
+    for offset in locked_offsets(file, HOLDERS..ACTIVITIES)? {
+        let hash = (offset >> (ID_BITS + ROLE_BITS)) as u32;
+        let role = Role::with_number((offset >> ID_BITS) as u32 % (1 << ROLE_BITS));
+        processes_by_hash
+            .entry(hash)
+            .or_default()
+            .push((process_id_at(offset), role));
+    }
+
+    let mut holders = Vec::new();
+    for word in words {
+        // The search can miss both a parent that is just ending and the child that it has forked. Their values then
+        // get a holder whose id is unknown.
+        let processes = processes_by_hash
+            .remove(&fold(word))
+            .unwrap_or_else(|| vec![(0, Role::Command)]);
+        let values = Values::of_word(word);
+        holders.extend(
+            processes
+                .into_iter()
+                .map(|(id, role)| Holder { id, values, role }),
+        );
+    }
+    holders.sort();
+    Ok(holders)
+}
+
+/// Returns the locked bytes in a part of the file. A longer lock is none of ours, and could hide records.
+fn locked_offsets(file: &File, part: Range<u64>) -> io::Result<impl Iterator<Item = u64>> {
+    let locks = locked_ranges(file, part, MAX_LOCKS)?;
+    if locks.iter().any(|lock| lock.end - lock.start != 1) {
+        return Err(io::Error::other("another program has locked it"));
+    }
+    Ok(locks.into_iter().map(|lock| lock.start))
+}
+
+fn process_id_at(offset: u64) -> u32 {
+    (offset % (1 << ID_BITS)) as u32
 }

@@ -1,4 +1,7 @@
-//! Decides what the [notes](crate::notes) of one environment still say.
+//! Turns the [notes](crate::notes) that PHP has left about one environment into findings for the host's status.
+//!
+//! A note outlasts its process, and may outlast its cause too. So each function checks that the note still holds: that
+//! its link exists, that its file is unchanged, or that no other worker has taken over.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -25,7 +28,7 @@ pub struct Evidence<'a> {
 
 impl Evidence<'_> {
     /// Returns the notes whose link still exists.
-    fn present(&self) -> impl Iterator<Item = &Note> {
+    fn notes_of_present_links(&self) -> impl Iterator<Item = &Note> {
         let is_present = |note: &&Note| {
             let is_of_setting = note.directory.parent().is_none();
             is_of_setting || self.links.iter().any(|link| note.is_of(link))
@@ -36,12 +39,16 @@ impl Evidence<'_> {
     /// Returns the caches that requests have loaded, although their link does not keep those.
     pub fn own_caches(&self) -> Vec<Laggard> {
         let mut found = Vec::new();
-        for note in self.present() {
+        for note in self.notes_of_present_links() {
             let Event::OwnCache { file } = &note.event else {
                 continue;
             };
             let is_kept = |link: &&Link| note.is_of(link) && link.keeps_cache_at(file);
-            if !self.links.iter().any(is_kept) && file.try_exists().unwrap_or(note.age() < MAX_AGE) {
+            if self.links.iter().any(is_kept) {
+                continue;
+            }
+            // If the server cannot see the file, the note counts for a while.
+            if file.try_exists().unwrap_or(note.age() < MAX_AGE) {
                 found.push(laggard(Cause::OwnCache, &file.to_string_lossy()));
             }
         }
@@ -51,17 +58,19 @@ impl Evidence<'_> {
     /// Returns the workers that have left for a change or failed to start, and in whose place none works.
     pub fn missing_workers(&self, survey: &Survey, tag: Tag) -> Vec<Remark> {
         let mut by_name = BTreeMap::<(&str, bool), Remark>::new();
-        for note in self.present().filter(|note| note.age() < MAX_AGE) {
+        for note in self.notes_of_present_links().filter(|note| note.age() < MAX_AGE) {
             let Some(worker) = note.worker() else {
                 continue;
             };
-            // One that has started since the survey is not among its records.
+
+            // A worker that has started since the survey is not among its records.
             let is_running = survey.has_record(worker.process, tag)
-                || worker.stage == Stage::Starting && note.boot_ms >= survey.boot_ms;
+                || (worker.stage == Stage::Starting && note.boot_ms >= survey.boot_ms);
+            // A worker that keeps failing is often found running, in the middle of its next start.
             let is_another_try = worker.stage == Stage::Starting
                 && matches!(worker.predecessor, Some(Stage::Starting | Stage::Failed))
                 && note.age() < MAX_START;
-            if is_running && !is_another_try || worker.stage == Stage::Working {
+            if (is_running && !is_another_try) || worker.stage == Stage::Working {
                 continue;
             }
 
@@ -78,7 +87,7 @@ impl Evidence<'_> {
     /// Returns the edits that have no effect, as long as their files are unchanged.
     pub fn ignored_edits(&self) -> Vec<Remark> {
         let mut found = Vec::new();
-        for note in self.present() {
+        for note in self.notes_of_present_links() {
             let (kind, file, version, names) = match &note.event {
                 Event::Edited {
                     file, version, names, ..
@@ -101,7 +110,7 @@ impl Evidence<'_> {
     pub fn requests(&self) -> Vec<Remark> {
         let mut by_directory = BTreeMap::<_, Vec<_>>::new();
         by_directory.extend(self.links.iter().map(|link| (&link.directory, Vec::new())));
-        for note in self.present() {
+        for note in self.notes_of_present_links() {
             if let Event::Served { server, .. } = &note.event {
                 let servers = by_directory.entry(&note.directory).or_default();
                 servers.push((note.age(), server));
@@ -111,6 +120,7 @@ impl Evidence<'_> {
         let has_one_link = by_directory.len() == 1;
         let mut found = Vec::new();
         for (directory, mut servers) in by_directory {
+            // The directory is named only where it tells links apart.
             let directory = if has_one_link {
                 Default::default()
             } else {

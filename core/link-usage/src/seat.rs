@@ -1,7 +1,8 @@
-//! A queue worker's note, which passes to the worker that takes its place.
+//! A queue worker's *seat*: a note in shared memory that passes to the worker that takes its place.
 //!
-//! A note whose process has ended shows that nothing has restarted the worker. On a host, a worker has one only from a
-//! change until a successor works. Below a container's entrypoint it always has one, by which the entrypoint goes.
+//! A worker exits when its variables change, and its supervisor should start a successor. A note whose process has
+//! ended shows that nothing has done so. On a host, a worker has a note only from a change until a successor works.
+//! Below a container's entrypoint it always has one, from which the entrypoint learns why its command has ended.
 
 use std::io;
 use std::path::Path;
@@ -16,9 +17,9 @@ use crate::notes::{Event, Note, Stage, Worker, lock_patiently, notes_in};
 
 /// The note of this process.
 pub struct Seat {
-    /// The link under which it runs.
+    /// The link under which the worker runs.
     pub link: Link,
-    /// What it says.
+    /// What the note says.
     pub worker: Worker,
 }
 
@@ -32,7 +33,8 @@ impl Seat {
             .filter_map(|note| Some((note.age(), note.worker()?)))
             .filter(|(_, other)| other.stage == Stage::Left || !is_running(other.process));
 
-        // Nobody is missed after a working one, so any worker may reuse its note.
+        // A worker that has ended in good order needs no successor, so any other may reuse its note. But the note of a
+        // real predecessor comes first.
         let predecessor = vacant
             .filter(|(_, other)| other.arguments == self.worker.arguments || other.stage == Stage::Working)
             .min_by_key(|(_, other)| other.stage == Stage::Working);
@@ -45,14 +47,15 @@ impl Seat {
             self.worker.is_after_change = is_unproven && age < MAX_START;
             self.worker.seat = predecessor.seat;
             self.worker.predecessor = Some(predecessor.stage);
-        } else if self.worker.command.is_none() {
+        } else if !self.is_below_entrypoint() {
+            // On a host, a worker without a predecessor needs no note.
             return Ok(());
         }
 
         self.note().put_into(&page)
     }
 
-    /// Says that the worker has reached its stage, or still has it. A successor's note stays.
+    /// Writes the worker's present stage into its note. A successor's note stays.
     pub fn announce(&self, dir: &Path) -> io::Result<()> {
         let stage = self.worker.stage;
         let page = lock_patiently(dir)?;
@@ -61,21 +64,24 @@ impl Seat {
 
         let stored = notes.iter().find(|note| note.key() == own.key());
         if let Some(stored) = stored.and_then(Note::worker) {
+            // A child may have confirmed this worker already, or a successor may have taken the seat.
             let is_confirmed = stage == Stage::Starting && stored.stage == Stage::Working;
             if is_confirmed || stored.process != self.worker.process {
                 return Ok(());
             }
-        } else if stage != Stage::Left && self.worker.command.is_none() {
+        } else if stage != Stage::Left && !self.is_below_entrypoint() {
+            // On a host, only the exit for a change begins a note.
             return Ok(());
         }
 
-        if stage == Stage::Working && self.worker.command.is_none() {
+        // On a host, the note has done its job once a successor works.
+        if stage == Stage::Working && !self.is_below_entrypoint() {
             return page.remove(own.key());
         }
         own.put_into(&page)
     }
 
-    /// Ends the start of the worker that has started this process, as Horizon's master has.
+    /// Marks the starting workers above this process as working. A worker of Horizon does so for its master.
     pub fn confirm_ancestors(dir: &Path) -> io::Result<()> {
         let ancestors = Vec::from_iter(lineage(std::process::id()).skip(1));
         let page = lock_patiently(dir)?;
@@ -90,6 +96,11 @@ impl Seat {
             }
         }
         Ok(())
+    }
+
+    /// Returns whether a container's entrypoint has started the worker, directly or not.
+    fn is_below_entrypoint(&self) -> bool {
+        self.worker.command.is_some()
     }
 
     fn note(&self) -> Note {

@@ -1,4 +1,7 @@
-//! Decides which processes of a host lack the values of an environment.
+//! Decides what on a host still lacks the stored values of an environment, such as a worker with an old password.
+//!
+//! Each such thing is a *laggard*. Commands keep a record of their values, and a web server's workers show theirs in
+//! shared memory. A [`Survey`] collects both, and compares them with the wanted values. A [`Tag`] names an environment.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -25,7 +28,7 @@ pub fn laggard(cause: Cause, name: &str) -> Laggard {
 /// Returns whether a laggard ends or restarts without anybody's help.
 pub fn goes_by_itself(laggard: &Laggard) -> bool {
     laggard.cause() == Cause::Starting
-        || laggard.cause() == Cause::OldValues && Role::with_number(laggard.role).follows_changes()
+        || (laggard.cause() == Cause::OldValues && Role::with_number(laggard.role).follows_changes())
 }
 
 /// What is known about the processes of a host at one moment.
@@ -33,9 +36,10 @@ pub fn goes_by_itself(laggard: &Laggard) -> bool {
 pub struct Survey {
     /// What the processes have recorded.
     pub records: Records,
-    /// The commands that have no record.
+    /// The commands that began before their link, and so have no record.
     pub earlier: Vec<Earlier>,
-    /// The pool and the word of each worker in the mirrors' pages. An older extension has no word.
+    /// Each worker of a web server, with its pool and the [word](Values::word) of its values. The word is 0 while the
+    /// worker has no values, and an older extension has none.
     pub workers: Vec<(String, Option<u64>)>,
     /// Whether some of these could not be read.
     pub is_incomplete: bool,
@@ -51,7 +55,8 @@ impl Survey {
     /// Reads the files beside a server's socket.
     pub fn of(folder: &Path) -> Survey {
         let boot_ms = cfgstore_mirror::boot_ms();
-        let (records, earlier) = (Records::read(folder), earlier::read(folder));
+        let records = Records::read(folder);
+        let earlier = earlier::read(folder);
         Survey {
             is_incomplete: records.is_err() || earlier.is_err(),
             records: records.unwrap_or_default(),
@@ -64,25 +69,26 @@ impl Survey {
         }
     }
 
+    /// Returns the pool and the values of each web worker that shows any.
     fn requests(&self) -> impl Iterator<Item = (&str, Values)> {
-        self.workers
-            .iter()
-            .filter_map(|(pool, word)| Some((&**pool, Values::of_word(word.filter(|it| *it != 0)?))))
+        self.workers.iter().filter_map(|(pool, word)| match *word {
+            None | Some(0) => None,
+            Some(word) => Some((pool.as_str(), Values::of_word(word))),
+        })
     }
 
     /// Returns the environments of all processes.
     pub fn tags(&self) -> BTreeSet<Tag> {
-        let held = self.records.holders.iter().map(|it| it.values);
-        held.chain(self.requests().map(|it| it.1))
-            .map(|it| it.tag)
-            .collect()
+        let of_records = self.records.holders.iter().map(|holder| holder.values.tag);
+        let of_requests = self.requests().map(|(_, values)| values.tag);
+        of_records.chain(of_requests).collect()
     }
 
-    /// Returns those that pools have from a setting instead of a link.
+    /// Returns the environments that pools have from the setting `cfgstore.environment` instead of a link.
     pub fn tags_of_settings(&self) -> impl Iterator<Item = Tag> {
         self.requests()
-            .filter(|it| it.1.fingerprint == Fingerprint::NONE)
-            .map(|it| it.1.tag)
+            .filter(|(_, values)| values.fingerprint == Fingerprint::NONE)
+            .map(|(_, values)| values.tag)
     }
 
     /// Returns whether a process has recorded any values of an environment.
@@ -90,29 +96,34 @@ impl Survey {
         self.records
             .holders
             .iter()
-            .any(|it| it.id == id && it.values.tag == tag)
+            .any(|holder| holder.id == id && holder.values.tag == tag)
     }
 
     /// Counts the commands and workers that have these values.
     pub fn count_current(&self, wanted: Values) -> u32 {
         let holders = self.records.holders.iter();
         holders
-            .filter(|it| it.values == wanted && !matches!(it.role, Role::Request | Role::Launcher))
+            .filter(|holder| {
+                holder.values == wanted && !matches!(holder.role, Role::Request | Role::Launcher)
+            })
             .count() as u32
     }
 
+    /// Returns the variables of an environment to which the container gives its own values.
     fn own_variables(&self, tag: Tag) -> Option<&str> {
-        let (of_container, names) = self.outranked.as_ref()?;
-        (*of_container == tag).then_some(names)
+        let (container_tag, names) = self.outranked.as_ref()?;
+        (*container_tag == tag).then_some(names)
     }
 
-    /// A scheduler's loop has no process between two tasks.
+    /// Returns whether the host runs commands with an environment. The records alone do not tell, because a scheduler's
+    /// loop has no process between two tasks.
     fn has_commands(&self, tag: Tag) -> bool {
         let is_command = |holder: &Holder| holder.values.tag == tag && holder.role != Role::Request;
         self.records.holders.iter().any(is_command) || self.container.runs_commands()
     }
 
-    /// Returns those of a container's own variables that make it outdated.
+    /// Returns those of a container's own variables that make it outdated. Commands use all of them, and a web server
+    /// only those that its settings name.
     fn used_own_variables(&self, tag: Tag) -> Option<&str> {
         if self.has_commands(tag) {
             self.own_variables(tag)
@@ -124,107 +135,172 @@ impl Survey {
     /// Names a container's own variables if they make nothing outdated, because requests get the stored values anyway.
     pub fn unused_own_variables(&self, tag: Tag) -> Option<Remark> {
         let names = self.own_variables(tag)?;
-        self.used_own_variables(tag).is_none().then(|| Remark {
+        if self.used_own_variables(tag).is_some() {
+            return None;
+        }
+        Some(Remark {
             kind: RemarkKind::OwnVariables.into(),
             name: names.chars().take(MAX_NAME_CHARS).collect(),
             ..Remark::default()
         })
     }
 
-    /// Octane's server may have a PHP without the extension, which keeps the variables that it has inherited.
+    /// Returns whether a command has started Octane's server, and no process below it has a record. That server may
+    /// have a PHP without the extension, which keeps the variables that it has inherited.
     fn has_unseen_workers(&self, launcher: u32) -> bool {
-        let is_its = |id: u32| cfgstore_os::lineage(id).skip(1).any(|it| it == launcher);
-        Command::of_process(launcher).is_some_and(|it| it.subcommand().starts_with("octane:"))
-            && !self.records.holders.iter().any(|it| is_its(it.id))
+        let command = Command::of_process(launcher);
+        if !command.is_some_and(|command| command.subcommand().starts_with("octane:")) {
+            return false;
+        }
+
+        let is_below_launcher = |holder: &Holder| {
+            let mut ancestors = cfgstore_os::lineage(holder.id).skip(1);
+            ancestors.any(|ancestor| ancestor == launcher)
+        };
+        !self.records.holders.iter().any(is_below_launcher)
     }
 
     /// Returns what lacks these values, with similar processes in one item. `links` are those of the environment.
     pub fn laggards<'a>(&self, wanted: Values, links: impl IntoIterator<Item = &'a Link>) -> Vec<Laggard> {
-        let mut groups = BTreeMap::new();
-        let mut add = |cause: Cause, role: Role, process: u32, name: String| {
-            let first = Laggard {
-                role: role as u32,
-                process,
-                ..laggard(cause, &name)
-            };
-            // Those that need a person come first, because a report may lose the last ones.
-            groups
-                .entry((goes_by_itself(&first), cause, role, name))
-                .or_insert(first)
-                .count += 1;
+        let processes = self.lagging_processes(wanted);
+        let own_variables = self.used_own_variables(wanted.tag);
+        let is_starting = self.container.awaits_worker(wanted.tag) && processes.is_empty();
+
+        let mut laggards = Vec::new();
+        for link in links {
+            if let Some(cause) = kept_cache::examine(link, wanted.fingerprint) {
+                laggards.push(laggard(cause, &link.directory.to_string_lossy()));
+            }
+        }
+        if self.is_incomplete {
+            laggards.push(laggard(Cause::UnseenProcesses, ""));
+        }
+
+        // These three exist only in a container.
+        if let Some(names) = own_variables {
+            laggards.push(laggard(Cause::OwnVariables, names));
+        }
+        if let Some(names) = self.container.old_settings(wanted.tag) {
+            laggards.push(laggard(Cause::OldSettings, names));
+        }
+        if is_starting {
+            laggards.push(laggard(Cause::Starting, ""));
+        }
+
+        laggards.extend(processes);
+        laggards
+    }
+
+    /// Returns the processes that have other values than the wanted ones, or may have.
+    fn lagging_processes(&self, wanted: Values) -> Vec<Laggard> {
+        let mut groups = ProcessGroups::default();
+        let is_outdated = |values: Values| {
+            values.tag == wanted.tag && values != wanted && values.fingerprint != Fingerprint::NONE
         };
-        let is_other =
-            |it: Values| it.tag == wanted.tag && it != wanted && it.fingerprint != Fingerprint::NONE;
-        for holder in self.records.holders.iter().filter(|it| is_other(it.values)) {
-            let cause = match holder.values.fingerprint {
-                Fingerprint::OWN_SECRET => Cause::OwnSecret,
-                _ if holder.role == Role::Launcher && !self.has_unseen_workers(holder.id) => continue,
-                _ if holder.role.follows_changes()
-                    && self.records.activities.get(&holder.id) == Some(&Activity::Paused) =>
-                {
-                    Cause::Paused
-                }
-                _ => Cause::OldValues,
-            };
-            add(cause, holder.role, holder.id, name_of(holder.id, holder.role));
+
+        // First come the processes with a record, and then those from before their link.
+        for holder in &self.records.holders {
+            if is_outdated(holder.values)
+                && let Some(cause) = self.cause_of(holder)
+            {
+                groups.add(cause, holder.role, holder.id, name_of(holder.id, holder.role));
+            }
         }
-        for it in self
-            .earlier
-            .iter()
-            .filter(|it| it.tag == wanted.tag.0 && !self.has_record(it.id, wanted.tag))
-        {
-            let role = Role::with_number(it.role);
-            add(Cause::Unrecorded, role, it.id, name_of(it.id, role));
+        for process in &self.earlier {
+            if process.tag == wanted.tag.0 && !self.has_record(process.id, wanted.tag) {
+                let role = Role::with_number(process.role);
+                groups.add(Cause::Unrecorded, role, process.id, name_of(process.id, role));
+            }
         }
-        for (pool, values) in self.requests().filter(|it| is_other(it.1)) {
+
+        // Web workers are named by their pools.
+        for (pool, values) in self.requests().filter(|(_, values)| is_outdated(*values)) {
             let cause = if values.fingerprint == Fingerprint::OWN_SECRET {
                 Cause::OwnSecret
             } else {
                 Cause::OldValues
             };
-            add(cause, Role::Request, 0, pool.to_owned());
+            groups.add(cause, Role::Request, 0, pool.to_owned());
         }
-        for (pool, _) in self.workers.iter().filter(|it| it.1.is_none()) {
-            add(Cause::OldExtension, Role::Request, 0, pool.clone());
+        for (pool, word) in &self.workers {
+            if word.is_none() {
+                groups.add(Cause::OldExtension, Role::Request, 0, pool.clone());
+            }
         }
-        let cache = |link: &Link| {
-            Some(laggard(
-                kept_cache::examine(link, wanted.fingerprint)?,
-                &link.directory.to_string_lossy(),
-            ))
-        };
-        let outranked = self.used_own_variables(wanted.tag);
-        let old_settings = self.container.old_settings(wanted.tag);
-        let starting = (self.container.awaits_worker(wanted.tag) && groups.is_empty())
-            .then(|| laggard(Cause::Starting, ""));
-        let unseen = self.is_incomplete.then(|| laggard(Cause::UnseenProcesses, ""));
-        links
-            .into_iter()
-            .filter_map(cache)
-            .chain(unseen)
-            .chain(outranked.map(|names| laggard(Cause::OwnVariables, names)))
-            .chain(old_settings.map(|names| laggard(Cause::OldSettings, names)))
-            .chain(starting)
-            .chain(groups.into_values())
-            .collect()
+
+        groups.0.into_values().collect()
+    }
+
+    /// Says why a process has outdated values. Returns `None` if that does not matter.
+    fn cause_of(&self, holder: &Holder) -> Option<Cause> {
+        if holder.values.fingerprint == Fingerprint::OWN_SECRET {
+            return Some(Cause::OwnSecret);
+        }
+        // A launcher's children do the work, and read the variables themselves.
+        if holder.role == Role::Launcher && !self.has_unseen_workers(holder.id) {
+            return None;
+        }
+
+        let is_paused = self.records.activities.get(&holder.id) == Some(&Activity::Paused);
+        if is_paused && holder.role.follows_changes() {
+            Some(Cause::Paused)
+        } else {
+            Some(Cause::OldValues)
+        }
     }
 }
 
-/// Every user can read a command line, unless `/proc` hides it.
+/// Counts similar processes in one laggard each.
+#[derive(Default)]
+struct ProcessGroups(BTreeMap<GroupKey, Laggard>);
+
+/// What similar processes share. The fields are in the order by which the groups are sorted.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct GroupKey {
+    /// Those that need a person come first, because a report may lose the last ones.
+    goes_by_itself: bool,
+    cause: Cause,
+    role: Role,
+    name: String,
+}
+
+impl ProcessGroups {
+    /// Counts one process. A group has the id of its first one.
+    fn add(&mut self, cause: Cause, role: Role, process: u32, name: String) {
+        let first = Laggard {
+            role: role as u32,
+            process,
+            ..laggard(cause, &name)
+        };
+        let key = GroupKey {
+            goes_by_itself: goes_by_itself(&first),
+            cause,
+            role,
+            name,
+        };
+        self.0.entry(key).or_insert(first).count += 1;
+    }
+}
+
+/// Names a process by its command line, which every user can read unless `/proc` hides it. The name is empty for the
+/// roles that say enough by themselves.
 fn name_of(id: u32, role: Role) -> String {
-    let is_one_program = matches!(
-        role,
-        Role::Horizon | Role::StayingHorizon | Role::Octane | Role::OctaneSwoole | Role::Request
-    );
-    let Some(mut command) = Command::of_process(id).filter(|_| !is_one_program) else {
+    let Some(mut command) = Command::of_process(id) else {
         return String::new();
     };
-    // This name leaves the host, and the word after an option may be its value.
-    let certain = command
+    if matches!(
+        role,
+        Role::Horizon | Role::StayingHorizon | Role::Octane | Role::OctaneSwoole | Role::Request
+    ) {
+        return String::new();
+    }
+
+    // This name leaves the host, and the word after an option may be its value, such as a password.
+    let harmless_arguments = command
         .arguments
         .iter()
-        .take_while(|it| !it.starts_with('-') || it.contains('='))
+        .take_while(|argument| !argument.starts_with('-') || argument.contains('='))
         .count();
-    command.arguments.truncate(certain);
+    command.arguments.truncate(harmless_arguments);
     frameworks::public_name(&command, command.name())
 }

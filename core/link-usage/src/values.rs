@@ -1,4 +1,7 @@
-//! Names an environment and its variables in one word. The members and all hosts must compute the same.
+//! Names an environment and the present values of its variables in one word of 64 bits.
+//!
+//! A process publishes that word, and the host compares it with the word of the stored values to see whether the
+//! process is outdated. So the cluster's members and all hosts must compute the same, in every version.
 
 use std::collections::BTreeMap;
 
@@ -7,6 +10,7 @@ use cfgstore_common::fnv1a;
 
 const TAG_BITS: u32 = 29;
 
+/// Reduces a hash to 32 bits.
 pub fn fold(hash: u64) -> u32 {
     (hash.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32) as u32
 }
@@ -29,10 +33,11 @@ pub struct Fingerprint(pub u32);
 impl Fingerprint {
     /// A pool that names its environment in a setting shows this between its requests.
     pub const NONE: Fingerprint = Fingerprint(0);
-    /// It equals that of no variables.
+    /// The values are not known. No real variables have this fingerprint.
     pub const UNKNOWN: Fingerprint = Fingerprint(1);
     /// A variable of the process outranks a stored secret.
     pub const OWN_SECRET: Fingerprint = Fingerprint(2);
+    /// Real fingerprints begin here, above the special ones.
     const FIRST: u32 = 16;
 
     /// Hashes the variables, by their names.
@@ -44,14 +49,16 @@ impl Fingerprint {
         Fingerprint(fold(fnv1a(&text)).max(Fingerprint::FIRST))
     }
 
-    /// The same for the keys and values below [`Name::folder`].
+    /// Hashes the variables, given as the store's keys and values below [`Name::folder`].
     pub fn of_entries<'a>(
         environment: &Name,
         entries: impl Iterator<Item = (&'a [u8], &'a [u8])>,
     ) -> Fingerprint {
         let folder = environment.folder();
         let variable = |(key, value): (&[u8], &[u8])| {
-            let name = key.strip_prefix(folder.as_bytes()).filter(|it| !it.is_empty())?;
+            let name = key
+                .strip_prefix(folder.as_bytes())
+                .filter(|name| !name.is_empty())?;
             Some((
                 String::from_utf8_lossy(name).into_owned(),
                 Stored::parse(value).ok()?,
@@ -67,7 +74,7 @@ impl Fingerprint {
     }
 }
 
-/// What a process has.
+/// The environment and the values that a process has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Values {
     /// Its environment.
@@ -77,7 +84,7 @@ pub struct Values {
 }
 
 impl Values {
-    /// The result has 61 bits, and is never 0.
+    /// Packs both parts into one number. It has 61 bits, and is never 0.
     #[inline]
     pub fn word(self) -> u64 {
         u64::from(self.tag.0) << 32 | u64::from(self.fingerprint.0)

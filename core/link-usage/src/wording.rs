@@ -1,4 +1,8 @@
-//! Says what each laggard is, and what to do about it.
+//! The sentences of `cfgctl env status` about one host, each with the user's next step.
+//!
+//! A *laggard* is whatever lacks the stored values of an environment, such as a worker that has not restarted. It makes
+//! its host outdated or unknown. A *remark* only informs or warns. Hosts report both as plain data, which is worded
+//! here.
 
 use std::time::Duration;
 
@@ -57,7 +61,7 @@ pub fn state_of(cause: Cause) -> &'static str {
 pub fn state_of_host(findings: &[UsageFinding]) -> &'static str {
     match findings {
         [] => CURRENT,
-        _ if findings.iter().any(|it| it.state == OUTDATED) => OUTDATED,
+        _ if findings.iter().any(|finding| finding.state == OUTDATED) => OUTDATED,
         _ => UNKNOWN,
     }
 }
@@ -81,7 +85,8 @@ pub fn warning(cause: &str, message: String, next_step: &str) -> UsageFinding {
     }
 }
 
-/// Any process can choose the text in a laggard or a remark, which must not pass for our advice.
+/// Replaces unusual characters. Any process can choose the text in a laggard or a remark, which must not pass for our
+/// advice.
 fn harmless(text: &str) -> String {
     let is_odd = |letter: char| !letter.is_alphanumeric() && !" ,-_.:/*".contains(letter);
     text.replace(is_odd, "?")
@@ -103,6 +108,7 @@ pub fn displaced_advice(environment: &str) -> String {
     )
 }
 
+/// Words a duration so that it follows "for another".
 fn rounded_up(secs: u32) -> String {
     match secs.div_ceil(3_600) {
         ..=1 => "hour at most".to_owned(),
@@ -118,7 +124,8 @@ pub fn is_warning(remark: &Remark) -> bool {
 
 /// Puts a remark into words, unless it comes from a later version.
 pub fn describe_remark(environment: &Name, remark: &Remark) -> Option<UsageFinding> {
-    let (name, detail) = (harmless(&remark.name), harmless(&remark.detail));
+    let name = harmless(&remark.name);
+    let detail = harmless(&remark.detail);
     let ago = match remark.age_secs {
         secs @ ..120 => format!("{secs}s ago"),
         secs @ ..7_200 => format!("{} minutes ago", secs / 60),
@@ -137,29 +144,7 @@ pub fn describe_remark(environment: &Name, remark: &Remark) -> Option<UsageFindi
             format!("no {request} seen since the link or the host's start"),
             "if this host serves the site's pages, request one",
         ),
-        RemarkKind::WorkerLeft => {
-            let more = match remark.count {
-                0 | 1 => String::new(),
-                count => format!(" (and {} more)", count - 1),
-            };
-            let stopped = format!("{name}{more} stopped for a change {ago}");
-            if remark.has_failed {
-                (
-                    format!("{name}{more} ended soon after its start {ago}, and no successor works"),
-                    "read its log, and correct the value. Then start it, if its supervisor has given up",
-                )
-            } else if u64::from(remark.age_secs) < MAX_RESTART.as_secs() {
-                (
-                    format!("{stopped}, and its successor has not started yet"),
-                    "ask again in ten seconds, to see whether its supervisor has restarted it",
-                )
-            } else {
-                (
-                    format!("{stopped}, and no successor is running"),
-                    "start it, and let its supervisor do so after any exit: autorestart=true, or Restart=always",
-                )
-            }
-        }
+        RemarkKind::WorkerLeft => describe_missing_worker(remark, &name, &ago),
         RemarkKind::OwnVariables => (
             format!(
                 "a command or a setting of PHP in the container would get its own {name} instead of the stored value"
@@ -190,6 +175,33 @@ pub fn describe_remark(environment: &Name, remark: &Remark) -> Option<UsageFindi
     })
 }
 
+/// Returns the message and the next step for a worker in whose place none works.
+fn describe_missing_worker(remark: &Remark, name: &str, ago: &str) -> (String, &'static str) {
+    let more = match remark.count {
+        0 | 1 => String::new(),
+        count => format!(" (and {} more)", count - 1),
+    };
+    if remark.has_failed {
+        return (
+            format!("{name}{more} ended soon after its start {ago}, and no successor works"),
+            "read its log, and correct the value. Then start it, if its supervisor has given up",
+        );
+    }
+
+    let stopped = format!("{name}{more} stopped for a change {ago}");
+    if u64::from(remark.age_secs) < MAX_RESTART.as_secs() {
+        (
+            format!("{stopped}, and its successor has not started yet"),
+            "ask again in ten seconds, to see whether its supervisor has restarted it",
+        )
+    } else {
+        (
+            format!("{stopped}, and no successor is running"),
+            "start it, and let its supervisor do so after any exit: autorestart=true, or Restart=always",
+        )
+    }
+}
+
 /// Returns the warning about a container that has ended with its worker, and has been silent since.
 pub fn ended_with_worker(has_failed: bool, silence: Duration) -> UsageFinding {
     let secs = silence.as_secs();
@@ -218,132 +230,126 @@ pub fn ended_with_worker(has_failed: bool, silence: Duration) -> UsageFinding {
 
 /// Puts a laggard into words.
 pub fn describe(environment: &Name, laggard: &Laggard) -> UsageFinding {
-    let (cause, role) = (laggard.cause(), Role::with_number(laggard.role));
+    let cause = laggard.cause();
+    UsageFinding {
+        state: state_of(cause).into(),
+        cause: cause.as_str_name().to_lowercase(),
+        message: message_of(laggard),
+        next_step: next_step_of(environment, laggard),
+        processes: laggard.count,
+    }
+}
+
+/// Names a laggard's processes, as in `artisan queue:work (process 12 and 3 more)`.
+fn processes_of(laggard: &Laggard) -> String {
+    let role = Role::with_number(laggard.role);
     let name = harmless(&laggard.name);
-    let who = match role {
-        _ if name.is_empty() => role.noun().to_owned(),
-        Role::Request => format!("a request of the pool {name}"),
-        _ => name.clone(),
+    let who = if name.is_empty() {
+        role.noun().to_owned()
+    } else if role == Role::Request {
+        format!("a request of the pool {name}")
+    } else {
+        name
     };
-    let who = match (laggard.process, laggard.count.saturating_sub(1)) {
+
+    match (laggard.process, laggard.count.saturating_sub(1)) {
         (0, 0) => who,
         (0, more) => format!("{who} (and {more} more)"),
         (id, 0) => format!("{who} (process {id})"),
         (id, more) => format!("{who} (process {id} and {more} more)"),
-    };
-    let or = |general| if name.is_empty() { general } else { &*name };
-    let (message, next_step): (String, &str) = match cause {
-        Cause::OldValues => (format!("{who} has old values"), role.next_step()),
-        Cause::OwnSecret => (
-            format!("{who} was started with a variable that outranks a stored secret"),
-            "restart its parent if that began before the link. Otherwise remove the variable from its unit, shell or container, and restart it",
-        ),
-        Cause::OwnVariables if laggard.has_service_link => (
-            format!(
-                "the container's commands or PHP's settings have its own {name} instead of the stored value"
-            ),
-            &format!(
-                "Kubernetes sets variables for each Service, so {}. If the manifest sets one of them too, remove it there",
-                service_links::ADVICE
-            ),
-        ),
-        Cause::OwnVariables => (
-            format!(
-                "the container's commands or PHP's settings have its own {name} instead of the stored value"
-            ),
-            OWN_VARIABLES_ADVICE,
-        ),
-        Cause::OldSettings => (
-            format!("PHP's ini files or pools have {name} from the container's start"),
-            "restart the container",
-        ),
-        Cause::Starting => (
-            "its worker is starting".into(),
-            "if this lasts, read the container's log",
-        ),
-        Cause::Paused if role == Role::Horizon => (
-            format!("{who} is paused, and has old values"),
-            "it restarts after `php artisan horizon:continue`",
-        ),
-        Cause::Paused => (
-            format!("{who} is paused, and has old values"),
-            "it restarts once SIGCONT continues it",
-        ),
-        Cause::Unrecorded => (
-            format!("{who} began before the link, or without this version's extension"),
-            role.next_step(),
-        ),
-        Cause::OldExtension => (
-            format!(
-                "the pool {} runs an extension that is too old to say what it has",
-                or("of some process")
-            ),
-            "upgrade the extension, and restart that PHP; the pool cli stands for commands and workers",
-        ),
-        Cause::Override => (
-            format!("an override outranks the stored {}", or("variables")),
-            &format!(
-                "once the store has the right values, run `sudo cfgctl env override {environment} --remove --when-current` there"
-            ),
-        ),
-        Cause::Unsaved => (
-            "the host has not saved the values, so a reboot during an outage would lose them".into(),
-            "if this lasts, free space in its data directory, or read the log of cfgstored there",
-        ),
-        Cause::OldCache => (
-            format!(
-                "Laravel's configuration cache in {} was not built from the stored values",
-                or("a linked directory")
-            ),
-            "run `php artisan config:cache` there without `env run`, reload php-fpm, and restart the workers",
-        ),
-        Cause::UnseenCache => (
-            format!(
-                "the link of {} keeps Laravel's configuration cache, which cfgstored cannot find",
-                or("a directory")
-            ),
-            "link the application's own directory and let the server's user enter bootstrap/cache (below /home, its unit needs ProtectHome=read-only), or use cache-config instead",
-        ),
-        Cause::CodeigniterCache => (
-            format!(
-                "CodeIgniter's requests in {} have their settings from its cache, which no change reaches",
-                or("a linked directory")
-            ),
-            codeigniter::UNCACHING,
-        ),
-        Cause::OwnCache => (
-            format!(
-                "Laravel loads {}, which its link does not know, and which no change reaches",
-                or("a cache of its own")
-            ),
-            OWN_CACHE_ADVICE,
-        ),
-        Cause::Release => (
-            "a release gives other values to some requests".into(),
-            "wait until it ends; see `cfgctl release list`",
-        ),
-        Cause::Arriving => (
-            "the last change is still arriving".into(),
-            "if this lasts, run `sudo cfgctl doctor` there",
-        ),
-        Cause::Unreadable => (
-            "the host uses the environment, but cannot read it from the store".into(),
-            "run `sudo cfgctl doctor` there; after `cfgctl env revoke`, unlink the site and stop its processes",
-        ),
-        Cause::UnseenProcesses => (
-            "the records of the host's processes cannot be read".into(),
-            "see the limits in docs/env-status.md",
-        ),
-        Cause::Other => (
-            "the report has no room for all findings".into(),
-            "run `sudo cfgctl env links` there",
-        ),
-    };
-    UsageFinding {
-        state: state_of(cause).into(),
-        cause: cause.as_str_name().to_lowercase(),
-        message,
-        next_step: next_step.into(),
-        processes: laggard.count,
     }
+}
+
+/// Says what is wrong.
+fn message_of(laggard: &Laggard) -> String {
+    let who = processes_of(laggard);
+    let name = harmless(&laggard.name);
+    let name_or = |general| if name.is_empty() { general } else { &*name };
+
+    match laggard.cause() {
+        Cause::OldValues => format!("{who} has old values"),
+        Cause::OwnSecret => format!("{who} was started with a variable that outranks a stored secret"),
+        Cause::OwnVariables => format!(
+            "the container's commands or PHP's settings have its own {name} instead of the stored value"
+        ),
+        Cause::OldSettings => format!("PHP's ini files or pools have {name} from the container's start"),
+        Cause::Starting => "its worker is starting".into(),
+        Cause::Paused => format!("{who} is paused, and has old values"),
+        Cause::Unrecorded => format!("{who} began before the link, or without this version's extension"),
+        Cause::OldExtension => format!(
+            "the pool {} runs an extension that is too old to say what it has",
+            name_or("of some process")
+        ),
+        Cause::Override => format!("an override outranks the stored {}", name_or("variables")),
+        Cause::Unsaved => {
+            "the host has not saved the values, so a reboot during an outage would lose them".into()
+        }
+        Cause::OldCache => format!(
+            "Laravel's configuration cache in {} was not built from the stored values",
+            name_or("a linked directory")
+        ),
+        Cause::UnseenCache => format!(
+            "the link of {} keeps Laravel's configuration cache, which cfgstored cannot find",
+            name_or("a directory")
+        ),
+        Cause::CodeigniterCache => format!(
+            "CodeIgniter's requests in {} have their settings from its cache, which no change reaches",
+            name_or("a linked directory")
+        ),
+        Cause::OwnCache => format!(
+            "Laravel loads {}, which its link does not know, and which no change reaches",
+            name_or("a cache of its own")
+        ),
+        Cause::Release => "a release gives other values to some requests".into(),
+        Cause::Arriving => "the last change is still arriving".into(),
+        Cause::Unreadable => "the host uses the environment, but cannot read it from the store".into(),
+        Cause::UnseenProcesses => "the records of the host's processes cannot be read".into(),
+        Cause::Other => "the report has no room for all findings".into(),
+    }
+}
+
+/// Says what the user can do about it.
+fn next_step_of(environment: &Name, laggard: &Laggard) -> String {
+    let role = Role::with_number(laggard.role);
+
+    let next_step: &str = match laggard.cause() {
+        Cause::OldValues | Cause::Unrecorded => role.next_step(),
+        Cause::OwnSecret => {
+            "restart its parent if that began before the link. Otherwise remove the variable from its unit, shell or container, and restart it"
+        }
+        Cause::OwnVariables if laggard.has_service_link => &format!(
+            "Kubernetes sets variables for each Service, so {}. If the manifest sets one of them too, remove it there",
+            service_links::ADVICE
+        ),
+        Cause::OwnVariables => OWN_VARIABLES_ADVICE,
+        Cause::OldSettings => "restart the container",
+        Cause::Starting => "if this lasts, read the container's log",
+        Cause::Paused if role == Role::Horizon => "it restarts after `php artisan horizon:continue`",
+        Cause::Paused => "it restarts once SIGCONT continues it",
+        Cause::OldExtension => {
+            "upgrade the extension, and restart that PHP; the pool cli stands for commands and workers"
+        }
+        Cause::Override => &format!(
+            "once the store has the right values, run `sudo cfgctl env override {environment} --remove --when-current` there"
+        ),
+        Cause::Unsaved => {
+            "if this lasts, free space in its data directory, or read the log of cfgstored there"
+        }
+        Cause::OldCache => {
+            "run `php artisan config:cache` there without `env run`, reload php-fpm, and restart the workers"
+        }
+        Cause::UnseenCache => {
+            "link the application's own directory and let the server's user enter bootstrap/cache (below /home, its unit needs ProtectHome=read-only), or use cache-config instead"
+        }
+        Cause::CodeigniterCache => codeigniter::UNCACHING,
+        Cause::OwnCache => OWN_CACHE_ADVICE,
+        Cause::Release => "wait until it ends; see `cfgctl release list`",
+        Cause::Arriving => "if this lasts, run `sudo cfgctl doctor` there",
+        Cause::Unreadable => {
+            "run `sudo cfgctl doctor` there; after `cfgctl env revoke`, unlink the site and stop its processes"
+        }
+        Cause::UnseenProcesses => "see the limits in docs/env-status.md",
+        Cause::Other => "run `sudo cfgctl env links` there",
+    };
+    next_step.into()
 }
