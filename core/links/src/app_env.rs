@@ -1,4 +1,6 @@
-//! What production, development and tests are called.
+//! Interprets `APP_ENV`, by which a PHP application knows whether it runs in production, in development or in a test.
+//!
+//! A program that asks for another value than the stored one must not get the stored database.
 
 use crate::{is_in, words};
 
@@ -11,14 +13,15 @@ pub const DEVELOPMENT: [&str; 5] = ["dev", "development", "local", "test", "test
 
 /// Symfony's and Laravel's own names for production. An environment that stores no `APP_ENV` accepts only these.
 const ASSUMED: [&str; 2] = ["prod", "production"];
+/// The words that mark an `APP_ENV` as one for tests.
 const TESTS: [&str; 5] = ["behat", "dusk", "panther", "test", "testing"];
 
 /// Returns whether frameworks use this value for tests.
 pub fn is_for_tests(value: &str) -> bool {
-    words(value).any(|it| is_in(&TESTS, it))
+    words(value).any(|word| is_in(&TESTS, word))
 }
 
-/// Returns whether a program's own value asks for another environment than the one with the `stored` value.
+/// Returns whether a program's `own` `APP_ENV` differs from the `stored` one. If none is stored, production is assumed.
 pub fn differs(own: &str, stored: Option<&str>) -> bool {
     match stored {
         Some(stored) => own != stored,

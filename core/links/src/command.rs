@@ -1,4 +1,6 @@
-//! Reads a PHP command line. `frameworks` says what its words mean.
+//! Splits a PHP command line into PHP's own options, the script, and the script's arguments.
+//!
+//! The rules of links need these parts to recognise test runners and tools. `frameworks` says what the words mean.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -7,7 +9,8 @@ use crate::{is_in, name_of, words};
 
 /// The options of `php` that are followed by a value.
 const PHP_OPTIONS_WITH_VALUE: [&str; 6] = ["-c", "-d", "-t", "-z", "--define", "--php-ini"];
-/// The same for the frameworks' consoles and Composer, as far as they may precede the subcommand.
+/// The options of the frameworks' consoles and of Composer that are followed by a value, and may precede the
+/// subcommand.
 const SCRIPT_OPTIONS_WITH_VALUE: [&str; 4] = ["--env", "-e", "--working-dir", "-d"];
 
 /// A PHP script on the command line.
@@ -15,7 +18,7 @@ const SCRIPT_OPTIONS_WITH_VALUE: [&str; 4] = ["--env", "-e", "--working-dir", "-
 pub struct Command {
     /// The path of the script, with its symbolic links as they were typed. It names no file for `php -r`.
     pub script: PathBuf,
-    /// The words after it.
+    /// The words after the script.
     pub arguments: Vec<String>,
     /// The working directory.
     pub directory: PathBuf,
@@ -31,23 +34,23 @@ pub struct Invocation {
 }
 
 impl Invocation {
-    /// Returns `None` if the words call another program.
+    /// Parses a command line that runs in `directory`. Returns `None` if it calls another program than PHP.
     pub fn parse(line: &[&str], directory: &Path) -> Option<Invocation> {
         let mut rest = line.iter().copied().peekable();
         let program = name_of(Path::new(rest.next()?));
-        let is_php = words(program).all(|it| ["php", "phpdbg", ""].contains(&it));
+        // A version, as in `php8.3`, leaves only empty words.
+        let is_php = words(program).all(|word| ["php", "phpdbg", ""].contains(&word));
         if !(is_php || program == "frankenphp" && rest.next() == Some("php-cli")) {
             return None;
         }
+
         let mut invocation = Invocation::default();
         while let Some(word) = rest.next() {
+            // The first word that is no option names the script.
             if !word.starts_with('-') {
                 // After `php -f SCRIPT`, a `--` still belongs to PHP.
-                if invocation
-                    .options
-                    .last()
-                    .is_some_and(|(option, _)| option == "-f")
-                {
+                let last_option = invocation.options.last();
+                if last_option.is_some_and(|(option, _)| option == "-f") {
                     rest.next_if_eq(&"--");
                 }
                 invocation.command = Some(Command {
@@ -57,12 +60,20 @@ impl Invocation {
                 });
                 break;
             }
-            let (option, value) = match word.split_at_checked(2) {
-                _ if PHP_OPTIONS_WITH_VALUE.contains(&word) => (word, rest.next().unwrap_or_default()),
-                Some((short, value)) if PHP_OPTIONS_WITH_VALUE.contains(&short) => (short, value),
-                _ => word.split_once('=').unwrap_or((word, "")),
+
+            // An option's value is the next word, follows its letter directly, or follows a `=`.
+            let (option, value) = if PHP_OPTIONS_WITH_VALUE.contains(&word) {
+                (word, rest.next().unwrap_or_default())
+            } else if let Some((short, value)) = word.split_at_checked(2)
+                && PHP_OPTIONS_WITH_VALUE.contains(&short)
+            {
+                (short, value)
+            } else {
+                word.split_once('=').unwrap_or((word, ""))
             };
             invocation.options.push((option.into(), value.into()));
+
+            // No script follows one of these options.
             if ["-r", "-S", "--"].contains(&word) {
                 break;
             }
@@ -82,6 +93,7 @@ impl Command {
         Command::of_process_named(id, Some("php"))
     }
 
+    /// Reads a process's command line from `/proc`. `program`, if given, replaces its first word.
     fn of_process_named(id: u32, program: Option<&str>) -> Option<Command> {
         let line = fs::read(format!("/proc/{id}/cmdline")).ok()?;
         let line = String::from_utf8_lossy(&line);
@@ -99,7 +111,7 @@ impl Command {
         name_of(&self.script)
     }
 
-    /// Returns a word such as `queue:work`, or nothing.
+    /// Returns the first operand, such as `queue:work`. It is empty if the command has none.
     pub fn subcommand(&self) -> &str {
         self.operands().next().unwrap_or_default()
     }
@@ -116,7 +128,7 @@ impl Command {
 
     /// Returns each argument before `--`, together with the one after it.
     fn options(&self) -> impl Iterator<Item = (&str, Option<&str>)> {
-        let before_end = self.arguments.iter().take_while(|it| *it != "--");
+        let before_end = self.arguments.iter().take_while(|word| *word != "--");
         before_end
             .enumerate()
             .map(|(at, word)| (word.as_str(), self.arguments.get(at + 1).map(String::as_str)))
@@ -133,7 +145,8 @@ impl Command {
                     rest.strip_prefix('=')
                 };
             }
-            // Symfony's Console, on which the tools are built, lets these flags share the dash.
+
+            // Symfony's Console, on which the tools are built, lets the flags `-n`, `-q` and `-v` share the dash.
             let letters = word.strip_prefix('-')?.trim_start_matches(['n', 'q', 'v']);
             match letters.strip_prefix(option.trim_start_matches('-'))? {
                 "" => next,
@@ -144,12 +157,12 @@ impl Command {
 
     /// Returns whether the script is one of these programs, as `composer2` and `phpunit-nightly.phar` are.
     pub(crate) fn is_program(&self, programs: &[&str]) -> bool {
-        match self.name().strip_suffix(".phar") {
-            Some(name) => words(name).next().is_some_and(|it| is_in(programs, it)),
-            None => is_in(
-                programs,
-                self.name().trim_end_matches(|it: char| !it.is_alphabetic()),
-            ),
+        if let Some(phar) = self.name().strip_suffix(".phar") {
+            return words(phar).next().is_some_and(|first| is_in(programs, first));
         }
+        let without_version = self
+            .name()
+            .trim_end_matches(|letter: char| !letter.is_alphabetic());
+        is_in(programs, without_version)
     }
 }

@@ -1,11 +1,20 @@
-//! Who gets the variables. The numbers in this file are those of the list in `docs/links.md`.
+//! Decides whether a starting PHP program gets the variables, and so the secrets, of a linked environment.
+//!
+//! A *link* gives an environment to the scripts in one directory. Two kinds of program need care. A test must get
+//! nothing, because it could empty the real database. A *tool*, such as wp-cli, may be installed anywhere, and must get
+//! the variables of the site on which it works.
+//!
+//! Some rules only guess from names. A user overrules those with the *switch* `CFGSTORE_LINK=on`, and turns a link off
+//! with `CFGSTORE_LINK=off`. The rules have the numbers of the list in `docs/links.md`.
 
 use std::path::Path;
 use std::rc::Rc;
 
 use crate::frameworks::composer::is_composer;
 use crate::frameworks::{self, phinx, test_runners};
-use crate::{Command, Links, NO_CHILDREN, Outcome, Place, Process, Reason, Switch, app_env, sites, tools};
+use crate::{
+    Command, Link, Links, NO_CHILDREN, Outcome, Place, Process, Reason, Switch, app_env, sites, tools,
+};
 
 /// What is known of a program when it starts.
 #[derive(Clone, Copy)]
@@ -14,11 +23,11 @@ pub struct Facts<'a> {
     pub program: Program<'a>,
     /// The variables of its process. For a request, that is the web server.
     pub process: &'a Process,
-    /// Returns the PHP commands above that process. It costs system calls, and is called only where it matters.
+    /// Returns the PHP commands above that process. The call costs system calls, so it is made only where it matters.
     pub ancestors: &'a dyn Fn() -> Vec<Command>,
     /// The host's links, and PHP's `cfgstore.environment`.
     pub links: &'a Links,
-    /// Whether PHP has `cfgstore.env`.
+    /// Whether PHP has the setting `cfgstore.env`, which takes the variables from documents instead of a link.
     pub has_documents: bool,
 }
 
@@ -36,7 +45,7 @@ pub enum Program<'a> {
 /// A request to a web server.
 #[derive(Clone, Copy)]
 pub struct Request<'a> {
-    /// Its first script.
+    /// The first script of the request.
     pub script: Option<&'a Path>,
     /// The `APP_ENV` that the web server or the pool sets.
     pub app_env: Option<&'a str>,
@@ -49,81 +58,97 @@ pub struct Request<'a> {
 pub struct Decision {
     /// The rule that applies.
     pub reason: Reason,
-    /// The link that concerns the program. It exists if the outcome is [`Outcome::Variables`].
+    /// The link that concerns the program. It is never `None` if the outcome is [`Outcome::Variables`].
     pub place: Option<Rc<Place>>,
-    /// For each `APP_ENV` that the program asks for, the reason that applies unless the environment has that value.
-    conditions: Vec<Reason>,
+    /// Rule 8 needs the stored `APP_ENV`, which is not known yet. For each `APP_ENV` that the program asks for, this
+    /// list has the reason that applies unless the environment turns out to have that value.
+    app_env_conditions: Vec<Reason>,
 }
 
 /// Decides what a program gets. A caller that then reads the environment must also ask [`Decision::overruled_by`].
 pub fn decide(facts: &Facts<'_>) -> Decision {
-    // 1. PHP's own settings come first. `cfgstore.environment` acts as the link of every script.
+    // Rule 1: PHP's own settings come first. `Links` treats `cfgstore.environment` as the link of every script.
     if facts.has_documents {
         return Decision::new(Reason::Documents, None);
     }
+
+    // If the file of links is unreadable, any script might have a link in it. Code without a file has none.
     if let Some(error) = facts.links.error() {
         if facts.script().is_some_and(Path::is_file) {
             return Decision::new(Reason::UnreadableLinks(error.clone().into()), None);
         }
         return Decision::new(Reason::NoLink, None);
     }
+
     let decision = match facts.program {
         Program::Command(command) => for_command(command, facts),
         Program::Request(request) => for_request(request, facts),
         Program::Container => for_container(facts),
     };
-    completed(decision, facts)
+    apply_last_rules(decision, facts)
 }
 
+/// Applies rules 2 to 7 to PHP on the command line.
 #[cold]
 fn for_command(command: &Command, facts: &Facts<'_>) -> Decision {
-    let own = facts.place_of(&command.script);
+    let script_place = facts.place_of(&command.script);
     let may_guess = facts.process.switch != Switch::On;
+    let tool_decision = for_tool(command, script_place.as_deref(), facts);
+    let could_get_variables = script_place.is_some() || tool_decision.is_some();
+    // A test runner may be installed outside of the link. Its decision must still name the link, so that the tests do
+    // not load the application's configuration cache.
+    let concerned_place = || {
+        script_place
+            .clone()
+            .or_else(|| place_of_arguments(command, facts))
+    };
 
-    // 2. Tests get nothing, and neither does a command whose link is switched off.
-    let tool = for_tool(command, own.as_deref(), facts);
-    let could_get_variables = own.is_some() || tool.is_some();
-    // A test runner may be installed elsewhere, and must still miss the application's configuration cache.
-    let concerned = || own.clone().or_else(|| place_of_arguments(command, facts));
-    if let Some(reason) = exclusion(command, could_get_variables, facts) {
-        let place = if is_composer(command) { None } else { concerned() };
+    // Rule 2: Tests get nothing, and neither does a command whose link is switched off.
+    if let Some(reason) = reason_to_exclude(command, could_get_variables, facts) {
+        let place = if is_composer(command) {
+            None
+        } else {
+            concerned_place()
+        };
         return Decision::new(reason, place);
     }
 
-    // 3. What looks like a test gets nothing, unless the link is switched on.
+    // Rule 3: What looks like a test gets nothing, unless the link is switched on.
+    let has_path_of_test = |place: &Place| test_runners::may_be_test(command, &place.rest);
     let looks_like_test = test_runners::may_start_runner(command)
-        || could_get_variables && asks_for_tests(command, facts)
-        || tool.is_some() && phinx::asks_for_tests(command)
-        || own
-            .as_ref()
-            .is_some_and(|it| test_runners::may_be_test(command, &it.rest));
+        || (could_get_variables && has_app_env_for_tests(command, facts))
+        || (tool_decision.is_some() && phinx::asks_for_tests(command))
+        || script_place.as_deref().is_some_and(has_path_of_test);
     if may_guess && looks_like_test {
-        return match concerned().or_else(|| tool?.place) {
+        return match concerned_place().or_else(|| tool_decision?.place) {
             Some(place) => Decision::new(Reason::LooksLikeTest, Some(place)),
             None => Decision::new(Reason::NoLink, None),
         };
     }
 
-    // 4. Composer gets nothing. The scripts that it starts are judged on their own.
+    // Rule 4: Composer gets nothing. The scripts that it starts are judged on their own.
     if is_composer(command) {
-        return Decision::new(Reason::Composer, concerned());
+        return Decision::new(Reason::Composer, concerned_place());
     }
 
-    // 5. A tool that a link names has the variables of the site on which it works.
-    if let Some(decision) = tool {
+    // Rule 5: A tool that a link names has the variables of the site on which it works.
+    if let Some(decision) = tool_decision {
         return decision;
     }
 
-    // 6. Any other script has the innermost link around it, unless it belongs to a nested application.
-    let Some(place) = own else {
-        return without_link(command, facts);
+    // Rule 6: Any other script has the innermost link around it, unless it belongs to a nested application.
+    let Some(place) = script_place else {
+        return for_unlinked_command(command, facts);
     };
-    let reason = if place.nested.is_some() {
-        Reason::Nested
-    } else if !tools::looks_like_tool(command, &place.rest) {
-        Reason::Linked
-    // 7. What looks like a tool gets nothing, unless the link is switched on.
-    } else if may_guess {
+    if place.nested.is_some() {
+        return Decision::new(Reason::Nested, Some(place));
+    }
+    if !tools::looks_like_tool(command, &place.rest) {
+        return Decision::new(Reason::Linked, Some(place));
+    }
+
+    // Rule 7: What looks like a tool gets nothing, unless the link is switched on.
+    let reason = if may_guess {
         Reason::LooksLikeTool(tools::name(command).into())
     } else {
         Reason::SwitchedOnTool
@@ -131,23 +156,24 @@ fn for_command(command: &Command, facts: &Facts<'_>) -> Decision {
     Decision::new(reason, Some(place))
 }
 
+/// Applies rules 2 and 6 to a web request.
 fn for_request(request: Request<'_>, facts: &Facts<'_>) -> Decision {
     let place = facts.links.around_request(request.script);
     let Some(place) = place.or_else(|| facts.place_under_parent(request.script?)) else {
         return Decision::new(Reason::NoLink, None);
     };
     let is_off = facts.process.switch == Switch::Off;
+    // `cfgctl env run` turns the switch off, but a php-fpm below it still follows a link to the same environment.
     let is_under_env_run = || facts.process.run_environment == place.link.environment().trim_matches('/');
 
-    // 2. A test may start PHP's built-in server. Another server can be switched off only from a container's link,
-    //    because a directory's link names its site.
+    // A test may start PHP's built-in server, so rule 2 applies to it as to a command. Another server can be switched
+    // off only from a container's link, because a directory's link names its site.
     let reason = if request.is_built_in_server && is_off {
-        facts.switched_off()
+        facts.reason_for_switch_off()
     } else if request.is_built_in_server && facts.is_under_test_runner() {
         Reason::UnderTestRunner
     } else if is_off && facts.is_link_of_container(&place) && !is_under_env_run() {
         Reason::ServerSwitchedOff
-    // 6.
     } else if place.nested.is_some() {
         Reason::Nested
     } else {
@@ -156,6 +182,7 @@ fn for_request(request: Request<'_>, facts: &Facts<'_>) -> Decision {
     Decision::new(reason, Some(place))
 }
 
+/// Decides for the main program of a container, whose link covers the whole file system.
 #[cold]
 fn for_container(facts: &Facts<'_>) -> Decision {
     let place = facts.links.around(Path::new("/"));
@@ -169,21 +196,20 @@ fn for_container(facts: &Facts<'_>) -> Decision {
 
 /// Decides again for a tool without variables, once a file that it loads has shown its site.
 pub(crate) fn for_loaded_site(command: &Command, site: Rc<Place>, facts: &Facts<'_>) -> Decision {
-    let reason = if let Some(reason) = exclusion(command, true, facts) {
+    let may_guess = facts.process.switch != Switch::On;
+    let reason = if let Some(reason) = reason_to_exclude(command, true, facts) {
         reason
-    } else if facts.process.switch != Switch::On
-        && (asks_for_tests(command, facts) || phinx::asks_for_tests(command))
-    {
+    } else if may_guess && (has_app_env_for_tests(command, facts) || phinx::asks_for_tests(command)) {
         Reason::LooksLikeTest
     } else {
         Reason::Tool(tools::name(command).into())
     };
-    completed(Decision::new(reason, Some(site)), facts)
+    apply_last_rules(Decision::new(reason, Some(site)), facts)
 }
 
 /// Applies the last rules, which concern every program that would get variables.
 #[inline]
-fn completed(mut decision: Decision, facts: &Facts<'_>) -> Decision {
+fn apply_last_rules(mut decision: Decision, facts: &Facts<'_>) -> Decision {
     let Some(place) = decision.granted() else {
         return decision;
     };
@@ -192,14 +218,18 @@ fn completed(mut decision: Decision, facts: &Facts<'_>) -> Decision {
     {
         return conflict;
     }
-    // 8. A program that asks for another APP_ENV than the stored one gets nothing.
-    decision.conditions = app_env_conditions(place, facts);
+
+    // Rule 8: A program that asks for another APP_ENV than the stored one gets nothing.
+    decision.app_env_conditions = app_env_conditions(place, facts);
     decision
 }
 
-fn exclusion(command: &Command, could_get_variables: bool, facts: &Facts<'_>) -> Option<Reason> {
+/// Returns why rule 2 keeps the variables from a command, if it does.
+///
+/// The search among the ancestors costs system calls, so it is made only for a command that `could_get_variables`.
+fn reason_to_exclude(command: &Command, could_get_variables: bool, facts: &Facts<'_>) -> Option<Reason> {
     if facts.process.switch == Switch::Off && facts.process.run.is_some() {
-        Some(facts.switched_off())
+        Some(facts.reason_for_switch_off())
     } else if test_runners::is_runner(command) {
         Some(Reason::TestRunner)
     } else if could_get_variables && facts.is_under_test_runner() {
@@ -211,55 +241,82 @@ fn exclusion(command: &Command, could_get_variables: bool, facts: &Facts<'_>) ->
     }
 }
 
-/// A site's own `APP_ENV` may be `testing`, and its workers pass that on.
-fn asks_for_tests(command: &Command, facts: &Facts<'_>) -> bool {
-    !frameworks::follows_changes(command) && app_envs(command, facts.process).any(app_env::is_for_tests)
+/// Returns whether a command asks for an `APP_ENV` such as `testing`.
+///
+/// Workers do not count, because a site's own `APP_ENV` may be `testing`, and its workers pass that on.
+fn has_app_env_for_tests(command: &Command, facts: &Facts<'_>) -> bool {
+    !frameworks::follows_changes(command)
+        && requested_app_envs(command, facts.process).any(app_env::is_for_tests)
 }
 
-fn app_envs<'a>(command: &'a Command, process: &'a Process) -> impl Iterator<Item = &'a str> {
-    let all = frameworks::app_env_options(command).chain(process.app_env.as_deref());
-    all.filter(|it| !it.is_empty())
+/// Returns each `APP_ENV` that a command asks for, with an option such as `--env` or with its shell's variable.
+fn requested_app_envs<'a>(command: &'a Command, process: &'a Process) -> impl Iterator<Item = &'a str> {
+    let values = frameworks::app_env_options(command).chain(process.app_env.as_deref());
+    values.filter(|value| !value.is_empty())
 }
 
 /// Returns the link of a path among the arguments, or else of the working directory.
 fn place_of_arguments(command: &Command, facts: &Facts<'_>) -> Option<Rc<Place>> {
-    let words = command.arguments.iter().filter_map(|it| it.rsplit('=').next());
-    words
+    // In `--option=PATH`, the path follows the `=`.
+    let paths = command
+        .arguments
+        .iter()
+        .filter_map(|argument| argument.rsplit('=').next());
+    paths
         .chain(["."])
-        .find_map(|it| facts.place_of(&command.directory.join(it)))
+        .find_map(|path| facts.place_of(&command.directory.join(path)))
 }
 
-/// Returns `None` unless a link names the command or its parent as a tool. `own` is the place of its script.
-fn for_tool(command: &Command, own: Option<&Place>, facts: &Facts<'_>) -> Option<Decision> {
+/// Applies rule 5. Returns `None` unless a link names the command or its parent as a tool.
+fn for_tool(command: &Command, script_place: Option<&Place>, facts: &Facts<'_>) -> Option<Decision> {
     // An application's own script keeps its link, even if another site has a tool of that name.
-    if own.is_some_and(|it| !tools::looks_like_tool(command, &it.rest) && !tools::is_known(command)) {
+    if let Some(place) = script_place
+        && !tools::looks_like_tool(command, &place.rest)
+        && !tools::is_known(command)
+    {
         return None;
     }
+
+    let is_listed_by = |link: &Link| tools::is_listed(command, link);
+    let is_listed_by_own_link = script_place.is_some_and(|place| is_listed_by(&place.link));
+    if !is_listed_by_own_link && !facts.links.lines().iter().any(is_listed_by) {
+        return for_child_of_tool(command, script_place, facts);
+    }
+
+    // Some link names the tool. It gets variables only if that is the link of the site on which it works.
     let name = || tools::name(command).to_owned();
-    let is_listed_at_home = own.is_some_and(|it| tools::is_listed(command, &it.link));
-    if !is_listed_at_home && !facts.links.lines().iter().any(|it| tools::is_listed(command, it)) {
-        return for_child_of_tool(command, own, facts);
+    let path_in_site = tools::path_in_site(command, facts.process, facts.links);
+    let site = path_in_site.as_ref().and_then(|path| facts.links.covering(path));
+    if let Some(place) = &site
+        && is_listed_by(&place.link)
+    {
+        // drush loads its own project first, and since version 12 it ignores a `--root` that names another.
+        let reason = match tools::other_named_site(command, &place.link, facts.links) {
+            Some(other_site) => Reason::NamesOtherSite(other_site),
+            None => Reason::Tool(name()),
+        };
+        return Some(Decision::new(reason, site));
     }
-    let path = tools::site(command, facts.process, facts.links);
-    match path.as_ref().and_then(|it| facts.links.covering(it)) {
-        Some(site) if tools::is_listed(command, &site.link) => {
-            // drush loads its own project first, and since version 12 it ignores a `--root` that names another.
-            let reason = tools::other_named_site(command, &site.link, facts.links)
-                .map_or_else(|| Reason::Tool(name()), Reason::NamesOtherSite);
-            Some(Decision::new(reason, Some(site)))
-        }
-        // The script's own link names no such tool, and another link's option must not change its meaning.
-        _ if own.is_some() && !is_listed_at_home => None,
-        Some(site) => Some(Decision::new(Reason::UnlistedTool(name()), Some(site))),
-        None if tools::has_alias(command) => Some(Decision::new(Reason::ToolWithAlias(name()), None)),
-        None => Some(Decision::new(Reason::ToolWithoutSite(name()), None)),
+
+    // If the script's own link names no such tool, another link's option must not change what the script gets.
+    if script_place.is_some() && !is_listed_by_own_link {
+        return None;
     }
+
+    let reason = match site {
+        Some(_) => Reason::UnlistedTool(name()),
+        None if tools::has_alias(command) => Reason::ToolWithAlias(name()),
+        None => Reason::ToolWithoutSite(name()),
+    };
+    Some(Decision::new(reason, site))
 }
 
-fn for_child_of_tool(command: &Command, own: Option<&Place>, facts: &Facts<'_>) -> Option<Decision> {
+/// Gives the child of a tool the variables of that tool's site. Returns `None` if no tool has started the command, or
+/// if the command must be judged on its own.
+fn for_child_of_tool(command: &Command, script_place: Option<&Place>, facts: &Facts<'_>) -> Option<Decision> {
     let site = facts.links.covering(facts.process.tool_site.as_ref()?)?;
-    let is_of_other_site = match own {
-        Some(own) => own.nested.is_some() || !own.link.has_environment_of(&site.link),
+    let is_of_other_site = match script_place {
+        Some(place) => place.nested.is_some() || !place.link.has_environment_of(&site.link),
         None => command.script.is_file() && sites::is_in_any_site(&command.script),
     };
     if is_of_other_site || site.link.has(NO_CHILDREN) || test_runners::may_be_test(command, Path::new("")) {
@@ -268,11 +325,11 @@ fn for_child_of_tool(command: &Command, own: Option<&Place>, facts: &Facts<'_>) 
     Some(Decision::new(Reason::ChildOfTool, Some(site)))
 }
 
-/// Chooses the most helpful reason for a command that no link covers.
-fn without_link(command: &Command, facts: &Facts<'_>) -> Decision {
+/// Chooses the most helpful reason for a command that no link covers. It gets no variables in any case.
+fn for_unlinked_command(command: &Command, facts: &Facts<'_>) -> Decision {
     if facts.process.has_linked_parent
         && let Ok(script) = command.script.canonicalize()
-        && !script.ancestors().any(|it| it.join(".env").is_file())
+        && !script.ancestors().any(|folder| folder.join(".env").is_file())
     {
         return Decision::new(Reason::UnlinkedChild, None);
     }
@@ -280,7 +337,7 @@ fn without_link(command: &Command, facts: &Facts<'_>) -> Decision {
         return Decision::new(Reason::ToolWithAlias(tools::name(command).into()), None);
     }
     if tools::is_known(command)
-        && let Some(path) = tools::site(command, facts.process, facts.links)
+        && let Some(path) = tools::path_in_site(command, facts.process, facts.links)
         && let Some(site) = facts.links.covering(&path)
     {
         return Decision::new(Reason::UnlistedTool(tools::name(command).into()), Some(site));
@@ -288,43 +345,52 @@ fn without_link(command: &Command, facts: &Facts<'_>) -> Decision {
     Decision::new(Reason::NoLink, None)
 }
 
-/// A parent with `cfgstore.environment` has started the program. Only the user knows whether the child belongs to that
-/// environment, so it stops unless its own link agrees.
+/// Checks a program whose parent has `cfgstore.environment`. Only the user knows whether the child belongs to that
+/// environment, so the child stops unless its own link agrees. Returns `None` if it may have its variables.
 #[cold]
 fn conflict_with_parent(place: &Place, facts: &Facts<'_>) -> Option<Decision> {
     let parent = facts.place_under_parent(&place.path)?;
+    // With a setting of its own, or with the switch, the user has said what the child should get.
     if facts.links.has_setting() || facts.process.switch == Switch::On {
         return None;
     }
-    let environment = parent.link.environment();
-    let has_no_file = matches!(facts.program, Program::Command(it) if !it.script.is_file());
+
+    let parent_environment = parent.link.environment();
+    let has_no_file = matches!(facts.program, Program::Command(command) if !command.script.is_file());
     match facts.links.around(&place.path) {
         None if has_no_file => Some(Decision::new(Reason::NoLink, None)),
-        Some(own) if own.link.environment() == environment => None,
-        own => Some(Decision::new(Reason::ParentHasSetting(environment.into()), own)),
+        Some(own_place) if own_place.link.environment() == parent_environment => None,
+        own_place => Some(Decision::new(
+            Reason::ParentHasSetting(parent_environment.into()),
+            own_place,
+        )),
     }
 }
 
+/// Prepares rule 8: returns a reason for each `APP_ENV` that the program asks for.
 #[inline]
 fn app_env_conditions(place: &Place, facts: &Facts<'_>) -> Vec<Reason> {
-    let other = |value: &str| Reason::OtherAppEnv(value.into());
+    let other_app_env = |value: &str| Reason::OtherAppEnv(value.into());
     let of_process = facts.process.app_env.as_deref();
     match facts.program {
-        Program::Command(command) => app_envs(command, facts.process).map(other).collect(),
+        Program::Command(command) => requested_app_envs(command, facts.process)
+            .map(other_app_env)
+            .collect(),
         // A forgotten line in a web server's configuration must not send a site back to its defaults. So only a value
-        // for tests counts there. php-fpm hides its own variables from a request, and in a container they count too.
+        // for tests counts there. php-fpm hides its process's variables from a request, but in a container they count
+        // too.
         Program::Request(request) => match (request.app_env, of_process) {
             (Some(value), _) if request.is_built_in_server || app_env::is_for_tests(value) => {
-                vec![other(value)]
+                vec![other_app_env(value)]
             }
             (None, Some(value)) if facts.is_link_of_container(place) && app_env::is_for_tests(value) => {
-                vec![other(value)]
+                vec![other_app_env(value)]
             }
             _ => Vec::new(),
         },
         Program::Container => match of_process {
             None | Some("") => Vec::new(),
-            Some(value) if app_env::is_for_tests(value) => vec![other(value)],
+            Some(value) if app_env::is_for_tests(value) => vec![other_app_env(value)],
             Some(value) => vec![Reason::ContainerAppEnv(value.into())],
         },
     }
@@ -339,11 +405,13 @@ impl Facts<'_> {
         }
     }
 
+    /// Returns the link around a path, or else the one that the parent's `cfgstore.environment` stands for.
     fn place_of(&self, path: &Path) -> Option<Rc<Place>> {
         self.links.around(path).or_else(|| self.place_under_parent(path))
     }
 
-    /// A parent's `cfgstore.environment` concerns only what a shell starts.
+    /// Treats the parent's `cfgstore.environment` as the link of a path. That setting concerns only what a shell
+    /// starts: commands, and PHP's built-in server.
     fn place_under_parent(&self, path: &Path) -> Option<Rc<Place>> {
         let link = self.process.parent_link.as_ref()?;
         match self.program {
@@ -353,16 +421,19 @@ impl Facts<'_> {
         }
     }
 
+    /// Returns whether a line of the file links all scripts, as `cfgctl entrypoint` writes it in a container.
     fn is_link_of_container(&self, place: &Place) -> bool {
         place.link.is_of_everything() && !self.links.has_setting()
     }
 
-    /// A test may start a program with an empty environment, so the switch that a runner passes on does not suffice.
+    /// Looks for a test runner among the ancestors. A runner turns the switch off for its children, but that does not
+    /// suffice, because a test may start a program with an empty environment.
     fn is_under_test_runner(&self) -> bool {
         (self.ancestors)().iter().any(test_runners::is_runner)
     }
 
-    fn switched_off(&self) -> Reason {
+    /// Says who has turned the switch off: `cfgctl env run`, or the user.
+    fn reason_for_switch_off(&self) -> Reason {
         match &self.process.run {
             Some(run) => Reason::EnvRun(run.environment.clone()),
             None => Reason::SwitchedOff,
@@ -376,7 +447,7 @@ impl Decision {
         Decision {
             reason,
             place,
-            conditions: Vec::new(),
+            app_env_conditions: Vec::new(),
         }
     }
 
@@ -384,6 +455,7 @@ impl Decision {
     #[inline]
     pub fn outcome(&self) -> Outcome {
         match self.reason.outcome() {
+            // Without a link, there is nothing to withhold.
             Outcome::Withheld if self.place.is_none() => Outcome::Untouched,
             outcome => outcome,
         }
@@ -405,7 +477,7 @@ impl Decision {
             Reason::OtherAppEnv(own) | Reason::ContainerAppEnv(own) => app_env::differs(own, stored_app_env),
             _ => false,
         };
-        let reason = self.conditions.iter().find(applies)?;
+        let reason = self.app_env_conditions.iter().find(applies)?;
         Some(Decision::new(reason.clone(), self.place.clone()))
     }
 }

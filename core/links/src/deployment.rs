@@ -1,4 +1,7 @@
-//! What a deployment looks like: its copies of an application, and the symbolic link that switches between them.
+//! Knows the folders of a deployment, so that a link keeps covering an application after its next release.
+//!
+//! A deployment keeps several *copies* of an application, usually in `releases/`, and points the symbolic link
+//! `current` to the live one. A link's directory may follow that symbolic link, or have a `*` that stands for any copy.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -13,14 +16,14 @@ pub const CURRENT: &str = "current";
 pub const RELEASES: &str = "releases";
 /// The folder of the files that outlast a release.
 pub(crate) const SHARED: &str = "shared";
-/// These also hold nothing but releases, unlike `apps` or `sites`.
+/// Other names of folders that hold nothing but releases. `apps` or `sites` may hold different applications.
 const OTHER_RELEASE_FOLDERS: [&str; 5] = ["builds", "deployments", "deploys", "revisions", "versions"];
 
-/// A directory as a link has it.
+/// The directory of a link, in the form in which it is written into the file of links.
 pub struct Directory {
     /// An absolute path, which may have a `*`.
     pub path: PathBuf,
-    /// Whether readers must resolve it.
+    /// Whether the path leads through a symbolic link, which the readers of the link must resolve.
     pub is_symlink: bool,
 }
 
@@ -31,46 +34,66 @@ impl Directory {
         if named.as_os_str().as_encoded_bytes().contains(&b'*') {
             return Directory::of_pattern(&named);
         }
+
         let real = real_directory(&named)?;
         let current = real.join(CURRENT);
-        let live = match real_path(&current) {
+        // `current` may be missing, but it must not lead to the files of another user.
+        let live_copy = match real_path(&current) {
             Err(error) if Exit::of(&error).is_some() => return Err(error),
-            live => live.ok(),
+            resolved => resolved.ok(),
         };
-        let (path, is_symlink) = match all_releases(&named, &real) {
-            Some(pattern) => (pattern, false),
-            None if live.is_some_and(|live| !live.starts_with(&real)) => (current, true),
-            None if named != real && named.iter().all(|it| it != "..") => (named, true),
-            None => (real, false),
-        };
-        Ok(Directory { path, is_symlink })
+
+        if let Some(pattern) = pattern_for_all_releases(&named, &real) {
+            return Ok(Directory {
+                path: pattern,
+                is_symlink: false,
+            });
+        }
+        // If the live copy lies elsewhere, a link of the real directory would not cover it.
+        if live_copy.is_some_and(|copy| !copy.starts_with(&real)) {
+            return Ok(Directory {
+                path: current,
+                is_symlink: true,
+            });
+        }
+        // The user has named a symbolic link, which a deployment may point elsewhere.
+        if named != real && named.iter().all(|part| part != "..") {
+            return Ok(Directory {
+                path: named,
+                is_symlink: true,
+            });
+        }
+        Ok(Directory {
+            path: real,
+            is_symlink: false,
+        })
     }
 
+    /// Checks a path in which the user has typed a `*`, and resolves the part above that.
     fn of_pattern(named: &Path) -> io::Result<Directory> {
         let fixed = fixed_part(named);
         let rest = after_star(named);
-        if named.to_string_lossy().matches('*').count() > 1
-            || fixed == named
-            || rest.iter().any(|it| it == "..")
-        {
+
+        let has_several_stars = named.to_string_lossy().matches('*').count() > 1;
+        let is_star_within_name = fixed == named;
+        if has_several_stars || is_star_within_name || rest.iter().any(|part| part == "..") {
             return Err(io::Error::other(
                 "a link can have one *, which stands for the whole name of a folder, as in releases/*",
             ));
         }
-        if fixed
-            .ancestors()
-            .any(|it| it.ends_with(CURRENT) && it.is_symlink())
-        {
+        let is_current_symlink = |folder: &Path| folder.ends_with(CURRENT) && folder.is_symlink();
+        if fixed.ancestors().any(is_current_symlink) {
             return Err(io::Error::other(
                 "a * below current would cover only the present release",
             ));
         }
-        if rest.iter().any(|it| it == CURRENT) {
+        if rest.iter().any(|part| part == CURRENT) {
             return Err(io::Error::other(
                 "PHP follows no symbolic link after a *, so each current must be named",
             ));
         }
         check_name(&rest)?;
+
         Ok(Directory {
             path: real_directory(&fixed)?.join("*").iter().chain(&rest).collect(),
             is_symlink: false,
@@ -78,6 +101,7 @@ impl Directory {
     }
 }
 
+/// Returns the real path of a directory, if a line of the file of links can hold both of its names.
 fn real_directory(named: &Path) -> io::Result<PathBuf> {
     let real = real_path(named)?;
     if !real.is_dir() {
@@ -88,8 +112,9 @@ fn real_directory(named: &Path) -> io::Result<PathBuf> {
     Ok(real)
 }
 
+/// Refuses a path that a line of the file of links cannot hold.
 fn check_name(path: &Path) -> io::Result<()> {
-    let is_special = |it: char| it == '*' || it.is_control();
+    let is_special = |letter: char| letter == '*' || letter.is_control();
     match path.to_str() {
         Some(text) if text != "/" && text.trim() == text && !text.contains(is_special) => Ok(()),
         _ => Err(io::Error::other(
@@ -98,40 +123,42 @@ fn check_name(path: &Path) -> io::Result<()> {
     }
 }
 
-/// A deployment runs commands in `releases/N` before `current` points there. So a path in one release stands for all.
-fn all_releases(named: &Path, real: &Path) -> Option<PathBuf> {
+/// Turns a path in one release, such as `releases/7/app`, into `releases/*/app`. Returns `None` for any other path.
+///
+/// A deployment runs commands in the next release before `current` points there, so the link must cover all of them.
+fn pattern_for_all_releases(named: &Path, real: &Path) -> Option<PathBuf> {
     let holds_releases = |folder: &&Path| {
         let current = folder.with_file_name(CURRENT);
+        // A name such as `builds` counts only if the user has named the path through `current`.
         let has_name =
-            folder.ends_with(RELEASES) || named.starts_with(&current) && is_named_for_releases(folder);
-        has_name && current.is_symlink() && current.canonicalize().is_ok_and(|it| it.starts_with(folder))
+            folder.ends_with(RELEASES) || (named.starts_with(&current) && is_named_for_releases(folder));
+        has_name && current.is_symlink() && current.canonicalize().is_ok_and(|live| live.starts_with(folder))
     };
-    let pattern = real.ancestors().skip(1).find(holds_releases)?.join("*");
-    Some(
-        pattern
-            .iter()
-            .chain(real.iter().skip(pattern.iter().count()))
-            .collect(),
-    )
+    let releases = real.ancestors().skip(1).find(holds_releases)?;
+
+    let any_release = releases.join("*");
+    let below_release = real.iter().skip(any_release.iter().count());
+    Some(any_release.iter().chain(below_release).collect())
 }
 
 /// Returns whether a folder of this name holds nothing but releases.
 pub fn is_named_for_releases(folder: &Path) -> bool {
-    folder.ends_with(RELEASES) || OTHER_RELEASE_FOLDERS.iter().any(|it| folder.ends_with(it))
+    folder.ends_with(RELEASES) || OTHER_RELEASE_FOLDERS.iter().any(|name| folder.ends_with(name))
 }
 
 /// Returns the part of a link's directory above its `*`.
 pub fn fixed_part(directory: &Path) -> PathBuf {
-    directory.iter().take_while(|it| *it != "*").collect()
+    directory.iter().take_while(|part| *part != "*").collect()
 }
 
 /// Returns whether a link's directory has a `*`.
 pub fn is_pattern(directory: &Path) -> bool {
-    directory.iter().any(|it| it == "*")
+    directory.iter().any(|part| part == "*")
 }
 
+/// Returns the part of a link's directory below its `*`.
 fn after_star(directory: &Path) -> PathBuf {
-    directory.iter().skip_while(|it| *it != "*").skip(1).collect()
+    directory.iter().skip_while(|part| *part != "*").skip(1).collect()
 }
 
 /// Returns whether two paths name one file or folder.
@@ -139,7 +166,7 @@ pub fn is_same(one: &Path, other: &Path) -> bool {
     one == other || matches!((one.canonicalize(), other.canonicalize()), (Ok(one), Ok(other)) if one == other)
 }
 
-/// Like [`is_same`], but a site cannot make a path of its own equal to one of a neighbour.
+/// Like [`is_same`], but a site cannot use a symbolic link to make a path of its own equal to a neighbour's.
 pub fn is_same_in_site(one: &Path, other: &Path) -> bool {
     one == other || matches!((real_path(one), real_path(other)), (Ok(one), Ok(other)) if one == other)
 }
@@ -147,31 +174,36 @@ pub fn is_same_in_site(one: &Path, other: &Path) -> bool {
 /// Returns the entries of a directory, or none if it cannot be read.
 pub fn children(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
     let entries = directory.read_dir().into_iter().flatten().flatten();
-    entries.map(|it| it.path())
+    entries.map(|entry| entry.path())
 }
 
 /// A symbolic link that deployments may point to another copy.
 pub struct Pointer {
-    /// Its path.
+    /// The path of the symbolic link.
     pub symlink: PathBuf,
-    /// The application's path below it.
+    /// The application's path below the symbolic link.
     pub rest: PathBuf,
 }
 
 impl Pointer {
-    /// Returns the one that a link's directory follows.
+    /// Returns the symbolic link that chooses the live copy for a link's directory, if there is one.
     pub fn of(directory: &Path) -> Option<Pointer> {
+        // For `releases/*`, it is the `current` beside `releases`.
         if is_pattern(directory) {
             let releases = fixed_part(directory);
             let symlink = releases.with_file_name(CURRENT);
-            let points_to_release = symlink.canonicalize().ok()?.parent()? == releases;
+            if symlink.canonicalize().ok()?.parent()? != releases {
+                return None;
+            }
             let rest = after_star(directory);
-            return points_to_release.then_some(Pointer { symlink, rest });
+            return Some(Pointer { symlink, rest });
         }
+
+        // Otherwise it is a `current` in or above the directory, or the directory itself.
         let current = directory.join(CURRENT);
         let symlink = current
             .ancestors()
-            .find(|it| (it.ends_with(CURRENT) || *it == directory) && it.is_symlink())?;
+            .find(|path| (path.ends_with(CURRENT) || *path == directory) && path.is_symlink())?;
         Some(Pointer {
             symlink: symlink.into(),
             rest: directory.iter().skip(symlink.iter().count()).collect(),
@@ -183,45 +215,45 @@ impl Pointer {
         self.symlink.join(&self.rest)
     }
 
-    /// Returns its target, and the folders beside that.
+    /// Returns the folders to which a deployment might point the symbolic link: its target, and those beside that.
     pub fn candidates(&self) -> impl Iterator<Item = PathBuf> + use<> {
         let target = real_path(&self.symlink).unwrap_or_default();
-        children(target.parent().unwrap_or(&target)).filter(|it| it.is_dir() && !it.is_symlink())
+        children(target.parent().unwrap_or(&target)).filter(|entry| entry.is_dir() && !entry.is_symlink())
     }
 }
 
 /// Returns the real paths of the directories that may hold a copy of a link's application.
 pub fn copies(directory: &Path) -> BTreeSet<PathBuf> {
-    let mut all = Vec::new();
+    let mut paths = Vec::new();
     if is_pattern(directory) {
-        all.extend(children(&fixed_part(directory)).map(|it| it.join(after_star(directory))));
+        let releases = children(&fixed_part(directory));
+        paths.extend(releases.map(|release| release.join(after_star(directory))));
     } else {
-        all.extend(children(&directory.join(RELEASES)));
-        all.extend([directory.join(CURRENT), directory.into()]);
+        paths.extend(children(&directory.join(RELEASES)));
+        paths.extend([directory.join(CURRENT), directory.into()]);
     }
+
+    // `current` may also switch between folders such as `blue` and `green`.
     if let Some(pointer) = Pointer::of(directory) {
-        all.extend(
-            pointer
-                .candidates()
-                .filter_map(|it| after_switch(&pointer.application(), &it)),
-        );
+        let as_copy = |folder: PathBuf| after_switch(&pointer.application(), &folder);
+        paths.extend(pointer.candidates().filter_map(as_copy));
     }
-    all.iter().flat_map(|copy| real_path(copy)).collect()
+    paths.iter().flat_map(|copy| real_path(copy)).collect()
 }
 
-/// Returns the current copy, and then the others from the newest on.
+/// Returns the [`copies`] of a link's application: the live one, and then the others from the newest on.
 pub fn live_first(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
-    let followed = Pointer::of(directory).and_then(|it| it.symlink.canonicalize().ok());
+    let pointer_target = Pointer::of(directory).and_then(|pointer| pointer.symlink.canonicalize().ok());
     // A `current` may also be a real folder, or lead into a release. Neither is a `Pointer`.
-    let current = followed.or_else(|| {
+    let live_folder = pointer_target.or_else(|| {
         let fixed = fixed_part(directory);
-        fixed
-            .ancestors()
-            .take(2)
-            .find_map(|it| it.join(CURRENT).canonicalize().ok())
+        let mut folder_and_parent = fixed.ancestors().take(2);
+        folder_and_parent.find_map(|folder| folder.join(CURRENT).canonicalize().ok())
     });
-    let is_live = |copy: &Path| current.as_ref().is_some_and(|it| copy.starts_with(it));
-    let mut all = Vec::from_iter(copies(directory));
-    all.sort_by_key(|copy| (is_live(copy), copy.as_os_str().len()));
-    all.into_iter().rev()
+    let is_live = |copy: &Path| live_folder.as_ref().is_some_and(|live| copy.starts_with(live));
+
+    // The copies come sorted by name. Releases are numbered, so a longer name is a newer one, as 10 follows 9.
+    let mut sorted = Vec::from_iter(copies(directory));
+    sorted.sort_by_key(|copy| (is_live(copy), copy.as_os_str().len()));
+    sorted.into_iter().rev()
 }

@@ -1,21 +1,27 @@
-//! An application's dotenv files, and what a link changes about them.
+//! Reads an application's dotenv files (`.env` and its relatives), and finds what a link changes about them.
+//!
+//! A link's variables outrank those files. That surprises users in three ways, which this module detects: an edited
+//! line is [`ignored`], the application's code is [`overwriting`] the link's values, or `.env` is
+//! [displaced](displaced_by_laravel) by another file.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use cfgstore_client::environment::{MAX_VARIABLE_BYTES, check_name};
-use cfgstore_common::listed;
 use cfgstore_documents::{Dialect, Format, Piece, Value, env_entries};
 
 use crate::app_env::{self, APP_ENV};
 use crate::frameworks::{self, Framework, cakephp, laravel, symfony};
-use crate::{document_roots, file, name_of};
+use crate::{document_roots, file, name_of, wording};
 
-/// The files in which a server keeps an application's values under any `APP_ENV`. In PHP, only the first ends a link at
-/// a nested application. So `cfgctl env link` refuses a nested one that has only the others.
-/// The files that most applications load.
+/// The files that most applications load, under any `APP_ENV`.
+///
+/// In PHP, only `.env` ends a link at a nested application. So `cfgctl env link` refuses a nested application that has
+/// only the others.
 pub const USUAL: [&str; 3] = [".env", symfony::LOCAL, symfony::DUMP];
+/// With one of these parts in its name, as in `.env.example`, a file is only a sample.
 const SAMPLES: [&str; 4] = ["dist", "example", "sample", "template"];
+/// With one of these parts in its name, a file is meant for tests.
 const FOR_TESTS: [&str; 2] = ["test", "testing"];
 
 /// `cfgctl env clean` begins a comment with this. The names after it have outranked Symfony's committed defaults.
@@ -45,24 +51,25 @@ impl ReadText for AsSite {
 /// Returns whether a file is named like `.env`, `.env.local` or `tenant.env`, and is no sample.
 pub fn is_dotenv(file: &Path) -> bool {
     let name = name_of(file);
-    (name.starts_with(".env") || name.ends_with(".env")) && !name.split('.').any(|it| SAMPLES.contains(&it))
+    (name.starts_with(".env") || name.ends_with(".env"))
+        && !name.split('.').any(|part| SAMPLES.contains(&part))
 }
 
-/// Returns whether it is a dotenv file that is not meant for tests.
+/// Returns whether a file is a dotenv file that is not meant for tests.
 pub fn is_for_servers(file: &Path) -> bool {
-    is_dotenv(file) && !name_of(file).split('.').any(|it| FOR_TESTS.contains(&it))
+    is_dotenv(file) && !name_of(file).split('.').any(|part| FOR_TESTS.contains(&part))
 }
 
 /// Returns whether a folder has one of the usual files.
 pub fn exists_in(folder: &Path) -> bool {
-    USUAL.iter().any(|it| folder.join(it).is_file())
+    USUAL.iter().any(|name| folder.join(name).is_file())
 }
 
 /// Returns whether any framework would load a file of this name by itself, under the stored `APP_ENV`.
 pub fn is_named_for(file: &Path, stored_app_env: Option<&str>) -> bool {
     let name = name_of(file).trim_end_matches(".php").trim_end_matches(".local");
     match name.strip_prefix(".env.") {
-        Some(own) => !app_env::differs(own, stored_app_env),
+        Some(file_app_env) => !app_env::differs(file_app_env, stored_app_env),
         None => name.starts_with(".env"),
     }
 }
@@ -73,26 +80,27 @@ pub fn files(reader: &dyn ReadText, application: &Path, app_env: Option<&str>) -
     dotenv
         .files
         .iter()
-        .map(|it| application.join(it))
-        .filter(|it| it.is_file())
+        .map(|name| application.join(name))
+        .filter(|file| file.is_file())
         .collect()
 }
 
 /// Like [`files`], but returns only Symfony's dump if that takes their place.
 pub fn files_or_dump(reader: &dyn ReadText, application: &Path, app_env: Option<&str>) -> Vec<PathBuf> {
     let dump = application.join(symfony::DUMP);
-    let dumped = assignments(reader, &dump).remove(APP_ENV);
-    if dump.is_file()
-        && dumped
-            .zip(app_env)
-            .is_none_or(|(dumped, chosen)| dumped == chosen)
-    {
+    let dumped_app_env = assignments(reader, &dump).remove(APP_ENV);
+    // Symfony skips a dump that was made for another APP_ENV.
+    let fits_app_env = dumped_app_env
+        .zip(app_env)
+        .is_none_or(|(dumped, chosen)| dumped == chosen);
+    if dump.is_file() && fits_app_env {
         return vec![dump];
     }
     files(reader, application, app_env)
 }
 
-/// Returns the first line of each value in a dotenv file or Symfony's dump, even if the file is malformed.
+/// Reads a dotenv file or Symfony's dump line by line, which works even if the file is malformed. Of a value with
+/// several lines, it returns only the first.
 pub fn assignments(reader: &dyn ReadText, file: &Path) -> Values {
     let assignment = |line: &str| {
         let (name, value) = line.trim().trim_start_matches("export ").split_once('=')?;
@@ -111,15 +119,16 @@ pub struct Line {
     pub value: Option<String>,
 }
 
-/// Reads files in their order. A reference prefers the `existing` variables, as it does in the dotenv libraries.
+/// Reads files in their order, and returns the last assignment to each name. A reference such as `${NAME}` prefers the
+/// `existing` variables, as it does in the dotenv libraries.
 pub fn lines(reader: &dyn ReadText, files: &[PathBuf], existing: &Values) -> BTreeMap<String, Line> {
     let mut lines = BTreeMap::<String, Line>::new();
     for file in files {
-        // References can multiply the text of a small file.
+        // References can multiply the text of a small file, so the values of each file have a budget.
         let mut bytes_left = 2 * file::MAX_FILE_BYTES;
-        for (name, pieces) in entries(reader, file) {
-            let target = |name: &str| existing.get(name).or_else(|| lines.get(name)?.value.as_ref());
-            let value = resolve(&pieces, target, bytes_left.min(MAX_VARIABLE_BYTES));
+        for (name, pieces) in parse_file(reader, file) {
+            let value_of = |name: &str| existing.get(name).or_else(|| lines.get(name)?.value.as_ref());
+            let value = expand(&pieces, value_of, bytes_left.min(MAX_VARIABLE_BYTES));
             bytes_left -= value.as_ref().map_or(0, String::len);
             let file = file.clone();
             lines.insert(name, Line { file, value });
@@ -128,7 +137,8 @@ pub fn lines(reader: &dyn ReadText, files: &[PathBuf], existing: &Values) -> BTr
     lines
 }
 
-fn entries(reader: &dyn ReadText, file: &Path) -> Vec<(String, Vec<Piece>)> {
+/// Returns each name that a file assigns, with the text and the references of which its value consists.
+fn parse_file(reader: &dyn ReadText, file: &Path) -> Vec<(String, Vec<Piece>)> {
     let literal = |name, text| (name, vec![Piece::Text(text)]);
     if file.ends_with(symfony::DUMP)
         && let Ok(Value::Object(members)) = Format::Php.parse(reader.text_of(file).as_bytes())
@@ -139,12 +149,14 @@ fn entries(reader: &dyn ReadText, file: &Path) -> Vec<(String, Vec<Piece>)> {
         };
         return members.into_iter().filter_map(entry).collect();
     }
+
     match env_entries(reader.text_of(file).as_bytes(), dialect_of(file)) {
         Ok(entries) => entries
             .into_iter()
-            .filter_map(|it| Some((it.name, it.pieces?)))
+            .filter_map(|entry| Some((entry.name, entry.pieces?)))
             .collect(),
-        // The last line of a key in base64 ends with `=`, and must not be taken for a name.
+        // A malformed file is read line by line. The last line of a key in base64 ends with `=`, and must not be taken
+        // for a name.
         Err(_) => assignments(reader, file)
             .into_iter()
             .filter(|(_, value)| !value.trim_matches('=').is_empty())
@@ -153,29 +165,30 @@ fn entries(reader: &dyn ReadText, file: &Path) -> Vec<(String, Vec<Piece>)> {
     }
 }
 
+/// Returns the syntax of a dotenv file, which depends on the framework of the application around it.
 fn dialect_of(file: &Path) -> Dialect {
-    let of_application =
-        |application: &Path| Framework::of(application).dotenv(application, None, &|_| String::new());
+    let dialect_in = |application: &Path| {
+        let framework = Framework::of(application);
+        framework.dotenv(application, None, &|_| String::new()).dialect
+    };
     if file.ends_with(cakephp::DOTENV)
         && let Some(application) = file.ancestors().nth(2)
-        && of_application(application).dialect == Dialect::Cakephp
+        && dialect_in(application) == Dialect::Cakephp
     {
         return Dialect::Cakephp;
     }
 
-    match file
-        .parent()
-        .map(|application| of_application(application).dialect)
-    {
-        // CakePHP's reader has only that one file.
+    match file.parent().map(dialect_in) {
+        // CakePHP's library reads only `config/.env`, which was handled above.
         None | Some(Dialect::Cakephp) => Dialect::Phpdotenv,
         Some(dialect) => dialect,
     }
 }
 
-fn resolve<'a>(
+/// Joins the pieces of a value. Returns `None` if it runs a command, refers to an unknown name, or is too long.
+fn expand<'a>(
     pieces: &[Piece],
-    target: impl Fn(&str) -> Option<&'a String>,
+    value_of: impl Fn(&str) -> Option<&'a String>,
     max_bytes: usize,
 ) -> Option<String> {
     let mut value = String::new();
@@ -183,7 +196,7 @@ fn resolve<'a>(
         value += match piece {
             Piece::Text(text) => text,
             Piece::Command => return None,
-            Piece::Reference(name, if_empty) => match target(name)?.as_str() {
+            Piece::Reference(name, if_empty) => match value_of(name)?.as_str() {
                 "" => if_empty.text(),
                 text => text,
             },
@@ -202,33 +215,43 @@ pub fn ignored(
     stored: &Values,
     secrets: &BTreeSet<String>,
 ) -> BTreeMap<PathBuf, Vec<String>> {
+    let moved = moved_names(reader, files);
+
     let mut ignored = BTreeMap::<_, Vec<_>>::new();
-    let texts = Vec::from_iter(files.iter().map(|it| reader.text_of(it)));
-    let comments = texts
-        .iter()
-        .flat_map(|it| it.lines())
-        .filter_map(|it| Some(it.split_once(MOVED)?.1));
-    let moved = BTreeSet::from_iter(comments.flat_map(str::split_whitespace));
     for (name, Line { file, value }) in lines(reader, files, stored) {
-        let (Some(value), Some(linked)) = (value, stored.get(&name)) else {
+        let (Some(value), Some(stored_value)) = (value, stored.get(&name)) else {
             continue;
         };
-        if value == *linked || laravel::is_for_build(&name) {
+        if value == *stored_value || laravel::is_for_build(&name) {
             continue;
         }
+
         // Nobody expects an effect from an emptied password, or from the dummy and the `dev` that Symfony commits.
         let is_default = dialect_of(&file) == Dialect::Symfony && symfony::is_committed(name_of(&file));
         let is_placeholder = if secrets.contains(&name) {
             is_default || ["", "null"].contains(&value.as_str())
         } else {
-            is_default && (name == APP_ENV || moved.contains(&*name))
+            is_default && (name == APP_ENV || moved.contains(&name))
         };
-        let is_dumped_default = file.ends_with(symfony::DUMP) && moved.contains(&*name);
+        let is_dumped_default = file.ends_with(symfony::DUMP) && moved.contains(&name);
         if !is_placeholder && !is_dumped_default {
             ignored.entry(file).or_default().push(name);
         }
     }
     ignored
+}
+
+/// Returns the names that the files list in their [`MOVED`] comments.
+fn moved_names(reader: &dyn ReadText, files: &[PathBuf]) -> BTreeSet<String> {
+    let mut names = BTreeSet::new();
+    for file in files {
+        for line in reader.text_of(file).lines() {
+            if let Some((_, list)) = line.split_once(MOVED) {
+                names.extend(list.split_whitespace().map(str::to_owned));
+            }
+        }
+    }
+    names
 }
 
 /// What to do about the lines that [`describe_ignored`] names.
@@ -243,20 +266,15 @@ pub fn describe_ignored(
     stored: &Values,
     secrets: &BTreeSet<String>,
 ) -> Vec<String> {
-    if !overwriting(reader, application, |it| stored.contains_key(it)).is_empty() {
+    // If the files overwrite the link's values, none of their lines is ignored.
+    if !overwriting(reader, application, |name| stored.contains_key(name)).is_empty() {
         return Vec::new();
     }
+
     let files = files(reader, application, stored.get(APP_ENV).map(String::as_str));
-    let sentence = |(file, names): (PathBuf, Vec<String>)| {
-        format!(
-            "these lines of {} are ignored, because {environment} has other values: {}",
-            file.display(),
-            names.join(", ")
-        )
-    };
     ignored(reader, &files, stored, secrets)
         .into_iter()
-        .map(sentence)
+        .map(|(file, names)| wording::ignored_lines(&file, environment, &names))
         .collect()
 }
 
@@ -264,11 +282,13 @@ pub fn describe_ignored(
 pub struct Overwriting {
     /// The finding, with its cure.
     pub sentence: String,
-    /// Whether `cfgctl env link` refuses because of it. For the rarer document roots it only warns, as scripts expect.
+    /// Whether `cfgctl env link` refuses because of the file. For one in a rarer document root it only warns, because
+    /// users' scripts rely on that.
     pub prevents_link: bool,
 }
 
-/// Looks for such files, if the application's dotenv files have a name that `is_stored`.
+/// Finds the files whose code lets the dotenv files overwrite the link's variables. It finds none unless the dotenv
+/// files have a name that `is_stored`, because nothing is overwritten otherwise.
 pub fn overwriting(
     reader: &dyn ReadText,
     application: &Path,
@@ -282,26 +302,30 @@ pub fn overwriting(
     if !USUAL.iter().any(has_stored_name) {
         return Vec::new();
     }
-    let overwrites = |line: &str| {
-        let code = line.replace([' ', '\t', '"', '\''], "");
-        let mut calls = symfony::OVERWRITING.iter().chain(laravel::OVERWRITING);
-        !code.starts_with(['/', '#', '*']) && calls.any(|it| code.contains(it))
-    };
-    let usual = BTreeSet::from_iter(frameworks::LOADERS.concat().iter().map(|it| application.join(it)));
-    let pages = BTreeSet::from_iter(document_roots(application).map(|it| it.join("index.php")));
-    let found = usual
-        .union(&pages)
-        .filter(|it| reader.text_of(it).lines().any(overwrites));
-    Vec::from_iter(found.map(|file| Overwriting {
-        sentence: format!(
-            "{} lets the dotenv files overwrite the linked variables; turn dotenv_overload off, or use load() and createImmutable()",
-            file.display()
-        ),
-        prevents_link: usual.contains(file),
-    }))
+
+    let usual_loaders = frameworks::LOADERS.concat();
+    let usual_loaders = BTreeSet::from_iter(usual_loaders.iter().map(|loader| application.join(loader)));
+    let index_pages = BTreeSet::from_iter(document_roots(application).map(|root| root.join("index.php")));
+    usual_loaders
+        .union(&index_pages)
+        .filter(|file| reader.text_of(file).lines().any(turns_overwriting_on))
+        .map(|file| Overwriting {
+            sentence: wording::overwriting_file(file),
+            prevents_link: usual_loaders.contains(file),
+        })
+        .collect()
 }
 
-/// Once `APP_ENV` comes from outside, Laravel loads `.env.production` in place of `.env`. Describes what that changes.
+/// Returns whether a line of PHP or JSON tells a dotenv library to overwrite existing variables.
+fn turns_overwriting_on(line: &str) -> bool {
+    let code = line.replace([' ', '\t', '"', '\''], "");
+    let is_comment = code.starts_with(['/', '#', '*']);
+    let mut calls = symfony::OVERWRITING.iter().chain(laravel::OVERWRITING);
+    !is_comment && calls.any(|call| code.contains(call))
+}
+
+/// Once `APP_ENV` comes from a link, Laravel loads a file such as `.env.production` in place of `.env`. Returns a
+/// sentence with the variables that this changes, apart from those for which the link's value `is_set`.
 pub fn displaced_by_laravel(
     reader: &dyn ReadText,
     application: &Path,
@@ -312,19 +336,17 @@ pub fn displaced_by_laravel(
     if !laravel::is_in_use(application) || !exists(".env") {
         return None;
     }
-    let file = application.join(laravel::own_dotenv(Some(app_env), exists)?);
+    let own_file = application.join(laravel::own_dotenv(Some(app_env), exists)?);
+
     let before = assignments(reader, &application.join(".env"));
-    let after = assignments(reader, &file);
-    // Vite reads a file of the same name.
-    let changes =
-        |it: &&String| !is_set(it) && before.get(*it) != after.get(*it) && !laravel::is_for_build(it);
+    let after = assignments(reader, &own_file);
+    // Vite reads a `.env.production` too, so its variables there are no mistake.
+    let changes = |name: &&String| {
+        !is_set(name) && before.get(*name) != after.get(*name) && !laravel::is_for_build(name)
+    };
     let changed = BTreeSet::from_iter(before.keys().chain(after.keys()).filter(changes).cloned());
     if changed.is_empty() {
         return None;
     }
-    Some(format!(
-        "Laravel would load {} instead of .env, which changes {}; rename the file that the application does not use",
-        file.display(),
-        listed(changed)
-    ))
+    Some(wording::displaced_dotenv(&own_file, changed))
 }

@@ -1,4 +1,7 @@
-//! The host's file of links. It belongs to the administrator, so PHP needs no store to find that a script has none.
+//! Finds and reads the host's file of links, in which each line gives an environment to a directory.
+//!
+//! The file belongs to the administrator and lies outside of the store. So PHP finds that a script has no link even
+//! while the store is down.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -10,29 +13,31 @@ use cfgstore_common::text;
 
 use crate::Link;
 
-/// Names another file than the default.
+/// The environment variable that names another file than the default.
 pub const VARIABLE: &str = "CFGSTORE_LINKS";
 /// The usual file.
 pub const DEFAULT_PATH: &str = "/etc/cfgstore/links";
-/// The limit for its size.
+/// The limit for the size of the file.
 pub const MAX_FILE_BYTES: usize = 1 << 20;
-/// Running processes read it again after this time.
+/// Running processes read the file again after this time.
 pub const CHECK_EVERY_MS: u64 = 1_000;
 
 /// Returns the path of the file for this process.
 pub fn path() -> PathBuf {
-    let named = container::own_variable(VARIABLE).and_then(|it| std::path::absolute(it).ok());
+    let named = container::own_variable(VARIABLE).and_then(|value| std::path::absolute(value).ok());
     named
         .or_else(|| container::file(container::LINKS))
         .unwrap_or_else(|| DEFAULT_PATH.into())
 }
 
-/// Returns the text of the file. It is empty if that is missing.
+/// Returns the text of the file. A missing file counts as empty.
 pub fn read(file: &Path) -> Result<String> {
     if file.try_exists().is_ok_and(|exists| !exists) {
         return Ok(String::new());
     }
+
     let read = || {
+        // Without `O_NONBLOCK`, a pipe in the file's place would block the process.
         let opened = File::options()
             .read(true)
             .custom_flags(libc::O_NONBLOCK)
@@ -45,6 +50,7 @@ pub fn read(file: &Path) -> Result<String> {
             .map(String::from)
             .map_err(|error| io::Error::other(error.to_string()))
     };
+
     read().map_err(|error| {
         let message = cause!("cannot read the links in {}: {error}", file.display());
         Error::new(

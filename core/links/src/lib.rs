@@ -1,9 +1,12 @@
 //! Decides which PHP programs get the variables of a linked environment, and says why.
 //!
-//! [`decide`] has the rules for a program that starts, and [`Loads`] those for the files that a command opens later.
-//! The PHP extension, `cfgctl env explain`, `env links`, `doctor` and the entrypoint only collect [`Facts`] and obey
-//! the result. [`resolve`] says where a site's symbolic links may lead.
-//! The crate reads directories and `/proc`, but no store, and it runs no code of an application.
+//! An *environment* is an application's set of variables in the store, with its secrets. A [`Link`] gives it to the
+//! PHP scripts in one directory of a host.
+//!
+//! [`decide`] has the rules for a program that starts, and [`OpenedFiles`] those for the files that a command opens
+//! later. The PHP extension, `cfgctl env explain`, `env links`, `doctor` and the entrypoint only collect [`Facts`] and
+//! obey the result. [`resolve`] says where a site's symbolic links may lead. The crate reads directories and `/proc`,
+//! but no store, and it runs no code of an application.
 //!
 //! Released programs rely on the guesses that are here, so they stay. Do not add one: cure a wrong result with a
 //! [`Reason`], or with an option that is written into the link.
@@ -45,7 +48,7 @@ pub use link::{
     CACHE_CONFIG, CACHE_FILE_PREFIX, KEEP_CONFIG_CACHE, Link, NO_CHILDREN, NO_RESTART, POOL_PREFIX, SYMLINK,
     TOOL_PREFIX, UNKNOWN_FILE, USER_PREFIX, WRITER_PREFIX,
 };
-pub use loads::{Loaded, Loads, Running};
+pub use loads::{CommandState, FileVerdict, OpenedFiles};
 pub use nested::{document_roots, is_application};
 pub use place::{Links, Place};
 pub use process::{Process, SWITCH, Switch};
@@ -56,15 +59,17 @@ pub use wording::{BECAUSE_OF_ENV_RUN, describe_unlisted_tools, log_line};
 
 /// Returns whether a list has a word, in upper or lower case.
 fn is_in(list: &[&str], word: &str) -> bool {
-    list.iter().any(|it| it.eq_ignore_ascii_case(word))
+    list.iter().any(|listed| listed.eq_ignore_ascii_case(word))
 }
 
 /// Splits a name such as `run-behat.php` at everything but letters.
 fn words(text: &str) -> impl Iterator<Item = &str> {
-    text.split(|it: char| !it.is_ascii_alphabetic())
+    text.split(|letter: char| !letter.is_ascii_alphabetic())
 }
 
 /// Returns the last part of a path, or nothing if that is not text.
 fn name_of(path: &std::path::Path) -> &str {
-    path.file_name().and_then(|it| it.to_str()).unwrap_or_default()
+    path.file_name()
+        .and_then(|name| name.to_str())
+        .unwrap_or_default()
 }

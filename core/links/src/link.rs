@@ -1,4 +1,5 @@
-//! One link from a directory to an environment.
+//! A link, which gives the variables of an environment to the PHP scripts in a directory. Each is one line of the
+//! host's file of links, with options after the environment's name:
 //!
 //! ```text
 //! /var/www/blog = blog/prod tool:wp user:blog
@@ -24,7 +25,7 @@ pub const NO_CHILDREN: &str = "no-children";
 pub const SYMLINK: &str = "symlink";
 /// The start of an option that says where the application has the cache of [`KEEP_CONFIG_CACHE`], if not in the usual file.
 pub const CACHE_FILE_PREFIX: &str = "cache-file:";
-/// What follows that if a line cannot hold the path.
+/// What follows [`CACHE_FILE_PREFIX`] if a line cannot hold the path.
 pub const UNKNOWN_FILE: &str = "?";
 /// The start of an option that names a pool which serves the site, as `--pool` does. PHP ignores it.
 pub const POOL_PREFIX: &str = "pool:";
@@ -32,7 +33,7 @@ pub const POOL_PREFIX: &str = "pool:";
 pub const TOOL_PREFIX: &str = "tool:";
 /// The start of an option that names a unix user of the site. The server has [its own list](crate::site_users).
 pub const USER_PREFIX: &str = "user:";
-/// Likewise for a user that may also change the variables.
+/// The start of an option that names a unix user who may also change the variables.
 pub const WRITER_PREFIX: &str = "writer:";
 
 /// One line of the file.
@@ -53,13 +54,14 @@ impl Link {
         }
     }
 
-    /// Returns whether it is such a link.
+    /// Returns whether the link covers all scripts. Its directory is `/` then, the only absolute path of one byte.
     #[inline]
     pub fn is_of_everything(&self) -> bool {
         self.directory.as_os_str().len() == 1
     }
 
-    /// Returns `None` for a comment.
+    /// Parses a line of the file. Returns `None` for a comment, and for any other line that begins with no absolute
+    /// path.
     pub fn parse(line: &str) -> Option<Link> {
         let (directory, target) = line.rsplit_once('=').unwrap_or((line, ""));
         let link = Link {
@@ -79,14 +81,14 @@ impl Link {
         self.target.split_ascii_whitespace().next().unwrap_or_default()
     }
 
-    /// Returns the words after that name.
+    /// Returns the options, which are the words after the environment's name.
     pub fn options(&self) -> impl Iterator<Item = &str> {
         self.target.split_ascii_whitespace().skip(1)
     }
 
-    /// Returns whether it has an option.
+    /// Returns whether the link has an option.
     pub fn has(&self, option: &str) -> bool {
-        self.options().any(|it| it == option)
+        self.options().any(|word| word == option)
     }
 
     /// Returns whether [`CACHE_CONFIG`] applies. Older versions know only [`KEEP_CONFIG_CACHE`], so that one wins.
@@ -114,11 +116,12 @@ impl Link {
         }
     }
 
-    /// Returns whether it keeps the cache that Laravel loads from this path, so that the status examines that file.
+    /// Returns whether `file` is the configuration cache that the link lets Laravel keep. The status examines that
+    /// file.
     pub fn keeps_cache_at(&self, file: &Path) -> bool {
         let is_kept_file = match self.cache_file() {
             Some(UNKNOWN_FILE) => true,
-            own => file.ends_with(own.unwrap_or(laravel::CONFIG_CACHE)),
+            named => file.ends_with(named.unwrap_or(laravel::CONFIG_CACHE)),
         };
         is_kept_file && self.has(KEEP_CONFIG_CACHE)
     }
@@ -131,7 +134,8 @@ impl Link {
 
     /// Returns the names of the tools that get the variables.
     pub fn tools(&self) -> impl Iterator<Item = &str> {
-        self.options().filter_map(|it| it.strip_prefix(TOOL_PREFIX))
+        self.options()
+            .filter_map(|option| option.strip_prefix(TOOL_PREFIX))
     }
 
     /// Returns the site's unix users, and whether each may change the variables.

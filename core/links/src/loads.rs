@@ -1,12 +1,12 @@
-//! Checks the settings files that a command opens, which show on which site it really works.
+//! Checks the settings files that a running command opens, because they show on which site it really works.
 //!
-//! No command line tells where `wp @staging` leads, or that a script sets `APP_ENV=testing` itself. But each loads a
-//! dotenv file, `wp-config.php` or the like before it connects to a database. Web requests are not checked.
+//! The decision at a command's start knows only its command line. That does not tell where `wp @staging` leads, or that
+//! a script sets `APP_ENV=testing` itself. But each command loads a dotenv file, `wp-config.php` or the like before it
+//! connects to a database. At that moment PHP can still give it the variables, warn, or stop it before it mixes the
+//! settings of two sites. Web requests are not checked.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-
-use cfgstore_common::listed;
 
 use crate::app_env::{self, APP_ENV};
 use crate::decision::for_loaded_site;
@@ -14,13 +14,10 @@ use crate::deployment::is_same;
 use crate::dotenv::AsSite;
 use crate::frameworks::{self, composer, symfony};
 use crate::sites::{is_in_other_site, is_own, place_of, site_of, without_parent_parts};
-use crate::{
-    Command, Decision, Facts, Link, Links, Reason, SWITCH, Switch, dotenv, is_application, is_in, log_line,
-    tools,
-};
+use crate::{Command, Decision, Facts, Link, Links, Reason, Switch, dotenv, is_application, is_in, tools};
 
-/// These functions do not hand a file's text to the script. Backups and deployments use them.
-const COPYING: &[&str] = &[
+/// The functions of PHP that open a file without handing its text to the script. Backups and deployments use them.
+const COPYING_FUNCTIONS: &[&str] = &[
     "addFile",
     "buildFromDirectory",
     "buildFromIterator",
@@ -34,12 +31,12 @@ const COPYING: &[&str] = &[
 ];
 
 /// A command at the moment in which it opens a file.
-pub struct Running<'a> {
+pub struct CommandState<'a> {
     /// Its command line.
     pub command: &'a Command,
     /// The facts of its start.
     pub facts: &'a Facts<'a>,
-    /// What it has now.
+    /// The decision that applies to it so far.
     pub decision: &'a Decision,
     /// The variables of its link, if it has them.
     pub stored: &'a dotenv::Values,
@@ -53,7 +50,7 @@ pub struct Running<'a> {
 
 /// What PHP must do before the command reads the file.
 #[derive(Debug)]
-pub enum Loaded {
+pub enum FileVerdict {
     /// Nothing.
     Proceed,
     /// Write this line to the log.
@@ -64,195 +61,220 @@ pub enum Loaded {
     Stop(String),
 }
 
-/// What one command has loaded so far.
-pub struct Loads {
-    /// The file that a tool's option names, which may have any name.
-    named: Option<PathBuf>,
+/// Remembers which settings one command has opened so far, and judges each further file.
+pub struct OpenedFiles {
+    /// The file that a tool's option names, as in `phinx -c FILE`. It may have any name.
+    named_by_option: Option<PathBuf>,
     /// The first dotenv file. Its values are in the process from then on.
     first_dotenv: Option<PathBuf>,
-    /// Whether it has loaded its own site's `wp-config.php` or the like.
+    /// Whether the command has loaded its own site's `wp-config.php` or the like.
     has_own_settings: bool,
+    /// Whether the log already has a line about the command. It gets only one.
     has_logged: bool,
 }
 
-impl Loads {
-    /// Returns `None` if no file can change what this command gets.
-    pub fn of(command: &Command, decision: &Decision) -> Option<Loads> {
+impl OpenedFiles {
+    /// Starts to watch a command. Returns `None` if no file can change what it gets.
+    pub fn of(command: &Command, decision: &Decision) -> Option<OpenedFiles> {
         if decision.reason.excludes_children()
             || matches!(decision.reason, Reason::Documents | Reason::Composer)
         {
             return None;
         }
-        Some(Loads {
-            named: tools::named_path(command).filter(|it| it.is_file()),
+        Some(OpenedFiles {
+            named_by_option: tools::named_path(command).filter(|path| path.is_file()),
             first_dotenv: None,
             has_own_settings: false,
             has_logged: decision.reason.is_logged(),
         })
     }
 
-    /// Returns whether a file needs [`Loads::check`]. For almost all files, the name suffices.
+    /// Returns whether a file needs [`OpenedFiles::check`]. For almost all files, the name suffices to say no.
     pub fn concerns(&self, file: &Path) -> bool {
-        let is_named = |named: &PathBuf| named.file_name() == file.file_name() && is_same(named, file);
-        if self.named.as_ref().is_some_and(is_named) {
+        if let Some(named) = &self.named_by_option
+            && named.file_name() == file.file_name()
+            && is_same(named, file)
+        {
             return true;
         }
-        // Packages have files of these names too.
-        let is_in_package = || composer::is_installed(&without_parent_parts(file));
-        (dotenv::is_dotenv(file) || frameworks::is_site_file(file)) && !is_in_package()
+
+        // Installed packages have files of these names too.
+        let has_name_of_settings = dotenv::is_dotenv(file) || frameworks::is_site_file(file);
+        has_name_of_settings && !composer::is_installed(&without_parent_parts(file))
     }
 
     /// Judges a file with an absolute path. It need not exist, because a site may have deleted its `.env`.
-    pub fn check(&mut self, file: &Path, running: &Running<'_>) -> Loaded {
-        if is_in(COPYING, running.function) {
-            return Loaded::Proceed;
+    pub fn check(&mut self, file: &Path, running: &CommandState<'_>) -> FileVerdict {
+        if is_in(COPYING_FUNCTIONS, running.function) {
+            return FileVerdict::Proceed;
         }
+
         let file = &without_parent_parts(file);
         let verdict = match running.decision.granted() {
             Some(place) if !is_own(file, &place.link, running.facts.links) => {
-                self.foreign_file(file, &place.link, running)
+                self.check_foreign_file(file, &place.link, running)
             }
-            Some(place) if dotenv::is_dotenv(file) => self.own_dotenv(file, &place.link, running),
+            Some(place) if dotenv::is_dotenv(file) => self.check_own_dotenv(file, &place.link, running),
             Some(_) => {
                 self.has_own_settings = true;
-                Loaded::Proceed
+                FileVerdict::Proceed
             }
-            None if running.decision.reason.excludes_children() => Loaded::Proceed,
-            None => self.without_variables(file, running),
+            None if running.decision.reason.excludes_children() => FileVerdict::Proceed,
+            None => self.check_without_variables(file, running),
         };
+
+        // Remember what the checks of later files need.
         if self.first_dotenv.is_none() && dotenv::is_dotenv(file) && file.is_file() {
             self.first_dotenv = Some(file.clone());
         }
         match verdict {
-            Loaded::Log(_) if std::mem::replace(&mut self.has_logged, true) => Loaded::Proceed,
-            Loaded::Decide(_) => {
-                self.has_own_settings = !dotenv::is_dotenv(file);
-                verdict
-            }
-            verdict => verdict,
+            FileVerdict::Log(_) if self.has_logged => return FileVerdict::Proceed,
+            FileVerdict::Log(_) => self.has_logged = true,
+            FileVerdict::Decide(_) => self.has_own_settings = !dotenv::is_dotenv(file),
+            FileVerdict::Proceed | FileVerdict::Stop(_) => {}
         }
+        verdict
     }
 
-    /// The command has the variables of a link, and opens a file that does not belong to it.
-    fn foreign_file(&self, file: &Path, link: &Link, running: &Running<'_>) -> Loaded {
+    /// The command has the variables of a link, and opens a file that does not belong to that link's site.
+    fn check_foreign_file(&self, file: &Path, link: &Link, running: &CommandState<'_>) -> FileVerdict {
         let links = running.facts.links;
+
         // A plugin may bring a dotenv file of its own, which the site's requests load as well.
         let is_of_plugin = self.has_own_settings
             && dotenv::is_dotenv(file)
             && site_of(file, links).is_none()
-            && outranked(file, running).iter().all(|it| it == APP_ENV);
+            && outranked_names(file, running).iter().all(|name| name == APP_ENV);
+        if is_of_plugin {
+            return FileVerdict::Proceed;
+        }
+
         let must_stop = match running.decision.reason {
-            _ if is_of_plugin => false,
             Reason::Tool(_) | Reason::ChildOfTool => file.exists() || place_of(file, links).is_some(),
             Reason::SwitchedOnTool => is_in_other_site(file, link, links),
-            // Any other script that includes another application keeps its link.
+            // A script that is no known tool may include another application, and keeps its link.
             _ => tools::is_known(running.command) && is_in_other_site(file, link, links),
         };
         if must_stop {
-            mixes_sites(running.command, link, file, links)
+            stop_for_mixed_sites(running.command, link, file, links)
         } else {
-            Loaded::Proceed
+            FileVerdict::Proceed
         }
     }
 
     /// The command opens a dotenv file of its own site. It may expect other values from that than the link gives.
-    fn own_dotenv(&self, file: &Path, link: &Link, running: &Running<'_>) -> Loaded {
-        let stored = running.stored.get(APP_ENV).map(String::as_str);
+    fn check_own_dotenv(&self, file: &Path, link: &Link, running: &CommandState<'_>) -> FileVerdict {
+        let stored_app_env = running.stored.get(APP_ENV).map(String::as_str);
         // Symfony's dump of a test's files sets APP_ENV too, but connects to nothing.
         if running.facts.process.switch == Switch::On || symfony::dumps_variables(running.command) {
-            return Loaded::Proceed;
+            return FileVerdict::Proceed;
         }
         // Where no APP_ENV is stored, the application's first file may have set it, and not the script.
-        if stored.is_none() && self.first_dotenv.is_some() {
-            return Loaded::Proceed;
+        if stored_app_env.is_none() && self.first_dotenv.is_some() {
+            return FileVerdict::Proceed;
         }
-        let environment = link.environment();
-        let remedy =
-            format!("run it with {SWITCH}=off to use the files, or with {SWITCH}=on to keep the link");
-        let is_usual =
-            dotenv::is_named_for(file, stored) && !is_below_other_dotenv(file, running.facts.links);
-        let mut chosen = running.app_envs.to_vec();
-        // A script can also choose by loading `.env.testing` first. A console loads its usual files before any other.
-        if !is_usual
+
+        // Collect each APP_ENV that the script has chosen against the stored one. It can also choose by loading
+        // `.env.testing` first. A console cannot, because it loads its usual files before any other.
+        let is_usual_file =
+            dotenv::is_named_for(file, stored_app_env) && !is_below_other_dotenv(file, running.facts.links);
+        let mut chosen_app_envs = running.app_envs.to_vec();
+        if !is_usual_file
             && self.first_dotenv.is_none()
             && frameworks::is_dotenv_library(running.class)
             && !frameworks::is_console(running.command)
         {
-            chosen.extend(dotenv::assignments(&AsSite, file).remove(APP_ENV));
+            chosen_app_envs.extend(dotenv::assignments(&AsSite, file).remove(APP_ENV));
         }
-        chosen.retain(|it| !it.is_empty() && app_env::differs(it, stored));
-        let has_set = |value| {
-            let cause =
-                format!("this script has set APP_ENV={value}, but still has the variables of {environment}");
-            log_line(&cause, &remedy)
-        };
-        if let Some(value) = chosen.iter().find(|it| app_env::is_for_tests(it)) {
-            return Loaded::Stop(has_set(value));
+        chosen_app_envs.retain(|value| !value.is_empty() && app_env::differs(value, stored_app_env));
+
+        // A test must not go on with the real database. Any other APP_ENV is only worth a line in the log.
+        if let Some(app_env) = chosen_app_envs.iter().find(|value| app_env::is_for_tests(value)) {
+            return FileVerdict::Stop(LoadProblem::OwnAppEnv { app_env }.log_line(link));
         }
-        if is_usual {
-            return chosen
-                .first()
-                .map_or(Loaded::Proceed, |it| Loaded::Log(has_set(it)));
+        if is_usual_file {
+            return match chosen_app_envs.first() {
+                Some(app_env) => FileVerdict::Log(LoadProblem::OwnAppEnv { app_env }.log_line(link)),
+                None => FileVerdict::Proceed,
+            };
         }
-        match listed(outranked(file, running)).as_str() {
-            "" => Loaded::Proceed,
-            names => {
-                let cause = format!(
-                    "this script reads {}, but {environment} outranks it for {names}",
-                    file.display()
-                );
-                Loaded::Log(log_line(&cause, &remedy))
-            }
+
+        // The script has chosen this file itself, and so probably expects its values.
+        let names = outranked_names(file, running);
+        if names.is_empty() {
+            return FileVerdict::Proceed;
         }
+        FileVerdict::Log(LoadProblem::OutrankedFile { file, names }.log_line(link))
     }
 
-    fn without_variables(&self, file: &Path, running: &Running<'_>) -> Loaded {
-        let Running { command, facts, .. } = running;
+    /// The command has no variables so far. It gets them if the file belongs to a site whose link names it as a tool.
+    fn check_without_variables(&self, file: &Path, running: &CommandState<'_>) -> FileVerdict {
+        let CommandState { command, facts, .. } = running;
         let Some(site) = site_of(file, facts.links) else {
-            return Loaded::Proceed;
+            return FileVerdict::Proceed;
         };
+
         if !tools::is_listed(command, &site.link) {
             let reason = match tools::check_name(tools::name(command)) {
                 Ok(name) if command.script.is_file() => Reason::UnlistedTool(name),
                 _ => Reason::NoLink,
             };
-            return Loaded::Log(Decision::new(reason, Some(site)).log_line());
+            return FileVerdict::Log(Decision::new(reason, Some(site)).log_line());
         }
-        match &self.first_dotenv {
-            Some(earlier) if !is_own(earlier, &site.link, facts.links) => {
-                mixes_sites(command, &site.link, earlier, facts.links)
-            }
-            _ => Loaded::Decide(for_loaded_site(command, site, facts)),
+
+        // The values of another site's dotenv file may already be in the process.
+        if let Some(earlier) = &self.first_dotenv
+            && !is_own(earlier, &site.link, facts.links)
+        {
+            return stop_for_mixed_sites(command, &site.link, earlier, facts.links);
         }
+        FileVerdict::Decide(for_loaded_site(command, site, facts))
     }
 }
 
 /// Returns whether a file such as `tenants/acme/.env` lies in an application that has another `.env` as its own.
 fn is_below_other_dotenv(file: &Path, links: &Links) -> bool {
-    let depth = place_of(file, links).map_or(0, |it| it.rest.iter().count());
-    let has_other = |folder: &Path| {
+    let depth_in_link = place_of(file, links).map_or(0, |place| place.rest.iter().count());
+    if file.parent().is_some_and(is_application) {
+        return false;
+    }
+
+    // These are the folders above the file's own one, up to the linked directory.
+    let mut outer_folders = file.ancestors().skip(2).take(depth_in_link);
+    outer_folders.any(|folder| {
         is_application(folder) && folder.join(".env").is_file() && !is_same(&folder.join(".env"), file)
-    };
-    !file.parent().is_some_and(is_application) && file.ancestors().skip(2).take(depth).any(has_other)
+    })
 }
 
 /// Returns the names for which a dotenv file has other values than the command's link.
-fn outranked(file: &Path, running: &Running<'_>) -> Vec<String> {
+fn outranked_names(file: &Path, running: &CommandState<'_>) -> Vec<String> {
     dotenv::ignored(&AsSite, &[file.into()], running.stored, &BTreeSet::new())
         .remove(file)
         .unwrap_or_default()
 }
 
-fn mixes_sites(command: &Command, link: &Link, file: &Path, links: &Links) -> Loaded {
-    let environment = link.environment();
-    let cause = format!(
-        "{} stops, because it would use the variables of {environment} with another site's {}",
-        tools::name(command),
-        file.display()
-    );
-    let mut remedy = "run it from a shell in the directory of the site that you mean, with no alias or option that leads to another".to_owned();
-    if !is_in_other_site(file, link, links) {
-        remedy += &format!("; if the file belongs to {environment}, link its directory too");
-    }
-    Loaded::Stop(log_line(&cause, &remedy))
+/// Stops a command that would use the variables of `link` together with a `file` from elsewhere.
+fn stop_for_mixed_sites(command: &Command, link: &Link, file: &Path, links: &Links) -> FileVerdict {
+    let problem = LoadProblem::MixedSites {
+        tool: tools::name(command),
+        file,
+        may_be_own_file: !is_in_other_site(file, link, links),
+    };
+    FileVerdict::Stop(problem.log_line(link))
+}
+
+/// What is wrong with a command that has the variables of a link, and opens a settings file. `wording` has the
+/// sentences.
+pub(crate) enum LoadProblem<'a> {
+    /// The script has set another `APP_ENV` than the stored one.
+    OwnAppEnv { app_env: &'a str },
+    /// The script reads a dotenv file of its choice, but the link outranks the file for these names.
+    OutrankedFile { file: &'a Path, names: Vec<String> },
+    /// A tool opens a file that lies outside of its site.
+    MixedSites {
+        tool: &'a str,
+        file: &'a Path,
+        /// Whether the file could still be the site's own, as `/etc/blog/.env` may be.
+        may_be_own_file: bool,
+    },
 }

@@ -1,6 +1,8 @@
-//! Marks the variables that a process passes on, so that a PHP child drops them and follows its own link.
+//! Marks the linked variables that a process passes on to its children.
 //!
-//! The mark has a short hash of each name with its value. So a value that the parent has changed for its child stays.
+//! A PHP child may belong to another site, or be a test, so it must drop those variables and follow its own link. It
+//! recognises them by the *mark*: one more variable, with a short hash of each name and its value. A value that the
+//! parent has changed for its child no longer matches its hash, and so stays.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{OsStr, OsString};
@@ -12,13 +14,16 @@ use std::{env, fs};
 use crate::app_env::APP_ENV;
 use crate::frameworks::symfony::FROM_FILES;
 
-/// Error trackers hide a variable with such a name.
+/// The variable that holds the hashes. Error trackers hide it, because its name contains `SECRET`.
 pub const MARK: &str = "CFGSTORE_INJECTED_SECRETS";
 
 /// The variables of a process.
 pub type Variables = BTreeMap<OsString, OsString>;
 
-/// Parent and child know the key, but no dump of their variables has it. So the mark does not help to guess a password.
+/// Returns the hash by which the mark names one variable.
+///
+/// Its key is the id of this boot. Parent and child both know that, but no dump of their variables has it. So the mark
+/// does not help to guess a password.
 #[allow(
     deprecated,
     reason = "the algorithm of its successor may differ between two builds"
@@ -43,10 +48,11 @@ pub fn add(variables: &mut BTreeMap<String, String>) {
     variables.insert(MARK.into(), hashes.join(","));
 }
 
-/// Takes these variables off an inherited list of Symfony, which would overwrite them with its files' values.
+/// Symfony lists the variables that it has loaded from files, and overwrites those when it loads the files again. If
+/// this process has inherited such a list, this adds a copy of it that names none of the `variables`.
 pub fn protect_from_files(variables: &mut BTreeMap<String, String>) {
-    if let Ok(all) = env::var(FROM_FILES) {
-        let others = Vec::from_iter(all.split(',').filter(|it| !variables.contains_key(*it)));
+    if let Ok(list) = env::var(FROM_FILES) {
+        let others = Vec::from_iter(list.split(',').filter(|name| !variables.contains_key(*name)));
         variables.insert(FROM_FILES.into(), others.join(","));
     }
 }
@@ -58,15 +64,17 @@ pub fn inherited(variables: &Variables) -> Variables {
         return Variables::new();
     };
     let hashes = BTreeSet::from_iter(mark.split(','));
-    let mut names = BTreeSet::from_iter(text(FROM_FILES).unwrap_or_default().split(','));
-    // A parent may have changed APP_ENV for a test.
-    names.remove(APP_ENV);
-    names.extend([MARK, FROM_FILES]);
+
+    // What a Symfony parent has loaded from its files counts as inherited too. APP_ENV does not, because the parent may
+    // have changed it for a test.
+    let mut unmarked_names = BTreeSet::from_iter(text(FROM_FILES).unwrap_or_default().split(','));
+    unmarked_names.remove(APP_ENV);
+    unmarked_names.extend([MARK, FROM_FILES]);
 
     let mut inherited = variables.clone();
     inherited.retain(|name, value| {
         let is_marked = hashes.contains(&*hash(name.as_bytes(), value.as_bytes()));
-        is_marked || name.to_str().is_some_and(|it| names.contains(it))
+        is_marked || name.to_str().is_some_and(|name| unmarked_names.contains(name))
     });
     inherited
 }

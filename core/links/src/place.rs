@@ -1,4 +1,8 @@
-//! Finds the link around a path.
+//! Finds the link that covers a script or a folder, and so the environment whose secrets it may get.
+//!
+//! The innermost linked directory wins. Symbolic links make this delicate: a link may name its directory through one,
+//! such as a deployment's `current`, and a site's user can point that anywhere. The look-up must not let one site claim
+//! the scripts of another in this way.
 
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -22,13 +26,15 @@ pub struct Place {
     pub link: Link,
     /// The path that was looked up.
     pub path: PathBuf,
-    /// Its part below the linked directory.
+    /// The part of that path below the linked directory.
     pub rest: PathBuf,
-    /// The folder of the path's own application, if the link ends there.
+    /// If the path belongs to another application inside the linked one, that application's folder. The link ends
+    /// there.
     pub nested: Option<PathBuf>,
 }
 
 impl Place {
+    /// Returns the place of a path under `cfgstore.environment`, whose link covers every path.
     pub(crate) fn under_setting(link: &Link, path: &Path) -> Rc<Place> {
         Rc::new(Place {
             link: link.clone(),
@@ -42,10 +48,11 @@ impl Place {
 /// The links that one PHP obeys.
 #[derive(Default)]
 pub struct Links {
+    /// The links of the host's file, in its order.
     lines: Vec<Link>,
     /// The positions of the lines by their directory, up to a `*`. A look-up then takes no longer with more sites.
     by_directory: HashMap<PathBuf, Vec<usize>, RandomState>,
-    /// The positions of those that have [`SYMLINK`].
+    /// The positions of the lines that have the option [`SYMLINK`].
     symlinked: Vec<usize>,
     /// The text from which [`Links::read`] took the lines.
     text: Option<String>,
@@ -58,7 +65,7 @@ pub struct Links {
 }
 
 impl Links {
-    /// Of two lines for one directory, the first counts.
+    /// Indexes the lines of a file. Of two lines for one directory, the first counts.
     pub fn new(lines: Vec<Link>) -> Links {
         let mut links = Links::default();
         links.set_lines(lines);
@@ -92,7 +99,8 @@ impl Links {
             }
             Err(error) if self.lines.is_empty() => {
                 self.text = None;
-                // A closed directory is no error, because it may hold only the keys of a member.
+                // A directory that this user cannot enter is no error, because it may hold only the keys of a cluster's
+                // member, and no links.
                 self.error = path.exists().then_some(error);
             }
             _ => {}
@@ -124,6 +132,7 @@ impl Links {
         &self.lines
     }
 
+    /// Returns why the file cannot be read. That does not matter while `cfgstore.environment` outranks the file.
     pub(crate) fn error(&self) -> Option<&Error> {
         if self.has_setting() {
             None
@@ -140,21 +149,23 @@ impl Links {
         }
     }
 
-    /// Returns the place of a path that a link covers.
+    /// Like [`Links::around`], but returns `None` for a path in a nested application.
     pub fn covering(&self, path: &Path) -> Option<Rc<Place>> {
-        self.around(path).filter(|it| it.nested.is_none())
+        self.around(path).filter(|place| place.nested.is_none())
     }
 
-    /// Like [`Links::around`], from memory.
+    /// Like [`Links::around`], for the script of a web request. It remembers the answer for the next request.
     pub(crate) fn around_request(&self, script: Option<&Path>) -> Option<Rc<Place>> {
         if self.has_setting() {
             return self.setting.clone();
         }
+
         let script = script?;
         let mut requested = self.requested.borrow_mut();
         if let Some(known) = requested.get(script.as_os_str()) {
             return known.clone();
         }
+
         let place = self.around(script);
         if requested.len() < MAX_REMEMBERED_SCRIPTS {
             requested.insert(script.into(), place.clone());
@@ -162,26 +173,26 @@ impl Links {
         place
     }
 
-    /// The real path decides first, so that an application's symbolic link cannot claim another linked application.
+    /// Looks a path up in the lines of the file.
     fn line_around(&self, typed: &Path) -> Option<Place> {
+        // The real path decides first, so that an application's symbolic link cannot claim another linked application.
         let real = typed.canonicalize().unwrap_or_else(|_| typed.into());
-        let by_real_path = self.around_real(&real);
-        let is_real = by_real_path.is_some();
-        let Match { link, rest } = by_real_path
-            .or_else(|| self.innermost_around(typed))
-            .or_else(|| {
-                self.innermost(self.positions_at(Path::new("/")), |link| {
-                    link.is_of_everything().then(|| typed.into())
-                })
-            })?;
+        let by_real_path = self.match_real_path(&real);
+        let is_by_real_path = by_real_path.is_some();
+        let LinkMatch { link, rest } = by_real_path
+            .or_else(|| self.match_literally(typed))
+            .or_else(|| self.match_link_of_everything(typed))?;
+
         let depth = rest.iter().count();
         let nested = if link.is_of_everything() {
             None
-        } else if is_real {
-            nested::application(&real, depth)
+        } else if is_by_real_path {
+            nested::application_around(&real, depth)
         } else {
-            nested::application(typed, depth).or_else(|| nested::mounted(typed, depth, &real))
+            nested::application_around(typed, depth)
+                .or_else(|| nested::application_behind_symlink(typed, depth, &real))
         };
+
         Some(Place {
             link: link.clone(),
             path: typed.into(),
@@ -190,113 +201,158 @@ impl Links {
         })
     }
 
-    fn around_real(&self, real: &Path) -> Option<Match<'_>> {
-        let plain = self.innermost_around(real);
+    /// Finds the link around a real path. That may be one whose directory leads there through a symbolic link.
+    fn match_real_path(&self, real: &Path) -> Option<LinkMatch<'_>> {
+        let literal = self.match_literally(real);
         let through_symlink = |resolve: &dyn Fn(&Path) -> Option<PathBuf>| {
             let symlinked = self.symlinked.iter().map(|position| &self.lines[*position]);
             let claims = symlinked
-                .filter(|link| plain.as_ref().is_none_or(|outer| is_inner(link, outer, real)))
-                .filter_map(|link| Claim::of(link, &resolve(&link.directory)?, real));
-            strongest(claims.collect())
+                .filter(|link| {
+                    literal
+                        .as_ref()
+                        .is_none_or(|outer| may_outrank(link, outer, real))
+                })
+                .filter_map(|link| SymlinkClaim::of(link, &resolve(&link.directory)?, real));
+            innermost_fair_claim(claims.collect())
         };
+
+        // First try where each symbolic link leads now, and then where it would lead after a deployment's next switch.
         through_symlink(&|directory| directory.canonicalize().ok())
             .or_else(|| through_symlink(&|directory| after_switch(directory, real)))
-            .or(plain)
+            .or(literal)
+    }
+
+    /// Finds the innermost link whose directory begins the path as it is written. No symbolic link is resolved.
+    fn match_literally(&self, path: &Path) -> Option<LinkMatch<'_>> {
+        let candidates = path.ancestors().flat_map(|folder| self.positions_at(folder));
+        let mut positions = Vec::from_iter(candidates.copied());
+        positions.sort_unstable();
+        self.innermost(&positions, |link| part_below(&link.directory, path))
+    }
+
+    /// Finds a link of `/`, which also covers the paths that match no directory, such as a relative one.
+    fn match_link_of_everything(&self, path: &Path) -> Option<LinkMatch<'_>> {
+        self.innermost(self.positions_at(Path::new("/")), |link| {
+            link.is_of_everything().then(|| path.into())
+        })
     }
 
     fn positions_at(&self, directory: &Path) -> &[usize] {
         self.by_directory.get(directory).map_or(&[], Vec::as_slice)
     }
 
-    fn innermost_around(&self, path: &Path) -> Option<Match<'_>> {
-        let mut positions = Vec::from_iter(path.ancestors().flat_map(|it| self.positions_at(it)).copied());
-        positions.sort_unstable();
-        self.innermost(&positions, |link| below(&link.directory, path))
-    }
-
+    /// Returns that one of the lines at `positions` which leaves the shortest rest of the path, and the first of
+    /// equals. `rest_below` returns `None` for a link that does not match.
     fn innermost(
         &self,
         positions: &[usize],
         rest_below: impl Fn(&Link) -> Option<PathBuf>,
-    ) -> Option<Match<'_>> {
+    ) -> Option<LinkMatch<'_>> {
         let matches = positions
             .iter()
-            .map(|it| &self.lines[*it])
-            .filter_map(|link| rest_below(link).map(|rest| Match { link, rest }));
-        matches.min_by_key(|it| it.rest.as_os_str().len())
+            .map(|position| &self.lines[*position])
+            .filter_map(|link| rest_below(link).map(|rest| LinkMatch { link, rest }));
+        matches.min_by_key(|found| found.rest.as_os_str().len())
     }
 }
 
-struct Match<'a> {
+/// A link whose directory holds a path.
+struct LinkMatch<'a> {
     link: &'a Link,
+    /// The part of the path below the link's directory.
     rest: PathBuf,
 }
 
-/// A match through a symbolic link.
-struct Claim<'a> {
-    found: Match<'a>,
+/// A link whose directory holds a path only through a symbolic link. Several links may claim one path in this way.
+struct SymlinkClaim<'a> {
+    found: LinkMatch<'a>,
+    /// The way through the symbolic links, which shows who can change them.
     route: Route,
 }
 
-impl<'a> Claim<'a> {
+impl<'a> SymlinkClaim<'a> {
+    /// Returns the claim of a link to the `real` path, unless its symbolic link leads where it must not.
     /// `target` is the real path of the link's directory, or of another copy beside that.
-    fn of(link: &'a Link, target: &Path, real: &Path) -> Option<Claim<'a>> {
-        let rest = below(target, real)?;
+    fn of(link: &'a Link, target: &Path, real: &Path) -> Option<SymlinkClaim<'a>> {
+        let rest = part_below(target, real)?;
 
-        // The site may have changed its symbolic link since `target` was found.
-        let route = Route::to(&link.directory).ok();
-        let is_allowed = |route: &Route| route.exits().is_empty() && route.real == target;
-        let is_next_copy = || {
-            let top = link
-                .directory
-                .ancestors()
-                .find(|part| part.ends_with(CURRENT))?
-                .parent()?;
-            Route::to(top)
-                .ok()
-                .filter(|route| route.exits().is_empty() && target.starts_with(&route.real))
+        // The site may have changed its symbolic link since `target` was found, so the route must end there too.
+        let route = match Route::to(&link.directory) {
+            Ok(route) if route.exits().is_empty() && route.real == target => route,
+            _ => route_to_deployment(link, target)?,
         };
-        let route = route.filter(is_allowed).or_else(is_next_copy)?;
-        Some(Claim {
-            found: Match { link, rest },
+        Some(SymlinkClaim {
+            found: LinkMatch { link, rest },
             route,
         })
     }
 
     /// Returns whether this site's symbolic link leads into the site of another link.
-    fn intrudes_on(&self, other: &Claim<'_>) -> bool {
+    fn intrudes_on(&self, other: &SymlinkClaim<'_>) -> bool {
+        // A link that leaves its own site to get here has no better right to the path.
         if other.route.leaves_site() {
             return false;
         }
-        let folders = (self.route.last_changeable_folder()).zip(other.route.last_changeable_folder());
-        self.route.leaves_site() || folders.is_some_and(|(own, inner)| inner != own && inner.starts_with(own))
+        if self.route.leaves_site() {
+            return true;
+        }
+
+        // Both stay in their sites. If the other site lies inside this one, the path belongs to the other.
+        match (
+            self.route.last_changeable_folder(),
+            other.route.last_changeable_folder(),
+        ) {
+            (Some(own_folder), Some(other_folder)) => {
+                other_folder != own_folder && other_folder.starts_with(own_folder)
+            }
+            _ => false,
+        }
     }
 }
 
-fn strongest(mut claims: Vec<Claim<'_>>) -> Option<Match<'_>> {
+/// Returns the route to the folder that holds a link's `current`, if `copy` lies in that folder. This admits a copy to
+/// which `current` does not point yet.
+fn route_to_deployment(link: &Link, copy: &Path) -> Option<Route> {
+    let current = link.directory.ancestors().find(|path| path.ends_with(CURRENT))?;
+    let route = Route::to(current.parent()?).ok()?;
+    let is_allowed = route.exits().is_empty() && copy.starts_with(&route.real);
+    is_allowed.then_some(route)
+}
+
+/// Chooses the innermost of the claims that intrude on no other.
+fn innermost_fair_claim(mut claims: Vec<SymlinkClaim<'_>>) -> Option<LinkMatch<'_>> {
     claims.sort_by_key(|claim| claim.found.rest.as_os_str().len());
-    let is_fair = |claim: &Claim<'_>| !claims.iter().any(|other| claim.intrudes_on(other));
+    let is_fair = |claim: &SymlinkClaim<'_>| !claims.iter().any(|other| claim.intrudes_on(other));
     let position = claims.iter().position(is_fair)?;
     Some(claims.swap_remove(position).found)
 }
 
+/// Returns whether a link through a symbolic link may take the `real` path from the `outer` link, which matches
+/// literally.
+///
 /// A deployment such as `shop/staging/current` may lie inside another link. It outranks that one only for the paths in
 /// its own folder, so that its symbolic link cannot claim the application around it.
-fn is_inner(link: &Link, outer: &Match<'_>, real: &Path) -> bool {
-    // This spares the links of other applications their system calls.
-    if below(&outer.link.directory, &link.directory).is_none() {
+fn may_outrank(link: &Link, outer: &LinkMatch<'_>, real: &Path) -> bool {
+    // Ruling out the links of other applications first spares their system calls.
+    if part_below(&outer.link.directory, &link.directory).is_none() {
         return false;
     }
-    let symlink = link.directory.ancestors().filter(|it| it.is_symlink()).last();
-    let rest = symlink.and_then(|it| below(it.parent()?, real));
-    rest.is_some_and(|it| it.iter().count() < outer.rest.iter().count())
+
+    let outermost_symlink = link.directory.ancestors().filter(|path| path.is_symlink()).last();
+    let own_folder = outermost_symlink.and_then(Path::parent);
+    let rest = own_folder.and_then(|folder| part_below(folder, real));
+    rest.is_some_and(|rest| rest.iter().count() < outer.rest.iter().count())
 }
 
-/// Returns the part of a path below a link's directory.
-fn below(directory: &Path, path: &Path) -> Option<PathBuf> {
+/// Returns the part of a path below a link's directory, in which a `*` matches any name. A path with `..` matches none.
+fn part_below(directory: &Path, path: &Path) -> Option<PathBuf> {
     let mut rest = path.iter();
-    let is_inside = directory
-        .iter()
-        .all(|part| rest.next().is_some_and(|it| it == part || part == "*"));
-    (is_inside && !path.components().any(|it| it == Component::ParentDir)).then(|| rest.as_path().into())
+    let is_inside = directory.iter().all(|expected| {
+        rest.next()
+            .is_some_and(|part| part == expected || expected == "*")
+    });
+    if !is_inside || path.components().any(|part| part == Component::ParentDir) {
+        return None;
+    }
+    Some(rest.as_path().into())
 }

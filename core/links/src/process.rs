@@ -1,4 +1,7 @@
-//! What a process's variables and ancestors say about its link.
+//! Reads what a process's environment variables and ancestors say about its link.
+//!
+//! A user, `cfgctl env run` and a linked PHP parent each leave variables that change what a child gets. This file names
+//! those variables, and interprets them for the decision.
 
 use std::ffi::OsStr;
 use std::fs;
@@ -10,14 +13,16 @@ use crate::frameworks::symfony::FROM_FILES;
 use crate::mark::{self, MARK, Variables};
 use crate::{Command, Link};
 
-/// `off` keeps the link from a command and its children. `on` overrules a guess.
+/// The variable with which a user steers a link. `off` keeps the link from a command and its children. `on` overrules
+/// the guess that a command is a test or a tool.
 pub const SWITCH: &str = "CFGSTORE_LINK";
-/// In a container, the environment of the `cfgctl env run` that has turned the switch off. A php-fpm below it may clear
-/// its variables, and so still follows a link to that environment.
+/// In a container, this variable names the environment of the `cfgctl env run` that has turned the switch off. A
+/// php-fpm below that command may clear its variables, and so still follows a link to that environment.
 pub const RUN_ENVIRONMENT: &str = "CFGSTORE_RUN_ENVIRONMENT";
-/// Holds a [`Run`].
+/// The variable in which `cfgctl env run` tells its program what it has set. It holds a [`Run`].
 pub const RUN_VARIABLES: &str = "CFGSTORE_RUN_VARIABLES";
-/// Names the environment of a parent's `cfgstore.environment`, which no line of the file gives to a child.
+/// A parent with `cfgstore.environment` names that environment in this variable, because its child cannot find it in
+/// the file of links.
 pub const PARENT_LINK: &str = "CFGSTORE_PARENT_LINK";
 /// A tool passes the path of its site to its children in this variable.
 pub const TOOL_SITE: &str = "CFGSTORE_TOOL_SITE";
@@ -82,8 +87,11 @@ pub struct Process {
     pub inherited: Variables,
     /// All other variables.
     pub own: Variables,
+    /// The process's own `APP_ENV`. One that a linked parent has passed on does not count.
     pub(crate) app_env: Option<String>,
+    /// See [`RUN_ENVIRONMENT`].
     pub(crate) run_environment: String,
+    /// See [`TOOL_SITE`].
     pub(crate) tool_site: Option<PathBuf>,
 }
 
@@ -102,11 +110,12 @@ impl Process {
             parent_link: text(PARENT_LINK).map(Link::of_everything),
             // The mark has one hash for each variable. A test or a tool passes on only APP_CONFIG_CACHE, so a comma
             // shows that the parent had the real variables.
-            has_linked_parent: text(MARK).is_some_and(|it| it.contains(',')),
+            has_linked_parent: text(MARK).is_some_and(|mark| mark.contains(',')),
             run_environment: text(RUN_ENVIRONMENT).unwrap_or_default().into(),
             tool_site: variables.get(OsStr::new(TOOL_SITE)).map(PathBuf::from),
             ..Process::default()
         };
+
         variables.retain(|name, _| !inherited.contains_key(name));
         process.own = variables;
         process.inherited = inherited;
@@ -119,11 +128,11 @@ impl Process {
         Process::new(std::env::vars_os().collect())
     }
 
-    /// Returns `None` for another user's process, unless the caller is root.
+    /// Reads a process's variables from `/proc`. Returns `None` for another user's process, unless the caller is root.
     pub fn with_id(id: u32) -> Option<Process> {
-        let all = fs::read(format!("/proc/{id}/environ")).ok()?;
-        let variables = all.split(|it| *it == 0).filter_map(|line| {
-            let mut parts = line.splitn(2, |it| *it == b'=').map(OsStr::from_bytes);
+        let environ = fs::read(format!("/proc/{id}/environ")).ok()?;
+        let variables = environ.split(|byte| *byte == 0).filter_map(|line| {
+            let mut parts = line.splitn(2, |byte| *byte == b'=').map(OsStr::from_bytes);
             Some((parts.next()?.into(), parts.next()?.into()))
         });
         Some(Process::new(variables.collect()))
@@ -131,11 +140,12 @@ impl Process {
 
     /// Returns the value from a command's shell that outranks a stored one, as it outranks `.env`.
     ///
-    /// Another `APP_ENV` does not, but turns the link off. Nor does what a Symfony parent has loaded from its files.
+    /// Two kinds of value outrank nothing: `APP_ENV`, where another value turns the link off instead, and what a
+    /// Symfony parent has loaded from its files.
     pub fn of_shell(&self, name: &str) -> Option<String> {
         let value = self.own_text(name)?;
         let from_files = self.own_text(FROM_FILES).unwrap_or_default();
-        if name == APP_ENV || from_files.split(',').any(|it| it == name) {
+        if name == APP_ENV || from_files.split(',').any(|listed| listed == name) {
             return None;
         }
         Some(value)

@@ -1,4 +1,5 @@
-//! The possible results of the decision. `wording` has their sentences.
+//! The possible answers to whether a PHP program gets the variables of a link: each [`Reason`], and the [`Outcome`]
+//! that follows from it. `decision` chooses the reason, and `wording` has its sentences.
 
 use std::path::PathBuf;
 
@@ -17,7 +18,7 @@ pub enum Outcome {
     Stopped,
 }
 
-/// Why a program gets the variables, or does not.
+/// Why a program gets the variables, or does not. In the comments below, "it" is the program.
 #[derive(Clone, Debug)]
 pub enum Reason {
     /// `cfgstore.env` outranks every link.
@@ -32,17 +33,17 @@ pub enum Reason {
     EnvRun(String),
     /// It has `CFGSTORE_LINK=off`.
     SwitchedOff,
-    /// A container's web server was started with that.
+    /// A container's web server was started with `CFGSTORE_LINK=off`.
     ServerSwitchedOff,
     /// Its name, folder or `APP_ENV` suggests a test.
     LooksLikeTest,
     /// It is Composer, in which Laravel's scripts must delete the real configuration cache.
     Composer,
-    /// The link of its site names it.
+    /// It is a tool of this name, and the link of its site names it.
     Tool(String),
-    /// It is one site's copy of such a tool, and an option names this path in another site.
+    /// It is one site's copy of a named tool, but an option names this path in another site.
     NamesOtherSite(PathBuf),
-    /// Such a tool has started it.
+    /// A tool that a link names has started it.
     ChildOfTool,
     /// A link names it, but only the files that it loads will show its site.
     ToolWithoutSite(String),
@@ -58,7 +59,7 @@ pub enum Reason {
     Nested,
     /// It is a `.phar` or lies in `vendor`, and the link does not name it.
     LooksLikeTool(String),
-    /// `CFGSTORE_LINK=on` has overruled that guess.
+    /// `CFGSTORE_LINK=on` has overruled the guess that it is a tool.
     SwitchedOnTool,
     /// The link covers it.
     Linked,
@@ -66,12 +67,13 @@ pub enum Reason {
     ParentHasSetting(String),
     /// It asks for this `APP_ENV`, which is not the stored one.
     OtherAppEnv(String),
-    /// A container does so, and not for tests. Its web requests would get the variables, and its commands none.
+    /// A container asks for this `APP_ENV`, which is neither the stored one nor one for tests. Its web requests would
+    /// get the variables, and its commands none.
     ContainerAppEnv(String),
 }
 
 impl Reason {
-    /// Returns its name in the JSON of `cfgctl env explain`, which never changes.
+    /// Returns the reason's name in the JSON of `cfgctl env explain`, which never changes.
     pub fn code(&self) -> &'static str {
         match self {
             Reason::Documents => "documents",
@@ -115,7 +117,7 @@ impl Reason {
         }
     }
 
-    /// Returns whether PHP logs it at the start, because the user may expect the variables.
+    /// Returns whether PHP logs the reason at the start, because the user may expect the variables.
     #[inline]
     pub fn is_logged(&self) -> bool {
         use Reason::*;

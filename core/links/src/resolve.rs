@@ -1,8 +1,8 @@
-//! Decides where a site's symbolic links may lead.
+//! Decides where a site's symbolic links may lead, so that one site cannot reach the files or secrets of another.
 //!
 //! A site's user can point `current` or `.env` anywhere. Inside the site's own folder that is harmless, because the
 //! user could as well move the target. A symbolic link that leaves this folder is an [`Exit`], and counts only if
-//! its owner has a right to the target. Those of root are trusted, because no other user can create one.
+//! its owner has a right to the target. Root's symbolic links are trusted, because no other user can create one.
 
 use std::ffi::OsString;
 use std::fmt;
@@ -28,15 +28,19 @@ pub struct Route {
     /// The path without symbolic links.
     pub real: PathBuf,
     /// The symbolic links on the way that a user other than root can change.
-    steps: Vec<Step>,
-    /// The owners of the target and of the folder that holds it.
+    symlinks: Vec<UserSymlink>,
+    /// The owner of the target.
     owner: u32,
+    /// The owner of the folder that holds the target.
     folder_owner: u32,
+    /// Whether the target is a folder.
     is_folder: bool,
 }
 
-struct Step {
-    symlink: PathBuf,
+/// A symbolic link that a user other than root can change.
+struct UserSymlink {
+    path: PathBuf,
+    /// Its owner.
     user: u32,
     /// In a folder such as `/tmp`, a user cannot move the entries of others.
     is_in_sticky_folder: bool,
@@ -68,7 +72,7 @@ impl fmt::Display for Exit {
 impl std::error::Error for Exit {}
 
 impl Exit {
-    /// What an administrator can do about one that is intended.
+    /// What an administrator can do about an exit that is intended.
     pub const ADVICE: &str = "if that is this site's own folder, link it by its real path, or give it to the owner of the symbolic link";
 
     /// Returns the exit that is the cause of an error.
@@ -99,45 +103,47 @@ impl Route {
             owner: target.st_uid,
             folder_owner: folder.status.st_uid,
             is_folder: FileType::from_raw_mode(target.st_mode) == FileType::Directory,
-            steps: walk.steps,
+            symlinks: walk.symlinks,
         })
     }
 
     /// Returns the symbolic links that leave their site for something of another user.
     pub fn exits(&self) -> Vec<Exit> {
-        let is_owned_by = |user: u32| user == self.owner || (!self.is_folder && user == self.folder_owner);
-        let leaving = self
-            .steps
+        // Whoever owns a folder could replace a file in it, and so has a right to that file too.
+        let has_right = |user: u32| user == self.owner || (!self.is_folder && user == self.folder_owner);
+        self.symlinks
             .iter()
-            .filter(|step| !is_owned_by(step.user) && !step.stays_in_site(&self.real));
-        leaving
-            .map(|step| Exit {
-                symlink: step.symlink.clone(),
-                user: step.user,
+            .filter(|symlink| !has_right(symlink.user) && !symlink.stays_in_site(&self.real))
+            .map(|symlink| Exit {
+                symlink: symlink.path.clone(),
+                user: symlink.user,
                 target: self.real.clone(),
             })
             .collect()
     }
 
-    /// Returns the users other than root who can change where it leads.
+    /// Returns the users other than root who can change where the path leads.
     pub fn choosers(&self) -> impl Iterator<Item = u32> {
-        self.steps.iter().map(|step| step.user)
+        self.symlinks.iter().map(|symlink| symlink.user)
     }
 
-    /// Returns whether a user other than root has chosen that it leaves a site, whoever owns the target.
+    /// Returns whether a user other than root has made the path leave a site, whoever owns the target.
     pub fn leaves_site(&self) -> bool {
-        self.steps.iter().any(|step| !step.stays_in_site(&self.real))
+        self.symlinks
+            .iter()
+            .any(|symlink| !symlink.stays_in_site(&self.real))
     }
 
     /// Returns the folder of the last symbolic link that a user other than root can change.
     pub(crate) fn last_changeable_folder(&self) -> Option<&Path> {
-        self.steps.last()?.symlink.parent()
+        self.symlinks.last()?.path.parent()
     }
 }
 
-impl Step {
+impl UserSymlink {
+    /// Returns whether `target` lies in the symbolic link's own folder, or in the deployment around that.
     fn stays_in_site(&self, target: &Path) -> bool {
-        let folder = self.symlink.with_file_name("");
+        let folder = self.path.with_file_name("");
         if self.is_in_sticky_folder {
             return false;
         }
@@ -151,7 +157,7 @@ fn deployment_around(folder: &Path) -> Option<&Path> {
         let current = top.join(CURRENT);
         let is_sticky = top
             .metadata()
-            .is_ok_and(|found| found.mode() & libc::S_ISVTX != 0);
+            .is_ok_and(|metadata| metadata.mode() & libc::S_ISVTX != 0);
         if is_sticky || !current.is_symlink() {
             return false;
         }
@@ -163,11 +169,14 @@ fn deployment_around(folder: &Path) -> Option<&Path> {
     })
 }
 
+/// Follows a path one name at a time, and notes the symbolic links on the way.
+///
 /// Each step opens an entry of the folder before it, so a site cannot swap a symbolic link between two looks at it.
 struct Walk {
     /// The root, and each folder from there on.
     entries: Vec<OpenEntry>,
-    steps: Vec<Step>,
+    symlinks: Vec<UserSymlink>,
+    /// The number of all symbolic links so far, including those of root.
     followed: usize,
 }
 
@@ -188,6 +197,7 @@ impl OpenEntry {
         })
     }
 
+    /// Returns whether a user other than root can change this folder.
     fn is_changeable(&self) -> bool {
         self.status.st_uid != 0 || self.status.st_mode & WRITABLE_BY_OTHERS != 0
     }
@@ -197,7 +207,7 @@ impl Walk {
     fn from_root() -> io::Result<Walk> {
         Ok(Walk {
             entries: vec![OpenEntry::open(CWD, "/".into())?],
-            steps: Vec::new(),
+            symlinks: Vec::new(),
             followed: 0,
         })
     }
@@ -222,6 +232,7 @@ impl Walk {
         Ok(())
     }
 
+    /// Goes to an entry of the present folder. If that is a symbolic link, goes on to its target.
     fn enter(&mut self, name: OsString) -> io::Result<()> {
         let entry = OpenEntry::open(&self.here().handle, name)?;
         if FileType::from_raw_mode(entry.status.st_mode) != FileType::Symlink {
@@ -235,8 +246,8 @@ impl Walk {
         }
         if entry.status.st_uid != 0 && self.entries.iter().any(OpenEntry::is_changeable) {
             let folder = &self.here().status;
-            self.steps.push(Step {
-                symlink: self.path().join(&entry.name),
+            self.symlinks.push(UserSymlink {
+                path: self.path().join(&entry.name),
                 user: entry.status.st_uid,
                 is_in_sticky_folder: folder.st_mode & libc::S_ISVTX != 0
                     && folder.st_uid != entry.status.st_uid,

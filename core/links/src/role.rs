@@ -1,36 +1,41 @@
-//! The kinds of processes that have variables, and what gives each of them new ones.
+//! The kinds of process that hold linked variables, and how each of them gets new values after a change.
+//!
+//! A process keeps the variables with which it started. `cfgctl env status` uses its role to say whether it will
+//! restart by itself, or what the user must do.
 
 use crate::frameworks::{laravel, symfony};
 use crate::{Command, Link, NO_RESTART, Process, is_in};
 
-/// It chooses only the advice, and never who gets variables. Hosts report these numbers, so new ones must be appended.
+/// The kind of a process. It chooses only the advice, and never who gets variables.
+///
+/// Hosts report a role by its number, so new ones must be appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Role {
-    /// Any other command.
+    /// A command that has none of the roles below.
     Command,
-    /// A forked child of one.
+    /// A forked child of such a command.
     Fork,
     /// A web request.
     Request,
-    /// It does its work in children, which read the variables themselves.
+    /// A command that does its work in children, which read the variables themselves.
     Launcher,
-    /// It stops between two jobs after a change.
+    /// A queue worker that stops between two jobs after a change.
     Worker,
-    /// Horizon's master, supervisors and workers, which do so too.
+    /// Horizon's master, supervisors and workers, which also stop by themselves.
     Horizon,
     /// Laravel's `queue:work`, if it does not stop by itself.
     StayingQueue,
-    /// The same for Symfony's Messenger.
+    /// Symfony's `messenger:consume`, if it does not stop by itself.
     StayingMessenger,
-    /// The same for Horizon.
+    /// Horizon, if it does not stop by itself.
     StayingHorizon,
     /// A worker of Octane under RoadRunner or FrankenPHP.
     Octane,
     /// Octane's master under Swoole, and its forks.
     OctaneSwoole,
-    /// Another worker of RoadRunner.
+    /// A worker of RoadRunner without Octane.
     RoadRunner,
-    /// Another worker of FrankenPHP.
+    /// A worker of FrankenPHP without Octane.
     FrankenPhp,
     /// The program of `cfgctl env run`.
     EnvRun,
@@ -62,7 +67,7 @@ const ALL: [Role; 15] = [
 ];
 
 impl Role {
-    /// Returns the role of a command that will not stop by itself.
+    /// Returns the role of a command, assuming that it will not stop by itself. [`Role::stopping_under`] corrects that.
     pub fn of(command: &Command, process: &Process) -> Role {
         match (command.name(), command.subcommand()) {
             (laravel::SWOOLE_SCRIPT, _) => OctaneSwoole,
@@ -79,15 +84,17 @@ impl Role {
     /// Returns the role of the same command if it can stop in good order.
     #[must_use]
     pub fn stopping_under(self, link: &Link) -> Role {
+        if link.has(NO_RESTART) {
+            return self;
+        }
         match self {
-            _ if link.has(NO_RESTART) => self,
             StayingQueue | StayingMessenger => Worker,
             StayingHorizon => Horizon,
             _ => self,
         }
     }
 
-    /// Returns whether it takes jobs from a queue.
+    /// Returns whether such a process takes jobs from a queue.
     pub fn is_queue_worker(self) -> bool {
         matches!(
             self,
@@ -101,14 +108,14 @@ impl Role {
         if self == Role::Command { Fork } else { self }
     }
 
-    /// A role from a newer version counts as any command.
+    /// Returns the role that a host has reported. A role from a newer version counts as [`Role::Command`].
     pub fn with_number(number: u32) -> Role {
         ALL.into_iter()
-            .find(|it| *it as u32 == number)
+            .find(|role| *role as u32 == number)
             .unwrap_or(Role::Command)
     }
 
-    /// Returns whether nobody needs to restart it after a change.
+    /// Returns whether nobody needs to restart such a process after a change.
     pub fn follows_changes(self) -> bool {
         matches!(self, Request | Launcher | Worker | Horizon)
     }
@@ -128,7 +135,7 @@ impl Role {
         }
     }
 
-    /// Says how it gets new values.
+    /// Tells the user how such a process gets new values.
     pub fn next_step(self) -> &'static str {
         match self {
             Role::Command | EnvRun => "restart it, or wait until it ends",

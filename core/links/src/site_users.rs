@@ -8,7 +8,7 @@
 //! 1001 shop shop/prod read
 //! ```
 //!
-//! As with the owner of a file, only the id counts. So a start needs no user database.
+//! As with the owner of a file, only the id counts. So the server needs no user database to start.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read};
@@ -17,9 +17,9 @@ use std::path::Path;
 use cfgstore_client::environment::Name;
 use cfgstore_common::{fnv1a, text};
 
-/// Each user has a mirror, which every write updates.
+/// Each user has its own copy of the keys in shared memory, which every write must update.
 const MAX_USERS: usize = 100;
-/// A call names at most 64 roles, and an access rule may have 16.
+/// Each environment is a role. A call to the cluster names at most 64 roles, and the user's access rule may have 16.
 const MAX_ENVIRONMENTS_OF_USER: usize = 48;
 const MAX_ENTRIES: usize = 256;
 const MAX_NAME_BYTES: usize = 100;
@@ -43,7 +43,7 @@ impl SiteUser {
     fn parse(line: &str) -> Option<SiteUser> {
         let mut words = line.split_ascii_whitespace();
         Some(SiteUser {
-            uid: words.next()?.parse().ok().filter(|it| *it != u32::MAX)?,
+            uid: words.next()?.parse().ok().filter(|uid| *uid != u32::MAX)?,
             name: check_name(words.next()?).ok()?,
             environment: words.next()?.parse().ok()?,
             writes_variables: words.next()? == "write",
@@ -54,10 +54,10 @@ impl SiteUser {
 /// Checks that a link and the list can hold a user's name.
 pub fn check_name(name: &str) -> Result<String, String> {
     let is_plain = |byte: u8| byte.is_ascii_graphic() && !b"=/:,".contains(&byte);
-    match (1..=MAX_NAME_BYTES).contains(&name.len()) && name.bytes().all(is_plain) {
-        true => Ok(name.to_owned()),
-        false => Err("give one user's name or id, and repeat the option for further users".to_owned()),
+    if !(1..=MAX_NAME_BYTES).contains(&name.len()) || !name.bytes().all(is_plain) {
+        return Err("give one user's name or id, and repeat the option for further users".to_owned());
     }
+    Ok(name.to_owned())
 }
 
 /// The whole list. It has one entry for each user and environment, and is within the limits.
@@ -65,7 +65,7 @@ pub fn check_name(name: &str) -> Result<String, String> {
 pub struct SiteUsers(BTreeMap<(u32, Name), SiteUser>);
 
 impl SiteUsers {
-    /// A missing file is an empty list. A wrong or surplus line affects no other.
+    /// Reads the list. A missing file is an empty list. A line that is malformed or exceeds a limit is skipped.
     pub fn read(path: &Path) -> io::Result<SiteUsers> {
         let mut bytes = Vec::new();
         match cfgstore_os::open_without_waiting(path) {
@@ -73,6 +73,7 @@ impl SiteUsers {
             opened => opened?.take(MAX_FILE_BYTES).read_to_end(&mut bytes)?,
         };
         let text = text::decode(&bytes).unwrap_or_else(|_| String::from_utf8_lossy(&bytes));
+
         let mut list = SiteUsers::default();
         for user in text.lines().filter_map(SiteUser::parse) {
             let _ = list.add(user);
@@ -80,16 +81,17 @@ impl SiteUsers {
         Ok(list)
     }
 
-    /// Takes no right away. The error names the limit that the entry would exceed.
+    /// Adds an entry. A user who may already write keeps that right. The error names the limit that the entry would
+    /// exceed.
     pub fn add(&mut self, mut user: SiteUser) -> Result<(), String> {
         let key = (user.uid, user.environment.clone());
-        let of_user = self.iter().filter(|it| it.uid == user.uid).count();
+        let environments_of_user = self.iter().filter(|entry| entry.uid == user.uid).count();
         match self.0.get(&key) {
             Some(known) => user.writes_variables |= known.writes_variables,
-            None if of_user == 0 && self.user_ids().len() == MAX_USERS => {
+            None if environments_of_user == 0 && self.user_ids().len() == MAX_USERS => {
                 return Err(format!("the links of a host have at most {MAX_USERS} unix users"));
             }
-            None if of_user == MAX_ENVIRONMENTS_OF_USER => {
+            None if environments_of_user == MAX_ENVIRONMENTS_OF_USER => {
                 return Err(format!(
                     "a unix user has at most {MAX_ENVIRONMENTS_OF_USER} environments"
                 ));
@@ -105,7 +107,7 @@ impl SiteUsers {
         Ok(())
     }
 
-    /// Removes the other entries.
+    /// Removes the entries for which `keeps` returns false.
     pub fn retain(&mut self, keeps: impl Fn(&SiteUser) -> bool) {
         self.0.retain(|_, user| keeps(user));
     }
@@ -117,7 +119,7 @@ impl SiteUsers {
 
     /// Returns the users.
     pub fn user_ids(&self) -> BTreeSet<u32> {
-        self.iter().map(|it| it.uid).collect()
+        self.iter().map(|entry| entry.uid).collect()
     }
 
     /// Returns the content of the file.

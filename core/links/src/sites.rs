@@ -1,4 +1,8 @@
 //! Finds the site to which a settings file or a folder belongs, also outside of the linked directories.
+//!
+//! A *site* is an application with its own database settings, whether or not it is linked. A tool such as wp-cli must
+//! not combine one site's variables with another site's files. But a site's own files may lie outside of its link, as
+//! in a deployment's `shared`, so the path alone does not answer the question.
 
 use std::path::{Component, Path, PathBuf};
 use std::rc::Rc;
@@ -13,111 +17,145 @@ use crate::{Link, Links, Place};
 /// Returns the files in an application's directory that name its database for a tool.
 pub fn site_files(tool: &Tool, application: &Path) -> impl Iterator<Item = PathBuf> {
     let paths =
-        document_roots(application).flat_map(|root| tool.site_files.iter().map(move |it| root.join(it)));
-    paths.filter(|it| it.is_file())
+        document_roots(application).flat_map(|root| tool.site_files.iter().map(move |name| root.join(name)));
+    paths.filter(|path| path.is_file())
 }
 
-/// Returns those files for all known tools.
+/// Returns the [`site_files`] of all known tools.
 fn all_site_files(application: &Path) -> impl Iterator<Item = PathBuf> {
     TOOLS.into_iter().flat_map(|tool| site_files(tool, application))
 }
 
 /// Returns whether a folder around a path has a site's own settings, whether or not it is linked.
 pub fn is_in_any_site(path: &Path) -> bool {
-    without_parent_parts(path).ancestors().any(|folder| {
-        let has = |name: &str| folder.join(name).is_file();
-        if has(".env") && is_application(folder) {
-            true
-        } else if has(composer::MANIFEST) {
-            all_site_files(folder).next().is_some()
-        } else {
-            // Only a project has document roots. Otherwise `/var/www` would be the site of its `html`.
-            TOOLS.iter().flat_map(|tool| tool.site_files).any(|it| has(it))
-        }
-    })
+    without_parent_parts(path).ancestors().any(has_site_settings)
 }
 
-/// Two sites may share a file through a symbolic link, so the folder through which it is opened decides.
+fn has_site_settings(folder: &Path) -> bool {
+    let has_file = |name: &str| folder.join(name).is_file();
+    if has_file(".env") && is_application(folder) {
+        return true;
+    }
+
+    // Only in a Composer project do the document roots count. Otherwise `/var/www` would be the site of its `html`.
+    if has_file(composer::MANIFEST) {
+        return all_site_files(folder).next().is_some();
+    }
+    TOOLS
+        .iter()
+        .flat_map(|tool| tool.site_files)
+        .any(|name| has_file(name))
+}
+
+/// Returns the link that covers a file. Two sites may share a file through a symbolic link, so the folder through which
+/// it is opened decides.
 pub fn place_of(file: &Path, links: &Links) -> Option<Rc<Place>> {
     links.covering(file.parent()?)
 }
 
 /// Returns whether a file belongs to a site that has the environment of this link.
 pub fn is_own(file: &Path, link: &Link, links: &Links) -> bool {
-    match place_of(file, links) {
-        Some(place) => place.link.has_environment_of(link),
-        None => {
-            let mut same = links.lines().iter().filter(|it| it.has_environment_of(link));
-            link.is_of_everything() || same.any(|it| copy_that_uses(file, it, is_same).is_some())
-        }
+    if let Some(place) = place_of(file, links) {
+        return place.link.has_environment_of(link);
     }
+    if link.is_of_everything() {
+        return true;
+    }
+
+    // No link covers the file, but an application with the same environment may still use it.
+    let mut same_environment = links.lines().iter().filter(|line| line.has_environment_of(link));
+    same_environment.any(|line| copy_that_uses(file, line, is_same).is_some())
 }
 
 /// Returns the linked site to which a file belongs, unless several environments share it.
 pub fn site_of(file: &Path, links: &Links) -> Option<Rc<Place>> {
-    place_of(file, links).or_else(|| {
-        // A site must not claim the settings of an unlinked neighbour with a symbolic link to them.
-        let mut sites = links
-            .lines()
-            .iter()
-            .filter_map(|it| links.covering(&copy_that_uses(file, it, leads_to)?));
-        let first = sites.next()?;
-        sites
-            .all(|it| it.link.has_environment_of(&first.link))
-            .then_some(first)
-    })
+    if let Some(place) = place_of(file, links) {
+        return Some(place);
+    }
+
+    // No link covers the file, so look for the sites that use it. With `leads_to`, a site cannot claim the settings of
+    // an unlinked neighbour through a symbolic link to them.
+    let mut sites = links.lines().iter().filter_map(|link| {
+        let copy = copy_that_uses(file, link, leads_to)?;
+        links.covering(&copy)
+    });
+    let first = sites.next()?;
+    let is_of_one_environment = sites.all(|site| site.link.has_environment_of(&first.link));
+    is_of_one_environment.then_some(first)
 }
 
+/// Returns whether a site's `own_file` is `file`, or leads there through symbolic links that the site may have.
 fn leads_to(own_file: &Path, file: &Path) -> bool {
     real_path(own_file).is_ok_and(|real| is_same(&real, file))
 }
 
-/// A site's own file may lie outside of its link: above a linked document root, or behind a symbolic link that PHP or
-/// the tool has resolved, as in a deployment's `shared`.
-fn copy_that_uses(file: &Path, link: &Link, is_same: fn(&Path, &Path) -> bool) -> Option<PathBuf> {
+/// Returns a copy of a link's application that uses `file`, although the file lies outside of the link.
+/// `is_same_file` compares a path in the copy with `file`.
+fn copy_that_uses(file: &Path, link: &Link, is_same_file: fn(&Path, &Path) -> bool) -> Option<PathBuf> {
     let name = file.file_name()?;
     let folder = file.parent()?.canonicalize().ok()?;
+
     copies(&link.directory).into_iter().find(|copy| {
-        let is_above_root = is_document_root(copy) && copy.parent() == Some(&folder);
-        let site_files = (!is_dotenv(file)).then(|| all_site_files(copy));
-        let mut own_files = site_files.into_iter().flatten().chain([copy.join(name)]);
-        // A copy lies in its deployment's folder, or in `releases` there. But so may another site, as `shop/staging`.
-        let mut deployments = copy.ancestors().skip(1).take(2).filter(|it| is_deployment(it));
-        is_above_root
-            || own_files.any(|it| is_same(&it, file))
-            || deployments.any(|it| folder.starts_with(it.join(SHARED)) && is_copy_of(it, copy))
+        // The link may cover only a document root, with the settings in the folder above it.
+        if is_document_root(copy) && copy.parent() == Some(&folder) {
+            return true;
+        }
+
+        // The copy may have a symbolic link to the file, which PHP or the tool has resolved.
+        if !is_dotenv(file) && all_site_files(copy).any(|own_file| is_same_file(&own_file, file)) {
+            return true;
+        }
+        if is_same_file(&copy.join(name), file) {
+            return true;
+        }
+
+        // The file may lie in the `shared` of the copy's deployment. A copy lies in its deployment's folder, or in
+        // `releases` there. But so may another site, as `shop/staging` does.
+        let parent_and_grandparent = copy.ancestors().skip(1).take(2);
+        parent_and_grandparent
+            .filter(|outer| is_deployment(outer))
+            .any(|deployment| folder.starts_with(deployment.join(SHARED)) && is_in_copy_of(deployment, copy))
     })
 }
 
-fn is_copy_of(deployment: &Path, folder: &Path) -> bool {
+/// Returns whether a folder lies in one of a deployment's copies of its application.
+fn is_in_copy_of(deployment: &Path, folder: &Path) -> bool {
     copies(deployment)
         .iter()
-        .any(|it| it != deployment && folder.starts_with(it))
+        .any(|copy| copy != deployment && folder.starts_with(copy))
 }
 
 fn is_deployment(folder: &Path) -> bool {
     folder.join(CURRENT).is_symlink()
 }
 
-/// A tool that no link names may already keep its own settings elsewhere, as in `/etc` or at the top of a repository.
-/// So it stops only for a file that clearly belongs to another site.
+/// Returns whether a file that is not the link's own clearly belongs to another site.
+///
+/// A tool that no link names may keep its own settings elsewhere, as in `/etc` or at the top of a repository. Such a
+/// file must not stop it.
 pub fn is_in_other_site(file: &Path, link: &Link, links: &Links) -> bool {
     if site_of(file, links).is_some() {
         return true;
     }
+
     let holds_site = |folder: &&Path| is_application(folder) || is_deployment(folder);
     let Some(site) = file.ancestors().skip(1).find(holds_site) else {
         return false;
     };
+    if !file.exists() {
+        return false;
+    }
+    if !link.directory.starts_with(site) {
+        return true;
+    }
+
     // A folder around the link is another site only if it serves pages, as production does around its `staging`.
-    let serves_pages =
-        || file.parent() == Some(site) && document_roots(site).any(|it| it.join("index.php").is_file());
-    file.exists() && (!link.directory.starts_with(site) || serves_pages())
+    file.parent() == Some(site) && document_roots(site).any(|root| root.join("index.php").is_file())
 }
 
-/// Resolves a path such as `public/../.env` up to its last `..`. A link matches no path that has one.
+/// Resolves a path such as `public/../.env` up to its last `..`, because a link matches no path that has one.
 pub fn without_parent_parts(file: &Path) -> PathBuf {
-    let ends_with_parent = |it: &&Path| it.components().next_back() == Some(Component::ParentDir);
+    let ends_with_parent = |path: &&Path| path.components().next_back() == Some(Component::ParentDir);
     if let Some(start) = file.ancestors().find(ends_with_parent)
         && let (Ok(real), Ok(rest)) = (start.canonicalize(), file.strip_prefix(start))
     {

@@ -1,47 +1,66 @@
-//! Finds the copies of an application between which `current` switches. A deployment runs commands in the next one first.
+//! Recognises the copies of an application between which a deployment switches its symbolic link `current`.
+//!
+//! A deployment runs commands in the next copy before it switches, and those need the link's variables. But a neighbour
+//! such as `staging` must not get them. So a folder counts as a copy only if its name differs from that of the live one
+//! in nothing but a version: a number, a date, a commit, or a slot such as `blue`.
 
 use std::path::{Path, PathBuf};
 
 use crate::deployment::CURRENT;
 
+/// The names of the two folders between which a blue-green deployment alternates.
 const SLOTS: [&str; 4] = ["a", "b", "blue", "green"];
+/// A name that begins with so many digits begins with a date.
 const DATE_DIGITS: usize = 8;
+/// Git abbreviates a commit to at least so many digits.
 const MIN_HASH_DIGITS: usize = 7;
 
-/// Returns the letters of a folder's name without its number, commit or slot, if it has one.
-fn stem(folder: &Path) -> Option<String> {
+/// Returns a folder's name without its version, such as `shop` for `shop-v2`. Returns `None` if it has no version.
+fn name_without_version(folder: &Path) -> Option<String> {
     let name = folder.file_name()?.to_str()?.to_lowercase();
-    let words = name.split(|it: char| !it.is_alphanumeric());
-    let is_hash = |it: &str| it.len() >= MIN_HASH_DIGITS && it.bytes().all(|it| it.is_ascii_hexdigit());
-    // `shop2` may be another shop. After a date, a branch's name may follow.
-    let is_number = |it: &str| {
-        let digits = it.trim_start_matches('v');
-        // ISO 8601 has these letters, as in `20260102t1030z`.
-        digits.is_empty()
-            || digits
-                .trim_end_matches('z')
-                .split('t')
-                .all(|it| it.parse::<u128>().is_ok())
-    };
+    // Only a separate word can be a version, because `shop2` may be another shop.
+    let words = name.split(|letter: char| !letter.is_alphanumeric());
+
+    // After a date, a branch's name may follow. So all of such a name is its version.
     let is_dated = name.bytes().take_while(u8::is_ascii_digit).count() >= DATE_DIGITS;
-    let stem = String::from_iter(
-        words
-            .clone()
-            .filter(|it| !(is_dated || SLOTS.contains(it) || is_hash(it) || is_number(it))),
-    );
-    (stem != String::from_iter(words)).then_some(stem)
+    let is_version = |word: &str| is_dated || SLOTS.contains(&word) || is_commit(word) || is_number(word);
+
+    let stem = String::from_iter(words.clone().filter(|word| !is_version(word)));
+    let has_version = stem != String::from_iter(words);
+    has_version.then_some(stem)
 }
 
-/// Returns what a `directory` at or below `current` becomes after a switch to the copy around the `real` path.
-/// With `current -> blue`, `green` is such a copy, and `staging` is not.
+fn is_commit(word: &str) -> bool {
+    word.len() >= MIN_HASH_DIGITS && word.bytes().all(|byte| byte.is_ascii_hexdigit())
+}
+
+/// Returns whether a word is like `12`, `v12`, or a time in ISO 8601 such as `20260102t1030z`.
+fn is_number(word: &str) -> bool {
+    let digits = word.trim_start_matches('v');
+    let mut date_and_time = digits.trim_end_matches('z').split('t');
+    digits.is_empty() || date_and_time.all(|part| part.parse::<u128>().is_ok())
+}
+
+/// Returns where a `directory` at or below `current` would lead after a switch to the copy around the `real` path.
+///
+/// Returns `None` if `real` lies in no such copy. With `current -> blue`, `green` is a copy, and `staging` is not.
 pub fn after_switch(directory: &Path, real: &Path) -> Option<PathBuf> {
-    let current = directory.ancestors().find(|it| it.ends_with(CURRENT))?;
-    let target = current.canonicalize().ok()?;
-    let copy = real.ancestors().find(|it| it.parent() == target.parent())?;
-    let rest = directory.strip_prefix(current).ok()?;
-    // A folder elsewhere may be shared with other applications.
-    let is_own = target
-        .parent()?
-        .starts_with(current.parent()?.canonicalize().ok()?);
-    (is_own && stem(copy)? == stem(&target)?).then(|| copy.iter().chain(rest).collect())
+    let current = directory.ancestors().find(|path| path.ends_with(CURRENT))?;
+    let live_copy = current.canonicalize().ok()?;
+    let next_copy = real
+        .ancestors()
+        .find(|folder| folder.parent() == live_copy.parent())?;
+    let below_current = directory.strip_prefix(current).ok()?;
+
+    // If the copies lie outside of the deployment's own folder, their neighbours may be other applications.
+    let folder_of_copies = live_copy.parent()?;
+    let deployment = current.parent()?.canonicalize().ok()?;
+    if !folder_of_copies.starts_with(deployment) {
+        return None;
+    }
+
+    if name_without_version(next_copy)? != name_without_version(&live_copy)? {
+        return None;
+    }
+    Some(next_copy.iter().chain(below_current).collect())
 }

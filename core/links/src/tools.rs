@@ -1,4 +1,7 @@
-//! The tools that a link names, and the site on which one works.
+//! Recognises tools such as wp-cli, and finds the site on which one is going to work.
+//!
+//! A tool lies in `vendor/` or outside of the site, so its own path does not show whose variables it should get. It
+//! gets those of a site only if that site's link names it, as with `tool:wp`.
 
 use std::path::{Path, PathBuf};
 
@@ -11,7 +14,7 @@ const MAX_NAME_BYTES: usize = 64;
 
 /// Returns `phinx` for the file names `phinx.php` and `phinx-0.16.phar`, and `wp` for `wp-cli.phar`.
 pub fn plain_name(file: &str) -> &str {
-    let is_version = |text: &str| text.bytes().all(|it| it.is_ascii_digit() || it == b'.');
+    let is_version = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
     let name = match file.strip_suffix(".phar") {
         Some(phar) => match phar.rsplit_once('-') {
             Some((name, version)) if is_version(version) => name,
@@ -25,79 +28,87 @@ pub fn plain_name(file: &str) -> &str {
 
 /// Returns the name under which a link would list a command.
 pub fn name(command: &Command) -> &str {
-    let wraps = |tool: &&&Tool| tool.wrapped_scripts.iter().any(|it| command.script.ends_with(it));
+    let is_wrapped = |tool: &&&Tool| {
+        tool.wrapped_scripts
+            .iter()
+            .any(|script| command.script.ends_with(script))
+    };
     TOOLS
         .iter()
-        .find(wraps)
+        .find(is_wrapped)
         .map_or_else(|| plain_name(command.name()), |tool| tool.name)
 }
 
 /// Returns the name to write for what a user has typed, or why that cannot be a tool.
 pub fn check_name(typed: &str) -> Result<String, &'static str> {
     let name = plain_name(name_of(Path::new(typed)));
-    let is_allowed = |it: u8| it.is_ascii_alphanumeric() || b"._-".contains(&it);
-    let command = Command {
-        script: name.into(),
-        ..Command::default()
-    };
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
     if !name.starts_with(char::is_alphanumeric)
         || name.len() > MAX_NAME_BYTES
         || !name.bytes().all(is_allowed)
     {
-        Err("name one program, such as wp, with at most 64 letters, digits, dots, dashes and underscores")
-    } else if test_runners::may_start_runner(&command) || test_runners::may_be_test(&command, Path::new("")) {
-        Err("tests never get the linked variables, because they could empty the database")
-    } else if composer::is_composer(&command) || frameworks::is_console(&command) || name == "php" {
-        Err(
-            "the application's own commands get the variables without this option, also when Composer starts them",
-        )
-    } else {
-        Ok(name.into())
+        return Err(
+            "name one program, such as wp, with at most 64 letters, digits, dots, dashes and underscores",
+        );
     }
+
+    let command = Command {
+        script: name.into(),
+        ..Command::default()
+    };
+    if test_runners::may_start_runner(&command) || test_runners::may_be_test(&command, Path::new("")) {
+        return Err("tests never get the linked variables, because they could empty the database");
+    }
+    if composer::is_composer(&command) || frameworks::is_console(&command) || name == "php" {
+        return Err(
+            "the application's own commands get the variables without this option, also when Composer starts them",
+        );
+    }
+    Ok(name.into())
 }
 
-fn known(command: &Command) -> Option<&'static Tool> {
+fn known_tool(command: &Command) -> Option<&'static Tool> {
     TOOLS.into_iter().find(|tool| tool.name == name(command))
 }
 
 /// Returns whether a command is one of the tools whose options we know.
 pub fn is_known(command: &Command) -> bool {
-    known(command).is_some()
+    known_tool(command).is_some()
 }
 
 /// Returns whether a link names a command. A line that was written by hand cannot name a test runner either.
 pub fn is_listed(command: &Command, link: &Link) -> bool {
     link.tools()
-        .any(|it| plain_name(it) == name(command) && check_name(it).is_ok())
+        .any(|listed| plain_name(listed) == name(command) && check_name(listed).is_ok())
 }
 
 /// Guesses whether a script, with this path below the linked directory, is a tool. It may be an unknown test runner.
 pub(crate) fn looks_like_tool(command: &Command, path: &Path) -> bool {
-    let is_in_vendor = path.iter().any(|it| it == VENDOR);
-    command.name().ends_with(".phar") || is_in_vendor && !is_in(laravel::SERVER_SCRIPTS, command.name())
+    let is_in_vendor = path.iter().any(|part| part == VENDOR);
+    command.name().ends_with(".phar") || (is_in_vendor && !is_in(laravel::SERVER_SCRIPTS, command.name()))
 }
 
 /// Returns the known tools that an application has installed or configured, but that its link does not name.
 pub fn unlisted(application: &Path, link: &Link) -> Vec<&'static str> {
     let is_used = |tool: &&Tool| {
         let is_installed = application.join(VENDOR).join("bin").join(tool.name).is_file();
-        is_installed && !tool.is_library || site_files(tool, application).next().is_some()
+        (is_installed && !tool.is_library) || site_files(tool, application).next().is_some()
     };
     let used = TOOLS.into_iter().filter(is_used).map(|tool| tool.name);
-    used.filter(|name| link.tools().all(|it| plain_name(it) != *name))
+    used.filter(|name| link.tools().all(|listed| plain_name(listed) != *name))
         .collect()
 }
 
 /// Returns the path that an option such as wp's `--path` names.
 pub(crate) fn named_path(command: &Command) -> Option<PathBuf> {
-    let values = known(command)?
+    let values = known_tool(command)?
         .site_options
         .iter()
-        .flat_map(|it| command.values_of(it));
+        .flat_map(|option| command.values_of(option));
     Some(command.directory.join(values.last()?))
 }
 
-/// Returns that path if it lies in a site that lacks the environment of this link.
+/// Returns the [`named_path`] if it lies in a site that does not have the environment of this link.
 pub fn other_named_site(command: &Command, link: &Link, links: &Links) -> Option<PathBuf> {
     let named = named_path(command)?;
     let is_other = match links.covering(&named) {
@@ -109,20 +120,26 @@ pub fn other_named_site(command: &Command, link: &Link, links: &Links) -> Option
 
 /// Returns whether an argument such as `@staging` chooses the site.
 pub fn has_alias(command: &Command) -> bool {
-    known(command).is_some_and(|tool| tool.has_aliases) && command.subcommand().starts_with('@')
+    known_tool(command).is_some_and(|tool| tool.has_aliases) && command.subcommand().starts_with('@')
 }
 
 /// Returns a path in the site on which a tool is going to work, or `None` if only the files that it loads can tell.
-pub(crate) fn site(command: &Command, process: &Process, links: &Links) -> Option<PathBuf> {
+pub(crate) fn path_in_site(command: &Command, process: &Process, links: &Links) -> Option<PathBuf> {
     let is_in_site = |path: &Path| {
-        links.around(path).is_some_and(|it| !it.link.is_of_everything()) || is_in_any_site(path)
+        links
+            .around(path)
+            .is_some_and(|place| !place.link.is_of_everything())
+            || is_in_any_site(path)
     };
-    // Of a tool that we do not know, we must assume that it runs the code of the project in which it lies.
-    let is_in_vendor = command.script.iter().any(|it| it == VENDOR);
-    let loads_own_project = known(command).is_none_or(|tool| tool.loads_own_project && is_in_vendor);
+
+    // Some tools run the code of the project in which they lie. Of a tool that we do not know, we must assume so.
+    let is_in_vendor = command.script.iter().any(|part| part == VENDOR);
+    let loads_own_project = known_tool(command).is_none_or(|tool| tool.loads_own_project && is_in_vendor);
     if loads_own_project && is_in_site(&command.script) {
         return Some(command.script.clone());
     }
+
+    // Next comes what the arguments choose. Only the tool knows where an alias leads.
     if has_alias(command) {
         return None;
     }
@@ -130,13 +147,16 @@ pub(crate) fn site(command: &Command, process: &Process, links: &Links) -> Optio
         // The tool may expand a `~` itself, and the path would then only seem to lie in the working directory.
         return named.exists().then_some(named);
     }
-    // `wp @staging` starts itself again without the alias, possibly in production's directory.
+
+    // A parent's site outranks the working directory: `wp @staging` starts itself again without the alias, possibly in
+    // production's directory.
     if process.tool_site.is_some() {
         return process.tool_site.clone();
     }
     if is_in_site(&command.directory) {
         return Some(command.directory.clone());
     }
-    // cron starts a job in the user's home.
+
+    // cron starts a job in the user's home, so the tool's own path is the last clue.
     Some(command.script.clone())
 }

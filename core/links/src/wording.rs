@@ -1,11 +1,14 @@
-//! The sentences for a decision. PHP's log and `cfgctl env explain` use the same ones.
+//! The sentences that tell a user what a link does for a program, and why. PHP's log and `cfgctl env explain` use the
+//! same ones.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use cfgstore_client::container::ENVIRONMENT_VARIABLE;
 use cfgstore_client::shell_word;
-use cfgstore_common::printable;
+use cfgstore_common::{listed, printable};
 
+use crate::loads::LoadProblem;
 use crate::{
     Decision, KEEP_CONFIG_CACHE, Link, NO_CHILDREN, NO_RESTART, Outcome, Reason, SWITCH, TOOL_PREFIX, tools,
 };
@@ -51,22 +54,93 @@ pub fn describe_unlisted_tools(application: &Path, link: &Link) -> Option<String
     ))
 }
 
+/// Says that the link outranks these lines of a dotenv file.
+pub(crate) fn ignored_lines(file: &Path, environment: &str, names: &[String]) -> String {
+    format!(
+        "these lines of {} are ignored, because {environment} has other values: {}",
+        file.display(),
+        names.join(", ")
+    )
+}
+
+/// Says that the code in a file lets the dotenv files outrank the link.
+pub(crate) fn overwriting_file(file: &Path) -> String {
+    format!(
+        "{} lets the dotenv files overwrite the linked variables; turn dotenv_overload off, or use load() and createImmutable()",
+        file.display()
+    )
+}
+
+/// Says that Laravel would load another file than `.env` once the application is linked.
+pub(crate) fn displaced_dotenv(loaded_file: &Path, changed_names: BTreeSet<String>) -> String {
+    format!(
+        "Laravel would load {} instead of .env, which changes {}; rename the file that the application does not use",
+        loaded_file.display(),
+        listed(changed_names)
+    )
+}
+
+impl LoadProblem<'_> {
+    /// Returns the line for PHP's log. `link` is the one whose variables the command has.
+    pub(crate) fn log_line(self, link: &Link) -> String {
+        let environment = link.environment();
+        let use_switch =
+            || format!("run it with {SWITCH}=off to use the files, or with {SWITCH}=on to keep the link");
+
+        match self {
+            LoadProblem::OwnAppEnv { app_env } => {
+                let cause = format!(
+                    "this script has set APP_ENV={app_env}, but still has the variables of {environment}"
+                );
+                log_line(&cause, &use_switch())
+            }
+            LoadProblem::OutrankedFile { file, names } => {
+                let names = listed(names);
+                let cause = format!(
+                    "this script reads {}, but {environment} outranks it for {names}",
+                    file.display()
+                );
+                log_line(&cause, &use_switch())
+            }
+            LoadProblem::MixedSites {
+                tool,
+                file,
+                may_be_own_file,
+            } => {
+                let cause = format!(
+                    "{tool} stops, because it would use the variables of {environment} with another site's {}",
+                    file.display()
+                );
+                let mut remedy = "run it from a shell in the directory of the site that you mean, with no alias or option that leads to another".to_owned();
+                if may_be_own_file {
+                    remedy += &format!("; if the file belongs to {environment}, link its directory too");
+                }
+                log_line(&cause, &remedy)
+            }
+        }
+    }
+}
+
 impl Decision {
     /// Returns the link that concerns the program.
     pub fn link(&self) -> Option<&Link> {
-        self.place.as_ref().map(|it| &it.link)
+        self.place.as_ref().map(|place| &place.link)
     }
 
+    /// Returns the folder of the nested application at which the link ends. It is empty if there is none.
     fn nested_folder(&self) -> String {
-        let folder = self.place.as_ref().and_then(|it| it.nested.as_ref());
-        folder.map(|it| it.display().to_string()).unwrap_or_default()
+        let folder = self.place.as_ref().and_then(|place| place.nested.as_ref());
+        folder
+            .map(|folder| folder.display().to_string())
+            .unwrap_or_default()
     }
 
-    /// Returns the words after "because".
+    /// Returns the reason as the words that follow "because". In them, "it" is the program, and "them" the variables.
     pub fn because(&self) -> String {
         match &self.reason {
             Reason::Documents => "cfgstore.env outranks every link".into(),
             Reason::UnreadableLinks(error) => format!("PHP {}", error.message),
+
             Reason::TestRunner => "it runs tests, which could empty the linked database".into(),
             Reason::UnderTestRunner => "a test runner has started it".into(),
             Reason::EnvRun(_) => BECAUSE_OF_ENV_RUN.into(),
@@ -76,6 +150,7 @@ impl Decision {
             Reason::Composer => {
                 "it is Composer; the application's commands that it starts do get them".into()
             }
+
             Reason::Tool(name) => format!("the link names {name} as a tool"),
             Reason::NamesOtherSite(path) => format!(
                 "it would work on the project in which it is installed, and not on {}",
@@ -92,6 +167,7 @@ impl Decision {
             Reason::ToolWithAlias(name) => format!(
                 "only {name} knows where the alias leads; it gets that site's variables if its link names {name}"
             ),
+
             Reason::UnlinkedChild => "it has no link, so it drops the variables of its linked parent".into(),
             Reason::NoLink => "no link covers it".into(),
             Reason::Nested => format!(
@@ -105,10 +181,11 @@ impl Decision {
             }
             Reason::SwitchedOnTool => format!("it has {SWITCH}=on"),
             Reason::Linked => "the link covers it".into(),
+
             Reason::ParentHasSetting(parent) => {
-                let own = self
-                    .link()
-                    .map_or("no link".into(), |it| format!("a link to {}", it.environment()));
+                let own = self.link().map_or("no link".into(), |link| {
+                    format!("a link to {}", link.environment())
+                });
                 format!("it has {own}, but its parent has cfgstore.environment={parent}")
             }
             Reason::OtherAppEnv(own) | Reason::ContainerAppEnv(own) => {
@@ -121,6 +198,7 @@ impl Decision {
     pub fn remedy(&self) -> Option<String> {
         let environment = self.link().map_or("ENVIRONMENT", Link::environment);
         let with_env_run = || format!("start it with `cfgctl env run {environment} --`");
+
         Some(match &self.reason {
             Reason::Linked
             | Reason::SwitchedOnTool

@@ -1,17 +1,18 @@
-//! CakePHP.
+//! What links must know about CakePHP: how to recognise an application, and how it loads its dotenv file.
 
 use std::path::Path;
 
-/// Its dotenv file.
+/// The dotenv file, below the application's directory.
 pub const DOTENV: &str = "config/.env";
-/// The skeleton has the code that loads it here, in a comment.
+/// The file that loads [`DOTENV`]. In CakePHP's skeleton, that code is commented out.
 pub const LOADER: &str = "config/bootstrap.php";
-/// That code skips the file if this variable exists, and otherwise fails if another one of the file does.
+/// If this variable exists, the loader skips the dotenv file. Otherwise it fails if any other variable of that file
+/// exists.
 pub const SKIPPING: &str = "APP_NAME";
-/// The folders into which its requests write.
+/// The folders into which the application's requests write.
 pub const WRITTEN: &[&str] = &["logs", "tmp/cache/persistent", "tmp/sessions"];
 
-/// Returns whether a directory holds such an application.
+/// Returns whether a directory holds a CakePHP application.
 pub fn is_in_use(application: &Path) -> bool {
     let has = |file| application.join(file).is_file();
     has("webroot/index.php") && (has("bin/cake.php") || has(DOTENV))

@@ -1,4 +1,6 @@
-//! Composer.
+//! Recognises Composer, PHP's package manager, and the files that it installs.
+//!
+//! Composer itself gets no linked variables, and what it runs may show that a test is starting.
 
 use std::path::Path;
 
@@ -14,7 +16,8 @@ pub fn is_composer(command: &Command) -> bool {
     command.is_program(&["composer"])
 }
 
-/// Returns what Composer runs, or nothing. In `composer update phpunit/phpunit`, that is `update`.
+/// Returns the subcommand or script that Composer runs. That is `update` in `composer update phpunit/phpunit`, and
+/// `test` in `composer run test`. It is empty if the command is not Composer.
 pub(super) fn script(command: &Command) -> &str {
     if !is_composer(command) {
         return "";
@@ -23,8 +26,9 @@ pub(super) fn script(command: &Command) -> &str {
     command.operands().find(is_script).unwrap_or_default()
 }
 
-/// Returns whether a file belongs to an installed package. A site's own path may have a folder named `vendor` too.
+/// Returns whether a file belongs to an installed package. A site's own path may have a folder named `vendor` too,
+/// so only one with Composer's autoloader counts.
 pub(crate) fn is_installed(file: &Path) -> bool {
     file.ancestors()
-        .any(|it| it.ends_with(VENDOR) && it.join("autoload.php").is_file())
+        .any(|folder| folder.ends_with(VENDOR) && folder.join("autoload.php").is_file())
 }

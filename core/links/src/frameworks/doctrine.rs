@@ -1,4 +1,6 @@
-//! Doctrine Migrations as a program of its own. Symfony runs it through its console instead.
+//! Describes the tool Doctrine Migrations, so that a link can give it the variables of the site on which it works.
+//!
+//! This concerns only the program of its own. Symfony runs the migrations through its console instead.
 
 use super::Tool;
 

@@ -1,4 +1,4 @@
-//! Drupal, with drush.
+//! What links must know about Drupal and its tool drush: how to recognise a site, and the file with its database.
 
 use std::path::Path;
 
@@ -15,13 +15,18 @@ pub(super) const DRUSH: Tool = Tool {
     is_library: false,
 };
 
-/// Returns whether a file has a site's settings. Plugins and libraries use the name too, but in other places.
+/// Returns whether a file is a site's `settings.php`. Plugins and libraries use that name too, but neither in
+/// `sites/NAME/` nor beside a `.env`.
 pub(super) fn is_settings(file: &Path) -> bool {
-    let is_in_sites = || file.ancestors().nth(2).is_some_and(|it| it.ends_with("sites"));
+    let is_in_sites = || {
+        file.ancestors()
+            .nth(2)
+            .is_some_and(|folder| folder.ends_with("sites"))
+    };
     file.ends_with("settings.php") && (is_in_sites() || file.with_file_name(".env").exists())
 }
 
-/// The folders into which its requests write.
+/// The folders into which a site's requests write.
 pub const WRITTEN: &[&str] = &[
     "docroot/sites/default/files",
     "sites/default/files",
@@ -30,5 +35,5 @@ pub const WRITTEN: &[&str] = &[
 
 /// Returns whether a directory holds Drupal.
 pub fn is_in_use(application: &Path) -> bool {
-    crate::document_roots(application).any(|it| it.join(DRUSH.site_files[0]).is_file())
+    crate::document_roots(application).any(|root| root.join(DRUSH.site_files[0]).is_file())
 }

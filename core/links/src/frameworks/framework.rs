@@ -20,7 +20,7 @@ pub enum Framework {
 }
 
 impl Framework {
-    /// In the order of `--framework`.
+    /// All frameworks, in the order in which the option `--framework` lists them.
     pub const ALL: [Framework; 7] = [
         Framework::Laravel,
         Framework::Symfony,
@@ -31,7 +31,7 @@ impl Framework {
         Framework::Other,
     ];
 
-    /// Looks at an application's directory.
+    /// Recognises the framework by the files in an application's directory.
     pub fn of(application: &Path) -> Framework {
         if laravel::is_in_use(application) {
             Framework::Laravel
@@ -50,7 +50,7 @@ impl Framework {
         }
     }
 
-    /// Returns the word for it in options and records.
+    /// Returns the word that names the framework in options and records.
     pub fn key(self) -> &'static str {
         match self {
             Framework::Laravel => "laravel",
@@ -63,7 +63,7 @@ impl Framework {
         }
     }
 
-    /// A word of a later version gives [`Framework::Other`].
+    /// Returns the framework with this [`key`](Framework::key). A word of a later version gives [`Framework::Other`].
     pub fn with_key(key: &str) -> Framework {
         let known = Framework::ALL
             .into_iter()
@@ -92,7 +92,7 @@ impl Framework {
         text_of: &dyn Fn(&Path) -> String,
     ) -> Dotenv {
         let exists = |name: &str| application.join(name).is_file();
-        let fixed = |dialect: Dialect, names: &[&str]| Dotenv {
+        let with_files = |dialect: Dialect, names: &[&str]| Dotenv {
             dialect,
             files: names.iter().map(ToString::to_string).collect(),
         };
@@ -102,13 +102,14 @@ impl Framework {
                 dialect: Dialect::Phpdotenv,
                 files: vec![laravel::own_dotenv(app_env, exists).unwrap_or_else(|| ".env".into())],
             },
-            Framework::Codeigniter => fixed(Dialect::Codeigniter, &[".env"]),
-            Framework::Cakephp if exists(cakephp::DOTENV) => fixed(Dialect::Cakephp, &[cakephp::DOTENV]),
+            Framework::Codeigniter => with_files(Dialect::Codeigniter, &[".env"]),
+            Framework::Cakephp if exists(cakephp::DOTENV) => with_files(Dialect::Cakephp, &[cakephp::DOTENV]),
             Framework::Bedrock => {
+                // Only some versions of Bedrock also load `.env.local`.
                 if text_of(&application.join(wordpress::BEDROCK_LOADER)).contains(".env.local") {
-                    fixed(Dialect::Phpdotenv, &wordpress::BEDROCK_FILES)
+                    with_files(Dialect::Phpdotenv, &wordpress::BEDROCK_FILES)
                 } else {
-                    fixed(Dialect::Phpdotenv, &[".env"])
+                    with_files(Dialect::Phpdotenv, &[".env"])
                 }
             }
             // Drupal and others may be built on Symfony's skeleton.
@@ -116,7 +117,7 @@ impl Framework {
                 dialect: Dialect::Symfony,
                 files: symfony::dotenv_files(app_env, exists),
             },
-            _ => fixed(Dialect::Phpdotenv, &wordpress::BEDROCK_FILES),
+            _ => with_files(Dialect::Phpdotenv, &wordpress::BEDROCK_FILES),
         }
     }
 }
@@ -125,6 +126,6 @@ impl Framework {
 pub struct Dotenv {
     /// The syntax of its files.
     pub dialect: Dialect,
-    /// Their paths below the application. They need not exist.
+    /// The paths of the files below the application's directory. They need not exist.
     pub files: Vec<String>,
 }

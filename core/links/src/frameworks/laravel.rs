@@ -1,4 +1,8 @@
-//! Laravel, with Horizon, Octane and its dotenv library, phpdotenv.
+//! The names of Laravel's files, classes and commands on which links depend. They include those of Horizon (its manager
+//! of queue workers), Octane (its application server) and phpdotenv (its dotenv library).
+//!
+//! The PHP extension uses them to keep a stale configuration cache from hiding the variables, and to restart a worker
+//! between two jobs after a change.
 
 use std::ffi::CStr;
 use std::path::Path;
@@ -11,7 +15,7 @@ pub const CONSOLE: &str = "artisan";
 pub const CONFIG_CACHE: &str = "bootstrap/cache/config.php";
 /// The variable that gives [`CONFIG_CACHE`] another path.
 pub const CONFIG_CACHE_VARIABLE: &str = "APP_CONFIG_CACHE";
-/// The end of the name of the class that requires a cache, and its method.
+/// The code that loads the configuration cache: the end of its class's name, and its method.
 pub const CACHE_LOADER: (&[u8], &CStr) = (br"\LoadConfiguration", c"bootstrap");
 /// The list of packages, which each `composer install` writes again.
 pub const PACKAGE_MANIFEST: &str = "bootstrap/cache/packages.php";
@@ -20,7 +24,7 @@ pub const FOUNDATION_NAMESPACE: &[u8] = br"Illuminate\Foundation\";
 /// The start of the names of phpdotenv's classes.
 pub const DOTENV_NAMESPACE: &[u8] = br"Dotenv\";
 
-/// The folders into which its requests write.
+/// The folders into which the application's requests write.
 pub const WRITTEN: &[&str] = &[
     "storage/framework/sessions",
     "storage/framework/views",
@@ -38,11 +42,11 @@ pub const DERIVED_FROM_NAME: [&str; 3] = ["REDIS_PREFIX", "CACHE_PREFIX", "SESSI
 /// An environment that has one of these belongs to a Laravel application.
 pub const TYPICAL_VARIABLES: [&str; 4] = [APP_KEY, "QUEUE_CONNECTION", "CACHE_STORE", "SESSION_DRIVER"];
 
-/// The classes that wait only outside of a job, and stop in good order on SIGTERM.
+/// The classes with a worker's main loop. They sleep only between two jobs, and stop in good order on SIGTERM.
 pub const WORKER_LOOPS: [&[u8]; 2] = [QUEUE_LOOP, HORIZON_LOOP];
 /// The loop of `queue:work` and `horizon:work`.
 pub const QUEUE_LOOP: &[u8] = br"Illuminate\Queue\Worker";
-/// That of Horizon's master. On SIGTERM, it stops all workers, and waits for the last one.
+/// The loop of Horizon's master. On SIGTERM, it stops all workers, and waits for the last one.
 pub const HORIZON_LOOP: &[u8] = br"Laravel\Horizon\MasterSupervisor";
 /// The classes that keep a pause only in memory, with the public property and the value that show it.
 pub const PAUSES: [(&[u8], &CStr, bool); 3] = [
@@ -60,10 +64,11 @@ pub const HORIZON_COOLDOWN_MS: u64 = 60_000;
 pub const BEFORE_JOB: &CStr = c"registerTimeoutHandler";
 /// The command that takes jobs from a queue.
 pub const QUEUE_WORKER: &str = "queue:work";
-/// With this option, it takes one job, and handles no signal.
+/// With this option, a worker takes one job, and handles no signal.
 pub const ONE_JOB: &str = "--once";
-/// This command starts such a worker for each job, and handles no signal either.
+/// The command that starts a worker with [`ONE_JOB`] for each job. It handles no signal either.
 pub const QUEUE_LISTENER: &str = "queue:listen";
+/// The commands of Horizon's master, supervisors and workers.
 pub(crate) const HORIZON: &[&str] = &["horizon", "horizon:supervisor", "horizon:work"];
 /// These commands do their work in children, which read the variables themselves.
 pub(crate) const LAUNCHERS: &[&str] = &[
@@ -75,16 +80,17 @@ pub(crate) const LAUNCHERS: &[&str] = &[
     SCHEDULE_LOOP,
     "serve",
 ];
-/// With one of these, a worker is meant to end soon.
+/// With one of these options, a worker is meant to end soon.
 pub const ENDING_OPTIONS: [&str; 2] = [ONE_JOB, "--stop-when-empty"];
-/// This command ends with its tasks.
+/// The command that runs the scheduled tasks which are due, and ends with them.
 pub const SCHEDULER: &str = "schedule:run";
-/// This one starts that every minute.
+/// The command that starts [`SCHEDULER`] every minute.
 pub const SCHEDULE_LOOP: &str = "schedule:work";
 /// The shell of a task in the background runs this command last.
 pub const TASK_END: &str = "schedule:finish";
-/// Without a link, an edit of `.env` takes effect after one of these.
+/// Without a link, an edit of `.env` takes effect after one of these commands.
 pub(super) const APPLYING: &[&str] = &["config:cache", "config:clear", "optimize", "optimize:clear"];
+/// The commands that run tests.
 pub(super) const TEST_COMMANDS: &[&str] = &["dusk", "dusk:fails", "pest", "pest:dusk", "test"];
 /// Octane runs the application itself through these scripts in `vendor`.
 pub(crate) const SERVER_SCRIPTS: &[&str] = &[ROADRUNNER_SCRIPT, SWOOLE_SCRIPT];
@@ -93,6 +99,7 @@ pub(crate) const SWOOLE_SCRIPT: &str = "swoole-server";
 /// Octane's script for FrankenPHP's workers.
 pub const FRANKENPHP_SCRIPT: &str = "frankenphp-worker.php";
 
+/// The files in which an application may change how its dotenv file is loaded.
 pub(super) const LOADERS: &[&str] = &["bootstrap/app.php"];
 /// The calls with which phpdotenv overwrites existing variables.
 pub(crate) const OVERWRITING: &[&str] = &["Dotenv::createMutable(", "Dotenv::createUnsafeMutable("];
@@ -112,7 +119,8 @@ pub fn is_named_like_cache(script: &[u8]) -> bool {
 /// Returns the file, such as `.env.production`, that Laravel loads in place of `.env` once `APP_ENV` comes from outside.
 pub fn own_dotenv(app_env: Option<&str>, exists: impl Fn(&str) -> bool) -> Option<String> {
     let app_env = app_env.filter(|name| super::stays_in_folder(name))?;
-    Some(format!(".env.{app_env}")).filter(|file| exists(file))
+    let file = format!(".env.{app_env}");
+    exists(&file).then_some(file)
 }
 
 /// Returns whether Vite or Mix reads a variable. They take it from `.env` themselves.
@@ -122,5 +130,5 @@ pub fn is_for_build(name: &str) -> bool {
 
 /// Returns whether a command writes a new [`APP_KEY`] to `.env`.
 pub fn writes_app_key(command: &Command) -> bool {
-    command.subcommand().starts_with("key:g") && command.arguments.iter().all(|it| it != "--show")
+    command.subcommand().starts_with("key:g") && command.arguments.iter().all(|argument| argument != "--show")
 }

@@ -1,4 +1,5 @@
-//! What we know of each framework and tool, one in each file. This file has the questions that concern several.
+//! What links must know about PHP's frameworks and tools. Each has a file of its own, and this file answers the
+//! questions that concern several of them.
 
 pub mod cakephp;
 pub mod codeigniter;
@@ -23,7 +24,7 @@ pub(crate) struct Tool {
     pub name: &'static str,
     /// Further names of that script.
     pub other_names: &'static [&'static str],
-    /// The ends of the paths that its shell wrappers give to PHP, if those have none of these names.
+    /// The ends of the paths that the tool's shell wrappers give to PHP, where the script has none of the names above.
     pub wrapped_scripts: &'static [&'static str],
     /// The options whose value is a path in the site.
     pub site_options: &'static [&'static str],
@@ -33,10 +34,11 @@ pub(crate) struct Tool {
     pub loads_own_project: bool,
     /// The files that name a site's database, below the application's directory or its document root.
     pub site_files: &'static [&'static str],
-    /// Whether applications also have it in `vendor` without running it.
+    /// Whether applications also have it in `vendor` as a library, without ever running it as a program.
     pub is_library: bool,
 }
 
+/// The tools whose options and files we know. A link may also name any other program.
 pub(crate) const TOOLS: [&Tool; 4] = [
     &wordpress::WP,
     &drupal::DRUSH,
@@ -61,7 +63,8 @@ pub(crate) const LOADERS: [&[&str]; 4] = [
 /// Returns whether the name of a file shows that it has a site's database. Dotenv files are not meant.
 pub(crate) fn is_site_file(file: &Path) -> bool {
     let mut known = TOOLS.iter().flat_map(|tool| tool.site_files);
-    known.any(|it| file.ends_with(it)) && !phinx::is_own_code(file) || drupal::is_settings(file)
+    let has_known_name = known.any(|name| file.ends_with(name));
+    (has_known_name && !phinx::is_own_code(file)) || drupal::is_settings(file)
 }
 
 /// Returns whether an `APP_ENV` can be a part of a file's name. A site could otherwise name any file with it.
@@ -83,11 +86,11 @@ pub fn is_console(command: &Command) -> bool {
 pub fn application_of_console(script: &Path) -> Option<&Path> {
     let console = [laravel::CONSOLE, symfony::CONSOLE]
         .into_iter()
-        .find(|it| script.ends_with(it))?;
+        .find(|console| script.ends_with(console))?;
     script.ancestors().nth(Path::new(console).iter().count())
 }
 
-/// Returns whether nobody needs to restart a command after a change.
+/// Returns whether a command takes up changed variables by itself, so that nobody needs to restart it.
 pub fn follows_changes(command: &Command) -> bool {
     let lists = [
         laravel::LAUNCHERS,
@@ -97,7 +100,7 @@ pub fn follows_changes(command: &Command) -> bool {
     ];
     let word = command.subcommand();
     // Octane's children keep their variables.
-    lists.iter().any(|it| is_in(it, word)) && !word.starts_with("octane:")
+    lists.iter().any(|list| is_in(list, word)) && !word.starts_with("octane:")
 }
 
 /// Returns whether a console's subcommand is a worker that exits after a change.
@@ -106,12 +109,13 @@ pub fn restarts_after_change(subcommand: &str) -> bool {
     lists.iter().any(|list| is_in(list, subcommand))
 }
 
-/// Names a command by its `script`. Only a console's subcommand follows, because another argument could be a password.
+/// Returns a name for a command that others may see: its `script`, and the subcommand if that is a console. Any other
+/// argument is left out, because it could be a password.
 pub fn public_name(command: &Command, script: &str) -> String {
-    match is_console(command) {
-        true => format!("{script} {}", command.subcommand()).trim_end().to_owned(),
-        false => script.to_owned(),
+    if !is_console(command) {
+        return script.to_owned();
     }
+    format!("{script} {}", command.subcommand()).trim_end().to_owned()
 }
 
 /// Returns whether people run a command to apply an edit of a dotenv file.
@@ -124,11 +128,12 @@ pub fn applies_dotenv(command: &Command) -> bool {
     }
 }
 
-/// Returns the values of `--env`, and of `-e` where it means the same. `artisan optimize -e views` skips a task.
+/// Returns each `APP_ENV` that a command asks for with `--env`, or with `-e` where that means the same. It does not
+/// always: `artisan optimize -e views` skips a task.
 pub fn app_env_options(command: &Command) -> impl Iterator<Item = &str> {
     let is_symfony = command.name().contains(symfony::CONSOLE_NAME);
     let short = command
         .values_of("-e")
-        .filter(move |it| is_symfony || app_env::is_for_tests(it));
+        .filter(move |value| is_symfony || app_env::is_for_tests(value));
     command.values_of("--env").chain(short)
 }

@@ -1,4 +1,5 @@
-//! Phinx.
+//! Describes Phinx, a tool for database migrations, so that a link can give it the variables of the site on which it
+//! works.
 
 use std::path::Path;
 

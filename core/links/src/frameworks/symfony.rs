@@ -1,4 +1,6 @@
-//! Symfony, with its Dotenv, Runtime, Flex and Messenger.
+//! The names of Symfony's files, classes and commands on which links depend, and the order of its dotenv files.
+//!
+//! They include those of its components Dotenv, Runtime, Flex and Messenger (its queue workers).
 
 use std::path::Path;
 
@@ -7,19 +9,19 @@ use crate::Command;
 
 /// The console's script, below the application's directory.
 pub const CONSOLE: &str = "bin/console";
-/// Its file name.
+/// The file name of [`CONSOLE`].
 pub const CONSOLE_NAME: &str = "console";
 /// The server's own dotenv file.
 pub const LOCAL: &str = ".env.local";
 /// What `composer dump-env` writes. While it exists, Symfony reads no other dotenv file.
 pub const DUMP: &str = ".env.local.php";
-/// The folders into which its requests write.
+/// The folders into which the application's requests write.
 pub const WRITTEN: &[&str] = &["var/cache/prod", "var/log"];
 pub(super) const DOTENV_CLASS: &[u8] = br"Symfony\Component\Dotenv\Dotenv";
-/// Symfony's own list of the variables that it has loaded from files, and may overwrite.
+/// The variable in which Symfony lists the names that it has loaded from files, and so may overwrite.
 pub(crate) const FROM_FILES: &str = "SYMFONY_DOTENV_VARS";
 
-/// The classes that wait only outside of a message, and stop in good order on SIGTERM.
+/// The classes with a worker's main loop. They sleep only between two messages, and stop in good order on SIGTERM.
 pub const WORKER_LOOPS: [&[u8]; 2] = [
     br"Symfony\Component\Messenger\Worker",
     br"Symfony\Component\Messenger\EventListener\DispatchPcntlSignalListener",
@@ -31,6 +33,7 @@ pub(crate) const FOLLOWING: &[&str] = &["messenger:consume"];
 /// A deployment runs one of these after it has brought new defaults.
 pub(super) const APPLYING: &[&str] = &["cache:clear", "cache:warmup"];
 
+/// The files in which an application may change how its dotenv files are loaded.
 pub(super) const LOADERS: &[&str] = &[composer::MANIFEST, CONSOLE, "config/bootstrap.php"];
 /// The code, without spaces and quotes, with which Dotenv overwrites existing variables.
 pub(crate) const OVERWRITING: &[&str] = &[
@@ -51,12 +54,12 @@ pub fn base_dotenv(exists: impl Fn(&str) -> bool) -> &'static str {
     if exists(".env") { ".env" } else { ".env.dist" }
 }
 
-/// Returns whether Symfony loads [`LOCAL`] next.
+/// Returns whether Symfony loads [`LOCAL`] after its first file.
 pub fn loads_local(app_env: Option<&str>) -> bool {
     app_env != Some("test")
 }
 
-/// Returns the files that it loads last.
+/// Returns the files of one `APP_ENV`, which Symfony loads last.
 pub fn own_dotenv(app_env: &str) -> Vec<String> {
     if app_env == "local" || !super::stays_in_folder(app_env) {
         return Vec::new();
@@ -64,6 +67,7 @@ pub fn own_dotenv(app_env: &str) -> Vec<String> {
     vec![format!(".env.{app_env}"), format!(".env.{app_env}.local")]
 }
 
+/// Returns all files that Symfony looks for, in the order in which it loads them.
 pub(super) fn dotenv_files(app_env: Option<&str>, exists: impl Fn(&str) -> bool) -> Vec<String> {
     let mut files = vec![base_dotenv(exists).to_owned()];
     if loads_local(app_env) {
@@ -82,8 +86,9 @@ pub fn is_committed(name: &str) -> bool {
 /// references to disk.
 pub fn dumps_variables(command: &Command) -> bool {
     let parts = command.subcommand().split_once(':');
-    parts.is_some_and(|(group, verb)| group.starts_with("dot") && "dump".starts_with(verb))
-        || composer::script(command)
-            .trim_start_matches("symfony:")
-            .starts_with("dump-e")
+    if parts.is_some_and(|(group, verb)| group.starts_with("dot") && "dump".starts_with(verb)) {
+        return true;
+    }
+    let composer_script = composer::script(command).trim_start_matches("symfony:");
+    composer_script.starts_with("dump-e")
 }

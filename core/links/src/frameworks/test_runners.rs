@@ -1,6 +1,7 @@
-//! PHPUnit and the other test runners.
+//! Recognises PHPUnit and the other test runners, and guesses which other commands are tests.
 //!
-//! A test must get no linked variables: PHPUnit's `<env>` yields to existing ones, so it would empty the real database.
+//! A test must get no linked variables: PHPUnit's `<env>` yields to existing ones, so the test would
+//! empty the real database.
 
 use std::path::Path;
 
@@ -31,40 +32,43 @@ fn names_tests(word: &str) -> bool {
 }
 
 /// Returns `mailer` for a framework's command `mailer:test`, and nothing for other scripts.
-fn group(command: &Command) -> &str {
+fn command_group(command: &Command) -> &str {
     if !is_console(command) {
         return "";
     }
     command.subcommand().split(':').next().unwrap_or_default()
 }
 
-/// Returns whether a command certainly runs tests. Nothing logs or overrules that, so only whole names count.
+/// Returns whether a command certainly runs tests. This verdict is not logged, and the user cannot overrule it, so only
+/// whole names count.
 pub fn is_runner(command: &Command) -> bool {
     command.is_program(RUNNERS)
-        || is_console(command) && is_in(laravel::TEST_COMMANDS, command.subcommand())
+        || (is_console(command) && is_in(laravel::TEST_COMMANDS, command.subcommand()))
         || names_tests(composer::script(command))
 }
 
-/// Guesses from single words whether it starts a test runner, as `run-behat.php` and `composer test:unit` do.
+/// Guesses from single words whether a command starts a test runner, as `run-behat.php` and `composer test:unit` do.
 pub(crate) fn may_start_runner(command: &Command) -> bool {
-    words(command.name()).any(|it| is_in(RUNNERS, it))
-        || is_in(RUNNERS, group(command))
+    words(command.name()).any(|word| is_in(RUNNERS, word))
+        || is_in(RUNNERS, command_group(command))
         || words(composer::script(command)).any(names_tests)
 }
 
-/// Guesses from names whether it is a test. `path` is the script's below the linked directory.
+/// Guesses from names whether a command is a test. `path` is the part of the script's path below the linked directory.
 pub(crate) fn may_be_test(command: &Command, path: &Path) -> bool {
     let is_test_word = |word: &str| is_in(TESTS, word) || word.ends_with("Test") || word.ends_with("Tests");
-    path.iter()
-        .filter_map(|it| it.to_str())
-        .any(|it| is_in(TESTS, it))
+    let mut path_parts = path.iter().filter_map(|part| part.to_str());
+    path_parts.any(|part| is_in(TESTS, part))
         || words(command.name()).any(is_test_word)
-        || is_in(TESTS, group(command))
+        || is_in(TESTS, command_group(command))
 }
 
-/// Returns whether a file is the main class of PHPUnit 9, or of a later one. Other tools use these names too.
+/// Returns whether a file is the main class of PHPUnit 9, or of a later one. Other tools use these names too,
+/// so the path must also contain `phpunit`.
 #[inline]
 pub fn starts_phpunit(file: &[u8]) -> bool {
     (file.ends_with(b"/TextUI/Command.php") || file.ends_with(b"/TextUI/Application.php"))
-        && file.windows(7).any(|it| it.eq_ignore_ascii_case(b"phpunit"))
+        && file
+            .windows(7)
+            .any(|bytes| bytes.eq_ignore_ascii_case(b"phpunit"))
 }

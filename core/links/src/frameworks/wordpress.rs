@@ -1,4 +1,4 @@
-//! WordPress, with Bedrock and wp-cli.
+//! What links must know about WordPress, its tool wp-cli, and Bedrock, a layout of WordPress that has dotenv files.
 
 use std::path::Path;
 
@@ -15,10 +15,11 @@ pub(super) const WP: Tool = Tool {
     is_library: false,
 };
 
+/// The files in which a site may load its dotenv files.
 pub(super) const LOADERS: &[&str] = &[BEDROCK_LOADER, "wp-config.php"];
 /// Bedrock's dotenv files. They also serve for applications whose framework we do not know.
 pub const BEDROCK_FILES: [&str; 2] = [".env", ".env.local"];
-/// The file that loads them.
+/// The file that loads [`BEDROCK_FILES`].
 pub const BEDROCK_LOADER: &str = "config/application.php";
 /// Bedrock's name for `APP_ENV`.
 pub const APP_ENV: &str = "WP_ENV";
@@ -27,5 +28,5 @@ pub const WRITTEN: &[&str] = &["web/app/uploads", "wp-content/uploads"];
 
 /// Returns whether a directory holds WordPress, with or without Bedrock.
 pub fn is_in_use(application: &Path) -> bool {
-    crate::document_roots(application).any(|it| it.join("wp-config.php").is_file())
+    crate::document_roots(application).any(|root| root.join("wp-config.php").is_file())
 }
